@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -174,7 +175,8 @@ func TestFailedMembers(t *testing.T) {
 		expect(t, collector, map[string]float64{`grapevine_members{state="failed"}`: 1, `grapevine_members{state="barred"}`: 1})
 		before := gather(t, collector)["grapevine_member_failed_seconds"]
 		time.Sleep(time.Minute)
-		if after := gather(t, collector)["grapevine_member_failed_seconds"]; before < 45 || after != before+60 {
+		after := gather(t, collector)["grapevine_member_failed_seconds"]
+		if before < 45 || math.Abs(after-before-60) > 1e-9 { // the sum of two floats is rounded
 			t.Errorf("a minute and two after a crash, the member has failed for %v s and %v s", before, after)
 		}
 	})
