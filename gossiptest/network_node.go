@@ -29,9 +29,10 @@ type NodeOptions struct {
 	Network *Network
 
 	// Configure, if not nil, may change the node's configuration. The defaults are set already: a transport
-	// and a resolver of the network, a unique NodeID, a ClusterID, KeepSentinel for the first node, Interval
-	// as the interval, and the network's Clock. A longer interval saves much work if hours are to pass in a
-	// bubble, since an isolated node searches for others every five intervals.
+	// and a resolver of the network, a unique NodeID, a Seed that is the same in each run, a ClusterID,
+	// KeepSentinel for the first node, Interval as the interval, and the network's Clock. A longer interval
+	// saves much work if hours are to pass in a bubble, since an isolated node searches for others every five
+	// intervals.
 	Configure func(*gossip.Config)
 }
 
@@ -65,6 +66,7 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 		Transport:    tr,
 		Resolvers:    []resolver.Resolver{n.Network.Resolver()},
 		NodeID:       id,
+		Seed:         uint64(id),
 		KeepSentinel: id == 1,
 		Clock:        n.Network.clock,
 		Interval:     Interval,

@@ -25,6 +25,20 @@ func TestNewNode(t *testing.T) {
 	}
 }
 
+// TestNewNodeHasSeed: with a random seed, a test that looks at what a node has drawn would pass by luck.
+func TestNewNodeHasSeed(t *testing.T) {
+	var seeds []uint64
+	for range 2 {
+		opts := &gossiptest.NodeOptions{Network: gossiptest.NewNetwork(nil, nil),
+			Configure: func(cfg *gossip.Config) { seeds = append(seeds, cfg.Seed) }}
+		gossiptest.NewNode(t, opts)
+		gossiptest.NewNode(t, opts)
+	}
+	if slices.Contains(seeds, 0) || seeds[0] == seeds[1] || !slices.Equal(seeds[:2], seeds[2:]) {
+		t.Errorf("two networks of two nodes have seeds %v, want one for each node, the same in both", seeds)
+	}
+}
+
 // spy is a test that records its failures instead of reporting them.
 type spy struct {
 	testing.TB
