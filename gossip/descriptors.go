@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
@@ -191,11 +192,33 @@ func (g *Gossip) NodeName(id NodeID) string {
 	if id == g.GetNodeID() && g.cfg.Name != "" {
 		return g.cfg.Name
 	}
-	info, ok := g.info(MakeNodeIDKey(id))
-	if !ok || info.NodeID != id {
-		return ""
+	switch h, ok := g.look(MakeNodeIDKey(id), g.now()); {
+	case ok && h.rec == nil && h.write.node == id:
+		return nameIn(h.write.value)
+	case ok && h.rec != nil && NodeID(h.rec.Node) == id:
+		return nameIn(h.rec.Value())
 	}
-	return checkedName(core.ReadDescriptor(info.Value).GetName())
+	return ""
+}
+
+// nameIn returns the checked name in an encoded descriptor. It decodes no other field, and skips only so many:
+// lists call NodeName for each info, and a peer chooses how large its descriptor is.
+func nameIn(descriptor string) (name string) {
+	const nameField, maxFields = 18, 64
+	b := []byte(descriptor)
+	for i := 0; i < maxFields && len(b) > 0; i++ {
+		field, kind, size := protowire.ConsumeField(b)
+		if size < 0 {
+			return ""
+		}
+		if field == nameField && kind == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(b)
+			text, _ := protowire.ConsumeBytes(b[tag:])
+			name = string(text[:min(len(text), MaxName+1)])
+		}
+		b = b[size:]
+	}
+	return checkedName(name)
 }
 
 // nameList is a list of names for the log. As text, each is in quotes.

@@ -277,6 +277,23 @@ func TestHostileNames(t *testing.T) {
 	}
 }
 
+// TestNameInLargeDescriptor: pages and lists ask for the name of the writer of each info, so that must not
+// cost more where a peer has many attributes.
+func TestNameInLargeDescriptor(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		a, b := start(t, config(net, 1)), start(t, config(net, 2))
+		attrs := &gossippb.Attributes{Attrs: slices.Repeat([]string{"ssd"}, 10_000)}
+		if err := b.SetNodeDescriptor(&gossip.NodeDescriptor{Name: "web-2", Attrs: attrs}); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Second)
+		var name string
+		if allocs := testing.AllocsPerRun(10, func() { name = a.NodeName(2) }); name != "web-2" || allocs > 10 {
+			t.Errorf("NodeName(2) = %q, with %v allocations, want web-2, with 10 at most", name, allocs)
+		}
+	})
+}
+
 // TestNameOfAnotherNode has node 2 write a descriptor for node 3, which has none.
 func TestNameOfAnotherNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
