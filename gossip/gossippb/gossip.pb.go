@@ -30,7 +30,7 @@ type State int32
 const (
 	State_LIVE      State = 0 // it has one
 	State_TOMBSTONE State = 1 // the key was deleted
-	State_SKELETON  State = 2 // the info expired; only its place in the order is left
+	State_SKELETON  State = 2 // an expired record (wire.Expired): only the place of the info in the order is left
 )
 
 // Enum value maps for State.
@@ -497,8 +497,8 @@ func (x *Value) GetTag() int32 {
 	return 0
 }
 
-// Info is one small fact. On a link its key is the key of the delta's map. Its fields are no strings, which checkText of
-// codec.go would have to look at: bytes take any text.
+// Info is one small fact. On a link its key is the key of the delta's map. Give a new field for text the type bytes:
+// checkText in codec.go does not check an Info for UTF-8, as it would have to for a string.
 type Info struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`                                  // without raw_bytes if state is not LIVE
@@ -774,8 +774,8 @@ func (x *Locality) GetTiers() []*Tier {
 	return nil
 }
 
-// NodeDescriptor describes a node; it is gossiped under "node:<id>". Nodes use node_id and address, and log the name; the rest is
-// what the application says, for other applications to read.
+// NodeDescriptor describes a node; it is gossiped under "node:<id>". Nodes use node_id, address and forgets, and log the name.
+// The rest, locality too, is only for applications to read.
 type NodeDescriptor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // never 0

@@ -273,7 +273,7 @@ func TestBrokenCores(t *testing.T) {
 			b.in = func(_ *core.Now, in *core.Input) {
 				if in.Frame != nil && b.node == 7 {
 					f := in.Frame
-					f.Infos, f.Ranges, f.Adverts, f.Superseded, f.Marks = nil, nil, nil, nil, nil
+					f.Infos, f.Ranges, f.Adverts, f.Standins, f.Marks = nil, nil, nil, nil, nil
 				}
 			}
 		}},

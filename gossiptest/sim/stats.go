@@ -42,7 +42,7 @@ func (t *Stats) frame(f *wire.Frame, size int) {
 
 func isPing(f *wire.Frame) bool {
 	return f.Ping != nil && f.Hello == nil && f.Exchange == nil && f.Bye == nil && !f.MarksEnd &&
-		len(f.Origins)+len(f.Infos)+len(f.Ranges)+len(f.Superseded)+len(f.Adverts)+len(f.Prunes)+len(f.Grafts)+len(f.Marks) == 0
+		len(f.Origins)+len(f.Infos)+len(f.Ranges)+len(f.Standins)+len(f.Adverts)+len(f.Prunes)+len(f.Grafts)+len(f.Marks) == 0
 }
 
 // controlBytes returns the control bytes of a frame of the given size, see [Stats].
@@ -141,7 +141,7 @@ func (p Parts) String() string {
 
 func partsOf(f *wire.Frame) (p Parts) {
 	for i, there := range [...]bool{
-		f.Hello != nil, len(f.Infos)+len(f.Ranges)+len(f.Superseded) > 0, len(f.Adverts) > 0, len(f.Grafts) > 0, len(f.Prunes) > 0,
+		f.Hello != nil, len(f.Infos)+len(f.Ranges)+len(f.Standins) > 0, len(f.Adverts) > 0, len(f.Grafts) > 0, len(f.Prunes) > 0,
 		len(f.Marks) > 0 || f.MarksEnd, f.Ping != nil, f.Bye != nil,
 	} {
 		if there {

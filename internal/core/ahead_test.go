@@ -27,9 +27,9 @@ func TestBothEndsCountAlike(t *testing.T) {
 				}
 			}
 			switch {
-			case len(f.Infos) == 0 && len(f.Superseded) > 0:
+			case len(f.Infos) == 0 && len(f.Standins) > 0:
 				superseded[node]++
-			case len(f.Infos) > 0 && len(f.Superseded) == 0 && claims == 0:
+			case len(f.Infos) > 0 && len(f.Standins) == 0 && claims == 0:
 				strays[node]++
 			}
 		}

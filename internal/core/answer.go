@@ -100,7 +100,7 @@ func (f *frame) writers(k *store.Key) {
 		if seq == k.Record.Seq && o.Wrote(k) {
 			continue
 		}
-		f.b = wire.AppendSuperseded(f.b, wire.Superseded{
+		f.b = wire.AppendStandin(f.b, wire.Standin{
 			Key: k.Name(), NodeID: o.ID.Node, Incarnation: o.ID.Incarnation, Seq: seq, Keep: k.ShutsOutOlderFor(f.w.now.Mono),
 		})
 	}

@@ -139,7 +139,7 @@ func TestRangeIsSentWithItsLastInfo(t *testing.T) {
 	other := core.Origin{Node: 21, Incarnation: 100}
 	tr.parent.send(frame(info(other, 5, "n", "newer", 300, 0)))
 	tr.parent.send(frame(info(tr.writer, tr.seq+7, "n", "older", 200, 0), claim(tr.writer, tr.seq+4, tr.seq+7)))
-	if f := next(); len(f.Superseded) != 1 || len(f.Infos) == 0 || f.Infos[len(f.Infos)-1].Claims != 0 || len(f.Ranges) != 1 {
+	if f := next(); len(f.Standins) != 1 || len(f.Infos) == 0 || f.Infos[len(f.Infos)-1].Claims != 0 || len(f.Ranges) != 1 {
 		t.Errorf("an info of another origin is sent as %+v, want a range beside it", f)
 	}
 }

@@ -31,7 +31,7 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	for _, r := range f.Ranges {
 		c.heardOf(r.NodeID, r.Incarnation)
 	}
-	for _, s := range f.Superseded {
+	for _, s := range f.Standins {
 		c.heardOf(s.NodeID, s.Incarnation)
 	}
 	if x.caller != nil && x.node != 0 && x.inc != 0 { // else the next one of that name may be another
@@ -109,7 +109,7 @@ func (c *Core) turnDown(x *exchange, f *wire.Frame) wire.Refusal {
 		return wire.DuplicateNode
 	case slices.ContainsFunc(f.Infos, func(in wire.Info) bool { return in.Incarnation == 0 }),
 		slices.ContainsFunc(f.Ranges, func(r wire.Range) bool { return r.Incarnation == 0 }),
-		slices.ContainsFunc(f.Superseded, func(s wire.Superseded) bool { return s.Incarnation == 0 }):
+		slices.ContainsFunc(f.Standins, func(s wire.Standin) bool { return s.Incarnation == 0 }):
 		return wire.Misbehaved // nothing on this link has declared what a node ID stands for
 	}
 	return 0

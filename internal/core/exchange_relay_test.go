@@ -16,7 +16,7 @@ func (c *client) tell() []part {
 			b = wire.AppendInfo(b, &in.Body, in.Incarnation, in.Hops, in.Age)
 		}
 		for _, s := range c.others {
-			b = wire.AppendSuperseded(b, s)
+			b = wire.AppendStandin(b, s)
 		}
 		for _, r := range c.ranges {
 			b = wire.AppendRange(b, r)

@@ -19,7 +19,7 @@ type client struct {
 	cursor wire.Cursor
 	seq    int64
 	infos  map[string]*wire.Info // the newest of each key
-	others []wire.Superseded
+	others []wire.Standin
 	ranges map[core.Origin]wire.Range
 }
 
@@ -68,7 +68,7 @@ func (c *client) note(f *wire.Frame) {
 	for i := range f.Infos {
 		c.infos[f.Infos[i].Key()] = &f.Infos[i]
 	}
-	c.others = append(c.others, f.Superseded...)
+	c.others = append(c.others, f.Standins...)
 	for _, r := range f.Ranges {
 		c.ranges[core.Origin{Node: r.NodeID, Incarnation: r.Incarnation}] = r
 	}
@@ -153,7 +153,7 @@ func TestExchangeWaitsForNews(t *testing.T) {
 	}
 	seq := c.seq
 	w.run(102 * ms)
-	if f := c.take(p); len(f.Infos)+len(f.Ranges)+len(f.Superseded) > 0 || f.Exchange.MaxSeq != seq {
+	if f := c.take(p); len(f.Infos)+len(f.Ranges)+len(f.Standins) > 0 || f.Exchange.MaxSeq != seq {
 		t.Errorf("answers %+v, want nothing new", f)
 	}
 }
@@ -282,8 +282,8 @@ func TestExchangeNamesOtherWriters(t *testing.T) {
 	p.send(frame(info(a, 1, "k", "old", 1, 0), claim(a, 0, 1), info(b, 7, "l", "other", 1, 0)))
 	c := w.client(t, 50)
 	f := c.call(1, info(c.origin(), 1, "k", "new", second, 0), claim(c.origin(), 0, 1))
-	if len(f.Superseded) != 1 || f.Superseded[0] != (wire.Superseded{Key: "k", NodeID: 10, Incarnation: 5, Seq: 1}) && f.Superseded[0].Keep == 0 {
-		t.Errorf("the caller gets superseded writes %+v, want one for node 10's write of k", f.Superseded)
+	if len(f.Standins) != 1 || f.Standins[0] != (wire.Standin{Key: "k", NodeID: 10, Incarnation: 5, Seq: 1}) && f.Standins[0].Keep == 0 {
+		t.Errorf("the caller gets superseded writes %+v, want one for node 10's write of k", f.Standins)
 	}
 	q := c.ask(1)
 	p.send(frame(info(b, 8, "k", "older", 0, 0)))
@@ -293,7 +293,7 @@ func TestExchangeNamesOtherWriters(t *testing.T) {
 	}
 	w.run(300 * ms)
 	found := false
-	for _, s := range c.take(q).Superseded {
+	for _, s := range c.take(q).Standins {
 		found = found || s.Key == "k" && s.NodeID == 11 && s.Incarnation == 5 && s.Seq == 8
 	}
 	if !found {

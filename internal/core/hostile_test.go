@@ -280,8 +280,8 @@ func TestWaitingRequestsCostNothing(t *testing.T) {
 		t.Errorf("a step takes %v, want %v at most", least, most)
 	}
 	w.run(300 * ms)
-	if f := c.take(p); len(f.Infos) != 0 || len(f.Superseded) != 40_000 {
-		t.Errorf("the caller gets %d infos and %d other writers, want 0 and 40,000", len(f.Infos), len(f.Superseded))
+	if f := c.take(p); len(f.Infos) != 0 || len(f.Standins) != 40_000 {
+		t.Errorf("the caller gets %d infos and %d other writers, want 0 and 40,000", len(f.Infos), len(f.Standins))
 	}
 }
 

@@ -179,7 +179,7 @@ func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 		}, second, 3 * maxTTL},
 		{"a superseded write says so", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
-			p.send(wire.AppendSuperseded(nil, wire.Superseded{Key: "k", NodeID: 20, Incarnation: 100, Seq: 1, Keep: 3 * maxTTL}))
+			p.send(wire.AppendStandin(nil, wire.Standin{Key: "k", NodeID: 20, Incarnation: 100, Seq: 1, Keep: 3 * maxTTL}))
 		}, second, 3 * maxTTL},
 		{"another's tombstone", func(w *world, p *peer) { p.send(frame(tombstone(a, 1, "k", 1, 2*maxTTL))) }, 0, 2 * maxTTL},
 	}

@@ -289,7 +289,7 @@ func graft(o core.Origin, from uint64) part {
 
 func superseded(o core.Origin, seq uint64, key string) part {
 	return func(b []byte) []byte {
-		return wire.AppendSuperseded(b, wire.Superseded{Key: key, NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq})
+		return wire.AppendStandin(b, wire.Standin{Key: key, NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq})
 	}
 }
 

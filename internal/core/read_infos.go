@@ -21,7 +21,7 @@ func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
 		}
 		c.takeIn(in, o, l)
 	}
-	for _, s := range f.Superseded {
+	for _, s := range f.Standins {
 		o := c.resolve(l, s.NodeID, s.Incarnation)
 		if o == nil {
 			return c.unresolved(s.Incarnation)
@@ -40,7 +40,7 @@ func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
 			k.ShutOutUntil = max(k.ShutOutUntil, store.After(c.now.Mono, s.Keep))
 		}
 		if o != c.trees.self {
-			c.store.PutSuperseded(k, o.Origin, s.Seq)
+			c.store.PutStandin(k, o.Origin, s.Seq)
 		}
 	}
 	if f.Part != 0 { // a frame that has not come this far counts as lost
@@ -157,7 +157,7 @@ func hopsOf(f *wire.Frame, o *origin, seq uint64) (uint32, bool) {
 // tree handles the adverts, prunes and grafts of a frame.
 func (c *Core) tree(l *link, f *wire.Frame) wire.Refusal {
 	said := wire.NoRefusal // of what is passed over
-	if len(f.Infos)+len(f.Superseded)+len(f.Ranges)+len(f.Adverts) > 0 {
+	if len(f.Infos)+len(f.Standins)+len(f.Ranges)+len(f.Adverts) > 0 {
 		l.counted(-1)
 	}
 	for _, a := range f.Adverts {

@@ -119,8 +119,8 @@ func (s *stage) frame(f *wire.Frame, link, side int) string {
 		}
 		section("Info", "%s %s#%d%s hops=%d", content(&in.Body), of(in.Node, in.Incarnation), in.Seq, claim, in.Hops)
 	}
-	for _, x := range f.Superseded {
-		section("Superseded", "%s for %s#%d", x.Key, of(x.NodeID, x.Incarnation), x.Seq)
+	for _, x := range f.Standins {
+		section("Standin", "%s for %s#%d", x.Key, of(x.NodeID, x.Incarnation), x.Seq)
 	}
 	for _, r := range f.Ranges {
 		section("Range", "%s (%d,%d]%s", of(r.NodeID, r.Incarnation), r.From, r.To, ifTrue(r.Repair, " repair"))

@@ -94,9 +94,9 @@ func (s *stage) sections(text string) []byte {
 				claims = r.To - r.From
 			}
 			b = wire.AppendClaimingInfo(b, &body, o.Incarnation, uint32(number("hops=")), 0, claims, has("repair"))
-		case "Superseded":
+		case "Standin":
 			o, seq := s.write(words[2])
-			b = wire.AppendSuperseded(b, wire.Superseded{Key: words[0], NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq})
+			b = wire.AppendStandin(b, wire.Standin{Key: words[0], NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq})
 		case "Range":
 			o := s.life(words[0])
 			r, _ := s.span(words)
@@ -186,7 +186,7 @@ func TestSectionsReadBack(t *testing.T) {
 		"Info k=v 20#7 (5,7] hops=3",
 		"Info k=v 20#7 (5,7] repair hops=1, Info node:20 20#8 hops=1",
 		"Info k (tombstone) 20'#2 hops=1",
-		"Superseded k for 20#3, Range 20 (2,3] repair",
+		"Standin k for 20#3, Range 20 (2,3] repair",
 		"Advert 20 to=7 hops=2 pull, Prune 20 mute, Graft 20 from=6",
 		"Marks 20#7 21#3",
 		"Ping asks",

@@ -142,7 +142,7 @@ func (f *frame) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
 	rec, by := w.Key.Record, o
 	if rec.Seq != w.Seq || !o.Wrote(w.Key) {
-		f.b = wire.AppendSuperseded(f.b, wire.Superseded{
+		f.b = wire.AppendStandin(f.b, wire.Standin{
 			Key: rec.Key(), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq, Keep: w.Key.ShutsOutOlderFor(f.w.now.Mono),
 		})
 		if by = f.w.trees.origin(rec.Node, rec.Incarnation); f.l.of(by).known >= rec.Seq {

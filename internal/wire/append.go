@@ -157,9 +157,9 @@ func AppendRange(b []byte, r Range) []byte {
 // AppendPart adds the number of the frame among those of ranges that need several.
 func AppendPart(b []byte, part uint64) []byte { return appendUint(b, framePart, part) }
 
-// AppendSuperseded adds a superseded write.
-func AppendSuperseded(b []byte, s Superseded) []byte {
-	b, at := begin(b, frameSuperseded)
+// AppendStandin adds the standin for a superseded write.
+func AppendStandin(b []byte, s Standin) []byte {
+	b, at := begin(b, frameStandin)
 	b = appendString(b, supersededKey, s.Key)
 	b = appendUint(b, supersededNodeID, s.NodeID)
 	b = appendUint(b, supersededSeq, s.Seq)

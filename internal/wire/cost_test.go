@@ -155,7 +155,7 @@ func manyParts() *wire.Frame {
 	for i := range uint64(1000) {
 		node, life := i<<40+1, uint64(stamp.Wall)
 		f.Ranges = append(f.Ranges, wire.Range{NodeID: node, From: i, To: i + 300, Repair: i%2 == 0, Incarnation: life})
-		f.Superseded = append(f.Superseded, wire.Superseded{Key: "load:1", NodeID: node, Seq: i + 1, Keep: 60e9})
+		f.Standins = append(f.Standins, wire.Standin{Key: "load:1", NodeID: node, Seq: i + 1, Keep: 60e9})
 		f.Prunes = append(f.Prunes, wire.Prune{NodeID: node, Mode: wire.Mute})
 		f.Grafts = append(f.Grafts, wire.Graft{NodeID: node, From: i + 1, Mode: wire.Eager})
 		f.Marks = append(f.Marks, wire.Mark{NodeID: node, Incarnation: life, Seq: i, Sponsor: 1, Lasting: life})

@@ -105,7 +105,7 @@ func count(b []byte, lim Limits) (counts, error) {
 			if n[number] > lim.Items {
 				return n, tooLarge(fmt.Sprintf("entries of field %d", number), n[number], lim.Items)
 			}
-		case frameRange, frameSuperseded, framePrune, frameGraft, frameMark:
+		case frameRange, frameStandin, framePrune, frameGraft, frameMark:
 			if n[number] > lim.Items {
 				return n, tooLarge(fmt.Sprintf("entries of field %d", number), n[number], lim.Items)
 			}
@@ -146,14 +146,14 @@ func (n *counts) makeRoom(f *Frame) {
 		infos = room[Info](n, frameDelta)
 	}
 	*f = Frame{
-		Origins:    room[Origin](n, frameOrigins),
-		Infos:      infos,
-		Ranges:     room[Range](n, frameRange),
-		Superseded: room[Superseded](n, frameSuperseded),
-		Adverts:    room[Advert](n, frameAdverts),
-		Prunes:     room[Prune](n, framePrune),
-		Grafts:     room[Graft](n, frameGraft),
-		Marks:      room[Mark](n, frameMark),
+		Origins:  room[Origin](n, frameOrigins),
+		Infos:    infos,
+		Ranges:   room[Range](n, frameRange),
+		Standins: room[Standin](n, frameStandin),
+		Adverts:  room[Advert](n, frameAdverts),
+		Prunes:   room[Prune](n, framePrune),
+		Grafts:   room[Graft](n, frameGraft),
+		Marks:    room[Mark](n, frameMark),
 	}
 }
 
@@ -182,8 +182,8 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 		return decodeRange(r.bytes(), add(&f.Ranges))
 	case framePart:
 		f.Part = r.v
-	case frameSuperseded:
-		return decodeSuperseded(r.bytes(), add(&f.Superseded), lim.Key)
+	case frameStandin:
+		return decodeStandin(r.bytes(), add(&f.Standins), lim.Key)
 	case frameAdverts:
 		return decodeAdverts(&f.Adverts, r.bytes())
 	case framePrune:

@@ -324,7 +324,7 @@ func TestLimits(t *testing.T) {
 	for name, part := range map[string]func(b []byte) []byte{
 		"origins":    func(b []byte) []byte { return wire.AppendOrigins(b, wire.Origin{NodeID: 1, Incarnation: 1}) },
 		"ranges":     func(b []byte) []byte { return wire.AppendRange(b, wire.Range{NodeID: 1, To: 1}) },
-		"superseded": func(b []byte) []byte { return wire.AppendSuperseded(b, wire.Superseded{Key: "k", NodeID: 1}) },
+		"superseded": func(b []byte) []byte { return wire.AppendStandin(b, wire.Standin{Key: "k", NodeID: 1}) },
 		"adverts":    func(b []byte) []byte { return wire.AppendAdverts(b, wire.Advert{NodeID: 1}) },
 		"prunes":     func(b []byte) []byte { return wire.AppendPrune(b, wire.Prune{NodeID: 1}) },
 		"grafts":     func(b []byte) []byte { return wire.AppendGraft(b, wire.Graft{NodeID: 1}) },

@@ -115,7 +115,7 @@ func deltaSample() sample {
 		b = wire.AppendClaimingInfo(b, &infos[i].Body, infos[i].Incarnation, infos[i].Hops, infos[i].Age, infos[i].Claims, infos[i].Repair)
 	}
 	b = wire.AppendRange(b, wire.Range{NodeID: 1, From: 1, To: 4})
-	b = wire.AppendSuperseded(b, wire.Superseded{Key: "a", NodeID: 9, Incarnation: 8, Seq: 7, Keep: 6})
+	b = wire.AppendStandin(b, wire.Standin{Key: "a", NodeID: 9, Incarnation: 8, Seq: 7, Keep: 6})
 	at := &gossippb.Timestamp{WallTime: stamp.Wall, Logical: stamp.Logical}
 	sum := func(key, value string) *uint32 { return proto.Uint32(gossippb.Checksum(key, []byte(value))) }
 	return sample{
@@ -141,9 +141,9 @@ func deltaSample() sample {
 			Standins: []*gossippb.Standin{{Key: "a", NodeId: 9, Incarnation: 8, Seq: 7, Keep: 6}},
 		},
 		frame: wire.Frame{
-			Infos:      infos,
-			Ranges:     []wire.Range{{NodeID: 1, From: 1, To: 4}},
-			Superseded: []wire.Superseded{{Key: "a", NodeID: 9, Incarnation: 8, Seq: 7, Keep: 6}},
+			Infos:    infos,
+			Ranges:   []wire.Range{{NodeID: 1, From: 1, To: 4}},
+			Standins: []wire.Standin{{Key: "a", NodeID: 9, Incarnation: 8, Seq: 7, Keep: 6}},
 		},
 	}
 }

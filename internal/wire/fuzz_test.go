@@ -72,12 +72,12 @@ func FuzzDecode(f *testing.F) {
 // memory returns about how many bytes a decoded frame takes.
 func memory(f *wire.Frame) int {
 	n := int(unsafe.Sizeof(*f)) + len(f.Addr.Network) + len(f.Addr.Address)
-	n += slice(f.Origins) + slice(f.Infos) + slice(f.Ranges) + slice(f.Superseded) + slice(f.Adverts) + slice(f.Prunes) +
+	n += slice(f.Origins) + slice(f.Infos) + slice(f.Ranges) + slice(f.Standins) + slice(f.Adverts) + slice(f.Prunes) +
 		slice(f.Grafts) + slice(f.Marks)
 	for _, in := range f.Infos {
 		n += wire.InfoSize(&in.Body)
 	}
-	for _, s := range f.Superseded {
+	for _, s := range f.Standins {
 		n += len(s.Key)
 	}
 	if f.Hello != nil {

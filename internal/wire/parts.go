@@ -146,7 +146,7 @@ func decodeRange(p []byte, r *Range) error {
 	return cmp.Or(err, needNode(r.NodeID), possible(r.To))
 }
 
-func decodeSuperseded(p []byte, s *Superseded, maxKey int) error {
+func decodeStandin(p []byte, s *Standin, maxKey int) error {
 	r := reader{b: p}
 	var key []byte
 	for r.next() {

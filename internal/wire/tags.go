@@ -12,27 +12,27 @@ const (
 // A tag is a field's number and wire type, as it stands before the field. These are the tags of the fields of
 // gossip.proto that links use, named after message and field.
 const (
-	frameNodeID     = 1<<3 | typeVarint
-	frameAddr       = 2<<3 | typeBytes
-	frameAlternate  = 3<<3 | typeBytes // of a Response
-	frameMaxSeq     = 4<<3 | typeVarint
-	frameDelta      = 5<<3 | typeBytes
-	frameHello      = 16<<3 | typeBytes
-	frameOrigins    = 17<<3 | typeBytes
-	frameRange      = 18<<3 | typeBytes
-	frameAdverts    = 19<<3 | typeBytes
-	framePrune      = 20<<3 | typeBytes
-	frameGraft      = 21<<3 | typeBytes
-	frameMark       = 22<<3 | typeBytes
-	framePing       = 23<<3 | typeBytes
-	frameBye        = 24<<3 | typeBytes
-	frameMarksEnd   = 25<<3 | typeVarint
-	frameSuperseded = 26<<3 | typeBytes
-	frameCluster    = 27<<3 | typeBytes
-	frameCursor     = 28<<3 | typeBytes
-	frameLife       = 29<<3 | typeVarint // of a Request
-	framePart       = 30<<3 | typeVarint
-	framePacked     = 31<<3 | typeBytes
+	frameNodeID    = 1<<3 | typeVarint
+	frameAddr      = 2<<3 | typeBytes
+	frameAlternate = 3<<3 | typeBytes // of a Response
+	frameMaxSeq    = 4<<3 | typeVarint
+	frameDelta     = 5<<3 | typeBytes
+	frameHello     = 16<<3 | typeBytes
+	frameOrigins   = 17<<3 | typeBytes
+	frameRange     = 18<<3 | typeBytes
+	frameAdverts   = 19<<3 | typeBytes
+	framePrune     = 20<<3 | typeBytes
+	frameGraft     = 21<<3 | typeBytes
+	frameMark      = 22<<3 | typeBytes
+	framePing      = 23<<3 | typeBytes
+	frameBye       = 24<<3 | typeBytes
+	frameMarksEnd  = 25<<3 | typeVarint
+	frameStandin   = 26<<3 | typeBytes
+	frameCluster   = 27<<3 | typeBytes
+	frameCursor    = 28<<3 | typeBytes
+	frameLife      = 29<<3 | typeVarint // of a Request
+	framePart      = 30<<3 | typeVarint
+	framePacked    = 31<<3 | typeBytes
 
 	looseOrigins = 17<<3 | typeVarint // one number of the origins, from encoders that do not pack them
 	looseAdverts = 19<<3 | typeVarint

@@ -59,7 +59,7 @@ const (
 const (
 	Live State = iota
 	Tombstone
-	Expired
+	Expired // SKELETON in gossip.proto, whose names are released
 )
 
 // What a node sends a peer of an origin.
@@ -152,23 +152,23 @@ func (i *Info) Claim() (r Range, ok bool) {
 
 // Frame is a decoded Request or Response. Its slices belong to it; strings do not alias the decoded bytes.
 type Frame struct {
-	NodeID     uint64
-	Addr       Addr
-	Hello      *Hello
-	Exchange   *Exchange // nil where a frame has none of its fields
-	Origins    []Origin
-	Infos      []Info // in the order of the frame
-	Ranges     []Range
-	Part       uint64 // its number among the frames of ranges that need several; 0: it is none
-	Superseded []Superseded
-	Adverts    []Advert
-	Prunes     []Prune
-	Grafts     []Graft
-	Marks      []Mark
-	MarksEnd   bool
-	Ping       *Ping
-	Bye        *Bye
-	Size       int // bytes of the encoded frame
+	NodeID   uint64
+	Addr     Addr
+	Hello    *Hello
+	Exchange *Exchange // nil where a frame has none of its fields
+	Origins  []Origin
+	Infos    []Info // in the order of the frame
+	Ranges   []Range
+	Part     uint64 // its number among the frames of ranges that need several; 0: it is none
+	Standins []Standin
+	Adverts  []Advert
+	Prunes   []Prune
+	Grafts   []Graft
+	Marks    []Mark
+	MarksEnd bool
+	Ping     *Ping
+	Bye      *Bye
+	Size     int // bytes of the encoded frame
 }
 
 // The parts of a frame; gossippb says what the fields mean.
@@ -213,7 +213,7 @@ type (
 		NodeID, Incarnation, From uint64
 		Mode                      Mode
 	}
-	Superseded struct {
+	Standin struct {
 		Key                      string
 		NodeID, Incarnation, Seq uint64
 		Keep                     int64 // nanoseconds

@@ -54,8 +54,8 @@ func encodeInto(b []byte, f *wire.Frame) []byte {
 		b = wire.AppendRange(b, r)
 	}
 	b = wire.AppendPart(b, f.Part)
-	for _, s := range f.Superseded {
-		b = wire.AppendSuperseded(b, s)
+	for _, s := range f.Standins {
+		b = wire.AppendStandin(b, s)
 	}
 	b = wire.AppendAdverts(b, f.Adverts...)
 	for _, p := range f.Prunes {

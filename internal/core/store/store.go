@@ -108,9 +108,9 @@ func kindOf(rec, old *Record) ChangeKind {
 	return Deleted
 }
 
-// PutSuperseded notes that o wrote a key at seq, though the record that stands there is another
+// PutStandin notes that o wrote a key at seq, though the record that stands there is another
 // one.
-func (s *Store) PutSuperseded(k *Key, o *Origin, seq uint64) {
+func (s *Store) PutStandin(k *Key, o *Origin, seq uint64) {
 	if !k.wrote(o, seq) {
 		return
 	}
