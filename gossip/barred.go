@@ -31,9 +31,9 @@ func (g *Gossip) Bar(id NodeID, why string) error {
 // Unbar lets a node in again, once it is started anew. The error is as that of DeleteInfo.
 func (g *Gossip) Unbar(id NodeID) error { return g.DeleteInfo(barKey(id)) }
 
-// admission returns why the node refuses the peer that has sent f over k; 0: it does not. Only a
+// refusalOf returns why the node refuses the peer that has sent f over k; 0: it does not. Only a
 // frame that says who the peer is can have it refused.
-func (g *Gossip) admission(k *link, f *wire.Frame) wire.Refusal {
+func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if f.Hello == nil && f.Exchange == nil {
 		return 0
 	}

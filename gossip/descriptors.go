@@ -52,7 +52,7 @@ func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 	if err == nil && !waits {
 		var c *command
 		if c, err = g.describe(desc); err == nil {
-			err = g.admit(c)
+			err = g.enqueue(c)
 		}
 	}
 	if err != nil {
@@ -154,7 +154,7 @@ func (g *Gossip) describeSelf() error {
 		return err
 	}
 	c.fallback = true
-	return g.admit(c)
+	return g.enqueue(c)
 }
 
 // GetNodeDescriptor returns a copy of the descriptor of a node. The error wraps ErrNotFound if the

@@ -39,7 +39,7 @@ type message struct {
 //
 // put never blocks, so it may be called by any goroutine and under any lock. The queue is bounded:
 // by a few frames for each link, one message for the end of each goroutine, and the number of
-// commands, which admit limits.
+// commands, which enqueue limits.
 type inbox struct {
 	wake   chan struct{} // holds a token while there are messages
 	mu     sync.Mutex    // guards what follows
@@ -177,7 +177,7 @@ type commands struct {
 	count     int // commands that the loop has not taken
 	bytes     int
 	closed    bool // the node has stopped
-	described bool // a descriptor was admitted
+	described bool // a descriptor was queued
 	overlay   map[string]pendingWrite
 }
 

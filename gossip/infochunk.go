@@ -141,7 +141,7 @@ func appendChunk(b []byte, now core.Now, recs []*core.Record) (chunk []byte, n i
 func toStore(rec *core.Record) wire.Body {
 	b := rec.Body
 	switch {
-	case rec.IsStored(): // it came from a chunk, and a chunk says who wrote it
+	case rec.IsStored(): // its writer is not known any more, and a chunk needs one: 1 stands for any
 		b.Node, b.Seq, b.Again = 1, 1, false
 	case isDescriptor(b.Key()) && b.State == wire.Live:
 		b.TTL, b.Keep = 1, 0 // releases that know no missing nodes take it for one that has expired

@@ -132,7 +132,7 @@ func (g *Gossip) read(k *link) {
 			}
 		}
 		if !bad {
-			m.reason = g.admission(k, m.body.(*wire.Frame))
+			m.reason = g.refusalOf(k, m.body.(*wire.Frame))
 		}
 		k.credit <- struct{}{}
 		if !g.inbox.put(m) {

@@ -2,9 +2,10 @@
 //
 // Each file uses only those that come before it here. A part of the loop calls back by env.step and env.publish.
 //
-//   - Values: keys.go, pattern.go, records.go, goroutines.go, stats.go, errors.go, names.go, observer.go,
-//     admission.go, config.go, link.go, log_event.go, and inbox.go, which has what others ask of the loop.
-//   - A node as others see it, gossip.go. It hands calls to the loop (admit.go, writes.go, exchange.go,
+//   - Values: keys.go, pattern.go, info.go, records.go, goroutines.go, stats.go, errors.go, names.go,
+//     observer.go, admission.go, config.go, link.go, log_event.go, and inbox.go, which has what others ask of
+//     the loop.
+//   - A node as others see it, gossip.go. It hands calls to the loop (enqueue.go, writes.go, exchange.go,
 //     barred.go), reads what the loop has published (infos.go, descriptors.go), and waits for it (waits.go).
 //     link_io.go has the goroutines of links.
 //   - The parts of the loop, which share env.go: persist.go, peers.go, attempts.go, resolve.go, links.go,

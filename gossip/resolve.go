@@ -313,7 +313,7 @@ func (g *Gossip) SetResolvers(resolvers []resolver.Resolver) error {
 	}
 	c := &command{Command: core.Command{Op: core.OpResolvers, Resolvers: len(resolvers), BeforeStart: !isClosed(g.restored)},
 		resolvers: slices.Clone(resolvers)}
-	if err := g.admit(c); err != nil {
+	if err := g.enqueue(c); err != nil {
 		return fmt.Errorf("set resolvers: %w", err)
 	}
 	return nil

@@ -202,7 +202,8 @@ func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, 
 			b.refused(err)
 			continue
 		}
-		if err := g.addTo(ctx, b, member.name, Info{Value: val, Stamp: v.Stamp, TTL: v.TTL}); err != nil {
+		v.Info.Value = val
+		if err := g.addTo(ctx, b, member.name, v.Info); err != nil {
 			return err
 		}
 	}

@@ -45,7 +45,7 @@ func (g *Gossip) Sync(ctx context.Context) error {
 func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 	if !isClosed(g.caughtUp) {
 		c := &command{Command: core.Command{Op: core.OpCatchUp}, reply: make(chan response, 1)}
-		_ = g.admit(c) // makes the core check at once; without it, the core checks later
+		_ = g.enqueue(c) // makes the core check at once; without it, the core checks later
 	}
 	return g.waitUntil(ctx, g.caughtUp, "the node has caught up")
 }

@@ -200,7 +200,7 @@ func (g *Gossip) submit(c *command) error {
 	if c.Op == core.OpAdd && c.Key == KeyClusterID && id != "" && c.Value != id {
 		return fmt.Errorf("%w: this one is %q", ErrOtherCluster, id)
 	}
-	return g.admit(c)
+	return g.enqueue(c)
 }
 
 func (g *Gossip) checkInfo(key string, value int) error {

@@ -92,7 +92,8 @@ type Reply struct {
 	Peers int // OpLeave: how many have the news
 }
 
-// Problem is why a command was not done.
+// Problem is why a command was not done. Text has words for each, and problemErrors in package gossip the
+// error that callers get.
 type Problem uint8
 
 // The problems of a command.
@@ -107,8 +108,9 @@ const (
 
 // Text says what is wrong, for people.
 func (p Problem) Text() string {
-	return [...]string{"nothing is wrong", "the node has no ID", "the node has another ID", "the node holds no more infos",
-		"the cluster has another ID", "the node has left"}[p]
+	return map[Problem]string{NoNodeID: "the node has no ID", NodeIDSet: "the node has another ID",
+		LimitReached: "the node holds no more infos", OtherCluster: "the cluster has another ID",
+		Left: "the node has left"}[p]
 }
 
 // Outputs are what the driver has to do, field by field from the top. They are valid until the next

@@ -8,13 +8,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// admit puts a command into the inbox, and makes its write visible to reads on this node. It never blocks.
-func (g *Gossip) admit(c *command) error {
+// enqueue puts a command into the inbox, and makes its write visible to reads on this node. It never blocks.
+func (g *Gossip) enqueue(c *command) error {
 	now := g.cfg.Clock.Now()
 	q := &g.commands
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := g.checkAdmission(c); err != nil {
+	if err := g.checkCommand(c); err != nil {
 		return err
 	}
 	if c.Op == core.OpDescriptor {
@@ -44,8 +44,8 @@ func (g *Gossip) admit(c *command) error {
 	return nil
 }
 
-// checkAdmission returns an error if c may not enter the inbox. commands.mu is held.
-func (g *Gossip) checkAdmission(c *command) error {
+// checkCommand returns an error if c may not enter the inbox. commands.mu is held.
+func (g *Gossip) checkCommand(c *command) error {
 	q, limits := &g.commands, &g.cfg.Limits
 	switch id := g.GetNodeID(); {
 	case q.closed:
@@ -68,7 +68,7 @@ func (g *Gossip) checkAdmission(c *command) error {
 	return nil
 }
 
-// dropCommand ends a command that was admitted just as the node stopped.
+// dropCommand ends a command that was queued just as the node stopped.
 func (g *Gossip) dropCommand(c *command) {
 	g.commands.endWrite(c, false)
 	switch {
@@ -82,7 +82,7 @@ func (g *Gossip) dropCommand(c *command) {
 // request has the loop perform op, and waits for the reply or the end of ctx.
 func (g *Gossip) request(ctx context.Context, op core.Op, until awaited) (r response) {
 	c := &command{Command: core.Command{Op: op}, until: until, reply: make(chan response, 1)}
-	if err := g.admit(c); err != nil {
+	if err := g.enqueue(c); err != nil {
 		return response{err: err}
 	}
 	select {
