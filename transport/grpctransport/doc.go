@@ -58,6 +58,13 @@
 //
 // Without an authority, use keys that all nodes share: see [transport.Keyring].
 //
+// # Headers
+//
+// To send a header on each link, such as a token, add an interceptor or per-call credentials to
+// Options.DialOptions. To check it, add interceptors to Options.ServerOptions, or to your own server. If they
+// return UNAUTHENTICATED or PERMISSION_DENIED, the node that has dialled reports transport.ErrUnauthorized.
+// The example of [Options] does both.
+//
 // # An embedder's server
 //
 // Its options hold for links, too. Some that suit short calls end links, which

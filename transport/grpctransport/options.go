@@ -53,7 +53,7 @@ type Options struct {
 	DialCredentials credentials.TransportCredentials
 
 	// DialOptions are applied after this package's own, to the grpc.ClientConn of each dialled link:
-	// interceptors, per-call credentials, keepalive.
+	// keepalive, or interceptors and per-call credentials, which can add headers.
 	DialOptions []grpc.DialOption
 
 	// Dialer opens the connection under a dialled link; ctx ends when the attempt does. Nil knows the networks

@@ -1,0 +1,81 @@
+package grpctransport_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/grpctransport"
+)
+
+// withTenant returns the options of a node that sends a header on each link, and wants the same from its peers.
+func withTenant(tenant string) *grpctransport.Options {
+	send := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
+		open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		return open(metadata.AppendToOutgoingContext(ctx, "tenant", tenant), desc, cc, method, opts...)
+	}
+	check := func(ctx context.Context) error {
+		if !slices.Contains(metadata.ValueFromIncomingContext(ctx, "tenant"), tenant) {
+			return status.Error(codes.PermissionDenied, "another tenant")
+		}
+		return nil
+	}
+	checkLink := func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+		if err := check(s.Context()); err != nil {
+			return err
+		}
+		return next(srv, s)
+	}
+	checkCall := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		if err := check(ctx); err != nil { // clients without a node call Gossip
+			return nil, err
+		}
+		return next(ctx, req)
+	}
+	return &grpctransport.Options{
+		DialOptions:   []grpc.DialOption{grpc.WithStreamInterceptor(send)},
+		ServerOptions: []grpc.ServerOption{grpc.StreamInterceptor(checkLink), grpc.UnaryInterceptor(checkCall)},
+	}
+}
+
+// A header on each link, by which a node refuses those of another tenant.
+func ExampleOptions_headers() {
+	shop, err := grpctransport.Listen("127.0.0.1:0", withTenant("shop"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer shop.Close()
+	go func() { // in a program, the gossip node does this
+		for {
+			link, err := shop.Accept()
+			if err != nil {
+				return
+			}
+			link.Close()
+		}
+	}()
+
+	for _, tenant := range []string{"shop", "bank"} {
+		peer, err := grpctransport.Listen("127.0.0.1:0", withTenant(tenant))
+		if err != nil {
+			log.Fatal(err)
+		}
+		defer peer.Close()
+		link, err := peer.Dial(context.Background(), shop.Addr())
+		if err == nil {
+			_, err = link.Recv() // a refusal comes here
+		}
+		fmt.Println(tenant, "is refused:", errors.Is(err, transport.ErrUnauthorized))
+	}
+	// Output:
+	// shop is refused: false
+	// bank is refused: true
+}
