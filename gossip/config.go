@@ -134,13 +134,17 @@ type Limits struct {
 //
 // A busy link sends a burst of two frames, then one every Pace, and two every Pace once the network has
 // settled. A node asks its resolvers for as long as it runs.
+//
+// Give all nodes the same TombstoneTTL. To raise it, restart them one by one: it holds once all have it. A
+// node remembers a quarter more deleted and expired infos than Limits.Infos, and forgets the oldest ones early
+// if there are more, or if it reaches Limits.Origins.
 type Timers struct {
 	Ping         time.Duration // between pings of an idle link; three without an answer end it; 0: 1 s
 	Advert       time.Duration // how long a small announcement waits for infos to go with; 0: 20 ms
 	Graft        time.Duration // how long to wait for an announced info before asking for it; 0: 10 ms
 	Pace         time.Duration // between frames of a busy link; 0: 10 ms
 	Resolve      time.Duration // shortest time between two rounds of asking resolvers; 0: 5 Intervals
-	TombstoneTTL time.Duration // how long at least to remember a deleted or expired info, the same on all nodes; 0: 24 h
+	TombstoneTTL time.Duration // how long to remember a deleted or expired info; 0: DefaultTombstoneTTL
 	MaxSkew      time.Duration // stamps further ahead do not advance this node's stamps; 0: 500 ms
 	Sentinel     time.Duration // lifetime of KeySentinel, refreshed at half of it; 0: 10 s
 	ClusterID    time.Duration // lifetime of KeyClusterID, refreshed at half of it; 0: 2 min
@@ -152,6 +156,9 @@ type Timers struct {
 	// Deprecated: Use TombstoneTTL.
 	MaxTTL time.Duration
 }
+
+// DefaultTombstoneTTL is for how long nodes remember a deletion, unless [Timers] say otherwise: a day.
+const DefaultTombstoneTTL time.Duration = core.DefaultTombstoneTTL
 
 const (
 	frameOverhead = core.FrameOverhead
@@ -225,7 +232,8 @@ func (c Config) complete() (Config, error) {
 	bad.when(t.MaxTTL != 0 && t.TombstoneTTL != 0 && t.MaxTTL != t.TombstoneTTL,
 		"Timers.TombstoneTTL is %v, and Timers.MaxTTL, its former name, is %v", t.TombstoneTTL, t.MaxTTL)
 	bad.when(t.MaxTTL < 0, "Timers.MaxTTL, the former name of TombstoneTTL, is %v", t.MaxTTL)
-	bad.fillTime("Timers.TombstoneTTL", &t.TombstoneTTL, cmp.Or(t.MaxTTL, day), time.Microsecond, 10*years)
+	bad.fillTime("Timers.TombstoneTTL", &t.TombstoneTTL, cmp.Or(t.MaxTTL, DefaultTombstoneTTL),
+		time.Microsecond, 10*years)
 	t.MaxTTL = t.TombstoneTTL
 	bad.fillTime("Timers.MaxSkew", &t.MaxSkew, 500*time.Millisecond, time.Microsecond, 10*years)
 	bad.fillTime("Timers.Sentinel", &t.Sentinel, 10*time.Second, time.Millisecond, 10*years)

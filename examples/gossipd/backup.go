@@ -22,8 +22,6 @@ const (
 	maxText     = 1 << 20      // bytes of a value that is saved as text, in which one may take six
 	maxLine     = 2 * maxValue // bytes
 	maxBadLines = 10           // lines with errors at which an import gives up
-
-	remembered = 24 * time.Hour // how long nodes know that a key was deleted: the default of TombstoneTTL
 )
 
 // export serves the infos of users, one a line. Without the last line, a backup was cut.
@@ -119,7 +117,7 @@ func (a *api) restore(r *http.Request) (any, error) {
 				}
 				written := done.Written
 				err = a.restoreOne(r.Context(), line, overwrite || revives, &done)
-				isOld := !line.Written.IsZero() && time.Since(line.Written) > remembered
+				isOld := !line.Written.IsZero() && time.Since(line.Written) > gossip.DefaultTombstoneTTL
 				if missing != nil && isOld && !isNew && !overwrite && !revives && done.Written > written {
 					done.Forgotten++
 				}

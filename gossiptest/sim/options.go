@@ -77,10 +77,10 @@ type Timers struct {
 	// settled; zero means 10ms
 	Pace         time.Duration
 	Resolve      time.Duration // minimum interval at which a lone node queries its resolver; zero means 1s
-	TombstoneTTL time.Duration // minimum time for which a deleted or expired info is remembered; zero means MaxTTL
+	TombstoneTTL time.Duration // how long a deleted or expired info is remembered; zero means 24h
 	MaxSkew      time.Duration // a stamp further ahead than this does not advance a node's clock; zero means 500ms
 
-	// MaxTTL is the former name of TombstoneTTL; zero means 24h.
+	// MaxTTL is the former name of TombstoneTTL, and counts where that is zero.
 	//
 	// Deprecated: Use TombstoneTTL.
 	MaxTTL time.Duration
@@ -139,7 +139,7 @@ func (o Options) withDefaults() Options {
 	t.Graft = min(durationOr("Timers.Graft", t.Graft, 10*time.Millisecond), time.Minute)
 	t.Pace = min(durationOr("Timers.Pace", t.Pace, 10*time.Millisecond), time.Minute)
 	t.Resolve = min(durationOr("Timers.Resolve", t.Resolve, time.Second), day)
-	t.MaxTTL = durationOr("Timers.MaxTTL", t.MaxTTL, 24*time.Hour)
+	t.MaxTTL = durationOr("Timers.MaxTTL", t.MaxTTL, core.DefaultTombstoneTTL)
 	t.TombstoneTTL = durationOr("Timers.TombstoneTTL", t.TombstoneTTL, t.MaxTTL)
 	t.MaxSkew = durationOr("Timers.MaxSkew", t.MaxSkew, 500*time.Millisecond)
 	return o

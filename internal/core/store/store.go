@@ -22,7 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// New returns an empty store. It keeps what is left of an expired info for tombstoneTTL at least.
+// New returns an empty store. It remembers deleted and expired infos for tombstoneTTL: see expiry.go.
 func New(tombstoneTTL int64) *Store {
 	return &Store{tombstoneTTL: tombstoneTTL, keys: newTable(), nodes: map[uint64]*lives{}}
 }

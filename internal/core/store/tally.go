@@ -111,7 +111,7 @@ func (s *Store) tallyAt(o *Origin) *tally {
 }
 
 // Lasting returns a number that is the same, but by chance, only on nodes that hold the same infos of an
-// origin, as far as these outlive the memory of their deletion. It is given by its Index.
+// origin, as far as these live for longer than longLived. The origin is given by its Index.
 func (s *Store) Lasting(index int32) uint64 {
 	const bits = 1<<40 - 1 // few bytes in a mark
 	return s.tallyAt(s.At(index)).lasting & bits

@@ -1,0 +1,58 @@
+package gossip_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// TestTombstoneTTLIsRaisedNodeByNode restarts three nodes, an hour apart, with a week in place of a day. Node 4
+// is down from before that until three days later. It has missed a deletion, which the others still remember.
+func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var (
+			disks [5]storage.Memory
+			nodes [5]*gossip.Gossip
+			stops [5]func() error
+		)
+		run := func(id gossip.NodeID, ttl time.Duration) {
+			cfg := forDays(keeping(net, id, &disks[id]))
+			cfg.Timers.TombstoneTTL = ttl
+			nodes[id], stops[id] = startStop(t, cfg)
+		}
+		for id := range gossip.NodeID(4) {
+			run(id+1, 0)
+		}
+		mustAdd(t, nodes[4], "kept:deleted", "v")
+		mustAdd(t, nodes[4], "kept:stays", "v")
+		pass(3 * time.Hour)
+		stopIn(t, stops[4])
+		if err := nodes[1].DeleteInfo("kept:deleted"); err != nil {
+			t.Fatal(err)
+		}
+
+		const week = 7 * gossip.DefaultTombstoneTTL
+		for id := range gossip.NodeID(3) {
+			pass(time.Hour)
+			stopIn(t, stops[id+1])
+			run(id+1, week)
+		}
+		pass(3 * 24 * time.Hour)
+		if n := nodes[1].Status().Deletions; n == 0 {
+			t.Error("node 1 remembers no deletion after three days")
+		}
+		run(4, week)
+		pass(10 * time.Minute)
+		if n := nodes[4].Stats().InfosOutdated; n > 0 {
+			t.Errorf("node 4 has dropped %d infos, as one that was away for too long", n)
+		}
+		for id, g := range nodes[1:] {
+			wantInfo(t, g, "kept:deleted", "")
+			wantInfo(t, g, "kept:stays", "v")
+			stopIn(t, stops[id+1])
+		}
+	})
+}
