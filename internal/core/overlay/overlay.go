@@ -3,15 +3,15 @@
 //
 // The links of all nodes form the overlay. A node joins through one peer. Once no new member has
 // come for a while, it links to its successor in a ring of all members, which keeps the network
-// connected, and to some members drawn at random, chords, which keep it shallow. Where some peers
-// are much farther than others, near ones take the place of most far ones.
+// connected, and to some members drawn at random, chords, which keep it shallow. Where the round trips
+// to some peers are much longer than to others, near peers take the place of most far ones.
 //
 //   - maintain.go: what is due; dials the links that are missing, to the successor (dialSuccessor) and for
 //     chords (dialChords)
 //   - answers.go: what follows from the answer to a dial
 //   - join.go: the first link
 //   - seeds.go: looks up and probes seeds, to find parts of the network that have not met
-//   - near.go: looks for members that are near
+//   - round_trips.go: measures round trips to members, to replace far links; knows nothing of zones
 //   - admission.go: whether there is room for one more link, and which one may end for it (HasRoom)
 //   - callers.go: who takes part without a link
 //   - members.go: who there is
@@ -20,15 +20,16 @@
 //   - peers.go: who is linked, and how far
 //   - ring.go: the members in the order of the ring
 //
-// Either end may end a link that it can do without (ends.go). So whatever speaks for a link has to be known
-// at both ends, as places in the ring and round trips are.
-//
 // Each file uses only declarations of this one and of files further down the list.
+//
+// The chords are the links that a node is free to choose. To prefer some members, for example those of a zone,
+// add what tells them apart to [Member], draw them more often in dialChords, and spare their links in needless
+// and replaceableFor. Either end may end a link, so both have to know what speaks for it.
 //
 // The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An
 // Overlay ends no link itself: it names several that may end, and the owner ends the one that
-// carries least. Times are nanoseconds on the node's monotonic clock, [Never] for one that does not
-// come.
+// carries least (fewest, in the core's dial.go). Times are nanoseconds on the node's monotonic clock, [Never]
+// for one that does not come.
 package overlay
 
 import (
