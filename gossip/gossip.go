@@ -63,7 +63,9 @@ type Gossip struct {
 	done      chan struct{} // Run has ended
 }
 
-// snapshot is the state that the loop publishes for readers. They do not change it.
+// snapshot is the state that the loop publishes for readers. They do not change it. The loop publishes one
+// when a link or a state changes, not for each info: a number that changes with the infos is an atomic field of
+// Gossip, as deletions is.
 type snapshot struct {
 	running     bool
 	started     time.Time

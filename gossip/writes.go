@@ -185,7 +185,8 @@ func (g *Gossip) DeleteInfo(key string) error {
 	return nil
 }
 
-// submit checks a write, and queues it for the loop.
+// submit checks a write, and queues it for the loop. Only here can a rule refuse a write with an error for its
+// caller: what writeFor of the core refuses later, readers of this node have already seen.
 func (g *Gossip) submit(c *command) error {
 	if err := g.checkInfo(c.Key, len(c.Value)); err != nil {
 		return err

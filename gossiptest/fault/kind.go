@@ -8,8 +8,9 @@ import (
 // Kind is a kind of fault.
 type Kind uint8
 
-// The kinds of a [Fault]. The comments say which fields a kind uses besides At and For. Only the
-// nodes in Nodes are affected. Where Nodes is optional, an empty Nodes means all nodes.
+// The kinds of a [Fault]. The comments say which fields a kind uses besides At and For. Kinds whose
+// comments name no Nodes affect the whole network, whatever Nodes has. Faults of resolvers and stores affect
+// Nodes, or all nodes if that is empty.
 const (
 	// Faults of the network.
 	Partition Kind = iota + 1 // Nodes are cut off from all others
@@ -41,7 +42,8 @@ const (
 	Duplicate // a share of Amount of all frames arrives twice
 	Reorder   // a share of Amount of all frames arrives one latency late, after later frames
 
-	// Faults of resolvers and stores. Nodes is optional.
+	// Faults of resolvers, and of the stores that Host.Store of package gossiptest returns. They do not reach
+	// the files in Host.Dir.
 	ResolverEmpty // resolvers return no addresses
 	ResolverStale // resolvers keep returning the addresses from before the fault
 	ResolverSlow  // resolvers take Amount seconds
@@ -52,7 +54,7 @@ const (
 	StoreTorn     // a crash during a write leaves only the first half of the value
 	StoreLost     // a crash undoes everything that the store has confirmed since the start of the fault
 
-	// Faults of nodes that came later. A kind keeps its number.
+	// Kinds of later releases. A new one goes to the end, since each keeps its number.
 
 	// the processors of Nodes are busy with other programs: each event at a node, such as a frame, a timer of
 	// Host.Clock or the end of a call, takes Amount seconds, up to 1, and later ones wait, in order. To open

@@ -8,8 +8,11 @@ import (
 
 // A node has caught up when it holds what its network held when it joined. It learns that from a peer that
 // has caught up itself: both show the same digest, or, where writers never rest, the peer has shown its marks
-// and this node covers them. Pings say how far the nearest node is that has caught up. Nobody says how much
-// there is to get: marks number writes, not infos, and what the node had on its disk is there from the start.
+// and this node covers them. Pings say how far the nearest node is that has caught up.
+//
+// A node does not know how much it still lacks, since marks number writes, not infos. For that, peers would have
+// to say in their Hello how many infos they hold (see wire.Frame), and the node would have to leave out of its
+// own count those from its disk.
 //
 // Nodes that all start at once have nobody to catch up from. They know that as soon as each of them
 // has tried all addresses that its resolvers name. So while nobody is in sight who has caught up, and

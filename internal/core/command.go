@@ -35,6 +35,7 @@ func (c *Core) command(cmd *Command) {
 	c.out.Replies = append(c.out.Replies, reply)
 }
 
+// writeFor does a write of the application. What the node writes by itself does not come here: see writeOwn.
 func (c *Core) writeFor(cmd *Command) Problem {
 	ks, isVersion := c.current(c.store.Key(cmd.Key)), cmd.Stamp != wire.Stamp{}
 	switch {

@@ -166,7 +166,7 @@ func (l *link) dropCanceled() {
 	l.dirty = slices.DeleteFunc(l.dirty, func(o *origin) bool { return !l.of(o).is(inDirty) })
 }
 
-// introduce notes who the peer is, by its Hello.
+// introduce copies from the Hello of the peer what the link has to remember.
 func (l *link) introduce(f *wire.Frame) {
 	h := f.Hello
 	l.Node, l.inc, l.Instance = f.NodeID, h.Incarnation, h.Instance

@@ -40,8 +40,8 @@ func (c *Core) Links() []LinkInfo {
 // Grafts returns how many requests for announced infos the node has sent.
 func (c *Core) Grafts() uint64 { return c.trees.asked }
 
-// CaughtUp reports whether the node holds what its network held when it joined. That stays
-// so until the node begins anew, after a long absence or with other resolvers.
+// CaughtUp reports whether the node holds what its network held when it joined. That stays so until
+// the node begins anew after a long absence.
 func (c *Core) CaughtUp() bool { return c.caughtUp }
 
 // Alone reports whether nobody answers this node: it has no link, and has tried each address that the

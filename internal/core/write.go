@@ -40,7 +40,7 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 			keep = max(0, until-born)
 		}
 	}
-	if state == wire.Tombstone {
+	if state == wire.Tombstone { // its ttl is for releases that do not go by their own TombstoneTTL
 		if ttl == 0 {
 			ttl = c.cfg.Timers.TombstoneTTL
 		}
@@ -95,11 +95,14 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 
 // takeIn stores an info that came over l, or has it pass if there is no room.
 //
-// The frame's range covers the info whether takeIn stores it or not, and the node passes that range on. So
-// either all nodes must have the same reason to refuse an info, as for other clusters, its writer included:
-// else digests differ for ever, and peers send it again. Or the node remembers what it lacks, as pass does.
-// Mind also that this node writes infos of others as its own, by writeAs: in revive, in takeOver, and in
-// writeAsOwn, which defendStored and restoreDue call for those from its disk.
+// A rule that refuses infos here has three traps:
+//
+//   - The frame's range covers a refused info, too, and the node passes that range on. So all nodes need the
+//     same rule, the writer of the info too, or digests differ for ever. Otherwise the node has to remember
+//     what it lacks, as pass does.
+//   - A standin names a write without its info, and does not come here: see delta.
+//   - This node writes infos of others as its own: in revive, takeOver and writeAsOwn. Those from its disk no
+//     longer say who wrote them.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == keyClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {

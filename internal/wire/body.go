@@ -8,6 +8,45 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// Body is what of an info is the same on every node: immutable, and shared by the store, readers and frames.
+//
+// Nodes pass on fields that they do not know, up to [MaxExtra] bytes. A new field takes this way:
+//
+//   - Its bytes: Info in gossip.proto, tags.go, encode and Expired here, and info.go, which decodes it.
+//   - From the writer: in package gossip, Info and addOne, which makes a core.Command of it; in package core,
+//     writeAs makes the Body, and again makes a Command of a Body.
+//   - Whether a write changes anything: writeVersion in package core, and kindOf in package store, compare
+//     values only.
+//   - To the reader: in package gossip, makeInfo, and pendingWrite for a write that the loop has not seen.
+//   - Out of the process: infoAsJSON in package gossip, and the API and the backups of examples/gossipd.
+type Body struct {
+	bytes string // the map entry's key field, then the Info's stable fields, as they stand on the wire
+
+	// Offsets of the key and the value in bytes. As strings, the two would take 24 bytes more in each
+	// Body, and the garbage collector would follow three pointers instead of one.
+	key, split      uint32 // the Info's fields begin at split, where the key ends
+	value, valueEnd uint32
+
+	hash  uint64 // HashKey of the key
+	Node  uint64
+	Seq   uint64
+	Stamp Stamp
+	TTL   int64 // nanoseconds; 0: for ever
+	Keep  int64 // nanoseconds; see gossippb.Info
+	State State
+	Again bool // the origin had written the key before
+	Tag   int32
+}
+
+// Key returns the key, which shares the memory of the Body.
+func (b *Body) Key() string { return b.bytes[b.key:b.split] }
+
+// KeyHash returns [HashKey] of the key.
+func (b *Body) KeyHash() uint64 { return b.hash }
+
+// Value returns the value, which shares the memory of the Body.
+func (b *Body) Value() string { return b.bytes[b.value:b.valueEnd] }
+
 // With returns b with a key and a value, and encodes it. The key must be UTF-8 and not empty, Node and Seq
 // not 0, TTL and Keep not negative, for [Decode] to take the info. Only a [Live] info has a value: that of
 // another is dropped.

@@ -106,35 +106,6 @@ type Limits struct {
 	Twice bool // a key may occur twice
 }
 
-// Body is what of an info is the same on every node: immutable, and shared by the store, readers and frames.
-type Body struct {
-	bytes string // the map entry's key field, then the Info's stable fields, as they stand on the wire
-
-	// Offsets of the key and the value in bytes. As strings, the two would take 24 bytes more in each
-	// Body, and the garbage collector would follow three pointers instead of one.
-	key, split      uint32 // the Info's fields begin at split, where the key ends
-	value, valueEnd uint32
-
-	hash  uint64 // HashKey of the key
-	Node  uint64
-	Seq   uint64
-	Stamp Stamp
-	TTL   int64 // nanoseconds; 0: for ever
-	Keep  int64 // nanoseconds; see gossippb.Info
-	State State
-	Again bool // the origin had written the key before
-	Tag   int32
-}
-
-// Key returns the key, which shares the memory of the Body.
-func (b *Body) Key() string { return b.bytes[b.key:b.split] }
-
-// KeyHash returns [HashKey] of the key.
-func (b *Body) KeyHash() uint64 { return b.hash }
-
-// Value returns the value, which shares the memory of the Body.
-func (b *Body) Value() string { return b.bytes[b.value:b.valueEnd] }
-
 // Info is a Body with what a frame says of it.
 type Info struct {
 	Body
@@ -151,6 +122,10 @@ func (i *Info) Claim() (r Range, ok bool) {
 }
 
 // Frame is a decoded Request or Response. Its slices belong to it; strings do not alias the decoded bytes.
+//
+// A new field of one of its parts needs a number in gossip.proto and tags.go, and code in append.go and
+// parts.go. Package core writes it in write_frame.go and reads it in read_frame.go; what a link has to remember
+// of a Hello, link.introduce copies. Earlier releases do not send it.
 type Frame struct {
 	NodeID   uint64
 	Addr     Addr

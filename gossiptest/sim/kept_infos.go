@@ -11,7 +11,8 @@ import (
 )
 
 // disk holds the infos that a node keeps while it is down, by key, as their writers made them: see
-// [Options.KeepInfos].
+// [Options.KeepInfos]. It is a copy made at a crash, so it has no writes that could fail: faults of stores
+// are in internal/simhost.
 type disk map[string]*core.Record
 
 // uptimeKey is the key by which a node finds out how long the others ran without it.
