@@ -4,8 +4,8 @@ go 1.26.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work replaces them by the modules of that clone.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261223100016-942f5b5c5a2e
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261223100144-0a9eacd7c9ad
+	github.com/grapevine-go/grapevine v0.0.0-20261225183508-5c6839062aff
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261225183509-de632ebda8bc
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
