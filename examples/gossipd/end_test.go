@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -16,22 +17,25 @@ import (
 // has the value.
 func TestStopKeepsWrites(t *testing.T) {
 	t.Parallel()
-	for signal, want := range map[syscall.Signal]int{syscall.SIGTERM: 0, syscall.SIGINT: 0, syscall.SIGHUP: 129} {
-		t.Run(signal.String(), func(t *testing.T) {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // or, under nohup, the nodes would inherit that it is ignored
+	t.Cleanup(func() { signal.Stop(hangups) })
+	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 0, syscall.SIGINT: 0, syscall.SIGHUP: 129} {
+		t.Run(sig.String(), func(t *testing.T) {
 			t.Parallel()
 			p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0",
 				"--store="+t.TempDir(), "--keep=config:")
 			p.start()
 			p.want("", "put", "config:color", "red")
-			p.cmd.Process.Signal(signal) // shells send SIGHUP more than once, and timeout any
-			if code := p.end(signal); code != want {
+			p.cmd.Process.Signal(sig) // shells send SIGHUP more than once, and timeout any
+			if code := p.end(sig); code != want {
 				t.Errorf("exit status %d, want %d", code, want)
 			}
-			if why := "why=SIGHUP"; strings.Contains(p.logs.text.String(), why) != (signal == syscall.SIGHUP) {
-				t.Errorf("after %v, the log is %q, want %s in it for SIGHUP only", signal, &p.logs.text, why)
+			if why := "why=SIGHUP"; strings.Contains(p.logs.text.String(), why) != (sig == syscall.SIGHUP) {
+				t.Errorf("after %v, the log is %q, want %s in it for SIGHUP only", sig, &p.logs.text, why)
 			}
 			p.start()
-			p.end(signal) // before it has written what is on its disk
+			p.end(sig) // before it has written what is on its disk
 			p.start()
 			p.want("red", "get", "config:color")
 		})
