@@ -434,7 +434,7 @@ type Value struct {
 	RawBytes      []byte                 `protobuf:"bytes,1,opt,name=raw_bytes,json=rawBytes,proto3" json:"raw_bytes,omitempty"` // what the application wrote
 	Checksum      *uint32                `protobuf:"fixed32,3,opt,name=checksum,proto3,oneof" json:"checksum,omitempty"`         // CRC-32 (IEEE) of the key, then raw_bytes
 	Timestamp     *Timestamp             `protobuf:"bytes,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`               // when the origin wrote it
-	Tag           int32                  `protobuf:"varint,5,opt,name=tag,proto3" json:"tag,omitempty"`                          // unused
+	Tag           int32                  `protobuf:"varint,5,opt,name=tag,proto3" json:"tag,omitempty"`                          // nodes pass it on, and neither set nor show it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,8 +497,8 @@ func (x *Value) GetTag() int32 {
 	return 0
 }
 
-// Info is one small fact. On a link its key is the key of the delta's map. Give a new field for text the type bytes:
-// checkText in codec.go does not check an Info for UTF-8, as it would have to for a string.
+// Info is one small fact. On a link its key is the key of the delta's map. It has no field of type string, so
+// checkText in codec.go does not check it for UTF-8.
 type Info struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`                                  // without raw_bytes if state is not LIVE

@@ -8,9 +8,8 @@ import (
 // Kind is a kind of fault.
 type Kind uint8
 
-// The kinds of a [Fault]. The comments say which fields a kind uses besides At and For. Kinds whose
-// comments name no Nodes affect the whole network, whatever Nodes has. Faults of resolvers and stores affect
-// Nodes, or all nodes if that is empty.
+// The kinds of a [Fault]. The comments say which fields a kind uses besides At and For. Loss, Burst,
+// Datagrams, Duplicate and Reorder affect all links, whatever Nodes has. All other kinds affect Nodes.
 const (
 	// Faults of the network.
 	Partition Kind = iota + 1 // Nodes are cut off from all others
@@ -42,8 +41,8 @@ const (
 	Duplicate // a share of Amount of all frames arrives twice
 	Reorder   // a share of Amount of all frames arrives one latency late, after later frames
 
-	// Faults of resolvers, and of the stores that Host.Store of package gossiptest returns. They do not reach
-	// the files in Host.Dir.
+	// Faults of resolvers and stores. An empty Nodes means all nodes. Only the hosts of gossiptest.Run have
+	// stores that can fail, those of Host.Store: the files in Host.Dir are not affected.
 	ResolverEmpty // resolvers return no addresses
 	ResolverStale // resolvers keep returning the addresses from before the fault
 	ResolverSlow  // resolvers take Amount seconds
@@ -75,6 +74,12 @@ type spec struct {
 
 const day = 24 * 60 * 60
 
+// specs has each kind. Its name is that of its constant, see ident, and its Amount is checked if max is not 0.
+// A new kind also needs:
+//
+//   - a case in generator.fault (chaos.go), which draws its Nodes and Amount;
+//   - its effect in internal/simhost: in store.go for stores and resolvers, otherwise in faults.go;
+//   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too.
 var specs = [...]spec{
 	Partition:     {name: "partition", nodes: true},
 	OneWay:        {name: "oneway", nodes: true, to: true},

@@ -12,7 +12,7 @@ import (
 //
 // A node does not know how much it still lacks, since marks number writes, not infos. For that, peers would have
 // to say in their Hello how many infos they hold (see wire.Frame), and the node would have to leave out of its
-// own count those from its disk.
+// own count those from its disk. For users it has caught up later than here: see joining.check in package gossip.
 //
 // Nodes that all start at once have nobody to catch up from. They know that as soon as each of them
 // has tried all addresses that its resolvers name. So while nobody is in sight who has caught up, and

@@ -8,9 +8,8 @@ import (
 )
 
 // A node that starts holds what its disk had, [Config].Stored, before it has a link. Its peers may have
-// the same, or newer infos, so it tells them nothing of it until it has caught up, or there is nobody who
-// has: then nobody answers, or all have just started. The node writes the infos that are not replaced by
-// then, as its own.
+// the same, or newer infos, so it tells them nothing of it until it has caught up. It stops waiting if nobody
+// answers, or if all nodes have just started. It then writes the infos that nobody has replaced, as its own.
 
 const (
 	// restoredAtOnce is how many stored infos a node writes between two pauses, and restorePause is how

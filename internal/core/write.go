@@ -40,7 +40,7 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 			keep = max(0, until-born)
 		}
 	}
-	if state == wire.Tombstone { // its ttl is for releases that do not go by their own TombstoneTTL
+	if state == wire.Tombstone { // earlier releases forget a tombstone when its ttl ends
 		if ttl == 0 {
 			ttl = c.cfg.Timers.TombstoneTTL
 		}
@@ -93,7 +93,7 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 	c.writeAs(k, cmd, state, age)
 }
 
-// takeIn stores an info that came over l, or has it pass if there is no room.
+// takeIn stores an info that came over l. If there is no room, it only forwards the info.
 //
 // A rule that refuses infos here has three traps:
 //
@@ -101,8 +101,9 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 //     same rule, the writer of the info too, or digests differ for ever. Otherwise the node has to remember
 //     what it lacks, as pass does.
 //   - A standin names a write without its info, and does not come here: see delta.
-//   - This node writes infos of others as its own: in revive, takeOver and writeAsOwn. Those from its disk no
-//     longer say who wrote them.
+//   - Stored infos do not come here either, and do not say who wrote them: those of the disk (restore), and all
+//     that the node held before a long absence (beginAnew). writeAsOwn writes them as infos of this
+//     node. revive does so with some infos of peers.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == keyClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {
@@ -168,7 +169,7 @@ func (c *Core) closer(k *store.Key, in *wire.Info, l *link) {
 	}
 }
 
-// pass has an info of a peer pass.
+// pass holds an info for which there is no room until the peers have it: see passing.go.
 func (c *Core) pass(in *wire.Info, rec *Record, o *origin, l *link) {
 	if in.Seq > o.Covered { // else it has come again, since there was room for others
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key()})

@@ -10,13 +10,14 @@ import (
 
 // Body is what of an info is the same on every node: immutable, and shared by the store, readers and frames.
 //
-// Nodes pass on fields that they do not know, up to [MaxExtra] bytes. A new field takes this way:
+// Nodes pass on fields that they do not know. A new field takes this way:
 //
-//   - Its bytes: Info in gossip.proto, tags.go, encode and Expired here, and info.go, which decodes it.
-//   - From the writer: in package gossip, Info and addOne, which makes a core.Command of it; in package core,
-//     writeAs makes the Body, and again makes a Command of a Body.
-//   - Whether a write changes anything: writeVersion in package core, and kindOf in package store, compare
-//     values only.
+//   - Its bytes: Info in gossip.proto, tags.go, info.go, which decodes it, and encode and Expired here. Encoded
+//     has to keep it, since infos go to the disk by that.
+//   - From the writer: in package gossip, Info, addOne, which makes a core.Command of it, and submit, which has
+//     to bound it (see [MaxExtra]). In package core, writeAs makes the Body, and again makes a Command of a Body.
+//   - Whether a write changes anything: writeVersion in package core, kindOf in package store, and gossip.View
+//     compare values only.
 //   - To the reader: in package gossip, makeInfo, and pendingWrite for a write that the loop has not seen.
 //   - Out of the process: infoAsJSON in package gossip, and the API and the backups of examples/gossipd.
 type Body struct {

@@ -91,8 +91,8 @@ const (
 	// MaxPlaces is the most places of a cursor.
 	MaxPlaces = 8
 
-	// MaxExtra is the most bytes of an info besides its key and value: for fields which this version does not
-	// know and passes on.
+	// MaxExtra is the most bytes of an info besides its key and value, those of unknown fields included. A
+	// frame with a larger info does not decode, so the writer has to bound each field.
 	MaxExtra = 4 << 10
 )
 
@@ -124,8 +124,9 @@ func (i *Info) Claim() (r Range, ok bool) {
 // Frame is a decoded Request or Response. Its slices belong to it; strings do not alias the decoded bytes.
 //
 // A new field of one of its parts needs a number in gossip.proto and tags.go, and code in append.go and
-// parts.go. Package core writes it in write_frame.go and reads it in read_frame.go; what a link has to remember
-// of a Hello, link.introduce copies. Earlier releases do not send it.
+// parts.go. Package core writes it in write_frame.go, and reads it in read_frame.go. It reads a Hello in
+// hello.go: the first one of a link by link.introduce, later ones in announced. Earlier releases do not send the
+// field.
 type Frame struct {
 	NodeID   uint64
 	Addr     Addr

@@ -20,7 +20,7 @@ import (
 // the address. Dial returns when the connection is up, and does not wait for the peer to accept the link: a
 // peer that refuses it, or has no gossip service, shows in the first Recv. Where nobody answers it gives up
 // after 20 seconds. What ctx carries, such as outgoing metadata, goes with the link; its end does not end the
-// link. The ctx of a gossip node carries no metadata: add headers for it by [Options].DialOptions.
+// link. A gossip node dials with the values of the ctx of its Run. For headers, see [Options].DialOptions.
 //
 // An error wraps ctx.Err() if ctx ended, transport.ErrClosed if t is closed, and else the status of gRPC:
 // UNAVAILABLE where nobody could be reached, or where TLS did not like who was. Beside the status it wraps

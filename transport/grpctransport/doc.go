@@ -61,9 +61,10 @@
 // # Headers
 //
 // To send a header on each link, such as a token, add an interceptor or per-call credentials to
-// Options.DialOptions. To check it, add interceptors to Options.ServerOptions, or to your own server. If they
+// Options.DialOptions. To check it, once all nodes send it, add interceptors to Options.ServerOptions. On a
+// server of your own, they also see your other services, and have to tell them apart by FullMethod. If they
 // return UNAUTHENTICATED or PERMISSION_DENIED, the node that has dialled reports transport.ErrUnauthorized.
-// The example of [Options] does both.
+// The example of [Options] sends a header and checks it.
 //
 // # An embedder's server
 //

@@ -41,8 +41,8 @@ func withTenant(tenant string) *grpctransport.Options {
 		return next(ctx, req)
 	}
 	return &grpctransport.Options{
-		DialOptions:   []grpc.DialOption{grpc.WithStreamInterceptor(send)},
-		ServerOptions: []grpc.ServerOption{grpc.StreamInterceptor(checkLink), grpc.UnaryInterceptor(checkCall)},
+		DialOptions:   []grpc.DialOption{grpc.WithChainStreamInterceptor(send)},
+		ServerOptions: []grpc.ServerOption{grpc.ChainStreamInterceptor(checkLink), grpc.ChainUnaryInterceptor(checkCall)},
 	}
 }
 

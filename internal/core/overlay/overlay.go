@@ -6,25 +6,29 @@
 // connected, and to some members drawn at random, chords, which keep it shallow. Where the round trips
 // to some peers are much longer than to others, near peers take the place of most far ones.
 //
+// Each file uses only this one, and those above it in this list:
+//
+//   - ring.go: the members in the order of the ring
+//   - peers.go: who is linked, and how far
+//   - ends.go: which links are too many (tooMany), or may end for another one
+//   - dials.go: dials under way, and what came of earlier ones
+//   - members.go: who there is
+//   - callers.go: who takes part without a link
+//   - admission.go: whether there is room for one more link, and which one may end for it (HasRoom)
+//   - round_trips.go: measures round trips to members, to replace far links; knows nothing of zones
+//   - seeds.go: looks up and probes seeds, to find parts of the network that have not met
+//   - join.go: the first link
+//   - answers.go: what follows from the answer to a dial
 //   - maintain.go: what is due; dials the links that are missing, to the successor (dialSuccessor) and for
 //     chords (dialChords)
-//   - answers.go: what follows from the answer to a dial
-//   - join.go: the first link
-//   - seeds.go: looks up and probes seeds, to find parts of the network that have not met
-//   - round_trips.go: measures round trips to members, to replace far links; knows nothing of zones
-//   - admission.go: whether there is room for one more link, and which one may end for it (HasRoom)
-//   - callers.go: who takes part without a link
-//   - members.go: who there is
-//   - dials.go: dials under way, and what came of earlier ones
-//   - ends.go: which links are too many (tooMany), or may end for another one
-//   - peers.go: who is linked, and how far
-//   - ring.go: the members in the order of the ring
 //
-// Each file uses only declarations of this one and of files further down the list.
+// The chords are the links that a node is free to choose. To prefer some members, such as those of its zone:
 //
-// The chords are the links that a node is free to choose. To prefer some members, for example those of a zone,
-// add what tells them apart to [Member], draw them more often in dialChords, and spare their links in needless
-// and replaceableFor. Either end may end a link, so both have to know what speaks for it.
+//   - Add what tells them apart to [Member]. memberChanged, in the core's changes.go, sees each descriptor, and
+//     would have to pass on that of the node itself, too.
+//   - Draw them more often in dialChords.
+//   - Have ends.go name other links where there are any. It must still name one if there are none, or the ring
+//     finds no room. Either end may end a link, so both have to know what speaks for it.
 //
 // The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An
 // Overlay ends no link itself: it names several that may end, and the owner ends the one that
