@@ -17,14 +17,18 @@ import (
 // GetInfo returns a copy of the value under key. The error wraps ErrNotFound if there is none, or
 // it was deleted or has expired. GetInfo never blocks, and works before, during and after Run.
 func (g *Gossip) GetInfo(key string) ([]byte, error) {
-	h, ok := g.look(key, g.now())
-	switch {
-	case !ok:
-		return nil, notFound(key)
-	case h.rec == nil:
-		return []byte(h.write.value), nil
+	// This is look, without the cost of copying a held.
+	if w, ok := g.commands.pendingUnder(key); ok {
+		if w.deleted {
+			return nil, notFound(key)
+		}
+		return []byte(w.value), nil
 	}
-	return []byte(h.rec.Value()), nil
+	rec := g.records.get(key)
+	if !isLive(rec, g.now().Mono) {
+		return nil, notFound(key)
+	}
+	return []byte(rec.Value()), nil
 }
 
 func (g *Gossip) info(key string) (Info, bool) {
