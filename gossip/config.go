@@ -135,9 +135,10 @@ type Limits struct {
 // A busy link sends a burst of two frames, then one every Pace, and two every Pace once the network has
 // settled. A node asks its resolvers for as long as it runs.
 //
-// Give all nodes the same TombstoneTTL. To raise it, restart them one by one: the new value counts for what is
-// deleted after the last restart. It is also the unit of [KeyNetworkUptime]. A node forgets the oldest
-// deletions early if it has more than 1.25 times Limits.Infos of them, or if it reaches Limits.Origins.
+// Give all nodes the same TombstoneTTL. To raise it, restart them one by one: you can rely on the new value
+// for what is deleted after the last restart. A node forgets the oldest deletions early if it has more than
+// 1.25 times Limits.Infos of them, or if it reaches Limits.Origins. [KeyNetworkUptime] counts in 24ths of
+// TombstoneTTL.
 type Timers struct {
 	Ping         time.Duration // between pings of an idle link; three without an answer end it; 0: 1 s
 	Advert       time.Duration // how long a small announcement waits for infos to go with; 0: 20 ms

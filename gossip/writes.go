@@ -185,8 +185,8 @@ func (g *Gossip) DeleteInfo(key string) error {
 	return nil
 }
 
-// submit checks a write, and queues it for the loop. Only here can a rule give AddInfo an error. The core may
-// refuse the write later, in writeFor, but readers of this node may have seen it by then.
+// submit checks a write, and queues it for the loop. AddInfo returns its error. The core may still refuse the
+// write, in writeFor, but readers of this node may have seen it by then.
 func (g *Gossip) submit(c *command) error {
 	if err := g.checkInfo(c.Key, len(c.Value)); err != nil {
 		return err

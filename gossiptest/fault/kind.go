@@ -74,10 +74,10 @@ type spec struct {
 
 const day = 24 * 60 * 60
 
-// specs has each kind. Its name is that of its constant, see ident, and its Amount is checked if max is not 0.
-// A new kind also needs:
+// specs has each kind. ident makes the name of the constant from name: StoreSlow from "store-slow". Check looks
+// at Amount if max is not 0. A new kind also needs:
 //
-//   - a case in generator.fault (chaos.go), which draws its Nodes and Amount;
+//   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
 //   - its effect in internal/simhost: in store.go for stores and resolvers, otherwise in faults.go;
 //   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too.
 var specs = [...]spec{

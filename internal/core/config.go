@@ -70,6 +70,6 @@ type Timers struct {
 	MaxSkew      int64 // stamps further ahead do not move the hybrid clock
 }
 
-// DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. The docs and the texts of
-// gossipd say "a day" for it. longLived in package store is another day, which must not change with it.
+// DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. Comments, docs and the texts of
+// gossipd name it, and times that follow from it. Do not change longLived of package store with it.
 const DefaultTombstoneTTL = 24 * 3600e9

@@ -61,8 +61,8 @@
 //   - uptime (uptime.go) counts for how long the network has run. By that, a node that returns finds out
 //     whether the others may have forgotten deletions.
 //   - ownInfos (own_infos.go) writes the descriptor, and others that the node keeps, again and again.
-//   - forgetter (forget_origins.go) frees what the node knows of origins that have ended. Deletions, package
-//     store forgets.
+//   - forgetter (forget_origins.go) frees what the node knows of origins that have ended. Package store
+//     forgets deletions.
 //   - passage (passing.go) has infos pass for which a full node has no room.
 //   - departure (departure.go) waits for peers before this node leaves or stops.
 //   - restorer (restorer.go) has what the node has left on disk.

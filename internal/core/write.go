@@ -28,8 +28,8 @@ func (c *Core) writeOwn(k OwnInfo) {
 }
 
 // writeAs writes the info or deletion of cmd with its Stamp, which has to be the newest of the key.
-// age is the age of the write. k is nil if there is nothing under the key. What is left of the info
-// later stays until what it replaces would have expired everywhere.
+// age is the age of the write. k is nil if there is nothing under the key. The write says how long the info that
+// it replaces may live elsewhere: earlier releases remember the key until then.
 func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) {
 	o, born, ttl := c.trees.self, c.now.Mono-age, cmd.TTL
 	keep := int64(0) // from born on
@@ -95,15 +95,19 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 
 // takeIn stores an info that came over l. If there is no room, it only forwards the info.
 //
-// A rule that refuses infos here has three traps:
+// A rule that refuses infos here has these traps:
 //
+//   - An info names its writer by ID only, and unsigned. The names that gossip.Admission checks are those of
+//     the peer that has brought it.
 //   - The frame's range covers a refused info, too, and the node passes that range on. So all nodes need the
 //     same rule, the writer of the info too, or digests differ for ever. Otherwise the node has to remember
 //     what it lacks, as pass does.
 //   - A standin names a write without its info, and does not come here: see delta.
 //   - Stored infos do not come here either, and do not say who wrote them: those of the disk (restore), and all
-//     that the node held before a long absence (beginAnew). writeAsOwn writes them as infos of this
-//     node. revive does so with some infos of peers.
+//     that the node held before a long absence (beginAnew).
+//   - Writes of this node go through writeAs: those of the application (writeFor), stored infos (writeAsOwn),
+//     some infos of peers (revive), and its own ones under a new ID (takeOver). To give the application an
+//     error, also check in submit of package gossip.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == keyClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {

@@ -12,12 +12,12 @@ import (
 //
 // Nodes pass on fields that they do not know. A new field takes this way:
 //
-//   - Its bytes: Info in gossip.proto, tags.go, info.go, which decodes it, and encode and Expired here. Encoded
-//     has to keep it, since infos go to the disk by that.
+//   - Its bytes: Info in gossip.proto, tags.go, info.go, which decodes it, and encode and Expired here.
+//   - To the disk: the same bytes, but toStore in gossip/infochunk.go encodes restored infos anew, by Encoded.
 //   - From the writer: in package gossip, Info, addOne, which makes a core.Command of it, and submit, which has
 //     to bound it (see [MaxExtra]). In package core, writeAs makes the Body, and again makes a Command of a Body.
-//   - Whether a write changes anything: writeVersion in package core, kindOf in package store, and gossip.View
-//     compare values only.
+//   - Where infos are compared: writeVersion in package core, kindOf in package store, and gossip.View look at
+//     the value, and would have to look at the field, too. View.replace would have to keep it.
 //   - To the reader: in package gossip, makeInfo, and pendingWrite for a write that the loop has not seen.
 //   - Out of the process: infoAsJSON in package gossip, and the API and the backups of examples/gossipd.
 type Body struct {
@@ -35,8 +35,8 @@ type Body struct {
 	TTL   int64 // nanoseconds; 0: for ever
 	Keep  int64 // nanoseconds; see gossippb.Info
 	State State
-	Again bool // the origin had written the key before
-	Tag   int32
+	Again bool  // the origin had written the key before
+	Tag   int32 // passed on; nodes neither set nor show it
 }
 
 // Key returns the key, which shares the memory of the Body.

@@ -37,7 +37,7 @@ const (
 )
 
 // Why a link is refused or ended. A new reason also needs a value in gossip.proto, an error in
-// gossip (errors.go) and a counter in gossip.Stats.
+// gossip/errors.go, and a counter in gossip/stats.go, which gossip/metrics and gossip/inspect show.
 const (
 	NoRefusal Refusal = iota
 	Busy

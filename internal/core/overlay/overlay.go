@@ -8,11 +8,12 @@
 //
 // Each file uses only this one, and those above it in this list:
 //
+//   - member.go: what is known of a member
 //   - ring.go: the members in the order of the ring
 //   - peers.go: who is linked, and how far
 //   - ends.go: which links are too many (tooMany), or may end for another one
 //   - dials.go: dials under way, and what came of earlier ones
-//   - members.go: who there is
+//   - updates.go: notes members that come, change and go
 //   - callers.go: who takes part without a link
 //   - admission.go: whether there is room for one more link, and which one may end for it (HasRoom)
 //   - round_trips.go: measures round trips to members, to replace far links; knows nothing of zones
@@ -26,9 +27,9 @@
 //
 //   - Add what tells them apart to [Member]. memberChanged, in the core's changes.go, sees each descriptor, and
 //     would have to pass on that of the node itself, too.
-//   - Draw them more often in dialChords.
-//   - Have ends.go name other links where there are any. It must still name one if there are none, or the ring
-//     finds no room. Either end may end a link, so both have to know what speaks for it.
+//   - Draw them more often in dialChords, and have HasRoom make room for them, as it does for near ones.
+//   - In ends.go, offer their links last, but do offer them: otherwise the ring may find no room. Either end
+//     may end a link, so both have to know what speaks for it.
 //
 // The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An
 // Overlay ends no link itself: it names several that may end, and the owner ends the one that

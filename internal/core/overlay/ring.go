@@ -5,29 +5,7 @@ import (
 	"iter"
 	"slices"
 	"sort"
-
-	"github.com/grapevine-go/grapevine/internal/wire"
 )
-
-// Member is a node that gossips its descriptor.
-type Member struct {
-	Node        uint64
-	Addr        wire.Addr
-	Incarnation uint64
-	IsSuspected bool // somebody has suspected it in this life
-	IsLost      bool // somebody suspects the descriptor that stands
-}
-
-// member is a Member in its place.
-type member struct {
-	Member
-	pos    uint64 // in the ring
-	since  int64  // time at which it became known
-	turned int64  // time at which it became lost, or was found again, last; 0: it never was lost
-	shared bool   // it belongs to a Base: see ring.edit
-}
-
-func position(node uint64) uint64 { return wire.Hash(node) }
 
 // Base is the members that overlays can begin with. Nobody changes it, and any number of overlays
 // share it.
