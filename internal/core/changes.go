@@ -19,7 +19,7 @@ const expiredAtOnce = 2048
 // expire expires the infos whose time has come, and handles the changes. Some may be left. So code that
 // changes a key calls current first, code that reads one uses liveInfo, and frames get their infos by bodyOf.
 func (c *Core) expire() {
-	for ; c.expired < expiredAtOnce; c.expired++ {
+	for ; c.expired < expiredAtOnce && c.store.FirstExpiry() <= c.now.Mono; c.expired++ {
 		ch, old, ok := c.store.Expire(c.now.Mono)
 		if !ok {
 			return

@@ -44,8 +44,10 @@ func (p *passage) due() {
 		}
 		gone++
 	}
-	clear(p.infos[:gone])
-	p.infos = p.infos[gone:]
+	if gone > 0 {
+		clear(p.infos[:gone])
+		p.infos = p.infos[gone:]
+	}
 	if !p.store.LacksAny() {
 		if len(p.infos) == 0 {
 			p.pause, p.asked = 0, nil

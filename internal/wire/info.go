@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"cmp"
 	"fmt"
 	"hash/crc32"
 	"math/bits"
@@ -200,7 +199,10 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 			return fmt.Errorf("%w: %08x, not %08x", ErrChecksum, f.checksum, sum)
 		}
 	}
-	return cmp.Or(possible(info.Seq), inRange("state", info.State, Expired))
+	if err := possible(info.Seq); err != nil {
+		return err
+	}
+	return inRange("state", info.State, Expired)
 }
 
 // cut makes the string of a Body, and notes where key and value stand in it.
