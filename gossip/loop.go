@@ -9,8 +9,8 @@
 //     barred.go), reads what the loop has published (infos.go, descriptors.go), and waits for it (waits.go).
 //     link_io.go has the goroutines of links.
 //   - The parts of the loop, which share env.go: persist.go, peers.go, attempts.go, resolve.go, links.go,
-//     infochunk.go, infostore.go, stored_infos.go, restore.go, joining.go, members.go, identity.go,
-//     core_events.go.
+//     infochunk.go, infostore.go, stored_infos.go, restore.go, isolation.go, joining.go, members.go,
+//     identity.go, core_events.go.
 //   - Changes for the application: event.go, watch_queue.go, watch.go, sysconfig.go, typed.go, view.go,
 //     subscriptions.go.
 //   - For operators: infos_json.go, status.go.
