@@ -79,7 +79,8 @@ const day = 24 * 60 * 60
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
 //   - its effect in internal/simhost: in store.go for stores and resolvers, otherwise in faults.go;
-//   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too.
+//   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too;
+//   - a sentence for reports, in gossiptest/run_operations.go, and a row in the tests that list all kinds.
 var specs = [...]spec{
 	Partition:     {name: "partition", nodes: true},
 	OneWay:        {name: "oneway", nodes: true, to: true},

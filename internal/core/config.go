@@ -70,6 +70,7 @@ type Timers struct {
 	MaxSkew      int64 // stamps further ahead do not move the hybrid clock
 }
 
-// DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. Comments, docs and the texts of
-// gossipd name it, and times that follow from it. Do not change longLived of package store with it.
+// DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. To find where texts spell
+// it out, search for "a day", "24 h", "24h" and "22 hours". Those about lasting infos mean longLived of package
+// store, which must stay as it is.
 const DefaultTombstoneTTL = 24 * 3600e9

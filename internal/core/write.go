@@ -100,11 +100,11 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 //   - An info names its writer by ID only, and unsigned. The names that gossip.Admission checks are those of
 //     the peer that has brought it.
 //   - The frame's range covers a refused info, too, and the node passes that range on. So all nodes need the
-//     same rule, the writer of the info too, or digests differ for ever. Otherwise the node has to remember
+//     same rule, which earlier releases lack, or digests differ for ever. Otherwise the node has to remember
 //     what it lacks, as pass does.
 //   - A standin names a write without its info, and does not come here: see delta.
-//   - Stored infos do not come here either, and do not say who wrote them: those of the disk (restore), and all
-//     that the node held before a long absence (beginAnew).
+//   - Stored infos do not come here either, and the core has them without their writers: those of the disk
+//     (restore), and all that the node held before a long absence (beginAnew).
 //   - Writes of this node go through writeAs: those of the application (writeFor), stored infos (writeAsOwn),
 //     some infos of peers (revive), and its own ones under a new ID (takeOver). To give the application an
 //     error, also check in submit of package gossip.

@@ -19,8 +19,8 @@ import (
 // Where to has a ServerName, TLS verifies that and the server is asked for it, while the connection goes to
 // the address. Dial returns when the connection is up, and does not wait for the peer to accept the link: a
 // peer that refuses it, or has no gossip service, shows in the first Recv. Where nobody answers it gives up
-// after 20 seconds. What ctx carries, such as outgoing metadata, goes with the link; its end does not end the
-// link. A gossip node dials with the values of the ctx of its Run. For headers, see [Options].DialOptions.
+// after 20 seconds. What ctx carries, such as outgoing metadata, goes with the link, which outlives ctx.
+// A gossip node dials with the values of the ctx of its Run. For headers, see [Options].DialOptions.
 //
 // An error wraps ctx.Err() if ctx ended, transport.ErrClosed if t is closed, and else the status of gRPC:
 // UNAVAILABLE where nobody could be reached, or where TLS did not like who was. Beside the status it wraps

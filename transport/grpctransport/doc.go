@@ -87,7 +87,7 @@
 // # Other clients and servers
 //
 // Any generated client can call Connect, send Requests and receive Responses,
-// and any generated server can be dialled. A client gets its header at once.
+// and any generated server can be dialled. A client gets the response header at once.
 // When it closes its half of the stream the link ends. The status it gets is
 //
 //   - OK when this node closed the link;

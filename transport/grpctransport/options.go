@@ -76,7 +76,7 @@ type Options struct {
 	// codec, the message limit and the time for handshakes, which come last. Set ServerCredentials rather
 	// than grpc.Creds: with that, nothing limits clients that say nothing, and they may delay Close by 20
 	// seconds. To check what peers send along, such as a header, set interceptors for both streams and
-	// calls: the call Gossip becomes a link, too.
+	// calls: a call of the RPC Gossip becomes a link, too.
 	ServerOptions []grpc.ServerOption
 
 	// Listener is where the own server accepts connections, in place of an address, which must be "" then. It

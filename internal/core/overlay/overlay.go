@@ -23,18 +23,18 @@
 //   - maintain.go: what is due; dials the links that are missing, to the successor (dialSuccessor) and for
 //     chords (dialChords)
 //
-// The chords are the links that a node is free to choose. To prefer some members, such as those of its zone:
+// The chords are the links that a node is free to choose. Today only round trips count for that: a [Member] has
+// no zone, and the overlay knows nothing of its own node but ID and address. These places decide:
 //
-//   - Add what tells them apart to [Member]. memberChanged, in the core's changes.go, sees each descriptor, and
-//     would have to pass on that of the node itself, too.
-//   - Draw them more often in dialChords, and have HasRoom make room for them, as it does for near ones.
-//   - In ends.go, offer their links last, but do offer them: otherwise the ring may find no room. Either end
-//     may end a link, so both have to know what speaks for it.
+//   - whom to dial: dialChords draws members at random.
+//   - whom to admit: HasRoom, which may not know the descriptor of the peer yet.
+//   - which links may end: ends.go names candidates, in no order. It must name some, or the ring finds no room.
+//   - which of these ends: the one that carries least, by fewest in the core's dial.go. Either end may end a
+//     link, so a link that one end prefers lasts only if the other one does, too.
+//   - which links carry updates: the trees of the core choose that by themselves (near_parents.go).
 //
-// The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An
-// Overlay ends no link itself: it names several that may end, and the owner ends the one that
-// carries least (fewest, in the core's dial.go). Times are nanoseconds on the node's monotonic clock, [Never]
-// for one that does not come.
+// The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An Overlay
+// ends no link itself. Times are nanoseconds on the node's monotonic clock, [Never] for one that does not come.
 package overlay
 
 import (
