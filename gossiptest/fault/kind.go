@@ -41,8 +41,8 @@ const (
 	Duplicate // a share of Amount of all frames arrives twice
 	Reorder   // a share of Amount of all frames arrives one latency late, after later frames
 
-	// Faults of resolvers and stores. An empty Nodes means all nodes. Only the hosts of gossiptest.Run have
-	// stores that can fail, those of Host.Store: the files in Host.Dir are not affected.
+	// Faults of resolvers and stores. An empty Nodes means all nodes. Only gossiptest.Run takes these. They
+	// affect Host.Store, and not the files in Host.Dir. Outside of a run, have a gossipfake.Store fail.
 	ResolverEmpty // resolvers return no addresses
 	ResolverStale // resolvers keep returning the addresses from before the fault
 	ResolverSlow  // resolvers take Amount seconds
@@ -74,13 +74,13 @@ type spec struct {
 
 const day = 24 * 60 * 60
 
-// specs has each kind. ident makes the name of the constant from name: StoreSlow from "store-slow". Check looks
-// at Amount if max is not 0. A new kind also needs:
+// specs has a row for each kind. Its name follows from that of the constant: "store-slow" for StoreSlow. Check
+// looks at Amount if max is not 0. A new kind also needs:
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
 //   - its effect in internal/simhost: in store.go for stores and resolvers, otherwise in faults.go;
 //   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too;
-//   - a sentence for reports, in gossiptest/run_operations.go, and a row in the tests that list all kinds.
+//   - a row in each test that lists all kinds: these fail until it has one.
 var specs = [...]spec{
 	Partition:     {name: "partition", nodes: true},
 	OneWay:        {name: "oneway", nodes: true, to: true},

@@ -70,7 +70,7 @@ type Timers struct {
 	MaxSkew      int64 // stamps further ahead do not move the hybrid clock
 }
 
-// DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. To find where texts spell
-// it out, search for "a day", "24 h", "24h" and "22 hours". Those about lasting infos mean longLived of package
-// store, which must stay as it is.
+// DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. Many texts and tests
+// spell it out, as a day or 24 hours, and docs/guide/state.md has times that follow from it. The constant
+// longLived of package store is a day, too, and must stay one.
 const DefaultTombstoneTTL = 24 * 3600e9

@@ -24,7 +24,7 @@
 //   - A node covers an origin up to a number if it holds each write up to that number, or a newer
 //     info of the same key.
 //   - A frame claims a range of writes once it has all their infos. Its receiver then covers that
-//     range.
+//     range. A standin in a frame names a write of the range that another origin has replaced.
 //   - In the tree of an origin, the parent pushes infos to this node. An alternate is a peer that
 //     has advertised the same infos, and takes the place of a parent that is lost.
 //   - In a unary exchange, a caller that has no link sends one request and gets one answer.
@@ -66,8 +66,8 @@
 //   - passage (passing.go) has infos pass for which a full node has no room.
 //   - departure (departure.go) waits for peers before this node leaves or stops.
 //   - restorer (restorer.go) has what the node has left on disk.
-//   - writer writes frames (frame.go): what is queued for a link (write_infos.go, write_frame.go), and
-//     the answers to unary exchanges (answer.go).
+//   - writer (writer.go) has the size and the pace of frames. It writes infos (write_infos.go), the Hello and
+//     all other sections (write_frame.go), and the answers to unary exchanges (answer.go).
 //
 // Core (core.go) joins the parts, and has what concerns several of them:
 //

@@ -41,7 +41,7 @@ func (c *Core) Links() []LinkInfo {
 func (c *Core) Grafts() uint64 { return c.trees.asked }
 
 // CaughtUp reports whether the node holds what its network held when it joined. That stays so until
-// the node begins anew after a long absence.
+// the node begins anew after a long absence. Status.CaughtUp of package gossip stays true then.
 func (c *Core) CaughtUp() bool { return c.caughtUp }
 
 // Alone reports whether nobody answers this node: it has no link, and has tried each address that the

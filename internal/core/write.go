@@ -99,15 +99,15 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 //
 //   - An info names its writer by ID only, and unsigned. The names that gossip.Admission checks are those of
 //     the peer that has brought it.
-//   - The frame's range covers a refused info, too, and the node passes that range on. So all nodes need the
-//     same rule, which earlier releases lack, or digests differ for ever. Otherwise the node has to remember
-//     what it lacks, as pass does.
-//   - A standin names a write without its info, and does not come here: see delta.
+//   - The frame's range covers a refused info, too, and the node passes that range on. If only some nodes
+//     refuse the info, as beside earlier releases, digests differ for ever. Core.pass avoids that: it remembers
+//     what the node lacks.
+//   - Standins do not come here: see Core.delta.
 //   - Stored infos do not come here either, and the core has them without their writers: those of the disk
-//     (restore), and all that the node held before a long absence (beginAnew).
-//   - Writes of this node go through writeAs: those of the application (writeFor), stored infos (writeAsOwn),
-//     some infos of peers (revive), and its own ones under a new ID (takeOver). To give the application an
-//     error, also check in submit of package gossip.
+//     (Core.restore), and all that the node held before a long absence (Core.beginAnew).
+//   - All writes of this node go through writeAs. Some repeat infos of others, or of a former ID: writeAsOwn,
+//     revive and takeOver. To give the application an error, also check in submit of package gossip.
+//   - A new reason for a refusal needs an error: see wire.Refusal.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == keyClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {

@@ -12,10 +12,12 @@ import (
 //
 // Nodes pass on fields that they do not know. A new field takes this way:
 //
-//   - Its bytes: Info in gossip.proto, tags.go, info.go, which decodes it, and encode and Expired here.
+//   - Its bytes: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.encode and
+//     Body.Expired.
 //   - To the disk: mostly the same bytes. toStore in gossip/infochunk.go encodes some infos anew, by Encoded.
 //   - From the writer: in package gossip, Info, addOne, which makes a core.Command of it, and submit, which has
-//     to bound it (see [MaxExtra]). In package core, writeAs makes the Body, and the function again copies it.
+//     to bound it (see [MaxExtra]). In package core, write.go makes the Body (writeAs), and a Command of a
+//     Body that is to be written once more.
 //   - Where infos are compared: writeVersion in package core, kindOf in package store, and gossip.View look at
 //     the value, and would have to look at the field, too. View.replace would have to keep it.
 //   - To the reader: in package gossip, makeInfo, and pendingWrite for a write that the loop has not seen.

@@ -124,9 +124,9 @@ func (i *Info) Claim() (r Range, ok bool) {
 // Frame is a decoded Request or Response. Its slices belong to it; strings do not alias the decoded bytes.
 //
 // A new field of one of its parts needs a number in gossip.proto and tags.go, and code in append.go and
-// parts.go. Package core writes it in write_frame.go, and reads it in read_frame.go. It reads a Hello in
-// hello.go: the first one of a link by link.introduce, later ones in announced. Earlier releases do not send the
-// field.
+// parts.go. Package core writes it in write_frame.go, and reads it in read_frame.go. Of a Hello,
+// link.introduce (link.go) reads the first one of a link, and announced (hello.go) later ones. Earlier releases
+// do not send the field.
 type Frame struct {
 	NodeID   uint64
 	Addr     Addr

@@ -26,11 +26,13 @@
 // The chords are the links that a node is free to choose. Today only round trips count for that: a [Member] has
 // no zone, and the overlay knows nothing of its own node but ID and address. These places decide:
 //
-//   - whom to dial: dialChords draws members at random.
+//   - whom to dial: dialChords draws members at random, or takes near ones from round_trips.go.
 //   - whom to admit: HasRoom, which may not know the descriptor of the peer yet.
-//   - which links may end: ends.go names candidates, in no order. It must name some, or the ring finds no room.
-//   - which of these ends: the one that carries least, by fewest in the core's dial.go. Either end may end a
-//     link, so a link that one end prefers lasts only if the other one does, too.
+//   - which links may end: ends.go names candidates. Without any, a node that has no free place refuses even
+//     links of the ring.
+//   - which of these ends: fewest, in the core's dial.go, takes the one that carries least. Only where a near
+//     link replaces a far one, tooFar names that. Either end may end a link, so a link that one end prefers
+//     lasts only if the other one prefers it, too.
 //   - which links carry updates: the trees of the core choose that by themselves (near_parents.go).
 //
 // The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An Overlay
