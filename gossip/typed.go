@@ -185,10 +185,13 @@ func (k Key[T]) Delete(g *Gossip) error {
 	return g.DeleteInfo(k.name)
 }
 
-// SetAll writes any number of values of the family of k, as [Gossip.AddInfos] does: each under the
-// key that [Key.For] makes of its suffix, with its Value, Stamp and TTL. So values may come from
-// [Key.All]. SetAll refuses a value whose Err is set. The error is as that of AddInfos, and may wrap an
-// [*EncodeError] or the Err of the first refused value.
+// SetAll writes any number of values of the family of k, as [Gossip.AddInfos] does: each under the key that
+// [Key.For] makes of its suffix, with its Value, Stamp and TTL. So values may come from [Key.All]. If you
+// change such a value, clear its Stamp, or it may lose to the old one. The TTL of k does not count: a value
+// without one lives for ever.
+//
+// SetAll refuses a value whose Err is set. The error is as that of AddInfos, and may wrap an [*EncodeError]
+// or the Err of the first refused value.
 func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, KeyInfo[T]]) error {
 	b := new(bulk)
 	for suffix, v := range values {

@@ -48,12 +48,12 @@ const (
 	ResolverSlow  // resolvers take Amount seconds
 	ResolverError // resolvers return errors
 	ResolverFlap  // resolvers return no addresses for Every, the right ones for Every, none again, and so on
-	StoreError    // stores return errors
+	StoreError    // stores return errors; a gossip node that starts meanwhile ends with that error
 	StoreSlow     // store operations take Amount seconds
 	StoreTorn     // a crash during a write leaves only the first half of the value
 	StoreLost     // a crash undoes everything that the store has confirmed since the start of the fault
 
-	// Kinds of later releases. A new one goes to the end, since each keeps its number.
+	// A new kind goes to the end, whatever its group, since each keeps its number.
 
 	// the processors of Nodes are busy with other programs: each event at a node, such as a frame, a timer of
 	// Host.Clock or the end of a call, takes Amount seconds, up to 1, and later ones wait, in order. To open

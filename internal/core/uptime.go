@@ -24,7 +24,7 @@ const (
 	maxParts = 1<<40 - 1
 )
 
-// UptimePart returns for how long the network has to run until the value grows, in nanoseconds.
+// UptimePart returns for how long the network has to run until the count grows by 1, in nanoseconds.
 func UptimePart(t *Timers) int64 { return max(t.TombstoneTTL/UptimeParts, t.Ping) }
 
 // ran is what the info says.

@@ -12,12 +12,12 @@ import (
 //
 // Nodes pass on fields that they do not know. A new field takes this way:
 //
-//   - Its bytes: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.encode and
-//     Body.Expired.
-//   - To the disk: mostly the same bytes. toStore in gossip/infochunk.go encodes some infos anew, by Encoded.
+//   - Its bytes: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.cut,
+//     Body.encode and Body.Expired.
+//   - To the disk: the same bytes, as long as Body.Encoded keeps the field.
 //   - From the writer: in package gossip, Info, addOne, which makes a core.Command of it, and submit, which has
-//     to bound it (see [MaxExtra]). In package core, write.go makes the Body (writeAs), and a Command of a
-//     Body that is to be written once more.
+//     to bound it (see [MaxExtra]). In package core, the functions "writeAs" and "again" copy between
+//     Command and Body.
 //   - Where infos are compared: writeVersion in package core, kindOf in package store, and gossip.View look at
 //     the value, and would have to look at the field, too. View.replace would have to keep it.
 //   - To the reader: in package gossip, makeInfo, and pendingWrite for a write that the loop has not seen.

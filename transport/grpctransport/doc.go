@@ -64,7 +64,11 @@
 // Options.DialOptions. To check it, once all nodes send it, add interceptors to Options.ServerOptions. On a
 // server of your own, they also see your other services, and have to tell them apart by FullMethod. If they
 // return UNAUTHENTICATED or PERMISSION_DENIED, the node that has dialled reports transport.ErrUnauthorized.
-// The example of [Options] sends a header and checks it.
+// The refusing node sees nothing of that link, so have the interceptor log it. example_headers_test.go has
+// the code.
+//
+// A header does not keep strangers out: a node sends it to every address that it dials, and links to whoever
+// answers there. For that, use TLS.
 //
 // # An embedder's server
 //
