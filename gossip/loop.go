@@ -6,7 +6,7 @@
 //     observer.go, admission.go, config.go, link.go, log_event.go, and inbox.go, which has what others ask of
 //     the loop.
 //   - A node as others see it, gossip.go. It hands calls to the loop (enqueue.go, writes.go, exchange.go,
-//     barred.go), reads what the loop has published (infos.go, descriptors.go), and waits for it (waits.go).
+//     barred.go), reads what the loop has published (reads.go, descriptors.go), and waits for it (waits.go).
 //     link_io.go has the goroutines of links.
 //   - The parts of the loop, which share env.go: persist.go, peers.go, attempts.go, resolve.go, links.go,
 //     infochunk.go, infostore.go, stored_infos.go, restore.go, isolation.go, joining.go, members.go,

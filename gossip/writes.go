@@ -48,7 +48,7 @@ func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	return nil
 }
 
-// submitVersion submits c with the stamp of a version. There is room for later ones.
+// submitVersion submits c with the stamp of a version, which must leave room for later stamps.
 func (g *Gossip) submitVersion(c *command, at time.Time, logical int32) error {
 	if at.Unix() <= 0 || at.Unix() >= math.MaxInt64/int64(time.Second) {
 		return fmt.Errorf("%w: a version has to be between 1970 and 2262", ErrConfig)
@@ -175,9 +175,9 @@ func (g *Gossip) AddInfoProto(key string, msg proto.Message, ttl time.Duration) 
 	return g.AddInfo(key, val, ttl)
 }
 
-// DeleteInfo deletes the info under key on every node. No older write brings it back. The key need
-// not have an info: one may be on its way, so each call costs a write. Like AddInfo, DeleteInfo never
-// blocks, reads on this node see the result at once, and the errors are the same.
+// DeleteInfo deletes the info under key on every node. For Timers.TombstoneTTL, no older write brings it
+// back. The key need not have an info: one may be on its way, so each call costs a write. Like AddInfo,
+// DeleteInfo never blocks, reads on this node see the result at once, and the errors are the same.
 func (g *Gossip) DeleteInfo(key string) error {
 	if err := g.submit(&command{Command: core.Command{Op: core.OpDelete, Key: key}}); err != nil {
 		return fmt.Errorf("delete info %s: %w", quoted(key), err)

@@ -29,7 +29,7 @@ type identity struct {
 	inc       uint64 // its incarnation, 0 before InStart
 	durable   bool   // the incarnation is stored: frames may be sent
 	left      bool
-	caughtUp  bool   // see catchUp; true until the node begins anew, see beginAnew
+	caughtUp  bool   // see catchUp; once true, it stays so until Core.beginAnew
 	searched  bool   // somebody waits, and the node has tried each address that its resolvers name: see catchUp
 	restoring bool   // infos from its disk are still to be written, see restorer
 	renames   bool   // the node takes another ID in this step, see rename

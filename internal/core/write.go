@@ -28,8 +28,8 @@ func (c *Core) writeOwn(k OwnInfo) {
 }
 
 // writeAs writes the info or deletion of cmd with its Stamp, which has to be the newest of the key.
-// age is the age of the write. k is nil if there is nothing under the key. Keep says how long the info that
-// the write replaces may live elsewhere: earlier releases remember the key until then.
+// age is the age of the write. k is nil if there is nothing under the key. Body.Keep says how long the info
+// that the write replaces may live elsewhere: earlier releases remember the key until then.
 func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) {
 	o, born, ttl := c.trees.self, c.now.Mono-age, cmd.TTL
 	keep := int64(0) // from born on
@@ -100,12 +100,13 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 //   - An info names its writer by ID only, and unsigned. The names that gossip.Admission checks are those of
 //     the peer that has brought it.
 //   - The frame's range covers a refused info, too, and the node passes that range on. If only some nodes
-//     refuse the info, as beside earlier releases, digests differ for ever. Nothing mends that.
+//     refuse the info, as beside earlier releases, nodes differ for good, and their digests need not show it.
 //   - Writes that a frame names without their infos, its standins, do not come here: see Core.delta.
 //   - Stored infos do not come here either, and the core has them without their writers: those of the disk
 //     (Core.restore), and all that the node held before a long absence (Core.beginAnew).
-//   - Nor do writes of this node. writeFor refuses those of the application, and submit in package gossip does
-//     so with an error for the caller. writeAsOwn, revive and takeOver write infos of others, or of a former ID.
+//   - Writes of this node do not come here. Core.writeFor refuses those of the application, and submit in
+//     gossip/writes.go does so with an error for the caller. Core.writeAsOwn, Core.revive and Core.takeOver
+//     write infos of others, or of a former ID.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == keyClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {

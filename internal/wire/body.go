@@ -10,18 +10,19 @@ import (
 
 // Body is what of an info is the same on every node: immutable, and shared by the store, readers and frames.
 //
-// Nodes pass on fields that they do not know. A new field takes this way:
+// Nodes forward fields that they do not know, but drop them if they write the info again. A new field takes
+// this way:
 //
 //   - Its bytes: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.cut,
 //     Body.encode and Body.Expired.
 //   - To the disk: the same bytes, as long as Body.Encoded keeps the field.
-//   - From the writer: in package gossip, Info, addOne, which makes a core.Command of it, and submit, which has
-//     to bound it (see [MaxExtra]). In package core, the functions "writeAs" and "again" copy between
-//     Command and Body.
+//   - From the writer: gossip/info.go has Info. gossip/writes.go and typed.go make a core.Command of a write,
+//     and submit has to bound the field (see [MaxExtra]). In internal/core/write.go, the functions "writeAs" and
+//     "again" copy between Command and Body.
 //   - Where infos are compared: writeVersion in package core, kindOf in package store, and gossip.View look at
 //     the value, and would have to look at the field, too. View.replace would have to keep it.
-//   - To the reader: in package gossip, makeInfo, and pendingWrite for a write that the loop has not seen.
-//   - Out of the process: infoAsJSON in package gossip, and the API and the backups of examples/gossipd.
+//   - To the reader: gossip/reads.go makes an Info of a record, or of a pendingWrite (inbox.go).
+//   - Out of the process: gossip/infos_json.go, gossip/inspect, and the API and the backups of examples/gossipd.
 type Body struct {
 	bytes string // the map entry's key field, then the Info's stable fields, as they stand on the wire
 

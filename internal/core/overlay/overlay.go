@@ -30,7 +30,7 @@
 //   - whom to admit: HasRoom, which may not know the descriptor of the peer yet.
 //   - which links may end: ends.go names candidates. Without any, a node that has no free place refuses even
 //     links of the ring.
-//   - which of these ends: fewest, in the core's dial.go, takes the one that carries least. If a near link
+//   - which of these ends: Core.fewest, in the core's dial.go, takes the one that carries least. If a near link
 //     replaces a far one, tooFar chooses. Either end may end a link, so a link that one end prefers
 //     lasts only if the other one prefers it, too.
 //   - which links carry updates: the trees of the core, which also go by round trips (near_parents.go).

@@ -8,9 +8,9 @@ import (
 )
 
 // An info that has expired loses its value, and still keeps out older infos of its key for tombstoneTTL. What
-// is left is an expired record. A deletion is remembered for as long. Whoever was away for longer brings
-// nothing back. Where room is short, the oldest are forgotten early: above Store.MaxBuried, and by
-// ForgetDeletions, which the core calls to make room for origins.
+// is left is an expired record. A deletion is remembered for as long. The core's returning.go is about nodes
+// that were away for longer. Where room is short, the oldest are forgotten early: above Store.MaxBuried, and
+// by ForgetDeletions, which the core calls to make room for origins.
 //
 // As long as there are members of releases without this rule, see [Store.KeepAll], a key keeps out older
 // infos for as long as one that it has replaced may be alive anywhere.
