@@ -117,8 +117,8 @@ type Limits struct {
 	Key          int // bytes of a key; 0: 1 KiB
 	Value        int // bytes of a value; 0: 1 MiB
 	Frame        int // bytes of a frame, which has to hold the largest info; 0: 2 MiB
-	Infos        int // infos that the node holds, and a quarter more if peers write them; 0: 1 Mi
-	Origins      int // starts of nodes of which an info stands, or what is left of one; 0: 65,536
+	Infos        int // infos above which the node writes no new key; it takes a quarter more from peers; 0: 1 Mi
+	Origins      int // starts of nodes that have written a live or remembered info; 0: 65,536
 	Commands     int // calls like AddInfo that are queued for the node, before Run too; 0: 65,536
 	CommandBytes int // bytes of these calls; 0: 64 MiB
 }

@@ -129,7 +129,7 @@ func (g *Gossip) Connected() <-chan struct{} { return g.connected }
 // Explanation says where an info comes from, and how it reached this node.
 type Explanation struct {
 	Key  string // the key that was asked for
-	Info Info   // as [Gossip.GetInfo] has it, with origin, stamp and end of life
+	Info Info   // as [Gossip.Infos] has it, with origin, stamp and end of life
 	Name string // of the origin, the node Info.NodeID: see [Gossip.NodeName]
 
 	// Pending says that this node is still processing its own write of the info. The fields below

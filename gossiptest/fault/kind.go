@@ -53,13 +53,13 @@ const (
 	StoreTorn     // a crash during a write leaves only the first half of the value
 	StoreLost     // a crash undoes everything that the store has confirmed since the start of the fault
 
-	// A new kind goes to the end, whatever its group, since each keeps its number.
-
-	// the processors of Nodes are busy with other programs: each event at a node, such as a frame, a timer of
-	// Host.Clock or the end of a call, takes Amount seconds, up to 1, and later ones wait, in order. To open
-	// a link takes twelve times as long. The code between events takes no time, and timers of package time
-	// are on time
+	// A fault of nodes: the processors of Nodes are busy with other programs: each event at a node, such as a
+	// frame, a timer of Host.Clock or the end of a call, takes Amount seconds, up to 1, and later ones wait,
+	// in order. To open a link takes twelve times as long. The code between events takes no time, and timers
+	// of package time are on time
 	Overload
+
+	// Add a new kind here, whatever its group, since each keeps its number.
 )
 
 // spec defines which fields a kind requires, and the range of Amount.
@@ -74,7 +74,7 @@ type spec struct {
 
 const day = 24 * 60 * 60
 
-// specs has a row for each kind. Its name follows from that of the constant: "store-slow" for StoreSlow. Check
+// specs has a row for each kind. Its name has to match that of the constant: "store-slow" for StoreSlow. Check
 // looks at Amount if max is not 0. A new kind also needs:
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;

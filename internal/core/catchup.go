@@ -10,11 +10,11 @@ import (
 // has caught up itself: both show the same digest, or, where writers never rest, the peer has shown its marks
 // and this node covers them. Pings say how far the nearest node is that has caught up.
 //
-// A node does not know how much it still lacks, since a mark counts writes and not infos. For that, peers
-// would have to say in their Hello how many infos they hold (see wire.Frame), and the store would have to
-// count its infos without those from the disk. Users see that the node has caught up once its stored infos
-// are written, too: joining.check in package gossip publishes that. loop.step publishes numbers that change
-// with each info.
+// Users see that the node has caught up once its stored infos are written, too: joining.check in
+// gossip/joining.go publishes that.
+//
+// A node does not know how much it still lacks. A mark counts writes and not infos, no frame says how many infos
+// a peer holds (see wire.Frame), and the store counts infos from the disk among its own.
 //
 // Nodes that all start at once have nobody to catch up from. They know that as soon as each of them
 // has tried all addresses that its resolvers name. So while nobody is in sight who has caught up, and

@@ -16,9 +16,9 @@ import (
 //   - Its bytes: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.cut,
 //     Body.encode and Body.Expired.
 //   - To the disk: the same bytes, as long as Body.Encoded keeps the field.
-//   - From the writer: gossip/info.go has Info. gossip/writes.go and typed.go make a core.Command of a write,
-//     and submit has to bound the field (see [MaxExtra]). In internal/core/write.go, the functions "writeAs" and
-//     "again" copy between Command and Body.
+//   - From the writer: gossip/info.go has Info, and only AddInfos and Key.SetAll take one. In
+//     gossip/writes.go, newWrite makes the core.Command, and submit has to bound the field (see [MaxExtra]).
+//     In internal/core/write.go, the functions "writeAs" and "again" copy between Command and Body.
 //   - Where infos are compared: writeVersion in package core, kindOf in package store, and gossip.View look at
 //     the value, and would have to look at the field, too. View.replace would have to keep it.
 //   - To the reader: gossip/reads.go makes an Info of a record, or of a pendingWrite (inbox.go).

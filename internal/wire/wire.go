@@ -125,8 +125,8 @@ func (i *Info) Claim() (r Range, ok bool) {
 //
 // A new field of one of its parts needs a number in gossip.proto and tags.go, and code in append.go and
 // parts.go. Package core writes it in write_frame.go, and reads it in read_frame.go. Of a Hello,
-// link.introduce (link.go) reads the first one of a link, and Core.announced (hello.go) later ones. Earlier releases
-// do not send the field.
+// link.introduce (link.go) reads the first one of a link, and Core.announced (hello.go) later ones. Earlier
+// releases do not send the field.
 type Frame struct {
 	NodeID   uint64
 	Addr     Addr

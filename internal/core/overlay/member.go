@@ -2,8 +2,8 @@ package overlay
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// Member is a node that gossips its descriptor. SetMember takes a change of any field but IsSuspected and
-// IsLost for a new life of the node.
+// Member is a node that gossips its descriptor. SetMember treats a change of any field but IsSuspected
+// and IsLost as a new life of the node.
 type Member struct {
 	Node        uint64
 	Addr        wire.Addr
