@@ -90,8 +90,8 @@ func (c *coreEvents) handle(e core.Event) {
 			text: "cluster ID adopted"})
 	case core.InfoRefused:
 		stats.infosRefused.Add(1)
-		err := refusalErrors[e.Refusal]
-		if err == nil { // there is no room for another key
+		err := cmp.Or(refusalErrors[e.Refusal], errUnknown)
+		if e.Refusal == wire.Busy { // there is no room for another key
 			err = ErrLimit
 			stats.limitHits.Add(1)
 		}

@@ -41,8 +41,8 @@ const (
 	Duplicate // a share of Amount of all frames arrives twice
 	Reorder   // a share of Amount of all frames arrives one latency late, after later frames
 
-	// Faults of resolvers and stores. An empty Nodes means all nodes. Only gossiptest.Run takes these. They
-	// affect Host.Store, and not the files in Host.Dir. Outside of a run, have a gossipfake.Store fail.
+	// Faults of resolvers and stores. An empty Nodes means all nodes. Only gossiptest.Run takes these. The
+	// store is Host.Store, and not the files in Host.Dir. Outside of a run, have a gossipfake.Store fail.
 	ResolverEmpty // resolvers return no addresses
 	ResolverStale // resolvers keep returning the addresses from before the fault
 	ResolverSlow  // resolvers take Amount seconds
@@ -78,7 +78,8 @@ const day = 24 * 60 * 60
 // looks at Amount if max is not 0. A new kind also needs:
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
-//   - its effect in internal/simhost: in store.go for stores and resolvers, otherwise in faults.go;
+//   - its effect in internal/simhost: on a call of a store or resolver in store.go, at its start and end in
+//     faults.go;
 //   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too;
 //   - a row in each test that lists all kinds: these fail until it has one.
 var specs = [...]spec{

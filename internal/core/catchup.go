@@ -11,7 +11,7 @@ import (
 // and this node covers them. Pings say how far the nearest node is that has caught up.
 //
 // Users see that the node has caught up once its stored infos are written, too: joining.check in
-// gossip/joining.go publishes that.
+// gossip/joining.go publishes that, in a snapshot, which is not renewed as infos arrive.
 //
 // A node does not know how much it still lacks. A mark counts writes and not infos, no frame says how many infos
 // a peer holds (see wire.Frame), and the store counts infos from the disk among its own.
@@ -125,7 +125,7 @@ func (u *catchUp) due() {
 			u.pings.ask(l)
 			u.links.wake(l)
 		}
-		if l.coversMarks() {
+		if l.sight.coversMarks() {
 			l.heldAt, l.lacks, l.shownAt = now, nil, 0
 			if l.sight.hopsBehind == 0 {
 				u.caughtUp = true

@@ -147,7 +147,7 @@ type sight struct {
 	wantsMarks bool               // the next frame asks for them
 }
 
-// coversMarks reports whether this node covers all the marks that it has asked l for.
+// coversMarks reports whether this node covers all the marks that it has asked the peer for.
 func (s *sight) coversMarks() bool {
 	if s.shownAt == 0 {
 		return false

@@ -17,7 +17,7 @@ import (
 //     Body.encode and Body.Expired.
 //   - To the disk: the same bytes, as long as Body.Encoded keeps the field.
 //   - From the writer: gossip/info.go has Info, and only AddInfos and Key.SetAll take one. In
-//     gossip/writes.go, newWrite makes the core.Command, and submit has to bound the field (see [MaxExtra]).
+//     gossip/writes.go, addOne makes a core.Command of it, and submit has to bound the field (see [MaxExtra]).
 //     In internal/core/write.go, the functions "writeAs" and "again" copy between Command and Body.
 //   - Where infos are compared: writeVersion in package core, kindOf in package store, and gossip.View look at
 //     the value, and would have to look at the field, too. View.replace would have to keep it.

@@ -61,8 +61,8 @@
 // # Headers
 //
 // To send a header on each link, such as a token, add an interceptor or per-call credentials to
-// Options.DialOptions. To check it, once all nodes send it, add interceptors to Options.ServerOptions. On a
-// server of your own, they also see your other services, and have to tell them apart by FullMethod. If they
+// Options.DialOptions. To check it, once all nodes send it, add interceptors to Options.ServerOptions. On an
+// embedder's server, they also see your other services, and have to tell them apart by FullMethod. If they
 // return UNAUTHENTICATED or PERMISSION_DENIED, the node that has dialled reports transport.ErrUnauthorized.
 // The refusing node sees nothing of that link, so have the interceptor log it. example_headers_test.go has
 // the code.

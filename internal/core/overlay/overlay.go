@@ -6,7 +6,7 @@
 // connected, and to some members drawn at random, chords, which keep it shallow. Where the round trips
 // to some peers are much longer than to others, near peers take the place of most far ones.
 //
-// Each file uses only this one, and those above it in this list:
+// Each file uses only overlay.go, and the files above it in this list:
 //
 //   - member.go: what is known of a member
 //   - ring.go: the members in the order of the ring
@@ -24,7 +24,9 @@
 //     chords (dialChords)
 //
 // The chords are the links that a node is free to choose. Today only round trips count for that: a [Member] has
-// no zone, and the overlay knows nothing of its own node but ID and address. These places decide:
+// no zone. A zone is no setting either, but part of the Locality in a descriptor, which may change at any time.
+// The core reads those of other nodes in memberOf (keys.go), and gets that of its own node in setDescriptor
+// (describe.go). These places decide which links there are:
 //
 //   - whom to dial: dialChords draws members at random, or takes near ones from round_trips.go.
 //   - whom to admit: HasRoom, which may not know the descriptor of the peer yet.
@@ -33,7 +35,8 @@
 //   - which of these ends: Core.fewest, in the core's dial.go, takes the one that carries least. If a near link
 //     replaces a far one, tooFar chooses. Either end may end a link, so a link that one end prefers
 //     lasts only if the other one prefers it, too.
-//   - which links carry updates: the trees of the core, which also go by round trips (near_parents.go).
+//   - which links carry updates: the trees of the core, which also go by round trips: see who calls IsFar and
+//     IsApart.
 //
 // The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An Overlay
 // ends no link itself. Times are nanoseconds on the node's monotonic clock, [Never] for one that does not come.
