@@ -78,8 +78,8 @@ const day = 24 * 60 * 60
 // looks at Amount if max is not 0. A new kind also needs:
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
-//   - its effect in internal/simhost: on a call of a store or resolver in store.go, at its start and end in
-//     faults.go;
+//   - its effect in internal/simhost: in store.go if it changes what a call of a store or resolver does; in
+//     faults.go only if something has to happen as the fault begins or ends;
 //   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too;
 //   - a row in each test that lists all kinds: these fail until it has one.
 var specs = [...]spec{

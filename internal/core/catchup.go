@@ -14,7 +14,7 @@ import (
 // gossip/joining.go publishes that, in a snapshot, which is not renewed as infos arrive.
 //
 // A node does not know how much it still lacks. A mark counts writes and not infos, no frame says how many infos
-// a peer holds (see wire.Frame), and the store counts infos from the disk among its own.
+// a peer holds (see wire.Frame), and package store counts infos from the disk like all others.
 //
 // Nodes that all start at once have nobody to catch up from. They know that as soon as each of them
 // has tried all addresses that its resolvers name. So while nobody is in sight who has caught up, and

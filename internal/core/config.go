@@ -35,7 +35,7 @@ type OwnInfo struct {
 
 // Limits bound what a core holds.
 type Limits struct {
-	Infos   int // keys, expired records included, from which on this node writes no new one
+	Infos   int // keys, as Store.Filled counts them, at which this node writes no new one
 	Spare   int // more of them that it takes from peers: these may have written while they had room
 	Origins int // incarnations of nodes
 	Frame   int // bytes of a frame it makes, and takes

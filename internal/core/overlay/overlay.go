@@ -24,9 +24,9 @@
 //     chords (dialChords)
 //
 // The chords are the links that a node is free to choose. Today only round trips count for that: a [Member] has
-// no zone. A zone is no setting either, but part of the Locality in a descriptor, which may change at any time.
-// The core reads those of other nodes in memberOf (keys.go), and gets that of its own node in setDescriptor
-// (describe.go). These places decide which links there are:
+// no zone. Descriptors have a Locality, whose tiers may name one, and which may change at any time. The core
+// reads the descriptors of other nodes in memberOf (keys.go). It gets its own in setDescriptor (describe.go),
+// or, in simulations with a base, in resume (begin.go). These places decide which links there are:
 //
 //   - whom to dial: dialChords draws members at random, or takes near ones from round_trips.go.
 //   - whom to admit: HasRoom, which may not know the descriptor of the peer yet.
