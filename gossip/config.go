@@ -136,7 +136,7 @@ type Limits struct {
 // settled. A node asks its resolvers for as long as it runs.
 //
 // Give all nodes the same TombstoneTTL. To raise it, restart them one by one: you can rely on the new value
-// for what is deleted after the last restart. A node forgets the oldest deletions early if it has more than
+// for what is deleted after the last restart. A node may forget the oldest deletions early if it has more than
 // 1.25 times Limits.Infos of them, or if it reaches Limits.Origins. [KeyNetworkUptime] counts in 24ths of
 // TombstoneTTL.
 type Timers struct {

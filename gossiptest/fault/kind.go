@@ -42,7 +42,7 @@ const (
 	Reorder   // a share of Amount of all frames arrives one latency late, after later frames
 
 	// Faults of resolvers and stores. An empty Nodes means all nodes. Only gossiptest.Run takes these. The
-	// store is Host.Store, and not the files in Host.Dir. Outside of a run, have a gossipfake.Store fail.
+	// store is Host.Store, and not the files in Host.Dir.
 	ResolverEmpty // resolvers return no addresses
 	ResolverStale // resolvers keep returning the addresses from before the fault
 	ResolverSlow  // resolvers take Amount seconds

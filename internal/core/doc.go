@@ -22,7 +22,7 @@
 //     without the value, which keeps older infos of the key out.
 //   - An origin is one life of a node: a node ID and an incarnation. It numbers its writes.
 //   - A node covers an origin up to a number if it holds each write up to that number, or a newer
-//     info of the same key.
+//     info of the same key. That number is its mark for the origin.
 //   - A frame claims a range of writes once it has all their infos. Its receiver then covers that
 //     range. A standin in a frame names a write of the range that another origin has replaced.
 //   - In the tree of an origin, the parent pushes infos to this node. An alternate is a peer that

@@ -16,11 +16,11 @@ import (
 //   - Its bytes: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.cut,
 //     Body.encode and Body.Expired.
 //   - To the disk: the same bytes, as long as Body.Encoded keeps the field.
-//   - From the writer: gossip/info.go has Info, and only AddInfos and Key.SetAll write one. In
+//   - From the writer: gossip/info.go has Info. Only AddInfos and Key.SetAll take it from callers. In
 //     gossip/writes.go, addOne makes a core.Command of it, and submit has to bound the field (see [MaxExtra]).
 //     In internal/core/write.go, the functions "writeAs" and "again" copy between Command and Body.
-//   - Where infos are compared: writeVersion in internal/core/write.go, kindOf in its store/store.go, and
-//     View.replace in gossip/view.go look at the value, and would have to look at the field, too.
+//   - Where infos are compared: writeVersion in internal/core/write.go, kindOf in
+//     internal/core/store/store.go, and View.replace in gossip/view.go look at the value only.
 //   - To the reader: gossip/reads.go makes an Info of a record, or of a pendingWrite (inbox.go).
 //   - Out of the process: gossip/infos_json.go, gossip/inspect, and the API and the backups of examples/gossipd.
 type Body struct {

@@ -24,12 +24,13 @@
 //     chords (dialChords)
 //
 // The chords are the links that a node is free to choose. Today only round trips count for that: a [Member] has
-// no zone. Descriptors have a Locality, whose tiers may name one, and which may change at any time. The core
-// reads the descriptors of other nodes in memberOf (keys.go). It gets its own in setDescriptor (describe.go),
-// or, in simulations with a base, in resume (begin.go). These places decide which links there are:
+// no zone. Descriptors have a Locality, whose tiers may name one. Core.memberChanged (changes.go) decodes each
+// descriptor as it changes, that of the node itself too, and tells the overlay of the other nodes. These places
+// decide which links there are:
 //
 //   - whom to dial: dialChords draws members at random, or takes near ones from round_trips.go.
-//   - whom to admit: HasRoom, which may not know the descriptor of the peer yet.
+//   - whom to admit: HasRoom, which may not know the descriptor of the peer yet. Alternates says where the
+//     others are sent.
 //   - which links may end: ends.go names candidates. Without any, a node that has no free place refuses even
 //     links of the ring.
 //   - which of these ends: Core.fewest, in the core's dial.go, takes the one that carries least. If a near link

@@ -123,7 +123,7 @@ func (s *Store) Len() int { return s.keys.len() + s.inBase }
 // Buried returns the number of keys of deleted and expired infos.
 func (s *Store) Buried() int { return s.Len() - s.live }
 
-// Filled returns how many keys count towards a limit of infos: those that have one. Members of earlier
+// Filled returns how many keys count towards a limit of infos: those of live infos. Members of earlier
 // releases count all keys, so as long as there are any, all nodes do.
 func (s *Store) Filled() int {
 	if s.keepsAll {
