@@ -53,7 +53,7 @@ const (
 	StoreTorn     // a crash during a write leaves only the first half of the value
 	StoreLost     // a crash undoes everything that the store has confirmed since the start of the fault
 
-	// A fault of nodes: the processors of Nodes are busy with other programs: each event at a node, such as a
+	// The processors of Nodes are busy with other programs. Each event at a node, such as a
 	// frame, a timer of Host.Clock or the end of a call, takes Amount seconds, up to 1, and later ones wait,
 	// in order. To open a link takes twelve times as long. The code between events takes no time, and timers
 	// of package time are on time
@@ -78,8 +78,8 @@ const day = 24 * 60 * 60
 // looks at Amount if max is not 0. A new kind also needs:
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
-//   - its effect in internal/simhost: in store.go if it changes what a call of a store or resolver does; in
-//     faults.go only if something has to happen as the fault begins or ends;
+//   - its effect: in internal/simhost/store.go if it changes what a call of a store or resolver does; in
+//     internal/simhost/faults.go only if something has to happen as the fault begins or ends;
 //   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too;
 //   - a row in each test that lists all kinds: these fail until it has one.
 var specs = [...]spec{

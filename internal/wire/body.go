@@ -20,7 +20,8 @@ import (
 //     gossip/writes.go, addOne makes a core.Command of it, and submit has to bound the field (see [MaxExtra]).
 //     In internal/core/write.go, the functions "writeAs" and "again" copy between Command and Body.
 //   - Where infos are compared: writeVersion in internal/core/write.go, kindOf in
-//     internal/core/store/store.go, and View.replace in gossip/view.go look at the value only.
+//     internal/core/store/store.go, and View.replace in gossip/view.go look at the value only. View.replace
+//     also makes a new Info, which would lack the field.
 //   - To the reader: gossip/reads.go makes an Info of a record, or of a pendingWrite (inbox.go).
 //   - Out of the process: gossip/infos_json.go, gossip/inspect, and the API and the backups of examples/gossipd.
 type Body struct {

@@ -36,8 +36,9 @@ const (
 	Refused
 )
 
-// Why a link or an info is refused, or a link is ended. A new reason also needs a value in gossip.proto, an
-// error in gossip/errors.go, and a counter in gossip/stats.go, which gossip/metrics and gossip/inspect show.
+// Why a link or an info is refused, or a link is ended. A new reason for links also needs a value in
+// gossip.proto, an error in gossip/errors.go, and a counter in gossip/stats.go, which gossip/metrics and
+// gossip/inspect show.
 const (
 	NoRefusal Refusal = iota
 	Busy

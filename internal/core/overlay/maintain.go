@@ -112,7 +112,7 @@ func (o *Overlay) dialSuccessor() {
 	}
 }
 
-// dialChords dials half of the chords that a node with so many links lacks.
+// dialChords dials half of the chords that a node lacks, given how many links it has.
 func (o *Overlay) dialChords(has int) {
 	want := min(degreeOf(o.Size()), o.Size()-1)
 	_, hopeful := o.underWay()
