@@ -138,7 +138,7 @@ type Limits struct {
 // Give all nodes the same TombstoneTTL. To raise it, restart them one by one: you can rely on the new value
 // for what is deleted after the last restart. A node may forget the oldest deletions early if it has more than
 // 1.25 times Limits.Infos of them, or if it reaches Limits.Origins. [KeyNetworkUptime] counts in 24ths of
-// TombstoneTTL.
+// TombstoneTTL, or in Pings if these are longer.
 type Timers struct {
 	Ping         time.Duration // between pings of an idle link; three without an answer end it; 0: 1 s
 	Advert       time.Duration // how long a small announcement waits for infos to go with; 0: 20 ms

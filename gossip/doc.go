@@ -56,7 +56,7 @@
 // equal, that of the higher node ID. Stamps come from a hybrid logical clock. It follows the time of day, and
 // is never behind a stamp that the node has seen, unless that stamp is more than Timers.MaxSkew ahead. So a
 // write replaces every value that its writer could read. A delete is a write, too. Once an info is deleted or
-// has expired, no read returns it, and for Timers.TombstoneTTL no older write brings it back.
+// has expired, no read returns it, and no older write brings it back while nodes remember it: see [Timers].
 //
 // # Order
 //

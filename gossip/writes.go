@@ -175,9 +175,10 @@ func (g *Gossip) AddInfoProto(key string, msg proto.Message, ttl time.Duration) 
 	return g.AddInfo(key, val, ttl)
 }
 
-// DeleteInfo deletes the info under key on every node. For Timers.TombstoneTTL, no older write brings it
-// back. The key need not have an info: one may be on its way, so each call costs a write. Like AddInfo,
-// DeleteInfo never blocks, reads on this node see the result at once, and the errors are the same.
+// DeleteInfo deletes the info under key on every node. As long as nodes remember that (see [Timers]), no
+// older write brings it back. The key need not have an info: one may be on its way, so each call costs a
+// write. Like AddInfo, DeleteInfo never blocks, reads on this node see the result at once, and the errors are
+// the same.
 func (g *Gossip) DeleteInfo(key string) error {
 	if err := g.submit(&command{Command: core.Command{Op: core.OpDelete, Key: key}}); err != nil {
 		return fmt.Errorf("delete info %s: %w", quoted(key), err)

@@ -11,7 +11,7 @@ import (
 // and this node covers them. Pings say how far the nearest node is that has caught up.
 //
 // Users see that the node has caught up once its stored infos are written, too: joining.check in
-// gossip/joining.go publishes that, in a snapshot, which is not renewed as infos arrive: see its comment.
+// gossip/joining.go publishes that. The type snapshot in gossip/gossip.go says how to publish a number.
 //
 // A node does not know how much it still lacks. A mark counts writes and not infos, no frame says how many infos
 // a peer holds (see wire.Frame), and package store counts infos from the disk like all others.

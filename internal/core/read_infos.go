@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// delta stores the infos of a frame, and then claims the ranges: only if all of the infos were
-// stored.
+// delta stores the infos of a frame, and then claims the ranges. It claims none if an info ends
+// the link.
 func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
 	for i := range f.Infos {
 		in := &f.Infos[i]

@@ -19,9 +19,9 @@ import (
 //   - From the writer: gossip/info.go has Info. Only AddInfos and Key.SetAll take it from callers. In
 //     gossip/writes.go, addOne makes a core.Command of it, and submit has to bound the field (see [MaxExtra]).
 //     In internal/core/write.go, the functions "writeAs" and "again" copy between Command and Body.
-//   - Where infos are compared: writeVersion in internal/core/write.go, kindOf in
-//     internal/core/store/store.go, and View.replace in gossip/view.go look at the value only. View.replace
-//     also makes a new Info, which would lack the field.
+//   - Where equal values count as the same info: writeVersion in internal/core/write.go, kindOf in
+//     internal/core/store/store.go, and View.decode in gossip/view.go. View.replace makes a new Info, which
+//     would lack the field.
 //   - To the reader: gossip/reads.go makes an Info of a record, or of a pendingWrite (inbox.go).
 //   - Out of the process: gossip/infos_json.go, gossip/inspect, and the API and the backups of examples/gossipd.
 type Body struct {

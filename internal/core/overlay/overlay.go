@@ -25,8 +25,9 @@
 //
 // The chords are the links that a node is free to choose. Today only round trips count for that: a [Member] has
 // no zone. Descriptors have a Locality, whose tiers may name one. Core.memberChanged (changes.go) decodes each
-// descriptor as it changes, that of the node itself too, and tells the overlay of the other nodes. These places
-// decide which links there are:
+// descriptor as it changes, that of the node itself too, and tells the overlay of the other nodes. Simulated
+// nodes with a base begin without it, by Base.addMembers and Core.resume. These places decide which links
+// there are:
 //
 //   - whom to dial: dialChords draws members at random, or takes near ones from round_trips.go.
 //   - whom to admit: HasRoom, which may not know the descriptor of the peer yet. Alternates says where the
