@@ -98,6 +98,9 @@ func describedNode(key string) (id NodeID, ok bool) {
 }
 
 func isDescriptor(key string) bool {
+	if !strings.HasPrefix(key, KeyNodeIDPrefix+separator) { // most keys, for less than a call
+		return false
+	}
 	_, ok := describedNode(key)
 	return ok
 }

@@ -68,17 +68,16 @@ func TimeToAnswer(suspicion string) (time int64, ok bool) {
 
 // IsOwnKey reports whether nodes write the key by themselves, for as long as they run. Keys that only begin
 // like theirs, such as "node:web", are those of the application.
-func IsOwnKey(key string) bool {
-	if key == keyClusterID || key == keySentinel || key == keyUptime {
-		return true
+func IsOwnKey(key string) (is bool) {
+	switch {
+	case strings.HasPrefix(key, descriptorPrefix):
+		_, is = ParseNodeKey(key, descriptorPrefix)
+	case strings.HasPrefix(key, claimPrefix):
+		_, is = ParseNodeKey(key, claimPrefix)
+	case strings.HasPrefix(key, suspicionPrefix):
+		_, _, is = ParseSuspicionKey(key)
 	}
-	for _, prefix := range [...]string{descriptorPrefix, claimPrefix} {
-		if _, ok := ParseNodeKey(key, prefix); ok {
-			return true
-		}
-	}
-	_, _, ok := ParseSuspicionKey(key)
-	return ok
+	return is || key == keyClusterID || key == keySentinel || key == keyUptime
 }
 
 // ParseNodeKey returns the node whose ID stands behind prefix in key. ok is false if key is not exactly that.
