@@ -34,7 +34,7 @@ func ageAt(wall, at, age int64) int64 {
 // records.
 type newestInfos struct {
 	infos  []*core.Record // deletions are younger by ran than they are
-	byKey  map[string]int // index in infos
+	byHash map[uint64]int // index in infos, by the hash of the key, or by the next number that is free
 	frame  wire.Frame     // of the last chunk; its memory is used again
 	part   int64          // what KeyNetworkUptime counts, in nanoseconds
 	uptime uint64         // the most that it has said so far; 0: nothing yet
@@ -100,11 +100,17 @@ func (s *newestInfos) runs(value string) {
 	s.uptime = max(s.uptime, uptime)
 }
 
-// add adds a record unless there is a newer one of its key.
+// add adds a record unless there is a newer one of its key. A map by key would read every key again as it
+// grows, and have the garbage collector follow them.
 func (s *newestInfos) add(rec *core.Record) {
-	n, isThere := s.byKey[rec.Key()]
+	hash := rec.KeyHash()
+	n, isThere := s.byHash[hash]
+	for isThere && s.infos[n].Key() != rec.Key() {
+		hash++
+		n, isThere = s.byHash[hash]
+	}
 	if !isThere {
-		s.byKey[rec.Key()] = len(s.infos)
+		s.byHash[hash] = len(s.infos)
 		s.infos = append(s.infos, rec)
 		return
 	}

@@ -209,7 +209,7 @@ func (s *infoStore) read(
 ) (infos []*core.Record, damaged []error, all bool) {
 	index := s.chunks.Load().index
 	c := chunks{index: index, next: index.First, tail: index.First}
-	newest := newestInfos{byKey: make(map[string]int), part: s.uptimePart}
+	newest := newestInfos{byHash: make(map[uint64]int), part: s.uptimePart}
 	all = true
 	if s.lost != nil {
 		damaged = append(damaged, s.lost)
@@ -360,7 +360,7 @@ func (s *infoStore) joinTail(ctx context.Context, now core.Now, c *chunks) error
 		left := *c
 		s.chunks.Store(&left)
 	}()
-	newest := newestInfos{byKey: make(map[string]int), part: s.uptimePart}
+	newest := newestInfos{byHash: make(map[uint64]int), part: s.uptimePart}
 	for n := first; n < next; n++ {
 		value, err := s.Get(ctx, chunkKey(n))
 		if err == nil {
