@@ -117,7 +117,7 @@ type Limits struct {
 	Key          int // bytes of a key; 0: 1 KiB
 	Value        int // bytes of a value; 0: 1 MiB
 	Frame        int // bytes of a frame, which has to hold the largest info; 0: 2 MiB
-	Infos        int // infos above which the node writes no new key; it takes a quarter more from peers; 0: 1 Mi
+	Infos        int // infos at which the node writes no new key; peers may add a quarter; 0: 1 Mi
 	Origins      int // starts of nodes that have written a live or remembered info; 0: 65,536
 	Commands     int // calls like AddInfo that are queued for the node, before Run too; 0: 65,536
 	CommandBytes int // bytes of these calls; 0: 64 MiB
@@ -135,9 +135,9 @@ type Limits struct {
 // A busy link sends a burst of two frames, then one every Pace, and two every Pace once the network has
 // settled. A node asks its resolvers for as long as it runs.
 //
-// Give all nodes the same TombstoneTTL. To raise it, restart them one by one: you can rely on the new value
-// for what is deleted after the last restart. A node may forget the oldest deletions early if it has more than
-// 1.25 times Limits.Infos of them, or if it reaches Limits.Origins. [KeyNetworkUptime] counts in 24ths of
+// Give all nodes the same TombstoneTTL. To raise it, restart the nodes one by one. The new value holds for
+// deletions after the last restart. A node may forget the oldest deletions early if it has more than 1.25
+// times Limits.Infos deletions, or if it reaches Limits.Origins. [KeyNetworkUptime] counts in 24ths of
 // TombstoneTTL, or in Pings if these are longer.
 type Timers struct {
 	Ping         time.Duration // between pings of an idle link; three without an answer end it; 0: 1 s

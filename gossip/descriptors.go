@@ -201,8 +201,8 @@ func (g *Gossip) NodeName(id NodeID) string {
 	return ""
 }
 
-// nameIn returns the checked name in an encoded descriptor. It decodes no other field, and skips only so many:
-// lists call NodeName for each info, and a peer chooses how large its descriptor is.
+// nameIn returns the checked name in an encoded descriptor. It decodes no other field, and skips only so
+// many: lists call NodeName for each info, and a peer chooses how large its descriptor is.
 func nameIn(descriptor string) (name string) {
 	const nameField, maxFields = 18, 64
 	b := []byte(descriptor)

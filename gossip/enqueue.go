@@ -32,7 +32,8 @@ func (g *Gossip) enqueue(c *command) error {
 		q.overlay[c.Key] = c.pending(now, g.GetNodeID())
 		q.pending.Store(int64(len(q.overlay)))
 	}
-	if g.sched == nil || c.Op == core.OpDescriptor { // post would allocate; a descriptor goes first: it has the ID
+	// Bypass post without a scheduler, since its closure allocates, and for a descriptor, which has the ID.
+	if g.sched == nil || c.Op == core.OpDescriptor {
 		g.inbox.put(message{kind: inCommand, body: c})
 		return nil
 	}

@@ -64,8 +64,8 @@ type Gossip struct {
 }
 
 // snapshot is the state that the loop publishes for readers. They do not change it. The loop publishes one
-// when a link or a state changes, not for each info: a number that changes with the infos is an atomic field of
-// Gossip, as deletions is.
+// when a link or a state changes, not for each info: a number that changes with the infos is an atomic field
+// of Gossip, as deletions is.
 type snapshot struct {
 	running     bool
 	started     time.Time

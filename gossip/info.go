@@ -2,7 +2,7 @@ package gossip
 
 import "time"
 
-// Info is the value under one key, with what is known of its origin.
+// Info holds the value under one key, with its writer, stamp and lifetime.
 type Info struct {
 	Value   []byte        // the caller's own copy
 	Stamp   time.Time     // when it was written, by the clock that orders infos; may be a bit ahead
@@ -19,7 +19,7 @@ type Info struct {
 	// it is Age, since the network knew the info before.
 	Known time.Duration
 
-	// Own says that this Gossip wrote it. Infos from before a restart are not its own, whoever wrote
-	// them, and whether they come back from the peers or from the Store.
+	// Own reports whether this Gossip wrote the info. It is false for all infos from before a restart,
+	// those from the Store included.
 	Own bool
 }

@@ -98,7 +98,7 @@ func describedNode(key string) (id NodeID, ok bool) {
 }
 
 func isDescriptor(key string) bool {
-	if !strings.HasPrefix(key, KeyNodeIDPrefix+separator) { // most keys, for less than a call
+	if !strings.HasPrefix(key, KeyNodeIDPrefix+separator) { // saves a call for the keys of programs
 		return false
 	}
 	_, ok := describedNode(key)

@@ -9,8 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestTombstoneTTLIsRaisedNodeByNode restarts three nodes, an hour apart, with a week in place of a day. Node 4
-// is down from before that until three days later. It has missed a deletion, which the others still remember.
+// TestTombstoneTTLIsRaisedNodeByNode restarts three nodes, an hour apart, with a week in place of a day. Node
+// 4 is down from before that until three days later. It has missed a deletion, which the others still
+// remember.
 func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var (

@@ -190,8 +190,8 @@ func (k Key[T]) Delete(g *Gossip) error {
 // change such a value, clear its Stamp, or it may lose to the old one. The TTL of k does not count: a value
 // without one lives for ever.
 //
-// SetAll refuses a value whose Err is set. The error is as that of AddInfos, and may wrap an [*EncodeError]
-// or the Err of the first refused value.
+// SetAll refuses each value that has an Err. It returns the errors of AddInfos, which may wrap an
+// [*EncodeError] or the Err of the first refused value.
 func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, KeyInfo[T]]) error {
 	b := new(bulk)
 	for suffix, v := range values {

@@ -74,8 +74,8 @@ type spec struct {
 
 const day = 24 * 60 * 60
 
-// specs has a row for each kind. Its name has to match that of the constant: "store-slow" for StoreSlow. Check
-// looks at Amount if max is not 0. A new kind also needs:
+// specs has a row for each kind. Its name has to match that of the constant: "store-slow" for StoreSlow.
+// Check looks at Amount if max is not 0. A new kind also needs:
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
 //   - its effect: in internal/simhost/store.go if it changes what a call of a store or resolver does; in

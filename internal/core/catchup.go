@@ -13,8 +13,8 @@ import (
 // Users see that the node has caught up once its stored infos are written, too: joining.check in
 // gossip/joining.go publishes that. The type snapshot in gossip/gossip.go says how to publish a number.
 //
-// A node does not know how much it still lacks. A mark counts writes and not infos, no frame says how many infos
-// a peer holds (see wire.Frame), and package store counts infos from the disk like all others.
+// A node does not know how much it still lacks. A mark counts writes and not infos, no frame says how many
+// infos a peer holds (see wire.Frame), and package store counts infos from the disk like all others.
 //
 // Nodes that all start at once have nobody to catch up from. They know that as soon as each of them
 // has tried all addresses that its resolvers name. So while nobody is in sight who has caught up, and

@@ -66,7 +66,7 @@ type Timers struct {
 	Pace         int64 // a link sends a burst of two frames, then one each Pace; once the network has settled, two
 	Interval     int64 // an exchange without news is answered after about this long, and ten of them without one free the place
 	Resolve      int64 // a node asks its resolvers this often, at most: without a link, or as long as no seed has answered
-	TombstoneTTL int64 // a deleted or expired info is remembered this long, if there is room: see store/expiry.go
+	TombstoneTTL int64 // a deleted or expired info is remembered this long, if there is room
 	MaxSkew      int64 // stamps further ahead do not move the hybrid clock
 }
 

@@ -16,8 +16,8 @@ type restorer struct {
 	records []*Record // that may have to be written, in that order
 	at      int64     // Mono of the next part, in the phase restoreWrites
 
-	// A stored info is dropped if the network lacks it, and has run for long without this node. Infos that the
-	// node has written alone stay.
+	// A stored info is dropped if the network lacks it, and has run for long without this node. Infos that
+	// the node has written alone stay.
 	uptime ran   // uptime.met when the node stopped, or lost its last peer
 	since  int64 // Mono; infos that the node took later stay; 0: all stay
 	before int64 // wall time; infos with a later stamp stay

@@ -7,10 +7,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// The info under keyUptime says for how long the network has run: "57 1x8f", in UptimeParts of Timers.TombstoneTTL,
-// with a name that the network has for this purpose. A node that has lost all peers goes on counting, and
-// adds the count and the Unix time of its last contact: "57 1x8f 45 1797900000". So a node that returns sees for
-// how long the others ran without it. The time for which all nodes were down does not count.
+// The info under keyUptime says for how long the network has run: "57 1x8f", in UptimeParts of
+// Timers.TombstoneTTL, with a name that the network has for this purpose. A node that has lost all peers goes
+// on counting, and adds the count and the Unix time of its last contact: "57 1x8f 45 1797900000". So a node
+// that returns sees for how long the others ran without it. The time for which all nodes were down does not
+// count.
 
 const (
 	// UptimeParts is how much the value grows in Timers.TombstoneTTL.

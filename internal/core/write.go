@@ -104,9 +104,9 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 //   - Writes that a frame names without their infos, its standins, do not come here: see Core.delta.
 //   - Stored infos do not come here either, and the core has them without their writers: those of the disk
 //     (Core.restore), and all that the node held before a long absence (Core.beginAnew).
-//   - Writes of this node do not come here. Those of the application pass submit in gossip/writes.go, which can
-//     return an error to the caller, and Core.writeFor. Core.writeAsOwn, Core.revive and Core.takeOver write
-//     infos of others, or of a former ID. Nodes have to be able to write the keys of IsOwnKey.
+//   - Writes of this node do not come here. Those of the application pass submit in gossip/writes.go, which
+//     can return an error to the caller, and Core.writeFor. Core.writeAsOwn, Core.revive and Core.takeOver
+//     write infos of others, or of a former ID. Nodes have to be able to write the keys of IsOwnKey.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == keyClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {

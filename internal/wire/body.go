@@ -17,13 +17,15 @@ import (
 //     Body.encode and Body.Expired.
 //   - To the disk: the same bytes, as long as Body.Encoded keeps the field.
 //   - From the writer: gossip/info.go has Info. Only AddInfos and Key.SetAll take it from callers. In
-//     gossip/writes.go, addOne makes a core.Command of it, and submit has to bound the field (see [MaxExtra]).
-//     In internal/core/write.go, the functions "writeAs" and "again" copy between Command and Body.
+//     gossip/writes.go, addOne makes a core.Command of it, and submit has to bound the field (see
+//     [MaxExtra]). In internal/core/write.go, the functions "writeAs" and "again" copy between Command and
+//     Body.
 //   - Where equal values count as the same info: writeVersion in internal/core/write.go, kindOf in
 //     internal/core/store/store.go, and View.decode in gossip/view.go. View.replace makes a new Info, which
 //     would lack the field.
 //   - To the reader: gossip/reads.go makes an Info of a record, or of a pendingWrite (inbox.go).
-//   - Out of the process: gossip/infos_json.go, gossip/inspect, and the API and the backups of examples/gossipd.
+//   - Out of the process: gossip/infos_json.go, gossip/inspect, and the API and the backups of
+//     examples/gossipd.
 type Body struct {
 	bytes string // the map entry's key field, then the Info's stable fields, as they stand on the wire
 

@@ -67,8 +67,8 @@
 // The refusing node sees nothing of that link, so have the interceptor log it. example_headers_test.go has
 // the code.
 //
-// A header does not keep strangers out: a node sends it to every address that it dials, and links to whoever
-// answers there. For that, use TLS.
+// Use TLS, not a header, to keep strangers out. A node sends the header to every address that it dials, and
+// does not check the server that answers.
 //
 // # An embedder's server
 //

@@ -16,7 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// withTenant returns the options of a node that sends a header on each link, and wants the same from its peers.
+// withTenant returns the options of a node that sends a header on each link, and wants the same from its
+// peers.
 func withTenant(tenant string) *grpctransport.Options {
 	send := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
 		open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {

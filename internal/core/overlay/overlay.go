@@ -8,9 +8,9 @@
 //
 // Each file uses only overlay.go, and the files above it in this list:
 //
-//   - member.go: what is known of a member
+//   - member.go: defines Member, with its address, incarnation and suspicions
 //   - ring.go: the members in the order of the ring
-//   - peers.go: who is linked, and how far
+//   - peers.go: tracks the linked peers and their latencies
 //   - ends.go: which links are too many (tooMany), or may end for another one
 //   - dials.go: dials under way, and what came of earlier ones
 //   - updates.go: notes members that come, change and go
@@ -23,8 +23,8 @@
 //   - maintain.go: what is due; dials the links that are missing, to the successor (dialSuccessor) and for
 //     chords (dialChords)
 //
-// The chords are the links that a node is free to choose. Today only round trips count for that: a [Member] has
-// no zone. Descriptors have a Locality, whose tiers may name one. Core.memberChanged (changes.go) decodes each
+// The chords are the links that a node is free to choose. Today only round trips count for that: a [Member]
+// has no zone. A descriptor may name a zone in its Locality. Core.memberChanged (changes.go) decodes each
 // descriptor as it changes, that of the node itself too, and tells the overlay of the other nodes. Simulated
 // nodes with a base begin without it, by Base.addMembers and Core.resume. These places decide which links
 // there are:
@@ -34,14 +34,14 @@
 //     others are sent.
 //   - which links may end: ends.go names candidates. Without any, a node that has no free place refuses even
 //     links of the ring.
-//   - which of these ends: Core.fewest, in the core's dial.go, takes the one that carries least. If a near link
-//     replaces a far one, tooFar chooses. Either end may end a link, so a link that one end prefers
+//   - which of these ends: Core.fewest, in the core's dial.go, takes the one that carries least. If a near
+//     link replaces a far one, tooFar chooses. Either end may end a link, so a link that one end prefers
 //     lasts only if the other one prefers it, too.
 //   - which links carry updates: the trees of the core, which also go by round trips: see who calls IsFar and
 //     IsApart.
 //
-// The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An Overlay
-// ends no link itself. Times are nanoseconds on the node's monotonic clock, [Never] for one that does not come.
+// The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An Overlay ends
+// no link itself. Times are nanoseconds on the node's monotonic clock, [Never] for one that does not come.
 package overlay
 
 import (
