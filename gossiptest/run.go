@@ -65,6 +65,10 @@ const (
 //   - No goroutine holds a mutex while it waits for something else, such as a Store.
 //   - At the end, things stop one after another, the gossip node last.
 //
+// Calls to one gossip node take effect in call order, whichever goroutines make them. If several goroutines
+// wake together and write to the same node, the Go scheduler decides that order. Run accepts the difference,
+// but such a seed may not repeat a failure. To avoid that, let the goroutines wake at different instants.
+//
 // Package variables of the tested code keep their values from run to run, and all hosts share them.
 //
 // Two cases of a select can be ready if a slow Store or a fault.Pause has delayed the goroutine while a

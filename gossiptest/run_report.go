@@ -40,7 +40,8 @@ func (r *runner) trySeed(a attempt, i int) bool {
 		second := r.run(a)
 		switch differs := difference(first, second); {
 		case differs == "" || first.failed() && second.leaked:
-		case first.conns: // goroutines do not take turns on connections
+		case first.conns, first.log.DiffersByRace(second.log):
+			// Goroutines do not take turns on connections, nor when they write to one node concurrently.
 			if !first.failed() {
 				first = second
 			}

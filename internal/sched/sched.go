@@ -15,9 +15,11 @@ type Scheduler interface {
 	// the node starts.
 	Go(name string, n uint64, f func())
 
-	// Post runs f soon. It passes a command to the node without waiting for a result. what, key and
-	// value describe the command, so that the order of commands need not depend on which goroutine
-	// calls first. Posts of one goroutine run in the order of its calls. f must not block.
+	// Post runs f soon. It passes a command to the node without waiting for a result. f must not block.
+	//
+	// Commands take effect in call order, whichever goroutines post them. what, key and value describe
+	// the command. With them, a Scheduler can give a fixed order to concurrent commands whose callers cannot
+	// observe it: "sync", "catch up" and "gossip" may be delayed, and two "register" may change places.
 	Post(what, key, value string, f func())
 
 	// Gate blocks until it is the caller's turn to return from a call that has waited. what describes the

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
 	"github.com/grapevine-go/grapevine/internal/simnet"
 )
 
@@ -52,6 +51,7 @@ type Run struct {
 	starting   []*func()      // goroutines that have not started yet
 	delayed    []*delayedTask // calls of delay that are still pending
 	writes     []*write       // writes to the store in progress
+	posts      []*post        // pending calls of Post, in call order; one task is scheduled while there are any
 	timersMade uint64
 	waiting    []*call // blocked calls
 	turns      uint64  // number of turns taken
@@ -245,27 +245,11 @@ func (r *Run) kill() {
 			c.stream.changed.Broadcast()
 		}
 	}
-	r.w.flushPosts(r)
-	r.stop()
-}
-
-// flushPosts calls the pending posts of a run that has ended, which have no effect any more.
-func (w *World) flushPosts(r *Run) {
-	for who, posts := range w.posts {
-		first := posts[0]
-		w.posts[who] = slices.DeleteFunc(posts, func(p *post) bool {
-			if p.r == r {
-				go p.f()
-			}
-			return p.r == r
-		})
-		switch left := w.posts[who]; {
-		case len(left) == 0:
-			delete(w.posts, who)
-		case left[0] != first:
-			w.schedulePost(who)
-		}
+	for _, p := range r.posts {
+		go p.f() // it has no effect any more, but its caller may wait for an answer
 	}
+	r.posts = nil
+	r.stop()
 }
 
 // task calls f in d, with mu held, unless the run has ended by then. Tasks of the same class and
@@ -313,43 +297,6 @@ func (r *Run) Go(name string, n uint64, f func()) {
 	r.task(0, simnet.Begin, name, n, func() {
 		r.starting = slices.DeleteFunc(r.starting, func(other *func()) bool { return other == &f })
 		go r.withLabels(f)
-	})
-}
-
-// post is a call of Post that waits for its turn.
-type post struct {
-	r    *Run
-	name string
-	f    func()
-}
-
-// Post implements sched.Scheduler. Posts of one goroutine are called in order: only the first of
-// them is scheduled as a task.
-func (r *Run) Post(what, key, value string, f func()) {
-	w := r.w
-	w.lock()
-	defer w.unlock()
-	if r.dead {
-		go f()
-		return
-	}
-	who := goroutines.ID()
-	w.posts[who] = append(w.posts[who], &post{r, what + "\x00" + key + "\x00" + value, f})
-	if len(w.posts[who]) == 1 {
-		w.schedulePost(who)
-	}
-}
-
-// schedulePost schedules the first pending post of a goroutine. mu is held.
-func (w *World) schedulePost(who string) {
-	p := w.posts[who][0]
-	p.r.task(0, simnet.Enter, p.name, 0, func() {
-		go p.f()
-		if w.posts[who] = w.posts[who][1:]; len(w.posts[who]) > 0 {
-			w.schedulePost(who)
-			return
-		}
-		delete(w.posts, who)
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 type Log struct {
 	steps []step
 	hash  uint64
+	races map[int]bool // see markRace
 	count atomic.Int64 // len(steps), for concurrent readers
 }
 
@@ -22,6 +23,7 @@ type step struct {
 	simnet.Event
 	name  string // of its task; "" if it has none
 	cores uint64 // hash of what the cores did
+	raced bool   // it executes a post whose position the Go scheduler may have decided
 }
 
 func (l *Log) record(h simnet.Event) {
@@ -31,6 +33,20 @@ func (l *Log) record(h simnet.Event) {
 }
 
 func (l *Log) nameStep(name string) { l.steps[len(l.steps)-1].name = name }
+
+// markRace records that several goroutines have posted to one node after the given number of steps.
+func (l *Log) markRace(steps int) {
+	if l.races == nil {
+		l.races = make(map[int]bool)
+	}
+	l.races[steps] = true
+}
+
+// namePost describes the current step, which executes a post that was called after the given number of steps.
+func (l *Log) namePost(name string, steps int) {
+	s := &l.steps[len(l.steps)-1]
+	s.name, s.raced = name, l.races[steps]
+}
 
 // addCoreHash adds the hash of one input and output of a core to the current step.
 func (l *Log) addCoreHash(hash uint64) {
@@ -70,6 +86,17 @@ func (l *Log) Diff(m *Log) string {
 		return fmt.Sprintf("step %d, %s: %s", i+1, a, how)
 	}
 	return ""
+}
+
+// DiffersByRace reports whether the first step in which two runs differ executes one of several calls that
+// different goroutines made to one node during a single step. The Go scheduler may have ordered those calls.
+func (l *Log) DiffersByRace(m *Log) bool {
+	for i := range min(len(l.steps), len(m.steps)) {
+		if s, t := l.steps[i], m.steps[i]; s != t {
+			return s.raced && t.raced
+		}
+	}
+	return false
 }
 
 // DiffFrames returns the hashes of the frames in the first step in which two runs differ. They are 0 if

@@ -1,11 +1,13 @@
 package simhost_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -199,36 +201,63 @@ func TestConcurrentClosesShareTurn(t *testing.T) {
 	}
 }
 
-// TestPostsKeepOrder checks that the posts of one goroutine run in order, whatever their names,
-// while another one posts as well.
+// TestPostsKeepOrder checks that posts run in call order, whatever their names and goroutines.
 func TestPostsKeepOrder(t *testing.T) {
 	for seed := range uint64(8) {
-		var got [2][]int
-		repeats(t, 5, 1, seed, func(w *simhost.World) {
-			var mu sync.Mutex
-			got = [2][]int{}
+		var got []int
+		inWorld(t, 1, seed, func(w *simhost.World) {
 			r := w.Host(0).Start(func(r *simhost.Run) error {
+				var mu sync.Mutex
 				var wg sync.WaitGroup
-				for who := range got {
+				calls := 0
+				for range 2 {
 					wg.Go(func() {
-						for i := range 20 {
-							r.Post("add", fmt.Sprint("k", i*7%20, who), "", func() {
-								mu.Lock()
-								defer mu.Unlock()
-								got[who] = append(got[who], i)
-							})
+						for range 20 {
+							mu.Lock()
+							i := calls
+							calls++
+							r.Post("add", fmt.Sprint("k", i*7%20), "", func() { got = append(got, i) })
+							mu.Unlock()
 						}
 					})
 				}
 				wg.Wait()
+				<-r.Context().Done()
 				return nil
 			})
 			w.Sleep(ms)
 			r.Halt()
 		})
-		for who, order := range got {
-			if len(order) != 20 || !slices.IsSorted(order) {
-				t.Errorf("seed %d: goroutine %d posts 0 to 19, and they come as %v", seed, who, order)
+		if len(got) != 40 || !slices.IsSorted(got) {
+			t.Errorf("seed %d: posts 0 to 39 run as %v", seed, got)
+		}
+	}
+}
+
+// TestCommutingPostsAreReproducible checks that concurrent posts whose order their callers cannot observe
+// run in the same order, whichever goroutine calls first.
+func TestCommutingPostsAreReproducible(t *testing.T) {
+	for _, posts := range [][]string{{"register a", "register b", "sync "}, {"add k", "catch up ", "sync "}} {
+		var first *simhost.Log
+		for shift := range posts {
+			var got []string
+			log := inWorld(t, 1, 1, func(w *simhost.World) {
+				r := w.Host(0).Start(func(r *simhost.Run) error {
+					for _, p := range slices.Concat(posts[shift:], posts[:shift]) {
+						var wg sync.WaitGroup
+						i := strings.LastIndex(p, " ")
+						wg.Go(func() { r.Post(p[:i], p[i+1:], "", func() { got = append(got, p) }) })
+						wg.Wait()
+					}
+					<-r.Context().Done()
+					return nil
+				})
+				w.Sleep(ms)
+				r.Halt()
+			})
+			first = cmp.Or(first, log)
+			if diff := first.Diff(log); diff != "" || !slices.Equal(got, posts) {
+				t.Errorf("with %q called first, posts run as %q, want %q; %s", posts[shift], got, posts, diff)
 			}
 		}
 	}

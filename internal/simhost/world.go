@@ -70,8 +70,7 @@ type World struct {
 	net      *simnet.Net
 	hosts    []*Host
 	faults   *activefaults.Set
-	stale    []int              // hosts that resolvers return during a fault.ResolverStale
-	posts    map[string][]*post // pending posts in order, by goroutine
+	stale    []int // hosts that resolvers return during a fault.ResolverStale
 	log      Log
 	streams  map[int][2]*Stream // both ends, by link
 	ports    map[int]int        // that were dialled, by the link of a stream that has not arrived yet
@@ -90,7 +89,7 @@ type World struct {
 // New returns a world whose hosts are all down.
 func New(opts Options) *World {
 	w := &World{opts: opts, start: time.Now(), kick: make(chan struct{}, 1),
-		faults: activefaults.New(nil), posts: make(map[string][]*post), streams: make(map[int][2]*Stream), ports: make(map[int]int)}
+		faults: activefaults.New(nil), streams: make(map[int][2]*Stream), ports: make(map[int]int)}
 	opts.Net.Driver = (*driver)(w)
 	opts.Net.OnEvent = w.log.record
 	if opts.OnFrame != nil {

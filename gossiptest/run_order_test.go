@@ -1,0 +1,75 @@
+package gossiptest_test
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+)
+
+type orderNode struct{ *gossip.Gossip }
+
+func newOrderNode(h *gossiptest.Host) orderNode {
+	g, err := gossip.New(h.Config())
+	if err != nil {
+		h.Sim().Fatal(err)
+	}
+	return orderNode{g}
+}
+
+// countUnderMutex adds one to a counter from each of n goroutines, under a mutex. No increment is
+// lost, because a node reads its own writes immediately and applies them in call order.
+func countUnderMutex(ctx context.Context, g *gossip.Gossip, n int) string {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for range n {
+		wg.Go(func() {
+			mu.Lock()
+			defer mu.Unlock()
+			b, _ := g.GetInfo("count")
+			i, _ := strconv.Atoi(string(b))
+			_ = g.AddInfo("count", []byte(strconv.Itoa(i+1)), 0)
+		})
+	}
+	wg.Wait()
+	_ = g.Sync(ctx)
+	b, _ := g.GetInfo("count")
+	return string(b)
+}
+
+func TestWritesUnderAMutexKeepTheirOrder(t *testing.T) {
+	gossiptest.Run(t, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 1, newOrderNode)
+		s.RunFor(time.Second)
+		if got := countUnderMutex(s.Context(), c.App(0).Gossip, 3); got != "3" {
+			s.Errorf("the count is %s, want 3", got)
+		}
+	})
+}
+
+func TestWritesDuringAPauseKeepTheirOrder(t *testing.T) {
+	gossiptest.Run(t, func(s *gossiptest.Sim) {
+		g := gossiptest.NewCluster(s, 1, newOrderNode).App(0)
+		s.Faults(fault.Fault{Kind: fault.Pause, At: time.Second, For: 5 * time.Second, Nodes: []int{0}})
+		s.At(2*time.Second, func() { _ = g.AddInfo("k", []byte("1"), 0) })
+		s.At(5*time.Second, func() { _ = g.AddInfo("k", []byte("2"), 0) })
+		s.RunFor(10 * time.Second)
+		if b, _ := g.GetInfo("k"); string(b) != "2" {
+			s.Errorf("k is %s, want 2", b)
+		}
+	})
+}
+
+func TestWritesKeepTheirOrderWithoutRun(t *testing.T) {
+	n := gossiptest.NewNode(t, nil)
+	for i := 1; i <= 100; i++ {
+		if got := countUnderMutex(t.Context(), n.Gossip, 3); got != strconv.Itoa(3*i) {
+			t.Fatalf("the count is %s, want %d", got, 3*i)
+		}
+	}
+}
