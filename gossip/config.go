@@ -121,6 +121,11 @@ type Limits struct {
 	Origins      int // starts of nodes that have written a live or remembered info; 0: 65,536
 	Commands     int // calls like AddInfo that are queued for the node, before Run too; 0: 65,536
 	CommandBytes int // bytes of these calls; 0: 64 MiB
+
+	// Tombstones is how many deletions the node retains. Beyond it, the oldest are evicted, which
+	// Stats.TombstonesEvicted counts. 0: 131,072 for the whole retention period (see [Timers]), and more while
+	// they are younger than Timers.TombstoneTTL, but never more than 1.25 times Infos.
+	Tombstones int
 }
 
 // Timers are the timeouts and periods of a node. A zero field stands for its default; a negative
@@ -135,17 +140,18 @@ type Limits struct {
 // A busy link sends a burst of two frames, then one every Pace, and two every Pace once the network has
 // settled. A node asks its resolvers for as long as it runs.
 //
-// Give all nodes the same TombstoneTTL. To raise it, restart the nodes one by one. The new value holds for
-// deletions after the last restart. A node may forget the oldest deletions early if it has more than 1.25
-// times Limits.Infos deletions, or if it reaches Limits.Origins. [KeyNetworkUptime] counts in 24ths of
-// TombstoneTTL, or in Pings if these are longer.
+// Nodes retain a deletion for 30 times TombstoneTTL, the retention period, within Limits.Tombstones and
+// Limits.Origins. A node that is absent or partitioned for longer can bring deleted keys back. For the first
+// TombstoneTTL, a deletion also keeps out older versions that are written with [Gossip.AddInfoAt]. An expired
+// info keeps out older ones for TombstoneTTL. Give all nodes the same TombstoneTTL; to raise it, restart them
+// one by one.
 type Timers struct {
 	Ping         time.Duration // between pings of an idle link; three without an answer end it; 0: 1 s
 	Advert       time.Duration // how long a small announcement waits for infos to go with; 0: 20 ms
 	Graft        time.Duration // how long to wait for an announced info before asking for it; 0: 10 ms
 	Pace         time.Duration // between frames of a busy link; 0: 10 ms
 	Resolve      time.Duration // shortest time between two rounds of asking resolvers; 0: 5 Intervals
-	TombstoneTTL time.Duration // how long to remember a deleted or expired info; 0: DefaultTombstoneTTL
+	TombstoneTTL time.Duration // a 30th of the retention period of deletions; 0: DefaultTombstoneTTL
 	MaxSkew      time.Duration // stamps further ahead do not advance this node's stamps; 0: 500 ms
 	Sentinel     time.Duration // lifetime of KeySentinel, refreshed at half of it; 0: 10 s
 	ClusterID    time.Duration // lifetime of KeyClusterID, refreshed at half of it; 0: 2 min
@@ -158,7 +164,7 @@ type Timers struct {
 	MaxTTL time.Duration
 }
 
-// DefaultTombstoneTTL is for how long nodes remember a deletion, unless [Timers] say otherwise: a day.
+// DefaultTombstoneTTL is the default of Timers.TombstoneTTL: a day, so that deletions are retained for 30 days.
 const DefaultTombstoneTTL time.Duration = core.DefaultTombstoneTTL
 
 const (
@@ -216,6 +222,7 @@ func (c Config) complete() (Config, error) {
 	bad.fill("Limits.Frame", &l.Frame, 2<<20)
 	bad.fill("Limits.Infos", &l.Infos, 1<<20)
 	bad.fill("Limits.Origins", &l.Origins, 1<<16)
+	bad.fill("Limits.Tombstones", &l.Tombstones, 0)
 	bad.fill("Limits.Commands", &l.Commands, 1<<16)
 	bad.fill("Limits.CommandBytes", &l.CommandBytes, 64<<20)
 	info := l.Key + l.Value

@@ -1,8 +1,10 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -10,7 +12,7 @@ import (
 
 // enqueue puts a command into the inbox, and makes its write visible to reads on this node. It never blocks.
 func (g *Gossip) enqueue(c *command) error {
-	now := g.cfg.Clock.Now()
+	wall := g.now().Wall
 	q := &g.commands
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -28,9 +30,16 @@ func (g *Gossip) enqueue(c *command) error {
 	c.N = q.n
 	q.count++
 	q.bytes += c.size()
-	if c.writes() && c.Stamp == (wire.Stamp{}) { // else the core says whether it replaces anything
-		q.overlay[c.Key] = c.pending(now, g.GetNodeID())
+	switch {
+	case !c.writes():
+	case c.Stamp == wire.Stamp{}:
+		if c.Op != core.OpDescriptor {
+			c.At = g.stamps.next(q, g.records, c.Key, wall)
+		}
+		q.overlay[c.Key] = c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID())
 		q.pending.Store(int64(len(q.overlay)))
+	case g.stamps.isAhead(c.Stamp, wall): // readers see a version only once the core has decided that it wins
+		g.stamps.noteAhead(c.Key, c.Stamp)
 	}
 	// Bypass post without a scheduler, since its closure allocates, and for a descriptor, which has the ID.
 	if g.sched == nil || c.Op == core.OpDescriptor {
@@ -60,7 +69,7 @@ func (g *Gossip) checkCommand(c *command) error {
 	case c.Op == core.OpDescriptor && id != 0 && id != NodeID(c.Node):
 		return fmt.Errorf("%w: it is %d", ErrNodeIDSet, id)
 	case c.fallback: // the node's own descriptor has to pass: no caller could retry it
-	case c.Op == core.OpSync || c.Op == core.OpCatchUp: // their callers wait
+	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel: // their callers wait
 	case q.count >= limits.Commands:
 		return fmt.Errorf("%w: %d calls wait for the node", ErrLimit, q.count)
 	case q.bytes+c.size() > limits.CommandBytes:
@@ -86,13 +95,18 @@ func (g *Gossip) request(ctx context.Context, op core.Op, until awaited) (r resp
 	if err := g.enqueue(c); err != nil {
 		return response{err: err}
 	}
+	return g.awaitReply(ctx, c)
+}
+
+// awaitReply waits for the reply to c, which is queued, or for the end of ctx.
+func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 	select {
 	case r = <-c.reply:
 	case <-ctx.Done():
 		r.err = context.Cause(ctx)
 		c.abandoned.Store(true)
 	}
-	g.gate(opNames[op])
+	g.gate(opNames[c.Op])
 	return r
 }
 

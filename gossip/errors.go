@@ -58,6 +58,9 @@ var (
 	// ErrLimit says that another limit of the node is reached.
 	ErrLimit = errors.New("gossip: limit reached")
 
+	// ErrTooFewPeers says that fewer peers are linked than WriteOptions.Replicas asks for.
+	ErrTooFewPeers = errors.New("gossip: too few peers")
+
 	// ErrOtherCluster says that a peer, or a value under KeyClusterID, belongs to another cluster.
 	ErrOtherCluster = errors.New("gossip: other cluster")
 
@@ -103,7 +106,11 @@ var problemErrors = map[core.Problem]error{
 	core.LimitReached: ErrLimit,
 	core.OtherCluster: ErrOtherCluster,
 	core.Left:         ErrStopped,
+	core.TooFewPeers:  ErrTooFewPeers,
 }
+
+var errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may come back: "+
+	"raise Limits.Tombstones, or Limits.Origins if that is reached", ErrLimit)
 
 // Attempt says why one address, or one Resolver, has not led to a link.
 type Attempt struct {

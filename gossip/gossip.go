@@ -35,14 +35,16 @@ type Gossip struct {
 	accepted  atomic.Int64 // open links that peers dialled
 
 	// What readers see.
-	commands  commands
-	records   *records
-	snapshot  atomic.Pointer[snapshot]
-	nodeID    atomic.Uint64
-	joinedAt  atomic.Int64                // core.Now.Mono at which the node had joined; math.MaxInt64: not yet
-	deletions atomic.Int64                // deleted and expired infos that the core remembers
-	system    atomic.Pointer[core.Record] // the last system config that decodes; nil: none so far
-	missing   []*gossippb.NodeDescriptor  // of nodes that have not come back since the last run
+	commands   commands
+	stamps     stamps
+	records    *records
+	snapshot   atomic.Pointer[snapshot]
+	nodeID     atomic.Uint64
+	joinedAt   atomic.Int64                // core.Now.Mono at which the node had joined; math.MaxInt64: not yet
+	deletions  atomic.Int64                // deleted and expired infos that the core remembers
+	tombstones atomic.Int64                // of these, the deletions
+	system     atomic.Pointer[core.Record] // the last system config that decodes; nil: none so far
+	missing    []*gossippb.NodeDescriptor  // of nodes that have not come back since the last run
 
 	failsAt     sync.Map // by key of a live suspicion: the core.Now.Mono from which its node counts as failed
 	unreachable sync.Map // by NodeID: an Attempt for each member that does not answer at its address
@@ -129,6 +131,13 @@ func New(cfg Config) (*Gossip, error) {
 
 // Clock returns the clock of the node: Config.Clock.
 func (g *Gossip) Clock() clock.Clock { return g.cfg.Clock }
+
+// coreLimits returns the limits of the node's core.
+func (g *Gossip) coreLimits() core.Limits {
+	l := &g.cfg.Limits
+	return core.Limits{Infos: l.Infos, Spare: l.Infos / 4, Origins: l.Origins, Tombstones: l.Tombstones,
+		Frame: g.limits.frame, Key: l.Key, Value: l.Value}
+}
 
 // now returns the current time. Mono starts at 1, because the core reads 0 as "never", and never
 // falls below the time of the last input.

@@ -129,6 +129,7 @@ const (
 	untilItsTurn         awaited = iota // nothing else
 	untilCallbacksReturn                // see Sync
 	untilStored                         // see WaitStored
+	untilWritten                        // likewise, but refusals of other writes do not matter
 	untilJoined                         // see WaitJoined
 )
 
@@ -148,7 +149,8 @@ func (c *command) writes() bool {
 // opNames has the names of calls for the scheduler of a simulated clock.
 var opNames = map[core.Op]string{
 	core.OpAdd: "add", core.OpDescriptor: "add", core.OpDelete: "delete", core.OpResolvers: "resolvers",
-	core.OpLeave: "leave", core.OpSync: "sync", core.OpCatchUp: "catch up",
+	core.OpLeave: "leave", core.OpSync: "sync", core.OpCatchUp: "catch up", core.OpReplicate: "replicate",
+	core.OpCancel: "cancel",
 }
 
 // pendingWrite is a write that the loop has not published yet. Reads on this node see it from the call on.
@@ -162,9 +164,9 @@ type pendingWrite struct {
 	node    NodeID
 }
 
-// pending returns the write of c, which node makes at a time of its clock.
+// pending returns the write of c, which node makes with the stamp at.
 func (c *command) pending(at time.Time, node NodeID) pendingWrite {
-	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at.Round(0), ttl: time.Duration(c.TTL), node: node}
+	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at, ttl: time.Duration(c.TTL), node: node}
 }
 
 // commands counts the commands that are queued for the loop, and holds their writes for readers.

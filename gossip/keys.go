@@ -43,10 +43,9 @@ const (
 	// resolvers but no link does not take part, and publishes no sentinel.
 	KeySentinel = "sentinel"
 
-	// KeyNetworkUptime holds for how long the network has run, in 24ths of Timers.TombstoneTTL, which are
-	// hours by default. That is the first word of its value; the others are for nodes only. The live node
-	// with the lowest ID writes it. A node that was away compares it with the value that it had before: if
-	// the network ran for nearly Timers.TombstoneTTL without it, the others may have forgotten deletions.
+	// KeyNetworkUptime is a counter that nodes of release 0e286598 write. It remains reserved.
+	//
+	// Deprecated: Nodes no longer write or read it.
 	KeyNetworkUptime = "network-uptime"
 
 	// KeyFirstRangeDescriptor is reserved for the application.

@@ -5,11 +5,13 @@
 //   - Values: keys.go, pattern.go, info.go, records.go, goroutines.go, stats.go, errors.go, names.go,
 //     observer.go, admission.go, config.go, link.go, log_event.go, and inbox.go, which has what others ask of
 //     the loop.
-//   - A node as others see it, gossip.go. It hands calls to the loop (enqueue.go, writes.go, exchange.go,
+//     stamps.go assigns the stamps of writes.
+//   - A node as others see it, gossip.go. It hands calls to the loop (enqueue.go, writes.go, put.go, exchange.go,
 //     barred.go), reads what the loop has published (reads.go, descriptors.go), and waits for it (waits.go).
 //     link_io.go has the goroutines of links.
 //   - The parts of the loop, which share env.go: persist.go, peers.go, attempts.go, resolve.go, links.go,
-//     infochunk.go, infostore.go, stored_infos.go, restore.go, isolation.go, joining.go, members.go,
+//     infochunk_legacy.go, infochunk.go, infostore.go, refusals.go, stored_infos.go, restore.go,
+//     isolation.go, joining.go, members.go,
 //     identity.go, core_events.go.
 //   - Changes for the application: event.go, watch_queue.go, watch.go, sysconfig.go, typed.go, view.go,
 //     subscriptions.go.
@@ -168,6 +170,9 @@ func (l *loop) step(in core.Input) {
 	if l.g.tracer != nil {
 		l.g.tracer.Step(now, &in, out)
 	}
+	l.g.stamps.publish(&l.g.commands, l.core, out.Changes, now.Wall)
+	publishInt(&l.g.deletions, int64(l.core.Deletions()))
+	publishInt(&l.g.tombstones, int64(l.core.Tombstones()))
 	if out.Persist != 0 {
 		l.lives.persist(out.Persist)
 	}
@@ -193,7 +198,6 @@ func (l *loop) step(in core.Input) {
 		l.publishChanges(out.Changes, now)
 	}
 	if len(out.Changes) > 0 {
-		l.g.deletions.Store(int64(l.core.Deletions()))
 		l.warnings.checkRoom()
 	}
 	for _, e := range out.Events {
@@ -323,8 +327,17 @@ func (l *loop) answer(r core.Reply) {
 		err = errors.New(r.Err.Text())
 	}
 	l.g.commands.endWrite(c, c.Op == core.OpLeave && err == nil)
+	if c.Op == core.OpAdd || c.Op == core.OpDelete {
+		l.infos.noteVerdict(c, err)
+	}
+	if c.until == untilStored { // a write was refused, or there is nothing to store
+		err = l.infos.refusals.report()
+	}
 	switch {
 	case c.reply != nil:
+		if err != nil && c.writes() {
+			l.g.stats.infosRefused.Add(1)
+		}
 		c.reply <- response{peers: r.Peers, err: err}
 	case err != nil && c.bulk != nil:
 		l.g.stats.infosRefused.Add(1)
@@ -344,6 +357,8 @@ func (l *loop) waitsOn(c *command) bool {
 	})
 	switch c.until {
 	case untilStored:
+		return len(l.infos.refusals.byKey) == 0 && l.infos.await(c)
+	case untilWritten:
 		return l.infos.await(c)
 	case untilJoined:
 		l.joining.waiting = append(withoutAbandoned(l.joining.waiting), c)

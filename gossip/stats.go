@@ -17,7 +17,20 @@ type Stats struct {
 	InfosTaken    uint64 // received infos that were new, without deletions
 	InfosRefused  uint64 // infos that this node refused: of peers, and its own
 	InfosExpired  uint64 // infos whose lifetime has ended on this node
-	InfosOutdated uint64 // infos that this node dropped when it came back, since nobody else had them any more
+
+	// InfosOutdated is always 0.
+	//
+	// Deprecated: Nodes no longer drop infos that their peers lack.
+	InfosOutdated uint64
+
+	// TombstonesEvicted counts the deletions that this node forgot early, because of Limits.Tombstones or
+	// Limits.Origins. A node that has missed such a deletion can bring the key back.
+	TombstonesEvicted uint64
+
+	// RetentionExceeded counts the signs that a node was absent for longer than deletions are retained, so that
+	// deleted keys may come back: this node started with a Store that old, or received an unknown info older
+	// than a deletion that it has collected. The latter counts at most once per 24th of Timers.TombstoneTTL.
+	RetentionExceeded uint64
 
 	// Delays counts the infos of other nodes by how long ago they were written when they came here: Delays[i]
 	// those of more than DelayBound(i-1) and at most DelayBound(i), the last one all that are older. The
@@ -93,19 +106,20 @@ type Refusals struct {
 
 // counters are the atomic counters behind Stats.
 type counters struct {
-	framesSent, framesReceived, bytesSent, bytesReceived                 atomic.Uint64
-	infosReceived, infosTaken, infosRefused, infosExpired, infosOutdated atomic.Uint64
-	dials, dialsFailed, accepts, acceptsDropped                          atomic.Uint64
-	redirected, redirectedUs                                             atomic.Uint64
-	refused, refusedUs                                                   refusals
-	callbacks, callbacksCoalesced, callbackPanics                        atomic.Uint64
-	watchDropped                                                         atomic.Uint64
-	badSystemConfigs                                                     atomic.Uint64
-	commandsDropped, eventsDropped                                       atomic.Uint64
-	clocksAhead, limitHits, resolverErrors, storeErrors                  atomic.Uint64
-	grafts                                                               atomic.Uint64
-	delays                                                               [DelayBuckets]atomic.Uint64
-	delaySum                                                             atomic.Int64
+	framesSent, framesReceived, bytesSent, bytesReceived  atomic.Uint64
+	infosReceived, infosTaken, infosRefused, infosExpired atomic.Uint64
+	tombstonesEvicted, retentionExceeded                  atomic.Uint64
+	dials, dialsFailed, accepts, acceptsDropped           atomic.Uint64
+	redirected, redirectedUs                              atomic.Uint64
+	refused, refusedUs                                    refusals
+	callbacks, callbacksCoalesced, callbackPanics         atomic.Uint64
+	watchDropped                                          atomic.Uint64
+	badSystemConfigs                                      atomic.Uint64
+	commandsDropped, eventsDropped                        atomic.Uint64
+	clocksAhead, limitHits, resolverErrors, storeErrors   atomic.Uint64
+	grafts                                                atomic.Uint64
+	delays                                                [DelayBuckets]atomic.Uint64
+	delaySum                                              atomic.Int64
 }
 
 func (c *counters) load() Stats {
@@ -125,7 +139,8 @@ func (c *counters) load() Stats {
 		InfosTaken:         c.infosTaken.Load(),
 		InfosRefused:       c.infosRefused.Load(),
 		InfosExpired:       c.infosExpired.Load(),
-		InfosOutdated:      c.infosOutdated.Load(),
+		TombstonesEvicted:  c.tombstonesEvicted.Load(),
+		RetentionExceeded:  c.retentionExceeded.Load(),
 		Dials:              c.dials.Load(),
 		DialsFailed:        c.dialsFailed.Load(),
 		Accepts:            c.accepts.Load(),

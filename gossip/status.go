@@ -38,7 +38,10 @@ type Status struct {
 
 	Infos      int // infos that the node holds; one that has just expired may still count
 	InfosLimit int // Limits.Infos
-	Deletions  int // deleted and expired infos whose keys the node remembers, for Timers.TombstoneTTL
+	Deletions  int // deleted and expired infos whose keys the node remembers
+
+	Tombstones      int // of the Deletions, those that count against Limits.Tombstones
+	TombstonesLimit int // how many tombstones the node retains for the whole retention period
 
 	// StoreError says why the last write to the Store failed. It is nil once a write has succeeded.
 	StoreError error
@@ -74,12 +77,12 @@ type LinkStatus struct {
 
 // Status returns the state of the node. Status, [Gossip.Incoming] and [Gossip.Outgoing] never block.
 func (g *Gossip) Status() Status {
-	s := g.snapshot.Load()
+	s, limits := g.snapshot.Load(), g.coreLimits()
 	status := Status{
 		NodeID: g.GetNodeID(), ClusterID: s.cluster, Incarnation: s.incarnation, Started: s.started,
 		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.unreachableMembers(),
 		Infos: int(g.records.live.Load()), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
-		StoreError: s.storeError,
+		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 	}
 	for i, k := range s.links {
 		link := LinkStatus{

@@ -90,20 +90,31 @@ func (g *Gossip) WaitRestored(ctx context.Context) error {
 // Store, as far as KeepInfos names it. Otherwise that takes up to two seconds, for which a crash of
 // all nodes loses it. If the Store fails, WaitStored waits until it works again.
 //
-// The error wraps ErrConfig if no infos are kept, context.Cause(ctx) if ctx has ended, or
+// If the node has refused one of its own writes to a kept key, WaitStored returns the reason, such as
+// ErrLimit, without waiting. It succeeds again once that key has been written, or once the refusal has been
+// reported and a later write is accepted. Losing to a newer version is not a refusal. WaitStored cannot tell
+// whose write was refused, so concurrent writers should use [Gossip.Put] with WriteOptions.Stored.
+//
+// The error also wraps ErrConfig if no infos are kept, context.Cause(ctx) if ctx has ended, or
 // ErrStopped if Run has. If the Store fails then, the error also wraps Status.StoreError.
 func (g *Gossip) WaitStored(ctx context.Context) error {
 	err := fmt.Errorf("%w: no KeepInfos", ErrConfig)
 	if len(g.cfg.KeepInfos) > 0 {
-		err = g.request(ctx, core.OpSync, untilStored).err
-		if why := g.snapshot.Load().storeError; err != nil && why != nil {
-			err = fmt.Errorf("%w: %w", err, why)
-		}
+		err = g.awaitStore(ctx, untilStored)
 	}
 	if err != nil {
 		return fmt.Errorf("wait until infos are stored: %w", err)
 	}
 	return nil
+}
+
+// awaitStore waits until the changes so far are in the Store.
+func (g *Gossip) awaitStore(ctx context.Context, until awaited) error {
+	err := g.request(ctx, core.OpSync, until).err
+	if why := g.snapshot.Load().storeError; err != nil && why != nil {
+		return fmt.Errorf("%w: %w", err, why)
+	}
+	return err
 }
 
 // WaitMissing returns the descriptors of the nodes that were members when this node last ran, and that have

@@ -16,9 +16,10 @@ import (
 
 // AddInfoAt is AddInfo for data that have a version of their own: at is when the application made this
 // version. On every node, it replaces older infos only, whoever wrote them and in whatever order they arrive.
-// If this node holds a newer info, a newer deletion, or the same version with the same bytes, it writes and
-// sends nothing, and that is no error. So any number of nodes may add what they have loaded from a file. Of
-// two values with one version, that of the higher node ID stays.
+// If this node holds a newer info, a recent newer deletion, or the same version with the same bytes, it writes
+// and sends nothing, and that is no error. So any number of nodes may add what they have loaded from a file. Of
+// two values with one version, that of the higher node ID stays. A deletion that was made more than
+// Timers.TombstoneTTL before the call does not apply, so a backup can restore the key.
 //
 // ttl counts from at. Reads show at as [Info.Stamp]. They see the value once the node has processed the call,
 // which [Gossip.Sync] waits for: before that, the node does not know whether it replaces what is there.
@@ -32,7 +33,7 @@ func (g *Gossip) AddInfoAt(key string, val []byte, at time.Time, ttl time.Durati
 
 // addVersion submits c, which writes the version at of an info.
 func (g *Gossip) addVersion(c *command, at time.Time) error {
-	if err := g.submitVersion(c, at, 0); err != nil {
+	if err := g.submitVersion(c, at); err != nil {
 		return fmt.Errorf("add info %s of %v: %w", quoted(c.Key), at, err)
 	}
 	return nil
@@ -42,21 +43,24 @@ func (g *Gossip) addVersion(c *command, at time.Time) error {
 // deletes infos of version at and older ones, on every node, and keeps them out.
 func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	c := &command{Command: core.Command{Op: core.OpDelete, Key: key}}
-	if err := g.submitVersion(c, at, 1); err != nil { // it also wins over the info of that version
+	if err := g.submitVersion(c, at); err != nil {
 		return fmt.Errorf("delete info %s of %v: %w", quoted(key), at, err)
 	}
 	return nil
 }
 
 // submitVersion submits c with the stamp of a version, which must leave room for later stamps.
-func (g *Gossip) submitVersion(c *command, at time.Time, logical int32) error {
+func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	if at.Unix() <= 0 || at.Unix() >= math.MaxInt64/int64(time.Second) {
 		return fmt.Errorf("%w: a version has to be between 1970 and 2262", ErrConfig)
 	}
 	if err := g.checkAge(at, time.Duration(c.TTL)); err != nil {
 		return err
 	}
-	c.Stamp = wire.Stamp{Wall: at.UnixNano(), Logical: logical}
+	c.Stamp = wire.Stamp{Wall: at.UnixNano()}
+	if c.Op == core.OpDelete {
+		c.Stamp.Logical = 1 // it also wins over the info of that version
+	}
 	return g.submit(c)
 }
 
@@ -138,7 +142,9 @@ func (g *Gossip) awaitTurn(ctx context.Context) error {
 // 100 years, means for ever.
 //
 // AddInfo copies val, checks its arguments and returns. It never blocks, so it may be called under any lock.
-// Reads on this node see the value at once. An info that is written before Run waits for it, and its lifetime
+// Reads on this node see the value immediately, with its final stamp. The one exception is a write made before
+// the Store is read: it gets a later stamp if it has to replace a stored info with a stamp in the future.
+// An info that is written before Run waits for it, and its lifetime
 // begins then. When Run ends, it hands the last writes to the peers, if there are any.
 //
 // The error wraps
@@ -149,7 +155,7 @@ func (g *Gossip) awaitTurn(ctx context.Context) error {
 //   - ErrStopped after Leave, or when Run has ended.
 //
 // A problem that turns up later, for example that Limits.Infos is reached, is logged, counted and
-// told to the Observer.
+// told to the Observer. Use [Gossip.Put] to learn whether the node has accepted a write.
 func (g *Gossip) AddInfo(key string, val []byte, ttl time.Duration) error {
 	return g.add(newWrite(key, val, ttl))
 }

@@ -500,19 +500,22 @@ func (x *Value) GetTag() int32 {
 // Info is one small fact. On a link its key is the key of the delta's map. It has no field of type string, so
 // checkText in codec.go does not check it for UTF-8.
 type Info struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Value         *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`                                  // without raw_bytes if state is not LIVE
-	TtlStamp      int64                  `protobuf:"varint,2,opt,name=ttl_stamp,json=ttlStamp,proto3" json:"ttl_stamp,omitempty"`           // nanoseconds since 1970 at which it expires, by the sender's clock; not set on links, which carry ttl and age
-	Hops          uint32                 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`                                   // links crossed since the origin, this one included; 2^20 stands for any more
-	NodeId        uint64                 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                 // the origin
-	Incarnation   uint64                 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                    // of the origin; 0: the one last declared on this link
-	Seq           uint64                 `protobuf:"varint,17,opt,name=seq,proto3" json:"seq,omitempty"`                                    // n-th write of (node_id, incarnation), at most 2^48
-	Ttl           int64                  `protobuf:"varint,18,opt,name=ttl,proto3" json:"ttl,omitempty"`                                    // lifetime in nanoseconds, as written; 0: for ever
-	Keep          int64                  `protobuf:"varint,19,opt,name=keep,proto3" json:"keep,omitempty"`                                  // nanoseconds for which older infos of the key must be kept out, where that is longer than ttl; at least its age when it was written
-	State         State                  `protobuf:"varint,20,opt,name=state,proto3,enum=grapevine.gossip.v1.State" json:"state,omitempty"` // whether there is a value
-	Age           int64                  `protobuf:"varint,21,opt,name=age,proto3" json:"age,omitempty"`                                    // nanoseconds that the info has lived, measured as residence in each node it passed
-	Again         bool                   `protobuf:"varint,22,opt,name=again,proto3" json:"again,omitempty"`                                // the origin had written the key before, in this incarnation
-	Claims        uint64                 `protobuf:"varint,23,opt,name=claims,proto3" json:"claims,omitempty"`                              // a range that ends with this info: twice how many writes of the origin, plus one if it is a repair; 0: none
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Value       *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`                                  // without raw_bytes if state is not LIVE
+	TtlStamp    int64                  `protobuf:"varint,2,opt,name=ttl_stamp,json=ttlStamp,proto3" json:"ttl_stamp,omitempty"`           // nanoseconds since 1970 at which it expires, by the sender's clock; not set on links, which carry ttl and age
+	Hops        uint32                 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`                                   // links crossed since the origin, this one included; 2^20 stands for any more
+	NodeId      uint64                 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                 // the origin
+	Incarnation uint64                 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                    // of the origin; 0: the one last declared on this link
+	Seq         uint64                 `protobuf:"varint,17,opt,name=seq,proto3" json:"seq,omitempty"`                                    // n-th write of (node_id, incarnation), at most 2^48
+	Ttl         int64                  `protobuf:"varint,18,opt,name=ttl,proto3" json:"ttl,omitempty"`                                    // lifetime in nanoseconds, as written; 0: for ever
+	Keep        int64                  `protobuf:"varint,19,opt,name=keep,proto3" json:"keep,omitempty"`                                  // nanoseconds for which older infos of the key must be kept out, where that is longer than ttl; at least its age when it was written
+	State       State                  `protobuf:"varint,20,opt,name=state,proto3,enum=grapevine.gossip.v1.State" json:"state,omitempty"` // whether there is a value
+	Age         int64                  `protobuf:"varint,21,opt,name=age,proto3" json:"age,omitempty"`                                    // nanoseconds that the info has lived, measured as residence in each node it passed
+	Again       bool                   `protobuf:"varint,22,opt,name=again,proto3" json:"again,omitempty"`                                // the origin had written the key before, in this incarnation
+	Claims      uint64                 `protobuf:"varint,23,opt,name=claims,proto3" json:"claims,omitempty"`                              // a range that ends with this info: twice how many writes of the origin, plus one if it is a repair; 0: none
+	// Nanoseconds since 1970. On a value: deletions made at or before this time do not apply to it, whatever their timestamps; 0: all
+	// apply. On a tombstone: when the deletion was made; 0: at its timestamp.
+	Horizon       int64 `protobuf:"varint,24,opt,name=horizon,proto3" json:"horizon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -627,6 +630,13 @@ func (x *Info) GetAgain() bool {
 func (x *Info) GetClaims() uint64 {
 	if x != nil {
 		return x.Claims
+	}
+	return 0
+}
+
+func (x *Info) GetHorizon() int64 {
+	if x != nil {
+		return x.Horizon
 	}
 	return 0
 }
@@ -1583,7 +1593,10 @@ type Ping struct {
 	// Links to the nearest node that holds what its network held when it joined; 0: the sender does. From 8 on, none is
 	// in sight: 8 and the links to the nearest node that has addresses to try, up to 16. From 17 on:
 	// 17 and the links to the nearest node that has yet to write infos from its disk, up to 19.
-	Behind        uint32 `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"`
+	Behind uint32 `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"`
+	// Version 2: with ask, asks how far the receiver holds the writes of this origin; without, answers that in seq. A ping with this
+	// field has no other meaning.
+	Holds         *Mark `protobuf:"bytes,9,opt,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1672,6 +1685,13 @@ func (x *Ping) GetBehind() uint32 {
 		return x.Behind
 	}
 	return 0
+}
+
+func (x *Ping) GetHolds() *Mark {
+	if x != nil {
+		return x.Holds
+	}
+	return nil
 }
 
 // Bye is the last frame of a link.
@@ -2299,7 +2319,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\bchecksum\x18\x03 \x01(\aH\x00R\bchecksum\x88\x01\x01\x12<\n" +
 	"\ttimestamp\x18\x04 \x01(\v2\x1e.grapevine.gossip.v1.TimestampR\ttimestamp\x12\x10\n" +
 	"\x03tag\x18\x05 \x01(\x05R\x03tagB\v\n" +
-	"\t_checksum\"\xce\x02\n" +
+	"\t_checksum\"\xe8\x02\n" +
 	"\x04Info\x120\n" +
 	"\x05value\x18\x01 \x01(\v2\x1a.grapevine.gossip.v1.ValueR\x05value\x12\x1b\n" +
 	"\tttl_stamp\x18\x02 \x01(\x03R\bttlStamp\x12\x12\n" +
@@ -2312,7 +2332,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x05state\x18\x14 \x01(\x0e2\x1a.grapevine.gossip.v1.StateR\x05state\x12\x10\n" +
 	"\x03age\x18\x15 \x01(\x03R\x03age\x12\x14\n" +
 	"\x05again\x18\x16 \x01(\bR\x05again\x12\x16\n" +
-	"\x06claims\x18\x17 \x01(\x04R\x06claims\"\"\n" +
+	"\x06claims\x18\x17 \x01(\x04R\x06claims\x12\x18\n" +
+	"\ahorizon\x18\x18 \x01(\x03R\ahorizon\"\"\n" +
 	"\n" +
 	"Attributes\x12\x14\n" +
 	"\x05attrs\x18\x01 \x03(\tR\x05attrs\".\n" +
@@ -2389,7 +2410,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x10\n" +
 	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xac\x01\n" +
+	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xdd\x01\n" +
 	"\x04Ping\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\x06R\x06digest\x12\x12\n" +
 	"\x04wall\x18\x02 \x01(\x03R\x04wall\x12\x10\n" +
@@ -2398,7 +2419,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\x12\x18\n" +
 	"\ameasure\x18\x06 \x01(\bR\ameasure\x12\x10\n" +
 	"\x03far\x18\a \x01(\bR\x03far\x12\x16\n" +
-	"\x06behind\x18\b \x01(\rR\x06behind\"x\n" +
+	"\x06behind\x18\b \x01(\rR\x06behind\x12/\n" +
+	"\x05holds\x18\t \x01(\v2\x19.grapevine.gossip.v1.MarkR\x05holds\"x\n" +
 	"\x03Bye\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.grapevine.gossip.v1.RefusalR\x06reason\x12;\n" +
 	"\n" +
@@ -2572,40 +2594,41 @@ var file_gossip_gossippb_gossip_proto_depIdxs = []int32{
 	15, // 13: grapevine.gossip.v1.Hello.alternates:type_name -> grapevine.gossip.v1.Member
 	4,  // 14: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
 	4,  // 15: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
-	3,  // 16: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
-	15, // 17: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
-	25, // 18: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
-	5,  // 19: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	5,  // 20: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	28, // 21: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
-	16, // 22: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
-	17, // 23: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
-	18, // 24: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
-	19, // 25: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
-	20, // 26: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
-	22, // 27: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
-	23, // 28: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
-	21, // 29: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
-	24, // 30: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
-	5,  // 31: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	5,  // 32: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	29, // 33: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
-	16, // 34: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
-	17, // 35: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
-	18, // 36: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
-	19, // 37: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
-	20, // 38: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
-	22, // 39: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
-	23, // 40: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
-	21, // 41: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
-	24, // 42: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
-	8,  // 43: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	8,  // 44: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	20, // 16: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
+	3,  // 17: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
+	15, // 18: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
+	25, // 19: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
+	5,  // 20: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	5,  // 21: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	28, // 22: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
+	16, // 23: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
+	17, // 24: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
+	18, // 25: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
+	19, // 26: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
+	20, // 27: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
+	22, // 28: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
+	23, // 29: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
+	21, // 30: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
+	24, // 31: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
+	5,  // 32: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	5,  // 33: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	29, // 34: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
+	16, // 35: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
+	17, // 36: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
+	18, // 37: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
+	19, // 38: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
+	20, // 39: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
+	22, // 40: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
+	23, // 41: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
+	21, // 42: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
+	24, // 43: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
+	8,  // 44: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	8,  // 45: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_gossip_gossippb_gossip_proto_init() }

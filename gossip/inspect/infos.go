@@ -81,7 +81,7 @@ type explanation struct {
 }
 
 // networkKeys begin the keys that the network itself uses.
-var networkKeys = [...]string{gossip.KeyBarredPrefix + ":", gossip.KeyClusterID, "duplicate:", gossip.KeyNetworkUptime,
+var networkKeys = [...]string{gossip.KeyBarredPrefix + ":", gossip.KeyClusterID, "duplicate:", "network-uptime",
 	gossip.KeyNodeIDPrefix + ":", gossip.KeySentinel, gossip.KeySuspectPrefix + ":"}
 
 func isNetworkKey(key string) bool {

@@ -64,7 +64,6 @@ type inspector interface {
 	Records(yield func(*core.Record) bool)
 	Incarnation() uint64
 	Digest() uint64
-	HasCompared() bool
 	Backlog(id core.LinkID) int
 }
 

@@ -15,24 +15,15 @@ import (
 // are in internal/simhost.
 type disk map[string]*core.Record
 
-// uptimeKey is the key by which a node finds out how long the others ran without it.
-const uptimeKey = "network-uptime"
-
 // save writes what the node holds to its disk, at a time of its monotonic clock.
 func (n *node) save(at int64) {
 	held := disk{}
 	n.inspected.Records(func(r *core.Record) bool {
-		if !core.IsOwnKey(r.Key()) || r.Key() == uptimeKey {
+		if !core.IsOwnKey(r.Key()) {
 			held[r.Key()] = n.disk.original(r)
 		}
 		return true
 	})
-	if !n.inspected.HasCompared() { // what is on the disk has yet to be compared by this
-		delete(held, uptimeKey)
-		if r := n.disk[uptimeKey]; r != nil {
-			held[uptimeKey] = r
-		}
-	}
 	n.disk, n.savedAt = held, at
 }
 

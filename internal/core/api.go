@@ -61,6 +61,8 @@ const (
 	OpCatchUp       // the application waits for Core.CaughtUp: look at once, and more often
 	OpDrain         // the last command: answered when the peers have what this node holds
 	OpRename        // OpDescriptor with another ID, where another process keeps that of this node: its links end, and it joins anew
+	OpReplicate     // answered when Replicas peers hold what stands under Key
+	OpCancel        // ends the OpReplicate whose N is Cancels
 )
 
 // Command is a wish of the application. Its result is a [Reply] with the same N.
@@ -80,6 +82,15 @@ type Command struct {
 	Stamp wire.Stamp
 	Age   int64 // of a write with a Stamp, in nanoseconds; 0: what the Stamp says
 
+	// At is the stamp that the driver has already shown to readers for a write without a Stamp, in nanoseconds
+	// since 1970. With 0, the core chooses the stamp.
+	At int64
+
+	Replicas int    // OpReplicate
+	Cancels  uint64 // OpCancel
+
+	horizon int64 // of the record to be written
+
 	Restored    bool // an earlier life of the node has held what is written: its record is FromBase
 	BeforeStart bool // of OpResolvers: the application has set them before the node started
 	Resolvers   int  // OpResolvers
@@ -89,7 +100,7 @@ type Command struct {
 type Reply struct {
 	N     uint64
 	Err   Problem
-	Peers int // OpLeave: how many have the news
+	Peers int // OpLeave: how many have the news; OpReplicate: how many hold the write, or could
 }
 
 // Problem is why a command was not done. Text has words for each, and problemErrors in package gossip the
@@ -104,13 +115,14 @@ const (
 	LimitReached         // Limits.Infos; or the last of all stamps stands there
 	OtherCluster         // KeyClusterID with another value
 	Left                 // the node has left
+	TooFewPeers          // OpReplicate
 )
 
 // Text says what is wrong, for people.
 func (p Problem) Text() string {
 	return map[Problem]string{NoNodeID: "the node has no ID", NodeIDSet: "the node has another ID",
 		LimitReached: "the node holds no more infos", OtherCluster: "the cluster has another ID",
-		Left: "the node has left"}[p]
+		Left: "the node has left", TooFewPeers: "too few peers"}[p]
 }
 
 // Outputs are what the driver has to do, field by field from the top. They are valid until the next
@@ -172,8 +184,8 @@ const (
 	Refuting          // Node suspects this one, which says that it is alive
 	DuplicateID       // another process, at Addr, has the ID of this node, which keeps it
 	StoredTooLarge    // a stored info is over the limits: Text is its key
-	StoredOutdated    // a stored info was dropped, since the network has deleted it: Text is its key
-	ReturnedLate      // the node was without a peer for Offset, and begins anew
+	DeletionsEvicted  // Count deletions were forgotten before their time
+	RetentionExceeded // an unknown info, under the key Text, is older than a deletion that the node has collected
 )
 
 // Event is something an operator may want to know.
@@ -184,6 +196,7 @@ type Event struct {
 	Addr    wire.Addr
 	Refusal wire.Refusal
 	Text    string
+	Count   int
 	Offset  int64       // nanoseconds
 	Ending  Ending      // of a LinkDown
 	Reason  wire.Reason // of a PeerRefused that answers a Hello: what the peer wanted the link for

@@ -24,6 +24,11 @@ func (c *Core) command(cmd *Command) {
 		if done := c.leave(cmd.N); !done {
 			return
 		}
+	case OpReplicate:
+		c.replicas.await(cmd)
+		return
+	case OpCancel:
+		c.replicas.cancel(cmd.Cancels)
 	case OpSync:
 	case OpCatchUp:
 		c.catchUp.await()

@@ -1,6 +1,9 @@
 package core
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
 
 // Config is what a core is made of.
 type Config struct {
@@ -16,6 +19,7 @@ type Config struct {
 	Base      *Base                 // what the node holds from the start; nil: nothing
 	HadStore  bool                  // an earlier life has kept infos on disk, perhaps none
 	Stored    []*Record             // infos from the disk of the node, see restore; the core owns them
+	Collected int64                 // what Core.Collected returned in an earlier life
 	Memory    func(size int) []byte // returns memory for a frame, perhaps none; nil: each frame gets new memory
 	Buried    bool                  // also tell of deletions and expired records of keys that had no live info
 	Resolvers int                   // how many there are
@@ -40,6 +44,8 @@ type Limits struct {
 	Origins int // incarnations of nodes
 	Frame   int // bytes of a frame it makes, and takes
 
+	Tombstones int // deletions that the node retains; 0: see budget
+
 	// Bytes of a key and of a value that the node and its peers take. 0: they take any, and the node does not
 	// tell its peers.
 	Key, Value int
@@ -47,6 +53,20 @@ type Limits struct {
 
 // room returns how many keys there may be, those that peers have written included.
 func (l *Limits) room() int { return l.Infos + l.Spare }
+
+// budget returns the limits on records that are not live. By default a node holds as many recent deletions
+// as released nodes do, but retains fewer of them: a month of deletions at that rate would take gigabytes.
+func (l *Limits) budget() store.Budget {
+	const maxLapsed, maxRetained = 1 << 16, 1 << 17
+	b := store.Budget{Lapsed: min(l.room(), maxLapsed), Deletions: l.room(), Retained: min(l.room(), maxRetained)}
+	if l.Tombstones > 0 {
+		b.Deletions, b.Retained = l.Tombstones, l.Tombstones
+	}
+	return b
+}
+
+// Retained returns how many deletions a node retains for the whole retention period.
+func (l *Limits) Retained() int { return l.budget().Retained }
 
 // FrameOverhead is how many bytes of a frame may be taken by other things than the key and value of its one
 // large info.
@@ -66,7 +86,7 @@ type Timers struct {
 	Pace         int64 // a link sends a burst of two frames, then one each Pace; once the network has settled, two
 	Interval     int64 // an exchange without news is answered after about this long, and ten of them without one free the place
 	Resolve      int64 // a node asks its resolvers this often, at most: without a link, or as long as no seed has answered
-	TombstoneTTL int64 // a deleted or expired info is remembered this long, if there is room
+	TombstoneTTL int64 // an expired info is remembered this long, and a deletion for its Retention, if there is room
 	MaxSkew      int64 // stamps further ahead do not move the hybrid clock
 }
 

@@ -41,8 +41,7 @@
 //   - A link has a state for each origin (link_origins.go, origin.go), what each part knows of its peer
 //     (link_state.go), and a phase (link.go). links.go finds links, and knows when the next one has to
 //     do something.
-//   - env.go: what all parts share, such as the time, the outputs, and how late the driver is. absence.go:
-//     for how long the node has been without peers.
+//   - env.go: what all parts share, such as the time, the outputs, and how late the driver is.
 //   - trees (trees.go) keeps this node's place in the tree of each origin. It queues at the links what
 //     to push, advertise and ask for (queue.go), waits for what was advertised (waits.go), chooses
 //     parents (parents.go, near_parents.go), grafts others for what is late (grafts.go), and passes on
@@ -58,8 +57,7 @@
 //     (newcomers.go) delays the address of a process that has begun with the ID of a node, until it is
 //     certain that it is that node.
 //   - sentinel (sentinel.go) writes the key by which nodes notice that they are cut off.
-//   - uptime (uptime.go) counts for how long the network has run. By that, a node that returns finds out
-//     whether the others may have forgotten deletions.
+//   - replicas (replicas.go) waits until peers hold a write.
 //   - ownInfos (own_infos.go) writes the descriptor, and others that the node keeps, again and again.
 //   - forgetter (forget_origins.go) frees what the node knows of origins that have ended. Package store
 //     forgets deletions.
@@ -73,11 +71,11 @@
 //
 //   - What others ask of a core between two steps (status.go), and what tests do (inspect.go).
 //   - The ID and incarnation of the node (identity.go), what a change of an info means (changes.go),
-//     writes of this node and of others (write.go), and what the node writes of itself (describe.go,
+//     writes of this node and of others (write.go, rewrite.go, take_in.go),
+//     and what the node writes of itself (describe.go,
 //     restore.go).
-//   - The life of a link (lifecycle.go): dials (dial.go) and the handshake, in which a node that was
-//     away for long begins anew (returning.go), and judge refuses a peer, with a reason, or admits it
-//     (hello.go). link_timers.go says what a link does by the clock.
+//   - The life of a link (lifecycle.go): dials (dial.go) and the handshake, in which judge refuses a peer,
+//     with a reason, or admits it (hello.go). link_timers.go says what a link does by the clock.
 //   - The start of a node (begin.go).
 //   - Infos that come in (read_infos.go), requests of callers without a link (exchange.go), and whole
 //     frames (read_frame.go).
@@ -116,7 +114,8 @@
 //
 // # What always holds
 //
-//   - Of two infos of one key, all nodes keep the same: the larger by store.Compare.
+//   - Of two infos of one key, all nodes keep the same: see store.Wins.
+//   - A live info goes away only through its lifetime, a newer write or a tombstone.
 //   - Two nodes with equal digests hold the same.
 //   - Nothing is sent under an incarnation that is not durable.
 //   - What a peer sends never makes the core panic, block, or grow without bound.

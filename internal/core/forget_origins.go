@@ -43,22 +43,22 @@ func (f *forgetter) described(node uint64, d *gossippb.NodeDescriptor) {
 func (f *forgetter) due() {
 	limit := f.cfg.Limits.Origins
 	isCrowded := f.store.Known() > limit*7/8 && f.now.Mono >= f.crowdedAt
+	if n := f.store.Evicted; n > 0 {
+		f.store.Evicted = 0
+		f.event(Event{Kind: DeletionsEvicted, Node: f.node, Count: n})
+	}
 	if f.now.Mono < f.at && !isCrowded {
 		return
 	}
 	f.at = f.now.Mono + forgetPings*f.cfg.Timers.Ping
 	f.forgetUnused(isCrowded)
 	if isCrowded {
-		for f.store.Known() > limit*3/4 && f.store.ForgetDeletions(limit/8+1) {
+		for f.store.Known() > limit*3/4 && f.store.Evict(limit/8+1) {
 			f.forgetUnused(true)
 		}
 		if f.crowdedAt = 0; f.store.Known() > limit*3/4 { // nearly all are needed
 			f.crowdedAt = f.now.Mono + f.cfg.Timers.Ping/4
 		}
-	}
-	if f.store.ForgottenEarly > 0 {
-		f.store.ForgottenEarly = 0
-		f.event(Event{Kind: LimitHit, Node: f.node, Text: "deletions"})
 	}
 }
 

@@ -14,7 +14,7 @@ const (
 	keyClusterID = "cluster-id"
 	keySentinel  = "sentinel"
 
-	// keyUptime is the key of an info that says for how long the network has run, see uptime.
+	// keyUptime is written by nodes of release 0e286598. Later nodes only forward it.
 	keyUptime = "network-uptime"
 
 	// descriptorPrefix begins the key "node:<node>" of a descriptor, which its node writes.

@@ -8,30 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestSleepWhileCutOff has a machine sleep for two days after its link has ended: Wi-Fi goes first, then the
-// lid closes.
-func TestSleepWhileCutOff(t *testing.T) {
-	for _, naps := range [][]int64{{48 * hour}, {20 * hour, 20 * hour}} {
-		w, p := nodeWithPeer(t, nil)
-		w.add(1, "k", "v", 0)
-		w.run(second)
-		p.close()
-		w.run(10 * second)
-		for _, d := range naps {
-			w.nodes[1].skew += d
-			w.do(1, core.Input{Kind: core.InDeadline})
-			w.run(10 * second)
-		}
-		q := w.dialIn(t, 20, 1)
-		q.hello(wire.Hello{ClusterID: "test", Reason: wire.Ring, Rank: uint64(epoch)})
-		w.run(second)
-		if w.countEvents(1, core.ReturnedLate) != 1 {
-			t.Errorf("asleep for %v hours after its last link ended, the node does not begin anew", naps[0]/hour)
-		}
-	}
-}
-
-// TestLeafReturnsLate cuts off a node without an ID, while the others delete an info and forget that.
+// TestLeafReturnsLate cuts off a node without an ID, while the others delete an info.
 func TestLeafReturnsLate(t *testing.T) {
 	w := newWorld(3, func(c *core.Config) {
 		c.Timers.Ping = 60 * second
@@ -80,7 +57,7 @@ func TestLeavesOfLoneServer(t *testing.T) {
 			c.Node = 0
 		}
 	})
-	w.nodes[1].cfg.Stored = []*core.Record{storedInfo("k", "v", 5), storedInfo("network-uptime", "48 x", 5)}
+	w.nodes[1].cfg.Stored = []*core.Record{storedInfo("k", "v", 5)}
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 	w.start(1)
 	w.describe(1)
@@ -88,8 +65,8 @@ func TestLeavesOfLoneServer(t *testing.T) {
 	w.run(48 * hour)
 	w.sever(1, 2)
 	w.run(hour)
-	if w.linkOf(1, 2) == 0 || w.countEvents(2, core.ReturnedLate) > 0 {
-		t.Errorf("the leaf has a link: %t; it has begun anew %d times, want never", w.linkOf(1, 2) != 0, w.countEvents(2, core.ReturnedLate))
+	if w.linkOf(1, 2) == 0 || live(w.nodes[2].core.Record("k")) == nil {
+		t.Error("the leaf has no link, or not the info")
 	}
 }
 
@@ -115,15 +92,19 @@ func TestOriginIsForgottenWhileItsInfoPasses(t *testing.T) {
 	w.wantValid(t)
 }
 
-// TestRestoredDeletionKeepsItsAge restarts a node whose disk remembers a deletion for one more hour.
+// TestRestoredDeletionKeepsItsAge restarts a node whose disk has a deletion with one hour of retention left.
 func TestRestoredDeletionKeepsItsAge(t *testing.T) {
 	w := newWorld(1, nil)
 	body := wire.Body{Stamp: wire.Stamp{Wall: epoch - 23*hour}, TTL: 24 * hour, State: wire.Tombstone}.With("k", "")
-	w.nodes[1].cfg.Stored = []*core.Record{{Body: body, Born: w.now - 23*hour, From: core.FromBase}}
+	w.nodes[1].cfg.Stored = []*core.Record{{Body: body, Born: w.now - (30*24-1)*hour, From: core.FromBase}}
 	w.start(1)
-	w.run(2 * hour)
+	w.run(hour / 2)
+	if w.nodes[1].core.Record("k") == nil {
+		t.Error("the node has collected the deletion early")
+	}
+	w.run(hour)
 	if rec := w.nodes[1].core.Record("k"); rec != nil {
-		t.Errorf("25 hours after the deletion, the node still remembers it: %s", show(rec))
+		t.Errorf("after the retention period, the node still remembers it: %s", show(rec))
 	}
 }
 
@@ -258,19 +239,6 @@ func TestFullNodeAsksOnceAllFits(t *testing.T) {
 	w.run(6 * second)
 	if still := keys(false); len(still) > 0 {
 		t.Errorf("there is room for all %d infos that the node lacked, and it still lacks %q", len(lacking), still)
-	}
-}
-
-// TestUptimeKeepsPaceBehindLowerIDs has a node write the uptime of the network, where 60 nodes with lower IDs
-// store no infos, and pings are rare.
-func TestUptimeKeepsPaceBehindLowerIDs(t *testing.T) {
-	w, p := nodeWithPeer(t, func(c *core.Config) {
-		c.Node, c.Timers.Ping = 1_000_000, 60*second
-	})
-	addMembers(w, p, 60)
-	w.run(49 * hour)
-	if rec := live(w.nodes[1].core.Record("network-uptime")); rec == nil || rec.Value()[:2] < "47" {
-		t.Errorf("after 49 hours, the node says %s, want 47 at least", show(rec))
 	}
 }
 

@@ -17,6 +17,7 @@ type handshake struct {
 	unwelcome wire.Refusal  // why the driver refuses the node that the last frame introduced; 0: it does not
 	maxFrame  int           // size of the largest frame that the peer takes, in bytes; 0: the peer does not say
 	ranked    bool          // the peer says its rank, see duplicates: older releases do not
+	retains   bool          // the peer speaks version 2, see maxVersion
 }
 
 // queued is what waits to be sent over a link, and when it may be.
@@ -164,6 +165,14 @@ func (s *sight) coversMarks() bool {
 type farewell struct {
 	drains    bool   // this node leaves or stops, and the peer may still lack something
 	drainPing uint64 // ID of the ping that asks whether the peer has everything; 0: there still is something to send
+}
+
+// receipt is what a peer has said of the writes that it holds: see replicas.
+type receipt struct {
+	holds      wire.Mark // its last answer
+	holdsAsked bool      // a question is unanswered
+	holdsAt    int64     // Mono from which it may be asked again
+	holdsPause int64     // between an answer and the next question; it doubles while answers stay the same
 }
 
 // exchange is the state of a unary exchange: a link whose first frame is a request, and whose last

@@ -53,8 +53,14 @@ func (c *Core) frame(l *link, f *wire.Frame) {
 			return
 		}
 	}
-	if f.Ping != nil {
-		c.pingIn(l, f.Ping)
+	switch p := f.Ping; {
+	case p == nil:
+	case p.Holds.NodeID == 0:
+		c.pingIn(l, p)
+	case len(l.pings) >= maxPings:
+		c.refuse(l, wire.Misbehaved)
+	default:
+		c.replicas.pingIn(l, p)
 	}
 	if f.Size == 0 && l.sameAs == c.store.Digest() {
 		c.sync.postponeComparison(l) // the frame says that the peer has not changed since

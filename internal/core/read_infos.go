@@ -29,7 +29,7 @@ func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
 		if s.Seq == 0 {
 			continue // writes are numbered from 1 on
 		}
-		k := c.defendStored(c.store.Key(s.Key), wire.Stamp{})
+		k := c.defendStored(c.store.Key(s.Key), nil)
 		if k == nil {
 			if c.isFull(s.Key) && o != c.trees.self { // the record that stands there has passed
 				c.store.AddLack(o.Origin, s.Seq)

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"math"
 	"slices"
 	"strings"
 
@@ -43,7 +42,8 @@ func (c *Core) rename(cmd *Command) Problem {
 }
 
 // takeOver writes the infos of a former life of this process again, as those of the present one.
-// They keep their version and their age. The descriptor and the claims of the former ID are left to
+// They keep their age and their exact stamp: a higher one could undo a deletion of that version.
+// The descriptor and the claims of the former ID are left to
 // the process that keeps it.
 func (c *Core) takeOver(former *origin) {
 	for _, w := range slices.Clone(former.After(0)) {
@@ -52,12 +52,12 @@ func (c *Core) takeOver(former *origin) {
 		}
 		rec := w.Key.Record
 		if strings.HasPrefix(rec.Key(), descriptorPrefix) || strings.HasPrefix(rec.Key(), claimPrefix) ||
-			rec.State != wire.Live && rec.State != wire.Tombstone || rec.Stamp.Logical == math.MaxInt32 {
+			rec.State != wire.Live && rec.State != wire.Tombstone {
 			continue
 		}
 		cmd := again(rec)
-		cmd.Stamp.Logical++
 		cmd.Restored = rec.From == FromBase
+		c.store.Disown(w.Key)
 		c.writeAs(w.Key, cmd, rec.State, c.now.Mono-rec.Born)
 	}
 }

@@ -1,9 +1,28 @@
 package core
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"iter"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
 
 // Deletions returns how many keys of deleted and expired infos the node remembers.
 func (c *Core) Deletions() int { return c.store.Buried() }
+
+// Tombstones returns how many of these count as deletions, and not as merely expired.
+func (c *Core) Tombstones() int { return c.store.Deletions() }
+
+// Graves iterates over the records of deleted and expired infos. It may yield a record twice.
+func (c *Core) Graves() iter.Seq[*Record] { return c.store.Graves() }
+
+// Collected returns the wall time of the newest deletion that the node has forgotten, or 0.
+func (c *Core) Collected() int64 { return c.store.Collected }
+
+// NewestStamp returns the wall time of the hybrid clock, which the stamp of the next write must exceed, and
+// what the node adds to its wall clock for stamps.
+func (c *Core) NewestStamp() (newest, correction int64) {
+	return c.clock.newest.Wall, c.clock.correction
+}
 
 // LinkInfo describes a link to the application.
 type LinkInfo struct {
@@ -40,8 +59,8 @@ func (c *Core) Links() []LinkInfo {
 // Grafts returns how many requests for announced infos the node has sent.
 func (c *Core) Grafts() uint64 { return c.trees.asked }
 
-// CaughtUp reports whether the node holds what its network held when it joined. That stays so until
-// the node begins anew after a long absence. Status.CaughtUp of package gossip stays true then.
+// CaughtUp reports whether the node holds what its network held when it joined. Once true, it
+// stays true.
 func (c *Core) CaughtUp() bool { return c.caughtUp }
 
 // Alone reports whether nobody answers this node: it has no link, and has tried each address that the
@@ -54,12 +73,8 @@ func (c *Core) Alone() bool {
 	return c.now.Mono-u.began >= unmet || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsMute()
 }
 
-// HasCompared reports whether the node has compared all that was stored with what the network has, or has
-// found that there is none. Until then, the disk has to keep what it says of the uptime of the network.
-func (c *Core) HasCompared() bool { return c.restorer.phase == nothingStored }
-
 // Restored reports whether everything that was stored is written, or has turned out to be replaced. A node
 // without an ID writes nothing, and so has nothing to wait for.
 func (c *Core) Restored() bool {
-	return c.HasCompared() || c.trees.self == nil || c.left
+	return c.restorer.phase == nothingStored || c.trees.self == nil || c.left
 }

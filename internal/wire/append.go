@@ -227,6 +227,9 @@ func AppendPing(b []byte, p Ping) []byte {
 	b = appendBool(b, pingMeasure, p.Measure)
 	b = appendBool(b, pingFar, p.Far)
 	b = appendUint(b, pingBehind, p.HopsBehind)
+	if m := p.Holds; m != (Mark{}) {
+		b = appendIntegers(b, pingHolds, m.NodeID, m.Incarnation, m.Seq, m.Sponsor, m.Lasting)
+	}
 	return end(b, at)
 }
 

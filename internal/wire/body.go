@@ -40,6 +40,10 @@ type Body struct {
 	Stamp Stamp
 	TTL   int64 // nanoseconds; 0: for ever
 	Keep  int64 // nanoseconds; see gossippb.Info
+
+	// Horizon is a wall time in nanoseconds that orders values against old deletions; see gossippb.Info.
+	Horizon int64
+
 	State State
 	Again bool  // the origin had written the key before
 	Tag   int32 // passed on; nodes neither set nor show it
@@ -86,6 +90,7 @@ func (b *Body) encode(key, value string) {
 	rest = appendUint(rest, infoKeep, uint64(b.Keep))
 	rest = appendUint(rest, infoState, uint64(b.State))
 	rest = appendBool(rest, infoAgain, b.Again)
+	rest = appendUint(rest, infoHorizon, uint64(b.Horizon))
 
 	// What stands before the key, and between key and value.
 	head := protowire.AppendVarint(append(headRoom[:0], entryKey), uint64(len(key)))

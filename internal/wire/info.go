@@ -93,6 +93,8 @@ func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 			info.TTL = int64(r.v)
 		case infoKeep:
 			info.Keep = int64(r.v)
+		case infoHorizon:
+			info.Horizon = int64(r.v)
 		case infoState:
 			info.State = State(r.v)
 		case infoAgain:
@@ -186,6 +188,8 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 		return malformed("ttl %d", info.TTL)
 	case info.Keep < 0:
 		return malformed("keep %d", info.Keep)
+	case info.Horizon < 0:
+		return malformed("horizon %d", info.Horizon)
 	case info.Age < 0:
 		return malformed("age %d", info.Age)
 	case info.State != Live && len(f.raw) > 0:

@@ -284,6 +284,10 @@ func decodePing(p []byte, v *Ping) error {
 			v.Far = r.v != 0
 		case pingBehind:
 			v.HopsBehind = r.v
+		case pingHolds:
+			if err := decodeMark(r.bytes(), &v.Holds); err != nil {
+				return err
+			}
 		}
 	}
 	return r.err

@@ -52,7 +52,8 @@ const (
 	infoAge         = 21<<3 | typeVarint
 	infoAgain       = 22<<3 | typeVarint
 	infoClaims      = 23<<3 | typeVarint
-	infoLast        = infoClaims // of those that parse knows
+	infoHorizon     = 24<<3 | typeVarint
+	infoLast        = infoHorizon // of those that parse knows
 
 	valueRawBytes  = 1<<3 | typeBytes
 	valueChecksum  = 3<<3 | typeFixed32
@@ -100,6 +101,7 @@ const (
 	pingMeasure = 6<<3 | typeVarint
 	pingFar     = 7<<3 | typeVarint
 	pingBehind  = 8<<3 | typeVarint
+	pingHolds   = 9<<3 | typeBytes
 	pingWall    = 2<<3 | typeVarint
 
 	cursorNodeID      = 1<<3 | typeVarint

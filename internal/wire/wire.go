@@ -209,6 +209,7 @@ type (
 		Measure    bool
 		Far        bool
 		HopsBehind uint64 // see hopsBehind in package core
+		Holds      Mark   // see replicas in package core; zero: an ordinary ping
 	}
 	Exchange struct { // the fields of a unary exchange that are the frame's own
 		MaxSeq      int64

@@ -48,7 +48,7 @@ func (s *Store) Tidy() {
 func (s *Store) hashKey(k *Key) {
 	was, old := k.digest, k.uncoveredIn
 	k.digest, k.uncoveredIn = 0, nil
-	if !k.isForgotten() && k.Record.State != wire.Expired {
+	if !k.isForgotten() && k.Record.isDigested() {
 		// An origin that only the base has covers all that stands there.
 		o := s.Origin(k.Record.Node, k.Record.Incarnation)
 		if o != nil && k.Record.Seq > o.Covered {
@@ -73,6 +73,9 @@ func (s *Store) hashKey(k *Key) {
 	}
 	s.hash ^= was ^ k.digest
 }
+
+// isDigested reports whether r is part of the digest while it is uncovered.
+func (r *Record) isDigested() bool { return r.State != wire.Expired && r.Grave != Aged }
 
 func uncoveredHash(rec *Record) uint64 { return wire.Hash(rec.Node, rec.Incarnation, rec.Seq, 1) }
 

@@ -40,7 +40,7 @@ func TestStoredRecords(t *testing.T) {
 	if change, _ := n.put(write{node: 1, seq: 1, key: "lives", value: "v", wall: 5}); change.Kind != store.Moved {
 		t.Errorf("the same info from its origin makes a change of kind %d, want %d", change.Kind, store.Moved)
 	}
-	if left := n.Key("over"); left.ForgetAt() != now+maxTTL {
-		t.Errorf("what is left of an expired info is forgotten at %d, want %d", left.ForgetAt(), now+maxTTL)
+	if left := n.Key("over"); left.Record.RememberedUntil(now, maxTTL) != now+maxTTL {
+		t.Errorf("what is left of an expired info is forgotten at %d, want %d", left.Record.RememberedUntil(now, maxTTL), now+maxTTL)
 	}
 }

@@ -1,0 +1,44 @@
+package gossip
+
+import (
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// Released nodes leave deletions in their chunks after collecting them. Retaining those now would delete keys
+// that have been written since, so legacy chunks are read by the rules of their writers. The node then
+// rewrites the Store.
+
+// legacyUptimeKey is KeyNetworkUptime, by which release 0e286598 ages its stored deletions.
+const legacyUptimeKey = "network-uptime"
+
+// legacyClock reconstructs for how long the network ran while legacy chunks were written.
+type legacyClock struct {
+	tombstoneTTL, ping int64  // of Timers
+	count              uint64 // the highest value of legacyUptimeKey so far; 0: none
+	ran                int64  // nanoseconds since the first chunk that has the key
+}
+
+// advance takes the infos of the next legacy chunk, and returns the running time at which it was written.
+func (c *legacyClock) advance(infos []wire.Info) int64 {
+	const countsPerTTL = 24
+	for i := range infos {
+		if infos[i].Key() != legacyUptimeKey {
+			continue
+		}
+		first, _, _ := strings.Cut(infos[i].Value(), " ")
+		count, err := strconv.ParseUint(first, 10, 40)
+		if err != nil || count <= c.count { // a crash may have left an older chunk behind
+			continue
+		}
+		if c.count != 0 {
+			more := int64(min(count-c.count, countsPerTTL))
+			c.ran = min(c.ran+more*max(c.tombstoneTTL/countsPerTTL, c.ping), math.MaxInt64/4)
+		}
+		c.count = count
+	}
+	return c.ran
+}
