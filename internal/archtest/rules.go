@@ -19,6 +19,7 @@ func Rules() []Rule {
 		{Package: "internal/doccheck"},
 		{Package: "internal/dnstest", Libs: []string{"golang.org/x/net/dns/dnsmessage"}, Testing: true},
 		{Package: "internal/testca", Testing: true},
+		{Package: "internal/durabilitytest"}, // has only tests
 		{Package: "internal/sched", Module: []string{"internal/core"}},
 		{Package: "internal/simnet"},
 		{Package: "internal/goroutines"},

@@ -1,0 +1,228 @@
+// Package durabilitytest tests the durability guarantees of docs/guide/state.md through the public API. Each
+// test is one scenario on a few simulated hosts.
+package durabilitytest
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// Time is scaled so that a month takes few simulation steps. A day is Timers.TombstoneTTL, as it is by default.
+const (
+	hour = time.Minute
+	day  = 24 * hour
+)
+
+// absent is the value that cluster.want expects of a key without a live entry.
+const absent = ""
+
+// A cluster is a set of simulated nodes that persist the keys under "config:".
+type cluster struct {
+	*gossiptest.Cluster[*gossip.Gossip]
+	*gossiptest.Sim
+
+	logs  []*logRecorder // by node, across restarts
+	disks []*disk        // by node, across restarts
+}
+
+// An option changes the configuration of node i at each of its starts.
+type option func(i int, cfg *gossip.Config)
+
+func withLimits(limits gossip.Limits) option {
+	return func(_ int, cfg *gossip.Config) { cfg.Limits = limits }
+}
+
+// run calls scenario with a cluster of n nodes that have been connected for two hours.
+func run(t *testing.T, n int, scenario func(c *cluster), options ...option) {
+	t.Helper()
+	t.Setenv("GOSSIPTEST_SAVE", "0")
+	t.Setenv("GOSSIPTEST_SHRINK", "0") // a scenario makes no sense without its faults
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		s.SkipCheck()
+		c := &cluster{Sim: s}
+		for range n {
+			c.logs = append(c.logs, new(logRecorder))
+			c.disks = append(c.disks, &disk{sizes: map[string]int{}})
+		}
+		c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
+			cfg := h.Config()
+			cfg.Interval = 0
+			cfg.KeepInfos = []string{"config:"}
+			cfg.Timers = gossip.Timers{
+				TombstoneTTL: day, Ping: hour / 3, Resolve: hour / 3, Sentinel: day, ClusterID: day,
+			}
+			cfg.Logger = slog.New(c.logs[h.Index()])
+			cfg.Store = meteredStore{cfg.Store, c.disks[h.Index()]}
+			for _, o := range options {
+				o(h.Index(), &cfg)
+			}
+			g, err := gossip.New(cfg)
+			if err != nil {
+				s.Fatal(err)
+			}
+			return g
+		})
+		s.RunFor(2 * hour)
+		scenario(c)
+	})
+}
+
+func (c *cluster) must(err error) {
+	if err != nil {
+		c.Fatal(err)
+	}
+}
+
+// store checks the result of a write on node i, and waits until the node has persisted the write.
+func (c *cluster) store(i int, err error) {
+	c.must(err)
+	c.must(c.App(i).WaitStored(c.Context()))
+}
+
+func (c *cluster) put(i int, key, value string) {
+	c.store(i, c.App(i).AddInfo(key, []byte(value), 0))
+}
+
+func (c *cluster) putAt(i int, key, value string, version time.Time) {
+	c.store(i, c.App(i).AddInfoAt(key, []byte(value), version, 0))
+}
+
+func (c *cluster) delete(i int, key string) { c.store(i, c.App(i).DeleteInfo(key)) }
+
+func (c *cluster) stop(nodes ...int) {
+	for _, i := range nodes {
+		c.must(c.Stop(i))
+	}
+}
+
+func (c *cluster) start(nodes ...int) {
+	for _, i := range nodes {
+		c.Start(i)
+	}
+}
+
+// restart stops all the nodes cleanly before it starts any of them, and gives them an hour to connect.
+func (c *cluster) restart(nodes ...int) {
+	c.stop(nodes...)
+	c.start(nodes...)
+	c.RunFor(hour)
+}
+
+// partition separates the nodes from all others for d. It returns immediately.
+func (c *cluster) partition(d time.Duration, nodes ...int) {
+	c.Faults(fault.Fault{Kind: fault.Partition, At: c.Now(), For: d, Nodes: nodes})
+	c.RunFor(0)
+}
+
+// heal waits until all faults have ended and the nodes have had time to reconnect.
+func (c *cluster) heal() {
+	c.Quiet()
+	c.RunFor(6 * hour)
+}
+
+// get returns the value of key on node i, or absent.
+func (c *cluster) get(i int, key string) string {
+	value, err := c.App(i).GetInfo(key)
+	if !errors.Is(err, gossip.ErrNotFound) {
+		c.must(err)
+	}
+	return string(value)
+}
+
+// want checks the value of key on all running nodes.
+func (c *cluster) want(key, want string) {
+	for i := range c.Len() {
+		if !c.Up(i) {
+			continue
+		}
+		if got := c.get(i, key); got != want {
+			c.Errorf("hour %d: GetInfo(%q) on n%d = %q, want %q", c.Now()/hour, key, i, got, want)
+		}
+	}
+}
+
+// logRecorder is a log handler that records warnings and errors.
+type logRecorder struct {
+	mu    sync.Mutex // guards lines
+	lines []string
+}
+
+func (*logRecorder) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+func (r *logRecorder) WithAttrs([]slog.Attr) slog.Handler         { return r }
+func (r *logRecorder) WithGroup(string) slog.Handler              { return r }
+
+func (r *logRecorder) Handle(_ context.Context, record slog.Record) error {
+	line := record.Message
+	for attr := range record.Attrs {
+		line += " " + attr.String()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lines = append(r.lines, line)
+	return nil
+}
+
+// count returns the number of lines that contain text.
+func (r *logRecorder) count(text string) (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, line := range r.lines {
+		if strings.Contains(line, text) {
+			n++
+		}
+	}
+	return n
+}
+
+// A disk tracks the size of the store of one host. It does not notice a fault.Wipe.
+type disk struct {
+	mu    sync.Mutex // guards sizes
+	sizes map[string]int
+}
+
+func (d *disk) set(key string, size int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sizes[key] = size
+}
+
+func (d *disk) bytes() (n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, size := range d.sizes {
+		n += size
+	}
+	return n
+}
+
+// meteredStore reports the writes to a store to a disk.
+type meteredStore struct {
+	storage.Store
+	disk *disk
+}
+
+func (s meteredStore) Put(ctx context.Context, key string, value []byte) error {
+	err := s.Store.Put(ctx, key, value)
+	if err == nil {
+		s.disk.set(key, len(key)+len(value))
+	}
+	return err
+}
+
+func (s meteredStore) Delete(ctx context.Context, key string) error {
+	err := s.Store.Delete(ctx, key)
+	if err == nil {
+		s.disk.set(key, 0)
+	}
+	return err
+}

@@ -1,0 +1,30 @@
+package durabilitytest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// The restart matters: a node must count what it finds on disk, not only what it has written since it started.
+func TestDiskShrinksAfterDeletions(t *testing.T) {
+	const keys, size = 30, 1 << 20
+	run(t, 1, func(c *cluster) {
+		value := strings.Repeat("v", size)
+		for i := range keys {
+			c.put(0, fmt.Sprint("config:", i), value)
+		}
+		c.restart(0)
+		if got := c.disks[0].bytes(); got < keys*size {
+			c.Fatalf("the store has %d bytes before the deletions, want at least %d", got, keys*size)
+		}
+		for i := range keys {
+			c.must(c.App(0).DeleteInfo(fmt.Sprint("config:", i)))
+		}
+		c.put(0, "config:small", "v")
+		c.RunFor(hour)
+		if got := c.disks[0].bytes(); got > size {
+			c.Errorf("the store has %d bytes for one small key, want at most %d", got, size)
+		}
+	})
+}

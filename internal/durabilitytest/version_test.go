@@ -1,0 +1,141 @@
+package durabilitytest
+
+import (
+	"testing"
+	"time"
+)
+
+// The tests in this file check versioned writes, such as imports and defaults, and that a restart does not
+// change which write wins.
+
+func TestImportOverOldDeletionSurvivesRestart(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		version := time.Now()
+		c.putAt(0, "config:k", "v", version)
+		c.RunFor(hour)
+		c.delete(0, "config:k")
+		c.RunFor(30 * hour)
+		c.putAt(0, "config:k", "v", version)
+		c.RunFor(hour)
+		c.want("config:k", "v")
+		c.restart(1)
+		c.want("config:k", "v")
+		c.restart(0, 1)
+		c.want("config:k", "v")
+		for _, info := range c.App(1).Infos("config:k") {
+			if !info.Stamp.Equal(version) {
+				c.Errorf("Stamp = %v, want the imported version %v", info.Stamp, version)
+			}
+		}
+	})
+}
+
+func TestImportLosesToRecentDeletion(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		version := time.Now()
+		c.putAt(0, "config:k", "v", version)
+		c.RunFor(hour)
+		c.delete(0, "config:k")
+		c.RunFor(20 * hour)
+		c.putAt(1, "config:k", "v", version)
+		c.RunFor(day) // the outcome does not change as the tombstone ages
+		c.want("config:k", absent)
+		c.restart(0, 1)
+		c.want("config:k", absent)
+	})
+}
+
+func TestImportWinsOverOldDeletionItNeverSaw(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		version := time.Now()
+		c.partition(2*day, 2)
+		c.putAt(0, "config:k", "v", version)
+		c.RunFor(hour)
+		c.delete(0, "config:k")
+		c.RunFor(30 * hour)
+		c.putAt(2, "config:k", "v", version)
+		c.restart(2)
+		c.heal()
+		c.want("config:k", "v")
+		c.restart(0, 1, 2)
+		c.want("config:k", "v")
+	})
+}
+
+// The importing node sees only an old deletion. On the other side of the partition, the key was written
+// after the backup was made: before the deletion in one case, and after it in the other.
+func TestImportLosesToNewerWriteAcrossPartition(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		version := time.Now()
+		keys := []string{"config:before", "config:after"}
+		for _, key := range keys {
+			c.putAt(0, key, "backup", version)
+		}
+		c.RunFor(hour)
+		c.partition(2*day, 2)
+		c.put(0, "config:before", "newer")
+		c.RunFor(hour)
+		for _, key := range keys {
+			c.delete(2, key)
+		}
+		c.RunFor(hour)
+		c.put(0, "config:after", "newer")
+		c.RunFor(30 * hour)
+		for _, key := range keys {
+			c.putAt(2, key, "backup", version)
+			if got := c.get(2, key); got != "backup" {
+				c.Errorf("GetInfo(%q) after the import = %q, want %q", key, got, "backup")
+			}
+		}
+		c.heal()
+		for _, key := range keys {
+			c.want(key, "newer")
+		}
+		c.restart(0, 1, 2)
+		for _, key := range keys {
+			c.want(key, "newer")
+		}
+	})
+}
+
+// The tombstone has a stamp in the future, because it replaced a value from a node with a wrong clock.
+func TestWriteOverFutureTombstoneSurvivesRestart(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		c.putAt(0, "config:k", "wrong", time.Now().AddDate(1, 0, 0))
+		c.RunFor(hour)
+		c.delete(0, "config:k")
+		c.RunFor(30 * hour)
+		c.put(0, "config:k", "v")
+		c.RunFor(hour)
+		c.want("config:k", "v")
+		c.restart(1)
+		c.want("config:k", "v")
+	})
+}
+
+// Two defaults have the same version, so their writers break the tie.
+func TestTieBetweenDefaultsSurvivesRestart(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		c.partition(hour, 1)
+		c.putAt(1, "config:k", "from n1", time.Unix(1, 0))
+		c.Crash(1)
+		c.putAt(0, "config:k", "from n0", time.Unix(1, 0))
+		c.RunFor(2 * hour)
+		c.start(1)
+		c.heal()
+		winner := c.get(0, "config:k")
+		if winner == absent {
+			c.Fatal("both defaults are lost")
+		}
+		c.want("config:k", winner)
+		for _, first := range []int{1, 0} {
+			c.stop(0, 1)
+			c.start(first)
+			c.RunFor(hour)
+			c.want("config:k", winner)
+			c.start(1 - first)
+			c.heal()
+			c.want("config:k", winner)
+		}
+	})
+}
