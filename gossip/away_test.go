@@ -60,8 +60,8 @@ func TestEndedInfoStaysAwayOverLongStop(t *testing.T) {
 	}
 }
 
-// TestCutOffNodeDropsWhatWasDeleted cuts a node off for 50 hours. Meanwhile, the others delete an info, and
-// forget the deletion. Once it is back, the node drops the info, tells its application, and counts it. An
+// TestCutOffNodeDropsWhatWasDeleted cuts a node off for 50 hours. Meanwhile, the others delete an info.
+// Once it is back, the node gets the aged tombstone and tells its application. An
 // info that the node wrote while it was cut off reaches the others.
 func TestCutOffNodeDropsWhatWasDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -102,9 +102,8 @@ func TestCutOffNodeDropsWhatWasDeleted(t *testing.T) {
 			wantInfo(t, g, "stays", "v")
 			wantInfo(t, g, "alone", "v")
 		}
-		if n := nodes[3].Stats().InfosOutdated; n != 1 || len(deleted) != 1 {
-			t.Errorf("%d infos are counted as dropped, and a watch sees %d deletions, want 1 and 1",
-				n, len(deleted))
+		if len(deleted) != 1 {
+			t.Errorf("a watch sees %d deletions, want 1", len(deleted))
 		}
 	})
 }

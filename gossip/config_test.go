@@ -65,9 +65,9 @@ func TestMaxTTLStillWorks(t *testing.T) {
 		fails  bool
 	}{
 		{timers: gossip.Timers{}, want: 1},
-		{timers: gossip.Timers{TombstoneTTL: time.Hour}},
-		{timers: gossip.Timers{MaxTTL: time.Hour}},
-		{timers: gossip.Timers{MaxTTL: time.Hour, TombstoneTTL: time.Hour}},
+		{timers: gossip.Timers{TombstoneTTL: time.Minute}},
+		{timers: gossip.Timers{MaxTTL: time.Minute}},
+		{timers: gossip.Timers{MaxTTL: time.Minute, TombstoneTTL: time.Minute}},
 		{timers: gossip.Timers{MaxTTL: time.Hour, TombstoneTTL: 3 * time.Hour}, fails: true},
 		{timers: gossip.Timers{MaxTTL: -time.Hour}, fails: true},
 	} {

@@ -124,31 +124,41 @@ func TestCrashWhileChunksAreJoined(t *testing.T) {
 	})
 }
 
-// TestDeletionsGrowOlderInJoinedChunks has a node join chunks 16 hours after it has deleted 50 infos. It
-// restarts, and forgets the deletions less than a day later, but not sooner if it has crashed meanwhile.
+// TestDeletionsGrowOlderInJoinedChunks has a node join chunks many hours after it has deleted 50 infos. It
+// restarts, and collects the deletions at the end of their retention, but not sooner if it has crashed.
 func TestDeletionsGrowOlderInJoinedChunks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
-		g, stop := startStop(t, forDays(keeping(net, 1, &store)))
+		const retention = 24 * time.Hour
+		configure := func(s *countingStore) gossip.Config {
+			cfg := forDays(keeping(net, 1, s))
+			cfg.Timers.TombstoneTTL = retention / 30
+			return cfg
+		}
+		g, stop := startStop(t, configure(&store))
 		caughtUpIn(t, g)
+		began := time.Now()
 		const deletions = 50
 		for i := range deletions {
 			mustAdd(t, g, fmt.Sprint("kept:", i), "v")
 			mustDelete(t, g, fmt.Sprint("kept:", i))
 		}
-		for len(store.crashes) == 0 {
+		for time.Since(began) < 16*time.Hour {
 			mustAdd(t, g, "kept:last", "v")
 			pass(16 * time.Minute)
 		}
 		stopIn(t, stop)
+		if len(store.crashes) == 0 {
+			t.Fatal("the node has joined no chunks")
+		}
 		for i, values := range store.crashes {
-			g, stop := startStop(t, forDays(keeping(net, 1, &countingStore{values: values})))
+			g, stop := startStop(t, configure(&countingStore{values: values}))
 			if n := g.Status().Deletions; n < deletions {
 				t.Errorf("after a crash at step %d, the node remembers %d deletions, want %d", i, n, deletions)
 			}
 			stopIn(t, stop)
 		}
-		g = start(t, forDays(keeping(net, 1, &store)))
+		g = start(t, configure(&store))
 		pass(time.Hour)
 		if n := g.Status().Deletions; n < deletions {
 			t.Errorf("after 17 hours, the node remembers %d deletions, want %d", n, deletions)

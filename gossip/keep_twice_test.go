@@ -2,9 +2,12 @@ package gossip_test
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
@@ -43,7 +46,8 @@ func TestKeysTwiceInAChunk(t *testing.T) {
 		stopIn(t, stop)
 		for key, value := range store.values {
 			if header, infos, ok := bytes.Cut(value, []byte("\n")); ok && bytes.HasPrefix(header, []byte("grapevine infos")) {
-				store.values[key] = append(bytes.Clone(value), infos...)
+				_, _, ping := protowire.ConsumeField(infos) // their chunks have none
+				store.values[key] = slices.Concat(header, []byte("\n"), infos[ping:], infos[ping:])
 			}
 		}
 		wantStored(t, net, &store)

@@ -38,9 +38,6 @@ func TestServerThatRanAloneJoinsCluster(t *testing.T) {
 		g = start(t, forDays(keeping(net, 9, &disk)))
 		pass(10 * time.Minute)
 		wantInfo(t, g, "kept:own", "v")
-		if n := g.Stats().InfosOutdated; n > 0 {
-			t.Errorf("the node has dropped %d infos", n)
-		}
 	})
 }
 
@@ -155,7 +152,7 @@ func TestLeavesAsItReturns(t *testing.T) {
 	})
 }
 
-// TestOutdatedInfoIsGoneFromDisk has a node drop an info that the others have deleted while it was down for
+// TestOutdatedInfoIsGoneFromDisk has a node lose an info that the others have deleted while it was down for
 // two days. The info stays away when the node restarts once more.
 func TestOutdatedInfoIsGoneFromDisk(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -187,7 +188,8 @@ func TestAllIsDamaged(t *testing.T) {
 // takes as little room as otherwise.
 func TestDamagedChunkTakesNoRoom(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		memory, chunks, most, damaged := storeWithInfo(t, net), 0, 0, true
+		memory, values, most, damaged := storeWithInfo(t, net), map[string]bool{}, 0, true
+		var mu sync.Mutex // guards values and most
 		g := start(t, keeping(net, 1, &gossipfake.Store{
 			GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 				if key == "gossip.infos.1" && damaged {
@@ -197,12 +199,16 @@ func TestDamagedChunkTakesNoRoom(t *testing.T) {
 				return memory.Get(ctx, key)
 			},
 			PutFunc: func(ctx context.Context, key string, value []byte) error {
-				chunks++
-				most = max(most, chunks)
+				mu.Lock()
+				defer mu.Unlock()
+				values[key] = true
+				most = max(most, len(values))
 				return memory.Put(ctx, key, value)
 			},
 			DeleteFunc: func(ctx context.Context, key string) error {
-				chunks--
+				mu.Lock()
+				defer mu.Unlock()
+				delete(values, key)
 				return memory.Delete(ctx, key)
 			},
 		}))
@@ -210,7 +216,9 @@ func TestDamagedChunkTakesNoRoom(t *testing.T) {
 			mustAdd(t, g, "kept:0", fmt.Sprint(i, strings.Repeat("x", 100_000)))
 			pass(2 * time.Second)
 		}
-		if most > 150 {
+		mu.Lock()
+		defer mu.Unlock()
+		if most > 20 {
 			t.Errorf("%d values are in the store for one info", most)
 		}
 	})

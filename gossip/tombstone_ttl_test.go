@@ -47,9 +47,6 @@ func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 		}
 		run(4, week)
 		pass(10 * time.Minute)
-		if n := nodes[4].Stats().InfosOutdated; n > 0 {
-			t.Errorf("node 4 has dropped %d infos, as one that was away for too long", n)
-		}
 		for id, g := range nodes[1:] {
 			wantInfo(t, g, "kept:deleted", "")
 			wantInfo(t, g, "kept:stays", "v")
