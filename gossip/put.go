@@ -31,10 +31,11 @@ type WriteOptions struct {
 }
 
 // Put writes a copy of val under key, as [Gossip.AddInfo] does, and waits until the write is acknowledged as
-// opts specifies. Losing to a newer write of the key is not an error. Put waits for Run, but not for
-// callbacks.
+// opts specifies. Losing to a newer write of the key is not an error. Put waits for Run and for room in
+// the queue of calls, but not for callbacks.
 //
-// Nothing was written if the error is one that AddInfo or AddInfoAt returns, wraps ErrLimit because the node
+// Nothing was written if the error is one of the argument errors of AddInfo or AddInfoAt,
+// wraps ErrLimit because the node
 // holds Limits.Infos, or wraps ErrConfig because opts is invalid. After any other error, the write may still
 // take effect: the error then wraps ErrTooFewPeers if too few peers are linked, context.Cause(ctx) if ctx has
 // ended, or ErrStopped if Run has.
@@ -71,10 +72,17 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		return fmt.Errorf("%w: Stored is set, but KeepInfos does not cover the key", ErrConfig)
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case opts.Version.IsZero():
-		err = g.submit(c)
-	default:
-		err = g.submitVersion(c, opts.Version)
+	}
+	submit := func() error {
+		if opts.Version.IsZero() {
+			return g.submit(c)
+		}
+		return g.submitVersion(c, opts.Version)
+	}
+	for err = submit(); errors.Is(err, ErrLimit); err = submit() { // the queue of calls is full
+		if err := g.awaitTurn(ctx); err != nil {
+			return err
+		}
 	}
 	if err == nil {
 		err = g.awaitReply(ctx, c).err

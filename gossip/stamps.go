@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -15,11 +16,16 @@ type stamps struct {
 	// The loop publishes the hybrid clock of the core here, before it publishes the changes of a step.
 	newest, correction atomic.Int64
 
+	wall int64 // of the last step; only the loop uses it
+
 	// Guarded by commands.mu.
 	queued   int64            // the hybrid clock after the last queued write
 	ahead    map[string]int64 // by key, stamps beyond the hybrid clock that readers cannot see
 	overflow int              // stamps for which ahead had no room
 }
+
+// clockStep is the least change of the wall clock that counts as setting it.
+const clockStep = int64(time.Second)
 
 // maxAhead bounds stamps.ahead. Beyond it, the core gives a write over such a stamp a later stamp itself.
 const maxAhead = 1 << 12
@@ -76,13 +82,23 @@ func (s *stamps) next(q *commands, recs *records, key string, wall int64) int64 
 // publish publishes what next needs to know after a step of c with these changes.
 func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall int64) {
 	newest, correction := c.NewestStamp()
+	fell := newest < s.newest.Load() || correction < s.correction.Load() || s.wall-wall > clockStep
+	s.wall = wall
 	publishInt(&s.newest, newest)
 	publishInt(&s.correction, correction)
-	for _, ch := range changes {
-		if rec := ch.Record; rec.State != wire.Live && s.isAhead(rec.Stamp, wall) {
+	note := func(rec *core.Record) {
+		if rec.State != wire.Live && s.isAhead(rec.Stamp, wall) {
 			q.mu.Lock()
+			defer q.mu.Unlock()
 			s.noteAhead(rec.Key(), rec.Stamp)
-			q.mu.Unlock()
+		}
+	}
+	for _, ch := range changes {
+		note(ch.Record)
+	}
+	if fell { // earlier deletions may now be ahead of the clock
+		for rec := range c.Graves() {
+			note(rec)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func TestAwayForLongerThanDeletionsAreRemembered(t *testing.T) {
 			s.RunFor(20 * time.Minute)
 			for i := range s.Len() {
 				keys := slices.DeleteFunc(s.Keys(i), func(k string) bool {
-					return strings.HasPrefix(k, "node:") || k == "network-uptime" || tt.halves && strings.HasPrefix(k, "deleted")
+					return strings.HasPrefix(k, "node:") || tt.halves && strings.HasPrefix(k, "deleted")
 				})
 				if slices.Sort(keys); !slices.Equal(keys, want) {
 					t.Errorf("node %d holds %q, want %q", i, keys, want)

@@ -17,6 +17,8 @@ func TestLateReturns(t *testing.T) {
 		ping  time.Duration // 0: a minute
 		play  func(s stage)
 		want  []string
+
+		tombstoneTTL time.Duration
 	}{
 		{
 			// The uptime that the restorer has from the start of the process is a week old by then.
@@ -205,7 +207,6 @@ func TestLateReturns(t *testing.T) {
 				s.RunFor(50 * time.Hour)
 				s.Heal()
 			},
-			want: []string{"a", "b"},
 		},
 		{
 			name: "two parts, and an info with a lifetime of 30 days", nodes: 5,
@@ -218,13 +219,28 @@ func TestLateReturns(t *testing.T) {
 				s.RunFor(50 * time.Hour)
 				s.Heal()
 			},
-			want: []string{"a"},
+		},
+		{
+			// Both parts have collected their deletion, so both infos come back, on every node.
+			name: "two parts for longer than the retention period", nodes: 5, tombstoneTTL: time.Hour,
+			play: func(s stage) {
+				s.add(1, "a")
+				s.add(1, "b")
+				s.RunFor(time.Hour)
+				s.Partition([]int{3, 4})
+				s.RunFor(time.Hour)
+				s.remove(0, "a")
+				s.remove(4, "b")
+				s.RunFor(31 * time.Hour)
+			},
+			want: []string{"a", "b"},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			s := sim.New(sim.Options{
-				Nodes: tt.nodes, Seed: 1, KeepInfos: tt.keep, Timers: sim.Timers{Ping: cmp.Or(tt.ping, time.Minute)},
+				Nodes: tt.nodes, Seed: 1, KeepInfos: tt.keep,
+				Timers: sim.Timers{Ping: cmp.Or(tt.ping, time.Minute), TombstoneTTL: tt.tombstoneTTL},
 			})
 			s.StartAll(10 * time.Millisecond)
 			s.RunFor(time.Minute)

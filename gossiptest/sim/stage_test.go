@@ -46,7 +46,7 @@ func (s stage) endsWith(want []string) {
 	s.RunFor(2*time.Hour + 5*time.Minute + 7*time.Second)
 	for i := range s.Len() {
 		keys := slices.DeleteFunc(s.Keys(i), func(k string) bool {
-			return strings.HasPrefix(k, "node:") || k == "network-uptime"
+			return strings.HasPrefix(k, "node:")
 		})
 		if slices.Sort(keys); !slices.Equal(keys, want) {
 			s.t.Errorf("node %d holds %q, want %q", i, keys, want)

@@ -68,7 +68,7 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 func TestTraceCoversEventFields(t *testing.T) {
 	events := []core.Event{
 		{}, {Kind: 1}, {Link: 1}, {Node: 1}, {Addr: wire.Addr{Network: "a"}}, {Addr: wire.Addr{Address: "a"}}, {Refusal: 1}, {Text: "a"}, {Offset: 1},
-		{Ending: 1}, {Reason: 1}, {Cluster: "a"},
+		{Ending: 1}, {Reason: 1}, {Cluster: "a"}, {Count: 1},
 	}
 	if got, want := len(events)-2, reflect.TypeFor[core.Event]().NumField(); got != want {
 		t.Errorf("%d of %d fields are tested", got, want)

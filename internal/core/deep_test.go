@@ -224,6 +224,7 @@ func (p *printer) add(v reflect.Value) {
 		p.add(v.Elem())
 	case reflect.Struct:
 		p.fields(v)
+	case reflect.Func: // Store.Retains, which has no state
 	default:
 		panic(fmt.Sprintf("core: cannot hash a %v", v.Type()))
 	}

@@ -57,6 +57,9 @@ func Outputs(h uint64, o *core.Outputs) uint64 {
 		e := &o.Events[i]
 		h = simnet.Mix(simnet.Mix(h, uint64(e.Kind)<<32|uint64(e.Link)), e.Node)
 		h = simnet.MixBytes(mixAddr(simnet.Mix(h, uint64(e.Refusal)), e.Addr), e.Text)
+		if e.Count != 0 {
+			h = simnet.Mix(h, ^uint64(e.Count))
+		}
 		if e.Offset != 0 {
 			h = simnet.Mix(h, uint64(e.Offset))
 		}

@@ -17,7 +17,7 @@ type sample struct {
 
 // samples returns frames with all parts there are, every field set in one of them.
 func samples() []sample {
-	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample()}
+	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample()}
 }
 
 func helloSample() sample {
@@ -245,5 +245,23 @@ func responseSample() sample {
 			}},
 		},
 		frame: wire.Frame{NodeID: 9, Exchange: x, Infos: []wire.Info{{Body: body, Incarnation: 4, Hops: 5, Age: 6}}},
+	}
+}
+
+// version2Sample has the fields that version 2 of the protocol adds.
+func version2Sample() sample {
+	body := wire.Body{Node: 1, Seq: 2, Horizon: 3}.With("k", "")
+	ping := wire.Ping{Ask: true, Holds: wire.Mark{NodeID: 1, Incarnation: 4, Seq: 2}}
+	return sample{
+		name:  "horizon, and a question for a replica",
+		bytes: wire.AppendPing(wire.AppendInfo(nil, &body, 4, 1, 0), ping),
+		message: &gossippb.Request{
+			Delta: map[string]*gossippb.Info{"k": {
+				Value:  &gossippb.Value{Checksum: proto.Uint32(gossippb.Checksum("k", nil))},
+				NodeId: 1, Seq: 2, Horizon: 3, Incarnation: 4, Hops: 1,
+			}},
+			Ping: &gossippb.Ping{Ask: true, Holds: &gossippb.Mark{NodeId: 1, Incarnation: 4, Seq: 2}},
+		},
+		frame: wire.Frame{Infos: []wire.Info{{Body: body, Incarnation: 4, Hops: 1}}, Ping: &ping},
 	}
 }

@@ -1,0 +1,61 @@
+package store_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// TestHorizonInAnyOrder delivers conflicting records of one key in every order. The stores then exchange
+// their records, as anti-entropy does, and must all end with the same winner.
+func TestHorizonInAnyOrder(t *testing.T) {
+	value := func(node uint64, wall, horizon int64) wire.Body {
+		return wire.Body{Node: node, Seq: 1, Stamp: wire.Stamp{Wall: wall}, Horizon: horizon}.With("k", "v")
+	}
+	deletion := func(node uint64, wall, at int64) wire.Body {
+		return wire.Body{Node: node, Seq: 1, Stamp: wire.Stamp{Wall: wall, Logical: 1}, Horizon: at, State: wire.Tombstone}.With("k", "")
+	}
+	for _, tt := range []struct {
+		name   string
+		bodies []wire.Body
+		want   uint64 // the node whose record stands
+	}{
+		{"import over an old deletion", []wire.Body{value(1, 10, 60), deletion(2, 50, 0)}, 1},
+		{"import under a recent deletion", []wire.Body{value(1, 10, 40), deletion(2, 50, 0)}, 2},
+		{"import under a newer value", []wire.Body{value(1, 10, 60), deletion(2, 50, 0), value(3, 55, 0)}, 3},
+		{"import under a newer, deleted value", []wire.Body{value(1, 10, 60), deletion(2, 50, 0), value(3, 20, 0)}, 3},
+		{"imported version deleted again", []wire.Body{value(1, 10, 60), deletion(2, 50, 0), deletion(3, 10, 70)}, 2},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var nodes []*node
+			deliver := func(n *node, b wire.Body) {
+				n.Put(n.Key("k"), now, &store.Record{Body: b, Incarnation: 1, From: 1, Born: now}, n.origin(b.Node, 1))
+			}
+			for first := range tt.bodies { // rotations and their reversals are all orders of up to three
+				order := slices.Concat(tt.bodies[first:], tt.bodies[:first])
+				for range 2 {
+					n := newNode()
+					for _, b := range order {
+						deliver(n, b)
+					}
+					nodes = append(nodes, n)
+					slices.Reverse(order)
+				}
+			}
+			for range 2 {
+				for _, from := range nodes {
+					for _, to := range nodes {
+						deliver(to, from.Record("k").Body)
+					}
+				}
+			}
+			for i, n := range nodes {
+				if got := n.Record("k").Node; got != tt.want {
+					t.Errorf("in order %d, the record of node %d stands, want that of node %d", i, got, tt.want)
+				}
+			}
+		})
+	}
+}
