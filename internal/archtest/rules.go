@@ -17,6 +17,7 @@ func Rules() []Rule {
 		// Tools of tests and simulations.
 		{Package: "internal/archtest"},
 		{Package: "internal/doccheck"},
+		{Package: "internal/modeltest"},
 		{Package: "internal/dnstest", Libs: []string{"golang.org/x/net/dns/dnsmessage"}, Testing: true},
 		{Package: "internal/testca", Testing: true},
 		{Package: "internal/durabilitytest"}, // has only tests

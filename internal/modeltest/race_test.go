@@ -1,0 +1,6 @@
+//go:build race
+
+package modeltest
+
+// samplePlans is the number of plans that go test runs by default.
+const samplePlans = 4
