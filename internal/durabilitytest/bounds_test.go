@@ -2,6 +2,7 @@ package durabilitytest
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -138,4 +139,58 @@ func TestShortLivedKeysAreBounded(t *testing.T) {
 			c.want(fmt.Sprint("config:", i), absent)
 		}
 	}, withLimits(gossip.Limits{Infos: limit}))
+}
+
+// Every hour, one of two nodes restarts, creates a key and deletes the oldest one. The first retention period
+// fills the nodes with tombstones, and nothing may grow after it.
+func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
+	const (
+		tombstoneHours = 4
+		period         = 30 * tombstoneHours // hours of retention
+		live           = 20
+	)
+	type usage struct{ records, disk, join int }
+	run(t, 2, func(c *cluster) {
+		key := func(n int) string { return fmt.Sprintf("config:%04d", n) }
+		for n := range live {
+			c.put(0, key(n), "v")
+		}
+		var peaks [3]usage
+		var joins [len(peaks)][]int
+		for h := range len(peaks) * period {
+			i, next := h%2, c.Now()+hour
+			c.stop(i)
+			sent := c.Usage(-1).Bytes
+			c.start(i)
+			c.must(c.App(i).WaitCaughtUp(c.Context()))
+			c.RunFor(time.Second)
+			joins[h/period] = append(joins[h/period], int(c.Usage(-1).Bytes-sent))
+			c.put(i, key(h+live), "v")
+			c.delete(i, key(h))
+			c.RunFor(next - c.Now())
+
+			p, status := &peaks[h/period], c.App(i).Status()
+			p.records = max(p.records, status.Infos+status.Deletions)
+			p.disk = max(p.disk, c.disks[i].bytes())
+		}
+		for p, bytes := range joins {
+			// An occasional join transfers the state twice, so the 95th percentile stands in for the peak.
+			slices.Sort(bytes)
+			peaks[p].join = bytes[len(bytes)*95/100]
+		}
+		c.Logf("peaks by retention period: %+v", peaks)
+
+		if got := c.App(0).Status().Tombstones; got < period*9/10 || got > period*11/10 {
+			c.Errorf("Tombstones = %d, want about %d", got, period)
+		}
+		// Steady growth would double the first peak in the second period and triple it in the third. The disk
+		// peaks just before a compaction, which the first period need not reach at its full size.
+		first, second, third := peaks[0], peaks[1], peaks[2]
+		flat := func(before, after, percent int) bool { return after*100 <= before*(100+percent) }
+		if !flat(first.records, max(second.records, third.records), 10) ||
+			!flat(first.join, max(second.join, third.join), 20) ||
+			!flat(first.disk, second.disk, 50) || !flat(second.disk, third.disk, 10) {
+			c.Errorf("peaks by retention period = %+v, want no growth after the first", peaks)
+		}
+	}, func(_ int, cfg *gossip.Config) { cfg.Timers.TombstoneTTL = tombstoneHours * hour })
 }
