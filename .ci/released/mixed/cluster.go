@@ -18,6 +18,7 @@ type cluster struct {
 	ctx    context.Context // ends all processes
 	dir    string          // of stores and logs
 	events chan event      // what the nodes print
+	env    []string        // added to the environment of each node
 	nodes  map[int]*node
 	want   map[string]string // by key
 }
@@ -28,6 +29,7 @@ type node struct {
 	in    io.WriteCloser
 	addr  string            // "": not known yet
 	has   map[string]string // what it has printed
+	stats *traffic          // the answer to the last "stats" command; nil until it arrives
 	asked bool              // to end
 	ended bool
 }
@@ -57,7 +59,7 @@ func (c *cluster) start(id int, program string) error {
 		return err
 	}
 	defer log.Close()
-	n.cmd.Stderr = log
+	n.cmd.Stderr, n.cmd.Env = log, append(os.Environ(), c.env...)
 	if n.in, err = n.cmd.StdinPipe(); err != nil {
 		return err
 	}
@@ -109,6 +111,10 @@ func (n *node) hear(e event) error {
 		n.addr = f[1]
 	case len(f) == 3 && f[0] == "is":
 		n.has[f[1]] = f[2]
+	case len(f) == 3 && f[0] == "stats":
+		n.stats = new(traffic)
+		_, err := fmt.Sscan(f[1]+" "+f[2], &n.stats.infos, &n.stats.bytes)
+		return err
 	case len(f) == 2 && f[0] == "gone":
 		delete(n.has, f[1])
 	default:
@@ -118,9 +124,11 @@ func (n *node) hear(e event) error {
 }
 
 // put has a node write an info, and drop delete one.
-func (c *cluster) put(id int, key, value string) error {
+func (c *cluster) put(id int, key, value string) error { return c.putBy(id, "write", key, value) }
+
+func (c *cluster) putBy(id int, command, key, value string) error {
 	c.want[key] = value
-	_, err := fmt.Fprintln(c.nodes[id].in, "write", key, value)
+	_, err := fmt.Fprintln(c.nodes[id].in, command, key, value)
 	return err
 }
 

@@ -5,6 +5,9 @@
 // Every node has to hear of all writes and deletions of the others. Then nodes of today replace the released nodes, one by one, each with
 // the ID and the store of the node before. In the end all nodes stop, and what the last released node has stored has to come back. It takes
 // some seconds, and a minute at most. The exit status is 0 if all of that went well.
+//
+// For each released build, it also checks that today's node reads the whole store of that build, and that an idle
+// cluster of both builds stays quiet after its tombstones have aged.
 package main
 
 import (
@@ -34,27 +37,57 @@ func main() {
 	}
 }
 
-func run(builds []string) (err error) {
+// A scenario runs on a cluster of its own, and reports its progress to step.
+type scenario func(c *cluster, step func(string, ...any)) error
+
+// run runs all scenarios concurrently, because they mostly wait for timers.
+func run(builds []string) error {
+	today := builds[len(builds)-1]
+	scenarios := map[string]scenario{
+		"rolling upgrade": func(c *cluster, step func(string, ...any)) error { return c.roll(builds, step) },
+	}
+	for i, released := range builds[:len(builds)-1] {
+		scenarios[fmt.Sprint("store of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.reopen(released, today, i+1, step)
+		}
+		scenarios[fmt.Sprint("idle with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.idle(released, today, step)
+		}
+	}
+	results := make(chan error)
+	for name, s := range scenarios {
+		go func() { results <- s.run(name) }()
+	}
+	var errs []error
+	for range scenarios {
+		errs = append(errs, <-results)
+	}
+	return errors.Join(errs...)
+}
+
+func (s scenario) run(name string) error {
 	dir, err := os.MkdirTemp("", "mixed")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
 	c := &cluster{ctx: ctx, dir: dir, events: make(chan event), want: map[string]string{}}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, c.report())
-		}
-		cancel()
-		c.wait()
-	}()
+	defer c.wait()
+	defer cancel()
 
 	begin := time.Now()
-	step := func(format string, args ...any) {
-		fmt.Printf("%5d ms  %s\n", time.Since(begin).Milliseconds(), fmt.Sprintf(format, args...))
+	err = s(c, func(format string, args ...any) {
+		fmt.Printf("%5d ms  %s: %s\n", time.Since(begin).Milliseconds(), name, fmt.Sprintf(format, args...))
+	})
+	if err != nil {
+		return errors.Join(fmt.Errorf("%s: %w", name, err), c.report())
 	}
+	return nil
+}
+
+// roll starts a cluster of all builds, and upgrades its nodes one by one.
+func (c *cluster) roll(builds []string, step func(string, ...any)) error {
 	if err := c.mix(builds, step); err != nil {
 		return err
 	}
@@ -153,7 +186,7 @@ func (c *cluster) restore(first int, program string) error {
 }
 
 func (c *cluster) stopAll() error {
-	for id := 1; id <= nodes; id++ {
+	for id := 1; id <= len(c.nodes); id++ {
 		if err := c.stop(id, false); err != nil {
 			return err
 		}

@@ -2,6 +2,8 @@
 // with that of today. It runs one node, takes writes from its standard input and prints what the node hears.
 //
 //	node <id> <address> <folder of the store> <address of another node>...
+//
+// If $TOMBSTONE_TTL is set, it is the Timers.TombstoneTTL of the node.
 package main
 
 import (
@@ -63,6 +65,12 @@ func run(args []string) error {
 	}
 	set("Name", "node "+args[0])
 	set("KeepInfos", []string{"app:"})
+	if text := os.Getenv("TOMBSTONE_TTL"); text != "" {
+		//lint:ignore SA1019 The first released commits have no other name for TombstoneTTL.
+		if cfg.Timers.MaxTTL, err = time.ParseDuration(text); err != nil {
+			return errors.Join(err, t.Close())
+		}
+	}
 	g, err := gossip.New(cfg)
 	if err != nil {
 		return errors.Join(err, t.Close())
@@ -90,7 +98,18 @@ func run(args []string) error {
 	return err
 }
 
-// write carries out the lines of the standard input: "write key value" and "delete key".
+// versioned is the API that the first released commit lacks.
+type versioned interface {
+	AddInfoAt(key string, val []byte, at time.Time, ttl time.Duration) error
+}
+
+// write executes the commands on the standard input, one per line:
+//
+//	write key value    with a TTL of an hour
+//	set key value      without a TTL
+//	import key value   without a TTL, as a version from 2020
+//	delete key
+//	stats              prints "stats <infos received> <bytes received>"
 func write(g *gossip.Gossip) error {
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
@@ -98,6 +117,13 @@ func write(g *gossip.Gossip) error {
 		switch f := strings.Fields(in.Text()); {
 		case len(f) == 3 && f[0] == "write":
 			err = g.AddInfo(f[1], []byte(f[2]), time.Hour)
+		case len(f) == 3 && f[0] == "set":
+			err = g.AddInfo(f[1], []byte(f[2]), 0)
+		case len(f) == 3 && f[0] == "import":
+			err = any(g).(versioned).AddInfoAt(f[1], []byte(f[2]), time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC), 0)
+		case len(f) == 1 && f[0] == "stats":
+			s := g.Stats()
+			fmt.Println("stats", s.InfosReceived, s.BytesReceived)
 		case len(f) == 2 && f[0] == "delete":
 			err = g.DeleteInfo(f[1])
 		default:
