@@ -85,7 +85,8 @@ func code(err error) int {
 		return http.StatusRequestEntityTooLarge
 	case errors.Is(err, errGone):
 		return http.StatusConflict
-	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotStored), errors.Is(err, errNotReady):
+	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady),
+		isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusBadRequest

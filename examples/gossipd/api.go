@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -20,12 +21,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/metrics"
 )
 
-// handler returns the control API of the node g: JSON over HTTP. keep has the prefixes of the keys that the
-// node keeps on disk, trusted the addresses of the live page behind a proxy.
+// handler returns the control API of the node g, which was created from cfg: JSON over HTTP. trusted lists the
+// addresses of the live page behind a proxy.
 func handler(
-	g *gossip.Gossip, view *members.View, security *tls.Config, keep, trusted []string, history *inspect.History,
+	g *gossip.Gossip, view *members.View, security *tls.Config, cfg gossip.Config, trusted []string,
+	history *inspect.History,
 ) http.Handler {
-	a := &api{g: g, view: view, keep: keep}
+	a := &api{g: g, view: view, keep: cfg.KeepInfos}
+	a.tombstoneTTL = cmp.Or(cfg.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL)
 	mux := http.NewServeMux()
 	mux.Handle("GET /v1/info", answer(a.get))
 	mux.Handle("PUT /v1/info", a.write(a.put))
@@ -132,4 +135,6 @@ type api struct {
 	g    *gossip.Gossip
 	view *members.View
 	keep []string
+
+	tombstoneTTL time.Duration // an import overrides deletions that are older
 }

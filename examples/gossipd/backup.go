@@ -62,8 +62,8 @@ type imported struct {
 	Deleted int `json:"deleted"` // deleted since, and left so
 	Expired int `json:"expired"` // passed over
 
-	// Forgotten counts old keys that a cluster with others lacked. If they were deleted, no node remembers
-	// it.
+	// Forgotten counts written keys that are older than --tombstone-ttl and were missing from a non-empty
+	// cluster. They may have been deleted, because an import overrides deletions of that age.
 	Forgotten int `json:"forgotten,omitempty"`
 
 	NoEnd bool `json:"no_end,omitempty"` // the last line of a backup is missing
@@ -117,7 +117,7 @@ func (a *api) restore(r *http.Request) (any, error) {
 				}
 				written := done.Written
 				err = a.restoreOne(r.Context(), line, overwrite || revives, &done)
-				isOld := !line.Written.IsZero() && time.Since(line.Written) > gossip.DefaultTombstoneTTL
+				isOld := !line.Written.IsZero() && time.Since(line.Written) > a.tombstoneTTL
 				if missing != nil && isOld && !isNew && !overwrite && !revives && done.Written > written {
 					done.Forgotten++
 				}

@@ -49,9 +49,9 @@ func importCommand(c *client) *cobra.Command {
 		Long: `Write the keys of a backup from "gossipd export" into a new or running cluster.
 
 Each key counts as written when it was, and expires when it would have. So a newer value stays, and a key that
-was deleted since stays deleted, for a day: nodes then forget the deletion, and an older backup brings the key
-back. After a wrong delete, --undelete does. --overwrite does that, too, and replaces newer values. In a line
-that you change by hand, delete "written": the value then counts as new.
+was deleted since stays deleted, unless the deletion is older than --tombstone-ttl of "gossipd run" (a day by
+default). --undelete also restores keys that were deleted more recently. --overwrite does that, too, and replaces
+newer values. In a line that you change by hand, delete "written": the value then counts as new.
 
 If lines are damaged or missing, import names them and exits with status 1. The others count. You may import a
 backup again, or some of its lines without the last one, which counts them. So a backup that was cut before its
@@ -87,8 +87,8 @@ last line is no error: import only warns.`,
 				cmd.PrintErrln("Deleted keys stay deleted: add --undelete to bring them back")
 			}
 			if done.Forgotten > 0 {
-				cmd.PrintErrf("%d old keys were not here: those that were deleted more than a day ago are back\n",
-					done.Forgotten)
+				cmd.PrintErrf("%d old keys were not here: any that were deleted more than --tombstone-ttl "+
+					"(a day by default) ago are back\n", done.Forgotten)
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), done)
 			return err

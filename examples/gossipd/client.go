@@ -87,13 +87,28 @@ func (c *client) do(ctx context.Context, method, path string, query url.Values, 
 	return resp.Body.Close()
 }
 
-// write changes a key, or deletes several and returns their number. If stored is not 0, it returns once the
-// node has the change on disk, or with an error after that time.
+// ackFlags are the flags with which put and delete request acknowledgements.
+type ackFlags struct {
+	stored, timeout time.Duration
+	replicas        count
+}
+
+// write changes a key, or deletes several and returns their number. It returns an error unless the response
+// confirms the requested acknowledgements.
 func (c *client) write(
-	ctx context.Context, method, path string, query url.Values, body io.Reader, stored time.Duration,
+	ctx context.Context, method, path string, query url.Values, body io.Reader, want ackFlags,
 ) (deleted int, err error) {
-	if stored != 0 {
-		query.Set("stored", stored.String())
+	if want.replicas < 0 {
+		return 0, fmt.Errorf("invalid --replicas %d: specify a number of peers, such as 2", want.replicas)
+	}
+	if want.stored != 0 {
+		query.Set("stored", want.stored.String())
+	}
+	if want.replicas != 0 {
+		query.Set("replicas", want.replicas.String())
+	}
+	if want.timeout != 0 {
+		query.Set("timeout", want.timeout.String())
 	}
 	resp, err := c.call(ctx, method, path, query, body)
 	if err != nil {
@@ -104,8 +119,11 @@ func (c *client) write(
 	if err := json.NewDecoder(resp.Body).Decode(&d); err != nil {
 		return 0, fmt.Errorf("%w: %w", errStopped, err)
 	}
-	if stored != 0 && !d.Stored {
+	if want.stored != 0 && !d.Stored {
 		return 0, fmt.Errorf("%w. The write counts, but may not be on disk yet", errOlder)
+	}
+	if d.Replicas < int(want.replicas) {
+		return 0, fmt.Errorf("%w. It accepted the write, but did not wait for replicas", errOlder)
 	}
 	return d.Deleted, nil
 }
@@ -124,7 +142,7 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	}
 	req.Header.Set("User-Agent", "gossipd") // see fail
 	patience := c.patience
-	for _, name := range []string{"wait", "stored"} {
+	for _, name := range []string{"wait", "stored", "timeout"} {
 		d, _ := durationOf(query, name)
 		patience += d
 	}

@@ -50,7 +50,7 @@ func startNode(t *testing.T, cfg gossip.Config) string {
 	g, view := newNode(t, cfg)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- serve(ctx, g, view, control, handler(g, view, nil, cfg.KeepInfos, nil, nil)) }()
+	go func() { ended <- serve(ctx, g, view, control, handler(g, view, nil, cfg, nil, nil)) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -292,7 +292,7 @@ func TestProxy(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	stop := g.Start(t.Context())
 	defer stop()
-	h := handler(g, view, nil, nil, []string{"http://ops.example", "http://node-1:8000"}, nil)
+	h := handler(g, view, nil, gossip.Config{}, []string{"http://ops.example", "http://node-1:8000"}, nil)
 	for _, c := range []struct {
 		host, origin string
 		want         int

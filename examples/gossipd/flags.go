@@ -47,6 +47,10 @@ func (s *settings) addFlags(cmd *cobra.Command) {
 		"`number` of keys that a node holds, the same on all nodes; 0: 1048576")
 	f.Var(&s.maxValue, "max-value",
 		"`size` of the largest value, such as 4MiB, the same on all nodes; 0: 1MiB")
+	f.Var((*duration)(&s.tombstoneTTL), "tombstone-ttl",
+		"deletions are retained for 30 times this `duration`, the same on all nodes; 0: 1d")
+	f.Var(&s.maxTombstones, "max-tombstones",
+		"`number` of deletions that a node retains; 0: 131072, and more during --tombstone-ttl")
 
 	f = group("TLS")
 	f.StringVar(&s.cert, "tls-cert", "", "certificate of this node, a PEM `file`")

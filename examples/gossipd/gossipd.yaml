@@ -14,6 +14,10 @@ seeds:
 store: /var/lib/gossipd   # a folder for this node only
 keep: ["config:"]         # keys that survive a restart of all nodes
 
+# Deletions are retained for 30 times tombstone-ttl. Use the same values on all nodes.
+# tombstone-ttl: 1d
+# max-tombstones: 131072
+
 # Mutual TLS, if all nodes have it:
 # tls-cert: /etc/gossipd/node.pem
 # tls-key: /etc/gossipd/node.key

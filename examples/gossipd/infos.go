@@ -43,7 +43,8 @@ func reserved(key string) bool {
 	kind, _, _ := strings.Cut(key, ":")
 	switch kind {
 	case gossip.KeyNodeIDPrefix, gossip.KeySuspectPrefix, gossip.KeyBarredPrefix, "duplicate",
-		gossip.KeyClusterID, gossip.KeySentinel, gossip.KeyNetworkUptime, gossip.KeySystemConfig:
+		gossip.KeyClusterID, gossip.KeySentinel, gossip.KeySystemConfig,
+		"network-uptime": // released nodes still write it
 		return true
 	}
 	return false

@@ -84,7 +84,8 @@ func listCommand(c *client) *cobra.Command {
 }
 
 func putCommand(c *client) *cobra.Command {
-	var ttl, stored time.Duration
+	var ttl time.Duration
+	var want ackFlags
 	var isDefault bool
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
@@ -99,9 +100,13 @@ all nodes, right after a start. If the key was deleted or has expired, --default
 sets the key again.
 
 Without --stored, the command returns once this node has the value in memory. The other nodes get it a moment
-later. Keys of --keep are on disk within two seconds: if all nodes crash before that, the value is lost.`,
+later. Keys of --keep are on disk within two seconds: if all nodes crash before that, the value is lost.
+
+--replicas waits until that many directly linked peers hold the value in memory, so that it survives the loss
+of this node. It fails immediately if too few peers are linked. A failure does not undo the write.`,
 		Example: `  gossipd put color red
   gossipd put logo @logo.png
+  gossipd put --stored --replicas 2 config:color red
   gossipd put offset -- -5`,
 		Args: args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -114,13 +119,13 @@ later. Keys of --keep are on disk within two seconds: if all nodes crash before 
 				path = "/v1/default"
 			}
 			query := url.Values{"key": args[:1], "ttl": {ttl.String()}}
-			_, err = c.write(cmd.Context(), http.MethodPut, path, query, bytes.NewReader(value), stored)
+			_, err = c.write(cmd.Context(), http.MethodPut, path, query, bytes.NewReader(value), want)
 			return err
 		},
 	}
 	cmd.Flags().Var((*duration)(&ttl), "ttl", "lifetime, such as 10m or 7d; 0: until somebody deletes the key")
 	cmd.Flags().BoolVar(&isDefault, "default", false, "set the key only if nobody else has, on any node")
-	storedFlag(cmd, &stored)
+	want.add(cmd)
 	return cmd
 }
 
@@ -158,12 +163,12 @@ func isPath(text string) bool {
 func deleteCommand(c *client) *cobra.Command {
 	var prefix string
 	var all bool
-	var stored time.Duration
+	var want ackFlags
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
 		Short: "Delete a key, or all with a prefix, on all nodes",
 		Long: `Delete a key on all nodes. --prefix deletes all keys that begin with PREFIX, and prints how many.
-Keys of the network itself stay.`,
+Keys of the network itself stay. If --stored or --replicas fails, the deletion is not undone.`,
 		Example: `  gossipd delete color
   gossipd delete --prefix job:`,
 		ValidArgsFunction: c.completeKey,
@@ -173,14 +178,14 @@ Keys of the network itself stay.`,
 					return err
 				}
 				query := url.Values{"key": keys}
-				_, err := c.write(cmd.Context(), http.MethodDelete, "/v1/info", query, nil, stored)
+				_, err := c.write(cmd.Context(), http.MethodDelete, "/v1/info", query, nil, want)
 				return err
 			}
 			if len(keys) > 0 {
 				return errors.New("a key and a prefix: write only one of them")
 			}
 			query := url.Values{"prefix": {prefix}, "all": {strconv.FormatBool(all)}}
-			n, err := c.write(cmd.Context(), http.MethodDelete, "/v1/infos", query, nil, stored)
+			n, err := c.write(cmd.Context(), http.MethodDelete, "/v1/infos", query, nil, want)
 			if err != nil {
 				return err
 			}
@@ -191,12 +196,14 @@ Keys of the network itself stay.`,
 	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that begin with `PREFIX`")
 	cmd.Flags().BoolVar(&all, "all", false, "delete all keys")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "all")
-	storedFlag(cmd, &stored)
+	want.add(cmd)
 	return cmd
 }
 
-func storedFlag(cmd *cobra.Command, limit *time.Duration) {
-	cmd.Flags().Var((*duration)(limit), "stored",
+func (f *ackFlags) add(cmd *cobra.Command) {
+	cmd.Flags().Var(&f.replicas, "replicas", "return once this `number` of linked peers have the change in memory")
+	cmd.Flags().Var((*duration)(&f.timeout), "timeout", "how long to wait for --replicas (default 10s)")
+	cmd.Flags().Var((*duration)(&f.stored), "stored",
 		"return once this node has the change on disk, or fail after a `limit`; for keys of --keep")
-	cmd.Flags().Lookup("stored").NoOptDefVal = "10s"
+	cmd.Flags().Lookup("stored").NoOptDefVal = defaultTimeout.String()
 }

@@ -39,7 +39,7 @@ func TestClosedPipe(t *testing.T) {
 func TestErrorsAreJSON(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	defer g.Start(t.Context())()
-	h := handler(g, view, nil, nil, nil, nil)
+	h := handler(g, view, nil, gossip.Config{}, nil, nil)
 	for _, c := range []struct {
 		request, host, agent string
 		status               int
@@ -81,7 +81,7 @@ func TestBarReason(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPut, "/v1/bar?node=7", strings.NewReader("node=8 was stolen, too"))
 	r.Host = "localhost"
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	handler(g, view, nil, nil, nil, nil).ServeHTTP(httptest.NewRecorder(), r)
+	handler(g, view, nil, gossip.Config{}, nil, nil).ServeHTTP(httptest.NewRecorder(), r)
 	if i, err := g.GetInfo("barred:7"); string(i) != "node=8 was stolen, too" || err != nil {
 		t.Errorf("node 7 is barred for %q, %v, want the whole body", i, err)
 	}

@@ -202,12 +202,12 @@ func (r *recorder) command(p *process, stdin, args string) {
 	r.record(p, "gossipd "+args, facts...)
 }
 
-// request records the response to "METHOD PATH". Of a watch, it reads only the first event.
-func (r *recorder) request(p *process, request, body string) {
+// fetch sends "METHOD PATH" to the control API. Of a watch, it reads only the first event.
+func (p *process) fetch(request, body string) (*http.Response, string) {
 	method, path, _ := strings.Cut(request, " ")
-	req, err := http.NewRequestWithContext(r.t.Context(), method, "http://localhost"+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(p.t.Context(), method, "http://localhost"+path, strings.NewReader(body))
 	if err != nil {
-		r.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -217,7 +217,7 @@ func (r *recorder) request(p *process, request, body string) {
 	}}
 	resp, err := client.Do(req)
 	if err != nil {
-		r.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	var text []byte
@@ -227,14 +227,20 @@ func (r *recorder) request(p *process, request, body string) {
 		text, err = io.ReadAll(resp.Body)
 	}
 	if err != nil {
-		r.t.Fatalf("%s: %v", request, err)
+		p.t.Fatalf("%s: %v", request, err)
 	}
+	return resp, string(text)
+}
+
+// request records the response to "METHOD PATH".
+func (r *recorder) request(p *process, request, body string) {
+	resp, text := p.fetch(request, body)
 	media, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
 	facts := []string{fmt.Sprint("status ", resp.StatusCode), "type " + media}
 	if strings.HasSuffix(media, "json") {
-		facts = append(facts, jsonFacts(string(text))...)
-	} else if path == "/metrics" {
-		facts = append(facts, metricFacts(string(text))...)
+		facts = append(facts, jsonFacts(text)...)
+	} else if request == "GET /metrics" {
+		facts = append(facts, metricFacts(text)...)
 	}
 	r.record(p, request, facts...)
 }

@@ -138,7 +138,7 @@ func (s *settings) run(ctx context.Context, api string, logs io.Writer) error {
 		}
 	})
 	telling.Go(func() { history.Follow(running, view) })
-	err = serve(ctx, g, view, control, handler(g, view, security, cfg.KeepInfos, s.origins(), history))
+	err = serve(ctx, g, view, control, handler(g, view, security, cfg, s.origins(), history))
 	ended()
 	telling.Wait()
 	switch {

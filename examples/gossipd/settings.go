@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
@@ -31,6 +32,8 @@ type settings struct {
 	keepID            bool
 	maxKeys           count
 	maxValue          size
+	tombstoneTTL      time.Duration
+	maxTombstones     count
 	cert, key, ca     string
 	sharedKeys        string
 	serverName        string
@@ -79,6 +82,7 @@ func (s *settings) config(logs io.Writer) (gossip.Config, error) {
 	}
 	cfg := gossip.Config{
 		ClusterID: s.cluster, Name: s.name, Resolvers: seeds, Logger: slog.New(h), Limits: s.limits(),
+		Timers: gossip.Timers{TombstoneTTL: s.tombstoneTTL},
 	}
 	if len(s.tlsNames) > 0 {
 		cfg.Admission = gossip.Admission{Names: s.tlsNames, NodeID: gossip.MakeNodeID}
@@ -156,4 +160,5 @@ func (s *settings) origins() []string {
 var flagNames = strings.NewReplacer(
 	gossip.ErrConfig.Error()+": ", "", "ClusterID", "--cluster", "ID or name", "--name", "KeepNodeID", "--keep-id",
 	"Admission.Names", "--tls-names", "Limits.Infos", "--max-keys", "Name ", "--name ",
+	"Timers.TombstoneTTL", "--tombstone-ttl", "Limits.Tombstones", "--max-tombstones",
 )

@@ -57,7 +57,7 @@ func (c *count) Type() string { return "int" }
 
 // limits returns those of the node, with frames and queues that hold its largest info.
 func (s *settings) limits() gossip.Limits {
-	l := gossip.Limits{Infos: int(s.maxKeys), Value: int(s.maxValue)}
+	l := gossip.Limits{Infos: int(s.maxKeys), Value: int(s.maxValue), Tombstones: int(s.maxTombstones)}
 	if l.Infos > 0 {
 		l.Origins = max(1<<16, l.Infos) // the default, unless each key may be that of another start
 	}

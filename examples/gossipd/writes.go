@@ -10,7 +10,9 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -19,8 +21,10 @@ import (
 var (
 	errNotKept = errors.New("this node does not keep the key on disk: nothing was written. " +
 		"Start it with --store and --keep, or write without --stored")
-	errNotStored = errors.New("the write counts, but is not on disk yet: if this lasts, see the log of gossipd")
-	errGone      = errors.New("the key was deleted or has expired, and a default does not bring it back: " +
+	errNotStored     = errors.New("the write counts, but is not on disk yet: if this lasts, see the log of gossipd")
+	errNotReplicated = errors.New("the write is not undone, but was not confirmed as requested: " +
+		"see the links in \"gossipd status\"")
+	errGone = errors.New("the key was deleted or has expired, and a default does not bring it back: " +
 		"write it without --default")
 	errNotReady = errors.New("this node has not caught up with its network, and may lack keys: " +
 		"try again once \"gossipd check\" succeeds")
@@ -31,66 +35,94 @@ var (
 // they arrive.
 var defaultVersion = time.Unix(1, 0)
 
+// written is the response to a write. It echoes the acknowledgements, so that a client can detect an older
+// gossipd, which ignores parameters that it does not know.
 type written struct {
-	Stored bool `json:"stored,omitempty"` // the write is on the disk of this node
+	Stored   bool `json:"stored,omitempty"`   // the write is on the disk of this node
+	Replicas int  `json:"replicas,omitempty"` // at least this many linked peers hold the write
 }
 
-func (a *api) write(change func(r *http.Request, key string) error) http.Handler {
-	return answer(func(r *http.Request) (any, error) {
-		key := r.URL.Query().Get("key")
-		return a.store(r, key, func() error { return change(r, key) })
-	})
+const (
+	defaultTimeout = 10 * time.Second // for acknowledgements
+
+	// minTimeout leaves the node time to accept a write. A shorter timeout could prevent the write, although
+	// it should only limit the wait for acknowledgements.
+	minTimeout = 100 * time.Millisecond
+)
+
+// acks are the acknowledgements that a request waits for.
+type acks struct {
+	written
+	timeout time.Duration // for all of them together; 0 if there are none
 }
 
-// store calls change, which changes a key or all with a prefix. With the parameter stored, such as 10s, store
-// returns once the node has the change on disk, or with an error after that time.
-func (a *api) store(r *http.Request, key string, change func() error) (w written, err error) {
+// parseAcks reads the parameters stored, replicas and timeout of a write to key, which may be a prefix. The
+// value of stored is a timeout, too. If both are given, the longer one applies.
+func (a *api) parseAcks(query url.Values, key string) (want acks, err error) {
 	if reserved(key) {
-		return w, errReserved
+		return want, errReserved
 	}
-	limit, err := durationOf(r.URL.Query(), "stored")
+	stored, err := durationOf(query, "stored")
 	if err != nil {
-		return w, err
+		return want, err
 	}
-	if limit != 0 && !a.keeps(key) {
-		return w, errNotKept
+	if want.Stored = stored != 0; want.Stored && !a.keeps(key) {
+		return want, errNotKept
 	}
-	if err := change(); err != nil || limit == 0 {
-		return w, err
+	if text := query.Get("replicas"); query.Has("replicas") {
+		if want.Replicas, err = strconv.Atoi(text); err != nil || want.Replicas < 0 {
+			return want, fmt.Errorf("invalid replicas %q: specify a number of peers, such as 2", text)
+		}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), limit)
-	defer cancel()
-	if err := a.g.WaitStored(ctx); err != nil {
-		return w, fmt.Errorf("%w: %w", errNotStored, cmp.Or(a.g.Status().StoreError, err))
+	timeout, err := durationOf(query, "timeout")
+	if err != nil {
+		return want, err
 	}
-	return written{Stored: true}, nil
+	if want.written != (written{}) {
+		want.timeout = max(minTimeout, cmp.Or(max(stored, timeout), defaultTimeout))
+	}
+	return want, nil
+}
+
+// await calls write, which is Put or Delete, with the options and the timeout for these acknowledgements.
+// Unlike WaitStored, those methods report on one write, so concurrent clients cannot affect each other's result.
+func (a *api) await(ctx context.Context, want acks, write func(context.Context, *gossip.WriteOptions) error) error {
+	if want.timeout != 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, want.timeout)
+		defer cancel()
+	}
+	err := write(ctx, &gossip.WriteOptions{Stored: want.Stored, Replicas: want.Replicas})
+	interrupted := errors.Is(err, gossip.ErrStopped) || ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
+	switch {
+	case errors.Is(err, gossip.ErrTooFewPeers):
+		return fmt.Errorf("%w: %w", errNotReplicated, err)
+	case !interrupted || want.timeout == 0:
+		return withAdvice(err)
+	}
+	if why := a.g.Status().StoreError; want.Stored && (why != nil || want.Replicas == 0) {
+		return fmt.Errorf("%w: %w", errNotStored, cmp.Or(why, err))
+	}
+	return fmt.Errorf("%w: %w", errNotReplicated, err)
+}
+
+// write returns the handler of a request that changes a single key.
+func (a *api) write(change func(r *http.Request, key string, want acks) error) http.Handler {
+	return answer(func(r *http.Request) (any, error) {
+		query := r.URL.Query()
+		want, err := a.parseAcks(query, query.Get("key"))
+		if err != nil {
+			return nil, err
+		}
+		return want.written, change(r, query.Get("key"), want)
+	})
 }
 
 func (a *api) keeps(key string) bool {
 	return slices.ContainsFunc(a.keep, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
 
-func (a *api) put(r *http.Request, key string) error { return a.set(r, key, time.Time{}) }
-
-// putDefault sets a key that has no value. It replaces none that this node has not heard of yet.
-func (a *api) putDefault(r *http.Request, key string) error {
-	if ttl, err := durationOf(r.URL.Query(), "ttl"); ttl != 0 || err != nil {
-		return errTTL
-	}
-	if _, err := a.g.GetInfo(key); err == nil {
-		return nil // of two defaults, the first one stays
-	}
-	if err := a.set(r, key, defaultVersion); err != nil {
-		return err
-	}
-	if _, err := a.g.GetInfo(key); err != nil {
-		return errGone
-	}
-	return nil
-}
-
-// set writes the body of a request as this version of the key, or as the newest one if version is zero.
-func (a *api) set(r *http.Request, key string, version time.Time) error {
+func (a *api) put(r *http.Request, key string, want acks) error {
 	ttl, err := durationOf(r.URL.Query(), "ttl")
 	if err != nil {
 		return err
@@ -99,7 +131,36 @@ func (a *api) set(r *http.Request, key string, version time.Time) error {
 	if err != nil {
 		return err
 	}
-	return a.add(r.Context(), key, gossip.Info{Value: value, Stamp: version, TTL: ttl})
+	return a.await(r.Context(), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
+		opts.TTL = ttl
+		return a.g.Put(ctx, key, value, opts)
+	})
+}
+
+// putDefault sets a key that has no value. It replaces none that this node has not heard of yet.
+func (a *api) putDefault(r *http.Request, key string, want acks) error {
+	if ttl, err := durationOf(r.URL.Query(), "ttl"); ttl != 0 || err != nil {
+		return errTTL
+	}
+	// Of two defaults, the first one stays. If the key has a value, writing that value as the default changes
+	// nothing, and waits for its acknowledgements.
+	value, err := a.g.GetInfo(key)
+	if err == nil && want.timeout == 0 {
+		return nil
+	}
+	if err != nil {
+		if value, err = readValue(r.Body); err != nil {
+			return err
+		}
+	}
+	err = a.await(r.Context(), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
+		opts.Version = defaultVersion
+		return a.g.Put(ctx, key, value, opts)
+	})
+	if _, missing := a.g.GetInfo(key); missing != nil && (err == nil || isUnconfirmed(err)) {
+		return errGone
+	}
+	return err
 }
 
 // readValue reads all of r, or returns an error if that is larger than a value may be.
@@ -114,7 +175,11 @@ func readValue(r io.Reader) ([]byte, error) {
 // add writes an info. Unlike AddInfo, it returns an error if the node is full.
 func (a *api) add(ctx context.Context, key string, i gossip.Info) error {
 	err := a.g.AddInfos(ctx, maps.All(map[string]gossip.Info{key: i}))
-	err = cmp.Or(errors.Unwrap(err), err) // without "1 of 1 infos"
+	return withAdvice(cmp.Or(errors.Unwrap(err), err)) // without "1 of 1 infos"
+}
+
+// withAdvice adds the relevant flag to the error of a refused write.
+func withAdvice(err error) error {
 	switch {
 	case errors.Is(err, gossip.ErrLimit):
 		return fmt.Errorf("%w: delete keys, or start all nodes with a larger --max-keys", err)
@@ -124,11 +189,22 @@ func (a *api) add(ctx context.Context, key string, i gossip.Info) error {
 	return err
 }
 
-func (a *api) delete(_ *http.Request, key string) error {
+// isUnconfirmed reports whether err is about a write that lacks an acknowledgement, but was not refused.
+func isUnconfirmed(err error) bool {
+	return errors.Is(err, errNotStored) || errors.Is(err, errNotReplicated)
+}
+
+func (a *api) delete(r *http.Request, key string, want acks) error {
 	if _, err := a.g.GetInfo(key); err != nil {
 		return cmp.Or(a.lacks(), err)
 	}
-	return a.g.DeleteInfo(key)
+	return a.remove(r.Context(), key, want)
+}
+
+func (a *api) remove(ctx context.Context, key string, want acks) error {
+	return a.await(ctx, want, func(ctx context.Context, opts *gossip.WriteOptions) error {
+		return a.g.Delete(ctx, key, opts)
+	})
 }
 
 var errAll = errors.New("no prefix: write \"gossipd delete --all\", or ?all=true, to delete all keys")
@@ -146,36 +222,51 @@ func (a *api) lacks() error {
 	return errNotReady
 }
 
-// deleteAll deletes the keys that begin with a prefix, except those of the network itself.
+// deleteBatch is the number of concurrent deletions of deleteAll, which share disk writes and round trips.
+const deleteBatch = 1024
+
+// deleteAll deletes the keys that begin with a prefix, except those of the network itself. The timeout applies
+// to each batch. After a missing acknowledgement, it deletes the remaining keys without waiting, and then fails.
 func (a *api) deleteAll(r *http.Request) (any, error) {
-	prefix := r.URL.Query().Get("prefix")
-	if prefix == "" && r.URL.Query().Get("all") != "true" {
+	ctx, query := r.Context(), r.URL.Query()
+	prefix := query.Get("prefix")
+	if prefix == "" && query.Get("all") != "true" {
 		return nil, errAll
 	}
-	var d deletion
-	var err error
-	d.written, err = a.store(r, prefix, func() error {
-		for key := range a.g.Infos(prefix) {
-			if reserved(key) {
-				continue
-			}
-			err := a.g.DeleteInfo(key)
-			for errors.Is(err, gossip.ErrLimit) { // many calls are queued
-				if err = a.g.Sync(r.Context()); err == nil {
-					err = a.g.DeleteInfo(key)
-				}
-			}
-			if err != nil {
-				return err
-			}
-			d.Deleted++
+	want, err := a.parseAcks(query, prefix)
+	if err != nil {
+		return nil, err
+	}
+	var keys []string
+	for key := range a.g.Infos(prefix) {
+		if !reserved(key) {
+			keys = append(keys, key)
 		}
-		if err := a.lacks(); err != nil {
-			return fmt.Errorf("%d deleted, and maybe not all: %w", d.Deleted, err)
+	}
+	var unconfirmed error
+	for batch := range slices.Chunk(keys, deleteBatch) {
+		errs := make([]error, len(batch))
+		var wg sync.WaitGroup
+		for i, key := range batch {
+			wg.Go(func() { errs[i] = a.remove(ctx, key, want) })
 		}
-		return nil
-	})
-	return d, err
+		wg.Wait()
+		for _, err := range errs {
+			if isUnconfirmed(err) {
+				unconfirmed, want = err, acks{}
+			} else if err != nil {
+				return nil, err
+			}
+		}
+	}
+	if err := a.lacks(); err != nil {
+		return nil, fmt.Errorf("%d deleted, and maybe not all: %w", len(keys), err)
+	}
+	if len(keys) == 0 && want.Stored { // the client may be retrying deletions that were not stored in time
+		unconfirmed = a.await(ctx, acks{written{Stored: true}, want.timeout},
+			func(ctx context.Context, _ *gossip.WriteOptions) error { return a.g.WaitStored(ctx) })
+	}
+	return deletion{want.written, len(keys)}, unconfirmed
 }
 
 // durationOf returns a parameter such as 10m, or 0 if there is none.

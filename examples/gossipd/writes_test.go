@@ -114,7 +114,7 @@ func TestNodeIsFull(t *testing.T) {
 	}
 }
 
-// TestOlderGossipd writes through a running gossipd of before --stored and --default, as after an upgrade.
+// TestOlderGossipd writes through a running gossipd of before --stored, --default and --replicas, as after an upgrade.
 func TestOlderGossipd(t *testing.T) {
 	api := "unix:" + filepath.Join(t.TempDir(), "api")
 	l, err := listenAPI(api, transport.Listen)
@@ -130,7 +130,7 @@ func TestOlderGossipd(t *testing.T) {
 	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
 		t.Errorf("gossipd put = %v, want nil", err)
 	}
-	for _, option := range []string{"--stored", "--default"} {
+	for _, option := range []string{"--stored", "--default", "--replicas=1"} {
 		if _, err := gossipd(t, api, "", "put", option, "color", "red"); !errors.Is(err, errOlder) {
 			t.Errorf("gossipd put %s = %v, want errOlder", option, err)
 		}
