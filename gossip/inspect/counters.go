@@ -18,7 +18,8 @@ func counters(s gossip.Stats) []counter {
 	return []counter{
 		{"InfosRefused", s.InfosRefused, "infos that this node did not accept, from peers or its own program: the log says why", true},
 		{"LimitHits", s.LimitHits, "times that Limits.Infos or Limits.Origins kept out data: raise the limit, or find who writes so much", true},
-		{"InfosOutdated", s.InfosOutdated, "infos that this node dropped when it came back, since nobody else had them any more", false},
+		{"TombstonesEvicted", s.TombstonesEvicted, "deletions that this node forgot early, so deleted keys may come back: raise Limits.Tombstones, or Limits.Origins if that is reached", true},
+		{"RetentionExceeded", s.RetentionExceeded, "signs that a node was absent for longer than deletions are retained: check for deleted keys that have come back", true},
 		{"ClocksAhead", s.ClocksAhead, "infos from a node whose clock is ahead: check its time synchronisation", true},
 		{"CallbackPanics", s.CallbackPanics, "callbacks of this program that panicked: the log has the key and the stack", true},
 		{"WatchDropped", s.WatchDropped, "changes that a watch of this program missed, because it is too slow", true},
@@ -43,6 +44,8 @@ func counters(s gossip.Stats) []counter {
 		{"BytesReceived", s.BytesReceived, "bytes in the messages received", false},
 		{"Callbacks", s.Callbacks, "calls of the program's callbacks", false},
 		{"CallbacksCoalesced", s.CallbacksCoalesced, "updates skipped because a newer one came first: many mean that a callback is slow", false},
+		//lint:ignore SA1019 The list has every field of Stats.
+		{"InfosOutdated", s.InfosOutdated, "deprecated, and always 0", false},
 	}
 }
 

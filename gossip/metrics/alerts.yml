@@ -122,6 +122,36 @@ groups:
             Look for "Limits.Infos is nearly reached" in the log of the node: it names who writes the
             most. Raise the limit on all nodes, or have programs write fewer keys.
 
+      - alert: GrapevineTombstonesEvicted
+        expr: >- # increase alone misses what a node counts between its start and the first scrape
+          increase(grapevine_tombstones_evicted_total[1h]) > 0
+          or grapevine_tombstones_evicted_total > 0 and time() - grapevine_start_time_seconds < 3600
+          or grapevine_tombstones_evicted_total > 0
+          unless last_over_time(grapevine_tombstones_evicted_total[1d] offset 1h)
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has evicted tombstones, so deleted keys may come back"
+          description: >-
+            A node that missed these deletions can restore the keys when it reconnects. Raise
+            Limits.Tombstones (for gossipd, --max-tombstones) on all nodes, or delete fewer distinct keys.
+            If grapevine_tombstones is well below its limit, raise Limits.Origins instead.
+
+      - alert: GrapevineRetentionExceeded
+        expr: >- # increase alone misses what a node counts between its start and the first scrape
+          increase(grapevine_retention_exceeded_total[1h]) > 0
+          or grapevine_retention_exceeded_total > 0 and time() - grapevine_start_time_seconds < 3600
+          or grapevine_retention_exceeded_total > 0
+          unless last_over_time(grapevine_retention_exceeded_total[1d] offset 1h)
+        labels:
+          severity: warning
+        annotations:
+          summary: "deleted keys may have come back on {{ $labels.instance }}"
+          description: >-
+            This node or a peer was down or partitioned for longer than tombstones are retained (30 times
+            TombstoneTTL). Look for "deleted infos may come back" in the log of the node, and delete
+            the keys that have returned again.
+
       - alert: GrapevineClockWrong
         expr: grapevine_clock_offset_seconds != 0
         for: 5m

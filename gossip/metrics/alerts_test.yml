@@ -185,6 +185,46 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineNearlyFull", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineTombstonesEvicted
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad"}', values: '0x150 1x30'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad at the first scrape"}', values: '_x150 1x30'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad again after a restart"}', values: '1x180'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good"}', values: '0x180'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good after an hour"}', values: '1x180'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good after a restart"}', values: '1x20 0x160'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="bad again after a restart"}', values: '1x150 9000x30'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="good"}', values: '1x150 9000x30'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="good after an hour"}', values: '1x180'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="GrapevineTombstonesEvicted", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineTombstonesEvicted", job="j", instance="bad at the first scrape"}', value: 1}
+          - {labels: '{alertname="GrapevineTombstonesEvicted", job="j", instance="bad again after a restart"}', value: 1}
+
+  - name: GrapevineRetentionExceeded
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="bad"}', values: '0x150 1x30'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="bad at the first scrape"}', values: '_x150 1x30'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="bad again after a restart"}', values: '1x180'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="good"}', values: '0x180'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="good after an hour"}', values: '1x180'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="good after a restart"}', values: '1x20 0x160'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="bad again after a restart"}', values: '1x150 9000x30'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="good"}', values: '1x150 9000x30'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="good after an hour"}', values: '1x180'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="GrapevineRetentionExceeded", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineRetentionExceeded", job="j", instance="bad at the first scrape"}', value: 1}
+          - {labels: '{alertname="GrapevineRetentionExceeded", job="j", instance="bad again after a restart"}', value: 1}
+
   - name: GrapevineClockWrong
     interval: 30s
     input_series:

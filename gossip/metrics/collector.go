@@ -170,7 +170,11 @@ func counters(s gossip.Stats) []single[uint64] {
 		{"infos_refused_total", "Infos of peers or of this node that this node refused.", s.InfosRefused},
 		{"grafts_total", "Requests for infos that a peer had announced and that did not come by themselves.", s.Grafts},
 		{"infos_expired_total", "Infos whose lifetime has ended on this node.", s.InfosExpired},
-		{"infos_outdated_total", "Infos that this node dropped when it came back, since nobody else had them any more.", s.InfosOutdated},
+		//lint:ignore SA1019 The metric was released, so it stays.
+		{"infos_outdated_total", "Deprecated: always 0. Nodes no longer drop infos that their peers lack.", s.InfosOutdated},
+		{"tombstones_evicted_total", "Tombstones evicted before the end of their retention period.", s.TombstonesEvicted},
+		{"retention_exceeded_total", "Signs that a node was absent for longer than tombstones are retained, " +
+			"so that deleted infos may come back.", s.RetentionExceeded},
 
 		{"dials_total", "Attempts to dial a peer.", s.Dials},
 		{"dial_failures_total", "Attempts to dial a peer that failed or timed out.", s.DialsFailed},
@@ -208,6 +212,9 @@ func gauges(s gossip.Status) []single[float64] {
 		{"infos", "Infos that the node holds.", float64(s.Infos)},
 		{"infos_limit", "Infos from which on the node writes no new key.", float64(s.InfosLimit)},
 		{"deletions", "Deleted and expired infos whose keys the node remembers.", float64(s.Deletions)},
+		{"tombstones", "Tombstones that the node retains.", float64(s.Tombstones)},
+		{"tombstones_limit", "Tombstones that the node can retain for the whole retention period.",
+			float64(s.TombstonesLimit)},
 	}
 }
 
