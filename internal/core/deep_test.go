@@ -93,6 +93,8 @@ func (d *deep) copy(v reflect.Value) reflect.Value {
 		to.Set(v)
 		d.inside(to)
 		return to
+	case reflect.Func: // Store.Retains, which has no state
+		return v
 	}
 	panic(fmt.Sprintf("core: cannot copy a %v", v.Type()))
 }

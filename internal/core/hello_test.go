@@ -28,7 +28,7 @@ func TestHandshakeLinksTwoNodes(t *testing.T) {
 		}
 		h := f.Hello
 		if h.Verdict != want.verdict || h.Reason != wire.Join || h.ClusterID != "test" || h.Incarnation != n.core.Incarnation() ||
-			h.Instance == 0 || h.MinVersion != 1 || h.MaxVersion != 1 || h.Leaf {
+			h.Instance == 0 || h.MinVersion != 1 || h.MaxVersion != 2 || h.Leaf {
 			t.Errorf("node %d greets with %+v", want.from, h)
 		}
 		if linked := w.linkOf(want.to, want.from) != 0; linked {
@@ -50,7 +50,7 @@ func TestDialledNodeAnswersHello(t *testing.T) {
 	}{
 		{"another cluster", 10, wire.Hello{ClusterID: "other"}, wire.OtherCluster},
 		{"no cluster yet", 10, wire.Hello{}, 0},
-		{"a newer protocol", 10, wire.Hello{MinVersion: 2, MaxVersion: 3, ClusterID: "test"}, wire.Version},
+		{"a newer protocol", 10, wire.Hello{MinVersion: 3, MaxVersion: 4, ClusterID: "test"}, wire.Version},
 		{"a newer protocol that is also this one", 10, wire.Hello{MinVersion: 1, MaxVersion: 3, ClusterID: "test"}, 0},
 		{"itself", 1, wire.Hello{ClusterID: "test", Instance: 2001}, wire.Self},
 		{"a later process with its ID", 1, wire.Hello{ClusterID: "test", Rank: 1<<63 - 1}, wire.DuplicateNode},

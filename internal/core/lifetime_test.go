@@ -123,65 +123,66 @@ func TestLifetimeDoesNotGrowAlongHops(t *testing.T) {
 	}
 }
 
-// A key that was deleted or has expired keeps its place for TombstoneTTL. While there are members of earlier
-// releases, it does for as long as an older write of it may be alive somewhere.
+// An expired key keeps its place for TombstoneTTL, and a deleted one for 30 times as long, as does one that
+// has replaced a longer-lived info. While there are members of the first releases, a key stays for
+// as long as an older write of it may be alive somewhere.
 func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 	const maxTTL = 24 * hour
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	tests := []struct {
 		name string
 		play func(w *world, p *peer)
-		ends int64 // how long from now on the info lives
+		kept int64 // how long the place is kept from now on
 		want int64 // how long the place is kept from now on, where there is a released member; -1: for ever
 	}{
-		{"an own write expires", func(w *world, p *peer) { w.add(1, "k", "v", second) }, second, second + maxTTL},
-		{"another's write expires", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, second))) }, second, second + maxTTL},
-		{"it had expired before it came", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, hour))) }, 2*second - hour, 2*second - hour + maxTTL},
-		{"deleted", func(w *world, p *peer) { w.add(1, "k", "v", second); w.remove(1, "k") }, 0, maxTTL},
+		{"an own write expires", func(w *world, p *peer) { w.add(1, "k", "v", second) }, second + maxTTL, second + maxTTL},
+		{"another's write expires", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, second))) }, second + maxTTL, second + maxTTL},
+		{"it had expired before it came", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, hour))) }, 2*second - hour + maxTTL, 2*second - hour + maxTTL},
+		{"deleted", func(w *world, p *peer) { w.add(1, "k", "v", second); w.remove(1, "k") }, 30 * maxTTL, maxTTL},
 		{"deleted, the write would have lived longer", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.remove(1, "k")
-		}, 0, 3 * maxTTL},
+		}, 30 * maxTTL, 3 * maxTTL},
 		{"deleted, the write would have lived for ever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.remove(1, "k")
-		}, 0, -1},
+		}, 30 * maxTTL, -1},
 		{"replaced by a shorter one", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.add(1, "k", "w", second)
-		}, second, 3 * maxTTL},
+		}, 3 * maxTTL, 3 * maxTTL},
 		{"replaced by a shorter one, twice", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.add(1, "k", "w", 2*second)
 			w.add(1, "k", "x", second)
-		}, second, 3 * maxTTL},
+		}, 3 * maxTTL, 3 * maxTTL},
 		{"replaced by a shorter one, once for ever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.add(1, "k", "w", second)
-		}, second, -1},
+		}, second + 30*maxTTL, -1},
 		{"another's is replaced by another's", func(w *world, p *peer) {
 			p.send(frame(info(a, 1, "k", "v", 1, 3*maxTTL)))
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
-		}, second, 3 * maxTTL},
+		}, 3 * maxTTL, 3 * maxTTL},
 		{"the older one comes later", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			p.send(frame(info(a, 1, "k", "v", 1, 3*maxTTL)))
-		}, second, 3 * maxTTL},
+		}, 3 * maxTTL, 3 * maxTTL},
 		{"the older one comes when the newer is an expired record", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			w.now += second
 			w.do(1, core.Input{Kind: core.InDeadline})
 			p.send(frame(info(a, 1, "k", "v", 1, 3*maxTTL)))
-		}, second, second + 3*maxTTL},
+		}, second + 3*maxTTL, second + 3*maxTTL},
 		{"the writer knows what it replaced", func(w *world, p *peer) {
 			p.send(frame(anyInfo("k", &gossippb.Info{NodeId: 20, Incarnation: 100, Seq: 1, Ttl: second, Keep: 3 * maxTTL,
 				Value: &gossippb.Value{Timestamp: &gossippb.Timestamp{WallTime: epoch}}})))
-		}, second, 3 * maxTTL},
+		}, 3 * maxTTL, 3 * maxTTL},
 		{"a superseded write says so", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			p.send(wire.AppendStandin(nil, wire.Standin{Key: "k", NodeID: 20, Incarnation: 100, Seq: 1, Keep: 3 * maxTTL}))
-		}, second, 3 * maxTTL},
-		{"another's tombstone", func(w *world, p *peer) { p.send(frame(tombstone(a, 1, "k", 1, 2*maxTTL))) }, 0, 2 * maxTTL},
+		}, second + maxTTL, 3 * maxTTL},
+		{"another's tombstone", func(w *world, p *peer) { p.send(frame(tombstone(a, 1, "k", 1, 2*maxTTL))) }, 30 * maxTTL, 2 * maxTTL},
 	}
 	play := func(t *testing.T, play func(*world, *peer), isMixed bool, want int64) {
 		w, p := nodeWithPeer(t, nil)
@@ -212,7 +213,7 @@ func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 		w.wantValid(t)
 	}
 	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) { play(t, tt.play, false, tt.ends+maxTTL) })
+		t.Run(tt.name, func(t *testing.T) { play(t, tt.play, false, tt.kept) })
 		t.Run(tt.name+", with a released member", func(t *testing.T) { play(t, tt.play, true, tt.want) })
 	}
 }

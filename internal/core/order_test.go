@@ -38,12 +38,15 @@ func randomInfos(rng *rand.Rand, n int) []part {
 	return ps
 }
 
-// contents lists what a node holds, and until when each key keeps older infos out.
-func contents(c *core.Core) []string {
+// contents lists what a node holds and, with withHold, until when each key keeps older infos out.
+func contents(c *core.Core, withHold bool) []string {
 	var all []string
 	for _, k := range c.Keys() {
 		r := c.Record(k)
-		all = append(all, fmt.Sprint(show(r), " of life ", r.Incarnation, ", logical ", r.Stamp.Logical, ", until ", r.Expires(), ", held until ", c.Hold(k)))
+		all = append(all, fmt.Sprint(show(r), " of life ", r.Incarnation, ", logical ", r.Stamp.Logical, ", until ", r.Expires()))
+		if withHold {
+			all = append(all, fmt.Sprint("held until ", c.Hold(k)))
+		}
 	}
 	return all
 }
@@ -57,6 +60,10 @@ func TestMergeIgnoresOrder(t *testing.T) {
 		var want []string
 		for order := range 10 {
 			w, p := nodeWithPeer(t, nil)
+			isMixed := seed%2 == 0 // only then does Hold decide when a key is forgotten
+			if isMixed {
+				p.send(frame(info(core.Origin{Node: 30, Incarnation: 100}, 1, "node:30", releasedDescriptor(30), 1, 0)))
+			}
 			for _, i := range rng.Perm(len(infos)) {
 				p.send(frame(infos[i]))
 				for rng.IntN(3) == 0 {
@@ -66,7 +73,7 @@ func TestMergeIgnoresOrder(t *testing.T) {
 			for _, in := range infos {
 				p.send(frame(in))
 			}
-			got := contents(w.nodes[1].core)
+			got := contents(w.nodes[1].core, isMixed)
 			if order == 0 {
 				want = got
 			}

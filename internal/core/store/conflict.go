@@ -31,8 +31,9 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 		if loser.State != wire.Tombstone && loser.Horizon >= winner.Stamp.Wall {
 			horizon = max(horizon, loser.Horizon)
 		}
-		// When winner expires, it must keep out older values for as long as loser would have.
-		if winner.TTL != 0 && !s.outlasts(winner, keep) {
+		// When winner expires, it must keep out older values for as long as loser would have. With KeepAll,
+		// Key.ShutOutUntil sees to that.
+		if winner.TTL != 0 && !s.keepsAll && !s.outlasts(winner, keep) {
 			if need := s.neededFor(loser, born); s.outlasts(winner, need) && s.Retains(winner.Key()) {
 				keep = need
 			}
