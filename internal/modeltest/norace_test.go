@@ -3,4 +3,4 @@
 package modeltest
 
 // samplePlans is the number of plans that go test runs by default.
-const samplePlans = 30
+const samplePlans = 24

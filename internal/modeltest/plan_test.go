@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -40,6 +41,7 @@ const (
 	doPartition               // cuts some nodes off for a while
 	doJump                    // the node's clock is wrong for a while
 	doWait                    // hours or weeks pass
+	doLongWait                // doWait for almost 30 days; only in motifs
 	doSettle                  // checks that connected nodes converge
 )
 
@@ -49,6 +51,25 @@ var weights = [...]int{
 	doRestart: 5, doBlackout: 1, doWipe: 2, doDamage: 2, doBackup: 2, doRestore: 2, doPartition: 4, doJump: 2,
 	doWait: 9, doSettle: 5,
 }
+
+// motifs are sequences of actions on one key that independent choices would rarely produce. Those marked
+// other happen on another node than the rest. Each step of a motif is omitted now and then.
+var motifs = [][]action{
+	{doStop, doPut | other, doBlackout, doStart, doWait, doStart, doStart}, // the node without the write runs alone
+	{doPut, doCrash, doWipe | other, doStart | other, doWait, doStart},     // the only copy is absent
+	{doPartition, doPutAt, doCrash, doWait, doStart},                       // a write on the isolated side
+	{doPut, doSettle, doStop, doDelete | other, doWait, doRestart | other, doWait, doStart},
+	{doPut, doSettle, doPartition, doDelete, doWait, doRestart, doWait},
+	{doPut, doSettle, doBackup, doDelete | other, doWait, doRestore, doStart},
+	{doPut, doSettle, doStop, doDelete | other, doLongWait, doStart},
+	{doPut, doSettle, doCrash, doDelete | other, doRestart | other, doLongWait, doRestart | other, doStart},
+	{doPut, doDelete, doWait, doImport, doRestart, doRestart | other},
+	{doPut, doSettle, doDelete, doCrash, doWait, doImport | other, doStart},
+	{doPut, doSettle, doStop, doDelete | other, doPutAt | other, doWait, doStart},
+}
+
+// other marks an action in motifs.
+const other action = 1 << 8
 
 // step is one step of a plan. Every step is valid in every state, if only as a no-op, so that a failing plan
 // can be reduced by removing steps.
@@ -95,24 +116,42 @@ func newPlan(seed uint64) plan {
 		}
 	}
 	used := keys[r.IntN(len(keys)-1):]
-	left := oneOf(r, 5*day, 15*day, 28*day, 45*day) // limits the waits, and so the cost
-	for range 30 + r.IntN(40) {
+	left := oneOf(r, 2*day, 8*day, 32*day, 45*day) // limits the waits, and so the cost
+	add := func(a action, node int, key string) {
 		s := step{
-			action: oneOf(r, actions...),
-			node:   r.IntN(len(p.keeps)),
-			key:    oneOf(r, used...),
+			action: a, node: node, key: key,
 			ttl:    oneOf(r, 0, 0, 0, 0, 0, 0, 0, ping, day/2, 3*day),
 			stored: r.IntN(4) > 0,
-			span:   oneOf(r, day/8, day/2, day, 2*day, 3*day, 8*day, 20*day, 30*day),
+			span:   oneOf(r, day/8, day/2, day, 2*day, 2*day, 3*day, 3*day, 8*day, 20*day, 28*day),
 			pick:   r.IntN(1 << 30),
 			pause:  oneOf(r, 0, 3*time.Millisecond, time.Second, 10*time.Second, 10*time.Second, ping),
 		}
 		s.span += time.Duration(r.Int64N(int64(s.span/4))) - s.span/8
+		if s.action == doLongWait { // it ends shortly before the retention of a preceding deletion
+			s.action, s.span = doWait, retention-day-time.Duration(r.Int64N(int64(day)))
+		}
 		if s.action == doWait {
-			s.span = min(s.span, max(left, day/8))
+			s.span = min(s.span, max(left, 5*day/4))
 			left -= s.span
 		}
 		p.steps = append(p.steps, s)
+	}
+	for length := 30 + r.IntN(40); len(p.steps) < length; {
+		node, key := r.IntN(len(p.keeps)), oneOf(r, used...)
+		if r.IntN(8) > 0 {
+			add(oneOf(r, actions...), node, key)
+			continue
+		}
+		second := (node + 1 + r.IntN(len(p.keeps)-1)) % len(p.keeps)
+		for _, a := range append(slices.Clone(oneOf(r, motifs...)), doSettle) {
+			switch {
+			case r.IntN(10) == 0:
+			case a&other != 0:
+				add(a&^other, second, key)
+			default:
+				add(a, node, key)
+			}
+		}
 	}
 	return p
 }
