@@ -41,6 +41,9 @@ func (g *Gossip) addVersion(c *command, at time.Time) error {
 
 // DeleteInfoAt is DeleteInfo for data that have a version of their own, as AddInfoAt is AddInfo. It
 // deletes infos of version at and older ones, on every node, and keeps them out.
+//
+// DeleteInfoAt has no effect of its own while the key has a deletion with a later stamp. It does not extend
+// the retention of that deletion, and a versioned write that overrides that deletion takes effect.
 func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	c := &command{Command: core.Command{Op: core.OpDelete, Key: key}}
 	if err := g.submitVersion(c, at); err != nil {

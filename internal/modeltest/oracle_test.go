@@ -138,16 +138,23 @@ func (o *oracle) mayBeGone(w *write) bool {
 
 // mustSuppress reports whether deletion d forbids a node that holds it to show the value of w.
 func (o *oracle) mustSuppress(d, w *write) bool {
-	if time.Since(d.at) >= retention-tolerance {
-		return false
-	}
 	// Readers see only the time in a stamp, so equal times leave the order open, with these exceptions.
 	tie := d.saw == w.value && !d.versioned || d.versioned && (w.versioned || w.n < d.n)
 	if w.lo.After(d.lo) || w.lo.Equal(d.lo) && !tie {
 		return false
 	}
+	// DeleteInfoAt has no effect of its own while the key has a deletion with a later stamp, so it holds only
+	// as long as that deletion does.
+	return !o.exists(d.key, func(x *write) bool {
+		return (x == d || d.versioned && x.deletes() && !x.hi.Before(d.lo)) && o.mayHaveLapsed(x, w)
+	})
+}
+
+// mayHaveLapsed reports whether deletion d may have ceased to apply to the value of w.
+func (o *oracle) mayHaveLapsed(d, w *write) bool {
 	// A write that overrides the deletion still loses to every newer value, even to a deleted one.
-	return !o.exists(d.key, func(v *write) bool { return o.mayOverride(v, d) && !v.lo.After(w.lo) })
+	return time.Since(d.at) >= retention-tolerance ||
+		o.exists(d.key, func(v *write) bool { return o.mayOverride(v, d) && !v.lo.After(w.lo) })
 }
 
 // check returns an error if a node that holds the given writes must not show v. Otherwise it adds the writes
