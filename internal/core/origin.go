@@ -13,6 +13,7 @@ type origin struct {
 	own      bool  // a life of this process
 	progress int64 // Mono at which a parent sent an info of it last
 	pushed   int64 // Mono of the last push that moved Covered and came after an advert
+	resentAt int64 // Mono at which a deletion of it that was not news was last sent: see Core.defendDeletion
 	unused   bool  // the node could have forgotten it when it looked last, see forgetter
 
 	// The tree. The parent pushes updates. The alternates could, over as few hops.

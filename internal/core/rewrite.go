@@ -38,8 +38,12 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 		rec.Body = rec.Body.Encoded()
 	case dead.IsStored() || c.trees.self == nil || c.left || dead.Stamp.Logical == math.MaxInt32:
 	case store.CompareStamp(rec.Stamp, dead.Stamp) == 0: // a copy of an info that has expired here first
-	case c.now.Mono-max(dead.Taken, dead.Ended(c.now.Mono)) < silentPings*c.cfg.Timers.Ping: // they may have crossed
-	case l.of(c.trees.origin(dead.Node, dead.Incarnation)).known >= dead.Seq:
+	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // the peer may not have had it yet
+	default:
+		by := c.trees.origin(dead.Node, dead.Incarnation)
+		if l.of(by).known < dead.Seq || c.isRecent(by.resentAt) {
+			return // the deletion has yet to be sent, or has crossed rec
+		}
 		// The peer covers the deletion, so it has collected it. The new tombstone is young, or a peer that is
 		// short of room would evict it before forwarding it, and it must outrank the old one everywhere.
 		cmd := &Command{Key: dead.Key(), Stamp: dead.Stamp, horizon: dead.EndedAt(), Restored: true}

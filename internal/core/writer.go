@@ -123,6 +123,9 @@ const declarations = 3
 
 func (f *frame) info(rec *Record, by *origin, claims uint64) {
 	inc := f.ref(by)
+	if rec.State != wire.Live && !f.w.isRecent(rec.Taken) {
+		by.resentAt = f.w.now.Mono
+	}
 	age := max(0, f.w.now.Mono-rec.Born)
 	f.b = wire.AppendClaimingInfo(f.b, f.w.bodyOf(rec), inc, rec.Hops+1, age, claims, f.l.of(by).is(asRepair))
 }
