@@ -8,22 +8,11 @@ import (
 )
 
 // Anti-entropy sends a peer only the writes that it does not cover. A record that no origin stands for, or
-// that a peer covers but has collected, spreads only if some node writes it again as its own.
+// a deletion that a peer covers but has collected, spreads only if some node writes it again as its own.
 
 // again returns the command that writes the info of rec once more, as one of this node.
 func again(rec *Record) *Command {
 	return &Command{Key: rec.Key(), Value: rec.Value(), TTL: rec.TTL, Stamp: rec.Stamp, horizon: rec.Horizon, Restored: true}
-}
-
-// revive writes an info again that this node had covered, and whose deletion it has collected: see
-// exchangeAll. The stamp stays, so a deletion that another node still has continues to apply.
-func (c *Core) revive(rec *Record) {
-	k := c.store.KeyOf(&rec.Body)
-	if k == nil || k.Record.State != wire.Live || c.trees.self == nil || c.left {
-		return
-	}
-	c.store.Disown(k)
-	c.writeAsOwn(k, k.Record)
 }
 
 // defendDeletion handles a live info rec of the origin o, which came over l and loses to the deletion or

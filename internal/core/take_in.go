@@ -16,7 +16,7 @@ import (
 //   - Writes that a frame names without their infos, its standins, do not come here: see Core.delta.
 //   - Stored infos do not come here either, and the core has them without their writers: see Core.restore.
 //   - Writes of this node do not come here. Those of the application pass submit in gossip/writes.go, which
-//     can return an error to the caller, and Core.writeFor. Core.writeAsOwn, Core.revive and Core.takeOver
+//     can return an error to the caller, and Core.writeFor. Core.writeAsOwn, Core.defendDeletion and Core.takeOver
 //     write infos of others, or of a former ID. Nodes have to be able to write the keys of IsOwnKey.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
@@ -52,7 +52,7 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 		}
 		c.put(k, rec, o)
 		if k == nil && in.Seq <= o.Covered && !o.Lacks(in.Seq-1) && l.exchange == nil {
-			c.revive(rec)
+			c.revive(rec, o, l)
 		}
 	}
 	if o.pushedBy(l.id) {
@@ -60,6 +60,20 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	}
 	if in.Seq > o.hopsSeq {
 		o.hops, o.hopsSeq = in.Hops, in.Seq
+	}
+}
+
+// revive forwards an info of o that came over from, although this node had covered it: the node has collected
+// the deletion (see exchangeAll). Its other peers cover the info too, so no tree would bring it to them.
+func (c *Core) revive(rec *Record, o *origin, from *link) {
+	if rec.State != wire.Live {
+		return
+	}
+	for _, l := range c.links.all {
+		if l != from && l.phase == linked && l.of(o).known >= rec.Seq {
+			l.coversOnly(o, rec.Seq-1)
+			c.trees.push(l, o, true)
+		}
 	}
 }
 

@@ -93,6 +93,6 @@ func Identity(r *core.Record) uint64 {
 	h := simnet.Mix(r.Node, r.Incarnation)
 	h = simnet.Mix(simnet.Mix(h, r.Seq), uint64(r.Stamp.Wall))
 	h = simnet.Mix(simnet.Mix(h, uint64(r.Stamp.Logical)), uint64(r.State)<<32|uint64(uint32(r.Tag)))
-	h = simnet.Mix(simnet.Mix(h, uint64(r.TTL)), uint64(r.Keep))
+	h = simnet.Mix(h, uint64(r.TTL)) // not Keep or Horizon, which a node may raise when records conflict
 	return simnet.MixBytes(simnet.MixBytes(h, r.Key()), r.Value())
 }
