@@ -11,7 +11,7 @@ import (
 // is accepted. It belongs to the loop.
 type refusedWrites struct {
 	byKey    map[string]error // the key "" stands for all refusals beyond maxRefused
-	reported bool             // a caller has been told since the last refusal that nobody waited for
+	reported bool             // every refusal so far has been followed by an error to a caller
 }
 
 const maxRefused = 1 << 10

@@ -21,7 +21,7 @@ type stamps struct {
 	// Guarded by commands.mu.
 	queued   int64            // the hybrid clock after the last queued write
 	ahead    map[string]int64 // by key, stamps beyond the hybrid clock that readers cannot see
-	overflow int              // stamps for which ahead had no room
+	overflow int              // stamps that did not fit into ahead
 }
 
 // clockStep is the least change of the wall clock that counts as setting it.

@@ -61,7 +61,7 @@ const (
 	OpCatchUp       // the application waits for Core.CaughtUp: look at once, and more often
 	OpDrain         // the last command: answered when the peers have what this node holds
 	OpRename        // OpDescriptor with another ID, where another process keeps that of this node: its links end, and it joins anew
-	OpReplicate     // answered when Replicas peers hold what stands under Key
+	OpReplicate     // answered when Replicas peers hold the record of Key
 	OpCancel        // ends the OpReplicate whose N is Cancels
 )
 

@@ -19,7 +19,7 @@ type Config struct {
 	Base      *Base                 // what the node holds from the start; nil: nothing
 	HadStore  bool                  // an earlier life has kept infos on disk, perhaps none
 	Stored    []*Record             // infos from the disk of the node, see restore; the core owns them
-	Collected int64                 // what Core.Collected returned in an earlier life
+	Collected int64                 // what Core.Collected returned before the restart
 	Memory    func(size int) []byte // returns memory for a frame, perhaps none; nil: each frame gets new memory
 	Buried    bool                  // also tell of deletions and expired records of keys that had no live info
 	Resolvers int                   // how many there are

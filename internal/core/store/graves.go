@@ -154,7 +154,7 @@ func (s *Store) Graves() iter.Seq[*Record] {
 	}
 }
 
-// place makes rec, which nobody else has seen yet, the record of k, and schedules its end.
+// place makes rec, which is not shared yet, the record of k, and schedules its end.
 func (s *Store) place(now int64, k *Key, rec *Record) {
 	if rec.State == wire.Live && rec.Expires() <= now {
 		rec.Body = rec.Body.Expired()
