@@ -10,7 +10,7 @@ import (
 
 // Released nodes leave deletions in their chunks after collecting them. Retaining those now would delete keys
 // that have been written since, so legacy chunks are read by the rules of their writers. The node then
-// rewrites the Store.
+// rewrites the Store. See also legacyClock.age and isLaterInLegacy.
 
 // legacyUptimeKey is KeyNetworkUptime, by which release 0e286598 ages its stored deletions.
 const legacyUptimeKey = "network-uptime"

@@ -4,15 +4,13 @@
 //
 //   - Values: keys.go, pattern.go, info.go, records.go, goroutines.go, stats.go, errors.go, names.go,
 //     observer.go, admission.go, config.go, link.go, log_event.go, and inbox.go, which has what others ask of
-//     the loop.
-//     stamps.go assigns the stamps of writes.
-//   - A node as others see it, gossip.go. It hands calls to the loop (enqueue.go, writes.go, put.go, exchange.go,
-//     barred.go), reads what the loop has published (reads.go, descriptors.go), and waits for it (waits.go).
-//     link_io.go has the goroutines of links.
+//     the loop. stamps.go assigns the stamps of writes.
+//   - A node as others see it, gossip.go. It hands calls to the loop (enqueue.go, writes.go, put.go,
+//     exchange.go, barred.go), reads what the loop has published (reads.go, descriptors.go), and waits for it
+//     (waits.go). link_io.go has the goroutines of links.
 //   - The parts of the loop, which share env.go: persist.go, peers.go, attempts.go, resolve.go, links.go,
 //     infochunk_legacy.go, infochunk.go, infostore.go, refusals.go, stored_infos.go, restore.go,
-//     isolation.go, joining.go, members.go,
-//     identity.go, core_events.go.
+//     isolation.go, joining.go, members.go, identity.go, core_events.go.
 //   - Changes for the application: event.go, watch_queue.go, watch.go, sysconfig.go, typed.go, view.go,
 //     subscriptions.go.
 //   - For operators: infos_json.go, status.go.

@@ -34,11 +34,10 @@ type WriteOptions struct {
 // opts specifies. Losing to a newer write of the key is not an error. Put waits for Run and for room in
 // the queue of calls, but not for callbacks.
 //
-// Nothing was written if the error is one of the argument errors of AddInfo or AddInfoAt,
-// wraps ErrLimit because the node
-// holds Limits.Infos, or wraps ErrConfig because opts is invalid. After any other error, the write may still
-// take effect: the error then wraps ErrTooFewPeers if too few peers are linked, context.Cause(ctx) if ctx has
-// ended, or ErrStopped if Run has.
+// Nothing was written if the error is one of the argument errors of AddInfo or AddInfoAt, wraps ErrLimit
+// because the node holds Limits.Infos, or wraps ErrConfig because opts is invalid. After any other error, the
+// write may still take effect: the error then wraps ErrTooFewPeers if too few peers are linked,
+// context.Cause(ctx) if ctx has ended, or ErrStopped if Run has.
 func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOptions) error {
 	if opts == nil {
 		opts = new(WriteOptions)

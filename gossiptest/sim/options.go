@@ -77,7 +77,7 @@ type Timers struct {
 	// settled; zero means 10ms
 	Pace         time.Duration
 	Resolve      time.Duration // minimum interval at which a lone node queries its resolver; zero means 1s
-	TombstoneTTL time.Duration // how long a deleted or expired info is remembered; zero means 24h
+	TombstoneTTL time.Duration // how long an expired info is remembered, and a 30th of that for a deletion; zero means 24h
 	MaxSkew      time.Duration // a stamp further ahead than this does not advance a node's clock; zero means 500ms
 
 	// MaxTTL is the former name of TombstoneTTL, and counts where that is zero.

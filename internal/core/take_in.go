@@ -38,6 +38,7 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 		c.noteLate(rec, o)
 	} else if rec.State == wire.Live && k.Record.State != wire.Live && !store.Wins(rec, k.Record) {
 		c.defendDeletion(k, rec, o, l)
+		k = c.store.KeyOf(&in.Body) // the budget may have evicted it
 	}
 	k = c.defendStored(k, rec)
 	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp) > 0) {
