@@ -34,6 +34,7 @@ func TestReplicas(t *testing.T) {
 
 	for _, args := range []string{
 		"put unconfirmed x", "put --default unconfirmed y", "put old x", "delete old", "delete --prefix task:",
+		"delete old", "delete --prefix task:", // a retry finds no key, and is not confirmed either
 	} {
 		out, code := a.ask(append(strings.Fields(args), "--replicas=2", "--timeout=1h")...)
 		if code != 1 || !strings.Contains(out, "too few peers") {

@@ -48,7 +48,7 @@ func (s *settings) addFlags(cmd *cobra.Command) {
 	f.Var(&s.maxValue, "max-value",
 		"`size` of the largest value, such as 4MiB, the same on all nodes; 0: 1MiB")
 	f.Var((*duration)(&s.tombstoneTTL), "tombstone-ttl",
-		"deletions are retained for 30 times this `duration`, the same on all nodes; 0: 1d")
+		"a deletion blocks imports and defaults for this `duration`, and is retained 30 times as long; 0: 1d")
 	f.Var(&s.maxTombstones, "max-tombstones",
 		"`number` of deletions that a node retains; 0: 131072, and more during --tombstone-ttl")
 

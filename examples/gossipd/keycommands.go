@@ -96,8 +96,8 @@ the command says so. Write -- before a value that begins with a dash.
 
 Scripts set defaults with --default. It changes nothing where the key has a value, and loses to every value
 that this node has not heard of yet. "gossipd get KEY || gossipd put KEY VALUE" would replace such a value on
-all nodes, right after a start. If the key was deleted or has expired, --default fails: only a put without it
-sets the key again.
+all nodes, right after a start. If the key was deleted or expired within the last --tombstone-ttl (a day),
+--default fails: only a put without it sets the key again. After that time, the default applies again.
 
 Without --stored, the command returns once this node has the value in memory. The other nodes get it a moment
 later. Keys of --keep are on disk within two seconds: if all nodes crash before that, the value is lost.

@@ -196,6 +196,9 @@ func isUnconfirmed(err error) bool {
 
 func (a *api) delete(r *http.Request, key string, want acks) error {
 	if _, err := a.g.GetInfo(key); err != nil {
+		if a.lacks() == nil && want.Replicas > 0 { // the client may be retrying a deletion that was not confirmed
+			return cmp.Or(a.remove(r.Context(), key, want), err)
+		}
 		return cmp.Or(a.lacks(), err)
 	}
 	return a.remove(r.Context(), key, want)
@@ -262,9 +265,10 @@ func (a *api) deleteAll(r *http.Request) (any, error) {
 	if err := a.lacks(); err != nil {
 		return nil, fmt.Errorf("%d deleted, and maybe not all: %w", len(keys), err)
 	}
-	if len(keys) == 0 && want.Stored { // the client may be retrying deletions that were not stored in time
-		unconfirmed = a.await(ctx, acks{written{Stored: true}, want.timeout},
-			func(ctx context.Context, _ *gossip.WriteOptions) error { return a.g.WaitStored(ctx) })
+	if len(keys) == 0 && want.written != (written{}) {
+		// The client may be retrying deletions that were not confirmed. Disk and peers confirm the writes of a
+		// node in order, so one more deletion, of a key that matches and does not exist, confirms them all.
+		unconfirmed = a.remove(ctx, prefix+"\x00", want)
 	}
 	return deletion{want.written, len(keys)}, unconfirmed
 }
