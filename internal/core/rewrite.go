@@ -41,6 +41,15 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 	}
 }
 
+// defendValue writes the amended record of k again if it has just overridden the deletion rec. The sender of
+// rec covers the value, but has deleted it because its copy had a lower horizon.
+func (c *Core) defendValue(k *store.Key, rec *Record) {
+	if k.Record.State == wire.Live && store.CompareStamp(rec.Stamp, k.Record.Stamp) > 0 && c.trees.self != nil && !c.left {
+		c.store.Disown(k)
+		c.writeAsOwn(k, k.Record)
+	}
+}
+
 // noteLate reports a live info of an unknown key that is older than a deletion which this node has collected.
 // Its sender was out of touch for longer than deletions were retained, so the key may have been deleted.
 func (c *Core) noteLate(rec *Record, o *origin) {

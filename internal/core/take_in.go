@@ -55,6 +55,9 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 		if k == nil && in.Seq <= o.Covered && !o.Lacks(in.Seq-1) && l.exchange == nil {
 			c.revive(rec, o, l)
 		}
+		if k != nil && k.Record.Amended {
+			c.defendValue(k, rec)
+		}
 	}
 	if o.pushedBy(l.id) {
 		o.progress = now

@@ -139,3 +139,38 @@ func TestTieBetweenDefaultsSurvivesRestart(t *testing.T) {
 		}
 	})
 }
+
+// The importing node still holds the very version that it imports, so it has nothing new to send. The import
+// must nevertheless override the deletion that the node has missed, also for a value with a short lifetime.
+func TestImportOfHeldVersionWinsOverOldDeletion(t *testing.T) {
+	for _, ttl := range []time.Duration{0, 5 * day} {
+		run(t, 3, func(c *cluster) {
+			version := time.Now()
+			c.store(0, c.App(0).AddInfoAt("config:k", []byte("v"), version, ttl))
+			c.RunFor(hour)
+			c.partition(2*day, 2)
+			c.delete(0, "config:k")
+			c.RunFor(30 * hour)
+			c.store(2, c.App(2).AddInfoAt("config:k", []byte("v"), version, ttl))
+			c.heal()
+			c.want("config:k", "v")
+			c.restart(0, 1, 2)
+			c.want("config:k", "v")
+		})
+	}
+}
+
+// A versioned deletion loses to a newer value, which then expires. The deleted version must not return.
+func TestVersionedDeletionOutlivesNewerValue(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		version := time.Now()
+		c.partition(4*day, 2)
+		c.putAt(2, "config:k", "old", version)
+		c.RunFor(hour)
+		c.store(0, c.App(0).AddInfo("config:k", []byte("new"), hour))
+		c.store(0, c.App(0).DeleteInfoAt("config:k", version))
+		c.RunFor(3 * day)
+		c.heal()
+		c.want("config:k", "")
+	})
+}

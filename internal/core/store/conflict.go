@@ -45,6 +45,7 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 		return winner
 	}
 	rec := *winner
+	rec.Amended = rec.Amended || horizon != winner.Horizon
 	rec.Horizon, rec.Keep, rec.Born = horizon, keep, born
 	rec.Body = rec.Body.Encoded()
 	return &rec
