@@ -4,7 +4,7 @@ go 1.25.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work replaces it by the module of that clone.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261226014813-9dc6de17240c
+	github.com/grapevine-go/grapevine v0.0.0-20261226015230-de0eeec5798e
 	github.com/prometheus/client_golang v1.16.0 // v1.16.0: with older ones, importers load 400 more modules
 )
 
