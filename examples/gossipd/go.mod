@@ -4,8 +4,8 @@ go 1.26.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work replaces them by the modules of that clone.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261226014813-9dc6de17240c
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226014817-e7fe377758f3
+	github.com/grapevine-go/grapevine v0.0.0-20261226015230-de0eeec5798e
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226015231-b9b654ad4094
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
