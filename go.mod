@@ -3,7 +3,7 @@ module github.com/grapevine-go/grapevine
 go 1.25.0
 
 // Importers get at least the versions that this file names. So each is the lowest that passes the tests, and
-// its comment says why. internal/archtest fails if a version is raised without its comment.
+// its comment says why. internal/lint/archtest fails if a version is raised without its comment.
 require (
 	github.com/benbjohnson/clock v1.3.0 // v1.3.0: with older ones, a function that stops its own timer hangs
 	github.com/golang/mock v1.5.0 // v1.5.0: older ones do not notice missing calls at the end of a test

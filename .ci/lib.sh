@@ -88,12 +88,12 @@ debian() {
 # would sleep for a second at its end.
 race() {
 	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle=on -count=1 -timeout=20m)
-	local single='/(internal/core|internal/wire|internal/archtest|internal/doccheck|internal/durabilitytest|internal/modeltest|gossiptest/sim)(/|$)'
+	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|internal/acceptance|gossiptest/sim)(/|$)'
 	local several='Lookahead|Production|Seeds|Traces|^TestPut|Replica|^TestWaitStored'
 	together race_most "idly race_simulator" "idly race_others" # a test waits or takes one processor, for the most part
 }
 race_most() { go list ./... | grep -Ev "$single" | xargs "${tests[@]}"; }
-race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search ./internal/durabilitytest; }
+race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search ./internal/acceptance/durabilitytest; }
 race_others() {
 	local dir
 	for dir in "${others[@]}"; do (cd "$dir" && GOSSIPTEST_RUNS=10 "${tests[@]}" ./...); done

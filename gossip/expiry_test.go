@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/sched"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
 
 // stepClock is a clock that counts what the steps of a node change.
@@ -19,7 +19,7 @@ type stepClock struct {
 	most    int // of them in one step
 }
 
-var _ sched.Tracer = (*stepClock)(nil)
+var _ simhook.Tracer = (*stepClock)(nil)
 
 func (*stepClock) Begin(core.Config) {}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/sched"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -21,9 +21,9 @@ type Gossip struct {
 	cfg        Config
 	addr       transport.Addr // of the Transport
 	limits     frameLimits
-	sched      sched.Scheduler // simulated scheduler; nil: that of Go
-	times      sched.Times     // time source of the simulated scheduler; nil: Config.Clock
-	tracer     sched.Tracer    // records inputs and outputs of the core; nil: nobody does
+	sched      simhook.Scheduler // simulated scheduler; nil: that of Go
+	times      simhook.Times     // time source of the simulated scheduler; nil: Config.Clock
+	tracer     simhook.Tracer    // records inputs and outputs of the core; nil: nobody does
 	inbox      *inbox
 	goroutines goroutines
 	stats      counters
@@ -99,7 +99,7 @@ func New(cfg Config) (*Gossip, error) {
 		cfg:        cfg,
 		addr:       cfg.Transport.Addr(),
 		limits:     newFrameLimits(&cfg),
-		sched:      sched.Of(cfg.Clock),
+		sched:      simhook.Of(cfg.Clock),
 		inbox:      newInbox(),
 		goroutines: goroutines{running: make(map[string]int)},
 		created:    cfg.Clock.Now(),
@@ -113,8 +113,8 @@ func New(cfg Config) (*Gossip, error) {
 		stopped:    make(chan struct{}),
 		done:       make(chan struct{}),
 	}
-	g.times, _ = cfg.Clock.(sched.Times)
-	g.tracer, _ = cfg.Clock.(sched.Tracer)
+	g.times, _ = cfg.Clock.(simhook.Times)
+	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	if !cfg.KeepNodeID { // else Run reads it from the Store
 		g.nodeID.Store(uint64(cfg.NodeID))
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // seedCrypto does nothing, since only Go 1.26 can seed crypto/rand.

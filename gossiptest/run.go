@@ -14,9 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
-	"github.com/grapevine-go/grapevine/internal/simhost"
-	"github.com/grapevine-go/grapevine/internal/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // defaultRuns is the number of seeds that Run tries.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
 // checkInterval is the interval at which a condition is checked if nothing happens, since it may

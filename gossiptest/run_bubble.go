@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
 // Bubble is [Run] for code whose certificates come from files: its time begins today, so that they are valid.

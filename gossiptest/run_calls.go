@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

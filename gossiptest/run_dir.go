@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
 // dirs has the folders of the hosts.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // The methods that a Sim has in common with *testing.T.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

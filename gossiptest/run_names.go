@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // HostResolver returns a resolver that finds the hosts of a run by their names, such as n1, and knows no

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
 // ListenPacket returns a connection for datagrams, as [net.ListenPacket] does, for QUIC and other protocols

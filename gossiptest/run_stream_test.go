@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
 // streamer is an application that sends a numbered frame to each other host every 10 ms, and

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
-	"github.com/grapevine-go/grapevine/internal/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // checksPerLimit is how often watch checks for progress within the permitted time. endless is how
@@ -223,7 +223,7 @@ func hostOf(stack string) string {
 // testStack returns the stack of the test function in the same form.
 func testStack() string {
 	return stacks(func(stack string) bool {
-		return strings.Contains(stack, "created by github.com/grapevine-go/grapevine/internal/simhost.(*World).Run ")
+		return strings.Contains(stack, "created by github.com/grapevine-go/grapevine/internal/sim/simhost.(*World).Run ")
 	})
 }
 

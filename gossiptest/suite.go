@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 const defaultTimeout = time.Minute // default time limit of a case

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
-	"github.com/grapevine-go/grapevine/internal/goroutines"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 func tryNow(tr *clockTrial) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/grapevine-go/grapevine/internal/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

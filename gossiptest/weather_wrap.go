@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/grapevine-go/grapevine/internal/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/grapevine-go/grapevine/internal/lookup"
+	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

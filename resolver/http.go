@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/lookup"
+	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

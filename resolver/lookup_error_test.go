@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/internal/dnstest"
+	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )

@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/internal/testca"
+	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )

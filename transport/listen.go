@@ -10,7 +10,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/grapevine-go/grapevine/internal/system"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 )
 
 // Listen returns a listener at an address: "host:port" for TCP, or "unix:" and the path of a socket. The

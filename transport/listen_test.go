@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/internal/system"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/testca"
+	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 )
 

@@ -78,9 +78,9 @@ const day = 24 * 60 * 60
 // Check looks at Amount if max is not 0. A new kind also needs:
 //
 //   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
-//   - its effect: in internal/simhost/store.go if it changes what a call of a store or resolver does; in
-//     internal/simhost/faults.go only if something has to happen as the fault begins or ends;
-//   - for a fault of the network, its effect in internal/activefaults, which Weather and sim/search use, too;
+//   - its effect: in internal/sim/simhost/store.go if it changes what a call of a store or resolver does; in
+//     internal/sim/simhost/faults.go only if something has to happen as the fault begins or ends;
+//   - for a fault of the network, its effect in internal/sim/activefaults, which Weather and sim/search use, too;
 //   - a row in each test that lists all kinds: these fail until it has one.
 var specs = [...]spec{
 	Partition:     {name: "partition", nodes: true},

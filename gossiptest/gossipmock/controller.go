@@ -11,7 +11,7 @@ import (
 
 	"github.com/golang/mock/gomock"
 
-	"github.com/grapevine-go/grapevine/internal/goroutines"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // T is the part of a test that a controller needs: a *testing.T, also in a testing/synctest bubble,

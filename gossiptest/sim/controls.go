@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
 // Crash ends the process of the node. The node loses everything it holds, except what

@@ -12,7 +12,7 @@ import (
 
 // disk holds the infos that a node keeps while it is down, by key, as their writers made them: see
 // [Options.KeepInfos]. It is a copy made at a crash, so it has no writes that could fail: faults of stores
-// are in internal/simhost.
+// are in internal/sim/simhost.
 type disk map[string]*core.Record
 
 // save writes what the node holds to its disk, at a time of its monotonic clock.

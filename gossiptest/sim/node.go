@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/simnet"
-	"github.com/grapevine-go/grapevine/internal/tracehash"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 

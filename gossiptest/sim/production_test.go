@@ -12,9 +12,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/simhost"
-	"github.com/grapevine-go/grapevine/internal/simnet"
-	"github.com/grapevine-go/grapevine/internal/tracehash"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
 // Swarm is a simulated network of nodes in virtual time. Create one with [New]. It must be used from one

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/grapevine-go/grapevine/internal/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 

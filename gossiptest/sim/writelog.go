@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/tracehash"
+	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 

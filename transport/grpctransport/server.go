@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/grapevine-go/grapevine/internal/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/internal/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )

@@ -20,7 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
-	"github.com/grapevine-go/grapevine/internal/activefaults"
+	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
 )
 
 // Limit is how long nodes may take to agree after all faults have ended.

@@ -1,0 +1,77 @@
+package archtest
+
+// Rules returns the rules of this module, the most special first. It is the list of what each package
+// may import: an empty rule allows the standard library only.
+func Rules() []Rule {
+	roles := []string{"transport", "resolver", "clock", "storage"}
+	return []Rule{
+		{Package: "."}, // only documentation
+
+		// The protocol. It does no I/O, takes no locks and does not tell the time.
+		{Package: "internal/wire", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/protobuf/encoding/protowire"}, Std: pureStd, Pure: true},
+		{Package: "internal/core/due", Std: pureStd, Pure: true},
+		{Package: "internal/core/store", Module: []string{"internal/core/due", "internal/wire"}, Std: pureStd, Pure: true, Layered: true},
+		{Package: "internal/core/overlay", Module: []string{"internal/wire"}, Std: pureStd, Pure: true, Layered: true},
+		{Package: "internal/core", Module: []string{"gossip/gossippb", "internal/core/due", "internal/core/store", "internal/core/overlay", "internal/wire"}, Std: pureStd, Pure: true, Layered: true},
+
+		// Tools of tests and simulations.
+		{Package: "internal/lint/archtest"},
+		{Package: "internal/lint/doccheck"},
+		{Package: "internal/acceptance/modeltest"},
+		{Package: "internal/testutil/dnstest", Libs: []string{"golang.org/x/net/dns/dnsmessage"}, Testing: true},
+		{Package: "internal/testutil/testca", Testing: true},
+		{Package: "internal/acceptance/durabilitytest"}, // has only tests
+		{Package: "internal/node/simhook", Module: []string{"internal/core"}},
+		{Package: "internal/sim/simnet"},
+		{Package: "internal/testutil/goroutines"},
+		{Package: "internal/sim/tracehash", Module: []string{"internal/core", "internal/sim/simnet", "internal/wire"}},
+		{Package: "internal/sim/activefaults", Module: []string{"gossiptest/fault"}},
+		{Package: "internal/sim/simhost", Module: join(roles, "gossiptest/fault", "internal/core", "internal/sim/activefaults", "internal/testutil/goroutines", "internal/node/simhook", "internal/sim/simnet", "internal/sim/tracehash"), Testing: true},
+
+		// The roles. They know nothing of gossip.
+		{Package: "internal/platform/system"},
+		{Package: "internal/platform/lookup"},
+		{Package: "transport", Module: []string{"internal/platform/system"}},
+		{Package: "resolver", Module: []string{"transport", "internal/platform/lookup"}},
+		{Package: "clock", Libs: []string{"github.com/benbjohnson/clock"}},
+		{Package: "storage"},
+
+		// Implementations of the roles import neither gossip nor each other.
+		{Package: "internal/platform/endpoint", Module: []string{"internal/platform/lookup", "internal/platform/system", "transport"}},
+		{Package: "transport/*/...", Module: []string{"./...", "transport", "internal/platform/endpoint", "gossip/gossippb", "gossip/gossippb/gossipgrpc"}, Libs: []string{"*"}},
+		{Package: "resolver/*/...", Module: []string{"./...", "resolver", "transport", "gossip/gossippb"}, Libs: []string{"*"}},
+		{Package: "storage/*/...", Module: []string{"./...", "storage", "internal/platform/system", "gossip/gossippb"}, Libs: []string{"*"}},
+
+		// The node. It imports no implementation of a role. Only grpctransport imports gossipgrpc, so that a
+		// program with another transport does not link gRPC. gossip/metrics is a module of its own.
+		{Package: "gossip/gossippb", Libs: []string{"google.golang.org/protobuf", "github.com/planetscale/vtprotobuf"}},
+		{Package: "gossip/gossippb/gossipgrpc", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/grpc", "google.golang.org/protobuf"}},
+		{Package: "gossip", Module: join(roles, "gossip/gossippb", "internal/core", "internal/wire", "internal/node/simhook"), Libs: []string{"google.golang.org/protobuf"}, Layered: true},
+		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/core"}},
+		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/gossippb", "gossip/members", "internal/core", "transport"}},
+		{Package: "gossip/metrics", Module: []string{"gossip", "gossip/members", "transport"}, Libs: []string{"github.com/prometheus/client_golang"}},
+
+		// The test kit. Programs can use the simulator, so it does not import testing.
+		{Package: "gossiptest/sim", Module: []string{"gossip/gossippb", "internal/core", "internal/sim/simnet", "internal/sim/tracehash", "internal/wire"}, Sealed: true},
+		{Package: "gossiptest/sim/measure", Module: []string{"gossiptest/sim"}, Sealed: true},
+		{Package: "gossiptest/sim/check", Module: []string{"gossiptest/sim"}, Sealed: true},
+		{Package: "gossiptest/fault", Sealed: true},
+		{Package: "gossiptest/sim/search", Module: []string{"gossiptest/fault", "gossiptest/sim", "gossiptest/sim/check", "internal/sim/activefaults"}, Sealed: true},
+		{Package: "gossiptest/gossipmock", Module: join(roles, "gossip", "internal/testutil/goroutines", "internal/wire"), Libs: []string{"github.com/golang/mock", "google.golang.org/protobuf"}, Sealed: true},
+		{Package: "gossiptest/gossipfake", Module: roles},
+		{Package: "gossiptest/locks"},
+		{Package: "gossiptest", Module: join(roles, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/fault", "gossiptest/sim", "internal/sim/activefaults", "internal/testutil/goroutines", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
+
+		{Package: "examples/...", Module: []string{"..."}, Libs: []string{"*"}, Public: true},
+	}
+}
+
+// pureStd lists the packages of the standard library that neither touch the outside world nor remember anything
+// between two calls, but for single functions, which the check of purity knows.
+var pureStd = []string{
+	"bytes", "cmp", "compress/flate", "container/heap", "container/list", "container/ring", "encoding/binary", "encoding/hex", "errors",
+	"fmt", "hash", "hash/adler32", "hash/crc32", "hash/crc64", "hash/fnv", "hash/maphash", "io", "iter", "maps", "math",
+	"math/bits", "math/rand/v2", "slices", "sort", "strconv", "strings", "unicode", "unicode/utf8", "unsafe",
+}
+
+func join(list []string, more ...string) []string { return append(list[:len(list):len(list)], more...) }

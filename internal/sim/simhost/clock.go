@@ -1,0 +1,152 @@
+package simhost
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
+)
+
+// Clock is the clock of a run, and its scheduler. The time of a World begins at the time of the bubble.
+//
+// A node reads its monotonic and its wall clock by Times. Other callers use Now, whose time.Time
+// cannot show a wall clock that was set back next to a monotonic clock that was not. So Now stands
+// still until the wall clock has caught up.
+type Clock struct{ r *Run }
+
+var (
+	_ clock.Clock       = Clock{}
+	_ simhook.Scheduler = Clock{}
+	_ simhook.Times     = Clock{}
+	_ simhook.Tracer    = Clock{}
+)
+
+// Clock returns the clock of the run.
+func (r *Run) Clock() Clock { return Clock{r} }
+
+func (c Clock) Go(name string, n uint64, f func())     { c.r.Go(name, n, f) }
+func (c Clock) Post(what, key, value string, f func()) { c.r.Post(what, key, value, f) }
+func (c Clock) Gate(what string)                       { c.r.Gate(what) }
+
+// Times returns the monotonic and the wall time of the host.
+func (c Clock) Times() (mono, wall int64) {
+	r := c.r
+	r.w.lock()
+	defer r.w.mu.Unlock()
+	mono = r.w.net.Mono(r.host.id)
+	return mono, r.w.start.UnixNano() + mono + r.w.net.Offset(r.host.id)
+}
+
+// Begin reports the configuration of a core to Options.OnCore.
+func (c Clock) Begin(cfg core.Config) {
+	if f := c.r.w.opts.OnCore; f != nil {
+		f(c.r.host.id, c.r.n, cfg)
+	}
+}
+
+// Step logs an input of a core and its output.
+func (c Clock) Step(now core.Now, in *core.Input, out *core.Outputs) {
+	r := c.r
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	if !r.dead {
+		h := &r.host.trace
+		*h = tracehash.Outputs(tracehash.Input(*h, r.w.start.UnixNano(), now, in, nil), out)
+		r.w.log.addCoreHash(*h)
+		if f := r.w.opts.OnStep; f != nil {
+			f(r.host.id, r.n, now, in, out)
+		}
+	}
+}
+
+func (c Clock) Now() time.Time {
+	r := c.r
+	r.w.lock()
+	defer r.w.mu.Unlock()
+	h := r.host
+	h.lastNow = max(h.lastNow, r.w.net.Clock(h.id)+r.w.net.Now())
+	return r.w.start.Add(h.lastNow)
+}
+
+// timer is a pending call of AfterFunc.
+type timer struct {
+	r         *Run
+	id        uint64
+	scheduled uint64 // number of times it was scheduled
+	f         func()
+	at        int64 // due time by the host's monotonic clock
+	armed     bool
+}
+
+func (c Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
+	r := c.r
+	r.w.lock()
+	defer r.w.unlock()
+	r.timersMade++
+	t := &timer{r: r, id: r.timersMade, f: f}
+	t.set(d)
+	return t
+}
+
+func (t *timer) Stop() bool {
+	t.r.w.lock()
+	defer t.r.w.unlock()
+	return t.clear()
+}
+
+func (t *timer) Reset(d time.Duration) bool {
+	t.r.w.lock()
+	defer t.r.w.unlock()
+	was := t.clear()
+	t.set(d)
+	return was
+}
+
+// clear stops the timer, and reports whether it was armed. mu is held.
+func (t *timer) clear() bool {
+	was := t.armed
+	if was {
+		t.armed = false
+		t.r.timers = slices.DeleteFunc(t.r.timers, func(other *timer) bool { return other == t })
+	}
+	return was
+}
+
+// set arms the timer to fire in d. mu is held.
+func (t *timer) set(d time.Duration) {
+	if t.r.dead {
+		return
+	}
+	t.armed = true
+	mono := t.r.w.net.Mono(t.r.host.id)
+	t.at = mono + min(int64(max(d, 0)), math.MaxInt64-mono)
+	t.r.timers = append(t.r.timers, t)
+	t.schedule()
+}
+
+// schedule queues an event at the time at which the timer is due, given the clock's current rate.
+func (t *timer) schedule() {
+	t.scheduled++
+	turn, net := t.scheduled, t.r.w.net
+	t.r.task(net.When(t.r.host.id, t.at)-net.Now(), simnet.Timer, "timer", t.id<<32|turn&(1<<32-1), func() {
+		if t.armed && t.scheduled == turn {
+			t.clear()
+			go t.r.withLabels(t.f)
+		}
+	})
+}
+
+// setClock sets the clocks of a host, and reschedules its timers. mu is held.
+func (w *World) setClock(host int, offset time.Duration, drift float64) {
+	w.net.SetClock(host, offset, drift)
+	if r := w.hosts[host].run; r != nil {
+		for _, t := range r.timers {
+			t.schedule()
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package simhost
+
+import (
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+)
+
+// driver finishes blocked calls when the network reports events. Its methods are called with World.mu held.
+type driver World
+
+func (d *driver) run(host int) *Run { return d.hosts[host].run }
+
+func (d *driver) conn(host int, id simnet.ID) *conn { return d.hosts[host].run.endpoint.conns[id] }
+
+func (d *driver) Start(host int)    {}
+func (d *driver) Deadline(host int) {}
+
+func (d *driver) Dialed(host int, dial uint64, id simnet.ID) {
+	r := d.run(host)
+	k := r.endpoint.dials[dial]
+	delete(r.endpoint.dials, dial)
+	c := r.newConn(id)
+	if k.over || r.endpoint.closed && k.port == nil { // the caller has given up
+		c.shut()
+		return
+	}
+	if k.port != nil {
+		d.net.Stream(host, id)
+		c.startStream(0, *k.port)
+		if *k.port != 0 {
+			d.ports[c.link] = *k.port
+		}
+	}
+	*k.end = id
+	k.finish(nil)
+}
+
+func (d *driver) DialFailed(host int, dial uint64) {
+	r := d.run(host)
+	k := r.endpoint.dials[dial]
+	delete(r.endpoint.dials, dial)
+	k.finish(errFailed)
+}
+
+func (d *driver) Accepted(host int, id simnet.ID) {
+	r := d.run(host)
+	c := r.newConn(id)
+	e := &r.endpoint
+	port := d.ports[c.link]
+	delete(d.ports, c.link)
+	l := e.listenerAt(port)
+	switch way, _ := d.net.Direction(host, id); {
+	case way.Stream && l == nil, !way.Stream && (e.closed || len(e.listeners) > 0 && !e.links): // unwanted
+		c.shut()
+	case way.Stream:
+		c.startStream(1, port)
+		l.add(c)
+	default:
+		e.backlog = append(e.backlog, c)
+		if k := e.accept; k != nil {
+			e.accept = nil
+			k.finish(nil)
+		}
+	}
+}
+
+func (d *driver) Frame(host int, id simnet.ID, frame []byte) {
+	c := d.conn(host, id)
+	if d.opts.OnFrame != nil {
+		way, _ := d.net.Direction(host, id)
+		way.From, way.To = way.To, way.From
+		(*watcher)(d).report(way, frame, "recv")
+	}
+	c.inbox = append(c.inbox, frame)
+	if c.stream != nil {
+		c.stream.changed.Broadcast()
+	}
+	if k := c.recv; k != nil {
+		c.recv = nil
+		k.finish(nil)
+	}
+}
+
+func (d *driver) Sent(host int, id simnet.ID) {
+	c := d.conn(host, id)
+	if c.stream != nil {
+		c.stream.onSent()
+	}
+	if k := c.send; k != nil {
+		c.send = nil
+		k.finish(nil)
+	}
+}
+
+func (d *driver) Down(host int, id simnet.ID, broken bool) {
+	c := d.conn(host, id)
+	delete(d.run(host).endpoint.conns, id)
+	c.broken = broken
+	c.onEnd()
+}
+
+// transmit sends a frame on a link, subject to Options.Rule. mu is held.
+func (w *World) transmit(c *conn, frame []byte) {
+	host, drop, late := c.run.host.id, false, time.Duration(0)
+	if w.opts.Rule != nil {
+		way, _ := w.net.Direction(host, c.id)
+		drop, late = w.opts.Rule(host, way.To, frame)
+	}
+	w.net.SendLate(host, c.id, frame, late, drop)
+}
+
+// watcher reports frames to Options.OnFrame. Its methods are called with World.mu held.
+type watcher World
+
+func (w *watcher) report(way simnet.Direction, frame []byte, fate string) {
+	w.opts.OnFrame(FrameEvent{At: w.net.Now(), From: way.From, To: way.To,
+		Link: way.Link, Frame: frame, Stream: way.Stream, Fate: fate})
+}
+
+func (w *watcher) FrameSent(way simnet.Direction, frame []byte) { w.report(way, frame, "sent") }
+func (w *watcher) FrameLost(way simnet.Direction, frame []byte, why simnet.DropReason) {
+	w.report(way, frame, why.String())
+}
+func (w *watcher) LinkDown(simnet.Direction) {}

@@ -1,0 +1,151 @@
+package simhost
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+)
+
+// Lifecycle starts and stops the runs of hosts for faults.
+type Lifecycle interface {
+	Crash(host int, silence, wipe bool) // end the host's run, if it is up
+	Start(host int)                     // start the next run, unless another fault keeps the host down
+}
+
+// Schedule adds a fault that begins and ends at its times. Faults that begin at the same instant do
+// so in the order of the calls.
+func (w *World) Schedule(f fault.Fault, life Lifecycle) {
+	w.Locked(func() {
+		i := w.faults.Add(f)
+		w.net.After(f.At-w.net.Now(), func() { w.beginFault(i, life) })
+	})
+}
+
+// beginFault starts a fault. mu is held.
+func (w *World) beginFault(i int, life Lifecycle) {
+	f := w.faults.Fault(i)
+	w.faults.Begin(i)
+	if f.Kind == fault.ResolverStale && len(w.stale) == 0 {
+		w.stale = slices.Clone(w.opts.Seeds())
+	}
+	if f.Kind == fault.StoreLost {
+		w.updateSynced()
+	}
+	switch f.Kind {
+	case fault.Crash, fault.Wipe, fault.Silence, fault.Restart:
+		for _, n := range f.Nodes {
+			w.hosts[n].down++
+			w.async(func() { life.Crash(n, f.Kind == fault.Silence, f.Kind == fault.Wipe) })
+		}
+	case fault.Flap, fault.ResolverFlap:
+		w.flap(i)
+	default:
+		w.applyFaults()
+	}
+	w.net.After(f.For, func() { w.endFault(i, life) })
+}
+
+// flap applies a flapping fault, and schedules its next change until the fault ends.
+func (w *World) flap(i int) {
+	w.applyFaults()
+	f := w.faults.Fault(i)
+	if w.net.Now()+f.Every < f.End() {
+		w.net.After(f.Every, func() {
+			w.faults.Toggle(i)
+			w.flap(i)
+		})
+	}
+}
+
+// endFault ends a fault. mu is held.
+func (w *World) endFault(i int, life Lifecycle) {
+	f := w.faults.Fault(i)
+	w.faults.End(i)
+	switch f.Kind {
+	case fault.Crash, fault.Wipe, fault.Silence, fault.Restart:
+		for _, n := range f.Nodes {
+			if f.Kind == fault.Silence && !w.faults.Has(fault.Silence, n) && w.hosts[n].run == nil {
+				w.net.EndSilence(n)
+			}
+			if w.hosts[n].down--; w.hosts[n].down == 0 {
+				w.async(func() { life.Start(n) })
+			}
+		}
+	case fault.ResolverStale:
+		if !w.faults.Has(fault.ResolverStale, -1) {
+			w.stale = nil
+		}
+	case fault.StoreLost:
+		w.updateSynced()
+	default:
+		w.applyFaults()
+	}
+}
+
+// async calls f as an event of its own, with nothing locked.
+func (w *World) async(f func()) { w.net.After(0, func() { go f() }) }
+
+// updateSynced makes stores remember what a crash leaves while a fault.StoreLost concerns them.
+func (w *World) updateSynced() {
+	for _, h := range w.hosts {
+		switch lost := w.faults.Has(fault.StoreLost, h.id); {
+		case lost && h.store.synced == nil:
+			h.store.synced = maps.Clone(h.store.values)
+		case !lost:
+			h.store.synced = nil
+		}
+	}
+}
+
+// ApplyFaults applies all active faults to a network, on top of the loss that it has without faults.
+// With resets, links that lost something to a cut end once it is healed. The caller applies faults
+// of clocks and paused hosts.
+func ApplyFaults(n *simnet.Net, a *activefaults.Set, hosts int, stream, datagram float64, resets bool) {
+	a.Cut(n, hosts)
+	if resets {
+		n.Reset()
+	}
+	a.Disturb(n, hosts, stream, datagram)
+	n.SetBursts(a.Most(fault.Burst, -1))
+	n.SetDisorder(simnet.Disorder{Duplicate: a.Most(fault.Duplicate, -1), Reorder: a.Most(fault.Reorder, -1)})
+}
+
+// applyFaults applies all active faults to the network and the hosts.
+func (w *World) applyFaults() {
+	a, n := w.faults, w.net
+	ApplyFaults(n, a, len(w.hosts), w.opts.Net.Loss, w.opts.Net.DatagramLoss, w.opts.Resets)
+	for i, h := range w.hosts {
+		offset, drift := time.Duration(a.Sum(fault.Clock, i)*float64(time.Second)), a.Sum(fault.Drift, i)
+		if offset != h.offset || drift != h.drift {
+			h.offset, h.drift = offset, drift
+			w.setClock(i, offset, min(max(drift, -0.5), 1))
+		}
+		busy := a.Most(fault.Overload, i)
+		if w.shutdown {
+			busy = 0
+		}
+		if busy != h.busy {
+			h.busy = busy
+			n.SetWork(i, time.Duration(busy*float64(time.Second)))
+		}
+		if paused := !w.shutdown && a.Has(fault.Pause, i); paused != h.paused {
+			if h.paused = paused; paused {
+				n.Pause(i)
+			} else {
+				n.Resume(i)
+			}
+		}
+	}
+}
+
+// SetLoss sets the share of frames that the network loses without any fault.
+func (w *World) SetLoss(stream, datagram float64) {
+	w.lock()
+	defer w.unlock()
+	w.opts.Net.Loss, w.opts.Net.DatagramLoss = stream, datagram
+	w.applyFaults()
+}

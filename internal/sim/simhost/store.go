@@ -1,0 +1,156 @@
+package simhost
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// store holds the stored values of a host. World.mu guards it.
+type store struct {
+	values map[string][]byte
+	synced map[string][]byte // values that survive a crash during a fault.StoreLost; nil: all of values do
+}
+
+func newStore() *store { return &store{values: make(map[string][]byte)} }
+
+// write is a Put in progress.
+type write struct {
+	call  *call // the blocked Put; if it is over, nothing is written
+	key   string
+	value []byte
+}
+
+func (r *Run) crashStore() {
+	s := r.host.store
+	if s.synced != nil {
+		s.values, s.synced = s.synced, maps.Clone(s.synced)
+	}
+	if !r.w.faults.Has(fault.StoreTorn, r.host.id) {
+		return
+	}
+	for _, w := range r.writes {
+		if !w.call.over {
+			s.values[w.key] = w.value[:len(w.value)/2]
+		}
+	}
+}
+
+// Wipe deletes all values of a host that is down.
+func (h *Host) Wipe() {
+	h.w.mu.Lock()
+	defer h.w.mu.Unlock()
+	clear(h.store.values)
+	clear(h.store.synced)
+}
+
+// Store is the storage.Store of a run. The values belong to the host and survive the run.
+type Store struct{ r *Run }
+
+var _ storage.Store = Store{}
+
+// Store returns the run's access to the store of its host.
+func (r *Run) Store() Store { return Store{r} }
+
+var errStore = errors.New("the disk has failed")
+
+// ask makes a call to the store or the resolver, at its turn and unless ctx has ended. The call is registered
+// by begin, and answered by an event of the given class, after the time that a fault of kind slow takes.
+func (r *Run) ask(ctx context.Context, name string, c simnet.Class, slow fault.Kind, begin func(*call), answer func() error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return r.takeTurn(ctx, simnet.Out, name, 0, func(k *call) bool {
+		begin(k)
+		r.delay(time.Duration(r.w.faults.Most(slow, r.host.id)*float64(time.Second)), c, name, func() {
+			if !k.over {
+				k.finish(answer())
+			}
+		})
+		return false
+	})
+}
+
+// call runs f on the store. wr is the write in progress meanwhile, or nil.
+func (s Store) call(ctx context.Context, what, key string, wr *write, f func(*store)) error {
+	r := s.r
+	err := r.ask(ctx, what+" "+key, simnet.Stored, fault.StoreSlow, func(k *call) {
+		if wr != nil {
+			wr.call = k
+			r.writes = append(slices.DeleteFunc(r.writes, func(w *write) bool { return w.call.over }), wr)
+		}
+	}, func() error {
+		if r.w.faults.Has(fault.StoreError, r.host.id) {
+			return errStore
+		}
+		f(r.host.store)
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("%s %q: %w", what, key, err)
+	}
+	return nil
+}
+
+func (s Store) Get(ctx context.Context, key string) (value []byte, err error) {
+	found := false
+	err = s.call(ctx, "get", key, nil, func(t *store) {
+		value, found = t.values[key]
+		value = slices.Clone(value)
+	})
+	if err == nil && !found {
+		err = fmt.Errorf("get %q: %w", key, storage.ErrNotFound)
+	}
+	return value, err
+}
+
+func (s Store) Put(ctx context.Context, key string, value []byte) error {
+	value = append([]byte{}, value...)
+	return s.call(ctx, "put", key, &write{key: key, value: value}, func(t *store) { t.values[key] = value })
+}
+
+func (s Store) Delete(ctx context.Context, key string) error {
+	return s.call(ctx, "delete", key, nil, func(t *store) { delete(t.values, key) })
+}
+
+var errResolver = errors.New("the name server does not answer")
+
+// Resolver returns the resolver of the run.
+func (r *Run) Resolver() resolver.Resolver { return resolver.Func(r.resolve) }
+
+func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
+	w, host := r.w, r.host.id
+	err = r.ask(ctx, "resolve", simnet.Resolved, fault.ResolverSlow, func(*call) {}, func() error {
+		switch {
+		case w.faults.Has(fault.ResolverError, host):
+			return errResolver
+		case w.faults.Has(fault.ResolverEmpty, host), w.faults.Has(fault.ResolverFlap, host):
+			return nil
+		}
+		for _, i := range w.seeds(host) {
+			addrs = append(addrs, Addr(i))
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("resolve at %s: %w", Name(host), err)
+	}
+	return addrs, nil
+}
+
+// seeds returns the hosts that the host's resolver returns. mu is held.
+func (w *World) seeds(host int) []int {
+	if w.faults.Has(fault.ResolverStale, host) {
+		return w.stale
+	}
+	return w.opts.Seeds()
+}

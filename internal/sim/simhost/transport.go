@@ -1,0 +1,308 @@
+package simhost
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// Network is the network name in the addresses of hosts.
+const Network = "sim"
+
+// Addr returns the address of a host.
+func Addr(host int) transport.Addr { return transport.MakeAddr(Network, Name(host)) }
+
+func (w *World) hostAt(a transport.Addr) (int, bool) {
+	text := a.String()
+	if a.Network() != Network || len(text) < 2 {
+		return 0, false
+	}
+	i, err := strconv.Atoi(text[1:])
+	if err != nil || i < 0 || i >= len(w.hosts) || a != Addr(i) {
+		return 0, false
+	}
+	return i, true
+}
+
+var (
+	errDead   = fmt.Errorf("%w: the process has crashed", transport.ErrClosed)
+	errFailed = errors.New("nobody answers")
+	errFarEnd = fmt.Errorf("%w: ended at the other end", transport.ErrClosed)
+	errBroken = fmt.Errorf("%w: broken on the way", transport.ErrClosed)
+)
+
+// endpoint is the transport state of a run. World.mu guards its fields.
+type endpoint struct {
+	run       *Run
+	closed    bool // Transport.Close was called, which does not concern streams
+	backlog   []*conn
+	accept    *call
+	conns     map[simnet.ID]*conn
+	dials     map[uint64]*call
+	dialsMade uint64            // number of dials so far
+	listeners map[int]*Listener // accept streams, by port
+	links     bool              // Transport.Accept was called
+}
+
+// Transport is the transport.Transport of a run.
+type Transport struct{ r *Run }
+
+var _ transport.FrameLimiter = Transport{}
+
+// Transport returns the transport of the run.
+func (r *Run) Transport() Transport { return Transport{r} }
+
+func (t Transport) Addr() transport.Addr { return Addr(t.r.host.id) }
+
+func (t Transport) MaxFrame() int { return t.r.w.opts.MaxFrame }
+
+func (t Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	l, err := t.dial(ctx, to, nil)
+	if err != nil {
+		return nil, fmt.Errorf("dial %s from %s: %w", to, t.Addr(), err)
+	}
+	return l, nil
+}
+
+// dial dials a link, or a stream if port is not nil.
+func (t Transport) dial(ctx context.Context, to transport.Addr, port *int) (*conn, error) {
+	r, w := t.r, t.r.w
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	var end simnet.ID
+	err := r.takeTurn(ctx, simnet.Out, "dial "+to.String(), 0, func(k *call) bool {
+		host, ok := w.hostAt(to)
+		switch {
+		case r.endpoint.closed && port == nil:
+			k.err = transport.ErrClosed
+			return true
+		case !ok:
+			k.err = fmt.Errorf("%w: no such address", errFailed)
+			return true
+		}
+		k.end, k.port = &end, port
+		r.endpoint.dialsMade++
+		r.endpoint.dials[r.endpoint.dialsMade] = k
+		w.net.Dial(r.host.id, r.endpoint.dialsMade, host)
+		return false
+	})
+	if err != nil {
+		return nil, err
+	}
+	w.lock()
+	defer w.mu.Unlock()
+	return r.endpoint.conns[end], nil
+}
+
+func (t Transport) Accept() (transport.Link, error) {
+	r, w := t.r, t.r.w
+	e := &r.endpoint
+	err := r.await("accept", 0, func(k *call) bool {
+		e.links = true
+		if len(e.backlog) == 0 && !e.closed {
+			if e.accept != nil {
+				w.failRace(r, "Accept", "transport")
+			}
+			e.accept = k
+			return false
+		}
+		return true
+	})
+	w.lock()
+	defer w.mu.Unlock()
+	if err != nil || e.closed {
+		return nil, fmt.Errorf("accept at %s: %w", t.Addr(), transport.ErrClosed)
+	}
+	l := e.backlog[0]
+	e.backlog = slices.Delete(e.backlog, 0, 1)
+	return l, nil
+}
+
+func (t Transport) Close() error {
+	r, w := t.r, t.r.w
+	e := &r.endpoint
+	// Close succeeds after a crash, too.
+	_ = r.takeTurn(context.Background(), simnet.Out, "close", 0, func(*call) bool {
+		if e.closed {
+			return true
+		}
+		e.closed = true
+		for _, c := range e.backlog {
+			c.shut()
+		}
+		e.backlog = nil
+		w.net.Links(r.host.id, func(id simnet.ID) {
+			if c := e.conns[id]; c.stream == nil {
+				c.shut()
+			}
+		})
+		for n, k := range e.dials {
+			if k.port == nil {
+				r.task(0, simnet.Leave, "dial", n, func() { k.finish(transport.ErrClosed) })
+			}
+		}
+		if k := e.accept; k != nil {
+			r.task(0, simnet.Leave, "accept", 0, func() { k.finish(nil) })
+		}
+		return true
+	})
+	return nil
+}
+
+// failRace reports that two goroutines are in a call that package transport allows only one at a time.
+// mu is held.
+func (w *World) failRace(r *Run, call, of string) {
+	w.net.Fail(fmt.Errorf("two goroutines of %s are in %s of one %s, and one at a time may be", Name(r.host.id), call, of))
+}
+
+// conn is one end of a link. World.mu guards its fields.
+type conn struct {
+	run     *Run
+	id      simnet.ID
+	link    int // number of the link, which both ends share
+	peer    transport.Addr
+	inbox   [][]byte
+	recv    *call
+	send    *call
+	closing *call
+	stream  *Stream // the stream it carries; nil for a link
+	closed  bool    // by this end
+	ended   bool    // the network has reported the end of the link
+	broken  bool    // neither end closed the link
+}
+
+var _ transport.Link = (*conn)(nil)
+
+// newConn creates the conn of a new link. mu is held.
+func (r *Run) newConn(id simnet.ID) *conn {
+	way, _ := r.w.net.Direction(r.host.id, id)
+	c := &conn{run: r, id: id, link: way.Link, peer: Addr(way.To)}
+	r.endpoint.conns[id] = c
+	return c
+}
+
+func (c *conn) Peer() transport.Peer { return transport.Peer{Addr: c.peer} }
+
+// Number returns the number of the link, which both ends share.
+func (c *conn) Number() int { return c.link }
+
+func (c *conn) Send(frame []byte) error {
+	r, w := c.run, c.run.w
+	if limit := w.opts.MaxFrame; len(frame) > limit {
+		w.lock()
+		over := c.closed || c.ended || r.dead
+		w.mu.Unlock()
+		if !over {
+			return c.wrap("send to", fmt.Errorf("%w: %d bytes, over %d", transport.ErrFrameTooLarge, len(frame), limit))
+		}
+	}
+	err := r.takeTurn(context.Background(), simnet.Out, "send", uint64(c.id), func(k *call) bool {
+		switch {
+		case c.closed || c.ended:
+			k.err = c.endError()
+			return true
+		case c.send != nil:
+			w.failRace(r, "Send", "link with "+c.peer.String())
+			return true
+		}
+		c.send = k
+		w.transmit(c, frame)
+		return false
+	})
+	if err != nil {
+		return c.wrap("send to", err)
+	}
+	return nil
+}
+
+func (c *conn) Recv() ([]byte, error) {
+	r, w := c.run, c.run.w
+	err := r.await("recv", uint64(c.id), func(k *call) bool {
+		if len(c.inbox) == 0 && !c.closed && !c.ended {
+			if c.recv != nil {
+				w.failRace(r, "Recv", "link with "+c.peer.String())
+			}
+			c.recv = k
+			return false
+		}
+		return true
+	})
+	w.lock()
+	defer w.mu.Unlock()
+	switch {
+	case err != nil:
+		return nil, c.wrap("recv from", err)
+	case c.closed || len(c.inbox) == 0:
+		return nil, c.wrap("recv from", c.endError())
+	}
+	frame := c.inbox[0]
+	c.inbox = slices.Delete(c.inbox, 0, 1)
+	return frame, nil
+}
+
+func (c *conn) Close() error {
+	r, w := c.run, c.run.w
+	w.lock()
+	if r.dead {
+		w.mu.Unlock()
+		return nil
+	}
+	k := c.closing
+	if k == nil { // a second Close shares this turn: two turns could not be told apart
+		k = newCall()
+		c.closing = k
+		r.register(k)
+		r.task(0, simnet.Out, "close link", uint64(c.id), func() {
+			c.shut()
+			k.finish(nil)
+		})
+	}
+	w.unlock()
+	<-k.done
+	return nil
+}
+
+// shut closes the link, once. mu is held.
+func (c *conn) shut() {
+	if c.closed {
+		return
+	}
+	c.closed = true
+	if !c.ended {
+		c.run.w.net.Close(c.run.host.id, c.id)
+	}
+}
+
+// onEnd handles the end of the link. mu is held.
+func (c *conn) onEnd() {
+	c.ended = true
+	if c.stream != nil {
+		c.stream.changed.Broadcast()
+	}
+	if c.recv != nil {
+		c.recv.finish(nil)
+	}
+	if k := c.send; k != nil { // at a turn of its own, so that Recv and Send do not return at once
+		c.run.task(0, simnet.Leave, "send", uint64(c.id), func() { k.finish(c.endError()) })
+	}
+}
+
+func (c *conn) endError() error {
+	if c.closed {
+		return transport.ErrClosed
+	}
+	if c.broken {
+		return errBroken
+	}
+	return errFarEnd
+}
+
+func (c *conn) wrap(what string, err error) error {
+	return fmt.Errorf("%s %s at %s: %w", what, c.peer, Addr(c.run.host.id), err)
+}
