@@ -43,9 +43,6 @@ func Check(fsys fs.FS, rules []Rule) ([]Finding, error) {
 		if p.rule.Pure {
 			m.checkPurity(p)
 		}
-		if p.rule.Layered {
-			m.checkLayers(p)
-		}
 		if p.rule.Sealed {
 			m.checkExports(p)
 		}

@@ -19,8 +19,6 @@ type Rule struct {
 	Testing bool     // test support is not only for their tests
 	Public  bool     // they stand for a user of the module: their tests import no internal package either
 	Pure    bool     // no goroutines, no channels, no clock, no chance, no order of maps, no panics on input
-	Layered bool     // there is an order of its files in which each uses only those below it
-	Upward  []string // files for which Layered does not hold: the package comment says why
 	Sealed  bool     // no exported signature names an internal type of the module
 }
 

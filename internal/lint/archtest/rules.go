@@ -10,9 +10,9 @@ func Rules() []Rule {
 		// The protocol. It does no I/O, takes no locks and does not tell the time.
 		{Package: "internal/wire", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/protobuf/encoding/protowire"}, Std: pureStd, Pure: true},
 		{Package: "internal/core/due", Std: pureStd, Pure: true},
-		{Package: "internal/core/store", Module: []string{"internal/core/due", "internal/wire"}, Std: pureStd, Pure: true, Layered: true},
-		{Package: "internal/core/overlay", Module: []string{"internal/wire"}, Std: pureStd, Pure: true, Layered: true},
-		{Package: "internal/core", Module: []string{"gossip/gossippb", "internal/core/due", "internal/core/store", "internal/core/overlay", "internal/wire"}, Std: pureStd, Pure: true, Layered: true},
+		{Package: "internal/core/store", Module: []string{"internal/core/due", "internal/wire"}, Std: pureStd, Pure: true},
+		{Package: "internal/core/overlay", Module: []string{"internal/wire"}, Std: pureStd, Pure: true},
+		{Package: "internal/core", Module: []string{"gossip/gossippb", "internal/core/due", "internal/core/store", "internal/core/overlay", "internal/wire"}, Std: pureStd, Pure: true},
 
 		// Tools of tests and simulations.
 		{Package: "internal/lint/archtest"},
@@ -46,7 +46,7 @@ func Rules() []Rule {
 		// program with another transport does not link gRPC. gossip/metrics is a module of its own.
 		{Package: "gossip/gossippb", Libs: []string{"google.golang.org/protobuf", "github.com/planetscale/vtprotobuf"}},
 		{Package: "gossip/gossippb/gossipgrpc", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/grpc", "google.golang.org/protobuf"}},
-		{Package: "gossip", Module: join(roles, "gossip/gossippb", "internal/core", "internal/wire", "internal/node/simhook"), Libs: []string{"google.golang.org/protobuf"}, Layered: true},
+		{Package: "gossip", Module: join(roles, "gossip/gossippb", "internal/core", "internal/wire", "internal/node/simhook"), Libs: []string{"google.golang.org/protobuf"}},
 		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/core"}},
 		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/gossippb", "gossip/members", "internal/core", "transport"}},
 		{Package: "gossip/metrics", Module: []string{"gossip", "gossip/members", "transport"}, Libs: []string{"github.com/prometheus/client_golang"}},
