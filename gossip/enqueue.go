@@ -116,13 +116,13 @@ func (g *Gossip) post(what, key, value string, put func()) {
 	if g.sched == nil {
 		put()
 	} else {
-		g.simhook.Post(what, key, value, put)
+		g.sched.Post(what, key, value, put)
 	}
 }
 
 // gate returns from a call that has waited when a simulated scheduler says so.
 func (g *Gossip) gate(what string) {
 	if g.sched != nil {
-		g.simhook.Gate(what)
+		g.sched.Gate(what)
 	}
 }

@@ -32,7 +32,7 @@ func (j *jobs) spawn(name string, f func()) {
 		return
 	}
 	j.spawned[name]++
-	j.g.simhook.Go(name, j.spawned[name], run)
+	j.g.sched.Go(name, j.spawned[name], run)
 }
 
 // beside runs work on a goroutine, and has the loop call done with the result. A panic counts as an error,

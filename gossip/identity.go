@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -110,7 +111,7 @@ func (i *identity) described(rec *core.Record) {
 	if rec.From == 0 || NodeID(rec.Node) != id || rec.Key() != MakeNodeIDKey(id) {
 		return
 	}
-	d := core.ReadDescriptor([]byte(rec.Value()))
+	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
 	if d.GetAddress().GetAddress() != "" { // a deleted descriptor has none
 		i.rivalAddr, i.rivalName = describedAddr(d), checkedName(d.GetName())
 	}

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // NodeID identifies a node of the network. 0 stands for a node that has no ID yet.
@@ -64,7 +64,7 @@ const separator = ":"
 func MakeKey(components ...string) string { return strings.Join(components, separator) }
 
 // MakeNodeIDKey returns the key of the descriptor of a node: "node:7".
-func MakeNodeIDKey(id NodeID) string { return core.DescriptorKey(uint64(id)) }
+func MakeNodeIDKey(id NodeID) string { return syskeys.Descriptor(uint64(id)) }
 
 // MakeStoreKey returns the key of the description of a store: "store:3".
 func MakeStoreKey(id StoreID) string {
@@ -92,7 +92,7 @@ func beginsWith(key string, prefixes []string) bool {
 
 // describedNode returns the node whose descriptor is under key; ok is false if that is none.
 func describedNode(key string) (id NodeID, ok bool) {
-	node, ok := core.ParseNodeKey(key, KeyNodeIDPrefix+separator)
+	node, ok := syskeys.ParseNode(key, KeyNodeIDPrefix+separator)
 	return NodeID(node), ok
 }
 

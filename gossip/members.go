@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -27,7 +28,7 @@ func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, u
 	if !isLive(rec, now.Mono) {
 		return 0, math.MaxInt64
 	}
-	at, isSuspected := g.failsAt.Load(core.SuspicionKey(rec))
+	at, isSuspected := g.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp.Wall))
 	switch {
 	case !isSuspected:
 		return rec.Incarnation, math.MaxInt64
@@ -41,7 +42,7 @@ func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, u
 // as that of another part of the network, gives it no more time: package members has the same rule.
 func (g *Gossip) suspicionChanged(c core.Change) {
 	rec := c.Record
-	time, ok := core.TimeToAnswer(rec.Value())
+	time, ok := syskeys.RefutationTimeout(rec.Value())
 	switch {
 	case rec.State != wire.Live:
 		g.failsAt.Delete(rec.Key())
@@ -274,7 +275,7 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 		if !isLive(rec, now) || NodeID(rec.Node) != id || !m.g.isAlive(id) {
 			continue
 		}
-		d := core.ReadDescriptor([]byte(rec.Value()))
+		d := syskeys.DecodeDescriptor([]byte(rec.Value()))
 		if addr := describedAddr(d); addr.Address != "" && d.GetNodeId() == rec.Node {
 			at[addr] = append(at[addr], id)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // WriteOptions configure [Gossip.Put] and [Gossip.Delete]. A nil *WriteOptions is valid, and means a plain
@@ -67,7 +68,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 	switch {
 	case opts.Replicas < 0:
 		return fmt.Errorf("%w: negative Replicas %d", ErrConfig, opts.Replicas)
-	case opts.Stored && (!beginsWith(key, g.cfg.KeepInfos) || core.IsOwnKey(key)):
+	case opts.Stored && (!beginsWith(key, g.cfg.KeepInfos) || syskeys.IsReserved(key)):
 		return fmt.Errorf("%w: Stored is set, but KeepInfos does not cover the key", ErrConfig)
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // View reads a family of keys as one value, such as the instances of a service. An entry is the decoded value
@@ -274,7 +275,7 @@ func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 		}
 		if id, ok := describedNode(e.Key); ok {
 			c.suspected[id] = struct{}{}
-		} else if id, _, ok := core.ParseSuspicionKey(e.Key); ok {
+		} else if id, _, ok := syskeys.ParseSuspicion(e.Key); ok {
 			c.suspected[NodeID(id)] = struct{}{}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // Action is a button of the page.
@@ -114,7 +114,7 @@ func inHours(text string) string {
 
 // delete deletes an info. That of a failed member may have expired: the View then forgets the member.
 func (h *handler) delete(key string) error {
-	id, isDescriptor := core.ParseNodeKey(key, gossip.KeyNodeIDPrefix+":")
+	id, isDescriptor := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":")
 	if view := h.opts.History.members(); view != nil && isDescriptor && gossip.NodeID(id) != h.g.GetNodeID() {
 		if err := view.Forget(gossip.NodeID(id)); !errors.Is(err, gossip.ErrNotFound) {
 			return err

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 const (
@@ -85,7 +85,7 @@ var networkKeys = [...]string{gossip.KeyBarredPrefix + ":", gossip.KeyClusterID,
 	gossip.KeyNodeIDPrefix + ":", gossip.KeySentinel, gossip.KeySuspectPrefix + ":"}
 
 func isNetworkKey(key string) bool {
-	return core.IsOwnKey(key) || strings.HasPrefix(key, gossip.KeyBarredPrefix+":")
+	return syskeys.IsReserved(key) || strings.HasPrefix(key, gossip.KeyBarredPrefix+":")
 }
 
 func isProgramKey(key string) bool { return !isNetworkKey(key) }
@@ -124,8 +124,8 @@ func (h *handler) search(query, after string, has func(key string) bool, prefixe
 func (h *handler) info(key string, i gossip.Info, limit int) info {
 	shown := info{Key: key, Value: h.value(key, i.Value, limit), Origin: i.NodeID,
 		Name: h.g.NodeName(i.NodeID), Own: i.Own, Hops: i.Hops, Age: i.Age.Seconds(), Stamp: i.Stamp}
-	if _, is := core.ParseNodeKey(key, gossip.KeyNodeIDPrefix+":"); is && !shown.Value.Hidden {
-		d := core.ReadDescriptor(i.Value)
+	if _, is := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":"); is && !shown.Value.Hidden {
+		d := syskeys.DecodeDescriptor(i.Value)
 		shown.Value.Summary = strings.TrimPrefix(d.GetName()+" at "+d.GetAddress().GetAddress(), " at ")
 	}
 	if !i.Expires.IsZero() && i.Expires.Year() < 10_000 { // later years are no JSON

@@ -11,7 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
-	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // memberList has the members in the order of their rank, and then by ID.
@@ -90,18 +90,18 @@ func (h *handler) members(s *state) memberList {
 	list := memberList{List: []member{}}
 	suspicions := map[string]suspicion{} // by key
 	for key, info := range h.scan(gossip.KeySuspectPrefix+":", "", &list.Partial) {
-		if answer, ok := core.TimeToAnswer(string(info.Value)); ok {
+		if answer, ok := syskeys.RefutationTimeout(string(info.Value)); ok {
 			suspicions[key] = suspicion{s.Time.Add(-info.Known), info.Known >= time.Duration(answer)}
 		}
 	}
 	out := map[gossip.NodeID]bool{}
 	for key := range h.scan(gossip.KeyBarredPrefix+":", "", &list.Partial) {
-		id, _ := core.ParseNodeKey(key, gossip.KeyBarredPrefix+":")
+		id, _ := syskeys.ParseNode(key, gossip.KeyBarredPrefix+":")
 		out[gossip.NodeID(id)] = true
 	}
 	count := map[string]int{} // by state
 	for key, info := range h.scan(gossip.KeyNodeIDPrefix+":", "", &list.Partial) {
-		id, d := info.NodeID, core.ReadDescriptor(info.Value)
+		id, d := info.NodeID, syskeys.DecodeDescriptor(info.Value)
 		if id == 0 || key != gossip.MakeNodeIDKey(id) || d.GetNodeId() != uint64(id) {
 			continue
 		}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // State is the state of a member.
@@ -51,7 +51,7 @@ func (m Member) Descriptor() *gossip.NodeDescriptor {
 	if m.NodeID == 0 {
 		return nil
 	}
-	return core.ReadDescriptor([]byte(m.descriptor))
+	return syskeys.DecodeDescriptor([]byte(m.descriptor))
 }
 
 // String returns a form for logs: "node 3 at 10.0.0.1:7946, suspect", or `node 3 "web-1" at

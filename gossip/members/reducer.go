@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // reducer is a state machine: changes of infos and the passing of time go in, members come out. It
@@ -48,7 +48,7 @@ func (r *reducer) member(id gossip.NodeID) *Member {
 // apply processes a change. It returns the ID of the node whose member may have changed, or 0.
 func (r *reducer) apply(now time.Time, e gossip.Event) gossip.NodeID {
 	gone := e.Kind == gossip.Deleted || e.Kind == gossip.Expired
-	if node, ok := core.ParseNodeKey(e.Key, gossip.KeyNodeIDPrefix+":"); ok {
+	if node, ok := syskeys.ParseNode(e.Key, gossip.KeyNodeIDPrefix+":"); ok {
 		id := gossip.NodeID(node)
 		if id == 0 || r.entries[id] == nil && gone {
 			return 0
@@ -56,14 +56,14 @@ func (r *reducer) apply(now time.Time, e gossip.Event) gossip.NodeID {
 		r.applyDescriptor(now, r.entry(id), id, e)
 		return id
 	}
-	suspected, of, ok := core.ParseSuspicionKey(e.Key)
+	suspected, of, ok := syskeys.ParseSuspicion(e.Key)
 	id := gossip.NodeID(suspected)
 	if !ok || id == 0 || r.entries[id] == nil && gone {
 		return 0
 	}
 	node := r.entry(id)
 	_, known := node.suspicions[of]
-	left, ok := core.TimeToAnswer(string(e.Info.Value))
+	left, ok := syskeys.RefutationTimeout(string(e.Info.Value))
 	switch {
 	case gone:
 		delete(node.suspicions, of)
@@ -84,7 +84,7 @@ func (r *reducer) entry(id gossip.NodeID) *entry {
 }
 
 func (r *reducer) applyDescriptor(now time.Time, e *entry, id gossip.NodeID, c gossip.Event) {
-	d := core.ReadDescriptor(c.Info.Value)
+	d := syskeys.DecodeDescriptor(c.Info.Value)
 	switch {
 	case c.Kind == gossip.Expired:
 		r.endDescriptor(now, e, StateFailed)

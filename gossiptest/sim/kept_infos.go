@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -19,7 +20,7 @@ type disk map[string]*core.Record
 func (n *node) save(at int64) {
 	held := disk{}
 	n.inspected.Records(func(r *core.Record) bool {
-		if !core.IsOwnKey(r.Key()) {
+		if !syskeys.IsReserved(r.Key()) {
 			held[r.Key()] = n.disk.original(r)
 		}
 		return true

@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -85,7 +86,7 @@ func (s *Swarm) boot(n *node) {
 	}
 }
 
-func descriptorKey(i int) string { return core.DescriptorKey(uint64(i) + 1) }
+func descriptorKey(i int) string { return syskeys.Descriptor(uint64(i) + 1) }
 
 func (s *Swarm) halt(n *node) {
 	if s.opts.KeepInfos && n.inspected != nil {

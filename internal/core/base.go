@@ -3,6 +3,7 @@ package core
 import (
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -35,7 +36,7 @@ func (b *Base) addMembers() {
 	var members []overlay.Member
 	for _, rec := range b.Live() {
 		if d := descriptorOf(rec); d != nil {
-			said := b.Record(SuspicionKey(rec))
+			said := b.Record(syskeys.Suspicion(rec.Node, rec.Stamp.Wall))
 			members = append(members, memberOf(rec, d, said != nil && said.State == wire.Live))
 		}
 	}

@@ -1,6 +1,9 @@
 package core
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
 
 // Base returns what the core holds now, for others to begin with, or for another life of the same
 // node.
@@ -28,10 +31,10 @@ func (c *Core) begin() {
 	if c.overlay.Begin(b.members) {
 		c.trees.lastLearned = c.now.Mono
 	}
-	if rec := c.store.Record(keyClusterID); rec != nil && rec.State == wire.Live {
+	if rec := c.store.Record(syskeys.ClusterID); rec != nil && rec.State == wire.Live {
 		c.adoptCluster(rec.Value())
 	}
-	switch rec := c.store.Record(keySentinel); {
+	switch rec := c.store.Record(syskeys.Sentinel); {
 	case rec == nil:
 	case rec.State == wire.Live:
 		c.sentinel.changed(Added, rec)
@@ -48,7 +51,7 @@ func (c *Core) resume(inc uint64) {
 	c.trees.self = c.trees.origin(c.node, inc)
 	c.trees.self.own, c.idSince = true, inc
 	c.ownInfos.renew()
-	key, own := DescriptorKey(c.node), &c.ownInfos.descriptor
+	key, own := syskeys.Descriptor(c.node), &c.ownInfos.descriptor
 	if rec := c.store.Record(key); rec != nil && rec.State == wire.Live && rec.Node == c.node && rec.Incarnation == inc {
 		*own = ownInfo{OwnInfo: OwnInfo{Key: key, Value: rec.Value()}, at: c.now.Mono + descriptorPeriod(c.overlay.Size()), wrote: rec.Born}
 		if rec.TTL != 0 {

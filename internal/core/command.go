@@ -1,6 +1,7 @@
 package core
 
 import (
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -50,7 +51,7 @@ func (c *Core) writeFor(cmd *Command) Problem {
 		return NoNodeID
 	case (cmd.Op == OpAdd || c.store.KeepsAll()) && ks == nil && c.store.Filled() >= c.cfg.Limits.Infos:
 		return LimitReached
-	case cmd.Key == keyClusterID && cmd.Op == OpAdd && !c.sameCluster(cmd.Value):
+	case cmd.Key == syskeys.ClusterID && cmd.Op == OpAdd && !c.sameCluster(cmd.Value):
 		return OtherCluster
 	case ks != nil && ks.Record.Stamp == lastStamp: // only somebody who means harm writes that
 		return LimitReached
@@ -81,7 +82,7 @@ func (c *Core) leave(n uint64) bool {
 			p.choose(wire.Eager)
 		}
 	}
-	c.write(&Command{Key: DescriptorKey(c.node)}, wire.Tombstone)
+	c.write(&Command{Key: syskeys.Descriptor(c.node)}, wire.Tombstone)
 	c.left = true
 	c.overlay.Stop()
 	return c.departure.leave(n)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -138,8 +139,8 @@ func (d *duplicates) described(rec *Record) {
 
 // idClaimed handles the claim of another process to this node's ID.
 func (d *duplicates) idClaimed(rec *Record) {
-	if rec.Node != d.node || rec.State != wire.Live || !strings.HasPrefix(rec.Key(), claimPrefix) ||
-		rec.Key() != claimKey(d.node) || d.isOwn(rec.Incarnation) {
+	if rec.Node != d.node || rec.State != wire.Live || !strings.HasPrefix(rec.Key(), syskeys.ClaimPrefix) ||
+		rec.Key() != syskeys.Claim(d.node) || d.isOwn(rec.Incarnation) {
 		return
 	}
 	cl, ok := parseClaim(rec.Value())
@@ -191,7 +192,7 @@ func (d *duplicates) due(yield func(OwnInfo) bool) {
 	if len(cl.lives) == 0 {
 		return
 	}
-	key, value := claimKey(d.node), cl.String()
+	key, value := syskeys.Claim(d.node), cl.String()
 	rec := d.store.Record(key)
 	switch {
 	case rec == nil && !d.hasRoomFor(key):

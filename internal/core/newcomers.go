@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -33,7 +34,7 @@ const maxNewcomers = 1000
 // effect. ch.Kind is then Unchanged, and otherwise says what has changed for readers.
 func (n *newcomers) delay(ch *Change, old *Record) bool {
 	rec, at := ch.Record, n.now.Mono+n.cfg.Timers.Ping
-	if !strings.HasPrefix(rec.Key(), descriptorPrefix) {
+	if !strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) {
 		return false
 	}
 	if p, ok := n.drop(rec.Key()); ok {
@@ -120,7 +121,7 @@ func (n *newcomers) due(yield func(*Record) bool) {
 
 // isClaimed reports whether another process has claimed the ID of the one that wrote rec since a time.
 func (n *newcomers) isClaimed(rec *Record, since int64) bool {
-	said := n.liveInfo(claimKey(rec.Node))
+	said := n.liveInfo(syskeys.Claim(rec.Node))
 	if said == nil || said.Taken < since {
 		return false
 	}

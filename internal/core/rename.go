@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -51,7 +52,7 @@ func (c *Core) takeOver(former *origin) {
 			continue
 		}
 		rec := w.Key.Record
-		if strings.HasPrefix(rec.Key(), descriptorPrefix) || strings.HasPrefix(rec.Key(), claimPrefix) ||
+		if strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) || strings.HasPrefix(rec.Key(), syskeys.ClaimPrefix) ||
 			rec.State != wire.Live && rec.State != wire.Tombstone {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -20,7 +21,7 @@ func again(rec *Record) *Command {
 func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 	dead := k.Record
 	switch {
-	case l.exchange != nil || IsOwnKey(k.Name()):
+	case l.exchange != nil || syskeys.IsReserved(k.Name()):
 	case !l.retains && rec.Seq > o.Covered && c.isOldDeletion(dead):
 		// A released node sets no horizon, and its new write may be an acknowledged import.
 		rec.Horizon = dead.EndedAt()
@@ -54,7 +55,7 @@ func (c *Core) defendValue(k *store.Key, rec *Record) {
 // Its sender was out of touch for longer than deletions were retained, so the key may have been deleted.
 func (c *Core) noteLate(rec *Record, o *origin) {
 	t, collected := &c.cfg.Timers, c.store.Collected
-	if rec.Stamp.Wall >= collected || rec.State != wire.Live || c.now.Mono < c.warnAt || IsOwnKey(rec.Key()) {
+	if rec.Stamp.Wall >= collected || rec.State != wire.Live || c.now.Mono < c.warnAt || syskeys.IsReserved(rec.Key()) {
 		return
 	}
 	isImport := rec.Horizon > collected-t.TombstoneTTL

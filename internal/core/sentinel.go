@@ -2,6 +2,8 @@ package core
 
 import (
 	"math/bits"
+
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // DefaultSentinel is the value of a sentinel that is kept because nobody chose to.
@@ -65,9 +67,9 @@ func (s *sentinel) turn() int64 {
 	life := s.cfg.Sentinel
 	switch {
 	case s.alive && s.keeper == s.node:
-		return s.store.Record(keySentinel).Expires() - life/2
+		return s.store.Record(syskeys.Sentinel).Expires() - life/2
 	case s.alive && s.keeper < s.node:
-		return s.store.Record(keySentinel).Expires() - life/4
+		return s.store.Record(syskeys.Sentinel).Expires() - life/4
 	}
 	return s.since + life/graceParts
 }
@@ -116,8 +118,8 @@ func (s *sentinel) due(yield func(OwnInfo) bool) {
 		return
 	}
 	s.at = s.now.Mono + s.cfg.Sentinel/2 // changed sets it anew, unless a hostile peer wrote the last stamp
-	if yield(OwnInfo{Key: keySentinel, Value: DefaultSentinel, TTL: s.cfg.Sentinel}) && s.cluster != "" && s.remaining(keyClusterID) <= s.cfg.ClusterLife/2 {
-		yield(OwnInfo{Key: keyClusterID, Value: s.cluster, TTL: s.cfg.ClusterLife})
+	if yield(OwnInfo{Key: syskeys.Sentinel, Value: DefaultSentinel, TTL: s.cfg.Sentinel}) && s.cluster != "" && s.remaining(syskeys.ClusterID) <= s.cfg.ClusterLife/2 {
+		yield(OwnInfo{Key: syskeys.ClusterID, Value: s.cluster, TTL: s.cfg.ClusterLife})
 	}
 }
 

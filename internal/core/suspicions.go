@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -36,7 +37,7 @@ const maxBusyTries = 3
 
 // descriptorRecord returns the live descriptor of a node, nil if there is none.
 func (s *suspicions) descriptorRecord(node uint64) *Record {
-	rec := s.liveInfo(DescriptorKey(node))
+	rec := s.liveInfo(syskeys.Descriptor(node))
 	if rec == nil || descriptorOf(rec) == nil {
 		return nil
 	}
@@ -114,13 +115,13 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 
 // suspected reports whether somebody suspects a descriptor.
 func (s *suspicions) suspected(rec *Record) bool {
-	return s.liveInfo(SuspicionKey(rec)) != nil
+	return s.liveInfo(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) != nil
 }
 
 // suspect returns a suspicion of a descriptor, which lives a little longer than that; a zero one if
 // there is no room.
 func (s *suspicions) suspect(rec *Record) OwnInfo {
-	if !s.hasRoomFor(SuspicionKey(rec)) {
+	if !s.hasRoomFor(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) {
 		s.event(Event{Kind: LimitHit, Node: rec.Node, Text: "infos"})
 		return OwnInfo{}
 	}
@@ -130,7 +131,7 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 	}
 	m, _ := s.overlay.Member(rec.Node)
 	s.event(Event{Kind: Suspecting, Node: rec.Node, Addr: m.Addr})
-	return OwnInfo{Key: SuspicionKey(rec), Value: strconv.FormatInt(time, 10), TTL: ttl}
+	return OwnInfo{Key: syskeys.Suspicion(rec.Node, rec.Stamp.Wall), Value: strconv.FormatInt(time, 10), TTL: ttl}
 }
 
 // unreached notes that nobody answers a dial of a member, and suspects it soon. That holds even if this
@@ -185,7 +186,7 @@ func (s *suspicions) heardFrom(node uint64) {
 // changed handles a change of a suspicion. It reports whether to refute it: whether it is about
 // this node's own descriptor.
 func (s *suspicions) changed(rec *Record) (refute bool) {
-	node, _, ok := ParseSuspicionKey(rec.Key())
+	node, _, ok := syskeys.ParseSuspicion(rec.Key())
 	if !ok {
 		return false
 	}
@@ -194,7 +195,7 @@ func (s *suspicions) changed(rec *Record) (refute bool) {
 		s.overlay.SetSuspected(node, rec.State == wire.Live, about != nil && s.suspected(about))
 		return false
 	}
-	return node == s.node && about != nil && rec.State == wire.Live && rec.Key() == SuspicionKey(about)
+	return node == s.node && about != nil && rec.State == wire.Live && rec.Key() == syskeys.Suspicion(about.Node, about.Stamp.Wall)
 }
 
 // next returns when due has something to do.

@@ -2,6 +2,7 @@ package core
 
 import (
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -17,10 +18,10 @@ import (
 //   - Stored infos do not come here either, and the core has them without their writers: see Core.restore.
 //   - Writes of this node do not come here. Those of the application pass submit in gossip/writes.go, which
 //     can return an error to the caller, and Core.writeFor. Core.writeAsOwn, Core.defendDeletion and Core.takeOver
-//     write infos of others, or of a former ID. Nodes have to be able to write the keys of IsOwnKey.
+//     write infos of others, or of a former ID. Nodes have to be able to write the keys of syskeys.IsReserved.
 func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
-	if in.Key() == keyClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {
+	if in.Key() == syskeys.ClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.OtherCluster, Text: in.Key()})
 		return
 	}

@@ -9,10 +9,11 @@ func Rules() []Rule {
 
 		// The protocol. It does no I/O, takes no locks and does not tell the time.
 		{Package: "internal/wire", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/protobuf/encoding/protowire"}, Std: pureStd, Pure: true},
+		{Package: "internal/syskeys", Module: []string{"gossip/gossippb"}, Std: pureStd, Pure: true},
 		{Package: "internal/core/due", Std: pureStd, Pure: true},
 		{Package: "internal/core/store", Module: []string{"internal/core/due", "internal/wire"}, Std: pureStd, Pure: true},
 		{Package: "internal/core/overlay", Module: []string{"internal/wire"}, Std: pureStd, Pure: true},
-		{Package: "internal/core", Module: []string{"gossip/gossippb", "internal/core/due", "internal/core/store", "internal/core/overlay", "internal/wire"}, Std: pureStd, Pure: true},
+		{Package: "internal/core", Module: []string{"gossip/gossippb", "internal/core/due", "internal/core/store", "internal/core/overlay", "internal/syskeys", "internal/wire"}, Std: pureStd, Pure: true},
 
 		// Tools of tests and simulations.
 		{Package: "internal/lint/archtest"},
@@ -21,7 +22,6 @@ func Rules() []Rule {
 		{Package: "internal/testutil/dnstest", Libs: []string{"golang.org/x/net/dns/dnsmessage"}, Testing: true},
 		{Package: "internal/testutil/testca", Testing: true},
 		{Package: "internal/acceptance/durabilitytest"}, // has only tests
-		{Package: "internal/node/simhook", Module: []string{"internal/core"}},
 		{Package: "internal/sim/simnet"},
 		{Package: "internal/testutil/goroutines"},
 		{Package: "internal/sim/tracehash", Module: []string{"internal/core", "internal/sim/simnet", "internal/wire"}},
@@ -46,13 +46,14 @@ func Rules() []Rule {
 		// program with another transport does not link gRPC. gossip/metrics is a module of its own.
 		{Package: "gossip/gossippb", Libs: []string{"google.golang.org/protobuf", "github.com/planetscale/vtprotobuf"}},
 		{Package: "gossip/gossippb/gossipgrpc", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/grpc", "google.golang.org/protobuf"}},
-		{Package: "gossip", Module: join(roles, "gossip/gossippb", "internal/core", "internal/wire", "internal/node/simhook"), Libs: []string{"google.golang.org/protobuf"}},
-		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/core"}},
-		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/gossippb", "gossip/members", "internal/core", "transport"}},
+		{Package: "internal/node/*", Module: join(roles, "gossip/gossippb", "internal/core", "internal/node/*", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
+		{Package: "gossip", Module: join(roles, "gossip/gossippb", "internal/core", "internal/node/*", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
+		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/syskeys"}},
+		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/gossippb", "gossip/members", "internal/syskeys", "transport"}},
 		{Package: "gossip/metrics", Module: []string{"gossip", "gossip/members", "transport"}, Libs: []string{"github.com/prometheus/client_golang"}},
 
 		// The test kit. Programs can use the simulator, so it does not import testing.
-		{Package: "gossiptest/sim", Module: []string{"gossip/gossippb", "internal/core", "internal/sim/simnet", "internal/sim/tracehash", "internal/wire"}, Sealed: true},
+		{Package: "gossiptest/sim", Module: []string{"gossip/gossippb", "internal/core", "internal/sim/simnet", "internal/sim/tracehash", "internal/syskeys", "internal/wire"}, Sealed: true},
 		{Package: "gossiptest/sim/measure", Module: []string{"gossiptest/sim"}, Sealed: true},
 		{Package: "gossiptest/sim/check", Module: []string{"gossiptest/sim"}, Sealed: true},
 		{Package: "gossiptest/fault", Sealed: true},

@@ -1,22 +1,21 @@
-package core_test
+package syskeys_test
 
 import (
 	"testing"
 
-	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // TestSuspicionKeys reads the key of a suspicion, and refuses others that look like one: an application could
 // write them, and so keep a node from being suspected.
 func TestSuspicionKeys(t *testing.T) {
-	key := core.SuspicionKey(&core.Record{Body: wire.Body{Node: 30, Stamp: wire.Stamp{Wall: 7}}})
-	if node, stamp, ok := core.ParseSuspicionKey(key); node != 30 || stamp != 7 || !ok {
+	key := syskeys.Suspicion(30, 7)
+	if node, stamp, ok := syskeys.ParseSuspicion(key); node != 30 || stamp != 7 || !ok {
 		t.Errorf("%q is about node %d and stamp %d (%v), want 30 and 7", key, node, stamp, ok)
 	}
 	for _, key := range []string{"suspect:30", "suspect:30:", "suspect:30:x", "suspect:30:7:1", "suspect:030:7", "suspect:30:+7",
 		"suspect::7", "suspect:-30:7", "suspects:30:7", "node:30", ""} {
-		if _, _, ok := core.ParseSuspicionKey(key); ok {
+		if _, _, ok := syskeys.ParseSuspicion(key); ok {
 			t.Errorf("%q counts as a suspicion", key)
 		}
 	}
@@ -25,12 +24,12 @@ func TestSuspicionKeys(t *testing.T) {
 // TestOwnKeys tells the keys that nodes write from those of an application that begin like them.
 func TestOwnKeys(t *testing.T) {
 	for _, key := range []string{"cluster-id", "sentinel", "network-uptime", "node:7", "duplicate:7", "suspect:7:9"} {
-		if !core.IsOwnKey(key) {
+		if !syskeys.IsReserved(key) {
 			t.Errorf("%q does not count as a key of nodes", key)
 		}
 	}
 	for _, key := range []string{"", "node", "node:", "node:web", "node:7:load", "node:07", "duplicate:invoice-17", "suspect:7", "sentinel:1"} {
-		if core.IsOwnKey(key) {
+		if syskeys.IsReserved(key) {
 			t.Errorf("%q counts as a key of nodes", key)
 		}
 	}
