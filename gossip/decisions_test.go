@@ -21,7 +21,7 @@ import (
 )
 
 // TestD01 to TestD28 check one decision each. They are in this file, in related files of this
-// package, or in internal/core. docs/decisions.md lists them.
+// package, or in internal/core. docs/guide/from-cockroachdb.md lists them.
 
 // TestD02NegativeTTLIsAnError: a negative TTL is an error, and nothing is stored. A TTL of more
 // than 100 years means for ever.

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// docs/guide/state.md shows code of this file.
+// docs/guide/durability.md shows code of this file.
 
 // The infos of some keys are there again after all nodes have stopped.
 func Example_keepInfos() {

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// A program keeps something that it has made of all entries. docs/guide/infos.md shows it.
+// A program keeps something that it has made of all entries. docs/guide/entries.md shows it.
 func ExampleKey_View() {
 	g, stop := loneNode()
 	defer stop()

@@ -150,7 +150,7 @@ func (v *View[T]) sweep() {
 //
 // Updates on one node lose nothing: if the entry has changed during a call of change, that is
 // called again. If several nodes write one entry at the same time, the latest write counts, and the
-// others are lost: see docs/guide/infos.md.
+// others are lost: see docs/guide/entries.md.
 //
 // Update waits until the node has processed the write, and so for Run. The error is as that of
 // [Gossip.AddInfos], or a [*DecodeError] if the old value does not decode. With

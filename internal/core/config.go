@@ -91,6 +91,6 @@ type Timers struct {
 }
 
 // DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. Many texts and tests
-// spell it out, as a day or 24 hours, and docs/guide/state.md has times that follow from it. The constant
+// spell it out, as a day or 24 hours, and docs/guide/durability.md has times that follow from it. The constant
 // longLived of package store is a day, too, and must stay one.
 const DefaultTombstoneTTL = 24 * 3600e9

@@ -120,5 +120,5 @@
 //   - Nothing is sent under an incarnation that is not durable.
 //   - What a peer sends never makes the core panic, block, or grow without bound.
 //
-// docs/protocol.md has the rules with their reasons, docs/proofs.md how each of these is checked.
+// docs/protocol.md has the rules with their reasons, docs/verification.md how each of these is checked.
 package core

@@ -13,7 +13,7 @@ import (
 var rewrite = flag.Bool("rewrite", false, "write what follows from the commands in testdata/*.txt anew")
 
 // Plays the transcripts under testdata: commands to a small network, and below them the frames that
-// arrived and what followed. docs/proofs.md explains how to read and write them.
+// arrived and what followed. docs/verification.md explains how to read and write them.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join("testdata", "*.txt"))
 	if err != nil || len(files) == 0 {

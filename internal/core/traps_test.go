@@ -12,7 +12,7 @@ import (
 )
 
 // Each test is named after a fault that protocols of this kind had when they were simulated.
-// docs/proofs.md lists all of them. These are about trees and repair.
+// docs/verification.md lists all of them. These are about trees and repair.
 
 // Two nodes push the same update to each other, and prune both directions of their link, whichever
 // frame arrives first. Each keeps its other parent, and the link still carries adverts, so that

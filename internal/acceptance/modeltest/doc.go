@@ -1,4 +1,4 @@
-// Package modeltest holds a black-box test of the durability promises in docs/guide/state.md. It has no code
+// Package modeltest holds a black-box test of the durability promises in docs/guide/durability.md. It has no code
 // other than tests.
 //
 // A seed generates a plan: writes, deletions, versioned writes and TTLs, mixed with crashes, clean restarts,

@@ -124,7 +124,7 @@ func TestFindings(t *testing.T) {
 
 // TestDecisions: each difference in behaviour has its row, and a test that is named after it.
 func TestDecisions(t *testing.T) {
-	page, err := fs.ReadFile(root, "docs/decisions.md")
+	page, err := fs.ReadFile(root, "docs/guide/from-cockroachdb.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestDecisions(t *testing.T) {
 	}
 	for n := 1; n <= 28; n++ {
 		if !bytes.Contains(page, fmt.Appendf(nil, "\n| D%d | ", n)) {
-			t.Errorf("docs/decisions.md has no row of D%d", n)
+			t.Errorf("docs/guide/from-cockroachdb.md has no row of D%d", n)
 		}
 		if !regexp.MustCompile(fmt.Sprintf(`\nfunc TestD%02d[A-Z]`, n)).Match(tests) {
 			t.Errorf("no test shows D%d", n)
@@ -163,7 +163,7 @@ func TestSeedAPI(t *testing.T) {
 		GetSystemConfig RegisterSystemConfigCallback Gossip.Gossip
 		Info Request Response GetAddr GetLAddr GetAlternate GetDelta GetValue Reset String ProtoMessage
 		Marshal MarshalTo Size Unmarshal GetUser NodeDescriptor SystemConfig TTLStamp Alternate MaxSeq LAddr`)
-	page, err := fs.ReadFile(root, "docs/decisions.md")
+	page, err := fs.ReadFile(root, "docs/guide/from-cockroachdb.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,11 +180,11 @@ func TestSeedAPI(t *testing.T) {
 		}
 		cells := strings.Split(strings.Trim(line, "| "), " | ")
 		if len(cells) != 3 {
-			t.Errorf("docs/decisions.md:%d: %d cells, want 3", n+1, len(cells))
+			t.Errorf("docs/guide/from-cockroachdb.md:%d: %d cells, want 3", n+1, len(cells))
 			continue
 		}
 		if !test.MatchString(cells[2]) {
-			t.Errorf("docs/decisions.md:%d: no test shows %s", n+1, cells[0])
+			t.Errorf("docs/guide/from-cockroachdb.md:%d: no test shows %s", n+1, cells[0])
 		}
 		for _, m := range item.FindAllStringSubmatch(cells[0], -1) {
 			found[m[1]] = true
@@ -192,7 +192,7 @@ func TestSeedAPI(t *testing.T) {
 	}
 	for _, name := range items {
 		if !found[name] {
-			t.Errorf("docs/decisions.md has no row of %s", name)
+			t.Errorf("docs/guide/from-cockroachdb.md has no row of %s", name)
 		}
 	}
 }
