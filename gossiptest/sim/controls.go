@@ -135,7 +135,6 @@ func (s *Swarm) Busy(node int, cost time.Duration) {
 	if cost < 0 {
 		panic(fmt.Sprintf("sim: Busy: cost of n%d is %v, want no negative one", node, cost))
 	}
-	s.lookahead.procs = 0 // which step is the next at a node depends on the others on its processor
 	s.net.SetWork(node, cost)
 }
 

@@ -52,10 +52,7 @@
 // time passes: [Swarm.RunFor], [Swarm.RunUntil]. A network of a hundred nodes takes up to 20 latencies
 // to form, and its trees form with the first updates of each node. Start measuring after that.
 //
-// A Swarm must be used from one goroutine at a time. With 1,000 nodes or more it uses up to four
-// processors, with the same results. It uses only one if [Options.OnLearn], [Options.OnChange],
-// [Swarm.Observe] or [Swarm.Busy] is used, or if there is no minimum latency: with [Options.Distance],
-// [LogNormal] or a Jitter of 1.
+// A Swarm must be used from one goroutine at a time.
 //
 // A Swarm panics if a call names a node that does not exist. Check [Swarm.Err] at the end for all other
 // errors.

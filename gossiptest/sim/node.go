@@ -18,7 +18,6 @@ type node struct {
 	core      machine   // nil if the node is down
 	inspected inspector // the core, if it supports inspection
 	id        int32
-	ahead     *aheadSteps // steps taken ahead of time; nil: none
 
 	commands uint64            // number of commands so far
 	stored   uint64            // incarnation in its store; 0: the store is empty, whatever disk says
@@ -117,13 +116,10 @@ func (s *Swarm) step(n *node, in core.Input) *core.Outputs { return s.stepRaw(n,
 
 // stepRaw is step for an input that arrived as raw bytes.
 func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
-	out := s.outcome(n, &in)
-	if out == nil {
-		now := s.clock(n)
-		in.Waited = int64(s.net.Waited())
-		out = n.core.Step(now, in)
-		n.trace = tracehash.Outputs(tracehash.Input(n.trace, epoch, now, &in, raw), out)
-	}
+	now := s.clock(n)
+	in.Waited = int64(s.net.Waited())
+	out := n.core.Step(now, in)
+	n.trace = tracehash.Outputs(tracehash.Input(n.trace, epoch, now, &in, raw), out)
 	s.stats.Steps++
 	if out.Persist != 0 {
 		n.stored = out.Persist
@@ -158,10 +154,9 @@ func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
 	return out
 }
 
-func (s *Swarm) clock(n *node) core.Now { return s.clockAt(n, s.net.Mono(int(n.id))) }
-
-// clockAt returns the node's time at the moment when its monotonic clock shows mono.
-func (s *Swarm) clockAt(n *node, mono int64) core.Now {
+// clock returns the current time on the node's clocks.
+func (s *Swarm) clock(n *node) core.Now {
+	mono := s.net.Mono(int(n.id))
 	return core.Now{Mono: mono, Wall: epoch + mono + s.net.Offset(int(n.id))}
 }
 
@@ -199,28 +194,17 @@ func (d driver) Accepted(host int, l simnet.ID) {
 }
 
 func (d driver) Frame(host int, l simnet.ID, frame []byte) {
-	f, err := d.decode(d.node(host), frame)
+	f, err := wire.Decode(frame, limits())
 	if err != nil {
 		w, _ := d.net.Direction(host, l)
 		d.fail(fmt.Errorf("n%d received %d bytes from n%d: %w", host, len(frame), w.To, err))
 		return
 	}
+	d.writeLog.shareBodies(f)
 	d.stats.frame(f, len(frame))
 	d.writeLog.countCopies(f)
 	d.logArrival(f, host, l, len(frame))
 	d.stepRaw(d.node(host), core.Input{Kind: core.InFrame, Link: core.LinkID(l), Frame: f}, frame)
-}
-
-// decode decodes a received frame, or returns the result of a step taken ahead.
-func (d driver) decode(n *node, frame []byte) (*wire.Frame, error) {
-	if e := d.awaitAhead(n); e != nil && e.frame != nil {
-		return e.frame, nil
-	}
-	f, err := wire.Decode(frame, limits())
-	if err == nil {
-		d.writeLog.shareBodies(f)
-	}
-	return f, err
 }
 
 func (d driver) Sent(host int, l simnet.ID) {

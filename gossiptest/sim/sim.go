@@ -18,7 +18,6 @@ type Swarm struct {
 	net     *simnet.Net
 	nodes   []node
 
-	lookahead lookahead
 	writeLog  writeLog
 	observers []func(Step)
 	lastStep  Step // last step reported to observers; its slices are reused
@@ -59,9 +58,6 @@ func newSim(opts Options, newCore func(core.Config) machine) *Swarm {
 		nodes:    make([]node, opts.Nodes),
 		writeLog: newWriteLog(opts.Nodes),
 	}
-	if opts.Nodes >= manyNodes && opts.OnLearn == nil && opts.OnChange == nil {
-		s.lookahead.procs, s.lookahead.minQueued = maxProcs, 32
-	}
 	s.net = simnet.New(opts.network(s))
 	for i := range s.nodes {
 		s.nodes[i].id = int32(i)
@@ -98,7 +94,7 @@ func (s *Swarm) Now() time.Duration { return s.net.Now() }
 // Err returns the first error of the simulation itself, with the seed and the time. Possible
 // errors: a core broke the rules of its driver, a frame could not be decoded, a node gave up,
 // events kept causing events at the same instant without end, or a function called by the Swarm
-// panicked. After an error time stands still, and some nodes may appear one step ahead. It is not
+// panicked. After an error time stands still. It is not
 // an error if the protocol merely failed to achieve something.
 func (s *Swarm) Err() error { return s.err }
 
@@ -138,25 +134,15 @@ func (s *Swarm) After(d time.Duration, f func()) { s.net.After(d, f) }
 
 // run advances the simulation through all events up to and including the given instant.
 func (s *Swarm) run(until time.Duration) {
-	defer s.lookahead.helpers.Wait()
 	ended := false
 	defer func() {
-		if !ended { // predicted events may not happen now
+		if !ended { // a callback panicked or ended the goroutine
 			s.fail(errors.New("a function that was called has not returned"))
-		}
-		if s.err != nil {
-			s.discardAhead()
 		}
 	}()
 	s.report()
 	s.net.Refill()
-	for s.err == nil {
-		if s.lookahead.procs > 0 && len(s.observers) == 0 {
-			s.queueAhead(int64(until))
-		}
-		if !s.net.Step(until) {
-			break
-		}
+	for s.err == nil && s.net.Step(until) {
 		s.report()
 	}
 	if err := s.net.Err(); err != nil {

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -21,7 +20,6 @@ type writeLog struct {
 	latest []*Update // latest write of each key, by index
 	count  int       // number of writes
 
-	mu      sync.RWMutex  // guards the following fields against steps taken ahead of time
 	bodies  []*wire.Body  // latest written body of each key, by index
 	writers [][]runWrites // runs of each node
 }
@@ -73,9 +71,7 @@ func (k *writeLog) key(name string) int32 {
 		i = int32(len(k.names))
 		k.keys[name] = i
 		k.names, k.latest = append(k.names, name), append(k.latest, nil)
-		k.mu.Lock()
 		k.bodies = append(k.bodies, nil)
-		k.mu.Unlock()
 	}
 	return i
 }
@@ -109,8 +105,6 @@ func (k *writeLog) shareBodies(f *wire.Frame) {
 	if len(f.Infos) == 0 {
 		return
 	}
-	k.mu.RLock()
-	defer k.mu.RUnlock()
 	for i := range f.Infos {
 		body := &f.Infos[i].Body
 		if w := k.find(body); w != nil {
@@ -175,8 +169,6 @@ func (s *Swarm) recordWrite(n *node, r *core.Record) *written {
 		At: s.Now(), Last: s.Now(), Deleted: r.State == wire.Tombstone}
 	k.latest[key] = u
 	s.logInfo(InfoWritten, n, u, r)
-	k.mu.Lock()
-	defer k.mu.Unlock()
 	k.bodies[key] = &r.Body
 	runs := k.writers[n.id]
 	last := len(runs) - 1
@@ -247,7 +239,7 @@ func (s *Swarm) Delete(node int, key string) error {
 }
 
 func (s *Swarm) write(node int, what string, c core.Command) error {
-	if s.err != nil { // cores may be one step ahead
+	if s.err != nil {
 		return s.err
 	}
 	err := s.command(&s.nodes[node], c)

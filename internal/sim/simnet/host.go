@@ -10,18 +10,17 @@ type ID uint32
 
 // host is one simulated machine. Everything except its links survives a crash.
 type host struct {
-	id        int32
-	boots     uint32 // number of runs so far; identifies the current run
-	part      int32  // its part of the partition
-	cutsFrom  cutSet // one-way cuts that stop frames from this host
-	cutsTo    cutSet // one-way cuts that stop frames to this host
-	clock     clock
-	slow      float64 // factor for the latency of all frames to and from it; 0 means 1
-	up        bool
-	silent    bool // neither sends nor receives anything
-	refs      []ref
-	predicted int32 // number of its events in Net.soon
-	lastID    ID    // ID given to a link
+	id       int32
+	boots    uint32 // number of runs so far; identifies the current run
+	part     int32  // its part of the partition
+	cutsFrom cutSet // one-way cuts that stop frames from this host
+	cutsTo   cutSet // one-way cuts that stop frames to this host
+	clock    clock
+	slow     float64 // factor for the latency of all frames to and from it; 0 means 1
+	up       bool
+	silent   bool // neither sends nor receives anything
+	refs     []ref
+	lastID   ID // ID given to a link
 
 	paused    bool
 	postponed []event    // events postponed until Resume

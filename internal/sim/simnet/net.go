@@ -90,14 +90,12 @@ type Net struct {
 	opts   Options
 	normal *logNormal // draws latencies if Spread is LogNormal, else nil
 
-	now           int64
-	due           queue   // events of later instants, except those in predicted
-	predicted     []event // the next events, in order, that Predict has moved out of due
-	predictedDone int     // number of events in predicted that have already happened
-	ready         queue   // events of the current instant; they precede all of due
-	payloads      payloadStore
-	hosts         []host
-	calls         uint64 // calls of After and Last, to number their events
+	now      int64
+	due      queue // events of later instants
+	ready    queue // events of the current instant; they precede all of due
+	payloads payloadStore
+	hosts    []host
+	calls    uint64 // calls of After and Last, to number their events
 
 	links     []link
 	freeLinks []int32
@@ -162,7 +160,7 @@ func (n *Net) Err() error { return n.err }
 // Held returns the number of links and events that the network holds. Both are 0 if all links are
 // down and nothing is in flight.
 func (n *Net) Held() (links, events int) {
-	return len(n.links) - len(n.freeLinks), len(n.predicted) - n.predictedDone + len(n.due.events) + len(n.ready.events)
+	return len(n.links) - len(n.freeLinks), len(n.due.events) + len(n.ready.events)
 }
 
 // Fail records err unless an earlier error is recorded.
@@ -177,15 +175,15 @@ func (n *Net) Next() (at time.Duration, ok bool) {
 	switch {
 	case len(n.ready.events) > 0:
 		return time.Duration(n.now), true
-	case n.nextLater() != nil:
-		return time.Duration(n.nextLater().at), true
+	case len(n.due.events) > 0:
+		return time.Duration(n.due.events[0].at), true
 	}
 	return 0, false
 }
 
 // Ready reports whether an event is due at the current instant.
 func (n *Net) Ready() bool {
-	return len(n.ready.events) > 0 || n.nextLater() != nil && n.nextLater().at <= n.now
+	return len(n.ready.events) > 0 || len(n.due.events) > 0 && n.due.events[0].at <= n.now
 }
 
 // Advance advances the time to at. The caller makes sure that no event is due before.
@@ -213,8 +211,8 @@ func (n *Net) Step(until time.Duration) bool {
 	var e event
 	if len(n.ready.events) > 0 {
 		e = n.ready.pop()
-	} else if first := n.nextLater(); first != nil && first.at <= int64(until) {
-		e = n.popLater()
+	} else if len(n.due.events) > 0 && n.due.events[0].at <= int64(until) {
+		e = n.due.pop()
 		n.Advance(time.Duration(e.at))
 	} else {
 		n.now = max(n.now, int64(until))
