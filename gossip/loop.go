@@ -30,6 +30,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -164,6 +165,9 @@ func (l *loop) step(in core.Input) {
 	l.infos.noteTime(now)
 	in.Waited = now.Mono - l.batchSince
 	in.More, l.holds = l.more, l.more
+	if b, ok := l.g.sched.(simhook.Batcher); ok {
+		in.More = b.More(func() { l.g.inbox.call(func() { l.step(core.Input{Kind: core.InDeadline}) }) })
+	}
 	out := l.core.Step(now, in)
 	if l.g.tracer != nil {
 		l.g.tracer.Step(now, &in, out)

@@ -118,6 +118,9 @@ func (s *Swarm) step(n *node, in core.Input) *core.Outputs { return s.stepRaw(n,
 func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
 	now := s.clock(n)
 	in.Waited = int64(s.net.Waited())
+	if s.opts.Batch > 0 {
+		in.More = s.net.More(int(n.id), func() { s.step(n, core.Input{Kind: core.InDeadline}) })
+	}
 	out := n.core.Step(now, in)
 	n.trace = tracehash.Outputs(tracehash.Input(n.trace, epoch, now, &in, raw), out)
 	s.stats.Steps++
@@ -146,7 +149,9 @@ func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
 			s.step(n, core.Input{Kind: core.InResolved, Addrs: s.addresses(int(n.id))})
 		})
 	}
-	s.net.SetDeadline(int(n.id), out.Next)
+	if !in.More {
+		s.net.SetDeadline(int(n.id), out.Next)
+	}
 	s.observe(n, &in, out)
 	if out.Fatal != 0 {
 		s.fail(fmt.Errorf("n%d gave up: refusal %d", n.id, out.Fatal))

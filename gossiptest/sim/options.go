@@ -34,6 +34,12 @@ type Options struct {
 	// Processors. Zero means that each node has one of its own. It only matters with [Swarm.Busy].
 	Processors int
 
+	// Batch makes nodes handle their inputs in random batches, as a busy real node
+	// does: a node sends no frames until the last input of a batch. A batch lasts
+	// for at most this long, which adds to the latency of the frames that it holds
+	// back. Zero means that nodes do not batch.
+	Batch time.Duration
+
 	// each node's resolver returns this many nodes, the first ones, unless [Swarm.SetSeeds] changes
 	// it; zero means 3
 	Seeds         int
@@ -124,6 +130,7 @@ func (o Options) withDefaults() Options {
 	checkLoss(o.Loss, o.DatagramLoss)
 	o.Latency = durationOr("Latency", o.Latency, 10*time.Millisecond)
 	o.DialLatency = durationOr("DialLatency", o.DialLatency, 0)
+	o.Batch = durationOr("Batch", o.Batch, 0)
 	if o.Processors < 0 {
 		panic(fmt.Sprintf("sim: Options.Processors is %d, want no negative one", o.Processors))
 	}
@@ -161,7 +168,7 @@ func durationOr(field string, d, unset time.Duration) time.Duration {
 
 func (o *Options) network(s *Swarm) simnet.Options {
 	opts := simnet.Options{
-		Hosts: o.Nodes, Seed: o.Seed, Loss: o.Loss, DatagramLoss: o.DatagramLoss, Driver: driver{s},
+		Hosts: o.Nodes, Seed: o.Seed, Loss: o.Loss, DatagramLoss: o.DatagramLoss, Batch: o.Batch, Driver: driver{s},
 		Model: simnet.Model{
 			Latency: o.Latency, Spread: simnet.Spread(o.Spread), Jitter: o.Jitter,
 			DialLatency: o.DialLatency, DialTimeout: o.DialTimeout, Distance: o.Distance,

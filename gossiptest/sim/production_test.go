@@ -31,6 +31,7 @@ type life struct {
 type stepOf struct {
 	hash uint64
 	text string
+	more bool // Input.More
 }
 
 type lifeKey struct{ node, run int }
@@ -48,6 +49,7 @@ func noteStep(now core.Now, in *core.Input, out *core.Outputs) stepOf {
 		o.Replies[i].N = 0
 	}
 	return stepOf{
+		more: in.More,
 		hash: tracehash.Outputs(tracehash.Input(0, 0, now, &plain, nil), &o),
 		text: fmt.Sprintf("%v: input %d, link %d: %d sends, %d dials, %d closes, %d changes, next %v",
 			time.Duration(now.Mono), in.Kind, in.Link, len(out.Sends), len(out.Dials), len(out.Closes), len(out.Changes), time.Duration(out.Next)),
@@ -63,7 +65,7 @@ type script struct {
 }
 
 func (s script) model() simnet.Options {
-	return simnet.Options{Seed: s.seed, Model: simnet.Model{Latency: 10 * time.Millisecond, Jitter: 0.1, DialTimeout: time.Second}}
+	return simnet.Options{Seed: s.seed, Batch: time.Millisecond, Model: simnet.Model{Latency: 10 * time.Millisecond, Jitter: 0.1, DialTimeout: time.Second}}
 }
 
 func (s script) startOf(node int) time.Duration { return begin + time.Duration(node)*time.Millisecond }
@@ -159,9 +161,9 @@ func simulate(t *testing.T, s script, lives map[lifeKey]*life) {
 	model := s.model()
 	var network *sim.Swarm
 	runs := make([]int, s.nodes)
-	total := 0
+	total, batched := 0, 0
 	network = sim.NewWith(sim.Options{
-		Nodes: s.nodes, Seed: s.seed, Latency: model.Latency, Jitter: model.Jitter, DialTimeout: model.DialTimeout,
+		Nodes: s.nodes, Seed: s.seed, Latency: model.Latency, Jitter: model.Jitter, DialTimeout: model.DialTimeout, Batch: model.Batch,
 	}, func(cfg core.Config) sim.Machine {
 		node := int(cfg.Node) - 1
 		runs[node]++
@@ -171,6 +173,9 @@ func simulate(t *testing.T, s script, lives map[lifeKey]*life) {
 		}
 		return &twin{Core: core.New(l.cfg), life: l, step: func(k int, got stepOf) {
 			total++
+			if got.more {
+				batched++
+			}
 			if k >= len(l.steps) || l.steps[k] != got {
 				want := "nothing"
 				if k < len(l.steps) {
@@ -225,7 +230,10 @@ func simulate(t *testing.T, s script, lives map[lifeKey]*life) {
 			t.Errorf("the engine has no run %d of n%d", key.run, key.node)
 		}
 	}
-	t.Logf("%d nodes: %d steps, the same", s.nodes, total)
+	if batched == 0 {
+		t.Error("no input was batched")
+	}
+	t.Logf("%d nodes: %d equal steps, %d of them inside a batch", s.nodes, total, batched)
 }
 
 // twin is a core that receives the same commands as the core in production.

@@ -119,10 +119,12 @@ func told(i int, now int64, in core.Input, out *core.Outputs) string {
 	return s + fmt.Sprint(out.Dials, out.Closes, out.Events, out.Replies, out.Links, out.Persist, out.Resolve, out.Next, out.Fatal)
 }
 
-// events has random events happen, and then time pass.
+// events applies random writes and faults, and then lets the cluster settle. The
+// nodes handle their inputs in random batches.
 func events(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 	keys := []string{"common", "own/1", "own/2", "own/5", "own/6", "short/4", "short/6", "pair/1", "pair/2", "gone/1", "gone/3", "new"}
 	key := func() string { return keys[r.IntN(len(keys))] }
+	w.batches = rand.New(rand.NewPCG(r.Uint64(), 0))
 	for range 12 {
 		i := 1 + r.IntN(6)
 		n := &w.nodes[i]
@@ -136,7 +138,9 @@ func events(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 			w.describe(i)
 		case !n.up:
 		case what < 4:
-			w.add(i, key(), fmt.Sprint(r.IntN(3)), []int64{0, second, hour}[r.IntN(3)])
+			for range 1 + r.IntN(3) { // several, so that a batch can hold more than one write
+				w.add(i, key(), fmt.Sprint(r.IntN(3)), []int64{0, second, hour}[r.IntN(3)])
+			}
 		case what < 6:
 			w.remove(i, key())
 		case what < 7:

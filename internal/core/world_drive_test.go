@@ -119,6 +119,7 @@ func (w *world) settle() {
 // run lets d pass: frames take w.latency, and deadlines come.
 func (w *world) run(d int64) {
 	end := w.now + d
+	w.endBatches()
 	for {
 		at := end
 		for i := range w.nodes {
@@ -140,7 +141,7 @@ func (w *world) run(d int64) {
 				w.do(i, core.Input{Kind: core.InDeadline})
 			}
 		}
-		if w.now >= end && !fired {
+		if flushed := w.endBatches(); w.now >= end && !fired && !flushed {
 			return
 		}
 	}

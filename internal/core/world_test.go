@@ -3,6 +3,8 @@ package core_test
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -42,13 +44,14 @@ type world struct {
 	steps int     // without time passing
 
 	// How the world works.
-	slowSends bool    // a frame is sent only when it arrives; else at once
-	handDials bool    // dials wait for connect
-	handSaves bool    // incarnations wait for saved
-	latency   int64   // that run counts a frame as under way
-	memory    *memory // nil: none
-	eager     bool    // what a node begins with is its own at once, all of it
-	isEarly   bool    // see stepEarly
+	slowSends bool       // a frame is sent only when it arrives; else at once
+	handDials bool       // dials wait for connect
+	handSaves bool       // incarnations wait for saved
+	latency   int64      // that run counts a frame as under way
+	memory    *memory    // nil: none
+	eager     bool       // what a node begins with is its own at once, all of it
+	isEarly   bool       // see stepEarly
+	batches   *rand.Rand // if not nil, decides which inputs have More set; run ends the batches
 	watch     func(node int, in core.Input, out *core.Outputs)
 }
 
@@ -58,6 +61,7 @@ type node struct {
 	cfg      core.Config
 	up       bool
 	next     int64
+	batching bool  // whether its last input had More set
 	stepped  int64 // when it took its last step
 	skew     int64 // of its wall clock
 	seenSkew int64 // at that step
@@ -160,8 +164,25 @@ func (w *world) drain() {
 		t := w.todo[0]
 		w.todo = w.todo[1:]
 		if w.nodes[t.node].up {
+			if w.batches != nil {
+				t.in.More = w.batches.IntN(2) == 0
+			}
 			w.step(t.node, t.in)
 		}
+	}
+}
+
+// endBatches ends all open batches with an InDeadline, as the event loop of a
+// real node does. It reports whether there were any.
+func (w *world) endBatches() (found bool) {
+	for {
+		i := slices.IndexFunc(w.nodes, func(n node) bool { return n.up && n.batching })
+		if i < 0 {
+			return found
+		}
+		found = true
+		w.step(i, core.Input{Kind: core.InDeadline})
+		w.drain()
 	}
 }
 
@@ -181,13 +202,15 @@ func (w *world) step(i int, in core.Input) {
 	if w.eager && (in.Kind == core.InStart || in.Kind == core.InResume) {
 		n.core.TouchAll()
 	}
-	if id := n.core.StaleTurn(); id != 0 {
+	if id := n.core.StaleTurn(); id != 0 && !in.More {
 		w.wrong = append(w.wrong, fmt.Errorf("node %d has a stale deadline for link %d", i, id))
 	}
 	if w.watch != nil && !w.isEarly {
 		w.watch(i, in, out)
 	}
-	n.next = out.Next
+	if n.batching = in.More; !in.More {
+		n.next = out.Next
+	}
 	if out.Persist != 0 {
 		n.saves = append(n.saves, out.Persist)
 		if !w.handSaves {

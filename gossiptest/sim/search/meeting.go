@@ -38,7 +38,7 @@ const (
 func Meet(seed uint64) (Meeting, error) {
 	g := rand.New(rand.NewPCG(seed, 0x6d656574))
 	m := meeting{Rand: g, n: 4 + g.IntN(maxMeeting-3)}
-	m.s = sim.New(sim.Options{Nodes: m.n + deadNodes, Seed: seed})
+	m.s = sim.New(sim.Options{Nodes: m.n + deadNodes, Seed: seed, Batch: batchTime})
 	m.checker = check.Watch(m.s)
 	m.Nodes, m.Balanced = m.n, g.IntN(4) == 0
 

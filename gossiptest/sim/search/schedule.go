@@ -54,6 +54,10 @@ func (w *Write) value() []byte {
 	return value
 }
 
+// batchTime is the [sim.Options.Batch] of all searches. It is about the jitter
+// of a link, so that a batch often includes frames from several peers.
+const batchTime = time.Millisecond
+
 // Options returns the options of the schedule's network.
 func (s *Schedule) Options() sim.Options {
 	parents := func(node int) int {
@@ -64,7 +68,7 @@ func (s *Schedule) Options() sim.Options {
 	}
 	return sim.Options{
 		Nodes: s.Nodes, Seed: s.Seed, Sentinel: s.Sentinel, KeepInfos: s.KeepInfos, Parents: parents,
-		Timers: sim.Timers{TombstoneTTL: s.MaxTTL},
+		Timers: sim.Timers{TombstoneTTL: s.MaxTTL}, Batch: batchTime,
 	}
 }
 

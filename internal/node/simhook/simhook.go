@@ -27,6 +27,16 @@ type Scheduler interface {
 	Gate(what string)
 }
 
+// Batcher is an optional interface of a Scheduler that decides how the inputs of
+// the core are batched. The batches that the event loop takes from its inbox
+// depend on goroutine timing, so a reproducible simulation cannot use them.
+type Batcher interface {
+	// More is called before each step of the core, and returns core.Input.More
+	// for that step. After it has returned true, the Batcher may call flush to
+	// ask for another step, which ends the batch. flush must not block.
+	More(flush func()) bool
+}
+
 // Of returns the Scheduler of a clock, nil if the clock has none.
 func Of(clock any) Scheduler {
 	s, _ := clock.(Scheduler)

@@ -22,6 +22,7 @@ type Clock struct{ r *Run }
 var (
 	_ clock.Clock       = Clock{}
 	_ simhook.Scheduler = Clock{}
+	_ simhook.Batcher   = Clock{}
 	_ simhook.Times     = Clock{}
 	_ simhook.Tracer    = Clock{}
 )
@@ -32,6 +33,14 @@ func (r *Run) Clock() Clock { return Clock{r} }
 func (c Clock) Go(name string, n uint64, f func())     { c.r.Go(name, n, f) }
 func (c Clock) Post(what, key, value string, f func()) { c.r.Post(what, key, value, f) }
 func (c Clock) Gate(what string)                       { c.r.Gate(what) }
+
+// More implements [simhook.Batcher].
+func (c Clock) More(flush func()) bool {
+	r := c.r
+	r.w.lock()
+	defer r.w.unlock()
+	return !r.dead && r.w.net.More(r.host.id, flush)
+}
 
 // Times returns the monotonic and the wall time of the host.
 func (c Clock) Times() (mono, wall int64) {

@@ -29,6 +29,7 @@ type host struct {
 	bandwidth float64    // bandwidth in bytes a second; 0: unlimited
 	freeAt    int64      // when all frames sent so far have left
 
+	batch     batch
 	dials     uint32 // number of dials in all runs
 	deadline  int64  // time passed to SetDeadline, by the host's monotonic clock; 0: none
 	scheduled int64  // time of its earliest queued evDeadline; 0: none
@@ -56,6 +57,7 @@ func (h *host) ref(id ID) (ref, bool) {
 func (n *Net) Boot(host int) {
 	h := &n.hosts[host]
 	h.boots++
+	h.batch.first, h.batch.overdue = 0, false
 	h.up, h.silent, h.lastID = true, false, 0
 }
 

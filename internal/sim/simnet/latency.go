@@ -166,6 +166,7 @@ const (
 	saltBurst uint64 = iota + 97
 	saltDuplicate
 	saltReorder
+	saltBatch
 )
 
 // Mix folds v into h.

@@ -23,6 +23,10 @@ type Options struct {
 	Instant bool // allow a latency of 0; otherwise it is at least 1 ns
 	Model
 
+	// Batch is the longest time for which a batch of inputs stays open; see
+	// [Net.More]. If it is zero, a batch ends at the instant at which it began.
+	Batch time.Duration
+
 	Loss         float64
 	DatagramLoss float64
 

@@ -26,6 +26,7 @@ const (
 	evOpen                    // a dialled link arrives at the other host
 	evFrame                   // a frame arrives
 	evEnd                     // a link ends at one host
+	evBatchEnd                // an open batch of inputs has to end; see Net.More
 	evLast                    // a function of Last runs
 )
 
@@ -72,7 +73,7 @@ func (n *Net) describe(e *event) Event {
 var classes = [...]string{
 	evCall: "call", evStart: "start", Begin: "begin", Enter: "enter", Leave: "leave", evDeadline: "deadline", Timer: "timer",
 	Stored: "stored", Resolved: "resolved", Out: "out", evSent: "sent", evDialed: "dialed", evDialFailed: "dial failed",
-	evOpen: "accepted", evFrame: "frame", evEnd: "link ends", evLast: "call, last,",
+	evOpen: "accepted", evFrame: "frame", evEnd: "link ends", evBatchEnd: "batch ends", evLast: "call, last,",
 }
 
 // Host returns the host of the event.
@@ -85,7 +86,7 @@ func (h Event) String() string {
 	switch c := e.class(); {
 	case c == evCall || c == evLast:
 		return fmt.Sprintf("%s %d", s, e.lo)
-	case c == evSent || c >= evOpen:
+	case c == evSent || c >= evOpen && c <= evEnd:
 		return fmt.Sprintf("n%d: %s, link %d with n%d", e.host(), s, e.lo>>33, e.hi&(1<<28-1))
 	}
 	return fmt.Sprintf("n%d: %s", e.host(), s)
