@@ -122,7 +122,7 @@ func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
 		in.More = s.net.More(int(n.id), func() { s.step(n, core.Input{Kind: core.InDeadline}) })
 	}
 	out := n.core.Step(now, in)
-	n.trace = tracehash.Outputs(tracehash.Input(n.trace, epoch, now, &in, raw), out)
+	n.trace = tracehash.Step(n.trace, int(n.id), epoch, now, &in, raw, out)
 	s.stats.Steps++
 	if out.Persist != 0 {
 		n.stored = out.Persist

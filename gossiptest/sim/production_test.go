@@ -3,7 +3,6 @@ package sim_test
 import (
 	"fmt"
 	"os"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,19 +37,10 @@ type lifeKey struct{ node, run int }
 
 func noteStep(now core.Now, in *core.Input, out *core.Outputs) stepOf {
 	plain := *in
-	if in.Command != nil { // the two environments number commands differently
-		c := *in.Command
-		c.N = 0
-		plain.Command = &c
-	}
-	o := *out
-	o.Replies = slices.Clone(out.Replies)
-	for i := range o.Replies {
-		o.Replies[i].N = 0
-	}
+	plain.Others = 0 // the resolver of a Swarm does not report it
 	return stepOf{
 		more: in.More,
-		hash: tracehash.Outputs(tracehash.Input(0, 0, now, &plain, nil), &o),
+		hash: tracehash.Step(0, 0, 0, now, &plain, nil, out),
 		text: fmt.Sprintf("%v: input %d, link %d: %d sends, %d dials, %d closes, %d changes, next %v",
 			time.Duration(now.Mono), in.Kind, in.Link, len(out.Sends), len(out.Dials), len(out.Closes), len(out.Changes), time.Duration(out.Next)),
 	}

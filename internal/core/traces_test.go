@@ -1,43 +1,34 @@
 package core_test
 
 import (
-	"flag"
 	"fmt"
-	"hash/fnv"
 	"math/rand/v2"
-	"os"
-	"strings"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
+	"github.com/grapevine-go/grapevine/internal/sim/tracetest"
 )
 
-var rewriteTraces = flag.Bool("rewrite-traces", false, "have TestTracesAreRecorded write testdata/traces anew")
-
-// TestTracesAreRecorded: the core puts out, bit for bit, what it did when the traces were recorded, in
-// networks with random writes, crashes, broken links, unary exchanges and nodes that begin with a base.
-// A change that is meant to change nothing keeps them. If behavior changes on purpose, record them anew
-// with -rewrite-traces, and say so in the commit.
+// TestTracesAreRecorded checks that the core produces exactly the recorded
+// outputs in clusters with random writes, crashes, broken links, unary exchanges,
+// batched inputs and nodes that start from a base. Package tracetest explains
+// how to locate a difference and how to record the traces again.
 func TestTracesAreRecorded(t *testing.T) {
-	const file = "testdata/traces"
-	var got strings.Builder
+	var runs []tracetest.Run
 	for seed := range uint64(60) {
-		h := fnv.New64a()
-		w := history(t)
-		w.watch = func(i int, in core.Input, out *core.Outputs) { fmt.Fprintln(h, told(i, w.now, in, out)) }
-		events(t, w, w.rebase(t), rand.New(rand.NewPCG(seed, 2)))
-		fmt.Fprintf(&got, "%d %016x\n", seed, h.Sum64())
+		runs = append(runs, tracetest.Run{Name: fmt.Sprint("seed-", seed), Do: func(t *testing.T) {
+			w := history(t)
+			w.watch = func(i int, in core.Input, out *core.Outputs) {
+				tracehash.Step(0, i, epoch, core.Now{Mono: w.now, Wall: epoch + w.now + w.nodes[i].skew}, &in, nil, out)
+			}
+			events(t, w, w.rebase(t), rand.New(rand.NewPCG(seed, 2)))
+			w.wantValid(t)
+		}})
 	}
-	if *rewriteTraces {
-		if err := os.WriteFile(file, []byte(got.String()), 0o666); err != nil {
-			t.Fatal(err)
-		}
+	every := 1
+	if testing.Short() {
+		every = 4
 	}
-	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got.String() != string(want) {
-		t.Errorf("got the traces\n%swant those of %s:\n%s", got.String(), file, want)
-	}
+	tracetest.Check(t, "testdata/traces", runs, every)
 }

@@ -6,4 +6,4 @@ package search_test
 const defaultSeeds = 4
 
 // everyTrace is one in how many recorded simulations TestTracesAreRecorded runs.
-const everyTrace = 100
+const everyTrace = 50

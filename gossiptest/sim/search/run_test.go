@@ -282,18 +282,21 @@ func TestLossAfterFaultsIsFound(t *testing.T) {
 // TestOverload checks the guarantees of the protocol where all processors are busy for a while, beside all
 // other faults.
 func TestOverload(t *testing.T) {
+	sum := search.SeedsOf(overloaded, 1, 16)
+	for _, f := range sum.Failures {
+		t.Errorf("seed %d: %v", f.Schedule.Seed, f.Err)
+	}
+}
+
+// overloaded returns a generated schedule in which all nodes are also overloaded for 30 seconds.
+func overloaded(seed uint64) search.Schedule {
 	var nodes []int
 	for i := range 20 {
 		nodes = append(nodes, i)
 	}
-	sum := search.SeedsOf(func(seed uint64) search.Schedule {
-		s := search.Generate(seed)
-		s.Faults = append(s.Faults, fault.Fault{
-			Kind: fault.Overload, At: 10 * time.Second, For: 30 * time.Second, Nodes: nodes, Amount: 0.005,
-		})
-		return s
-	}, 1, 16)
-	for _, f := range sum.Failures {
-		t.Errorf("seed %d: %v", f.Schedule.Seed, f.Err)
-	}
+	s := search.Generate(seed)
+	s.Faults = append(s.Faults, fault.Fault{
+		Kind: fault.Overload, At: 10 * time.Second, For: 30 * time.Second, Nodes: nodes, Amount: 0.005,
+	})
+	return s
 }

@@ -1,25 +1,23 @@
 package search_test
 
 import (
-	"flag"
 	"fmt"
-	"os"
-	"runtime"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
 	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/tracetest"
 )
 
-var rewriteTraces = flag.Bool("rewrite-traces", false, "have TestTracesAreRecorded write testdata/traces.txt anew")
-
-// simulations are the runs whose traces are recorded, by name.
-func simulations() (names []string, runs []func() (string, error)) {
-	add := func(name string, run func() (string, error)) {
-		names, runs = append(names, name), append(runs, run)
+// recordedRuns returns the simulations whose traces are recorded.
+func recordedRuns() (runs []tracetest.Run) {
+	add := func(name string, seed uint64, run func() error) {
+		runs = append(runs, tracetest.Run{Name: fmt.Sprintf("%s-seed-%d", name, seed), Do: func(t *testing.T) {
+			if err := run(); err != nil {
+				t.Error(err)
+			}
+		}})
 	}
 	const n = 24
 	for i, o := range []measure.Options{
@@ -33,71 +31,40 @@ func simulations() (names []string, runs []func() (string, error)) {
 		{Nodes: n, Partition: 10 * time.Second}, {Nodes: 10, Partition: time.Hour},
 		{Nodes: n, Zones: 3}, {Nodes: 8, Skew: time.Hour}, {Nodes: n, Jitter: 0.5, MaxPeers: 4},
 	} {
-		for seed := range uint64(2) {
-			o := o
-			o.Seed = 1 + seed
-			add(fmt.Sprintf("measure %d seed %d", i, o.Seed), func() (string, error) {
-				r, err := measure.Run(o)
-				return r.Trace, err
+		o.Seed = 1 + uint64(i%2)
+		add(fmt.Sprint("measure-", i), o.Seed, func() error {
+			_, err := measure.Run(o)
+			return err
+		})
+	}
+	schedules := func(name string, seeds uint64, draw func(uint64) search.Schedule) {
+		for seed := uint64(1); seed <= seeds; seed++ {
+			add(name, seed, func() error {
+				_, err := search.Run(draw(seed))
+				return err
 			})
 		}
 	}
-	for seed := uint64(1); seed <= 120; seed++ {
-		add(fmt.Sprint("schedule ", seed), func() (string, error) {
-			r, err := search.Run(search.Draw(seed))
-			return fmt.Sprintf("%016x", r.Trace), err
+	schedules("schedule", 40, search.Draw)
+	schedules("outage", 12, search.Outage)
+	schedules("handover", 2, search.Handover)
+	schedules("overload", 2, overloaded)
+	for seed := uint64(1); seed <= 10; seed++ {
+		add("meeting", seed, func() error {
+			_, err := search.Meet(seed)
+			return err
 		})
 	}
-	for seed := uint64(1); seed <= 30; seed++ {
-		add(fmt.Sprint("meeting ", seed), func() (string, error) {
-			m, err := search.Meet(seed)
-			return fmt.Sprintf("%016x", m.Trace), err
-		})
-	}
-	return names, runs
+	return runs
 }
 
-// TestTracesAreRecorded: simulations of all kinds go, bit for bit, as they did when their traces were
-// recorded. A change that is meant to change nothing keeps them. If behavior changes on purpose, record
-// them anew with -rewrite-traces, and say so in the commit.
+// TestTracesAreRecorded checks that simulations of every kind take exactly the
+// recorded steps. Package tracetest explains how to locate a difference and how
+// to record the traces again.
 func TestTracesAreRecorded(t *testing.T) {
-	const file = "testdata/traces.txt"
-	names, runs := simulations()
-	traces := make([]string, len(runs))
-	next := make(chan int, len(runs))
-	for i := 0; i < len(runs); i += everyTrace {
-		next <- i
+	every := everyTrace
+	if testing.Short() {
+		every = max(every, 16)
 	}
-	close(next)
-	var wg sync.WaitGroup
-	for range runtime.GOMAXPROCS(0) {
-		wg.Go(func() {
-			for i := range next {
-				trace, err := runs[i]()
-				if err != nil {
-					trace = err.Error()
-				}
-				traces[i] = names[i] + ": " + trace
-			}
-		})
-	}
-	wg.Wait()
-	if *rewriteTraces {
-		if err := os.WriteFile(file, []byte(strings.Join(traces, "\n")+"\n"), 0o666); err != nil {
-			t.Fatal(err)
-		}
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := strings.Split(strings.TrimSpace(string(text)), "\n")
-	if len(want) != len(traces) {
-		t.Fatalf("%s has %d traces, want %d", file, len(want), len(traces))
-	}
-	for i := 0; i < len(traces); i += everyTrace {
-		if traces[i] != want[i] {
-			t.Errorf("got %s, want %s", traces[i], want[i])
-		}
-	}
+	tracetest.Check(t, "testdata/traces.txt", recordedRuns(), every)
 }

@@ -25,6 +25,7 @@ func Rules() []Rule {
 		{Package: "internal/sim/simnet"},
 		{Package: "internal/testutil/goroutines"},
 		{Package: "internal/sim/tracehash", Module: []string{"internal/core", "internal/sim/simnet", "internal/wire"}},
+		{Package: "internal/sim/tracetest", Module: []string{"internal/core", "internal/sim/simnet", "internal/sim/tracehash"}, Testing: true},
 		{Package: "internal/sim/activefaults", Module: []string{"gossiptest/fault"}},
 		{Package: "internal/sim/simhost", Module: join(roles, "gossiptest/fault", "internal/core", "internal/sim/activefaults", "internal/testutil/goroutines", "internal/node/simhook", "internal/sim/simnet", "internal/sim/tracehash"), Testing: true},
 

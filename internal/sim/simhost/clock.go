@@ -65,7 +65,7 @@ func (c Clock) Step(now core.Now, in *core.Input, out *core.Outputs) {
 	defer r.w.mu.Unlock()
 	if !r.dead {
 		h := &r.host.trace
-		*h = tracehash.Outputs(tracehash.Input(*h, r.w.start.UnixNano(), now, in, nil), out)
+		*h = tracehash.Step(*h, r.host.id, r.w.start.UnixNano(), now, in, nil, out)
 		r.w.log.addCoreHash(*h)
 		if f := r.w.opts.OnStep; f != nil {
 			f(r.host.id, r.n, now, in, out)

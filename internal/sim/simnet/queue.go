@@ -26,8 +26,8 @@ const (
 	evOpen                    // a dialled link arrives at the other host
 	evFrame                   // a frame arrives
 	evEnd                     // a link ends at one host
-	evBatchEnd                // an open batch of inputs has to end; see Net.More
 	evLast                    // a function of Last runs
+	evBatchEnd                // an open batch of inputs has to end; see Net.More
 )
 
 // event is an entry of a queue. Its position depends on what it is, never on when it was queued:

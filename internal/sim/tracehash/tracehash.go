@@ -1,4 +1,9 @@
-// Package tracehash hashes the inputs and outputs of a core, to compare simulations.
+// Package tracehash hashes the inputs and outputs of a core, so that two
+// simulations can be compared.
+//
+// The functions name every field that they hash. Renaming a field or adding an
+// unused one therefore leaves all hashes unchanged. TestEveryFieldIsHashed fails
+// for a field that is neither hashed nor listed there as ignored.
 package tracehash
 
 import (
@@ -7,92 +12,98 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-func mixAddr(h uint64, a wire.Addr) uint64 {
-	return simnet.MixBytes(simnet.MixBytes(h, a.Network), a.Address)
+// OnStep, if not nil, is called by Step. It lets a test observe simulations that
+// other packages create internally. The test must not run in parallel with any
+// other simulation.
+var OnStep func(node int, hash uint64, now core.Now, in *core.Input, out *core.Outputs)
+
+// Step adds one step of a node's core to the hash h and returns the new hash.
+// epoch is the wall time, in nanoseconds, at monotonic time 0. raw is the
+// encoding of in.Frame, or nil to leave the frame out.
+func Step(h uint64, node int, epoch int64, now core.Now, in *core.Input, raw []byte, out *core.Outputs) uint64 {
+	h = mix(h, uint64(now.Mono), uint64(now.Wall-epoch-now.Mono))
+	h = mixOutputs(simnet.MixBytes(mixInput(h, in), raw), out)
+	if OnStep != nil {
+		OnStep(node, h, now, in, out)
+	}
+	return h
 }
 
-// Input adds an input to the hash h. raw holds the bytes of the input's frame, or nil to leave them
-// out. epoch is the wall time at which the monotonic time was 0.
-func Input(h uint64, epoch int64, now core.Now, in *core.Input, raw []byte) uint64 {
-	h = simnet.Mix(h, uint64(now.Mono))
-	if off := now.Wall - epoch - now.Mono; off != 0 {
-		h = simnet.Mix(h, uint64(off))
-	}
-	h = simnet.Mix(h, uint64(in.Kind)<<32|uint64(in.Reason))
-	h = simnet.Mix(h, uint64(in.Link)<<32|uint64(in.Dial))
-	h = simnet.Mix(h, in.Incarnation)
-	h = simnet.MixBytes(h, raw)
+func mixInput(h uint64, in *core.Input) uint64 {
+	h = mix(h, pack(in.Kind, in.Reason)|flags(in.More)<<16|uint64(in.Others)<<8, pack(in.Link, in.Dial), in.Incarnation)
 	for _, a := range in.Addrs {
 		h = mixAddr(h, a)
 	}
 	if c := in.Command; c != nil {
-		h = simnet.Mix(h, uint64(c.Op)) // N depends on which goroutine called first, and changes nothing
-		h = simnet.Mix(simnet.Mix(h, c.Node), uint64(c.TTL))
+		h = mix(h, uint64(c.Op), c.Node, uint64(c.TTL), uint64(c.Stamp.Wall), uint64(c.Stamp.Logical), uint64(c.Age), uint64(c.At),
+			uint64(c.Replicas), uint64(c.Resolvers), flags(c.Unseen, c.Restored, c.BeforeStart))
 		h = simnet.MixBytes(simnet.MixBytes(h, c.Key), c.Value)
 	}
 	return h
 }
 
-// Outputs adds all outputs of a step to the hash h.
-func Outputs(h uint64, o *core.Outputs) uint64 {
-	h = simnet.Mix(simnet.Mix(h, o.Persist), uint64(len(o.Sends)))
-	for i := range o.Sends {
-		h = simnet.MixBytes(simnet.Mix(h, uint64(o.Sends[i].Link)), o.Sends[i].Frame)
+func mixOutputs(h uint64, o *core.Outputs) uint64 {
+	h = mix(h, pack(len(o.Sends), len(o.Dials)), pack(len(o.Closes), len(o.Changes)), pack(len(o.Events), len(o.Replies)))
+	for _, s := range o.Sends {
+		h = simnet.MixBytes(mix(h, uint64(s.Link)), s.Frame)
 	}
-	h = simnet.Mix(h, uint64(len(o.Dials)))
-	for i := range o.Dials {
-		h = mixAddr(simnet.Mix(h, uint64(o.Dials[i].ID)), o.Dials[i].Addr)
+	for _, d := range o.Dials {
+		h = mixAddr(mix(h, uint64(d.ID)), d.Addr)
 	}
-	h = simnet.Mix(h, uint64(len(o.Closes)))
-	for i := range o.Closes {
-		h = simnet.Mix(h, uint64(o.Closes[i].Link)<<32|uint64(o.Closes[i].Reason))
+	for _, c := range o.Closes {
+		h = mix(h, pack(c.Link, c.Reason))
 	}
-	h = simnet.Mix(h, uint64(len(o.Changes)))
-	for i := range o.Changes {
-		h = simnet.Mix(h, uint64(o.Changes[i].Kind))
-		h = mixRecord(h, o.Changes[i].Record)
+	for _, c := range o.Changes {
+		r := c.Record
+		h = mix(h, pack(c.Kind, r.Grave)|flags(c.Redundant, r.Amended, r.Again)<<16, Identity(r), pack(r.Hops, r.From),
+			uint64(r.Born), uint64(r.Taken), uint64(r.Keep), uint64(r.Horizon))
 	}
-	h = simnet.Mix(h, uint64(len(o.Events)))
 	for i := range o.Events {
 		e := &o.Events[i]
-		h = simnet.Mix(simnet.Mix(h, uint64(e.Kind)<<32|uint64(e.Link)), e.Node)
-		h = simnet.MixBytes(mixAddr(simnet.Mix(h, uint64(e.Refusal)), e.Addr), e.Text)
-		if e.Count != 0 {
-			h = simnet.Mix(h, ^uint64(e.Count))
-		}
-		if e.Offset != 0 {
-			h = simnet.Mix(h, uint64(e.Offset))
-		}
-		if why := uint64(e.Ending)<<32 | uint64(e.Reason)<<40; why != 0 || e.Cluster != "" {
-			h = simnet.MixBytes(simnet.Mix(h, why), e.Cluster)
-		}
+		h = mix(h, pack(e.Kind, e.Link), e.Node, uint64(e.Refusal), uint64(e.Count), uint64(e.Offset), pack(e.Ending, e.Reason))
+		h = simnet.MixBytes(simnet.MixBytes(mixAddr(h, e.Addr), e.Text), e.Cluster) // Text is a key or a cluster ID, not a message
 	}
-	h = simnet.Mix(h, uint64(len(o.Replies)))
-	for i := range o.Replies {
-		r := &o.Replies[i]
-		h = simnet.Mix(h, uint64(r.Err)<<32|uint64(r.Peers))
+	for _, r := range o.Replies {
+		h = mix(h, pack(r.Err, r.Peers))
 	}
-	last := uint64(o.Fatal)
-	if o.Resolve {
-		last |= 1 << 32
+	if o.Rival != (wire.Addr{}) {
+		h = mixAddr(h, o.Rival)
 	}
-	if o.Links {
-		last |= 2 << 32
-	}
-	return simnet.Mix(simnet.Mix(h, last), uint64(o.Next))
+	return mix(h, o.Persist, pack(flags(o.Resolve, o.Links), o.Fatal), uint64(o.Next))
 }
 
-func mixRecord(h uint64, r *core.Record) uint64 {
-	h = simnet.Mix(simnet.Mix(h, uint64(r.Hops)<<32|uint64(r.From)), uint64(r.Expires()))
-	h = simnet.Mix(simnet.Mix(h, uint64(r.Born)), uint64(r.Taken))
-	return simnet.Mix(h, Identity(r))
-}
-
-// Identity returns a hash of the fields of a record that are the same at every node.
+// Identity returns a hash of the fields of a record that are the same on every
+// node. It leaves out Keep and Horizon, which a node may raise when records
+// conflict.
 func Identity(r *core.Record) uint64 {
-	h := simnet.Mix(r.Node, r.Incarnation)
-	h = simnet.Mix(simnet.Mix(h, r.Seq), uint64(r.Stamp.Wall))
-	h = simnet.Mix(simnet.Mix(h, uint64(r.Stamp.Logical)), uint64(r.State)<<32|uint64(uint32(r.Tag)))
-	h = simnet.Mix(h, uint64(r.TTL)) // not Keep or Horizon, which a node may raise when records conflict
+	h := mix(r.Node, r.Incarnation, r.Seq, uint64(r.Stamp.Wall), uint64(r.Stamp.Logical), pack(r.State, r.Tag), uint64(r.TTL))
 	return simnet.MixBytes(simnet.MixBytes(h, r.Key()), r.Value())
+}
+
+func mix(h uint64, words ...uint64) uint64 {
+	for _, w := range words {
+		h = simnet.Mix(h, w)
+	}
+	return h
+}
+
+func mixAddr(h uint64, a wire.Addr) uint64 {
+	return simnet.MixBytes(simnet.MixBytes(h, a.Network), a.Address)
+}
+
+type integer interface {
+	~int | ~int32 | ~uint8 | ~uint32 | ~uint64
+}
+
+// pack combines two values of up to 32 bits into one word.
+func pack[A, B integer](hi A, lo B) uint64 { return uint64(hi)<<32 | uint64(uint32(lo)) }
+
+// flags returns a word with one bit for each argument.
+func flags(bits ...bool) (word uint64) {
+	for _, b := range bits {
+		if word <<= 1; b {
+			word |= 1
+		}
+	}
+	return word
 }
