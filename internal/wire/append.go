@@ -48,7 +48,7 @@ func AppendExchange(b []byte, nodeID uint64, addr Addr, x *Exchange) []byte {
 	}
 	b = appendUint(b, frameMaxSeq, uint64(x.MaxSeq))
 	b = appendString(b, frameCluster, x.ClusterID)
-	b = appendUint(b, frameLife, x.Incarnation)
+	b = appendUint(b, frameIncarnation, x.Incarnation)
 	if c := x.Cursor; !c.zero() {
 		var at int
 		b, at = begin(b, frameCursor)
@@ -75,7 +75,7 @@ func AppendOrigins(b []byte, origins ...Origin) []byte {
 	last := uint64(0)
 	for _, o := range origins {
 		b = protowire.AppendVarint(b, o.NodeID)
-		b = protowire.AppendVarint(b, lifeAfter(last, o.Incarnation))
+		b = protowire.AppendVarint(b, incarnationDelta(last, o.Incarnation))
 		b = protowire.AppendVarint(b, o.Sponsor)
 		last = o.Incarnation
 	}
@@ -85,12 +85,12 @@ func AppendOrigins(b []byte, origins ...Origin) []byte {
 // OriginSize returns how many bytes o takes among declarations, behind one of the incarnation last; the first
 // one in a frame takes up to seven more.
 func OriginSize(o Origin, last uint64) int {
-	return protowire.SizeVarint(o.NodeID) + protowire.SizeVarint(lifeAfter(last, o.Incarnation)) + protowire.SizeVarint(o.Sponsor)
+	return protowire.SizeVarint(o.NodeID) + protowire.SizeVarint(incarnationDelta(last, o.Incarnation)) + protowire.SizeVarint(o.Sponsor)
 }
 
 // lifeAfter is how an incarnation is written behind another one: nodes mostly begin within a day of each
 // other.
-func lifeAfter(last, inc uint64) uint64 { return protowire.EncodeZigZag(int64(inc - last)) }
+func incarnationDelta(last, inc uint64) uint64 { return protowire.EncodeZigZag(int64(inc - last)) }
 
 // maxHop is the most bytes that the fields of an info which change per hop take.
 const maxHop = 1 + 5 + 2 + 10 + 2 + 10 + 2 + 10
@@ -160,11 +160,11 @@ func AppendPart(b []byte, part uint64) []byte { return appendUint(b, framePart, 
 // AppendStandin adds the standin for a superseded write.
 func AppendStandin(b []byte, s Standin) []byte {
 	b, at := begin(b, frameStandin)
-	b = appendString(b, supersededKey, s.Key)
-	b = appendUint(b, supersededNodeID, s.NodeID)
-	b = appendUint(b, supersededSeq, s.Seq)
-	b = appendUint(b, supersededIncarnation, s.Incarnation)
-	b = appendUint(b, supersededKeep, uint64(s.Keep))
+	b = appendString(b, standinKey, s.Key)
+	b = appendUint(b, standinNodeID, s.NodeID)
+	b = appendUint(b, standinSeq, s.Seq)
+	b = appendUint(b, standinIncarnation, s.Incarnation)
+	b = appendUint(b, standinKeep, uint64(s.Keep))
 	return end(b, at)
 }
 

@@ -38,14 +38,14 @@ func (f *Frame) Decode(b []byte, lim Limits) error {
 		return err
 	}
 	counts, err := count(b, lim)
-	if err == nil && counts[loose] > 0 {
-		b = joined(b)
+	if err == nil && counts[unpacked] > 0 {
+		b = repack(b)
 		counts, err = count(b, lim)
 	}
 	if err != nil {
 		return err
 	}
-	counts.makeRoom(f)
+	counts.allocate(f)
 	f.Size = size
 	keys := makeKeySet(counts[numberOf(frameDelta)])
 	r := reader{b: b}
@@ -71,7 +71,7 @@ type counts [32]int
 
 // loose is where counts has how many numbers of the origins and adverts came in fields of their own. No field
 // has this number.
-const loose = 0
+const unpacked = 0
 
 func numberOf(tag uint64) int { return int(tag >> 3) }
 
@@ -83,8 +83,8 @@ func count(b []byte, lim Limits) (counts, error) {
 	for r.next() {
 		number := numberOf(r.tag)
 		if r.tag&7 != typeBytes || number >= len(n) {
-			if r.tag == looseOrigins || r.tag == looseAdverts {
-				n[loose]++
+			if r.tag == unpackedOrigins || r.tag == unpackedAdverts {
+				n[unpacked]++
 			}
 			continue
 		}
@@ -117,7 +117,7 @@ func count(b []byte, lim Limits) (counts, error) {
 // joined returns the fields of b with all numbers of the origins in one field, and those of the adverts in
 // another, as this module writes them. Other encoders may give each number a field of its own, which parsers
 // have to take.
-func joined(b []byte) []byte {
+func repack(b []byte) []byte {
 	all := make([]byte, 0, len(b))
 	var origins, adverts []byte
 	r := reader{b: b}
@@ -125,11 +125,11 @@ func joined(b []byte) []byte {
 		switch r.tag {
 		case frameOrigins:
 			origins = append(origins, r.bytes()...)
-		case looseOrigins:
+		case unpackedOrigins:
 			origins = protowire.AppendVarint(origins, r.v)
 		case frameAdverts:
 			adverts = append(adverts, r.bytes()...)
-		case looseAdverts:
+		case unpackedAdverts:
 			adverts = protowire.AppendVarint(adverts, r.v)
 		default:
 			all = append(all, b[r.from:r.at]...)
@@ -140,24 +140,24 @@ func joined(b []byte) []byte {
 }
 
 // makeRoom empties f, and allocates its slices for as many elements as count has found.
-func (n *counts) makeRoom(f *Frame) {
+func (n *counts) allocate(f *Frame) {
 	infos := f.Infos[:0]
 	if n[numberOf(frameDelta)] > cap(infos) {
-		infos = room[Info](n, frameDelta)
+		infos = makeSlice[Info](n, frameDelta)
 	}
 	*f = Frame{
-		Origins:  room[Origin](n, frameOrigins),
+		Origins:  makeSlice[Origin](n, frameOrigins),
 		Infos:    infos,
-		Ranges:   room[Range](n, frameRange),
-		Standins: room[Standin](n, frameStandin),
-		Adverts:  room[Advert](n, frameAdverts),
-		Prunes:   room[Prune](n, framePrune),
-		Grafts:   room[Graft](n, frameGraft),
-		Marks:    room[Mark](n, frameMark),
+		Ranges:   makeSlice[Range](n, frameRange),
+		Standins: makeSlice[Standin](n, frameStandin),
+		Adverts:  makeSlice[Advert](n, frameAdverts),
+		Prunes:   makeSlice[Prune](n, framePrune),
+		Grafts:   makeSlice[Graft](n, frameGraft),
+		Marks:    makeSlice[Mark](n, frameMark),
 	}
 }
 
-func room[T any](n *counts, tag uint64) []T {
+func makeSlice[T any](n *counts, tag uint64) []T {
 	if k := n[numberOf(tag)]; k > 0 {
 		return make([]T, 0, k)
 	}
@@ -200,7 +200,7 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 		return decodeBye(r.bytes(), f.Bye, lim.Items)
 	case frameMarksEnd:
 		f.MarksEnd = r.v != 0
-	case frameMaxSeq, frameCluster, frameCursor, frameLife:
+	case frameMaxSeq, frameCluster, frameCursor, frameIncarnation:
 		if f.Exchange == nil {
 			f.Exchange = new(Exchange)
 		}

@@ -203,7 +203,7 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 			return fmt.Errorf("%w: %08x, not %08x", ErrChecksum, f.checksum, sum)
 		}
 	}
-	if err := possible(info.Seq); err != nil {
+	if err := checkSeq(info.Seq); err != nil {
 		return err
 	}
 	return inRange("state", info.State, Expired)

@@ -143,7 +143,7 @@ func decodeRange(p []byte, r *Range) error {
 	if err == nil && r.From >= r.To {
 		return malformed("range of node %d from %d to %d", r.NodeID, r.From, r.To)
 	}
-	return cmp.Or(err, needNode(r.NodeID), possible(r.To))
+	return cmp.Or(err, needNode(r.NodeID), checkSeq(r.To))
 }
 
 func decodeStandin(p []byte, s *Standin, maxKey int) error {
@@ -151,15 +151,15 @@ func decodeStandin(p []byte, s *Standin, maxKey int) error {
 	var key []byte
 	for r.next() {
 		switch r.tag {
-		case supersededKey:
+		case standinKey:
 			key = r.bytes()
-		case supersededNodeID:
+		case standinNodeID:
 			s.NodeID = r.v
-		case supersededSeq:
+		case standinSeq:
 			s.Seq = r.v
-		case supersededIncarnation:
+		case standinIncarnation:
 			s.Incarnation = r.v
-		case supersededKeep:
+		case standinKeep:
 			s.Keep = int64(r.v)
 		}
 	}
@@ -173,7 +173,7 @@ func decodeStandin(p []byte, s *Standin, maxKey int) error {
 		return err
 	}
 	s.Key = string(key)
-	return cmp.Or(needNode(s.NodeID), possible(s.Seq))
+	return cmp.Or(needNode(s.NodeID), checkSeq(s.Seq))
 }
 
 func checkKey(p []byte, limit int) error {
@@ -214,7 +214,7 @@ func decodeOrigins(s *[]Origin, p []byte) error {
 			}
 		}
 		last += uint64(protowire.DecodeZigZag(n[1]))
-		if err := needLife(n[0], last); err != nil {
+		if err := needIncarnation(n[0], last); err != nil {
 			return err
 		}
 		*s = append(*s, Origin{NodeID: n[0], Incarnation: last, Sponsor: n[2]})
@@ -235,7 +235,7 @@ func decodeAdverts(s *[]Advert, p []byte) error {
 			}
 		}
 		a := Advert{NodeID: n[0], To: n[1], Hops: hops32(n[2] >> advertHops), Pull: n[2]&advertPull != 0, Incarnation: n[3], Held: n[4]}
-		if err := cmp.Or(needNode(a.NodeID), possible(a.To)); err != nil {
+		if err := cmp.Or(needNode(a.NodeID), checkSeq(a.To)); err != nil {
 			return err
 		}
 		*s = append(*s, a)
@@ -261,7 +261,7 @@ func decodeMark(p []byte, m *Mark) error {
 	var v integers
 	err := v.decode(p)
 	*m = Mark{NodeID: v[1], Incarnation: v[2], Seq: v[3], Sponsor: v[4], Lasting: v[5]}
-	return cmp.Or(err, needLife(m.NodeID, m.Incarnation), possible(m.Seq))
+	return cmp.Or(err, needIncarnation(m.NodeID, m.Incarnation), checkSeq(m.Seq))
 }
 
 func decodePing(p []byte, v *Ping) error {
@@ -300,7 +300,7 @@ func decodeExchange(r *reader, x *Exchange) (err error) {
 		x.MaxSeq = int64(r.v)
 	case frameCluster:
 		x.ClusterID, err = text(r.bytes())
-	case frameLife:
+	case frameIncarnation:
 		x.Incarnation = r.v
 	case frameCursor:
 		err = decodeCursor(r.bytes(), &x.Cursor)
@@ -362,7 +362,7 @@ func needNode(id uint64) error {
 
 // needLife returns the error of a part that says which life of a node its ID stands for, and names none.
 // Elsewhere an incarnation of zero is the one that was declared.
-func needLife(id, incarnation uint64) error {
+func needIncarnation(id, incarnation uint64) error {
 	if id != 0 && incarnation == 0 {
 		return malformed("node %d without its incarnation", id)
 	}
@@ -370,7 +370,7 @@ func needLife(id, incarnation uint64) error {
 }
 
 // possible returns the error of a seq that no node can have come to.
-func possible(seq uint64) error {
+func checkSeq(seq uint64) error {
 	if seq > MaxSeq {
 		return malformed("seq %d", seq)
 	}

@@ -37,7 +37,7 @@ func (r *reader) next() bool {
 	}
 	tag, v, end := field(r.b, r.at)
 	if end < 0 {
-		r.err, r.at = fault(r.b, r.at), len(r.b)
+		r.err, r.at = fieldError(r.b, r.at), len(r.b)
 		return false
 	}
 	r.from, r.at, r.tag, r.v = r.at, end, tag, v
@@ -110,7 +110,7 @@ func varint(b []byte, at int) (v uint64, end int) {
 }
 
 // fault returns the error of what stands at an offset of b instead of a field.
-func fault(b []byte, at int) error {
+func fieldError(b []byte, at int) error {
 	return malformed("field at byte %d: %w", at, cause(b[at:]))
 }
 

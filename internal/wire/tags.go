@@ -12,30 +12,30 @@ const (
 // A tag is a field's number and wire type, as it stands before the field. These are the tags of the fields of
 // gossip.proto that links use, named after message and field.
 const (
-	frameNodeID    = 1<<3 | typeVarint
-	frameAddr      = 2<<3 | typeBytes
-	frameAlternate = 3<<3 | typeBytes // of a Response
-	frameMaxSeq    = 4<<3 | typeVarint
-	frameDelta     = 5<<3 | typeBytes
-	frameHello     = 16<<3 | typeBytes
-	frameOrigins   = 17<<3 | typeBytes
-	frameRange     = 18<<3 | typeBytes
-	frameAdverts   = 19<<3 | typeBytes
-	framePrune     = 20<<3 | typeBytes
-	frameGraft     = 21<<3 | typeBytes
-	frameMark      = 22<<3 | typeBytes
-	framePing      = 23<<3 | typeBytes
-	frameBye       = 24<<3 | typeBytes
-	frameMarksEnd  = 25<<3 | typeVarint
-	frameStandin   = 26<<3 | typeBytes
-	frameCluster   = 27<<3 | typeBytes
-	frameCursor    = 28<<3 | typeBytes
-	frameLife      = 29<<3 | typeVarint // of a Request
-	framePart      = 30<<3 | typeVarint
-	framePacked    = 31<<3 | typeBytes
+	frameNodeID      = 1<<3 | typeVarint
+	frameAddr        = 2<<3 | typeBytes
+	frameAlternate   = 3<<3 | typeBytes // of a Response
+	frameMaxSeq      = 4<<3 | typeVarint
+	frameDelta       = 5<<3 | typeBytes
+	frameHello       = 16<<3 | typeBytes
+	frameOrigins     = 17<<3 | typeBytes
+	frameRange       = 18<<3 | typeBytes
+	frameAdverts     = 19<<3 | typeBytes
+	framePrune       = 20<<3 | typeBytes
+	frameGraft       = 21<<3 | typeBytes
+	frameMark        = 22<<3 | typeBytes
+	framePing        = 23<<3 | typeBytes
+	frameBye         = 24<<3 | typeBytes
+	frameMarksEnd    = 25<<3 | typeVarint
+	frameStandin     = 26<<3 | typeBytes
+	frameCluster     = 27<<3 | typeBytes
+	frameCursor      = 28<<3 | typeBytes
+	frameIncarnation = 29<<3 | typeVarint // of a Request
+	framePart        = 30<<3 | typeVarint
+	framePacked      = 31<<3 | typeBytes
 
-	looseOrigins = 17<<3 | typeVarint // one number of the origins, from encoders that do not pack them
-	looseAdverts = 19<<3 | typeVarint
+	unpackedOrigins = 17<<3 | typeVarint // one number of the origins, from encoders that do not pack them
+	unpackedAdverts = 19<<3 | typeVarint
 
 	entryKey  = 1<<3 | typeBytes // of an entry of the delta
 	entryInfo = 2<<3 | typeBytes
@@ -88,11 +88,11 @@ const (
 	helloMaxKey           = 19<<3 | typeVarint
 	helloMaxValue         = 20<<3 | typeVarint
 
-	supersededKey         = 1<<3 | typeBytes
-	supersededNodeID      = 2<<3 | typeVarint
-	supersededSeq         = 3<<3 | typeVarint
-	supersededIncarnation = 4<<3 | typeVarint
-	supersededKeep        = 5<<3 | typeVarint
+	standinKey         = 1<<3 | typeBytes
+	standinNodeID      = 2<<3 | typeVarint
+	standinSeq         = 3<<3 | typeVarint
+	standinIncarnation = 4<<3 | typeVarint
+	standinKeep        = 5<<3 | typeVarint
 
 	pingDigest  = 1<<3 | typeFixed64
 	pingAsk     = 3<<3 | typeVarint

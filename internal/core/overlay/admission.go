@@ -34,14 +34,14 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 		// again and again can so replace chords, which are dialled anew, but neither links that
 		// this node has dialled nor those of the ring. A leaf replaces no link.
 		if o.IsSettled() {
-			if spare, ok := o.makeRoom(p); ok || hasRoom || o.unseat() {
+			if spare, ok := o.makeRoom(p); ok || hasRoom || o.evictCaller() {
 				return wire.Admitted, 0, spare
 			}
 		}
 		if len(o.alternatesFor(p.Node)) > 0 {
 			return wire.Redirected, 0, nil
 		}
-		if o.unseat() { // nobody else can take it in
+		if o.evictCaller() { // nobody else can take it in
 			return wire.Admitted, 0, nil
 		}
 	case wire.Ring, wire.Heal:
@@ -52,10 +52,10 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 			return wire.Admitted, 0, spare
 		}
 	case wire.Chord, wire.Near:
-		_, hopeful := o.underWay()
+		_, hopeful := o.countDials()
 		most := d + 2
 		if o.IsSettled() {
-			most = min(most, keptDegree(d)) // one more would end again
+			most = min(most, maxKeptDegree(d)) // one more would end again
 		}
 		if o.Incoming() < o.cfg.MaxPeers-o.cfg.MaxPeers/chordReserve && degree+hopeful < most {
 			return wire.Admitted, 0, nil
@@ -73,7 +73,7 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 // of a caller, which loses nothing by it. Otherwise one of spare has to go; a leaf replaces no
 // link.
 func (o *Overlay) makeRoom(p *Peer) (spare []*Peer, ok bool) {
-	if o.Incoming() >= o.cfg.MaxPeers && o.unseat() {
+	if o.Incoming() >= o.cfg.MaxPeers && o.evictCaller() {
 		return nil, true
 	}
 	if !p.IsLeaf {
@@ -114,16 +114,16 @@ func (o *Overlay) Alternates(node uint64) []wire.Member {
 		return nil
 	}
 	rank := func(p *Peer) int {
-		if o.young && !(p.Joined && !p.IsDialed) {
+		if o.bootstrapping && !(p.Joined && !p.IsDialed) {
 			return 1
 		}
 		return 0
 	}
-	slices.SortStableFunc(all, func(a, b *Peer) int { return cmp.Or(rank(a)-rank(b), a.named-b.named) })
+	slices.SortStableFunc(all, func(a, b *Peer) int { return cmp.Or(rank(a)-rank(b), a.redirectCount-b.redirectCount) })
 	var ms []wire.Member
 	for _, p := range all[:min(len(all), maxAlternates)] {
 		ms = append(ms, wire.Member{NodeID: p.Node, Addr: p.Addr})
 	}
-	all[0].named++
+	all[0].redirectCount++
 	return ms
 }

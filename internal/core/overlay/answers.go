@@ -8,17 +8,17 @@ import (
 
 // longestSample is the longest round trip that counts, in graft timers: the peer decides when it
 // answers.
-const longestSample = 200
+const maxSample = 200
 
 // Answered notes which node has answered a dial, and how far it is.
 func (o *Overlay) Answered(d *Dial, p *Peer, isRefused bool) {
 	h := o.historyOf(d.Addr)
 	h.latency = p.Latency
-	h.node, h.fails, h.until = p.Node, 0, 0
+	h.node, h.fails, h.backoffUntil = p.Node, 0, 0
 	if !isRefused {
-		h.busy, h.full, h.chords = 0, 0, 0
+		h.busy, h.fullUntil, h.noChordUntil = 0, 0, 0
 	}
-	sample := min(o.now-d.At, longestSample*o.cfg.Graft)
+	sample := min(o.now-d.At, maxSample*o.cfg.Graft)
 	if o.roundTrip == 0 {
 		o.roundTrip = sample
 	}
@@ -28,12 +28,12 @@ func (o *Overlay) Answered(d *Dial, p *Peer, isRefused bool) {
 // Failed notes that nobody has answered a dial, leaves the address alone for a while, and looks for
 // another one.
 func (o *Overlay) Failed(d *Dial) {
-	longest := int64(longestBackOff)
+	longest := int64(maxBackoff)
 	if d.Reason == wire.Heal {
 		longest = o.cfg.Resolve
 	}
 	h := o.historyOf(d.Addr)
-	o.backOff(&h.until, o.cfg.Resolve, longest, h.fails)
+	o.backOff(&h.backoffUntil, o.cfg.Resolve, longest, h.fails)
 	h.fails++
 	o.tryAgain(d.Reason, o.Latency())
 }
@@ -56,19 +56,19 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 			return
 		}
 		h := o.historyOf(d.Addr)
-		until := &h.full
+		until := &h.fullUntil
 		switch d.Reason {
 		case wire.Join: // a node that joins finds room where others do not
-			until = &h.until
+			until = &h.backoffUntil
 		case wire.Chord, wire.Near: // and so does the next one in the ring
-			until = &h.chords
+			until = &h.noChordUntil
 		}
-		o.backOff(until, 10*o.cfg.Graft, longestBackOff, h.busy)
+		o.backOff(until, 10*o.cfg.Graft, maxBackoff, h.busy)
 		h.busy++
 	case wire.Self:
 		if d.Reason != wire.Probe { // the address may lead to another node next time
 			h := o.historyOf(d.Addr)
-			o.backOff(&h.until, o.cfg.Resolve/2, longestBackOff, h.busy)
+			o.backOff(&h.backoffUntil, o.cfg.Resolve/2, maxBackoff, h.busy)
 			h.busy++
 		}
 	case wire.DuplicateNode:
@@ -100,7 +100,7 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 			}
 		}
 	}
-	o.tryAgain(wire.Join, doubled(o.Latency(), o.redirects, longestBackOff))
+	o.tryAgain(wire.Join, doubled(o.Latency(), o.redirects, maxBackoff))
 	o.redirects++
 }
 

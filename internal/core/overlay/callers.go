@@ -51,13 +51,13 @@ func (o *Overlay) Incoming() int {
 }
 
 // leavesAt returns when the place of the caller is free, unless it calls again.
-func (o *Overlay) leavesAt(k *Caller) int64 { return k.seen + silentIntervals*o.cfg.Interval }
+func (o *Overlay) callerExpiry(k *Caller) int64 { return k.seen + silentIntervals*o.cfg.Interval }
 
 // CallersNext returns when CallersDue has something to do.
 func (o *Overlay) CallersNext() int64 {
 	at := int64(Never)
 	for _, k := range o.callers {
-		at = min(at, o.leavesAt(k))
+		at = min(at, o.callerExpiry(k))
 	}
 	return at
 }
@@ -65,13 +65,13 @@ func (o *Overlay) CallersNext() int64 {
 // CallersDue frees the places of callers that have not called for long.
 func (o *Overlay) CallersDue() {
 	had := len(o.callers)
-	o.callers = slices.DeleteFunc(o.callers, func(k *Caller) bool { return o.now >= o.leavesAt(k) })
+	o.callers = slices.DeleteFunc(o.callers, func(k *Caller) bool { return o.now >= o.callerExpiry(k) })
 	o.changed = o.changed || len(o.callers) < had
 }
 
 // unseat frees the place of the caller that has been silent for longest, and reports whether there
 // was one.
-func (o *Overlay) unseat() bool {
+func (o *Overlay) evictCaller() bool {
 	if len(o.callers) == 0 {
 		return false
 	}

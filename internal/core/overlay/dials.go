@@ -25,8 +25,8 @@ func (o *Overlay) historyOf(addr wire.Addr) *history {
 // RestsUntil returns until when an address is left alone because links to it did not last, 0 if
 // they did.
 func (o *Overlay) RestsUntil(addr wire.Addr) int64 {
-	if h := o.history[addr]; h != nil && h.short > 0 {
-		return h.until
+	if h := o.history[addr]; h != nil && h.shortLinks > 0 {
+		return h.backoffUntil
 	}
 	return 0
 }
@@ -37,10 +37,10 @@ func (o *Overlay) Block(addr wire.Addr, node uint64) {
 	if addr.Address != "" {
 		h := o.historyOf(addr)
 		h.fails++
-		h.until = o.now + blockTime
+		h.backoffUntil = o.now + blockTime
 	}
 	if m := o.members.member(node); m != nil && m.Addr != addr {
-		o.historyOf(m.Addr).until = o.now + blockTime
+		o.historyOf(m.Addr).backoffUntil = o.now + blockTime
 	}
 }
 
@@ -54,17 +54,17 @@ func (o *Overlay) Cut(p *Peer) {
 	hasLasted := o.now-p.UpAt >= o.cfg.Ping
 	for _, addr := range slices.Compact([]wire.Addr{p.To, p.DialAddr()}) {
 		h := o.historyOf(addr)
-		if h.short++; hasLasted {
-			h.short = 0
+		if h.shortLinks++; hasLasted {
+			h.shortLinks = 0
 			continue
 		}
-		o.backOff(&h.until, o.cfg.Resolve, longestBackOff, h.short-1)
+		o.backOff(&h.backoffUntil, o.cfg.Resolve, maxBackoff, h.shortLinks-1)
 	}
 }
 
 const (
-	longestBackOff = 8e9
-	blockTime      = 8e9
+	maxBackoff = 8e9
+	blockTime  = 8e9
 )
 
 // doubled returns a time that was doubled so many times, and longest at most.
@@ -88,18 +88,18 @@ func (o *Overlay) backOff(until *int64, first, longest int64, times int) {
 // chords.
 func (o *Overlay) mayDial(addr wire.Addr) bool {
 	h := o.history[addr]
-	return o.mayJoin(addr) && (h == nil || h.full <= o.now)
+	return o.mayJoin(addr) && (h == nil || h.fullUntil <= o.now)
 }
 
 // mayJoin reports whether an address may be dialled now to join there.
 func (o *Overlay) mayJoin(addr wire.Addr) bool {
 	h := o.history[addr]
-	return addr.Address != "" && addr != o.cfg.Addr && (h == nil || h.until <= o.now)
+	return addr.Address != "" && addr != o.cfg.Addr && (h == nil || h.backoffUntil <= o.now)
 }
 
 // isChord reports whether m may be dialled for a chord.
-func (o *Overlay) isChord(m *member) bool {
-	if h := o.history[m.Addr]; h != nil && h.chords > o.now {
+func (o *Overlay) mayDialChord(m *member) bool {
+	if h := o.history[m.Addr]; h != nil && h.noChordUntil > o.now {
 		return false
 	}
 	return !m.IsLost && o.Linked(m.Node) == nil && !o.IsDialing(m.Addr) && o.mayDial(m.Addr) && !o.isReplaced(m)
@@ -172,9 +172,9 @@ func (o *Overlay) End(d *Dial) {
 // processor all take too long: then the work for them was in vain, and is done again.
 func (o *Overlay) mayDialMore(why wire.Reason) bool {
 	_, out := o.counts()
-	all, _ := o.underWay()
+	all, _ := o.countDials()
 	switch {
-	case o.isLate && all > 0 && why != wire.Join:
+	case o.lagging && all > 0 && why != wire.Join:
 		return false
 	case out+all < o.cfg.MaxPeers:
 		return true
@@ -183,7 +183,7 @@ func (o *Overlay) mayDialMore(why wire.Reason) bool {
 	case why == wire.Probe:
 		return true
 	}
-	return (why == wire.Ring || why == wire.Heal) && out > 1 && len(o.needlessDialed()) > 0
+	return (why == wire.Ring || why == wire.Heal) && out > 1 && len(o.evictableDialed()) > 0
 }
 
 // IsDialing reports whether a dial of an address is under way.
@@ -209,7 +209,7 @@ func (o *Overlay) isPending(why wire.Reason) bool {
 
 // underWay returns how many dials are under way, and how many of them are likely to become links:
 // few of the lost members answer.
-func (o *Overlay) underWay() (all, hopeful int) {
+func (o *Overlay) countDials() (all, hopeful int) {
 	for _, d := range o.dials {
 		if d.Reason != wire.Heal && d.Reason != wire.Probe {
 			hopeful++

@@ -9,7 +9,7 @@ import (
 
 const (
 	// joinLasts is for how long a link lasts at least that a node has joined through.
-	joinLasts = 5 * tick
+	minJoinLinkAge = 5 * tick
 
 	// settleTime is for how long a closer successor is known before a node moves its ring link there.
 	settleTime = 1e9
@@ -24,11 +24,11 @@ const (
 )
 
 // leastDegree is the degree in networks of up to 16 nodes.
-const leastDegree = 4
+const minDegree = 4
 
 // degreeOf returns how many links a node wants in a network of n. With a ring and random chords,
 // that many keep all nodes within 4 hops, up to ten thousand nodes (measured).
-func degreeOf(n int) int { return max(leastDegree, int(math.Ceil(2*math.Pow(float64(n), 0.25)-1e-9))) }
+func degreeOf(n int) int { return max(minDegree, int(math.Ceil(2*math.Pow(float64(n), 0.25)-1e-9))) }
 
 // Degree returns how many links a node has in a settled network of n.
 func Degree(n int) int { return min(degreeOf(n), n-1) }
@@ -36,12 +36,12 @@ func Degree(n int) int { return min(degreeOf(n), n-1) }
 // keptDegree returns how many links a node keeps that wants d. Chords make it up to two more. With
 // one more than d, small networks have the evenest load, and with three, large ones the shortest
 // paths.
-func keptDegree(d int) int { return d + min(3, d/3) }
+func maxKeptDegree(d int) int { return d + min(3, d/3) }
 
 // needless returns the peers of which this node could do without one, if may is true of them and
 // they have been up for long. The links of the ring and of leaves stay.
-func (o *Overlay) needless(may func(*Peer) bool) (spare []*Peer) {
-	next, previous := o.neighbours()
+func (o *Overlay) evictable(may func(*Peer) bool) (spare []*Peer) {
+	next, previous := o.neighbors()
 	for _, p := range o.peers {
 		if p.Up && !p.IsLeaf && may(p) && p.Node != next && p.Node != previous && o.now-p.NodeAt >= shedAfter && !o.skipsOnlyUnreachable(p) {
 			spare = append(spare, p)
@@ -59,11 +59,11 @@ func (o *Overlay) needless(may func(*Peer) bool) (spare []*Peer) {
 // goes. In larger networks no node has most of them, and they stay.
 func (o *Overlay) tooMany() []*Peer {
 	d := degreeOf(o.Size())
-	if o.Degree() <= keptDegree(d) || o.now-o.changedAt < shedAfter || o.isLate {
+	if o.Degree() <= maxKeptDegree(d) || o.now-o.changedAt < shedAfter || o.lagging {
 		return nil
 	}
-	joins := d == leastDegree && o.rng.IntN(o.Size()) < joinsShed
-	return o.needless(func(p *Peer) bool { return p.Reason != wire.Join || joins })
+	joins := d == minDegree && o.rng.IntN(o.Size()) < joinsShed
+	return o.evictable(func(p *Peer) bool { return p.Reason != wire.Join || joins })
 }
 
 // Shed is called when one of the peers that Due has returned goes: the next one goes a tick later.
@@ -72,12 +72,12 @@ func (o *Overlay) Shed() { o.changedAt = o.now - shedAfter + tick }
 // replaceableFor returns the peers of which one can go for another link. They have dialled this
 // node, for a chord, or so long ago that they have other links, as no leaf has.
 func (o *Overlay) replaceableFor(but *Peer) (spare []*Peer) {
-	next, previous := o.neighbours()
+	next, previous := o.neighbors()
 	for _, p := range slices.Backward(o.peers) {
 		if p == but || !p.Up || p.IsDialed || p.IsLeaf {
 			continue
 		}
-		isOld := o.now-p.NodeAt >= joinLasts && (p.Reason == wire.Join || p.Node != next && p.Node != previous && !o.skipsOnlyUnreachable(p))
+		isOld := o.now-p.NodeAt >= minJoinLinkAge && (p.Reason == wire.Join || p.Node != next && p.Node != previous && !o.skipsOnlyUnreachable(p))
 		if p.Reason == wire.Chord || p.Reason == wire.Near || isOld {
 			spare = append(spare, p)
 		}
@@ -91,15 +91,15 @@ func (o *Overlay) TooManyDialed() (spare []*Peer, is bool) {
 	if _, out := o.counts(); out <= o.cfg.MaxPeers {
 		return nil, false
 	}
-	return o.needlessDialed(), true
+	return o.evictableDialed(), true
 }
 
-func (o *Overlay) needlessDialed() []*Peer {
-	return o.needless(func(p *Peer) bool { return p.IsDialed })
+func (o *Overlay) evictableDialed() []*Peer {
+	return o.evictable(func(p *Peer) bool { return p.IsDialed })
 }
 
 // neighbours returns the live members next to this node in the ring, 0 if there are none.
-func (o *Overlay) neighbours() (next, previous uint64) {
+func (o *Overlay) neighbors() (next, previous uint64) {
 	for m := range o.members.from(o.members.after(o.self)) {
 		if m.IsLost {
 			continue
@@ -128,7 +128,7 @@ func (o *Overlay) skipsOnlyUnreachable(p *Peer) bool {
 		if m.pos-start >= position(to)-start {
 			break
 		}
-		isNew := max(m.since, m.turned)+settleTime > p.NodeAt
+		isNew := max(m.since, m.lostChangedAt)+settleTime > p.NodeAt
 		if m.Node != from && !m.IsLost && (isNew || p.IsDialed && o.Linked(m.Node) != nil) {
 			return false
 		}
@@ -168,7 +168,7 @@ func (o *Overlay) ReplacedBy(p *Peer) *Peer {
 	if p.Reason != wire.Near || !p.Up {
 		return nil
 	}
-	o.fruitless = 0
+	o.failedProbes = 0
 	if o.Degree() <= degreeOf(o.Size()) {
 		return nil
 	}

@@ -41,16 +41,16 @@ func (o *Overlay) join() {
 // one, too. It does so at its next step, which comes within a ping period. A node that is late waits for
 // lateSeed.
 const (
-	slowSeed = 250e6
-	lateSeed = 2e9
+	seedTimeout        = 250e6
+	laggingSeedTimeout = 2e9
 )
 
 // waitsForSeed reports whether the node has no link, and the last seed that it dialled to join has not
 // answered for a while.
 func (o *Overlay) waitsForSeed() bool {
-	last, wait := int64(0), int64(slowSeed)
-	if o.isLate {
-		wait = lateSeed
+	last, wait := int64(0), int64(seedTimeout)
+	if o.lagging {
+		wait = laggingSeedTimeout
 	}
 	for _, d := range o.dials {
 		if d.Reason == wire.Join {
@@ -66,7 +66,7 @@ func (o *Overlay) waitsForSeed() bool {
 // IsLate reports whether a seed answers a dial after the node has joined through another one, which it
 // has dialled since.
 func (o *Overlay) IsLate(d *Dial) bool {
-	return d.Reason == wire.Join && o.now-d.At >= slowSeed && o.HasJoined()
+	return d.Reason == wire.Join && o.now-d.At >= seedTimeout && o.HasJoined()
 }
 
 // HasJoined reports whether the node has joined through a peer, and has a link.
@@ -75,8 +75,8 @@ func (o *Overlay) HasJoined() bool { return o.joined && o.Degree() > 0 }
 // Joined notes that the node has joined through a peer, and returns the first such peer.
 func (o *Overlay) Joined(p *Peer) (sponsor uint64) {
 	p.Joined, o.joined = true, true
-	if o.sponsor == 0 {
-		o.sponsor = p.Node
+	if o.contact == 0 {
+		o.contact = p.Node
 	}
-	return o.sponsor
+	return o.contact
 }

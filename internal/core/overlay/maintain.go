@@ -56,10 +56,10 @@ func (o *Overlay) maintain() (spare []*Peer) {
 		if o.members.n == 0 && o.joined {
 			o.probeSeeds() // leaves may have linked to each other only
 		}
-		o.maintainIn(o.idlePause())
+		o.maintainIn(o.idleInterval())
 		return nil
 	}
-	if quiet := o.lastNew + o.quiet(); o.now < quiet && o.now < o.firstNew+20*latency {
+	if quiet := o.lastNew + o.quietPeriod(); o.now < quiet && o.now < o.firstNew+20*latency {
 		o.maintainIn(quiet - o.now)
 		return nil
 	}
@@ -69,13 +69,13 @@ func (o *Overlay) maintain() (spare []*Peer) {
 	o.dialLost()
 	o.dialChords(has)
 	o.probeDistance()
-	o.maintainIn(o.idlePause())
+	o.maintainIn(o.idleInterval())
 	return o.tooMany()
 }
 
 // idlePause returns after how long the overlay is looked over if nothing happens: about a tick, or a ping
 // period if that is longer.
-func (o *Overlay) idlePause() int64 { return max(tick, o.cfg.Ping) + o.rng.Int64N(tick/2) }
+func (o *Overlay) idleInterval() int64 { return max(tick, o.cfg.Ping) + o.rng.Int64N(tick/2) }
 
 // ringSearch is among how many members after the first one that can be dialled a linked one still counts
 // as the successor.
@@ -115,7 +115,7 @@ func (o *Overlay) dialSuccessor() {
 // dialChords dials half of the chords that a node lacks, given how many links it has.
 func (o *Overlay) dialChords(has int) {
 	want := min(degreeOf(o.Size()), o.Size()-1)
-	_, hopeful := o.underWay()
+	_, hopeful := o.countDials()
 	need := want - has - hopeful
 	if need > 1 {
 		need = (need + 1) / 2
@@ -126,7 +126,7 @@ func (o *Overlay) dialChords(has int) {
 	}
 	for tries := 8 * want; need > 0 && tries > 0; tries-- {
 		m := o.members.at(o.rng.IntN(o.members.n))
-		if !o.isChord(m) {
+		if !o.mayDialChord(m) {
 			continue
 		}
 		if !o.Dial(m.dial(wire.Chord)) {
@@ -138,10 +138,10 @@ func (o *Overlay) dialChords(has int) {
 
 // How many lost members all nodes together dial in a tick, and for how long.
 const (
-	fewLostDials  = 12
-	mostLostDials = 96
-	lostSoon      = 300e9  // for how long they are dialled that often
-	lostFor       = 3600e9 // for how long they are dialled at all, unless the resolvers name them
+	minLostDials    = 12
+	maxLostDials    = 96
+	lostFullRateFor = 300e9  // for how long they are dialled that often
+	lostDialFor     = 3600e9 // for how long they are dialled at all, unless the resolvers name them
 )
 
 // dialLost dials a lost member now and then: the network may have been in two parts, and may be one
@@ -150,16 +150,16 @@ const (
 // nodes dial them less and less often. An address that the resolvers have dropped may be a
 // stranger's by now, and at that of a linked peer, only this peer would answer.
 func (o *Overlay) dialLost() {
-	if o.lost == 0 || o.rng.IntN(o.Size()) >= min(max(o.lost, fewLostDials), mostLostDials) {
+	if o.lost == 0 || o.rng.IntN(o.Size()) >= min(max(o.lost, minLostDials), maxLostDials) {
 		return
 	}
 	var taken map[wire.Addr]bool // by live members; made once, since any number of the lost may be replaced
 	for m := range o.members.from(o.rng.IntN(o.members.n)) {
-		age := o.now - m.turned
-		if !m.IsLost || age > lostFor || o.Linked(m.Node) != nil || o.IsDialing(m.Addr) || !o.mayDial(m.Addr) || o.isDropped(m.Addr) || o.isLinked(m.Addr) {
+		age := o.now - m.lostChangedAt
+		if !m.IsLost || age > lostDialFor || o.Linked(m.Node) != nil || o.IsDialing(m.Addr) || !o.mayDial(m.Addr) || o.isDropped(m.Addr) || o.isLinked(m.Addr) {
 			continue
 		}
-		if age > lostSoon && o.rng.Int64N(age) > lostSoon {
+		if age > lostFullRateFor && o.rng.Int64N(age) > lostFullRateFor {
 			return
 		}
 		if taken == nil {
@@ -180,7 +180,7 @@ func (o *Overlay) dialLost() {
 // Admitted is called when a link has come up.
 func (o *Overlay) Admitted() {
 	o.redirects = 0
-	o.maintainIn(o.quiet())
+	o.maintainIn(o.quietPeriod())
 }
 
 // Lost is called when a link that was up has ended; isSpare says that one end could do without it.
@@ -191,7 +191,7 @@ func (o *Overlay) Lost(p *Peer, isSpare bool) {
 	if o.Degree() == 0 {
 		o.LookUpSoon()
 	}
-	if o.Degree() == 0 || o.young && p.Node == o.sponsor && !isSpare {
+	if o.Degree() == 0 || o.bootstrapping && p.Node == o.contact && !isSpare {
 		o.joined = false
 		if o.joinAt == 0 {
 			o.joinAt = max(o.now+o.rng.Int64N(o.Latency()), 1)

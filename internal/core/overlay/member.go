@@ -15,10 +15,10 @@ type Member struct {
 // member is a Member in its place.
 type member struct {
 	Member
-	pos    uint64 // in the ring
-	since  int64  // time at which it became known
-	turned int64  // time at which it became lost, or was found again, last; 0: it never was lost
-	shared bool   // it belongs to a Base: see ring.edit
+	pos           uint64 // in the ring
+	since         int64  // time at which it became known
+	lostChangedAt int64  // time at which it became lost, or was found again, last; 0: it never was lost
+	shared        bool   // it belongs to a Base: see ring.edit
 }
 
 func position(node uint64) uint64 { return wire.Hash(node) }

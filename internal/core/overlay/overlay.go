@@ -73,7 +73,7 @@ type Overlay struct {
 	now int64
 
 	// isLate says that the node has been late lately, so that its dials take long. See [Overlay.Dial].
-	isLate bool
+	lagging bool
 
 	self      uint64 // ID of this node; 0: it has none yet
 	resolvers int    // how many it has
@@ -99,26 +99,26 @@ type Overlay struct {
 	noSeeds   bool // the owner has been told
 	joined    bool
 	redirects int    // rounds since the last link in which all peers sent this node elsewhere
-	sponsor   uint64 // through whom it joined; 0: nobody yet
+	contact   uint64 // through whom it joined; 0: nobody yet
 
-	members   ring
-	lost      int   // how many of the members are
-	firstNew  int64 // time at which the first member came since the overlay was last maintained
-	lastNew   int64 // time at which a member came last; 0: none has
-	born      int64 // time at which the first member came
-	changedAt int64 // time at which a member came or went last
-	young     bool  // the network is still assembling, as far as this node can tell
+	members       ring
+	lost          int   // how many of the members are
+	firstNew      int64 // time at which the first member came since the overlay was last maintained
+	lastNew       int64 // time at which a member came last; 0: none has
+	firstMemberAt int64 // time at which the first member came
+	changedAt     int64 // time at which a member came or went last
+	bootstrapping bool  // the network is still assembling, as far as this node can tell
 
-	roundTrip int64 // of a dial, its Hello and the answer, on average
-	scale     scale
-	probeAt   int64 // time before which no member is asked how far it is
-	fruitless int   // such questions since one has led to a near link
+	roundTrip    int64 // of a dial, its Hello and the answer, on average
+	scale        scale
+	probeAt      int64 // time before which no member is asked how far it is
+	failedProbes int   // such questions since one has led to a near link
 }
 
 // New returns the overlay of a node that knows nobody. It draws from rng, which the owner may
 // share.
 func New(cfg Config, self uint64, resolvers int, rng *rand.Rand) *Overlay {
-	return &Overlay{cfg: cfg, self: self, resolvers: resolvers, rng: rng, history: map[wire.Addr]*history{}, young: true}
+	return &Overlay{cfg: cfg, self: self, resolvers: resolvers, rng: rng, history: map[wire.Addr]*history{}, bootstrapping: true}
 }
 
 // Dial is one under way: from [Overlay.Dial] to the answer to this node's Hello.
@@ -138,17 +138,17 @@ type history struct {
 	node    uint64 // that answered there last, 0: none has
 	latency int64  // one way, then; 0: unknown
 
-	fails int // dials in a row without an answer
-	busy  int // dials in a row that found no room
-	short int // links in a row that did not last
+	fails      int // dials in a row without an answer
+	busy       int // dials in a row that found no room
+	shortLinks int // links in a row that did not last
 
 	// Times before which the address is not dialled.
-	until  int64 // at all
-	full   int64 // but to join: it had no room
-	chords int64 // for a chord: it had no room for one
+	backoffUntil int64 // at all
+	fullUntil    int64 // but to join: it had no room
+	noChordUntil int64 // for a chord: it had no room for one
 
 	// As a seed.
-	isNamed  bool  // the resolvers name it, or did
+	isSeed   bool  // the resolvers name it, or did
 	probedAt int64 // time of the last probe; 0: there was none
 	probes   int   // in a row that have found nobody new
 }
@@ -168,7 +168,7 @@ type Peer struct {
 	NodeAt   int64     // the same, or time at which a leaf got its ID
 	Distance
 
-	named int // how often it was named as an alternate
+	redirectCount int // how often it was named as an alternate
 }
 
 // Distance is how far a peer is, by round trips over the link.
@@ -181,11 +181,11 @@ type Distance struct {
 
 // scale is how far the peers of a node are, all together.
 type scale struct {
-	least int64 // the shortest latency of a link; 0: none is known
-	near  int64 // the shortest one that pings bear out; 0: there is none
-	hint  bool  // some peers may be far, by the shortest latencies of links
-	apart bool  // some peers are far, and some are not
-	told  bool  // some peer measures, or has measured
+	minLatency     int64 // the shortest latency of a link; 0: none is known
+	near           int64 // the shortest one that pings bear out; 0: there is none
+	maybeMultiZone bool  // some peers may be far, by the shortest latencies of links
+	multiZone      bool  // some peers are far, and some are not
+	peerMeasures   bool  // some peer measures, or has measured
 }
 
 // Caller is somebody who takes part by unary exchanges instead of a link. It holds a place among
@@ -200,7 +200,7 @@ type Caller struct {
 
 // SetTime says what time it is, and whether the node has been late lately. It is to be called before
 // everything else that happens at that time.
-func (o *Overlay) SetTime(now int64, isLate bool) { o.now, o.isLate = now, isLate }
+func (o *Overlay) SetTime(now int64, isLate bool) { o.now, o.lagging = now, isLate }
 
 // Size returns how many nodes are live, as far as is known, this one included.
 func (o *Overlay) Size() int { return o.members.n - o.lost + 1 }
@@ -210,7 +210,7 @@ func (o *Overlay) Latency() int64 { return max(o.cfg.Graft, o.roundTrip/2) }
 
 // quiet is for how long no member may have come before ring and chords are dialled. Until then the
 // network is the tree of links that nodes joined through, and a tree carries no copy twice.
-func (o *Overlay) quiet() int64 {
+func (o *Overlay) quietPeriod() int64 {
 	return min(max(3*o.cfg.Graft, o.roundTrip*3/2), 100*o.cfg.Graft)
 }
 
@@ -229,7 +229,7 @@ func (o *Overlay) IsSettled() bool {
 }
 
 // IsYoung reports whether the network is still assembling, as far as this node can tell.
-func (o *Overlay) IsYoung() bool { return o.young }
+func (o *Overlay) IsYoung() bool { return o.bootstrapping }
 
 // Sponsor returns the node through which this one joined, 0 if there is none.
-func (o *Overlay) Sponsor() uint64 { return o.sponsor }
+func (o *Overlay) Sponsor() uint64 { return o.contact }

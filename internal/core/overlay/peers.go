@@ -84,38 +84,38 @@ func (o *Overlay) isLinked(addr wire.Addr) bool {
 
 // A peer is far if its latency is farTimes that of another one, and farMore longer.
 const (
-	farTimes = 4
-	farMore  = 5e6
+	farFactor = 4
+	farMargin = 5e6
 )
 
 // sureTrips is how many round trips of pings it takes to know how far a peer is: one that was held
 // up makes nobody near, and nobody far.
-const sureTrips = 3
+const minTrips = 3
 
 // isMuchFarther reports whether a latency is that of a far peer, if near is that of another one.
 func isMuchFarther(latency, near int64) bool {
-	return near > 0 && latency >= farTimes*near && latency >= near+farMore
+	return near > 0 && latency >= farFactor*near && latency >= near+farMargin
 }
 
 // IsFar reports whether a peer is known to be far, while others are not.
 func (o *Overlay) IsFar(p *Peer) bool {
-	return p.Trips >= sureTrips && isMuchFarther(p.Latency, o.scale.near)
+	return p.Trips >= minTrips && isMuchFarther(p.Latency, o.scale.near)
 }
 
 // IsSure reports whether the distance of a peer is known for certain.
-func (p *Peer) IsSure() bool { return p.Trips >= sureTrips }
+func (p *Peer) IsSure() bool { return p.Trips >= minTrips }
 
 // IsApart reports whether some peers are far, and some are not. Then distances matter.
-func (o *Overlay) IsApart() bool { return o.scale.apart }
+func (o *Overlay) IsApart() bool { return o.scale.multiZone }
 
 // MayBeApart reports whether some peers may be far, or have reason to measure.
-func (o *Overlay) MayBeApart() bool { return o.scale.hint || o.scale.told }
+func (o *Overlay) MayBeApart() bool { return o.scale.maybeMultiZone || o.scale.peerMeasures }
 
 // IsMeasured reports whether some peer measures how far this node is, or has.
-func (o *Overlay) IsMeasured() bool { return o.scale.told }
+func (o *Overlay) IsMeasured() bool { return o.scale.peerMeasures }
 
 // SetMeasured notes that a peer measures distances.
-func (o *Overlay) SetMeasured() { o.scale.told = true }
+func (o *Overlay) SetMeasured() { o.scale.peerMeasures = true }
 
 // Measured notes a round trip over the link of a peer.
 func (p *Peer) Measured(trip int64) {
@@ -128,20 +128,20 @@ func (p *Peer) Measured(trip int64) {
 // is measured.
 func (o *Overlay) Rescale() {
 	s := &o.scale
-	s.least, s.near = 0, 0
+	s.minLatency, s.near = 0, 0
 	longest := int64(0)
 	for _, p := range o.peers {
 		if !p.Up || p.Latency == 0 {
 			continue
 		}
 		longest = max(longest, p.Latency)
-		if s.least == 0 || p.Latency < s.least {
-			s.least = p.Latency
+		if s.minLatency == 0 || p.Latency < s.minLatency {
+			s.minLatency = p.Latency
 		}
 		if p.IsSure() && (s.near == 0 || p.Longest < s.near) {
 			s.near = p.Longest
 		}
 	}
-	s.hint = isMuchFarther(longest, s.least)
-	s.apart = s.hint && slices.ContainsFunc(o.peers, func(p *Peer) bool { return p.Up && o.IsFar(p) })
+	s.maybeMultiZone = isMuchFarther(longest, s.minLatency)
+	s.multiZone = s.maybeMultiZone && slices.ContainsFunc(o.peers, func(p *Peer) bool { return p.Up && o.IsFar(p) })
 }

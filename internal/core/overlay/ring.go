@@ -54,7 +54,7 @@ type arc struct {
 }
 
 // longestArc is how many members a part has before it is made two.
-const longestArc = 128
+const maxArc = 128
 
 // share returns the same ring, all of it shared, for a core of its own. The parts of r must be
 // shared already.
@@ -165,7 +165,7 @@ func (r *ring) insert(m *member) {
 	part, i, _ := r.find(m.pos, m.Node)
 	p := r.own(part)
 	p.members = slices.Insert(p.members, i, m)
-	if half := len(p.members) / 2; 2*half >= longestArc {
+	if half := len(p.members) / 2; 2*half >= maxArc {
 		r.parts = slices.Insert(r.parts, part+1, &arc{members: slices.Clone(p.members[half:])})
 		p.members = slices.Delete(p.members, half, len(p.members))
 	}

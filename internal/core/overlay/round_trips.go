@@ -12,17 +12,17 @@ import (
 // probeDistance asks a member how far it is, if there are far links to replace.
 func (o *Overlay) probeDistance() {
 	isFarToSome := func() bool { return slices.ContainsFunc(o.peers, func(p *Peer) bool { return p.Up && p.SaysFar }) }
-	if o.scale.apart && o.tooFar() == nil || !o.scale.apart && !isFarToSome() {
+	if o.scale.multiZone && o.tooFar() == nil || !o.scale.multiZone && !isFarToSome() {
 		return
 	}
 	if o.now < o.probeAt || !o.IsSettled() || o.isPending(wire.Probe) || o.isPending(wire.Near) {
 		return
 	}
-	o.fruitless++
-	o.probeAt = o.now + tick<<min(o.fruitless/8, 6)
+	o.failedProbes++
+	o.probeAt = o.now + tick<<min(o.failedProbes/8, 6)
 	for tries := 32; tries > 0; tries-- {
 		m := o.members.at(o.rng.IntN(o.members.n))
-		if h := o.history[m.Addr]; (h == nil || h.latency == 0) && o.isChord(m) {
+		if h := o.history[m.Addr]; (h == nil || h.latency == 0) && o.mayDialChord(m) {
 			o.Dial(m.dial(wire.Probe))
 			return
 		}
@@ -33,7 +33,7 @@ func (o *Overlay) probeDistance() {
 // distanceProbed dials a member that was asked how far it is, if it is near.
 func (o *Overlay) distanceProbed(d *Dial, node uint64) {
 	latency, s := o.historyOf(d.Addr).latency, &o.scale
-	isNear := s.apart && !isMuchFarther(latency, s.near) || !s.apart && isMuchFarther(s.least, latency)
+	isNear := s.multiZone && !isMuchFarther(latency, s.near) || !s.multiZone && isMuchFarther(s.minLatency, latency)
 	if isNear && node == d.Node {
 		o.Dial(Dial{Addr: d.Addr, Node: d.Node, Incarnation: d.Incarnation, Reason: wire.Near})
 	}
@@ -42,7 +42,7 @@ func (o *Overlay) distanceProbed(d *Dial, node uint64) {
 // dialNear dials up to so many members that are known to be near, and returns how many it has
 // found.
 func (o *Overlay) dialNear(n int) int {
-	if !o.scale.apart || len(o.dialed) == 0 {
+	if !o.scale.multiZone || len(o.dialed) == 0 {
 		return 0
 	}
 	found := 0
@@ -51,7 +51,7 @@ func (o *Overlay) dialNear(n int) int {
 		if h == nil || h.latency == 0 || isMuchFarther(h.latency, o.scale.near) {
 			continue
 		}
-		if m := o.members.member(h.node); m != nil && o.history[m.Addr] == h && o.isChord(m) {
+		if m := o.members.member(h.node); m != nil && o.history[m.Addr] == h && o.mayDialChord(m) {
 			if !o.Dial(m.dial(wire.Near)) {
 				break
 			}

@@ -15,22 +15,22 @@ import (
 const (
 	// longestLookUp is the longest pause between two questions to the resolvers, before chance adds
 	// up to a quarter.
-	longestLookUp = 60e9
+	maxLookupInterval = 60e9
 
 	// probesAtOnce is how many seeds a node probes in one tick, at most.
-	probesAtOnce = 3
+	maxProbesPerTick = 3
 
 	// missingPause and leastMissing say how often a node probes a seed where nobody answers: in the
 	// end each after missingPause times the number of such seeds, but of leastMissing at least. So
 	// a node sends about ten probes a minute, however many seeds are dead.
-	missingPause = 6e9
-	leastMissing = 12
+	deadSeedInterval = 6e9
+	minDeadSeeds     = 12
 
 	// aliasPause and longestAlias say how often seeds are probed that lead to live members by
 	// another address than they advertise: all nodes together send one probe in aliasPause, but
 	// each node one in longestAlias.
-	aliasPause   = 90e9
-	longestAlias = 600e9
+	aliasInterval    = 90e9
+	maxAliasInterval = 600e9
 
 	// settledProbes is the number of probes of a seed that a live member advertises: probeSeeds
 	// looks at it again after a minute, or once that has changed.
@@ -51,16 +51,16 @@ func (o *Overlay) LeadsOnlyHere() bool {
 // next dial may lead elsewhere: so that one counts as not tried.
 func (o *Overlay) HasTriedSeeds() bool {
 	advertised := o.advertised()
-	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isMute(a, 1) })
+	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isUnreachable(a, 1) })
 }
 
 // AreSeedsMute reports whether no seed has answered its last two dials.
 func (o *Overlay) AreSeedsMute() bool {
-	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !o.isMute(a, 2) })
+	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !o.isUnreachable(a, 2) })
 }
 
 // isMute reports whether an address has not answered its last dials, at least so many.
-func (o *Overlay) isMute(addr wire.Addr, dials int) bool {
+func (o *Overlay) isUnreachable(addr wire.Addr, dials int) bool {
 	return !o.IsDialing(addr) && o.historyOf(addr).fails >= dials
 }
 
@@ -89,12 +89,12 @@ func (o *Overlay) Resolved(addrs []wire.Addr) (noSeeds bool) {
 		is[a] = true
 		o.seeds = append(o.seeds, a)
 		if h := o.historyOf(a); !was[a] {
-			h.isNamed, h.probedAt, h.probes = true, 0, 0
+			h.isSeed, h.probedAt, h.probes = true, 0, 0
 		}
 	}
 	o.lookUps++
 	if o.resolvers > 0 {
-		if pause := doubled(o.cfg.Resolve, o.lookUps, longestLookUp); pause > o.cfg.Resolve {
+		if pause := doubled(o.cfg.Resolve, o.lookUps, maxLookupInterval); pause > o.cfg.Resolve {
 			o.resolveAt = o.now + pause*3/4 + o.rng.Int64N(pause/2+1)
 		} else { // nobody wants them asked more often
 			o.resolveAt = o.now + o.cfg.Resolve + o.rng.Int64N(o.cfg.Resolve/4+1)
@@ -128,7 +128,7 @@ func (o *Overlay) retry() int64 {
 // nobody, they may have failed, or wait for nodes to be ready.
 func (o *Overlay) isDropped(addr wire.Addr) bool {
 	h := o.history[addr]
-	return h != nil && h.isNamed && len(o.seeds) > 0 && !slices.Contains(o.seeds, addr)
+	return h != nil && h.isSeed && len(o.seeds) > 0 && !slices.Contains(o.seeds, addr)
 }
 
 // advertised returns which of the seeds are addresses that live members or linked peers advertise.
@@ -161,7 +161,7 @@ func (o *Overlay) probeSeeds() {
 	isDue := func(h *history, pause int64) bool {
 		return h.probedAt == 0 || o.now-h.probedAt >= doubled(o.cfg.Resolve, h.probes, pause)
 	}
-	if !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return isDue(o.historyOf(a), missingPause*leastMissing) }) {
+	if !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return isDue(o.historyOf(a), deadSeedInterval*minDeadSeeds) }) {
 		return
 	}
 	advertised := o.advertised()
@@ -181,7 +181,7 @@ func (o *Overlay) probeSeeds() {
 	probe := func(seeds []wire.Addr, pause int64) {
 		for i := range seeds {
 			a := seeds[(i+int(o.lastDial))%len(seeds)]
-			if h := o.historyOf(a); sent < probesAtOnce && isDue(h, pause) && o.mayJoin(a) && !o.IsDialing(a) &&
+			if h := o.historyOf(a); sent < maxProbesPerTick && isDue(h, pause) && o.mayJoin(a) && !o.IsDialing(a) &&
 				o.Dial(Dial{Addr: a, Reason: wire.Probe}) {
 				sent++
 				h.probedAt = max(o.now, 1)
@@ -189,8 +189,8 @@ func (o *Overlay) probeSeeds() {
 			}
 		}
 	}
-	probe(missing, missingPause*int64(max(len(missing), leastMissing)))
-	probe(aliases, min(aliasPause*int64(o.Size()), longestAlias)*int64(len(aliases)))
+	probe(missing, deadSeedInterval*int64(max(len(missing), minDeadSeeds)))
+	probe(aliases, min(aliasInterval*int64(o.Size()), maxAliasInterval)*int64(len(aliases)))
 }
 
 // leadsToMember reports whether the last dial of an address led to this node, a linked peer or a

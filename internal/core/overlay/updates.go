@@ -37,9 +37,9 @@ func (o *Overlay) SetMember(x Member) {
 			x.IsSuspected = x.IsLost
 			m.Member, m.since = x, o.now
 			if h := o.history[x.Addr]; h != nil {
-				*h = history{isNamed: h.isNamed} // a new life deserves a new try
+				*h = history{isSeed: h.isSeed} // a new life deserves a new try
 			}
-			o.maintainIn(o.quiet())
+			o.maintainIn(o.quietPeriod())
 		}
 		return
 	}
@@ -84,14 +84,14 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 	}
 	o.changedAt = o.now
 	m = o.members.edit(m)
-	m.turned = o.now
+	m.lostChangedAt = o.now
 	if m.IsLost = isLost; isLost {
 		o.lost++
 		o.recheckSeeds(m)
 	} else {
 		o.lost--
 	}
-	o.maintainIn(o.quiet())
+	o.maintainIn(o.quietPeriod())
 }
 
 // newMember notes when a member came last, by which a node knows whether its network is still
@@ -99,13 +99,13 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 func (o *Overlay) newMember() {
 	now, latency := max(o.now, 1), o.Latency() // 0 in lastNew says that nobody has come
 	if o.lastNew == 0 {
-		o.firstNew, o.born = now, now
+		o.firstNew, o.firstMemberAt = now, now
 	}
-	if o.young && o.lastNew > 0 && (now > o.lastNew+10*latency || now > o.born+50*latency) {
-		o.young = false
+	if o.bootstrapping && o.lastNew > 0 && (now > o.lastNew+10*latency || now > o.firstMemberAt+50*latency) {
+		o.bootstrapping = false
 	}
 	o.lastNew, o.changedAt = now, now
-	o.maintainIn(o.quiet())
+	o.maintainIn(o.quietPeriod())
 }
 
 // recheckSeeds has the seeds probed soon that have led to a member, or that it advertised: another
@@ -129,10 +129,10 @@ func (o *Overlay) Begin(b *Base) bool {
 		o.Remove(o.self) // an earlier life of its own, or the one that goes on
 	}
 	now := max(o.now, 1) // 0 says that nobody has come
-	o.firstNew, o.born, o.lastNew = now, now, now
-	o.maintainIn(o.quiet())
+	o.firstNew, o.firstMemberAt, o.lastNew = now, now, now
+	o.maintainIn(o.quietPeriod())
 	return true
 }
 
 // Resume has the node go on in a network that it has joined before.
-func (o *Overlay) Resume() { o.young, o.joined = false, true }
+func (o *Overlay) Resume() { o.bootstrapping, o.joined = false, true }

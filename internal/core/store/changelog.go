@@ -8,7 +8,7 @@ import (
 // IsLast reports whether the entry still counts: no newer one is about the same key or origin.
 func (e *Entry) IsLast() bool {
 	if e.Key != nil {
-		return !e.Key.isForgotten() && e.Key.logged == e.Seq
+		return !e.Key.isRemoved() && e.Key.logged == e.Seq
 	}
 	return e.Origin.logged == e.Seq
 }

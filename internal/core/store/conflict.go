@@ -34,7 +34,7 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 		// When winner expires, it must keep out older values for as long as loser would have. With KeepAll,
 		// Key.ShutOutUntil sees to that.
 		if winner.TTL != 0 && !s.keepsAll && !s.outlasts(winner, keep) {
-			if need := s.neededFor(loser, born); s.outlasts(winner, need) && s.Retains(winner.Key()) {
+			if need := s.protectionNeeded(loser, born); s.outlasts(winner, need) && s.Retains(winner.Key()) {
 				keep = need
 			}
 		}
@@ -52,8 +52,8 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 }
 
 // neededFor returns for how long after from the values that r replaced, or r itself, may turn up.
-func (s *Store) neededFor(r *Record, from int64) int64 {
-	until := max(r.Expires(), shutOutUntil(r))
+func (s *Store) protectionNeeded(r *Record, from int64) int64 {
+	until := max(r.Expires(), rejectOlderUntil(r))
 	if r.State == wire.Tombstone {
 		until = After(r.Born, Retention(s.tombstoneTTL))
 	}

@@ -23,53 +23,53 @@ func (s *Store) Tidy() {
 		o.sort()
 	}
 	s.unsorted = s.unsorted[:0]
-	for _, o := range s.passed {
-		o.isPassed = false
+	for _, o := range s.advanced {
+		o.isAdvanced = false
 		for { // only records that Covered has passed: a peer may move it by one, frame after frame, below a million others
 			_, k, ok := o.recheck.Pop(int64(o.Covered))
 			if !ok {
 				break
 			}
-			if k.uncoveredIn == o {
+			if k.outOfOrderIn == o {
 				s.hashKey(k)
 			}
 		}
 	}
-	s.passed = s.passed[:0]
-	for _, k := range s.queued {
+	s.advanced = s.advanced[:0]
+	for _, k := range s.rehash {
 		s.hashKey(k)
 	}
-	clear(s.queued)
-	s.queued = s.queued[:0]
+	clear(s.rehash)
+	s.rehash = s.rehash[:0]
 	s.recount()
 }
 
 // hashKey brings a key's part of the digest up to date.
 func (s *Store) hashKey(k *Key) {
-	was, old := k.digest, k.uncoveredIn
-	k.digest, k.uncoveredIn = 0, nil
-	if !k.isForgotten() && k.Record.isDigested() {
+	was, old := k.digest, k.outOfOrderIn
+	k.digest, k.outOfOrderIn = 0, nil
+	if !k.isRemoved() && k.Record.isDigested() {
 		// An origin that only the base has covers all that stands there.
 		o := s.Origin(k.Record.Node, k.Record.Incarnation)
 		if o != nil && k.Record.Seq > o.Covered {
-			k.digest, k.uncoveredIn = uncoveredHash(k.Record), o
+			k.digest, k.outOfOrderIn = outOfOrderHash(k.Record), o
 		}
 	}
-	if o := k.uncoveredIn; o != old {
+	if o := k.outOfOrderIn; o != old {
 		if old != nil {
-			if delete(old.uncovered, k.Name()); len(old.uncovered) == 0 {
+			if delete(old.outOfOrder, k.Name()); len(old.outOfOrder) == 0 {
 				old.recheck = nil
 			}
 		}
-		if o != nil && o.uncovered == nil {
-			o.uncovered = map[string]*Key{}
+		if o != nil && o.outOfOrder == nil {
+			o.outOfOrder = map[string]*Key{}
 		}
 		if o != nil {
-			o.uncovered[k.Name()] = k
+			o.outOfOrder[k.Name()] = k
 		}
 	}
 	if k.digest != 0 && k.digest != was {
-		k.uncoveredIn.recheckLater(k)
+		k.outOfOrderIn.recheckLater(k)
 	}
 	s.hash ^= was ^ k.digest
 }
@@ -77,20 +77,20 @@ func (s *Store) hashKey(k *Key) {
 // isDigested reports whether r is part of the digest while it is uncovered.
 func (r *Record) isDigested() bool { return r.State != wire.Expired && r.Grave != Aged }
 
-func uncoveredHash(rec *Record) uint64 { return wire.Hash(rec.Node, rec.Incarnation, rec.Seq, 1) }
+func outOfOrderHash(rec *Record) uint64 { return wire.Hash(rec.Node, rec.Incarnation, rec.Seq, 1) }
 
 // recheckLater has Tidy look at k again once Covered has come to its record.
 func (o *Origin) recheckLater(k *Key) {
-	if len(o.recheck) > 2*len(o.uncovered)+64 {
+	if len(o.recheck) > 2*len(o.outOfOrder)+64 {
 		o.recheck.Keep(func(x due.Item[*Key]) bool {
-			return x.Value.uncoveredIn == o && int64(x.Value.Record.Seq) == x.At
+			return x.Value.outOfOrderIn == o && int64(x.Value.Record.Seq) == x.At
 		})
 	}
 	o.recheck.Push(int64(k.Record.Seq), k)
 }
 
 // HasUncovered reports whether there are records of o that the node does not cover.
-func (o *Origin) HasUncovered() bool { return len(o.uncovered) > 0 }
+func (o *Origin) HasUncovered() bool { return len(o.outOfOrder) > 0 }
 
 // recount brings the marks in the digest up to date.
 func (s *Store) recount() {

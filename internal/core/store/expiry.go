@@ -21,7 +21,7 @@ func (s *Store) Expire(now int64) (ch Change, old *Record, ok bool) {
 	if !ok {
 		return Change{}, nil, false
 	}
-	if k.isForgotten() || k.dueAt != at {
+	if k.isRemoved() || k.dueAt != at {
 		return Change{Kind: Unchanged}, nil, true
 	}
 	k.dueAt = 0
@@ -29,7 +29,7 @@ func (s *Store) Expire(now int64) (ch Change, old *Record, ok bool) {
 		s.schedule(k)
 		return Change{Kind: Unchanged}, nil, true
 	}
-	ch, old = s.end(now, at, k)
+	ch, old = s.expireOrCollect(now, at, k)
 	return ch, old, true
 }
 
@@ -39,21 +39,21 @@ func (s *Store) ExpireKey(now int64, k *Key) (left *Key, ch Change, old *Record)
 	if k == nil || k.endsAt() > now {
 		return k, Change{Kind: Unchanged}, nil
 	}
-	if ch, old = s.end(now, now, k); k.isForgotten() {
+	if ch, old = s.expireOrCollect(now, now, k); k.isRemoved() {
 		k = nil
 	}
 	return k, ch, old
 }
 
 // end expires or forgets a key whose time has come.
-func (s *Store) end(now, at int64, k *Key) (Change, *Record) {
+func (s *Store) expireOrCollect(now, at int64, k *Key) (Change, *Record) {
 	if k.Record.State != wire.Live {
 		s.collect(now, at, k)
 		return Change{Kind: Unchanged}, nil
 	}
 	old, rec := k.Record, *k.Record
 	rec.Body = rec.Body.Expired()
-	s.place(now, k, &rec)
-	s.queued = append(s.queued, k)
+	s.setRecord(now, k, &rec)
+	s.rehash = append(s.rehash, k)
 	return Change{Kind: Expired, Record: &rec}, old
 }

@@ -17,7 +17,7 @@ import (
 
 // graveOf returns the class of a new record. An expired info that had replaced a longer-lived one has deleted
 // that info, and counts as a deletion.
-func (s *Store) graveOf(r *Record) Grave {
+func (s *Store) classOf(r *Record) Grave {
 	switch {
 	case r.State == wire.Live:
 		return NoGrave
@@ -28,17 +28,17 @@ func (s *Store) graveOf(r *Record) Grave {
 }
 
 // bury schedules the next look at a key that is not live, and enforces the budget.
-func (s *Store) bury(k *Key, at int64) {
-	k.forgetAt = max(at, 1)
+func (s *Store) scheduleGC(k *Key, at int64) {
+	k.collectAt = max(at, 1)
 	s.schedule(k)
 	class := k.Record.Grave
-	q := &s.graves[class]
-	if len(*q) > 2*s.buried[class]+64 {
-		q.Keep(func(x due.Item[*Key]) bool { return isIn(class, x) })
+	q := &s.dead[class]
+	if len(*q) > 2*s.classCount[class]+64 {
+		q.Keep(func(x due.Item[*Key]) bool { return isCurrent(class, x) })
 	}
-	q.Push(k.forgetAt, k)
+	q.Push(k.collectAt, k)
 	if class == Lapsed {
-		for over(s.buried[Lapsed], s.Budget.Lapsed) && s.evict(Lapsed, true) {
+		for over(s.classCount[Lapsed], s.Budget.Lapsed) && s.evict(Lapsed, true) {
 		}
 		return
 	}
@@ -51,8 +51,8 @@ func (s *Store) bury(k *Key, at int64) {
 func over(n, limit int) bool { return limit > 0 && n > limit }
 
 // isIn reports whether an item in the list of a class is current.
-func isIn(class Grave, x due.Item[*Key]) bool {
-	return x.Value.forgetAt == x.At && x.Value.Record.Grave == class
+func isCurrent(class Grave, x due.Item[*Key]) bool {
+	return x.Value.collectAt == x.At && x.Value.Record.Grave == class
 }
 
 // collect ages or forgets a key that is not live, and whose time came at the time at.
@@ -64,17 +64,17 @@ func (s *Store) collect(now, at int64, k *Key) {
 	}
 	switch {
 	case s.keepsAll && k.ShutOutUntil > at && old.Grave != Aged:
-		s.bury(k, min(k.ShutOutUntil, After(at, s.tombstoneTTL)))
+		s.scheduleGC(k, min(k.ShutOutUntil, After(at, s.tombstoneTTL)))
 	case old.Grave == Recent && until > now && !s.keepsAll && s.Retains(k.Name()):
 		rec := *old
 		rec.Grave, k.Record = Aged, &rec
 		s.replaced(old, &rec)
-		s.queued = append(s.queued, k)
-		s.bury(k, until)
+		s.rehash = append(s.rehash, k)
+		s.scheduleGC(k, until)
 	default:
 		s.release(k)
 	}
-	for q := &s.graves[old.Grave]; len(*q) > 0 && !isIn(old.Grave, (*q)[0]); {
+	for q := &s.dead[old.Grave]; len(*q) > 0 && !isCurrent(old.Grave, (*q)[0]); {
 		q.Pop(due.Never) // or it would keep the forgotten key in memory
 	}
 }
@@ -84,7 +84,7 @@ func (s *Store) release(k *Key) {
 	if r := k.Record; r.Grave != Lapsed && s.Retains(r.Key()) {
 		s.Collected = max(s.Collected, min(r.Stamp.Wall, r.EndedAt()))
 	}
-	s.forget(k)
+	s.remove(k)
 }
 
 // evict forgets the oldest key of a class, and reports whether there was one. With spareLast, it leaves each
@@ -92,14 +92,14 @@ func (s *Store) release(k *Key) {
 // records of that origin without end.
 func (s *Store) evict(class Grave, spareLast bool) bool {
 	for !s.keepsAll {
-		at, k, ok := s.graves[class].Pop(due.Never)
+		at, k, ok := s.dead[class].Pop(due.Never)
 		switch {
 		case !ok:
 			return false
-		case !isIn(class, due.Item[*Key]{At: at, Value: k}):
-		case spareLast && s.isLast(k.Record):
+		case !isCurrent(class, due.Item[*Key]{At: at, Value: k}):
+		case spareLast && s.isOnlyRecord(k.Record):
 			if len(s.spared) > 2*s.Known()+64 {
-				s.spared.Keep(func(x due.Item[*Key]) bool { return isIn(Lapsed, x) })
+				s.spared.Keep(func(x due.Item[*Key]) bool { return isCurrent(Lapsed, x) })
 			}
 			s.spared.Push(at, k)
 		default:
@@ -114,7 +114,7 @@ func (s *Store) evict(class Grave, spareLast bool) bool {
 }
 
 // isLast reports whether rec is the only record that makes its origin count.
-func (s *Store) isLast(rec *Record) bool {
+func (s *Store) isOnlyRecord(rec *Record) bool {
 	o := s.Origin(rec.Node, rec.Incarnation)
 	return o != nil && o.records == 1
 }
@@ -123,7 +123,7 @@ func (s *Store) isLast(rec *Record) bool {
 // deletions only if there is no expired record.
 func (s *Store) Evict(n int) bool {
 	for _, x := range s.spared {
-		s.graves[Lapsed].Push(x.At, x.Value)
+		s.dead[Lapsed].Push(x.At, x.Value)
 	}
 	s.spared = nil
 	for _, class := range [...]Grave{Lapsed, Aged, Recent} {
@@ -139,14 +139,14 @@ func (s *Store) Evict(n int) bool {
 }
 
 // Deletions returns the number of recent and aged deletions.
-func (s *Store) Deletions() int { return s.buried[Recent] + s.buried[Aged] }
+func (s *Store) Deletions() int { return s.classCount[Recent] + s.classCount[Aged] }
 
 // Graves iterates over the records that are not live, except those from a base. It may yield a record twice.
 func (s *Store) Graves() iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
-		for _, q := range append(s.graves[:], s.spared) {
+		for _, q := range append(s.dead[:], s.spared) {
 			for _, x := range q {
-				if x.Value.forgetAt == x.At && !yield(x.Value.Record) {
+				if x.Value.collectAt == x.At && !yield(x.Value.Record) {
 					return
 				}
 			}
@@ -155,13 +155,13 @@ func (s *Store) Graves() iter.Seq[*Record] {
 }
 
 // place makes rec, which is not shared yet, the record of k, and schedules its end.
-func (s *Store) place(now int64, k *Key, rec *Record) {
+func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 	if rec.State == wire.Live && rec.Expires() <= now {
 		rec.Body = rec.Body.Expired()
 	}
 	old := k.Record
-	rec.Grave = s.graveOf(rec)
-	k.Record, k.forgetAt = rec, 0
+	rec.Grave = s.classOf(rec)
+	k.Record, k.collectAt = rec, 0
 	s.replaced(old, rec)
 	if old == nil {
 		s.keys.add(k)
@@ -169,7 +169,7 @@ func (s *Store) place(now int64, k *Key, rec *Record) {
 	if rec.State == wire.Live {
 		s.schedule(k)
 	} else {
-		s.bury(k, rec.RememberedUntil(now, s.tombstoneTTL))
+		s.scheduleGC(k, rec.RememberedUntil(now, s.tombstoneTTL))
 	}
 }
 
@@ -181,24 +181,24 @@ func (s *Store) schedule(k *Key) {
 		return
 	}
 	if len(s.expiry) > 2*s.keys.len()+64 { // most items are of keys that were to end earlier after all
-		s.expiry.Keep(func(x due.Item[*Key]) bool { return !x.Value.isForgotten() && x.Value.dueAt == x.At })
+		s.expiry.Keep(func(x due.Item[*Key]) bool { return !x.Value.isRemoved() && x.Value.dueAt == x.At })
 	}
 	k.dueAt = at
 	s.expiry.Push(at, k)
 }
 
 // forget drops a key.
-func (s *Store) forget(k *Key) {
-	k.forgetAt = -1
+func (s *Store) remove(k *Key) {
+	k.collectAt = -1
 	s.replaced(k.Record, nil)
 	s.Log.drop(k)
-	s.queued = append(s.queued, k)
+	s.rehash = append(s.rehash, k)
 	for index := range k.Writers() {
 		if o := s.Copied(index); o != nil {
 			o.stale++
-			o.prune() // an origin that has ended writes nothing more
+			o.compact() // an origin that has ended writes nothing more
 		}
 	}
 	s.keys.remove(k)
-	s.forgetInBase(k.Name())
+	s.removeFromBase(k.Name())
 }

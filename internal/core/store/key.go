@@ -17,14 +17,14 @@ func (k *Key) Name() string { return k.Record.Key() }
 func (k *Key) Compare(x *Key) int { return strings.Compare(k.Name(), x.Name()) }
 
 // isForgotten reports whether the store does not have the key any more.
-func (k *Key) isForgotten() bool { return k.forgetAt < 0 }
+func (k *Key) isRemoved() bool { return k.collectAt < 0 }
 
 // endsAt returns when the record expires, or when what is left of it is forgotten.
 func (k *Key) endsAt() int64 {
 	if k.Record.State == wire.Live {
 		return k.Record.Expires()
 	}
-	return k.forgetAt
+	return k.collectAt
 }
 
 // manyWriters is up to how many writers of a key are searched one by one.
@@ -35,13 +35,13 @@ func (w *writers) clone() *writers {
 	if w == nil {
 		return nil
 	}
-	return &writers{list: slices.Clone(w.list), places: maps.Clone(w.places)}
+	return &writers{list: slices.Clone(w.list), positions: maps.Clone(w.positions)}
 }
 
 // find returns the writer whose origin has that Index, nil if there is none.
 func (w *writers) find(origin int32) *writer {
-	if w.places != nil {
-		if i, ok := w.places[origin]; ok {
+	if w.positions != nil {
+		if i, ok := w.positions[origin]; ok {
 			return &w.list[i]
 		}
 		return nil
@@ -58,12 +58,12 @@ func (w *writers) find(origin int32) *writer {
 func (w *writers) add(x writer) {
 	w.list = append(w.list, x)
 	switch n := len(w.list); {
-	case w.places != nil:
-		w.places[x.origin] = int32(n - 1)
+	case w.positions != nil:
+		w.positions[x.origin] = int32(n - 1)
 	case n > manyWriters:
-		w.places = make(map[int32]int32, 2*n)
+		w.positions = make(map[int32]int32, 2*n)
 		for i, x := range w.list {
-			w.places[x.origin] = int32(i)
+			w.positions[x.origin] = int32(i)
 		}
 	}
 }
@@ -77,10 +77,10 @@ func (w *writers) remove(origin int32) {
 	last := len(w.list) - 1
 	w.list[i] = w.list[last]
 	w.list = w.list[:last]
-	if w.places != nil {
-		delete(w.places, origin)
+	if w.positions != nil {
+		delete(w.positions, origin)
 		if i < last {
-			w.places[w.list[i].origin] = int32(i)
+			w.positions[w.list[i].origin] = int32(i)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func (k *Key) ShutsOutOlderFor(now int64) int64 {
 }
 
 // Uncovered returns the origin of the record if the node does not cover the record, else nil.
-func (k *Key) Uncovered() *Origin { return k.uncoveredIn }
+func (k *Key) Uncovered() *Origin { return k.outOfOrderIn }
 
 // Writers iterates over the origins that wrote the key, by Index, and the number of the last write
 // of each.
@@ -126,7 +126,7 @@ func (k *Key) writer(o *Origin) *writer {
 }
 
 // wrote notes that o wrote the key at seq, and reports whether that is the newest such write known.
-func (k *Key) wrote(o *Origin, seq uint64) bool {
+func (k *Key) addWriter(o *Origin, seq uint64) bool {
 	w := k.writer(o)
 	switch {
 	case w != nil && w.seq >= seq:
@@ -146,7 +146,7 @@ func (k *Key) wrote(o *Origin, seq uint64) bool {
 }
 
 // unwrite removes o from the writers of the key.
-func (k *Key) unwrite(o *Origin) {
+func (k *Key) removeWriter(o *Origin) {
 	switch {
 	case k.first.seq != 0 && k.first.origin == o.Index:
 		k.first = writer{}
@@ -166,7 +166,7 @@ func (k *Key) LastWrite(o *Origin) uint64 {
 }
 
 // shutOutUntil returns until when a record itself asks to keep out older ones of its key.
-func shutOutUntil(rec *Record) int64 {
+func rejectOlderUntil(rec *Record) int64 {
 	switch {
 	case rec.State == wire.Tombstone:
 		return rec.Expires()

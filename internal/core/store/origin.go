@@ -6,10 +6,10 @@ import (
 	"sort"
 )
 
-func (n *lives) newest() *Origin { return n.all[len(n.all)-1] }
+func (n *incarnations) newest() *Origin { return n.all[len(n.all)-1] }
 
-func (n *lives) add(o *Origin) {
-	o.lives = n
+func (n *incarnations) add(o *Origin) {
+	o.incarnations = n
 	if n.all == nil {
 		n.all = n.first[:0]
 	}
@@ -17,21 +17,21 @@ func (n *lives) add(o *Origin) {
 	n.all = slices.Insert(n.all, i, o)
 }
 
-func (n *lives) remove(o *Origin) {
+func (n *incarnations) remove(o *Origin) {
 	if i, ok := n.find(o.ID.Incarnation); ok {
 		n.all = slices.Delete(n.all, i, i+1)
 	}
 }
 
 // find returns where the life of an incarnation is, or belongs.
-func (n *lives) find(inc uint64) (i int, ok bool) {
+func (n *incarnations) find(inc uint64) (i int, ok bool) {
 	return slices.BinarySearchFunc(n.all, inc, func(o *Origin, inc uint64) int {
 		return cmp.Compare(o.ID.Incarnation, inc)
 	})
 }
 
 // Lives returns all known lives of the origin's node, the oldest first. The slice is the store's.
-func (o *Origin) Lives() []*Origin { return o.lives.all }
+func (o *Origin) Lives() []*Origin { return o.incarnations.all }
 
 // Wrote reports whether o wrote the record that stands under a key.
 func (o *Origin) Wrote(k *Key) bool {
@@ -85,7 +85,7 @@ func (s *Store) AddOrigin(node, inc uint64) *Origin {
 		o.Index = s.dropped[n-1]
 		o.Slot = o.Index
 		s.dropped, s.origins[o.Index] = s.dropped[:n-1], o
-		addLife(s.nodes, o)
+		addIncarnation(s.nodes, o)
 		return o
 	}
 	o.Index = int32(s.known)
@@ -101,14 +101,14 @@ func (s *Store) register(o *Origin) {
 		i--
 	}
 	s.origins = slices.Insert(s.origins, i, o)
-	addLife(s.nodes, o)
+	addIncarnation(s.nodes, o)
 }
 
 // addLife lists an origin among those of its node.
-func addLife(nodes map[uint64]*lives, o *Origin) {
+func addIncarnation(nodes map[uint64]*incarnations, o *Origin) {
 	n := nodes[o.ID.Node]
 	if n == nil {
-		n = &lives{}
+		n = &incarnations{}
 		nodes[o.ID.Node] = n
 	}
 	n.add(o)

@@ -10,16 +10,16 @@ import "github.com/grapevine-go/grapevine/internal/wire"
 // PutPassing has links send rec, which o wrote, without keeping it. It returns the key, which is new unless
 // another write of it passes already.
 func (s *Store) PutPassing(rec *Record, o *Origin) (k *Key, isNew bool) {
-	k = s.passing[rec.Key()]
+	k = s.relayed[rec.Key()]
 	if isNew = k == nil; isNew {
-		if s.passing == nil {
-			s.passing = map[string]*Key{}
+		if s.relayed == nil {
+			s.relayed = map[string]*Key{}
 		}
 		k = &Key{}
-		s.passing[rec.Key()] = k
+		s.relayed[rec.Key()] = k
 	}
-	if k.wrote(o, rec.Seq) {
-		s.index(o, Write{rec.Seq, k})
+	if k.addWriter(o, rec.Seq) {
+		s.addWrite(o, Write{rec.Seq, k})
 	}
 	if isNew || Compare(rec, k.Record) > 0 {
 		s.PassingBytes -= k.size()
@@ -30,18 +30,18 @@ func (s *Store) PutPassing(rec *Record, o *Origin) (k *Key, isNew bool) {
 }
 
 // Passing returns the key of a name if its infos pass, else nil.
-func (s *Store) Passing(name string) *Key { return s.passing[name] }
+func (s *Store) Passing(name string) *Key { return s.relayed[name] }
 
 // DropPassing ends the passage of a key.
 func (s *Store) DropPassing(k *Key) {
-	delete(s.passing, k.Name())
+	delete(s.relayed, k.Name())
 	s.PassingBytes -= k.size()
-	k.forgetAt = -1
+	k.collectAt = -1
 	for index, seq := range k.Writers() {
 		o := s.Copied(index)
 		o.stale++
 		s.AddLack(o, seq)
-		o.prune()
+		o.compact()
 	}
 }
 
@@ -55,11 +55,11 @@ func (k *Key) size() int {
 
 // AddLack notes that the store does not have what o wrote at seq.
 func (s *Store) AddLack(o *Origin, seq uint64) {
-	if o.lacks.to == 0 {
-		s.lacking++
-		o.lacks.from = seq - 1
+	if o.missing.to == 0 {
+		s.originsMissing++
+		o.missing.from = seq - 1
 	}
-	o.lacks = span{min(o.lacks.from, seq-1), max(o.lacks.to, seq)}
+	o.missing = span{min(o.missing.from, seq-1), max(o.missing.to, seq)}
 	s.recountLater(o, &o.tally)
 }
 
@@ -67,23 +67,23 @@ func (s *Store) AddLack(o *Origin, seq uint64) {
 // was lacking.
 func (s *Store) FillLack(o *Origin, from, to uint64) bool {
 	switch {
-	case o.lacks.to == 0 || from > o.lacks.from || to <= o.lacks.from:
+	case o.missing.to == 0 || from > o.missing.from || to <= o.missing.from:
 		return false
-	case to >= o.lacks.to:
-		o.lacks = span{}
-		s.lacking--
+	case to >= o.missing.to:
+		o.missing = span{}
+		s.originsMissing--
 		s.recountLater(o, &o.tally)
 	default:
-		o.lacks.from = to
+		o.missing.from = to
 	}
 	return true
 }
 
 // LacksAny reports whether the store has let something go that it still lacks.
-func (s *Store) LacksAny() bool { return s.lacking > 0 }
+func (s *Store) LacksAny() bool { return s.originsMissing > 0 }
 
 // Lacks reports whether the store lacks something that o wrote behind seq.
-func (o *Origin) Lacks(seq uint64) bool { return o.lacks.to > seq }
+func (o *Origin) Lacks(seq uint64) bool { return o.missing.to > seq }
 
 // LacksFrom returns the number behind which o wrote what the store lacks; ok is false if there is nothing.
-func (o *Origin) LacksFrom() (seq uint64, ok bool) { return o.lacks.from, o.lacks.to > 0 }
+func (o *Origin) LacksFrom() (seq uint64, ok bool) { return o.missing.from, o.missing.to > 0 }

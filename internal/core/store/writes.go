@@ -9,7 +9,7 @@ import (
 func (w Write) compare(x Write) int { return cmp.Compare(w.Seq, x.Seq) }
 
 // IsLast reports whether the key is still there and o, which wrote it, has not written it again.
-func (w Write) IsLast(o *Origin) bool { return !w.Key.isForgotten() && w.Key.LastWrite(o) == w.Seq }
+func (w Write) IsLast(o *Origin) bool { return !w.Key.isRemoved() && w.Key.LastWrite(o) == w.Seq }
 
 // After returns the writes of o behind seq, in order. Those that are not the last of their key, see
 // [Write.IsLast], do not count. The slice is the store's.
@@ -18,8 +18,8 @@ func (o *Origin) After(seq uint64) []Write {
 }
 
 // index adds a write, which nearly always is the newest. An older one waits for Tidy.
-func (s *Store) index(o *Origin, w Write) {
-	o.prune()
+func (s *Store) addWrite(o *Origin, w Write) {
+	o.compact()
 	if n := len(o.writes); n == 0 || o.writes[n-1].Seq < w.Seq {
 		o.writes = append(o.writes, w)
 		return
@@ -30,7 +30,7 @@ func (s *Store) index(o *Origin, w Write) {
 }
 
 // prune drops the writes that no longer count once these are the most, and their memory with them.
-func (o *Origin) prune() {
+func (o *Origin) compact() {
 	if o.stale > len(o.writes)/2 && o.stale > 16 {
 		o.writes = slices.Clone(slices.DeleteFunc(o.writes, func(w Write) bool { return !w.IsLast(o) }))
 		o.stale = 0
@@ -57,17 +57,17 @@ func (o *Origin) sort() {
 // keptAgain is how many of them are listed. A node renews a few keys, such as its descriptor and
 // the sentinel. If there were more, carrying them along would cost more than sending the range
 // again.
-const keptAgain = 32
+const maxRewritten = 32
 
 // rewrote notes that the origin has written a key again.
-func (r *rewritten) rewrote(o *Origin, w Write) {
+func (r *rewritten) addRewrite(o *Origin, w Write) {
 	r.lastAgain = max(r.lastAgain, w.Seq)
-	if len(r.again) == keptAgain {
+	if len(r.again) == maxRewritten {
 		r.again = slices.DeleteFunc(r.again, func(w Write) bool { return !w.IsLast(o) })
 	}
 	i, _ := slices.BinarySearchFunc(r.again, w, Write.compare)
 	r.again = slices.Insert(r.again, i, w)
-	if len(r.again) > keptAgain {
+	if len(r.again) > maxRewritten {
 		r.unlisted = max(r.unlisted, r.again[0].Seq)
 		r.again = slices.Delete(r.again, 0, 1)
 	}
