@@ -1,5 +1,7 @@
-// Package due orders values by the time at which something is to be done about them. Package store also
-// orders some by the number of a write: the time is whatever number the caller counts by.
+// Package due provides a min-heap of values ordered by deadline.
+//
+// A deadline is usually a monotonic time in nanoseconds, but any int64 will do: package store also uses a List to
+// order keys by sequence number.
 package due
 
 import (
@@ -8,22 +10,23 @@ import (
 	"slices"
 )
 
-// Value is what can be in a List: Compare orders values that have one time.
+// Value is the constraint on the values in a [List]. Compare breaks ties between values with the same deadline, so
+// that the order in which they are popped is deterministic.
 type Value[T any] interface {
 	comparable
 	Compare(T) int
 }
 
-// Never is the time that does not come.
+// Never is a deadline that is never reached.
 const Never = math.MaxInt64
 
-// Item is a value and its time.
+// Item is a value together with its deadline, At.
 type Item[T Value[T]] struct {
 	At    int64
 	Value T
 }
 
-// Compare orders items by time, and those of one time by value.
+// Compare orders items by deadline, then by value.
 func (a Item[T]) Compare(b Item[T]) int {
 	if a.At != b.At {
 		return cmp.Compare(a.At, b.At)
@@ -31,16 +34,18 @@ func (a Item[T]) Compare(b Item[T]) int {
 	return a.Value.Compare(b.Value)
 }
 
-// Less reports whether a comes before b.
+// Less reports whether a sorts before b.
 func (a Item[T]) Less(b Item[T]) bool {
 	return a.At < b.At || a.At == b.At && a.Value.Compare(b.Value) < 0
 }
 
-// List is a binary heap of items. Its zero value is empty. A value that gets another time is pushed
-// again, and the old item stays: whoever pops one checks whether it still holds.
+// List is a binary min-heap of items. The zero value is an empty list.
+//
+// An item cannot be updated in place. To change the deadline of a value, push the value again. The old item stays
+// in the heap, so the caller of Pop must check that the item it gets is still current.
 type List[T Value[T]] []Item[T]
 
-// First returns the earliest time, or [Never].
+// First returns the earliest deadline, or [Never] if the list is empty.
 func (l List[T]) First() int64 {
 	if len(l) == 0 {
 		return Never
@@ -48,7 +53,7 @@ func (l List[T]) First() int64 {
 	return l[0].At
 }
 
-// Push adds a value.
+// Push adds value to the list with the deadline at.
 func (l *List[T]) Push(at int64, value T) {
 	*l = append(*l, Item[T]{at, value})
 	q := *l
@@ -62,14 +67,15 @@ func (l *List[T]) Push(at int64, value T) {
 	}
 }
 
-// Keep removes the items of which ok is false, and all but one of equal items.
+// Keep removes duplicate items, and the items for which ok returns false.
 func (l *List[T]) Keep(ok func(Item[T]) bool) {
 	q := slices.DeleteFunc(*l, func(x Item[T]) bool { return !ok(x) })
-	slices.SortFunc(q, Item[T].Compare) // a sorted list is a heap
+	slices.SortFunc(q, Item[T].Compare) // a sorted slice is a valid heap
 	*l = slices.Compact(q)
 }
 
-// Pop removes the earliest item and returns it, if its time has come.
+// Pop removes and returns the item with the earliest deadline. If no deadline is at or before now, it removes
+// nothing and ok is false.
 func (l *List[T]) Pop(now int64) (at int64, value T, ok bool) {
 	q := *l
 	if len(q) == 0 || q[0].At > now {

@@ -7,15 +7,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// chordReserve is the part of the places for links that peers dial which is kept from chords, so that a
-// node that joins finds one.
+// chordReserve reserves connection slots for joining nodes: random links may not take the last 1/chordReserve of
+// the slots for incoming links.
 const chordReserve = 8
 
-// joinDegree returns up to how many links a node that wants d admits nodes that join.
+// joinDegree returns the number of links up to which a node with the target degree d admits joining nodes
+// unconditionally.
 func joinDegree(d int) int { return max(6, d+3) }
 
-// HasRoom decides whether there is room for a new link, for which the peer gives a reason. If spare
-// is not empty, the link to one of these peers has to end for that.
+// HasRoom decides whether to admit, redirect or refuse an incoming link that the peer p has dialed for the reason
+// why. If spare is not empty, the new link is admitted in place of another, and the caller must close the link to
+// one of the peers in spare.
 func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refusal wire.Refusal, spare []*Peer) {
 	degree, d := o.Degree(), degreeOf(o.Size())
 	hasRoom := o.Incoming() < o.cfg.MaxPeers
@@ -23,16 +25,17 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 	case wire.Join:
 		counted := degree
 		if !o.IsSettled() {
-			counted += o.leaves() // a node without an ID gets one soon
+			counted += o.leaves() // in a new cluster, a leaf node is likely to get an ID soon
 		}
-		// Seeds are to be near each other: all others join through them.
+		// Admit a seed even above the target degree. Every other node joins through the seeds, so they should be
+		// few hops apart.
 		if hasRoom && (counted < joinDegree(d) || slices.Contains(o.seeds, p.Addr)) {
 			return wire.Admitted, 0, nil
 		}
-		// In a settled network a node that joins is let in at once: in the place of another link,
-		// so that the degree stays, or else in addition, as far as MaxPeers goes. A peer that joins
-		// again and again can so replace chords, which are dialled anew, but neither links that
-		// this node has dialled nor those of the ring. A leaf replaces no link.
+		// In a stable cluster, admit a joining node immediately, because each redirect would cost it a round trip.
+		// Evict another link if possible, so that the degree stays the same. Otherwise exceed the target degree, up
+		// to MaxPeers. A peer that joins repeatedly can displace random links, which are simply dialed again, but
+		// not ring links or links that this node dialed.
 		if o.IsSettled() {
 			if spare, ok := o.makeRoom(p); ok || hasRoom || o.evictCaller() {
 				return wire.Admitted, 0, spare
@@ -41,7 +44,7 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 		if len(o.alternatesFor(p.Node)) > 0 {
 			return wire.Redirected, 0, nil
 		}
-		if o.evictCaller() { // nobody else can take it in
+		if o.evictCaller() { // there is no peer to redirect to
 			return wire.Admitted, 0, nil
 		}
 	case wire.Ring, wire.Heal:
@@ -55,7 +58,7 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 		_, hopeful := o.countDials()
 		most := d + 2
 		if o.IsSettled() {
-			most = min(most, maxKeptDegree(d)) // one more would end again
+			most = min(most, maxKeptDegree(d)) // a link beyond this limit would only be closed again
 		}
 		if o.Incoming() < o.cfg.MaxPeers-o.cfg.MaxPeers/chordReserve && degree+hopeful < most {
 			return wire.Admitted, 0, nil
@@ -69,9 +72,9 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 	return wire.Refused, wire.Busy, nil
 }
 
-// makeRoom makes room for p, and reports whether it can. Where no place is left, the place is that
-// of a caller, which loses nothing by it. Otherwise one of spare has to go; a leaf replaces no
-// link.
+// makeRoom tries to free a connection slot for p, and reports whether that is possible. If all slots are taken, it
+// first evicts a request/response client, which loses no data as a result. Otherwise it returns candidates for
+// eviction, and the caller must close the link to one of them. No link is ever evicted for a leaf node.
 func (o *Overlay) makeRoom(p *Peer) (spare []*Peer, ok bool) {
 	if o.Incoming() >= o.cfg.MaxPeers && o.evictCaller() {
 		return nil, true
@@ -82,9 +85,9 @@ func (o *Overlay) makeRoom(p *Peer) (spare []*Peer, ok bool) {
 	return spare, len(spare) > 0
 }
 
-// Grown is called when a leaf has got an ID. From now on its link is one of the overlay, as if the
-// node had just joined. It returns the peers of which one has to go for that, none if there is
-// room.
+// Grown must be called when the leaf node p has acquired an ID. From then on, its link counts toward the degree as
+// if p had just joined. If the degree is now too high, Grown returns candidates for eviction, and the caller must
+// close the link to one of them.
 func (o *Overlay) Grown(p *Peer) (spare []*Peer) {
 	p.NodeAt = o.now
 	if o.IsSettled() && o.Degree() > joinDegree(degreeOf(o.Size())) {
@@ -93,7 +96,7 @@ func (o *Overlay) Grown(p *Peer) (spare []*Peer) {
 	return nil
 }
 
-// alternatesFor returns the peers that a node may be sent to.
+// alternatesFor returns the peers to which the given node could be redirected.
 func (o *Overlay) alternatesFor(node uint64) (all []*Peer) {
 	for _, p := range o.peers {
 		if p.Up && p.Node != node && p.Node != 0 && p.Addr.Address != "" {
@@ -103,11 +106,12 @@ func (o *Overlay) alternatesFor(node uint64) (all []*Peer) {
 	return all
 }
 
+// maxAlternates is the maximum number of targets in a redirect.
 const maxAlternates = 4
 
-// Alternates names peers that a node can go to instead, those first that were named least often.
-// While the network assembles, peers that joined through this node come first: the one that this
-// node joined through is full as well.
+// Alternates returns the redirect targets for a node that cannot be admitted. To spread the load, peers that have
+// been the first target least often come first. While the cluster is bootstrapping, peers that joined through this
+// node take precedence, because this node's own contact node is full too.
 func (o *Overlay) Alternates(node uint64) []wire.Member {
 	all := o.alternatesFor(node)
 	if len(all) == 0 {

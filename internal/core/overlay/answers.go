@@ -6,11 +6,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// longestSample is the longest round trip that counts, in graft timers: the peer decides when it
-// answers.
+// maxSample caps one sample of the handshake round-trip time, as a multiple of Config.Graft. Without the cap, a
+// peer that delays its response could inflate the average without bound.
 const maxSample = 200
 
-// Answered notes which node has answered a dial, and how far it is.
+// Answered records that the peer p has responded to the dial d. It remembers the peer's ID and latency for the
+// address, clears the address's backoff, and updates the average round-trip time.
 func (o *Overlay) Answered(d *Dial, p *Peer, isRefused bool) {
 	h := o.historyOf(d.Addr)
 	h.latency = p.Latency
@@ -25,8 +26,8 @@ func (o *Overlay) Answered(d *Dial, p *Peer, isRefused bool) {
 	o.roundTrip += (sample - o.roundTrip) / 4
 }
 
-// Failed notes that nobody has answered a dial, leaves the address alone for a while, and looks for
-// another one.
+// Failed records that the dial d got no response. It backs off from the address and schedules an attempt to find
+// another peer.
 func (o *Overlay) Failed(d *Dial) {
 	longest := int64(maxBackoff)
 	if d.Reason == wire.Heal {
@@ -38,7 +39,8 @@ func (o *Overlay) Failed(d *Dial) {
 	o.tryAgain(d.Reason, o.Latency())
 }
 
-// Refused does what follows from the refusal of a dial by p.
+// Refused records that the peer p has refused the dial d. Depending on the reason why, it backs off from the
+// address and schedules another attempt. A probe is always refused, so Refused also handles the result of a probe.
 func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 	switch why {
 	case wire.DuplicateLink:
@@ -58,32 +60,32 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 		h := o.historyOf(d.Addr)
 		until := &h.fullUntil
 		switch d.Reason {
-		case wire.Join: // a node that joins finds room where others do not
+		case wire.Join: // joins have priority, so any other dial would be refused too
 			until = &h.backoffUntil
-		case wire.Chord, wire.Near: // and so does the next one in the ring
+		case wire.Chord, wire.Near: // the peer may still admit a ring link
 			until = &h.noChordUntil
 		}
 		o.backOff(until, 10*o.cfg.Graft, maxBackoff, h.busy)
 		h.busy++
 	case wire.Self:
-		if d.Reason != wire.Probe { // the address may lead to another node next time
+		if d.Reason != wire.Probe { // behind a load balancer, the next dial may reach another node
 			h := o.historyOf(d.Addr)
 			o.backOff(&h.backoffUntil, o.cfg.Resolve/2, maxBackoff, h.busy)
 			h.busy++
 		}
 	case wire.DuplicateNode:
-		// With a newer incarnation the same address is worth another try at once.
+		// Do not back off. The peer may admit this node as soon as it has raised its incarnation.
 	default:
 		o.Block(d.Addr, p.Node)
 	}
 	o.tryAgain(d.Reason, 2*o.Latency())
 }
 
-// maxRedirects is how often in a row a node that joins goes where it is sent.
+// maxRedirects is the number of consecutive redirects that a joining node follows before it starts over.
 const maxRedirects = 12
 
-// Redirected dials the first of the alternates that is worth it. If all peers send this node
-// elsewhere, it begins anew, less and less often.
+// Redirected handles a redirect in response to the dial d. A joining node dials the first usable target in
+// alternates. If there is no such target, or after maxRedirects, it starts over with exponential backoff.
 func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 	if d.Reason != wire.Join {
 		o.tryAgain(d.Reason, o.Latency())
@@ -104,13 +106,13 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 	o.redirects++
 }
 
-// tryAgain looks for another peer in so long, or up to twice that.
+// tryAgain schedules another attempt to find a peer, after a random delay between in and 2*in nanoseconds.
 func (o *Overlay) tryAgain(why wire.Reason, in int64) {
 	at := max(o.now+in+o.rng.Int64N(in+1), 1)
 	switch why {
 	case wire.Join:
 		o.joinAt = at
-	case wire.Heal, wire.Probe, wire.Near: // the overlay does not need these: the next tick is soon enough
+	case wire.Heal, wire.Probe, wire.Near: // not urgent, so wait for the next periodic maintenance
 	default:
 		o.maintainIn(at - o.now)
 	}

@@ -7,20 +7,22 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// silentIntervals is for how many intervals without a request a caller keeps its place.
+// silentIntervals is how long a request/response client keeps its connection slot after its last request, as a
+// multiple of Config.Interval.
 const silentIntervals = 10
 
-// Callers lists the callers that hold a place. The slice is the overlay's.
+// Callers returns the request/response clients that hold a connection slot. The slice must not be modified.
 func (o *Overlay) Callers() []*Caller { return o.callers }
 
-// Changed reports whether a caller has come or gone since it was asked last.
+// Changed reports whether the set of request/response clients has changed since the last call to Changed.
 func (o *Overlay) Changed() bool {
 	is := o.changed
 	o.changed = false
 	return is
 }
 
-// Seat returns a caller, with its place; nil if all are taken. Callers without an ID share one.
+// Seat finds or allocates the connection slot of a request/response client, and returns the client. It returns nil
+// if all slots are taken. All clients without a node ID share one slot.
 func (o *Overlay) Seat(node, inc uint64, addr wire.Addr) *Caller {
 	i := slices.IndexFunc(o.callers, func(k *Caller) bool { return k.Node == node })
 	if i >= 0 && o.callers[i].Incarnation == inc {
@@ -32,11 +34,11 @@ func (o *Overlay) Seat(node, inc uint64, addr wire.Addr) *Caller {
 	k := &Caller{ID: o.lastCaller, Node: node, Incarnation: inc, Addr: addr, seen: o.now}
 	switch {
 	case node != 0 && o.Linked(node) != nil:
-		return k // it has a place already
+		return k // the node's link already holds a slot
 	case i < 0 && o.Incoming() >= o.cfg.MaxPeers:
 		return nil
 	case i >= 0:
-		o.callers[i] = k // another life: it may have lost what the one before brought
+		o.callers[i] = k // a restarted client gets a new ID, because it may have lost what it sent before
 	default:
 		o.callers = append(o.callers, k)
 	}
@@ -44,16 +46,16 @@ func (o *Overlay) Seat(node, inc uint64, addr wire.Addr) *Caller {
 	return k
 }
 
-// Incoming returns how many places the peers hold that have dialled this node.
+// Incoming returns the number of connection slots in use by incoming links and request/response clients.
 func (o *Overlay) Incoming() int {
 	in, _ := o.counts()
 	return in + len(o.callers)
 }
 
-// leavesAt returns when the place of the caller is free, unless it calls again.
+// callerExpiry returns the time at which the client k loses its connection slot unless it makes another request.
 func (o *Overlay) callerExpiry(k *Caller) int64 { return k.seen + silentIntervals*o.cfg.Interval }
 
-// CallersNext returns when CallersDue has something to do.
+// CallersNext returns the time at which CallersDue should next be called, or [Never].
 func (o *Overlay) CallersNext() int64 {
 	at := int64(Never)
 	for _, k := range o.callers {
@@ -62,15 +64,15 @@ func (o *Overlay) CallersNext() int64 {
 	return at
 }
 
-// CallersDue frees the places of callers that have not called for long.
+// CallersDue frees the connection slots of request/response clients that have been idle for too long.
 func (o *Overlay) CallersDue() {
 	had := len(o.callers)
 	o.callers = slices.DeleteFunc(o.callers, func(k *Caller) bool { return o.now >= o.callerExpiry(k) })
 	o.changed = o.changed || len(o.callers) < had
 }
 
-// unseat frees the place of the caller that has been silent for longest, and reports whether there
-// was one.
+// evictCaller frees the connection slot of the request/response client that has been idle longest. It returns false
+// if there are no clients.
 func (o *Overlay) evictCaller() bool {
 	if len(o.callers) == 0 {
 		return false

@@ -6,8 +6,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
+// maxHistory is the number of addresses whose dial history is remembered.
 const maxHistory = 1 << 12
 
+// historyOf returns the dial history of addr, creating it if necessary. That may evict the oldest history.
 func (o *Overlay) historyOf(addr wire.Addr) *history {
 	if h := o.history[addr]; h != nil {
 		return h
@@ -22,8 +24,8 @@ func (o *Overlay) historyOf(addr wire.Addr) *history {
 	return h
 }
 
-// RestsUntil returns until when an address is left alone because links to it did not last, 0 if
-// they did.
+// RestsUntil returns the time until which addr is in backoff because its recent links closed right after they were
+// established. It returns 0 if they did not.
 func (o *Overlay) RestsUntil(addr wire.Addr) int64 {
 	if h := o.history[addr]; h != nil && h.shortLinks > 0 {
 		return h.backoffUntil
@@ -31,8 +33,8 @@ func (o *Overlay) RestsUntil(addr wire.Addr) int64 {
 	return 0
 }
 
-// Block leaves alone for a while a peer that has done what it must not, or that does not want this
-// node.
+// Block stops this node from dialing a peer for blockTime, both at addr and at the address that the peer
+// advertises. It is used when the peer has violated the protocol or has rejected this node.
 func (o *Overlay) Block(addr wire.Addr, node uint64) {
 	if addr.Address != "" {
 		h := o.historyOf(addr)
@@ -44,9 +46,10 @@ func (o *Overlay) Block(addr wire.Addr, node uint64) {
 	}
 }
 
-// Cut notes that the peer or the network has ended a link that was up. That the peer had admitted
-// this node is no reason to dial it at once: it may end each link for the same cause, such as an
-// info over its limits. Only a link that has lasted for a ping period is one.
+// Cut records that the peer or the network has closed an established link. If this node dialed the link and the
+// link lasted less than one ping interval, Cut backs off from the address. A peer may admit every link and then
+// close it for the same reason each time, such as an entry that exceeds its limits, and redialing immediately would
+// then be a busy loop.
 func (o *Overlay) Cut(p *Peer) {
 	if !p.IsDialed || o.Linked(p.Node) != nil {
 		return
@@ -63,11 +66,13 @@ func (o *Overlay) Cut(p *Peer) {
 }
 
 const (
+	// maxBackoff is the longest backoff after a failed dial, before jitter, in nanoseconds.
 	maxBackoff = 8e9
-	blockTime  = 8e9
+	// blockTime is how long Block keeps an address from being dialed, in nanoseconds.
+	blockTime = 8e9
 )
 
-// doubled returns a time that was doubled so many times, and longest at most.
+// doubled returns first * 2^times, capped at longest.
 func doubled(first int64, times int, longest int64) int64 {
 	if times = min(times, 20); first > longest>>times {
 		return longest
@@ -75,7 +80,8 @@ func doubled(first int64, times int, longest int64) int64 {
 	return first << times
 }
 
-// backOff sets a time: about first from now, doubled so many times, and longest at most.
+// backOff extends the deadline *until by exponential backoff. The delay from now is first * 2^times, capped at
+// longest, with 25% jitter either way. The deadline never moves earlier.
 func (o *Overlay) backOff(until *int64, first, longest int64, times int) {
 	d := doubled(first, times, longest)
 	if d <= 0 {
@@ -84,20 +90,20 @@ func (o *Overlay) backOff(until *int64, first, longest int64, times int) {
 	*until = max(*until, o.now+d*3/4+o.rng.Int64N(d/2+1))
 }
 
-// mayDial reports whether an address may be dialled now for more than to join; see isChord for
-// chords.
+// mayDial reports whether addr may be dialed now for a purpose other than joining. Random links have further
+// conditions: see mayDialChord.
 func (o *Overlay) mayDial(addr wire.Addr) bool {
 	h := o.history[addr]
 	return o.mayJoin(addr) && (h == nil || h.fullUntil <= o.now)
 }
 
-// mayJoin reports whether an address may be dialled now to join there.
+// mayJoin reports whether addr may be dialed now in order to join the cluster.
 func (o *Overlay) mayJoin(addr wire.Addr) bool {
 	h := o.history[addr]
 	return addr.Address != "" && addr != o.cfg.Addr && (h == nil || h.backoffUntil <= o.now)
 }
 
-// isChord reports whether m may be dialled for a chord.
+// mayDialChord reports whether m may be dialed now for a random link.
 func (o *Overlay) mayDialChord(m *member) bool {
 	if h := o.history[m.Addr]; h != nil && h.noChordUntil > o.now {
 		return false
@@ -105,12 +111,12 @@ func (o *Overlay) mayDialChord(m *member) bool {
 	return !m.IsLost && o.Linked(m.Node) == nil && !o.IsDialing(m.Addr) && o.mayDial(m.Addr) && !o.isReplaced(m)
 }
 
-// isReplaced reports whether another node is at the address of a live member: the member has begun
-// again with a new ID, another process has its place, or both advertise one address. The other one
-// would answer, and each dial would be a new link that ends the one before.
+// isReplaced reports whether the address of the live member m now belongs to a different node. This happens if m
+// restarted with a new ID, if another process took over its address, or if two members advertise the same address.
+// Dialing m would then reach the other node, and each such dial would replace the existing link to that node.
 func (o *Overlay) isReplaced(m *member) bool {
 	if h := o.history[m.Addr]; h == nil || h.node == 0 || h.node == m.Node {
-		return false // nobody else has answered there
+		return false // no other node has responded at this address
 	} else if o.Linked(h.node) != nil {
 		return true
 	}
@@ -122,7 +128,8 @@ func (o *Overlay) isReplaced(m *member) bool {
 	return false
 }
 
-// Dial begins a dial if there is room for one more link, and reports whether there is.
+// Dial starts the dial d and returns true, unless the overlay is stopped or at its limit of outgoing links. The
+// core collects started dials with NewDials.
 func (o *Overlay) Dial(d Dial) bool {
 	if o.stopped || !o.mayDialMore(d.Reason) {
 		return false
@@ -138,7 +145,7 @@ func (m *member) dial(why wire.Reason) Dial {
 	return Dial{Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: why}
 }
 
-// NewDials iterates over the dials that have begun since the last call.
+// NewDials iterates over the dials that have been started since the last call.
 func (o *Overlay) NewDials(yield func(*Dial) bool) {
 	for _, d := range o.newDials {
 		if !yield(d) {
@@ -148,7 +155,7 @@ func (o *Overlay) NewDials(yield func(*Dial) bool) {
 	o.newDials = o.newDials[:0]
 }
 
-// Find returns a dial under way, nil if there is none with that ID.
+// Find returns the pending dial with the given ID, or nil if there is no such dial.
 func (o *Overlay) Find(id uint32) *Dial {
 	i := slices.IndexFunc(o.dials, func(d *Dial) bool { return d.ID == id })
 	if i < 0 {
@@ -157,19 +164,21 @@ func (o *Overlay) Find(id uint32) *Dial {
 	return o.dials[i]
 }
 
-// End notes that a dial is not under way any more, which may have been so before.
+// End removes d from the pending dials. It does nothing if d has already been removed.
 func (o *Overlay) End(d *Dial) {
 	if i := slices.Index(o.dials, d); i >= 0 {
 		o.dials = slices.Delete(o.dials, i, i+1)
 	}
 }
 
-// mayDialMore reports whether the node may dial one more link. One that has dialled MaxPeers still
-// dials one at a time: a probe, which becomes no link, and for the ring or another part of the
-// network, if another link can go once somebody has answered, see [Overlay.TooManyDialed].
+// mayDialMore reports whether the node may start another dial for the reason why.
 //
-// A node that has been late lately dials one at a time, too. On a busy machine, dials that compete for the
-// processor all take too long: then the work for them was in vain, and is done again.
+// A node that already has MaxPeers outgoing links may still have one dial pending in two cases. A probe is allowed
+// because it never becomes a link. A ring link or a link that heals a partition is allowed if another link can be
+// closed once the dial succeeds (see [Overlay.TooManyDialed]).
+//
+// A lagging node also dials one address at a time. On an overloaded machine, concurrent dials compete for the CPU
+// until all of them time out and have to be repeated.
 func (o *Overlay) mayDialMore(why wire.Reason) bool {
 	_, out := o.counts()
 	all, _ := o.countDials()
@@ -186,14 +195,15 @@ func (o *Overlay) mayDialMore(why wire.Reason) bool {
 	return (why == wire.Ring || why == wire.Heal) && out > 1 && len(o.evictableDialed()) > 0
 }
 
-// IsDialing reports whether a dial of an address is under way.
+// IsDialing reports whether a dial to addr is pending.
 func (o *Overlay) IsDialing(addr wire.Addr) bool {
 	return slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.Addr == addr })
 }
 
-// IsCrossing reports whether this node is dialling that life of a node, or a newer one, and its
-// dial is the one to stay: of two that cross, that of the lower ID. A dial without an answer for a
-// ping period is not: nobody may be able to dial the peer.
+// IsCrossing reports whether an incoming link from the given node should be refused because this node is dialing
+// that node at the same time. When two dials cross, the one from the lower node ID wins. This node's dial does not
+// count if it is meant for an incarnation older than inc. Nor does it count after one ping interval without a
+// response, because the peer may be unable to accept connections at all.
 func (o *Overlay) IsCrossing(node, inc uint64) bool {
 	if node == 0 || o.self == 0 || o.self > node {
 		return false
@@ -203,12 +213,13 @@ func (o *Overlay) IsCrossing(node, inc uint64) bool {
 	})
 }
 
+// isPending reports whether a dial with the reason why is pending.
 func (o *Overlay) isPending(why wire.Reason) bool {
 	return slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.Reason == why })
 }
 
-// underWay returns how many dials are under way, and how many of them are likely to become links:
-// few of the lost members answer.
+// countDials returns the number of pending dials, and how many of them are likely to become links. Probes never
+// become links, and suspected members rarely respond.
 func (o *Overlay) countDials() (all, hopeful int) {
 	for _, d := range o.dials {
 		if d.Reason != wire.Heal && d.Reason != wire.Probe {

@@ -8,38 +8,39 @@ import (
 )
 
 const (
-	// joinLasts is for how long a link lasts at least that a node has joined through.
+	// minJoinLinkAge is how long the link through which a peer joined is protected from eviction.
 	minJoinLinkAge = 5 * tick
 
-	// settleTime is for how long a closer successor is known before a node moves its ring link there.
+	// settleTime is how long a closer ring successor must have been known before the node moves its ring link
+	// there, in nanoseconds.
 	settleTime = 1e9
 
-	// shedAfter is how long a link lasts at least, and for how long no member may have come or gone,
-	// before a needless link ends.
+	// shedAfter is how long both a link and the membership must have been stable before the link is closed as
+	// surplus.
 	shedAfter = 5 * tick
 
-	// joinsShed is about how many of the links that nodes joined through all nodes together end in
-	// a tick, if all have too many.
+	// joinsShed is the approximate number of join links that the whole cluster closes per tick, if every node has
+	// surplus links.
 	joinsShed = 4
 )
 
-// leastDegree is the degree in networks of up to 16 nodes.
+// minDegree is the target degree in clusters of up to 16 nodes.
 const minDegree = 4
 
-// degreeOf returns how many links a node wants in a network of n. With a ring and random chords,
-// that many keep all nodes within 4 hops, up to ten thousand nodes (measured).
+// degreeOf returns the target degree, the number of links that a node aims for, in a cluster of n nodes. In
+// simulations of up to 10,000 nodes, a ring plus random links at this degree keeps every node within four hops.
 func degreeOf(n int) int { return max(minDegree, int(math.Ceil(2*math.Pow(float64(n), 0.25)-1e-9))) }
 
-// Degree returns how many links a node has in a settled network of n.
+// Degree returns the number of links that a node aims for in a stable cluster of n nodes.
 func Degree(n int) int { return min(degreeOf(n), n-1) }
 
-// keptDegree returns how many links a node keeps that wants d. Chords make it up to two more. With
-// one more than d, small networks have the evenest load, and with three, large ones the shortest
-// paths.
+// maxKeptDegree returns the number of links above which a node with the target degree d closes some. The slack
+// exists because incoming random links can add up to two links. A slack of one gives the most even load in small
+// clusters, and a slack of three the shortest paths in large ones.
 func maxKeptDegree(d int) int { return d + min(3, d/3) }
 
-// needless returns the peers of which this node could do without one, if may is true of them and
-// they have been up for long. The links of the ring and of leaves stay.
+// evictable returns the peers whose links could be closed, considering only those for which may returns true. It
+// never returns ring links, links to leaf nodes, or links younger than shedAfter.
 func (o *Overlay) evictable(may func(*Peer) bool) (spare []*Peer) {
 	next, previous := o.neighbors()
 	for _, p := range o.peers {
@@ -50,13 +51,13 @@ func (o *Overlay) evictable(may func(*Peer) bool) (spare []*Peer) {
 	return spare
 }
 
-// tooMany returns candidates if a node has more links than it keeps: the caller closes the link of one. Many
-// nodes have joined through this one, or two parts of the network have met. tooMany waits until nothing has
-// changed for long.
+// tooMany returns candidates for eviction if the node has more links than maxKeptDegree allows, and the caller
+// closes one of them. A node has surplus links after many nodes have joined through it, or after a partition has
+// healed. tooMany returns nil until the membership has been stable for shedAfter.
 //
-// The links that nodes joined through carry the trees of all origins that have written little. Of
-// these, all nodes together end a few in a tick, so that each tree is mended before the next link
-// goes. In larger networks no node has most of them, and they stay.
+// The links through which nodes joined carry the broadcast trees of all origins that rarely write. The whole
+// cluster therefore closes only a few of them per tick, so that each tree is repaired before it loses another link.
+// In clusters of more than 16 nodes they are not closed at all, because there no single node has most of them.
 func (o *Overlay) tooMany() []*Peer {
 	d := degreeOf(o.Size())
 	if o.Degree() <= maxKeptDegree(d) || o.now-o.changedAt < shedAfter || o.lagging {
@@ -66,11 +67,13 @@ func (o *Overlay) tooMany() []*Peer {
 	return o.evictable(func(p *Peer) bool { return p.Reason != wire.Join || joins })
 }
 
-// Shed is called when one of the peers that Due has returned goes: the next one goes a tick later.
+// Shed must be called after closing the link to one of the peers that [Overlay.Due] returned. It delays the next
+// such eviction by one tick.
 func (o *Overlay) Shed() { o.changedAt = o.now - shedAfter + tick }
 
-// replaceableFor returns the peers of which one can go for another link. They have dialled this
-// node, for a chord, or so long ago that they have other links, as no leaf has.
+// replaceableFor returns the peers, other than but, whose links could be evicted to admit a new link. Only incoming
+// links qualify: random links, and join links or obsolete ring links that are old enough for the peer to have found
+// other links. A leaf node never qualifies, because it has no other link.
 func (o *Overlay) replaceableFor(but *Peer) (spare []*Peer) {
 	next, previous := o.neighbors()
 	for _, p := range slices.Backward(o.peers) {
@@ -85,8 +88,8 @@ func (o *Overlay) replaceableFor(but *Peer) (spare []*Peer) {
 	return spare
 }
 
-// TooManyDialed reports whether this node has dialled more links than MaxPeers, and returns those
-// peers of which one may go for that.
+// TooManyDialed reports whether this node has more than MaxPeers outgoing links. If so, it also returns the peers
+// whose links could be closed to get back under the limit.
 func (o *Overlay) TooManyDialed() (spare []*Peer, is bool) {
 	if _, out := o.counts(); out <= o.cfg.MaxPeers {
 		return nil, false
@@ -98,7 +101,8 @@ func (o *Overlay) evictableDialed() []*Peer {
 	return o.evictable(func(p *Peer) bool { return p.IsDialed })
 }
 
-// neighbours returns the live members next to this node in the ring, 0 if there are none.
+// neighbors returns the IDs of this node's successor and predecessor among the live members of the ring. Both are 0
+// if there is no other live member.
 func (o *Overlay) neighbors() (next, previous uint64) {
 	for m := range o.members.from(o.members.after(o.self)) {
 		if m.IsLost {
@@ -112,9 +116,9 @@ func (o *Overlay) neighbors() (next, previous uint64) {
 	return next, previous
 }
 
-// skipsOnlyUnreachable reports whether the link to p is one of the ring although members lie between its
-// ends. They were there when it was dialled, so the node that dialled it could not reach them, and would
-// dial it again.
+// skipsOnlyUnreachable reports whether the link to p serves as a ring link even though other members lie between
+// its ends on the ring. That is the case if those members were already known when the link was dialed, which
+// implies that the dialer could not reach them. Closing such a link is pointless, because it would be dialed again.
 func (o *Overlay) skipsOnlyUnreachable(p *Peer) bool {
 	if p.Reason != wire.Ring {
 		return false
@@ -136,12 +140,12 @@ func (o *Overlay) skipsOnlyUnreachable(p *Peer) bool {
 	return true
 }
 
-// farKept is how many far links a node keeps where it has found near ones, those of the ring
-// included.
+// farKept is the number of links to far peers, including ring links, that a node keeps when it could replace them
+// with links to near peers.
 const farKept = 2
 
-// farLinks returns how many links go far, and the farthest peer among them that this node can do
-// without, nil if there is none.
+// farLinks returns the number of links to far peers. It also returns the farthest of those peers whose link could
+// be closed, or nil if all of them are needed.
 func (o *Overlay) farLinks() (n int, farthest *Peer) {
 	for _, p := range o.peers {
 		if !p.Up || !o.IsFar(p) {
@@ -154,7 +158,8 @@ func (o *Overlay) farLinks() (n int, farthest *Peer) {
 	return n, farthest
 }
 
-// tooFar returns a far peer that a near one can take the place of, nil if there is none.
+// tooFar returns a far peer whose link should be replaced by a link to a near peer, or nil if there is no such
+// peer.
 func (o *Overlay) tooFar() *Peer {
 	if n, far := o.farLinks(); n > farKept {
 		return far
@@ -162,8 +167,8 @@ func (o *Overlay) tooFar() *Peer {
 	return nil
 }
 
-// ReplacedBy returns the far peer that a new link, dialled by this node, takes the place of; nil:
-// none.
+// ReplacedBy returns the far peer whose link should be closed now that this node has established a link to the near
+// peer p. It returns nil if no link should be closed.
 func (o *Overlay) ReplacedBy(p *Peer) *Peer {
 	if p.Reason != wire.Near || !p.Up {
 		return nil

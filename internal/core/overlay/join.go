@@ -2,7 +2,8 @@ package overlay
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// join dials a seed, or a member known from before, unless the node has joined or is about to.
+// join dials a random seed in order to join the cluster, or a known member if no seed is available. It does nothing
+// if the node has already joined or is waiting for a response to an earlier attempt.
 func (o *Overlay) join() {
 	if o.HasJoined() || o.isPending(wire.Join) && !o.waitsForSeed() {
 		return
@@ -11,9 +12,9 @@ func (o *Overlay) join() {
 	for _, a := range o.seeds {
 		if o.isLinked(a) {
 			if o.self == 0 && o.Degree() == 0 {
-				continue // only leaves are linked, and none of them may know a node with an ID
+				continue // only leaf nodes are linked, and they may all be isolated from the cluster
 			}
-			o.joined = true // that seed has joined through this node
+			o.joined = true // the seed has already joined through this node
 			return
 		}
 		if o.mayJoin(a) && !o.IsDialing(a) {
@@ -29,7 +30,7 @@ func (o *Overlay) join() {
 	}
 	if len(to) > 0 {
 		o.Dial(Dial{Addr: to[o.rng.IntN(len(to))], Reason: wire.Join})
-	} else if !o.isPending(wire.Join) { // otherwise, one of the others may answer yet
+	} else if !o.isPending(wire.Join) { // no address is left to try, so query the resolvers again
 		o.resolveAt = o.now + o.retry()
 		if o.Degree() > 0 {
 			o.resolveAt += tick
@@ -37,16 +38,16 @@ func (o *Overlay) join() {
 	}
 }
 
-// slowSeed is for how long a node that joins waits for the answer of one seed until it dials another
-// one, too. It does so at its next step, which comes within a ping period. A node that is late waits for
-// lateSeed.
+// seedTimeout is how long a joining node waits for a seed to respond before it dials another seed in parallel, in
+// nanoseconds. No timer is set for this, so the dial happens on the node's next step, which is at most one ping
+// interval away. A lagging node uses laggingSeedTimeout instead.
 const (
 	seedTimeout        = 250e6
 	laggingSeedTimeout = 2e9
 )
 
-// waitsForSeed reports whether the node has no link, and the last seed that it dialled to join has not
-// answered for a while.
+// waitsForSeed reports whether the node has not joined yet and its latest dial to a seed has timed out. The timeout
+// doubles with each additional pending dial.
 func (o *Overlay) waitsForSeed() bool {
 	last, wait := int64(0), int64(seedTimeout)
 	if o.lagging {
@@ -63,16 +64,17 @@ func (o *Overlay) waitsForSeed() bool {
 	return last != 0 && o.now-last >= wait && !o.HasJoined()
 }
 
-// IsLate reports whether a seed answers a dial after the node has joined through another one, which it
-// has dialled since.
+// IsLate reports whether the join dial d is no longer needed, because the seed was slow to respond and the node has
+// joined through another seed in the meantime.
 func (o *Overlay) IsLate(d *Dial) bool {
 	return d.Reason == wire.Join && o.now-d.At >= seedTimeout && o.HasJoined()
 }
 
-// HasJoined reports whether the node has joined through a peer, and has a link.
+// HasJoined reports whether the node has joined the cluster and still has a link to a node that is not a leaf.
 func (o *Overlay) HasJoined() bool { return o.joined && o.Degree() > 0 }
 
-// Joined notes that the node has joined through a peer, and returns the first such peer.
+// Joined records that this node has joined the cluster through p. It returns the ID of the contact node, which is
+// the first peer through which this node ever joined.
 func (o *Overlay) Joined(p *Peer) (sponsor uint64) {
 	p.Joined, o.joined = true, true
 	if o.contact == 0 {

@@ -2,17 +2,17 @@ package overlay
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// Start is called when the node may dial.
+// Start allows the node to begin dialing. If no seeds are known, it schedules an immediate query to the resolvers.
 func (o *Overlay) Start() {
 	if len(o.seeds) == 0 && o.resolveAt == 0 {
 		o.resolveAt = max(o.now, 1)
 	}
 }
 
-// Stop has the node dial nobody any more.
+// Stop prevents all further dials.
 func (o *Overlay) Stop() { o.stopped = true }
 
-// Next returns when Due has something to do.
+// Next returns the time at which Due should next be called, or [Never].
 func (o *Overlay) Next() int64 {
 	at := int64(Never)
 	if o.resolveAt != 0 && !o.resolving {
@@ -27,8 +27,9 @@ func (o *Overlay) Next() int64 {
 	return at
 }
 
-// Due does what is due, and reports whether the resolvers are to be asked. It returns the peers of
-// which one is to go, see [Overlay.Shed]; none has to if all are busy.
+// Due runs the overlay's expired timers. resolve is true if the caller should query the resolvers. If spare is not
+// empty, the node has surplus links, and the caller should close the link to one of those peers and call
+// [Overlay.Shed]. The caller may skip that if all of the links are busy.
 func (o *Overlay) Due() (resolve bool, spare []*Peer) {
 	if o.resolveAt != 0 && o.now >= o.resolveAt && !o.resolving {
 		o.resolveAt, o.resolving, resolve = 0, true, true
@@ -44,9 +45,9 @@ func (o *Overlay) Due() (resolve bool, spare []*Peer) {
 	return resolve, spare
 }
 
-// maintain dials the links that are missing: the successor in the ring first, then half of the
-// chords, since other nodes dial the rest. It returns the peers of which one may go, if there are
-// too many.
+// maintain is the overlay's periodic maintenance. It dials the ring successor, probes seeds and suspected members,
+// and dials random links up to the target degree. If the node has surplus links, it returns candidates for
+// eviction.
 func (o *Overlay) maintain() (spare []*Peer) {
 	latency, has := o.Latency(), o.Degree()
 	if has == 0 && o.joinAt == 0 {
@@ -54,7 +55,7 @@ func (o *Overlay) maintain() (spare []*Peer) {
 	}
 	if o.self == 0 || o.members.n == 0 {
 		if o.members.n == 0 && o.joined {
-			o.probeSeeds() // leaves may have linked to each other only
+			o.probeSeeds() // a group of leaf nodes may be linked only to each other
 		}
 		o.maintainIn(o.idleInterval())
 		return nil
@@ -73,16 +74,16 @@ func (o *Overlay) maintain() (spare []*Peer) {
 	return o.tooMany()
 }
 
-// idlePause returns after how long the overlay is looked over if nothing happens: about a tick, or a ping
-// period if that is longer.
+// idleInterval returns the time until the next periodic maintenance: one tick or one ping interval, whichever is
+// longer, plus jitter.
 func (o *Overlay) idleInterval() int64 { return max(tick, o.cfg.Ping) + o.rng.Int64N(tick/2) }
 
-// ringSearch is among how many members after the first one that can be dialled a linked one still counts
-// as the successor.
+// ringSearch limits how far dialSuccessor scans the ring for an existing link once it has found a member that it
+// could dial.
 const ringSearch = 8
 
-// dialSuccessor dials the first member after this node in the ring that can be reached, unless it
-// is linked.
+// dialSuccessor dials this node's ring successor, the next reachable member on the ring, unless the two are already
+// linked.
 func (o *Overlay) dialSuccessor() {
 	var better *member
 	passed := 0
@@ -112,7 +113,9 @@ func (o *Overlay) dialSuccessor() {
 	}
 }
 
-// dialChords dials half of the chords that a node lacks, given how many links it has.
+// dialChords dials random members to bring the node from its current number of links, has, toward the target
+// degree. It dials only half of the missing links at a time, because incoming links from other nodes are likely to
+// supply the rest.
 func (o *Overlay) dialChords(has int) {
 	want := min(degreeOf(o.Size()), o.Size()-1)
 	_, hopeful := o.countDials()
@@ -136,24 +139,31 @@ func (o *Overlay) dialChords(has int) {
 	}
 }
 
-// How many lost members all nodes together dial in a tick, and for how long.
+// Limits on redialing suspected members. The rates are dials per tick for the whole cluster, and the durations are
+// in nanoseconds.
 const (
 	minLostDials    = 12
 	maxLostDials    = 96
-	lostFullRateFor = 300e9  // for how long they are dialled that often
-	lostDialFor     = 3600e9 // for how long they are dialled at all, unless the resolvers name them
+	lostFullRateFor = 300e9  // after this long, a suspected member is dialed less and less often
+	lostDialFor     = 3600e9 // after this long, a suspected member is dialed only if it is a seed
 )
 
-// dialLost dials a lost member now and then: the network may have been in two parts, and may be one
-// again. All nodes together dial as many in a tick as there are, within bounds. Where many are
-// gone, they are likely to be together, and the first one found brings the others. After lostSoon,
-// nodes dial them less and less often. An address that the resolvers have dropped may be a
-// stranger's by now, and at that of a linked peer, only this peer would answer.
+// dialLost occasionally dials a suspected member, in case the member is alive on the other side of a partition that
+// has healed.
+//
+// The whole cluster makes about one such dial per tick for each suspected member, within minLostDials and
+// maxLostDials. An upper bound does little harm: many suspected members are probably in the same partition, so
+// reaching one of them reaches all.
+//
+// dialLost skips an address that the resolvers no longer return, because it may have been reassigned to an
+// unrelated host. It also skips an address that now belongs to a linked peer or a live member.
 func (o *Overlay) dialLost() {
 	if o.lost == 0 || o.rng.IntN(o.Size()) >= min(max(o.lost, minLostDials), maxLostDials) {
 		return
 	}
-	var taken map[wire.Addr]bool // by live members; made once, since any number of the lost may be replaced
+	// taken holds the addresses of live members. It is built at most once per call, because the loop may have to
+	// check any number of suspected members against it.
+	var taken map[wire.Addr]bool
 	for m := range o.members.from(o.rng.IntN(o.members.n)) {
 		age := o.now - m.lostChangedAt
 		if !m.IsLost || age > lostDialFor || o.Linked(m.Node) != nil || o.IsDialing(m.Addr) || !o.mayDial(m.Addr) || o.isDropped(m.Addr) || o.isLinked(m.Addr) {
@@ -177,13 +187,14 @@ func (o *Overlay) dialLost() {
 	}
 }
 
-// Admitted is called when a link has come up.
+// Admitted must be called when a link has been established.
 func (o *Overlay) Admitted() {
 	o.redirects = 0
 	o.maintainIn(o.quietPeriod())
 }
 
-// Lost is called when a link that was up has ended; isSpare says that one end could do without it.
+// Lost must be called when the established link to p has closed. isSpare is true if either end closed the link
+// deliberately, as surplus. Lost schedules a replacement, and makes the node rejoin if it is now isolated.
 func (o *Overlay) Lost(p *Peer, isSpare bool) {
 	if o.stopped {
 		return

@@ -2,23 +2,24 @@ package overlay
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// Member is a node that gossips its descriptor. SetMember treats a change of any field but IsSuspected
-// and IsLost as a new life of the node.
+// Member is a node whose descriptor is in the replica. [Overlay.SetMember] treats a change to any field other than
+// IsSuspected and IsLost as a restart of the node.
 type Member struct {
 	Node        uint64
 	Addr        wire.Addr
 	Incarnation uint64
-	IsSuspected bool // somebody has suspected it in this life
-	IsLost      bool // somebody suspects the descriptor that stands
+	IsSuspected bool // the member has been suspected at some time during this incarnation
+	IsLost      bool // the member is suspected now, and has not refuted the suspicion
 }
 
-// member is a Member in its place.
+// member is a Member together with the overlay's bookkeeping for it.
 type member struct {
 	Member
-	pos           uint64 // in the ring
-	since         int64  // time at which it became known
-	lostChangedAt int64  // time at which it became lost, or was found again, last; 0: it never was lost
-	shared        bool   // it belongs to a Base: see ring.edit
+	pos           uint64 // position on the ring
+	since         int64  // time at which this incarnation became known
+	lostChangedAt int64  // time at which IsLost last changed, or 0 if it never has
+	shared        bool   // whether the member belongs to a Base and must be copied by ring.edit
 }
 
+// position returns the position of a node on the ring.
 func position(node uint64) uint64 { return wire.Hash(node) }

@@ -1,47 +1,45 @@
-// Package overlay chooses the links of one node: whom it dials, whom it admits, and which links may
-// end.
+// Package overlay manages one node's part of the overlay network: it decides which members to dial, which incoming
+// links to admit, and which links to close.
 //
-// The links of all nodes form the overlay. A node joins through one peer. Once no new member has
-// come for a while, it links to its successor in a ring of all members, which keeps the network
-// connected, and to some members drawn at random, chords, which keep it shallow. Where the round trips
-// to some peers are much longer than to others, near peers take the place of most far ones.
+// A node joins the cluster through a single peer, its contact node. Once new members have stopped arriving, the
+// node adds two kinds of links. A link to its successor on a ring of all members keeps the cluster connected. Links
+// to random members, called chords in the code, keep paths short. If some peers have much higher round-trip times
+// than others, most links to far peers are replaced by links to near ones.
 //
-// Each file uses only overlay.go, and the files above it in this list:
+// An [Overlay] does no I/O and never closes a link. The core adds a [Peer] for each link, reports what happens to
+// the link, and carries out the dials and evictions that the Overlay proposes. Times are nanoseconds on the node's
+// monotonic clock, and [Never] is a time that is never reached.
 //
-//   - member.go: defines Member, with its address, incarnation and suspicions
-//   - ring.go: the members in the order of the ring
-//   - peers.go: tracks the linked peers and their latencies
-//   - ends.go: which links are too many (tooMany), or may end for another one
-//   - dials.go: dials under way, and what came of earlier ones
-//   - updates.go: notes members that come, change and go
-//   - callers.go: who takes part without a link
-//   - admission.go: whether there is room for one more link, and which one may end for it (HasRoom)
-//   - round_trips.go: measures round trips to members, to replace far links; knows nothing of zones
-//   - seeds.go: looks up and probes seeds, to find parts of the network that have not met
-//   - join.go: the first link
-//   - answers.go: what follows from the answer to a dial
-//   - maintain.go: what is due; dials the links that are missing, to the successor (dialSuccessor) and for
-//     chords (dialChords)
+// # Files
 //
-// The chords are the links that a node is free to choose. Today only round trips count for that: a [Member]
-// has no zone. A descriptor may name a zone in its Locality. Core.memberChanged (changes.go) decodes each
-// descriptor as it changes, that of the node itself too, and tells the overlay of the other nodes. Simulated
-// nodes with a base begin without it, by Base.addMembers and Core.resume. These places decide which links
-// there are:
+//   - member.go, ring.go, updates.go: the member list, in ring order
+//   - peers.go: the linked peers and their latencies
+//   - callers.go: request/response clients, which hold a connection slot without a link
+//   - join.go, seeds.go: joining the cluster, and probing seeds to find other partitions
+//   - dials.go, answers.go: pending dials, their outcomes, and backoff
+//   - admission.go: admitting, redirecting or refusing an incoming link
+//   - eviction.go: the target degree, and which links may be closed
+//   - maintain.go: periodic maintenance of the ring link and the random links
+//   - round_trips.go: finding near members to replace far peers
 //
-//   - whom to dial: dialChords draws members at random, or takes near ones from round_trips.go.
-//   - whom to admit: HasRoom, which may not know the descriptor of the peer yet. Alternates says where the
-//     others are sent.
-//   - which links may end: ends.go names candidates. Without any, a node that has no free place refuses even
-//     links of the ring.
-//   - which of these ends: Core.fewest, in the core's dial.go, takes the one that carries least. If a near
-//     link replaces a far one, tooFar chooses. Either end may end a link, so a link that one end prefers
-//     lasts only if the other one prefers it, too.
-//   - which links carry updates: the trees of the core, which also go by round trips: see who calls IsFar and
-//     IsApart.
+// # Changing how peers are chosen
 //
-// The owner of an Overlay adds a [Peer] for each link, and reports what happens to the link. An Overlay ends
-// no link itself. Times are nanoseconds on the node's monotonic clock, [Never] for one that does not come.
+// The ring is fixed by the member list, so only the random links can be chosen freely. Today round-trip time is the
+// only criterion. A descriptor may name a zone in its Locality, but a [Member] does not carry it. A new criterion
+// would have to be added in these places:
+//
+//   - Input. The core decodes every descriptor that changes and calls [Overlay.SetMember] for other nodes.
+//     Simulated nodes can bypass that and start from a [Base].
+//   - Dialing. dialChords picks members at random, or near ones through dialNear.
+//   - Admission. [Overlay.HasRoom] may run before the peer's descriptor has arrived. [Overlay.Alternates] chooses
+//     where other nodes are redirected.
+//   - Eviction candidates. eviction.go lists them. If there are no candidates, a node at capacity refuses even ring
+//     links.
+//   - The choice among candidates. The core closes the link that carries the fewest broadcast trees, and tooFar
+//     chooses the far link that a near one replaces. Either end can close a link, so a link lasts only if both ends
+//     want it.
+//   - Broadcast trees. The core also uses round-trip times to choose parents: see the callers of [Overlay.IsFar]
+//     and [Overlay.IsApart].
 package overlay
 
 import (
@@ -51,185 +49,197 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
+// Never is a time that is never reached.
 const Never = math.MaxInt64
 
-// tick is the pace at which the overlay is looked over when nothing happens.
+// tick is the base interval of periodic maintenance: one second, in nanoseconds.
 const tick = 1e9
 
-// Config is what an overlay has to know of its node. Times are in nanoseconds.
+// Config holds the node's settings that the overlay needs. Durations are in nanoseconds.
 type Config struct {
-	Addr     wire.Addr // where peers dial this node
-	MaxPeers int       // cap of links each way
-	Ping     int64     // period of pings on an idle link
-	Graft    int64     // stands in for the latency of a link, as long as none is known
-	Resolve  int64     // period at which a node without links asks its resolvers
-	Interval int64     // period of unary exchanges
+	Addr     wire.Addr // the address that this node advertises
+	MaxPeers int       // limit on incoming links, and separately on outgoing links
+	Ping     int64     // ping interval of an idle link
+	Graft    int64     // graft timeout; also the lowest one-way latency that the overlay assumes
+	Resolve  int64     // interval at which an isolated node queries its resolvers
+	Interval int64     // expected interval between the requests of a request/response client
 }
 
-// Overlay is what a node knows of its network. It has one owner at a time.
+// Overlay is one node's view of the overlay network. It is not safe for concurrent use.
 type Overlay struct {
 	cfg Config
-	rng *rand.Rand // the node's only one
+	rng *rand.Rand // shared with the rest of the core
 	now int64
 
-	// isLate says that the node has been late lately, so that its dials take long. See [Overlay.Dial].
+	// lagging is true if the node has recently missed deadlines, for example because the machine is overloaded. Its
+	// dials are then likely to be slow. See mayDialMore.
 	lagging bool
 
-	self      uint64 // ID of this node; 0: it has none yet
-	resolvers int    // how many it has
-	stopped   bool   // it leaves, and dials nobody any more
+	self      uint64 // this node's ID, or 0 if it has no ID yet
+	resolvers int    // number of configured resolvers
+	stopped   bool   // whether Stop has been called
 
-	peers      []*Peer // of all links, in the order in which they came up
+	peers      []*Peer // one per link, in the order in which the links were opened
 	callers    []*Caller
 	lastCaller uint64
-	changed    bool // a caller has come or gone since Changed
+	changed    bool // whether callers has changed since the last call to Changed
 
-	dials    []*Dial // under way
-	newDials []*Dial // those that the owner has not begun yet
+	dials    []*Dial // pending dials
+	newDials []*Dial // pending dials that NewDials has not returned yet
 	lastDial uint32
 	history  map[wire.Addr]*history
-	dialed   []wire.Addr // the keys of history, in order
+	dialed   []wire.Addr // the keys of history, oldest first
 
-	// Times at which to do something; 0: not.
+	// These are the deadlines for querying the resolvers, trying to join, and running maintenance. Zero means that
+	// the timer is not set.
 	resolveAt, joinAt, maintainAt int64
 
-	seeds     []wire.Addr // what the resolvers name, without this node's own address
-	lookUps   int         // answers of the resolvers since this node was last alone
+	seeds     []wire.Addr // the resolvers' latest result, without this node's own address
+	lookUps   int         // number of resolver results since the last LookUpSoon; drives the backoff
 	resolving bool
-	noSeeds   bool // the owner has been told
+	noSeeds   bool // whether Resolved has already reported that there are no seeds
 	joined    bool
-	redirects int    // rounds since the last link in which all peers sent this node elsewhere
-	contact   uint64 // through whom it joined; 0: nobody yet
+	redirects int    // number of join attempts since the last new link that ended in redirects
+	contact   uint64 // ID of the node through which this node first joined, or 0
 
 	members       ring
-	lost          int   // how many of the members are
-	firstNew      int64 // time at which the first member came since the overlay was last maintained
-	lastNew       int64 // time at which a member came last; 0: none has
-	firstMemberAt int64 // time at which the first member came
-	changedAt     int64 // time at which a member came or went last
-	bootstrapping bool  // the network is still assembling, as far as this node can tell
+	lost          int   // number of members that are currently suspected
+	firstNew      int64 // start of the current wait for new members to stop arriving
+	lastNew       int64 // time at which the latest new member arrived, or 0 if there was no member yet
+	firstMemberAt int64 // time at which the first member arrived
+	changedAt     int64 // time of the latest change in membership
+	bootstrapping bool  // whether the cluster appears to be still forming
 
-	roundTrip    int64 // of a dial, its Hello and the answer, on average
+	roundTrip    int64 // moving average of the time from starting a dial to the handshake response
 	scale        scale
-	probeAt      int64 // time before which no member is asked how far it is
-	failedProbes int   // such questions since one has led to a near link
+	probeAt      int64 // earliest time for the next latency probe
+	failedProbes int   // number of latency probes since one last led to a link to a near peer
 }
 
-// New returns the overlay of a node that knows nobody. It draws from rng, which the owner may
-// share.
+// New returns the overlay of a node that knows no members yet. self is the node's ID, or 0 if it has no ID.
+// resolvers is the number of configured resolvers. rng may be shared with the caller.
 func New(cfg Config, self uint64, resolvers int, rng *rand.Rand) *Overlay {
 	return &Overlay{cfg: cfg, self: self, resolvers: resolvers, rng: rng, history: map[wire.Addr]*history{}, bootstrapping: true}
 }
 
-// Dial is one under way: from [Overlay.Dial] to the answer to this node's Hello.
+// Dial is an outgoing connection attempt. It is pending from the call to [Overlay.Dial] until the peer responds to
+// the handshake or the attempt fails.
 type Dial struct {
 	ID          uint32
 	Addr        wire.Addr
-	Node        uint64 // expected there, 0 if unknown
-	Incarnation uint64 // likewise
+	Node        uint64 // ID of the node that is expected at Addr, or 0 if unknown
+	Incarnation uint64 // expected incarnation of that node, or 0 if unknown
 	Reason      wire.Reason
 	At          int64
-	IsSame      bool // the node that has answered holds the same infos
+	IsSame      bool // whether the node that responded had the same digest as this node
 
-	via []wire.Addr // peers that have redirected this node, one after another
+	via []wire.Addr // addresses that have redirected this join attempt so far
 }
 
+// history records the outcomes of earlier dials to one address.
 type history struct {
-	node    uint64 // that answered there last, 0: none has
-	latency int64  // one way, then; 0: unknown
+	node    uint64 // ID of the node that last responded, or 0 if no node has
+	latency int64  // one-way latency at that time, or 0 if unknown
 
-	fails      int // dials in a row without an answer
-	busy       int // dials in a row that found no room
-	shortLinks int // links in a row that did not last
+	fails      int // number of consecutive dials without a response
+	busy       int // number of consecutive dials that were refused as busy
+	shortLinks int // number of consecutive links that closed within one ping interval
 
-	// Times before which the address is not dialled.
-	backoffUntil int64 // at all
-	fullUntil    int64 // but to join: it had no room
-	noChordUntil int64 // for a chord: it had no room for one
+	// Backoff deadlines.
+	backoffUntil int64 // no dial of any kind before this time
+	fullUntil    int64 // no dial before this time, except to join
+	noChordUntil int64 // no dial for a random link before this time
 
-	// As a seed.
-	isSeed   bool  // the resolvers name it, or did
-	probedAt int64 // time of the last probe; 0: there was none
-	probes   int   // in a row that have found nobody new
+	// State of the address as a seed.
+	isSeed   bool  // whether the resolvers have ever returned the address
+	probedAt int64 // time of the last probe, or 0 if it has not been probed
+	probes   int   // number of consecutive probes that found no unknown node
 }
 
-// Peer is the node at the other end of a link. Its owner, the link, keeps it up to date.
+// Peer describes the node at the other end of a link. The core keeps the exported fields up to date.
 type Peer struct {
-	Up       bool // the link carries infos
-	IsDialed bool // this node has dialled the link
-	IsLeaf   bool // the peer has no other link, and dials none
-	Joined   bool // one end has joined through the other
+	Up       bool // the handshake has succeeded, and the link carries entries
+	IsDialed bool // this node dialed the link
+	IsLeaf   bool // the peer is a leaf node: a client that has only this link
+	Joined   bool // one of the two nodes joined the cluster through this link
 	Reason   wire.Reason
-	Node     uint64 // 0: it has no ID
-	Instance uint64 // of its process
+	Node     uint64 // the peer's node ID, or 0 if it has no ID
+	Instance uint64 // random number that identifies the peer's process
 	Addr     wire.Addr
-	To       wire.Addr // address that was dialled
-	UpAt     int64     // time at which the link came up
-	NodeAt   int64     // the same, or time at which a leaf got its ID
+	To       wire.Addr // the address that this node dialed, which may differ from the advertised Addr
+	UpAt     int64     // time at which the link was established
+	NodeAt   int64     // like UpAt, but reset when a leaf node acquires an ID
 	Distance
 
-	redirectCount int // how often it was named as an alternate
+	redirectCount int // number of times that the peer was the first target of a redirect
 }
 
-// Distance is how far a peer is, by round trips over the link.
+// Distance holds the latency measurements of one link. Durations are in nanoseconds.
 type Distance struct {
-	Latency int64 // one way: half of the shortest round trip; 0: unknown
+	Latency int64 // one-way latency: half of the shortest round trip, or 0 if unknown
 	Longest int64 // half of the longest round trip of a ping
-	Trips   int   // round trips of pings
-	SaysFar bool  // the peer has said that this node is far
+	Trips   int   // number of ping round trips that have been measured
+	SaysFar bool  // whether the peer has reported that it considers this node far
 }
 
-// scale is how far the peers of a node are, all together.
+// scale summarizes the latencies of all links, to decide whether the cluster spans several zones.
 type scale struct {
-	minLatency     int64 // the shortest latency of a link; 0: none is known
-	near           int64 // the shortest one that pings bear out; 0: there is none
-	maybeMultiZone bool  // some peers may be far, by the shortest latencies of links
-	multiZone      bool  // some peers are far, and some are not
-	peerMeasures   bool  // some peer measures, or has measured
+	minLatency     int64 // lowest latency of any link, or 0 if no link has been measured
+	near           int64 // lowest Peer.Longest of the fully measured links, or 0; the baseline for IsFar
+	maybeMultiZone bool  // latencies differ widely, though pings may not have confirmed that yet
+	multiZone      bool  // pings have confirmed that some peers are far and others are near
+	peerMeasures   bool  // some peer has sent a ping to measure its latency to this node
 }
 
-// Caller is somebody who takes part by unary exchanges instead of a link. It holds a place among
-// the peers that have dialled this node, until it has not called for a while.
+// Caller is a request/response client, which exchanges entries with this node without holding a link. It occupies a
+// connection slot for incoming links until it has been idle for silentIntervals.
 type Caller struct {
-	ID          uint64 // from 1 on; another life of the same node is another caller
+	ID          uint64 // assigned from 1 upward; a client that restarts gets a new ID
 	Node        uint64
 	Incarnation uint64
 	Addr        wire.Addr
-	seen        int64 // time of its last request
+	seen        int64 // time of the client's latest request
 }
 
-// SetTime says what time it is, and whether the node has been late lately. It is to be called before
-// everything else that happens at that time.
+// SetTime sets the current time, and whether the node has recently missed deadlines. It must be called at the start
+// of each step, before any other method.
 func (o *Overlay) SetTime(now int64, isLate bool) { o.now, o.lagging = now, isLate }
 
-// Size returns how many nodes are live, as far as is known, this one included.
+// Size returns the number of members that are not suspected, including this node.
 func (o *Overlay) Size() int { return o.members.n - o.lost + 1 }
 
-// Latency returns the one-way latency that the overlay reckons with.
+// Latency returns the estimated one-way latency of a link, in nanoseconds. It is half of the average handshake
+// round trip, but at least Config.Graft.
 func (o *Overlay) Latency() int64 { return max(o.cfg.Graft, o.roundTrip/2) }
 
-// quiet is for how long no member may have come before ring and chords are dialled. Until then the
-// network is the tree of links that nodes joined through, and a tree carries no copy twice.
+// quietPeriod returns how long the node waits after the latest new member before it dials ring links and random
+// links. Until then, the overlay consists only of the links through which nodes joined. Those form a tree, so the
+// initial burst of entries is delivered without duplicates.
 func (o *Overlay) quietPeriod() int64 {
 	return min(max(3*o.cfg.Graft, o.roundTrip*3/2), 100*o.cfg.Graft)
 }
 
+// maintainIn schedules maintenance to run no later than d nanoseconds from now.
 func (o *Overlay) maintainIn(d int64) {
 	if at := max(o.now+d, 1); o.maintainAt == 0 || at < o.maintainAt {
 		o.maintainAt = at
 	}
 }
 
-// settledAfter is for how many latencies no member may have come in a settled network.
+// settledAfter is how long no new member must have arrived for the cluster to count as stable, as a multiple of the
+// link latency.
 const settledAfter = 50
 
-// IsSettled reports whether the last new member came long ago.
+// IsSettled reports whether the cluster is stable, meaning that no new member has arrived for settledAfter link
+// latencies.
 func (o *Overlay) IsSettled() bool {
 	return o.lastNew != 0 && o.now-o.lastNew >= settledAfter*o.Latency()
 }
 
-// IsYoung reports whether the network is still assembling, as far as this node can tell.
+// IsYoung reports whether the cluster appears to be bootstrapping: members have been arriving in quick succession
+// ever since the first one.
 func (o *Overlay) IsYoung() bool { return o.bootstrapping }
 
-// Sponsor returns the node through which this one joined, 0 if there is none.
+// Sponsor returns the ID of the contact node through which this node joined, or 0 if it has not joined through a
+// peer.
 func (o *Overlay) Sponsor() uint64 { return o.contact }

@@ -6,7 +6,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// DialAddr returns where the peer can be dialled, as far as is known.
+// DialAddr returns the address that the peer advertises or, if it advertises no address, the address that this node
+// dialed.
 func (p *Peer) DialAddr() wire.Addr {
 	if p.Addr.Address == "" {
 		return p.To
@@ -14,21 +15,21 @@ func (p *Peer) DialAddr() wire.Addr {
 	return p.Addr
 }
 
-// IsSame reports whether two links lead to one node or process.
+// IsSame reports whether p and q have the same node ID or belong to the same process.
 func (p *Peer) IsSame(q *Peer) bool {
 	return p.Node != 0 && p.Node == q.Node || p.Instance == q.Instance
 }
 
-// Add adds the peer of a new link.
+// Add registers the peer of a newly opened link.
 func (o *Overlay) Add(p *Peer) { o.peers = append(o.peers, p) }
 
-// Drop drops the peer of a link that is gone.
+// Drop unregisters the peer of a closed link.
 func (o *Overlay) Drop(p *Peer) {
 	i := slices.Index(o.peers, p)
 	o.peers = slices.Delete(o.peers, i, i+1)
 }
 
-// Degree returns how many links are up, without those of leaves.
+// Degree returns the number of established links, not counting links to leaf nodes.
 func (o *Overlay) Degree() (n int) {
 	for _, p := range o.peers {
 		if p.Up && !p.IsLeaf {
@@ -38,7 +39,7 @@ func (o *Overlay) Degree() (n int) {
 	return n
 }
 
-// leaves returns how many links of leaves are up.
+// leaves returns the number of established links to leaf nodes.
 func (o *Overlay) leaves() (n int) {
 	for _, p := range o.peers {
 		if p.Up && p.IsLeaf {
@@ -48,8 +49,7 @@ func (o *Overlay) leaves() (n int) {
 	return n
 }
 
-// counts returns how many of the links that are up were dialled by peers, and how many by this
-// node.
+// counts returns the number of established incoming and outgoing links.
 func (o *Overlay) counts() (in, out int) {
 	for _, p := range o.peers {
 		switch {
@@ -63,7 +63,7 @@ func (o *Overlay) counts() (in, out int) {
 	return in, out
 }
 
-// Linked returns the peer of a link to a node that is up, nil if there is none.
+// Linked returns the peer with the given node ID, or nil if there is no established link to that node.
 func (o *Overlay) Linked(node uint64) *Peer {
 	for _, p := range o.peers {
 		if p.Up && p.Node == node {
@@ -73,8 +73,8 @@ func (o *Overlay) Linked(node uint64) *Peer {
 	return nil
 }
 
-// isLinked reports whether an address is that of a linked peer: the peer says so, or has answered
-// there.
+// isLinked reports whether addr belongs to a linked peer, either because the peer advertises it or because the peer
+// has responded to a dial of it.
 func (o *Overlay) isLinked(addr wire.Addr) bool {
 	h := o.history[addr]
 	return slices.ContainsFunc(o.peers, func(p *Peer) bool {
@@ -82,50 +82,52 @@ func (o *Overlay) isLinked(addr wire.Addr) bool {
 	})
 }
 
-// A peer is far if its latency is farTimes that of another one, and farMore longer.
+// A peer is far if its latency is at least farFactor times the latency of the nearest peer, and also exceeds it by
+// at least farMargin nanoseconds.
 const (
 	farFactor = 4
 	farMargin = 5e6
 )
 
-// sureTrips is how many round trips of pings it takes to know how far a peer is: one that was held
-// up makes nobody near, and nobody far.
+// minTrips is the number of ping round trips that must be measured before a peer is classified as near or far. It
+// keeps a single delayed ping from causing a misclassification.
 const minTrips = 3
 
-// isMuchFarther reports whether a latency is that of a far peer, if near is that of another one.
+// isMuchFarther reports whether a peer with the given latency is far, compared with a peer whose latency is near.
 func isMuchFarther(latency, near int64) bool {
 	return near > 0 && latency >= farFactor*near && latency >= near+farMargin
 }
 
-// IsFar reports whether a peer is known to be far, while others are not.
+// IsFar reports whether pings have confirmed that p is much farther away than the nearest peer.
 func (o *Overlay) IsFar(p *Peer) bool {
 	return p.Trips >= minTrips && isMuchFarther(p.Latency, o.scale.near)
 }
 
-// IsSure reports whether the distance of a peer is known for certain.
+// IsSure reports whether enough pings have been measured to classify p as near or far.
 func (p *Peer) IsSure() bool { return p.Trips >= minTrips }
 
-// IsApart reports whether some peers are far, and some are not. Then distances matter.
+// IsApart reports whether the cluster appears to span several zones, because some peers are far and others are
+// near. Only then does latency affect the choice of links and parents.
 func (o *Overlay) IsApart() bool { return o.scale.multiZone }
 
-// MayBeApart reports whether some peers may be far, or have reason to measure.
+// MayBeApart reports whether this node should measure its links with pings, because their latencies differ widely
+// or because a peer has started to measure.
 func (o *Overlay) MayBeApart() bool { return o.scale.maybeMultiZone || o.scale.peerMeasures }
 
-// IsMeasured reports whether some peer measures how far this node is, or has.
+// IsMeasured reports whether any peer has ever sent a ping to measure its latency to this node.
 func (o *Overlay) IsMeasured() bool { return o.scale.peerMeasures }
 
-// SetMeasured notes that a peer measures distances.
+// SetMeasured records that a peer has sent a ping to measure its latency to this node.
 func (o *Overlay) SetMeasured() { o.scale.peerMeasures = true }
 
-// Measured notes a round trip over the link of a peer.
+// Measured records a round-trip time to p, in nanoseconds.
 func (p *Peer) Measured(trip int64) {
 	if latency := max(trip/2, 1); p.Latency == 0 || latency < p.Latency {
 		p.Latency = latency
 	}
 }
 
-// Rescale finds out anew whether some peers are far. It is to be called when a link comes, goes or
-// is measured.
+// Rescale recomputes which peers are far. It must be called whenever a link is established, closed or measured.
 func (o *Overlay) Rescale() {
 	s := &o.scale
 	s.minLatency, s.near = 0, 0

@@ -7,14 +7,14 @@ import (
 	"sort"
 )
 
-// Base is the members that overlays can begin with. Nobody changes it, and any number of overlays
-// share it.
+// Base is an immutable member list from which simulated overlays can start. Any number of overlays may share one
+// Base. It is not used in production.
 type Base struct {
 	members ring
 	lost    int
 }
 
-// NewBase returns a base of members. Those that are lost have been suspected.
+// NewBase returns a Base with the given members. It sets IsSuspected of each member to the value of IsLost.
 func NewBase(members []Member) *Base {
 	b := &Base{}
 	for _, m := range members {
@@ -30,7 +30,7 @@ func NewBase(members []Member) *Base {
 	return b
 }
 
-// Nodes lists the members in the order of the ring.
+// Nodes returns the IDs of the members, in ring order.
 func (b *Base) Nodes() []uint64 {
 	nodes := make([]uint64, 0, b.members.n)
 	for m := range b.members.all() {
@@ -39,27 +39,27 @@ func (b *Base) Nodes() []uint64 {
 	return nodes
 }
 
-// ring is the members sorted by their places in the ring, in parts: overlays that begin with the
-// same base share the parts they have not changed.
+// ring holds the members, sorted by their position on the ring. It is split into arcs so that simulated overlays
+// that start from the same Base can share the arcs that they have not modified.
 type ring struct {
 	parts []*arc
 	n     int
 }
 
-// arc is a part of a ring, never empty. A shared one is nobody's to change, and neither are its
-// members.
+// arc is a non-empty run of consecutive members of a ring. If shared is true, neither the arc nor its members may
+// be modified.
 type arc struct {
 	members []*member
 	shared  bool
 }
 
-// longestArc is how many members a part has before it is made two.
+// maxArc is the number of members at which an arc is split in two.
 const maxArc = 128
 
-// share returns the same ring, all of it shared, for a core of its own. The parts of r must be
-// shared already.
+// share returns a copy-on-write copy of r. All arcs of r must already be marked as shared.
 func (r *ring) share() ring { return ring{parts: slices.Clone(r.parts), n: r.n} }
 
+// at returns the i-th member in ring order, or nil if i is too large.
 func (r *ring) at(i int) *member {
 	for _, p := range r.parts {
 		if i < len(p.members) {
@@ -70,10 +70,10 @@ func (r *ring) at(i int) *member {
 	return nil
 }
 
-// from iterates over all members, beginning with the i-th.
+// from iterates once around the ring, starting at the i-th member.
 func (r *ring) from(i int) iter.Seq[*member] {
 	return func(yield func(*member) bool) {
-		k, before := 0, 0 // the part that the i-th is in, and members before that
+		k, before := 0, 0 // index of the arc that holds member i, and number of members in earlier arcs
 		for k < len(r.parts) && i >= before+len(r.parts[k].members) {
 			before += len(r.parts[k].members)
 			k++
@@ -97,7 +97,8 @@ func (r *ring) from(i int) iter.Seq[*member] {
 
 func (r *ring) all() iter.Seq[*member] { return r.from(0) }
 
-// find returns where a node is or belongs: the part, and the place in it.
+// find returns the index of the arc that holds the given node, and the node's index within that arc. If ok is
+// false, they say where the node would be inserted.
 func (r *ring) find(pos, node uint64) (part, i int, ok bool) {
 	reaches := func(m *member) bool { return cmp.Or(cmp.Compare(m.pos, pos), cmp.Compare(m.Node, node)) >= 0 }
 	part = sort.Search(len(r.parts), func(k int) bool {
@@ -116,7 +117,7 @@ func (r *ring) find(pos, node uint64) (part, i int, ok bool) {
 	return part, i, ms[i].Node == node
 }
 
-// after returns the index of the first member at or after the place of a node.
+// after returns the index of the first member at or after the ring position of the given node.
 func (r *ring) after(node uint64) int {
 	part, i, _ := r.find(position(node), node)
 	for _, p := range r.parts[:part] {
@@ -125,7 +126,8 @@ func (r *ring) after(node uint64) int {
 	return i
 }
 
-// member returns a node's, nil if it is none. It is not to be changed; see edit.
+// member returns the member with the given ID, or nil if there is no such member. Call edit before modifying the
+// result.
 func (r *ring) member(node uint64) *member {
 	if part, i, ok := r.find(position(node), node); ok {
 		return r.parts[part].members[i]
@@ -133,7 +135,7 @@ func (r *ring) member(node uint64) *member {
 	return nil
 }
 
-// own makes a part this ring's to change.
+// own returns the arc with the index part for modification, copying it first if it is shared.
 func (r *ring) own(part int) *arc {
 	p := r.parts[part]
 	if p.shared {
@@ -143,7 +145,8 @@ func (r *ring) own(part int) *arc {
 	return p
 }
 
-// edit returns a member that may be changed, in the place of m.
+// edit returns m for modification. If m is shared with a Base, edit replaces it with a private copy and returns the
+// copy.
 func (r *ring) edit(m *member) *member {
 	if !m.shared {
 		return m
@@ -155,7 +158,7 @@ func (r *ring) edit(m *member) *member {
 	return &own
 }
 
-// insert puts m, which is not there, in its place.
+// insert adds m, which must not be in the ring yet.
 func (r *ring) insert(m *member) {
 	r.n++
 	if len(r.parts) == 0 {
@@ -171,7 +174,7 @@ func (r *ring) insert(m *member) {
 	}
 }
 
-// remove takes m, which is there, out.
+// remove removes m, which must be in the ring.
 func (r *ring) remove(m *member) {
 	r.n--
 	part, i, _ := r.find(m.pos, m.Node)

@@ -6,10 +6,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A node whose links go farther than they need replaces them. It asks members at random how far
-// they are, by round trip, and links to near ones in the place of far ones.
+// In a cluster that spans several zones, a node replaces most of its links to far peers with links to near ones. It
+// finds near members by probing members at random and measuring the round-trip time.
 
-// probeDistance asks a member how far it is, if there are far links to replace.
+// probeDistance probes a random member to measure its latency, if this node has links to far peers that should be
+// replaced. Probes become less frequent the longer they fail to find a near member.
 func (o *Overlay) probeDistance() {
 	isFarToSome := func() bool { return slices.ContainsFunc(o.peers, func(p *Peer) bool { return p.Up && p.SaysFar }) }
 	if o.scale.multiZone && o.tooFar() == nil || !o.scale.multiZone && !isFarToSome() {
@@ -27,10 +28,11 @@ func (o *Overlay) probeDistance() {
 			return
 		}
 	}
-	o.dialNear(1) // all are known
+	o.dialNear(1) // no unmeasured member was found
 }
 
-// distanceProbed dials a member that was asked how far it is, if it is near.
+// distanceProbed handles the response to a latency probe. If the member turned out to be near, it dials a link to
+// it.
 func (o *Overlay) distanceProbed(d *Dial, node uint64) {
 	latency, s := o.historyOf(d.Addr).latency, &o.scale
 	isNear := s.multiZone && !isMuchFarther(latency, s.near) || !s.multiZone && isMuchFarther(s.minLatency, latency)
@@ -39,8 +41,7 @@ func (o *Overlay) distanceProbed(d *Dial, node uint64) {
 	}
 }
 
-// dialNear dials up to so many members that are known to be near, and returns how many it has
-// found.
+// dialNear dials up to n members that are known to be near, and returns the number of dials that it started.
 func (o *Overlay) dialNear(n int) int {
 	if !o.scale.multiZone || len(o.dialed) == 0 {
 		return 0

@@ -6,74 +6,82 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A node asks its resolvers for as long as it runs, and probes seeds where no live member is known
-// to be. A probe asks which node answers there. It takes no place, and is refused in any case. A
-// node that is no live member here, and holds other infos, belongs to another part of the network. A
-// link to it makes the two parts one. An address may lead to another node with each dial, as behind a
-// load balancer, so no answer settles a seed for good.
+// Two groups of nodes that have never met, or that were partitioned for hours, have no record of each other. Only
+// the resolvers can bring them together. So a node keeps querying its resolvers for as long as it runs, and probes
+// every seed that is not the address of a live member.
+//
+// A probe is a handshake that only asks which node is at an address. It is always refused, so it takes no
+// connection slot. If the node that responds is not a live member and has a different digest, it belongs to another
+// partition, and a link to it merges the two. Behind a load balancer, each dial of an address may reach a different
+// node, so probing never stops completely.
+//
+// The durations below are in nanoseconds.
 
 const (
-	// longestLookUp is the longest pause between two questions to the resolvers, before chance adds
-	// up to a quarter.
+	// maxLookupInterval is the longest interval between two queries to the resolvers, before a jitter of 25% either
+	// way.
 	maxLookupInterval = 60e9
 
-	// probesAtOnce is how many seeds a node probes in one tick, at most.
+	// maxProbesPerTick is the maximum number of seeds that a node probes in one round of maintenance.
 	maxProbesPerTick = 3
 
-	// missingPause and leastMissing say how often a node probes a seed where nobody answers: in the
-	// end each after missingPause times the number of such seeds, but of leastMissing at least. So
-	// a node sends about ten probes a minute, however many seeds are dead.
+	// deadSeedInterval and minDeadSeeds limit the probing of seeds that do not respond. With n such seeds, the
+	// interval for each backs off to deadSeedInterval * max(n, minDeadSeeds). A node therefore sends at most about
+	// ten probes per minute, however many seeds are dead.
 	deadSeedInterval = 6e9
 	minDeadSeeds     = 12
 
-	// aliasPause and longestAlias say how often seeds are probed that lead to live members by
-	// another address than they advertise: all nodes together send one probe in aliasPause, but
-	// each node one in longestAlias.
+	// aliasInterval and maxAliasInterval limit the probing of aliases. An alias is a seed that leads to a live
+	// member but is not the address that the member advertises, such as a load balancer. The whole cluster sends
+	// about one such probe per aliasInterval, but each node sends at least one per maxAliasInterval.
 	aliasInterval    = 90e9
 	maxAliasInterval = 600e9
 
-	// settledProbes is the number of probes of a seed that a live member advertises: probeSeeds
-	// looks at it again after a minute, or once that has changed.
+	// settledProbes is the probe count that is recorded for a seed that a live member advertises. It puts the seed
+	// at maximum backoff, so probeSeeds rechecks it only after about a minute, or when that member changes.
 	settledProbes = 20
 )
 
-// HasSeeds reports whether the resolvers name anybody but this node.
+// HasSeeds reports whether the resolvers have returned any address other than this node's own.
 func (o *Overlay) HasSeeds() bool { return len(o.seeds) > 0 }
 
-// LeadsOnlyHere reports whether there are seeds, and this node itself has answered at each.
+// LeadsOnlyHere reports whether there is at least one seed, and dialing each seed has led back to this node.
 func (o *Overlay) LeadsOnlyHere() bool {
 	isHere := func(a wire.Addr) bool { h := o.history[a]; return o.self != 0 && h != nil && h.node == o.self }
 	return len(o.seeds) > 0 && !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !isHere(a) })
 }
 
-// HasTriedSeeds reports whether each seed is the address of a live member or a linked peer, or has
-// not answered the last dial. Where another address leads to a member, as that of a load balancer, the
-// next dial may lead elsewhere: so that one counts as not tried.
+// HasTriedSeeds reports whether there is no seed left that could lead to an unknown node: each seed is advertised
+// by a live member or a linked peer, or failed to respond to the last dial. A seed such as a load balancer never
+// counts as tried, because the next dial may reach a different node.
 func (o *Overlay) HasTriedSeeds() bool {
 	advertised := o.advertised()
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isUnreachable(a, 1) })
 }
 
-// AreSeedsMute reports whether no seed has answered its last two dials.
+// AreSeedsMute reports whether every seed has failed to respond to its last two dials.
 func (o *Overlay) AreSeedsMute() bool {
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !o.isUnreachable(a, 2) })
 }
 
-// isMute reports whether an address has not answered its last dials, at least so many.
+// isUnreachable reports whether at least the given number of consecutive dials to addr have failed, and no dial to
+// it is pending.
 func (o *Overlay) isUnreachable(addr wire.Addr, dials int) bool {
 	return !o.IsDialing(addr) && o.historyOf(addr).fails >= dials
 }
 
-// HasResolvers reports whether the node has resolvers.
+// HasResolvers reports whether any resolvers are configured.
 func (o *Overlay) HasResolvers() bool { return o.resolvers > 0 }
 
-// SetResolvers says how many resolvers there are now, which are asked at once.
+// SetResolvers records that the node now has n resolvers. It discards the known seeds and schedules an immediate
+// query.
 func (o *Overlay) SetResolvers(n int) {
 	o.resolvers, o.seeds, o.resolveAt = n, nil, max(o.now, 1)
 }
 
-// Resolved notes the answer of the resolvers, and asks them again later. It reports whether the
-// owner is to be told, for the first time since there were some, that there are no seeds.
+// Resolved records the addresses that the resolvers have returned, and schedules the next query with exponential
+// backoff. noSeeds is true if this result contains no seeds and the previous one did, or there was no previous one,
+// so that the caller reports the condition only once.
 func (o *Overlay) Resolved(addrs []wire.Addr) (noSeeds bool) {
 	o.resolving = false
 	was := make(map[wire.Addr]bool, len(o.seeds))
@@ -96,7 +104,7 @@ func (o *Overlay) Resolved(addrs []wire.Addr) (noSeeds bool) {
 	if o.resolvers > 0 {
 		if pause := doubled(o.cfg.Resolve, o.lookUps, maxLookupInterval); pause > o.cfg.Resolve {
 			o.resolveAt = o.now + pause*3/4 + o.rng.Int64N(pause/2+1)
-		} else { // nobody wants them asked more often
+		} else { // never query more often than Config.Resolve
 			o.resolveAt = o.now + o.cfg.Resolve + o.rng.Int64N(o.cfg.Resolve/4+1)
 		}
 	}
@@ -109,8 +117,7 @@ func (o *Overlay) Resolved(addrs []wire.Addr) (noSeeds bool) {
 	return o.noSeeds && !wasTold
 }
 
-// LookUpSoon has the resolvers asked within a second, and again after pauses that grow from the
-// shortest.
+// LookUpSoon schedules a query to the resolvers within one second, and resets the backoff between queries.
 func (o *Overlay) LookUpSoon() {
 	o.lookUps = 0
 	if at := o.now + tick/2 + o.rng.Int64N(tick/2); o.resolvers > 0 && (o.resolveAt == 0 || at < o.resolveAt) {
@@ -118,20 +125,21 @@ func (o *Overlay) LookUpSoon() {
 	}
 }
 
-// retry returns the pause before a node without a link asks its resolvers again.
+// retry returns the delay before an isolated node queries its resolvers again: Config.Resolve, with jitter.
 func (o *Overlay) retry() int64 {
 	d := o.cfg.Resolve
 	return d*3/4 + o.rng.Int64N(d/2+1)
 }
 
-// isDropped reports whether the resolvers have named an address, and name others now. If they name
-// nobody, they may have failed, or wait for nodes to be ready.
+// isDropped reports whether the resolvers used to return addr and now return only other addresses. An empty result
+// does not count, because the resolvers may have failed or may be waiting for nodes to become ready.
 func (o *Overlay) isDropped(addr wire.Addr) bool {
 	h := o.history[addr]
 	return h != nil && h.isSeed && len(o.seeds) > 0 && !slices.Contains(o.seeds, addr)
 }
 
-// advertised returns which of the seeds are addresses that live members or linked peers advertise.
+// advertised returns a map that says, for each seed, whether a live member or a linked peer advertises that
+// address.
 func (o *Overlay) advertised() map[wire.Addr]bool {
 	seeds := make(map[wire.Addr]bool, len(o.seeds))
 	for _, a := range o.seeds {
@@ -155,8 +163,8 @@ func (o *Overlay) advertised() map[wire.Addr]bool {
 	return seeds
 }
 
-// probeSeeds probes some of the seeds that no live member advertises and whose last probe was long
-// enough ago.
+// probeSeeds probes up to maxProbesPerTick of the seeds that no live member advertises and whose backoff has
+// elapsed.
 func (o *Overlay) probeSeeds() {
 	isDue := func(h *history, pause int64) bool {
 		return h.probedAt == 0 || o.now-h.probedAt >= doubled(o.cfg.Resolve, h.probes, pause)
@@ -193,8 +201,7 @@ func (o *Overlay) probeSeeds() {
 	probe(aliases, min(aliasInterval*int64(o.Size()), maxAliasInterval)*int64(len(aliases)))
 }
 
-// leadsToMember reports whether the last dial of an address led to this node, a linked peer or a
-// live member.
+// leadsToMember reports whether the last dial of addr reached this node, a linked peer or a live member.
 func (o *Overlay) leadsToMember(addr wire.Addr) bool {
 	h := o.history[addr]
 	if h == nil || h.node == 0 {
@@ -204,9 +211,12 @@ func (o *Overlay) leadsToMember(addr wire.Addr) bool {
 	return h.node == o.self || m != nil && !m.IsLost || o.Linked(h.node) != nil
 }
 
-// seedAnswered dials the node that has answered the probe of a seed, unless it is linked or a live
-// member, or holds the same infos, as leaves of this network do. It dials the address that the node
-// advertises, since the seed may lead elsewhere next time, or the seed if nobody answers at that address.
+// seedAnswered handles the response of p to the probe of a seed. If p belongs to another partition, it dials p to
+// merge the two. p is in this partition if it is linked, is a live member, or has the same digest, as a leaf node
+// of this cluster does.
+//
+// The dial goes to the address that p advertises, because the seed may lead to a different node next time. It goes
+// to the seed only if the advertised address is unusable.
 func (o *Overlay) seedAnswered(d *Dial, p *Peer) {
 	if m := o.members.member(p.Node); p.Node != 0 && p.Node == o.self || m != nil && !m.IsLost || d.IsSame ||
 		slices.ContainsFunc(o.peers, func(x *Peer) bool { return x.Up && x.IsSame(p) }) {
@@ -215,7 +225,7 @@ func (o *Overlay) seedAnswered(d *Dial, p *Peer) {
 	o.historyOf(d.Addr).probes = 0
 	why := wire.Heal
 	if o.self == 0 {
-		why = wire.Join // a leaf may do nothing else
+		why = wire.Join // a leaf node may only dial to join
 	}
 	if h := o.history[p.Addr]; !o.mayJoin(p.Addr) || h != nil && h.fails > 0 {
 		o.Dial(Dial{Addr: d.Addr, Reason: why})

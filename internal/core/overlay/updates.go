@@ -1,6 +1,6 @@
 package overlay
 
-// Member returns a member, and whether there is one with that ID.
+// Member returns the member with the given node ID. ok is false if there is no such member.
 func (o *Overlay) Member(node uint64) (m Member, ok bool) {
 	if m := o.members.member(node); m != nil {
 		return m.Member, true
@@ -8,7 +8,7 @@ func (o *Overlay) Member(node uint64) (m Member, ok bool) {
 	return m, false
 }
 
-// Below returns how many live members have a lower ID.
+// Below returns the number of live members whose ID is lower than node.
 func (o *Overlay) Below(node uint64) int {
 	n := 0
 	for m := range o.members.all() {
@@ -19,14 +19,14 @@ func (o *Overlay) Below(node uint64) int {
 	return n
 }
 
-// SetSelf gives the node its ID.
+// SetSelf sets this node's ID.
 func (o *Overlay) SetSelf(node uint64) {
 	o.self = node
-	o.Remove(node) // an earlier life of its own
+	o.Remove(node) // an earlier incarnation of this node may be listed as a member
 	o.maintainAt = max(o.now, 1)
 }
 
-// SetMember notes what the descriptor of another node says, and whether somebody suspects it.
+// SetMember adds or updates the member x, which must not be this node.
 func (o *Overlay) SetMember(x Member) {
 	if m := o.members.member(x.Node); m != nil {
 		o.setLost(m, x.IsLost)
@@ -37,21 +37,21 @@ func (o *Overlay) SetMember(x Member) {
 			x.IsSuspected = x.IsLost
 			m.Member, m.since = x, o.now
 			if h := o.history[x.Addr]; h != nil {
-				*h = history{isSeed: h.isSeed} // a new life deserves a new try
+				*h = history{isSeed: h.isSeed} // the member has restarted, so reset the backoff
 			}
 			o.maintainIn(o.quietPeriod())
 		}
 		return
 	}
 	m := &member{Member: x, pos: position(x.Node), since: o.now}
-	m.IsSuspected, m.IsLost = x.IsLost, false // setLost counts it
+	m.IsSuspected, m.IsLost = x.IsLost, false // setLost below sets IsLost and updates the count
 	o.members.insert(m)
 	o.setLost(m, x.IsLost)
 	o.newMember()
 }
 
-// SetSuspected notes that a suspicion of a member has come or gone, and whether somebody suspects
-// the descriptor that stands.
+// SetSuspected records that a suspicion of the given member was published or removed. isSuspicion is true if it was
+// published. isLost is true if the member's current descriptor is suspected now.
 func (o *Overlay) SetSuspected(node uint64, isSuspicion, isLost bool) {
 	m := o.members.member(node)
 	if !m.IsSuspected && isSuspicion {
@@ -61,7 +61,7 @@ func (o *Overlay) SetSuspected(node uint64, isSuspicion, isLost bool) {
 	o.setLost(m, isLost)
 }
 
-// Remove forgets a member, if there is one with that ID.
+// Remove removes the member with the given node ID, if there is one.
 func (o *Overlay) Remove(node uint64) {
 	m := o.members.member(node)
 	if m == nil {
@@ -76,8 +76,8 @@ func (o *Overlay) Remove(node uint64) {
 	o.maintainIn(0)
 }
 
-// setLost notes whether somebody suspects the descriptor of m. Nobody links to a lost member before
-// it has answered.
+// setLost sets whether m is currently suspected. A suspected member is not chosen for ring links or random links
+// until it has refuted the suspicion.
 func (o *Overlay) setLost(m *member, isLost bool) {
 	if m.IsLost == isLost {
 		return
@@ -94,10 +94,10 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 	o.maintainIn(o.quietPeriod())
 }
 
-// newMember notes when a member came last, by which a node knows whether its network is still
-// assembling.
+// newMember records the arrival of a new member. The bootstrapping phase is over once a member arrives after a
+// pause, or long after the first member.
 func (o *Overlay) newMember() {
-	now, latency := max(o.now, 1), o.Latency() // 0 in lastNew says that nobody has come
+	now, latency := max(o.now, 1), o.Latency() // a zero lastNew means that no member has arrived
 	if o.lastNew == 0 {
 		o.firstNew, o.firstMemberAt = now, now
 	}
@@ -108,8 +108,8 @@ func (o *Overlay) newMember() {
 	o.maintainIn(o.quietPeriod())
 }
 
-// recheckSeeds has the seeds probed soon that have led to a member, or that it advertised: another
-// node may answer there now.
+// recheckSeeds resets the probe backoff of the seeds that m advertised or that led to m, because a different node
+// may be at those addresses now.
 func (o *Overlay) recheckSeeds(m *member) {
 	for _, a := range o.seeds {
 		if h := o.historyOf(a); a == m.Addr || h.node == m.Node {
@@ -118,21 +118,21 @@ func (o *Overlay) recheckSeeds(m *member) {
 	}
 }
 
-// Begin has a new overlay begin with the members of a base, as if they had just come. It reports
-// whether there are any.
+// Begin initializes a new overlay with the members of b, as if they had all just arrived. It returns false if b is
+// empty. Only simulations use it.
 func (o *Overlay) Begin(b *Base) bool {
 	if b.members.n == 0 {
 		return false
 	}
 	o.members, o.lost = b.members.share(), b.lost
 	if o.self != 0 {
-		o.Remove(o.self) // an earlier life of its own, or the one that goes on
+		o.Remove(o.self) // the Base may list this node as a member
 	}
-	now := max(o.now, 1) // 0 says that nobody has come
+	now := max(o.now, 1) // a zero lastNew means that no member has arrived
 	o.firstNew, o.firstMemberAt, o.lastNew = now, now, now
 	o.maintainIn(o.quietPeriod())
 	return true
 }
 
-// Resume has the node go on in a network that it has joined before.
+// Resume marks the node as having already joined an established cluster. Only simulations use it.
 func (o *Overlay) Resume() { o.bootstrapping, o.joined = false, true }

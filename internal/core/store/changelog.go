@@ -5,7 +5,8 @@ import (
 	"sort"
 )
 
-// IsLast reports whether the entry still counts: no newer one is about the same key or origin.
+// IsLast reports whether e is the newest log entry for its key or origin. It returns false if the key has been
+// removed from the store.
 func (e *Entry) IsLast() bool {
 	if e.Key != nil {
 		return !e.Key.isRemoved() && e.Key.logged == e.Seq
@@ -13,14 +14,17 @@ func (e *Entry) IsLast() bool {
 	return e.Origin.logged == e.Seq
 }
 
-// After returns the entries behind seq. Not all of them may still count.
+// After returns the log entries whose position is greater than seq. The result may include obsolete entries, which
+// the caller should skip: see [Entry.IsLast].
 func (l *Changelog) After(seq uint64) []Entry {
 	return l.entries[sort.Search(len(l.entries), func(i int) bool { return l.entries[i].Seq > seq }):]
 }
 
-// StartLog begins the changelog with all that is there. Its numbers begin behind first, so that no
-// life of a node repeats one if that is its incarnation. Nothing may be left that only the base
-// has.
+// StartLog turns the changelog on and fills it with the current contents of the store. Positions start at first+1.
+// The core passes its incarnation as first, so that a restarted node does not reuse positions that clients may
+// still remember.
+//
+// If the store has a Base, all origins must have been copied from it beforehand.
 func (s *Store) StartLog(first uint64) {
 	s.Log.On, s.Log.Last = true, first
 	for _, k := range slices.SortedFunc(s.keys.all(), (*Key).Compare) {
@@ -33,7 +37,7 @@ func (s *Store) StartLog(first uint64) {
 	}
 }
 
-// key notes another record or writer of k.
+// key logs that k has a new record or a new writer. via is the ID of the client that supplied the record, or 0.
 func (l *Changelog) key(k *Key, via uint64) {
 	if l.On {
 		l.drop(k)
@@ -41,14 +45,14 @@ func (l *Changelog) key(k *Key, via uint64) {
 	}
 }
 
-// drop notes that the entry of k no longer counts.
+// drop counts the latest log entry of k as obsolete.
 func (l *Changelog) drop(k *Key) {
 	if k.logged != 0 {
 		l.stale++
 	}
 }
 
-// origin notes that Covered of o has moved.
+// origin logs that the high-water mark of o has advanced.
 func (l *Changelog) origin(o *Origin) {
 	if !l.On {
 		return
@@ -59,6 +63,7 @@ func (l *Changelog) origin(o *Origin) {
 	o.logged = l.add(Entry{Origin: o})
 }
 
+// add appends e and returns its position. It first compacts the log if most entries are obsolete.
 func (l *Changelog) add(e Entry) uint64 {
 	if l.stale > len(l.entries)/2 && l.stale > 16 {
 		l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return !e.IsLast() })

@@ -5,41 +5,47 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Conflicts are resolved by last writer wins, with one exception. A value that is restored from a backup
-// keeps its old stamp, so that it cannot overwrite a newer value, yet it must take effect over an old
-// deletion whose tombstone is still retained. Such a value carries a horizon: deletions made at or before
-// that time do not apply to it. The rule depends only on the two records, so every node decides alike.
+// Conflicts are resolved by last writer wins, with one exception. A value that is restored from a backup keeps its
+// old timestamp, so that it cannot overwrite a newer value. But it must still take effect if the key was deleted
+// long ago and the tombstone has not been garbage-collected yet. Such a value therefore carries a horizon, a wall
+// time: deletions made at or before the horizon do not apply to the value. The rule depends only on the two
+// records, so every node reaches the same result.
 
-// Wins reports whether a replaces b, another record of the same key.
+// Wins reports whether record a should replace record b. Both must have the same key.
 func Wins(a, b *Record) bool {
 	return a.overrides(b) || !b.overrides(a) && Compare(a, b) > 0
 }
 
-// overrides reports whether d is a deletion that does not apply to r despite its stamp.
+// overrides reports whether r beats the tombstone or expired record d even though r's timestamp is not newer,
+// because d ended at or before r's horizon.
 func (r *Record) overrides(d *Record) bool {
 	return r.Horizon != 0 && r.State != wire.Tombstone && d.State != wire.Live &&
 		CompareStamp(r.Stamp, d.Stamp) <= 0 && d.EndedAt() <= r.Horizon
 }
 
-// inherit returns winner, or a copy that also protects what loser protected. A key stores only one record,
-// so without this the outcome would depend on the order in which three records meet.
+// inherit merges the loser of a conflict into the winner. It returns winner itself if nothing changes, and
+// otherwise a copy with the later Horizon or the longer Keep of loser.
+//
+// Only one record is stored per key, so the loser is about to be discarded. Without this merge, a third record that
+// loser would have defeated could later defeat winner, and replicas that received the three records in different
+// orders would diverge.
 func (s *Store) inherit(winner, loser *Record) *Record {
 	horizon, keep, born := winner.Horizon, winner.Keep, winner.Born
 	switch {
 	case winner.State != wire.Tombstone:
-		// The deletions that loser had overridden must not remove its successor.
+		// Keep the loser's horizon, so that an old deletion that loser had overridden cannot remove winner.
 		if loser.State != wire.Tombstone && loser.Horizon >= winner.Stamp.Wall {
 			horizon = max(horizon, loser.Horizon)
 		}
-		// When winner expires, it must keep out older values for as long as loser would have. With KeepAll,
-		// Key.ShutOutUntil sees to that.
+		// After winner expires, it must go on rejecting older values for as long as loser would have. In legacy
+		// mode, Key.ShutOutUntil does that instead.
 		if winner.TTL != 0 && !s.keepsAll && !s.outlasts(winner, keep) {
 			if need := s.protectionNeeded(loser, born); s.outlasts(winner, need) && s.Retains(winner.Key()) {
 				keep = need
 			}
 		}
 	case loser.State == wire.Tombstone && loser.Horizon > winner.EndedAt():
-		horizon, born = loser.Horizon, max(born, loser.Born) // the more recent deletion counts
+		horizon, born = loser.Horizon, max(born, loser.Born) // keep the time of the more recent deletion
 	}
 	if horizon == winner.Horizon && keep == winner.Keep {
 		return winner
@@ -51,7 +57,8 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 	return &rec
 }
 
-// neededFor returns for how long after from the values that r replaced, or r itself, may turn up.
+// protectionNeeded returns how long the key of r must keep rejecting older writes, in nanoseconds counted from the
+// monotonic time from. Until then, r or a value that r replaced may still arrive from another node.
 func (s *Store) protectionNeeded(r *Record, from int64) int64 {
 	until := max(r.Expires(), rejectOlderUntil(r))
 	if r.State == wire.Tombstone {
@@ -63,17 +70,21 @@ func (s *Store) protectionNeeded(r *Record, from int64) int64 {
 	return until - from
 }
 
-// outlasts reports whether keep is longer than r and its expired record would last.
+// outlasts reports whether the duration keep is longer than r would normally stay in the store, which is its TTL
+// plus tombstoneTTL. It returns false if r has no TTL.
 func (s *Store) outlasts(r *Record, keep int64) bool {
 	return r.TTL != 0 && keep > After(r.TTL, s.tombstoneTTL)
 }
 
-// isRedundant reports whether a disk that has old, which may be nil, has no need for rec.
+// isRedundant reports whether rec is equivalent to old for the purpose of persistence, so that a node that has
+// written old to disk does not need to write rec. old may be nil.
 func (s *Store) isRedundant(old, rec *Record) bool {
 	if old == nil || old.Stamp != rec.Stamp || old.State != rec.State || old.Horizon != rec.Horizon {
 		return false
 	}
-	if rec.State != wire.Live { // a tombstone does not age on disk while the node is down, but peers know its age
+	// A tombstone does not age while its node is down, so a copy from a peer may be much older than the copy on
+	// disk. In that case the corrected age is worth persisting.
+	if rec.State != wire.Live {
 		return old.Born-rec.Born < s.tombstoneTTL/24 && (old.Grave == Lapsed) == (rec.Grave == Lapsed)
 	}
 	return old.TTL == rec.TTL && old.Value() == rec.Value() && s.outlasts(old, old.Keep) == s.outlasts(rec, rec.Keep)

@@ -5,19 +5,22 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Two nodes hold the same if their digests are equal. The digest hashes the marks of the origins that count,
-// which say how far each of them is covered, and each record above the mark of its origin. Such a record is
-// uncovered: it stands for its key, but the range it belongs to was not claimed, since that came in
-// part, or since another origin's range brought the record.
+// The digest is a hash of a replica's contents, which two peers compare to find out cheaply whether they are in
+// sync. It is updated incrementally, as the XOR of two kinds of terms:
+//
+//   - One term per active origin (see [Store.Counts]), which hashes its high-water mark.
+//   - One term per out-of-order record, that is, per record above its origin's high-water mark. Such a record is
+//     the current value of its key, but no high-water mark accounts for it. This happens when only a part of a
+//     range has arrived, or when the record was sent with the range of another origin.
 
-// Digest hashes all that the node holds, as of the last Tidy.
+// Digest returns a hash of the store's contents as of the last Tidy. Replicas with equal digests are in sync.
 func (s *Store) Digest() uint64 { return wire.Hash(s.hash, uint64(s.marks)) }
 
-// Marks returns how many origins count, see [Store.Counts].
+// Marks returns the number of origins whose high-water marks are part of the digest. See [Store.Counts].
 func (s *Store) Marks() int { return s.marks }
 
-// Tidy does, once for all that an input has brought, what would cost more for each record: it sorts
-// late writes and brings the digest up to date.
+// Tidy completes the work that Put and Claim defer: it sorts writes that arrived out of order and brings the digest
+// up to date. Calling it once per batch is cheaper than doing that work for every record.
 func (s *Store) Tidy() {
 	for _, o := range s.unsorted {
 		o.sort()
@@ -25,7 +28,9 @@ func (s *Store) Tidy() {
 	s.unsorted = s.unsorted[:0]
 	for _, o := range s.advanced {
 		o.isAdvanced = false
-		for { // only records that Covered has passed: a peer may move it by one, frame after frame, below a million others
+		// Visit only the records that the high-water mark has reached. Rescanning all out-of-order records would
+		// take quadratic time if a peer advanced the mark one step per frame below a million of them.
+		for {
 			_, k, ok := o.recheck.Pop(int64(o.Covered))
 			if !ok {
 				break
@@ -44,12 +49,12 @@ func (s *Store) Tidy() {
 	s.recount()
 }
 
-// hashKey brings a key's part of the digest up to date.
+// hashKey updates the term that k contributes to the digest, and the set of out-of-order records of its origin.
 func (s *Store) hashKey(k *Key) {
 	was, old := k.digest, k.outOfOrderIn
 	k.digest, k.outOfOrderIn = 0, nil
 	if !k.isRemoved() && k.Record.isDigested() {
-		// An origin that only the base has covers all that stands there.
+		// o is nil if the origin is only in the Base. Such an origin has no out-of-order records.
 		o := s.Origin(k.Record.Node, k.Record.Incarnation)
 		if o != nil && k.Record.Seq > o.Covered {
 			k.digest, k.outOfOrderIn = outOfOrderHash(k.Record), o
@@ -74,12 +79,14 @@ func (s *Store) hashKey(k *Key) {
 	s.hash ^= was ^ k.digest
 }
 
-// isDigested reports whether r is part of the digest while it is uncovered.
+// isDigested reports whether r contributes to the digest while it is out of order. Expired records and aged
+// tombstones never do.
 func (r *Record) isDigested() bool { return r.State != wire.Expired && r.Grave != Aged }
 
+// outOfOrderHash returns the term that an out-of-order record contributes to the digest.
 func outOfOrderHash(rec *Record) uint64 { return wire.Hash(rec.Node, rec.Incarnation, rec.Seq, 1) }
 
-// recheckLater has Tidy look at k again once Covered has come to its record.
+// recheckLater makes Tidy rehash k once the high-water mark of o reaches the sequence number of k's record.
 func (o *Origin) recheckLater(k *Key) {
 	if len(o.recheck) > 2*len(o.outOfOrder)+64 {
 		o.recheck.Keep(func(x due.Item[*Key]) bool {
@@ -89,10 +96,10 @@ func (o *Origin) recheckLater(k *Key) {
 	o.recheck.Push(int64(k.Record.Seq), k)
 }
 
-// HasUncovered reports whether there are records of o that the node does not cover.
+// HasUncovered reports whether the store holds records of o that are above its high-water mark.
 func (o *Origin) HasUncovered() bool { return len(o.outOfOrder) > 0 }
 
-// recount brings the marks in the digest up to date.
+// recount updates the digest terms of the origins that recountLater has queued.
 func (s *Store) recount() {
 	for _, x := range s.recounts {
 		x.t.isStale = false
@@ -110,11 +117,12 @@ func (s *Store) recount() {
 	s.recounts = s.recounts[:0]
 }
 
-// KeepsAll returns what KeepAll was told last.
+// KeepsAll reports whether the store is in legacy mode. See [Store.KeepAll].
 func (s *Store) KeepsAll() bool { return s.keepsAll }
 
-// KeepAll says whether there are members of releases that never forget an origin. As long as there are,
-// every origin counts, and none is dropped.
+// KeepAll turns legacy mode on or off. The mode must be on while any member of the cluster runs release 1 or 2,
+// which never garbage-collect an origin. In legacy mode the store does the same and includes every origin in the
+// digest, so that its digest can match theirs.
 func (s *Store) KeepAll(on bool) {
 	if s.keepsAll == on {
 		return

@@ -4,7 +4,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// FirstExpiry returns when Expire has something to do.
+// FirstExpiry returns the monotonic time at which Expire should next be called, or [due.Never].
 func (s *Store) FirstExpiry() int64 {
 	at := s.expiry.First()
 	if x, ok := s.nextInBase(); ok {
@@ -13,9 +13,11 @@ func (s *Store) FirstExpiry() int64 {
 	return at
 }
 
-// Expire looks at the first key whose time has come; ok is false if there is none. It takes the value of
-// an info that has expired, and returns the change and the record that was live. Else the change is
-// Unchanged: Expire has forgotten an expired record that keeps nothing out any more, or there is time left.
+// Expire processes the key with the earliest deadline. ok is false if no deadline is at or before now.
+//
+// If the key's entry has expired, Expire replaces it with an expired record, and returns an Expired change and the
+// record that was live. Otherwise the change is Unchanged: Expire has aged or garbage-collected a record that was
+// already dead, or the key turned out not to be due yet.
 func (s *Store) Expire(now int64) (ch Change, old *Record, ok bool) {
 	at, k, ok := s.popExpiry(now)
 	if !ok {
@@ -33,8 +35,9 @@ func (s *Store) Expire(now int64) (ch Change, old *Record, ok bool) {
 	return ch, old, true
 }
 
-// ExpireKey does the same for a key that is about to be read or changed. Where many keys end at one
-// time, Expire may not have come to it yet. It returns the key, nil if it is forgotten.
+// ExpireKey is like [Store.Expire] for one key, which the caller is about to read or modify. It is needed because
+// Expire may lag behind when many keys are due at the same time. left is k, or nil if k is nil or has just been
+// garbage-collected.
 func (s *Store) ExpireKey(now int64, k *Key) (left *Key, ch Change, old *Record) {
 	if k == nil || k.endsAt() > now {
 		return k, Change{Kind: Unchanged}, nil
@@ -45,7 +48,8 @@ func (s *Store) ExpireKey(now int64, k *Key) (left *Key, ch Change, old *Record)
 	return k, ch, old
 }
 
-// end expires or forgets a key whose time has come.
+// expireOrCollect handles a key whose deadline, at, has passed. A live entry becomes an expired record, and a dead
+// record is aged or garbage-collected.
 func (s *Store) expireOrCollect(now, at int64, k *Key) (Change, *Record) {
 	if k.Record.State != wire.Live {
 		s.collect(now, at, k)

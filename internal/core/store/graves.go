@@ -7,16 +7,18 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A record that is not live keeps older infos of its key out until it is garbage-collected. An expired
-// record stays for tombstoneTTL, and a deletion for the retention period. The two have separate budgets, so
-// short-lived keys never evict a deletion.
+// A dead record, which is a tombstone or an expired record, stays in the store so that an older write of its key
+// cannot bring the key back. An expired record is garbage-collected after tombstoneTTL, and a tombstone after the
+// much longer retention period (see [Retention]). The two kinds have separate budgets, so that a stream of
+// short-lived keys cannot evict tombstones.
 //
-// Released nodes collect deletions after tombstoneTTL. At that age a deletion therefore leaves the digest,
-// which stays equal to theirs. While there are members of the first two releases (see [Store.KeepAll]), the
-// store follows their rule instead: a key stays for as long as an info that it has replaced may be alive.
+// Earlier releases garbage-collect tombstones after tombstoneTTL. At that age a tombstone is therefore left out of
+// the digest, so that digests still match in a mixed cluster. In legacy mode (see [Store.KeepAll]), the store
+// follows the rule of releases 1 and 2 instead: a dead record stays for as long as any entry that it replaced could
+// still be live on another node.
 
-// graveOf returns the class of a new record. An expired info that had replaced a longer-lived one has deleted
-// that info, and counts as a deletion.
+// classOf returns the garbage-collection class of a record that is about to be stored. An expired record that
+// replaced an entry with a longer TTL has in effect deleted that entry, so it is retained like a tombstone.
 func (s *Store) classOf(r *Record) Grave {
 	switch {
 	case r.State == wire.Live:
@@ -27,7 +29,8 @@ func (s *Store) classOf(r *Record) Grave {
 	return Lapsed
 }
 
-// bury schedules the next look at a key that is not live, and enforces the budget.
+// scheduleGC schedules the dead record of k to be aged or garbage-collected at the monotonic time at. If dead
+// records now exceed the budget, it evicts the oldest.
 func (s *Store) scheduleGC(k *Key, at int64) {
 	k.collectAt = max(at, 1)
 	s.schedule(k)
@@ -48,14 +51,17 @@ func (s *Store) scheduleGC(k *Key, at int64) {
 	}
 }
 
+// over reports whether n exceeds limit. A limit of zero means no limit.
 func over(n, limit int) bool { return limit > 0 && n > limit }
 
-// isIn reports whether an item in the list of a class is current.
+// isCurrent reports whether x, an item of Store.dead[class], is still valid. An item becomes stale when its key is
+// rewritten, rescheduled or removed.
 func isCurrent(class Grave, x due.Item[*Key]) bool {
 	return x.Value.collectAt == x.At && x.Value.Record.Grave == class
 }
 
-// collect ages or forgets a key that is not live, and whose time came at the time at.
+// collect handles the dead record of k when its deadline, at, has passed. A recent tombstone becomes an aged one,
+// and any other record is garbage-collected, unless legacy mode still needs it.
 func (s *Store) collect(now, at int64, k *Key) {
 	old := k.Record
 	until := old.RememberedUntil(now, Retention(s.tombstoneTTL))
@@ -75,11 +81,11 @@ func (s *Store) collect(now, at int64, k *Key) {
 		s.release(k)
 	}
 	for q := &s.dead[old.Grave]; len(*q) > 0 && !isCurrent(old.Grave, (*q)[0]); {
-		q.Pop(due.Never) // or it would keep the forgotten key in memory
+		q.Pop(due.Never) // a stale item would keep its removed key in memory
 	}
 }
 
-// release forgets a key that is not live.
+// release garbage-collects the dead record of k. If the record was a deletion, it advances Collected.
 func (s *Store) release(k *Key) {
 	if r := k.Record; r.Grave != Lapsed && s.Retains(r.Key()) {
 		s.Collected = max(s.Collected, min(r.Stamp.Wall, r.EndedAt()))
@@ -87,9 +93,11 @@ func (s *Store) release(k *Key) {
 	s.remove(k)
 }
 
-// evict forgets the oldest key of a class, and reports whether there was one. With spareLast, it leaves each
-// origin one record, and so its part in the digest. Otherwise a peer with a larger budget would resend all
-// records of that origin without end.
+// evict garbage-collects the oldest record of a class ahead of its time, and reports whether it found one. It
+// evicts nothing in legacy mode.
+//
+// If spareLast is true, evict skips a record that is the last of its origin. Evicting that record would remove the
+// origin from the digest, and a peer with a larger budget would then resend the origin's records forever.
 func (s *Store) evict(class Grave, spareLast bool) bool {
 	for !s.keepsAll {
 		at, k, ok := s.dead[class].Pop(due.Never)
@@ -113,14 +121,14 @@ func (s *Store) evict(class Grave, spareLast bool) bool {
 	return false
 }
 
-// isLast reports whether rec is the only record that makes its origin count.
+// isOnlyRecord reports whether rec is the only record that keeps its origin in the digest.
 func (s *Store) isOnlyRecord(rec *Record) bool {
 	o := s.Origin(rec.Node, rec.Incarnation)
 	return o != nil && o.records == 1
 }
 
-// Evict forgets up to n keys early, to free their origins, and reports whether there were any. It evicts
-// deletions only if there is no expired record.
+// Evict garbage-collects up to n dead records ahead of their time, so that their origins can be dropped. It reports
+// whether it evicted any. It evicts tombstones only if there are no expired records left.
 func (s *Store) Evict(n int) bool {
 	for _, x := range s.spared {
 		s.dead[Lapsed].Push(x.At, x.Value)
@@ -138,10 +146,11 @@ func (s *Store) Evict(n int) bool {
 	return false
 }
 
-// Deletions returns the number of recent and aged deletions.
+// Deletions returns the number of records that are retained as deletions, both recent and aged.
 func (s *Store) Deletions() int { return s.classCount[Recent] + s.classCount[Aged] }
 
-// Graves iterates over the records that are not live, except those from a base. It may yield a record twice.
+// Graves iterates over the tombstones and expired records, except those that came from a Base. It may yield a
+// record twice.
 func (s *Store) Graves() iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
 		for _, q := range append(s.dead[:], s.spared) {
@@ -154,7 +163,8 @@ func (s *Store) Graves() iter.Seq[*Record] {
 	}
 }
 
-// place makes rec, which is not shared yet, the record of k, and schedules its end.
+// setRecord makes rec the current record of k and schedules its expiry or garbage collection. It modifies rec, so
+// rec must not have been shared yet.
 func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 	if rec.State == wire.Live && rec.Expires() <= now {
 		rec.Body = rec.Body.Expired()
@@ -173,21 +183,22 @@ func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 	}
 }
 
-// schedule has Expire look at a key in time. A key that is written again keeps its item: Expire
-// finds that there is time left, and schedules the key anew.
+// schedule ensures that Expire visits k no later than its deadline. If k is already scheduled for an earlier time,
+// schedule leaves that item in the heap, and Expire reschedules k when the item comes up. This saves a heap
+// operation each time that an entry is refreshed.
 func (s *Store) schedule(k *Key) {
 	at := k.endsAt()
 	if at == due.Never || k.dueAt != 0 && k.dueAt <= at {
 		return
 	}
-	if len(s.expiry) > 2*s.keys.len()+64 { // most items are of keys that were to end earlier after all
+	if len(s.expiry) > 2*s.keys.len()+64 { // most items are stale, so compact the heap
 		s.expiry.Keep(func(x due.Item[*Key]) bool { return !x.Value.isRemoved() && x.Value.dueAt == x.At })
 	}
 	k.dueAt = at
 	s.expiry.Push(at, k)
 }
 
-// forget drops a key.
+// remove deletes k from the store.
 func (s *Store) remove(k *Key) {
 	k.collectAt = -1
 	s.replaced(k.Record, nil)
@@ -196,7 +207,7 @@ func (s *Store) remove(k *Key) {
 	for index := range k.Writers() {
 		if o := s.Copied(index); o != nil {
 			o.stale++
-			o.compact() // an origin that has ended writes nothing more
+			o.compact() // a stopped origin has no further writes that would trigger this
 		}
 	}
 	s.keys.remove(k)

@@ -10,16 +10,18 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Name returns the key itself, as its record has it.
+// Name returns the key as a string.
 func (k *Key) Name() string { return k.Record.Key() }
 
 // Compare orders keys by name.
 func (k *Key) Compare(x *Key) int { return strings.Compare(k.Name(), x.Name()) }
 
-// isForgotten reports whether the store does not have the key any more.
+// isRemoved reports whether k has been removed from the store. Heaps and write lists may still point to a removed
+// key.
 func (k *Key) isRemoved() bool { return k.collectAt < 0 }
 
-// endsAt returns when the record expires, or when what is left of it is forgotten.
+// endsAt returns the key's next deadline: the time at which its live entry expires, or at which its dead record is
+// aged or garbage-collected.
 func (k *Key) endsAt() int64 {
 	if k.Record.State == wire.Live {
 		return k.Record.Expires()
@@ -27,10 +29,11 @@ func (k *Key) endsAt() int64 {
 	return k.collectAt
 }
 
-// manyWriters is up to how many writers of a key are searched one by one.
+// manyWriters is the largest number of writers of a key that are searched linearly. Beyond it, they are indexed by
+// a map.
 const manyWriters = 16
 
-// clone returns a copy of w, which may be nil.
+// clone returns a deep copy of w, or nil if w is nil.
 func (w *writers) clone() *writers {
 	if w == nil {
 		return nil
@@ -38,7 +41,7 @@ func (w *writers) clone() *writers {
 	return &writers{list: slices.Clone(w.list), positions: maps.Clone(w.positions)}
 }
 
-// find returns the writer whose origin has that Index, nil if there is none.
+// find returns the writer whose Origin.Index is origin, or nil if it is not in the list.
 func (w *writers) find(origin int32) *writer {
 	if w.positions != nil {
 		if i, ok := w.positions[origin]; ok {
@@ -54,7 +57,7 @@ func (w *writers) find(origin int32) *writer {
 	return nil
 }
 
-// add appends a writer. The caller has checked that its origin is not in the list.
+// add appends x, whose origin must not be in the list yet.
 func (w *writers) add(x writer) {
 	w.list = append(w.list, x)
 	switch n := len(w.list); {
@@ -68,7 +71,7 @@ func (w *writers) add(x writer) {
 	}
 }
 
-// remove removes the writer whose origin has that Index, if there is one.
+// remove removes the writer whose Origin.Index is origin, if it is in the list.
 func (w *writers) remove(origin int32) {
 	i := slices.IndexFunc(w.list, func(x writer) bool { return x.origin == origin })
 	if i < 0 {
@@ -85,7 +88,8 @@ func (w *writers) remove(origin int32) {
 	}
 }
 
-// ShutsOutOlderFor returns for how much longer the key keeps out older infos, [due.Never] for ever.
+// ShutsOutOlderFor returns how many nanoseconds after now the key must still reject older writes. [due.Never] means
+// forever.
 func (k *Key) ShutsOutOlderFor(now int64) int64 {
 	if k.ShutOutUntil == due.Never {
 		return due.Never
@@ -93,11 +97,12 @@ func (k *Key) ShutsOutOlderFor(now int64) int64 {
 	return max(0, k.ShutOutUntil-now)
 }
 
-// Uncovered returns the origin of the record if the node does not cover the record, else nil.
+// Uncovered returns the origin of the key's record if the record is above that origin's high-water mark. Otherwise
+// it returns nil.
 func (k *Key) Uncovered() *Origin { return k.outOfOrderIn }
 
-// Writers iterates over the origins that wrote the key, by Index, and the number of the last write
-// of each.
+// Writers iterates over the origins that have written the key. It yields the Index of each origin and the sequence
+// number of its latest write to the key.
 func (k *Key) Writers() iter.Seq2[int32, uint64] {
 	return func(yield func(int32, uint64) bool) {
 		if k.first.seq != 0 && !yield(k.first.origin, k.first.seq) {
@@ -114,7 +119,7 @@ func (k *Key) Writers() iter.Seq2[int32, uint64] {
 	}
 }
 
-// writer returns o as a writer of the key, nil if it is none.
+// writer returns o's element in the key's list of writers, or nil if o has not written the key.
 func (k *Key) writer(o *Origin) *writer {
 	if k.first.seq != 0 && k.first.origin == o.Index {
 		return &k.first
@@ -125,7 +130,8 @@ func (k *Key) writer(o *Origin) *writer {
 	return k.others.find(o.Index)
 }
 
-// wrote notes that o wrote the key at seq, and reports whether that is the newest such write known.
+// addWriter records that o wrote the key with sequence number seq. It returns false, and changes nothing, if that
+// write or a later one by o is already known.
 func (k *Key) addWriter(o *Origin, seq uint64) bool {
 	w := k.writer(o)
 	switch {
@@ -145,7 +151,7 @@ func (k *Key) addWriter(o *Origin, seq uint64) bool {
 	return true
 }
 
-// unwrite removes o from the writers of the key.
+// removeWriter removes o from the key's writers.
 func (k *Key) removeWriter(o *Origin) {
 	switch {
 	case k.first.seq != 0 && k.first.origin == o.Index:
@@ -157,7 +163,7 @@ func (k *Key) removeWriter(o *Origin) {
 	}
 }
 
-// LastWrite returns the number of the last write of the key by o, 0 if there is none.
+// LastWrite returns the sequence number of o's latest write to the key, or 0 if o has not written it.
 func (k *Key) LastWrite(o *Origin) uint64 {
 	if w := k.writer(o); w != nil {
 		return w.seq
@@ -165,7 +171,8 @@ func (k *Key) LastWrite(o *Origin) uint64 {
 	return 0
 }
 
-// shutOutUntil returns until when a record itself asks to keep out older ones of its key.
+// rejectOlderUntil returns the monotonic time until which the writer of rec asked for older writes of the key to be
+// rejected, or 0 if it set no such time.
 func rejectOlderUntil(rec *Record) int64 {
 	switch {
 	case rec.State == wire.Tombstone:

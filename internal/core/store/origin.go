@@ -23,32 +23,34 @@ func (n *incarnations) remove(o *Origin) {
 	}
 }
 
-// find returns where the life of an incarnation is, or belongs.
+// find returns the index of the incarnation inc in n.all. If ok is false, i is the index at which it would be
+// inserted.
 func (n *incarnations) find(inc uint64) (i int, ok bool) {
 	return slices.BinarySearchFunc(n.all, inc, func(o *Origin, inc uint64) int {
 		return cmp.Compare(o.ID.Incarnation, inc)
 	})
 }
 
-// Lives returns all known lives of the origin's node, the oldest first. The slice is the store's.
+// Lives returns all known incarnations of o's node, oldest first. The caller must not modify the slice.
 func (o *Origin) Lives() []*Origin { return o.incarnations.all }
 
-// Wrote reports whether o wrote the record that stands under a key.
+// Wrote reports whether o wrote the current record of k.
 func (o *Origin) Wrote(k *Key) bool {
 	return k.Record.Node == o.ID.Node && k.Record.Incarnation == o.ID.Incarnation
 }
 
-// Known returns how many origins are known, those that only the base has included.
+// Known returns the number of known origins, including those that are only in the Base.
 func (s *Store) Known() int { return s.known - len(s.dropped) }
 
-// Indexes returns one past the highest Index of an origin. Where one was dropped, an empty Origin without
-// an ID is in its place.
+// Indexes returns the highest Origin.Index plus one. The index of a dropped origin refers to an empty Origin with a
+// zero ID until it is reused.
 func (s *Store) Indexes() int32 { return int32(s.known) }
 
-// Origins lists the origins, by Index, but those that only the base has. The slice is the store's.
+// Origins returns the origins in order of Index, except those that are only in the Base. The caller must not modify
+// the slice.
 func (s *Store) Origins() []*Origin { return s.origins }
 
-// Origin returns the origin of a node's incarnation, nil if it is unknown or only the base has it.
+// Origin returns the origin with the given node ID and incarnation, or nil if it is unknown or only in the Base.
 func (s *Store) Origin(node, inc uint64) *Origin {
 	if n := s.nodes[node]; n != nil {
 		if i, ok := n.find(inc); ok {
@@ -58,7 +60,7 @@ func (s *Store) Origin(node, inc uint64) *Origin {
 	return nil
 }
 
-// Newest returns the newest life of a node, nil if none is known or only the base has them.
+// Newest returns the newest incarnation of a node, or nil if the node is unknown or only in the Base.
 func (s *Store) Newest(node uint64) *Origin {
 	if n := s.nodes[node]; n != nil {
 		return n.newest()
@@ -66,7 +68,7 @@ func (s *Store) Newest(node uint64) *Origin {
 	return nil
 }
 
-// LatestIncarnation returns the newest known incarnation of a node, 0 if none is.
+// LatestIncarnation returns the highest known incarnation number of a node, or 0 if the node is unknown.
 func (s *Store) LatestIncarnation(node uint64) uint64 {
 	n := s.nodes[node]
 	if n == nil && s.base != nil {
@@ -78,7 +80,8 @@ func (s *Store) LatestIncarnation(node uint64) uint64 {
 	return n.newest().ID.Incarnation
 }
 
-// AddOrigin adds an origin that is unknown.
+// AddOrigin adds and returns a new origin, which must not be known yet. It reuses the Index of a dropped origin if
+// there is one.
 func (s *Store) AddOrigin(node, inc uint64) *Origin {
 	o := &Origin{ID: OriginID{node, inc}}
 	if n := len(s.dropped); n > 0 {
@@ -94,6 +97,7 @@ func (s *Store) AddOrigin(node, inc uint64) *Origin {
 	return o
 }
 
+// register assigns o the next Slot and adds it to the store's lists of origins.
 func (s *Store) register(o *Origin) {
 	o.Slot = int32(len(s.origins))
 	i := len(s.origins)
@@ -104,7 +108,7 @@ func (s *Store) register(o *Origin) {
 	addIncarnation(s.nodes, o)
 }
 
-// addLife lists an origin among those of its node.
+// addIncarnation adds o to the incarnations of its node.
 func addIncarnation(nodes map[uint64]*incarnations, o *Origin) {
 	n := nodes[o.ID.Node]
 	if n == nil {
@@ -114,7 +118,8 @@ func addIncarnation(nodes map[uint64]*incarnations, o *Origin) {
 	n.add(o)
 }
 
-// Copied returns an origin by its Index, nil if only the base has it.
+// Copied returns the origin with the given Index, or nil if that origin is only in the Base. In production there is
+// no Base, and the result is never nil.
 func (s *Store) Copied(index int32) *Origin {
 	if s.base == nil {
 		return s.origins[index]
@@ -126,7 +131,7 @@ func (s *Store) Copied(index int32) *Origin {
 	return s.origins[i]
 }
 
-// At returns an origin by its Index. It may be the base's, which nobody changes.
+// At returns the origin with the given Index. If the origin is only in the Base, the caller must not modify it.
 func (s *Store) At(index int32) *Origin {
 	if o := s.Copied(index); o != nil {
 		return o
@@ -134,5 +139,5 @@ func (s *Store) At(index int32) *Origin {
 	return s.base.origins[index]
 }
 
-// HasBase reports whether the store began with a base.
+// HasBase reports whether the store was initialized from a [Base], which happens only in simulations.
 func (s *Store) HasBase() bool { return s.base != nil }

@@ -2,13 +2,17 @@ package store
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// A store that has no room for another key lets its infos pass: links send them on as if they stood there,
-// and after a while the store lets them go. It still covers their origin as its peers do, so it goes on
-// pushing what comes next. But it cannot claim a range that has a write which it has let go, see
-// [Origin.Lacks]. Once there is room, its owner asks a peer for these ranges again.
+// A node that is at capacity cannot store a new key, but its children in the broadcast tree still depend on it for
+// the entry. So it relays the entry: the store holds the entry just long enough for the links to forward it, and
+// then discards it.
+//
+// The origin's high-water mark advances as usual, so later writes keep flowing through the node. But the node must
+// not tell a peer that a range is complete if it has discarded a write in that range. The store therefore tracks
+// the discarded writes as missing (see [Origin.Lacks]), and the core requests them again when capacity becomes
+// available.
 
-// PutPassing has links send rec, which o wrote, without keeping it. It returns the key, which is new unless
-// another write of it passes already.
+// PutPassing makes rec, a write of o, available for forwarding without storing it permanently. It returns the
+// record's key. isNew is false if another write of the same key is already being relayed.
 func (s *Store) PutPassing(rec *Record, o *Origin) (k *Key, isNew bool) {
 	k = s.relayed[rec.Key()]
 	if isNew = k == nil; isNew {
@@ -29,10 +33,10 @@ func (s *Store) PutPassing(rec *Record, o *Origin) (k *Key, isNew bool) {
 	return k, isNew
 }
 
-// Passing returns the key of a name if its infos pass, else nil.
+// Passing returns the named key if it is being relayed without being stored. Otherwise it returns nil.
 func (s *Store) Passing(name string) *Key { return s.relayed[name] }
 
-// DropPassing ends the passage of a key.
+// DropPassing discards a key that was being relayed, and records its writes as missing.
 func (s *Store) DropPassing(k *Key) {
 	delete(s.relayed, k.Name())
 	s.PassingBytes -= k.size()
@@ -45,7 +49,7 @@ func (s *Store) DropPassing(k *Key) {
 	}
 }
 
-// size returns the bytes of the info that stands under the key, 0 if there is none yet.
+// size returns the maximum encoded size of the key's record in bytes, or 0 if it has no record yet.
 func (k *Key) size() int {
 	if k.Record == nil {
 		return 0
@@ -53,7 +57,7 @@ func (k *Key) size() int {
 	return wire.InfoSize(&k.Record.Body)
 }
 
-// AddLack notes that the store does not have what o wrote at seq.
+// AddLack records that write seq of origin o was not stored because the node was at capacity.
 func (s *Store) AddLack(o *Origin, seq uint64) {
 	if o.missing.to == 0 {
 		s.originsMissing++
@@ -63,8 +67,8 @@ func (s *Store) AddLack(o *Origin, seq uint64) {
 	s.recountLater(o, &o.tally)
 }
 
-// FillLack notes that everything has come that o wrote behind from, up to to. It reports whether some of it
-// was lacking.
+// FillLack records that all writes of o in (from, to] have been received, which may shrink the range of writes that
+// were discarded at capacity. It reports whether that range shrank.
 func (s *Store) FillLack(o *Origin, from, to uint64) bool {
 	switch {
 	case o.missing.to == 0 || from > o.missing.from || to <= o.missing.from:
@@ -79,11 +83,13 @@ func (s *Store) FillLack(o *Origin, from, to uint64) bool {
 	return true
 }
 
-// LacksAny reports whether the store has let something go that it still lacks.
+// LacksAny reports whether any write that was discarded at capacity is still missing.
 func (s *Store) LacksAny() bool { return s.originsMissing > 0 }
 
-// Lacks reports whether the store lacks something that o wrote behind seq.
+// Lacks reports whether a write of o with a sequence number above seq was discarded at capacity and is still
+// missing.
 func (o *Origin) Lacks(seq uint64) bool { return o.missing.to > seq }
 
-// LacksFrom returns the number behind which o wrote what the store lacks; ok is false if there is nothing.
+// LacksFrom returns the sequence number after which the writes of o must be requested again, because some were
+// discarded at capacity. ok is false if no write is missing.
 func (o *Origin) LacksFrom() (seq uint64, ok bool) { return o.missing.from, o.missing.to > 0 }

@@ -10,9 +10,10 @@ func newTable() table { return table{byHash: map[uint64]*Key{}} }
 
 func (t *table) len() int { return len(t.byHash) + len(t.others) }
 
-// get returns the key of a name, nil if there is none.
+// get returns the named key, or nil if it is not in the table.
 func (t *table) get(name string) *Key { return t.find(wire.HashKey(name), name) }
 
+// find is like get for a caller that already has the hash of name.
 func (t *table) find(hash uint64, name string) *Key {
 	if k := t.byHash[hash]; k != nil && k.Name() == name {
 		return k
@@ -20,7 +21,7 @@ func (t *table) find(hash uint64, name string) *Key {
 	return t.others[name]
 }
 
-// add inserts a key. The caller has checked that the table has none of that name.
+// add inserts k. The table must not already contain a key with the same name.
 func (t *table) add(k *Key) {
 	hash := k.Record.KeyHash()
 	if t.byHash[hash] == nil {
@@ -33,7 +34,7 @@ func (t *table) add(k *Key) {
 	t.others[k.Name()] = k
 }
 
-// remove deletes a key.
+// remove deletes k from the table.
 func (t *table) remove(k *Key) {
 	if hash := k.Record.KeyHash(); t.byHash[hash] == k {
 		delete(t.byHash, hash)
@@ -42,15 +43,15 @@ func (t *table) remove(k *Key) {
 	delete(t.others, k.Name())
 }
 
-// all iterates over the keys, in no order.
+// all iterates over the keys, in unspecified order.
 func (t *table) all() iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
-		for _, k := range t.byHash { // order: none, as it says
+		for _, k := range t.byHash { // order: unspecified, as documented
 			if !yield(k) {
 				return
 			}
 		}
-		for _, k := range t.others { // order: none, as it says
+		for _, k := range t.others { // order: unspecified, as documented
 			if !yield(k) {
 				return
 			}

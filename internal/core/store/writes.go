@@ -8,16 +8,18 @@ import (
 
 func (w Write) compare(x Write) int { return cmp.Compare(w.Seq, x.Seq) }
 
-// IsLast reports whether the key is still there and o, which wrote it, has not written it again.
+// IsLast reports whether w is o's latest write to its key and the key is still in the store. Otherwise w is
+// obsolete.
 func (w Write) IsLast(o *Origin) bool { return !w.Key.isRemoved() && w.Key.LastWrite(o) == w.Seq }
 
-// After returns the writes of o behind seq, in order. Those that are not the last of their key, see
-// [Write.IsLast], do not count. The slice is the store's.
+// After returns the writes of o with sequence numbers greater than seq, in order. The result may include obsolete
+// writes, which the caller should skip: see [Write.IsLast]. The caller must not modify the slice.
 func (o *Origin) After(seq uint64) []Write {
 	return o.writes[sort.Search(len(o.writes), func(i int) bool { return o.writes[i].Seq > seq }):]
 }
 
-// index adds a write, which nearly always is the newest. An older one waits for Tidy.
+// addWrite adds w to the writes of o. Writes nearly always arrive in order. One that does not is set aside until
+// the next Tidy.
 func (s *Store) addWrite(o *Origin, w Write) {
 	o.compact()
 	if n := len(o.writes); n == 0 || o.writes[n-1].Seq < w.Seq {
@@ -29,7 +31,7 @@ func (s *Store) addWrite(o *Origin, w Write) {
 	}
 }
 
-// prune drops the writes that no longer count once these are the most, and their memory with them.
+// compact removes the obsolete writes and frees their memory, once they make up more than half of the list.
 func (o *Origin) compact() {
 	if o.stale > len(o.writes)/2 && o.stale > 16 {
 		o.writes = slices.Clone(slices.DeleteFunc(o.writes, func(w Write) bool { return !w.IsLast(o) }))
@@ -37,7 +39,7 @@ func (o *Origin) compact() {
 	}
 }
 
-// sort merges the late writes into the others.
+// sort merges o.late into o.writes.
 func (o *Origin) sort() {
 	slices.SortStableFunc(o.late, Write.compare)
 	i, j := len(o.writes)-1, len(o.late)-1
@@ -54,12 +56,12 @@ func (o *Origin) sort() {
 	o.late = nil
 }
 
-// keptAgain is how many of them are listed. A node renews a few keys, such as its descriptor and
-// the sentinel. If there were more, carrying them along would cost more than sending the range
-// again.
+// maxRewritten is the number of rewritten keys that are tracked per origin. A typical node refreshes only a few
+// keys, such as its descriptor and the sentinel. With more than this, repeating them in every frame of a split
+// range would cost more than resending the range after a loss.
 const maxRewritten = 32
 
-// rewrote notes that the origin has written a key again.
+// addRewrite records that w overwrote an earlier write of o to the same key.
 func (r *rewritten) addRewrite(o *Origin, w Write) {
 	r.lastAgain = max(r.lastAgain, w.Seq)
 	if len(r.again) == maxRewritten {
@@ -73,10 +75,11 @@ func (r *rewritten) addRewrite(o *Origin, w Write) {
 	}
 }
 
-// HasRewritten reports whether the origin has written a key again behind seq.
+// HasRewritten reports whether a write after seq overwrote an earlier write of the same origin.
 func (r *rewritten) HasRewritten(seq uint64) bool { return r.lastAgain > seq }
 
-// Rewritten returns the listed writes of such keys behind seq, and whether these are all.
+// Rewritten returns the tracked writes after seq that overwrote an earlier write of the same origin. all is false
+// if there are more such writes than could be tracked.
 func (r *rewritten) Rewritten(seq uint64) (ws []Write, all bool) {
 	if r.lastAgain <= seq {
 		return nil, true
