@@ -11,15 +11,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Checksum returns the checksum of an info's value: CRC-32 (IEEE) of the key, then of the bytes.
+// Checksum returns the value of [Value.Checksum] for an entry: the CRC-32 (IEEE) of key followed by rawBytes.
 func Checksum(key string, rawBytes []byte) uint32 {
 	return crc32.Update(crc32.ChecksumIEEE([]byte(key)), crc32.IEEETable, rawBytes)
 }
 
-// GetUser returns the user that a node's certificate has to name: "node".
+// GetUser always returns "node", the user name that a node's certificate must contain.
 func (*Request) GetUser() string { return "node" }
 
-// Lookup returns the value of a key, or nil if the config has none. Values are the config's own.
+// Lookup returns the value stored under key, or nil if the config has no such key. The result is not a copy.
 func (x *SystemConfig) Lookup(key []byte) *Value {
 	for _, kv := range x.GetValues() {
 		if bytes.Equal(kv.GetKey(), key) {
@@ -29,50 +29,50 @@ func (x *SystemConfig) Lookup(key []byte) *Value {
 	return nil
 }
 
-// Marshal encodes the message into a new slice, the entries of the delta in the order of their keys.
+// Marshal returns the encoding of x in a new slice. The entries of the delta are sorted by key.
 func (x *Request) Marshal() ([]byte, error) { return marshal(x) }
 
-// MarshalTo encodes the message like Marshal into the first Size bytes of b, which has to have them:
-// io.ErrShortBuffer is wrapped by the error if not. It returns Size.
+// MarshalTo is like Marshal, but writes the encoding to the start of b and returns its length. If b is shorter than
+// x.Size(), the error wraps [io.ErrShortBuffer].
 func (x *Request) MarshalTo(b []byte) (int, error) { return marshalTo(x, b) }
 
-// Size returns the number of bytes of the encoded message.
+// Size returns the length of the encoding of x, in bytes.
 func (x *Request) Size() int { return x.SizeVT() }
 
-// Unmarshal replaces what the message holds by the message encoded in b, of which it keeps no part. After an error
-// the message holds anything; the error wraps [ErrInvalidLengthGossip] or [ErrIntOverflowGossip] where a length or
-// an integer is at fault, and io.ErrUnexpectedEOF where b ends too early.
+// Unmarshal resets x and decodes b into it. It does not retain b. After an error, the contents of x are undefined.
+// The error wraps [ErrInvalidLengthGossip] for an invalid length, [ErrIntOverflowGossip] for an integer that
+// overflows, and [io.ErrUnexpectedEOF] if b is truncated.
 func (x *Request) Unmarshal(b []byte) error { return unmarshal(x, b) }
 
-// Marshal encodes the message into a new slice, the entries of the delta in the order of their keys.
+// Marshal returns the encoding of x in a new slice. The entries of the delta are sorted by key.
 func (x *Response) Marshal() ([]byte, error) { return marshal(x) }
 
-// MarshalTo encodes the message like Marshal into the first Size bytes of b, which has to have them:
-// io.ErrShortBuffer is wrapped by the error if not. It returns Size.
+// MarshalTo is like Marshal, but writes the encoding to the start of b and returns its length. If b is shorter than
+// x.Size(), the error wraps [io.ErrShortBuffer].
 func (x *Response) MarshalTo(b []byte) (int, error) { return marshalTo(x, b) }
 
-// Size returns the number of bytes of the encoded message.
+// Size returns the length of the encoding of x, in bytes.
 func (x *Response) Size() int { return x.SizeVT() }
 
-// Unmarshal replaces what the message holds by the message encoded in b, of which it keeps no part. Its errors are
-// those of [Request.Unmarshal].
+// Unmarshal resets x and decodes b into it. It does not retain b. It returns the same errors as
+// [Request.Unmarshal].
 func (x *Response) Unmarshal(b []byte) error { return unmarshal(x, b) }
 
-// Marshal encodes the message into a new slice.
+// Marshal returns the encoding of x in a new slice.
 func (x *Info) Marshal() ([]byte, error) { return marshal(x) }
 
-// MarshalTo encodes the message like Marshal into the first Size bytes of b, which has to have them:
-// io.ErrShortBuffer is wrapped by the error if not. It returns Size.
+// MarshalTo is like Marshal, but writes the encoding to the start of b and returns its length. If b is shorter than
+// x.Size(), the error wraps [io.ErrShortBuffer].
 func (x *Info) MarshalTo(b []byte) (int, error) { return marshalTo(x, b) }
 
-// Size returns the number of bytes of the encoded message.
+// Size returns the length of the encoding of x, in bytes.
 func (x *Info) Size() int { return x.SizeVT() }
 
-// Unmarshal replaces what the message holds by the message encoded in b, of which it keeps no part. Its errors are
-// those of [Request.Unmarshal].
+// Unmarshal resets x and decodes b into it. It does not retain b. It returns the same errors as
+// [Request.Unmarshal].
 func (x *Info) Unmarshal(b []byte) error { return unmarshal(x, b) }
 
-// message is what the generated codec gives every message.
+// message is the set of generated codec methods that every message has.
 type message interface {
 	Reset()
 	SizeVT() int
@@ -80,7 +80,7 @@ type message interface {
 	UnmarshalVT(b []byte) error
 }
 
-// framed is a Request or Response.
+// framed is implemented by Request and Response.
 type framed interface {
 	GetAddr() *UnresolvedAddr
 	GetDelta() map[string]*Info
@@ -90,8 +90,8 @@ type framed interface {
 	GetClusterId() string
 }
 
-// checkText returns an error if a string of f is not UTF-8. Protobuf refuses that; the generated codec does not look.
-// An Info has no strings.
+// checkText returns an error if any string field of f is not valid UTF-8. Protobuf requires valid UTF-8, but the
+// generated codec does not check it. Info has no string fields, so it needs no check.
 func checkText(f framed) error {
 	texts := []string{f.GetClusterId(), f.GetHello().GetClusterId(), f.GetHello().GetName()}
 	for _, s := range f.GetStandins() {
@@ -132,7 +132,7 @@ func marshal(m message) ([]byte, error) {
 func marshalTo(m message, b []byte) (int, error) {
 	size := m.SizeVT()
 	if len(b) < size {
-		return 0, fmt.Errorf("encode %T of %d bytes into %d: %w", m, size, len(b), io.ErrShortBuffer)
+		return 0, fmt.Errorf("encode %T: need %d bytes, have %d: %w", m, size, len(b), io.ErrShortBuffer)
 	}
 	b = b[:size]
 	f, framed := m.(framed)
@@ -150,8 +150,8 @@ func marshalTo(m message, b []byte) (int, error) {
 	return size, nil
 }
 
-// sortDelta brings the n entries of the delta of an encoded Request or Response into the order of their keys. The
-// generated encoder, which knows no order, has written them one behind the other, each with its key first.
+// sortDelta sorts the n delta entries of the encoded Request or Response b by key, in place. It relies on the
+// generated encoder, which writes the entries next to each other in map order, each starting with its key.
 func sortDelta(b []byte, n int) {
 	type entry struct{ key, field []byte }
 	entries := make([]entry, 0, n)

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// deltaField is the number of the delta in Request and Response.
+// deltaField is the field number of the delta in Request and Response.
 const deltaField = 5
 
 func unmarshal(m message, b []byte) error {
@@ -25,7 +25,7 @@ func unmarshal(m message, b []byte) error {
 	return nil
 }
 
-// decode is the generated decoder with its gaps closed.
+// decode runs the generated decoder, and adds the checks and the error types that it does not provide.
 func decode(m message, b []byte) error {
 	f, framed := m.(framed)
 	if framed {
@@ -50,7 +50,7 @@ func decode(m message, b []byte) error {
 		}
 		delta := f.GetDelta()
 		for key, info := range delta {
-			if info == nil { // the entry had only a key
+			if info == nil { // the map entry had a key but no value
 				delta[key] = new(Info)
 			}
 		}
@@ -58,8 +58,9 @@ func decode(m message, b []byte) error {
 	return nil
 }
 
-// checkDelta makes sure that what is in an entry of a delta ends where the entry does. The generated decoder does
-// not: entries that overlap would make it take time and memory out of all proportion to b.
+// checkDelta verifies that the fields of each delta entry in b stay within that entry. The generated decoder does
+// not check this, and overlapping entries would make it use time and memory far out of proportion to len(b). entry
+// is true if b is itself a delta entry.
 func checkDelta(b []byte, entry bool) error {
 	for len(b) > 0 {
 		f, n, err := consume(b)
@@ -78,8 +79,8 @@ func checkDelta(b []byte, entry bool) error {
 	return nil
 }
 
-// pastEnd says whether b, which ends too early, does so because of a length that goes past the end. The generated
-// decoder has one error for that and for a number cut off.
+// pastEnd reports whether the truncated message b contains a length that points past its end. The generated decoder
+// returns the same error for that as for a truncated integer.
 func pastEnd(b []byte, m protoreflect.MessageDescriptor) bool {
 	for len(b) > 0 {
 		f, n, err := consume(b)
@@ -95,14 +96,14 @@ func pastEnd(b []byte, m protoreflect.MessageDescriptor) bool {
 	return false
 }
 
-// field is one encoded field.
+// field is one encoded protobuf field.
 type field struct {
 	number  protowire.Number
 	typ     protowire.Type
-	content []byte // of a length-delimited one
+	content []byte // the payload, if the field is length-delimited
 }
 
-// consume returns the field at the start of b and its size.
+// consume parses the field at the start of b and returns it with its encoded size.
 func consume(b []byte) (f field, size int, err error) {
 	tag, at, err := varint(b)
 	if err != nil {
@@ -112,7 +113,7 @@ func consume(b []byte) (f field, size int, err error) {
 	f = field{number: number, typ: typ}
 	switch {
 	case !number.IsValid():
-		return f, 0, fmt.Errorf("field number %d", tag>>3)
+		return f, 0, fmt.Errorf("invalid field number %d", tag>>3)
 	case typ == protowire.VarintType:
 		_, n, err := varint(b[at:])
 		return f, at + n, err
@@ -126,7 +127,7 @@ func consume(b []byte) (f field, size int, err error) {
 			return f, 0, ErrInvalidLengthGossip
 		}
 		if length > uint64(len(b)-at) {
-			return f, 0, fmt.Errorf("%d bytes in %d: %w: %w", length, len(b)-at, ErrInvalidLengthGossip, io.ErrUnexpectedEOF)
+			return f, 0, fmt.Errorf("length %d exceeds the remaining %d bytes: %w: %w", length, len(b)-at, ErrInvalidLengthGossip, io.ErrUnexpectedEOF)
 		}
 		f.content = b[at : at+int(length)]
 		return f, at + int(length), nil
@@ -135,7 +136,7 @@ func consume(b []byte) (f field, size int, err error) {
 	return f, at + n, protowire.ParseError(n)
 }
 
-// varint returns the integer at the start of b and its size.
+// varint parses the varint at the start of b and returns it with its encoded size.
 func varint(b []byte) (v uint64, size int, err error) {
 	v, n := binary.Uvarint(b)
 	switch {

@@ -1,40 +1,46 @@
-// Package gossippb holds the messages that gossip nodes exchange, and what a node gossips about itself.
+// Package gossippb defines the protobuf messages that nodes exchange, and the descriptor that each node publishes
+// about itself.
 //
 // # Frames
 //
-// A link between two nodes carries frames both ways. The node that dialled sends a [Request] a frame, the other
-// one a [Response]. Neither waits for the other: the names are older than the links. Every field is a section of
-// the frame and optional, and those that links use have the same numbers in both messages, so one decoder reads
-// either. The gRPC service that carries them is in the package gossipgrpc below this one.
+// A link between two nodes carries frames in both directions. Each frame from the node that dialed is a [Request],
+// and each frame from the node that accepted is a [Response]. Despite these names, which predate links, the two
+// directions are independent. Every field of a frame is optional. The fields that links use have the same numbers
+// in both messages, so one decoder can read either. Package gossipgrpc defines the gRPC service that carries the
+// frames.
 //
-//   - The first frame each way holds a [Hello], with the sender's node_id and addr beside it. The answer to a Hello
-//     has a [Verdict].
-//   - delta holds the infos. A [Range] says what they amount to: everything that is left of what its node wrote
-//     between two sequence numbers is in this frame or with the receiver already. Where that takes several frames, they
-//     have a part, and the Range says how many they are. A [Standin] says of a key that another node has overwritten
-//     what it stands for.
-//   - An advert offers, a [Graft] asks for, and a [Prune] refuses the infos of one node.
-//   - A [Mark] tells how far the sender has come with a node; marks_end says that the marks are all.
-//   - A [Ping] keeps an idle link, and a [Bye] ends a link.
-//   - max_seq, cluster_id and a [Cursor] are those of an exchange of one Request for one Response, without a link.
-//   - An [Origin] declares which incarnation a node ID stands for from there on, so that the other messages can
-//     leave it out.
+//   - The first frame in each direction has a [Hello], along with the sender's node_id and addr. The Hello of the
+//     accepting node has a [Verdict].
+//   - delta holds the entries. A [Range] declares that the receiver now has all writes of an origin between two
+//     sequence numbers. If that takes several frames, each has a part number, and the Range says how many there
+//     were. A [Standin] marks a write in the range that another origin has overwritten.
+//   - adverts announce which writes the sender has. A [Graft] asks the receiver to push an origin's writes, and a
+//     [Prune] asks it to stop.
+//   - A [Mark] is one element of the sender's version vector, and marks_end marks the end of the vector.
+//   - A [Ping] is the heartbeat of an idle link, and a [Bye] closes a link.
+//   - origins declares which incarnation a node ID refers to on this link from now on, so that the other fields can
+//     omit the incarnation.
+//   - max_seq, cluster_id and a [Cursor] are used when a client without a link exchanges a single Request for a
+//     single Response.
 //
-// # Infos
+// # Entries
 //
-// An [Info] is one fact: its key is the key of the delta's map, its [Value] bytes with the time at which they were
-// written. The checksum is that of [Checksum], over key and bytes. A deleted or expired info lives on for a while
-// without its bytes, so that older news of the key cannot bring it back; see [State].
+// An [Info] is an entry of the key-value store. Its key is its key in the delta map, and its [Value] holds the
+// bytes, the timestamp of the write, and a [Checksum] of the key and the bytes. An entry that was deleted or has
+// expired is kept for a while without its bytes, so that an older write cannot bring it back. See [State].
 //
-// Under "node:<id>" stands a [NodeDescriptor], under "system-db" a [SystemConfig]. What other infos hold is the
-// application's.
+// The value of the key "node:<id>" is a [NodeDescriptor], and the value of "system-db" is a [SystemConfig]. The
+// application defines the values of its own keys.
 //
-// # Codec
+// # Encoding
 //
-// The messages are ordinary protobuf: proto.Marshal, protojson and the rest take them. Request, Response and Info
-// also have Marshal, MarshalTo, Size and Unmarshal, which use no reflection and write the entries of a delta in the
-// order of their keys, so that equal messages have equal bytes. All of them keep fields that they do not know.
-// Like all generated messages, these may be read by any number of goroutines, and changed by one that is alone.
+// The messages are ordinary protobuf messages, and work with proto.Marshal, protojson and so on. Request, Response
+// and Info also have the methods Marshal, MarshalTo, Size and Unmarshal. These do not use reflection, and they
+// write the entries of a delta in key order, so that equal messages have equal encodings. Unknown fields are always
+// preserved.
+//
+// Like any generated message, these messages may be read concurrently, but must not be modified while another
+// goroutine uses them.
 package gossippb
 
 //go:generate go -C ../.. run -modfile=tools.mod ./.ci/protogen gossip/gossippb/gossip.proto

@@ -4,8 +4,9 @@
 // 	protoc        (unknown)
 // source: gossip/gossippb/gossip.proto
 
-// The messages of the gossip protocol. Fields 1 to 15 have the numbers that CockroachDB's gossip had in October 2015,
-// before its pull request 2967 put timestamps in the place of max_seq. Everything new stands in fields from 16 up.
+// The messages of the gossip protocol. Fields 1 to 15 keep the numbers that they had in CockroachDB's gossip in
+// October 2015, before its pull request 2967 replaced max_seq with timestamps. Fields that were added to those
+// messages are numbered from 16.
 
 package gossippb
 
@@ -24,13 +25,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// State says whether an info has a value and, if not, why.
+// State says whether an entry is live, deleted or expired.
 type State int32
 
 const (
-	State_LIVE      State = 0 // it has one
+	State_LIVE      State = 0 // the entry has a value
 	State_TOMBSTONE State = 1 // the key was deleted
-	State_SKELETON  State = 2 // an expired record (wire.Expired): only the place of the info in the order is left
+	State_SKELETON  State = 2 // the entry has expired; this record has no value, but still rejects older writes
 )
 
 // Enum value maps for State.
@@ -74,17 +75,17 @@ func (State) EnumDescriptor() ([]byte, []int) {
 	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{0}
 }
 
-// Reason says why a link is dialled.
+// Reason says why a link was dialed.
 type Reason int32
 
 const (
-	Reason_REASON_UNSPECIFIED Reason = 0 // not said
-	Reason_JOIN               Reason = 1 // to get into the network
-	Reason_RING               Reason = 2 // to the successor in the ring of node IDs
-	Reason_CHORD              Reason = 3 // a random link
-	Reason_HEAL               Reason = 4 // to a member that was lost
-	Reason_PROBE              Reason = 5 // to find out how far it is; refused as BUSY, whatever room there is
-	Reason_NEAR               Reason = 6 // a link to a peer that is near, in place of one that is far
+	Reason_REASON_UNSPECIFIED Reason = 0 // no reason was given
+	Reason_JOIN               Reason = 1 // to join the cluster
+	Reason_RING               Reason = 2 // to link to the ring successor
+	Reason_CHORD              Reason = 3 // to add a random link
+	Reason_HEAL               Reason = 4 // to reach a suspected member or another partition
+	Reason_PROBE              Reason = 5 // to learn which node is at an address, or its latency; always refused, as BUSY
+	Reason_NEAR               Reason = 6 // to replace a link to a far peer with a link to a near one
 )
 
 // Enum value maps for Reason.
@@ -136,14 +137,14 @@ func (Reason) EnumDescriptor() ([]byte, []int) {
 	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{1}
 }
 
-// Verdict is the answer to a Hello.
+// Verdict is the response to a Hello.
 type Verdict int32
 
 const (
-	Verdict_ASKED      Verdict = 0 // this Hello is no answer
-	Verdict_ADMITTED   Verdict = 1 // the link is up
-	Verdict_REDIRECTED Verdict = 2 // no room: try the alternates
-	Verdict_REFUSED    Verdict = 3 // see refusal
+	Verdict_ASKED      Verdict = 0 // this Hello is not a response
+	Verdict_ADMITTED   Verdict = 1 // the link is established
+	Verdict_REDIRECTED Verdict = 2 // the node is at capacity; try one of the alternates
+	Verdict_REFUSED    Verdict = 3 // the field refusal says why
 )
 
 // Enum value maps for Verdict.
@@ -189,24 +190,24 @@ func (Verdict) EnumDescriptor() ([]byte, []int) {
 	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{2}
 }
 
-// Refusal says why a link was not admitted, or why it was ended.
+// Refusal says why a link was refused or closed.
 type Refusal int32
 
 const (
-	Refusal_REFUSAL_UNSPECIFIED Refusal = 0  // not said
-	Refusal_BUSY                Refusal = 1  // no room for another link
-	Refusal_OTHER_CLUSTER       Refusal = 2  // the ends have different cluster IDs
-	Refusal_VERSION             Refusal = 3  // no protocol version in common
-	Refusal_SELF                Refusal = 4  // both ends are the same node
-	Refusal_DUPLICATE_LINK      Refusal = 5  // the pair has a link already, and that one stays
-	Refusal_DUPLICATE_NODE      Refusal = 6  // another node has this ID and a newer incarnation
-	Refusal_CORRUPT             Refusal = 7  // bytes that are no frame, or a wrong checksum
-	Refusal_MISBEHAVED          Refusal = 8  // a rule of the protocol is broken, a limit for example
-	Refusal_UNAUTHORIZED        Refusal = 9  // the peer may not do what it tried
-	Refusal_LEAVING             Refusal = 10 // this end leaves the network
-	Refusal_NOT_MEMBER          Refusal = 11 // the authenticated name of the peer is none of this network
-	Refusal_WRONG_NODE_ID       Refusal = 12 // that name belongs to another node ID
-	Refusal_BARRED              Refusal = 13 // an operator has ended the membership of the node
+	Refusal_REFUSAL_UNSPECIFIED Refusal = 0  // no reason was given
+	Refusal_BUSY                Refusal = 1  // the node is at capacity
+	Refusal_OTHER_CLUSTER       Refusal = 2  // the two nodes have different cluster IDs
+	Refusal_VERSION             Refusal = 3  // the two nodes have no protocol version in common
+	Refusal_SELF                Refusal = 4  // the node has dialed itself
+	Refusal_DUPLICATE_LINK      Refusal = 5  // the two nodes already have a link, which takes precedence
+	Refusal_DUPLICATE_NODE      Refusal = 6  // another process has the same node ID and a newer incarnation
+	Refusal_CORRUPT             Refusal = 7  // a frame could not be decoded, or had a wrong checksum
+	Refusal_MISBEHAVED          Refusal = 8  // the peer violated the protocol, for example by exceeding a limit
+	Refusal_UNAUTHORIZED        Refusal = 9  // the peer is not authorized
+	Refusal_LEAVING             Refusal = 10 // the sender is leaving the cluster
+	Refusal_NOT_MEMBER          Refusal = 11 // the peer's authenticated name is not allowed in this cluster
+	Refusal_WRONG_NODE_ID       Refusal = 12 // the peer's authenticated name belongs to a different node ID
+	Refusal_BARRED              Refusal = 13 // an operator has banned the node
 )
 
 // Enum value maps for Refusal.
@@ -272,13 +273,13 @@ func (Refusal) EnumDescriptor() ([]byte, []int) {
 	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{3}
 }
 
-// Mode is what a node sends its peer of an origin.
+// Mode says how a node forwards an origin's writes to a peer.
 type Mode int32
 
 const (
-	Mode_LAZY  Mode = 0 // adverts
-	Mode_EAGER Mode = 1 // infos
-	Mode_MUTE  Mode = 2 // nothing
+	Mode_LAZY  Mode = 0 // send only announcements
+	Mode_EAGER Mode = 1 // push the entries
+	Mode_MUTE  Mode = 2 // send nothing
 )
 
 // Enum value maps for Mode.
@@ -322,11 +323,11 @@ func (Mode) EnumDescriptor() ([]byte, []int) {
 	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{4}
 }
 
-// UnresolvedAddr is an address as its node advertises it.
+// UnresolvedAddr is a network address, as a node advertises it.
 type UnresolvedAddr struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // "tcp", "unix"
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // "10.0.0.1:7946": nobody but the transport looks into it
+	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // for example, "tcp" or "unix"
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // for example, "10.0.0.1:7946"; only the transport interprets it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -375,11 +376,11 @@ func (x *UnresolvedAddr) GetAddress() string {
 	return ""
 }
 
-// Timestamp is a time of a hybrid logical clock.
+// Timestamp is a hybrid logical clock timestamp.
 type Timestamp struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	WallTime      int64                  `protobuf:"varint,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"` // nanoseconds since 1970
-	Logical       int32                  `protobuf:"varint,2,opt,name=logical,proto3" json:"logical,omitempty"`                   // orders times of one wall_time
+	WallTime      int64                  `protobuf:"varint,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"` // Unix time in nanoseconds
+	Logical       int32                  `protobuf:"varint,2,opt,name=logical,proto3" json:"logical,omitempty"`                   // orders timestamps that have the same wall_time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,13 +429,13 @@ func (x *Timestamp) GetLogical() int32 {
 	return 0
 }
 
-// Value is what an info holds.
+// Value is the value of an entry.
 type Value struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	RawBytes      []byte                 `protobuf:"bytes,1,opt,name=raw_bytes,json=rawBytes,proto3" json:"raw_bytes,omitempty"` // what the application wrote
-	Checksum      *uint32                `protobuf:"fixed32,3,opt,name=checksum,proto3,oneof" json:"checksum,omitempty"`         // CRC-32 (IEEE) of the key, then raw_bytes
-	Timestamp     *Timestamp             `protobuf:"bytes,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`               // when the origin wrote it
-	Tag           int32                  `protobuf:"varint,5,opt,name=tag,proto3" json:"tag,omitempty"`                          // nodes pass it on, and neither set nor show it
+	RawBytes      []byte                 `protobuf:"bytes,1,opt,name=raw_bytes,json=rawBytes,proto3" json:"raw_bytes,omitempty"` // the bytes that the application wrote
+	Checksum      *uint32                `protobuf:"fixed32,3,opt,name=checksum,proto3,oneof" json:"checksum,omitempty"`         // CRC-32 (IEEE) of the key followed by raw_bytes
+	Timestamp     *Timestamp             `protobuf:"bytes,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`               // when the origin wrote the value
+	Tag           int32                  `protobuf:"varint,5,opt,name=tag,proto3" json:"tag,omitempty"`                          // forwarded unchanged; nodes neither set nor expose it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,24 +498,31 @@ func (x *Value) GetTag() int32 {
 	return 0
 }
 
-// Info is one small fact. On a link its key is the key of the delta's map. It has no field of type string, so
-// checkText in codec.go does not check it for UTF-8.
+// Info is an entry of the key-value store. Its key is its key in the delta map. Info has no string fields, so the
+// codec does not check it for valid UTF-8 (see checkText in codec.go).
 type Info struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Value       *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`                                  // without raw_bytes if state is not LIVE
-	TtlStamp    int64                  `protobuf:"varint,2,opt,name=ttl_stamp,json=ttlStamp,proto3" json:"ttl_stamp,omitempty"`           // nanoseconds since 1970 at which it expires, by the sender's clock; not set on links, which carry ttl and age
-	Hops        uint32                 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`                                   // links crossed since the origin, this one included; 2^20 stands for any more
-	NodeId      uint64                 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                 // the origin
-	Incarnation uint64                 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                    // of the origin; 0: the one last declared on this link
-	Seq         uint64                 `protobuf:"varint,17,opt,name=seq,proto3" json:"seq,omitempty"`                                    // n-th write of (node_id, incarnation), at most 2^48
-	Ttl         int64                  `protobuf:"varint,18,opt,name=ttl,proto3" json:"ttl,omitempty"`                                    // lifetime in nanoseconds, as written; 0: for ever
-	Keep        int64                  `protobuf:"varint,19,opt,name=keep,proto3" json:"keep,omitempty"`                                  // nanoseconds for which older infos of the key must be kept out, where that is longer than ttl; at least its age when it was written
-	State       State                  `protobuf:"varint,20,opt,name=state,proto3,enum=grapevine.gossip.v1.State" json:"state,omitempty"` // whether there is a value
-	Age         int64                  `protobuf:"varint,21,opt,name=age,proto3" json:"age,omitempty"`                                    // nanoseconds that the info has lived, measured as residence in each node it passed
-	Again       bool                   `protobuf:"varint,22,opt,name=again,proto3" json:"again,omitempty"`                                // the origin had written the key before, in this incarnation
-	Claims      uint64                 `protobuf:"varint,23,opt,name=claims,proto3" json:"claims,omitempty"`                              // a range that ends with this info: twice how many writes of the origin, plus one if it is a repair; 0: none
-	// Nanoseconds since 1970. On a value: deletions made at or before this time do not apply to it, whatever their timestamps; 0: all
-	// apply. On a tombstone: when the deletion was made; 0: at its timestamp.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Value *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"` // has no raw_bytes unless state is LIVE
+	// The expiry time by the sender's clock, in Unix nanoseconds. It is set only for request/response clients. Links
+	// use ttl and age instead.
+	TtlStamp    int64  `protobuf:"varint,2,opt,name=ttl_stamp,json=ttlStamp,proto3" json:"ttl_stamp,omitempty"`
+	Hops        uint32 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`                   // links crossed since the origin, including this one; capped at 2^20
+	NodeId      uint64 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // the origin's node ID
+	Incarnation uint64 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`    // the origin's incarnation, or 0 for the one last declared on this link
+	Seq         uint64 `protobuf:"varint,17,opt,name=seq,proto3" json:"seq,omitempty"`                    // sequence number of the write within its origin, from 1 to 2^48
+	Ttl         int64  `protobuf:"varint,18,opt,name=ttl,proto3" json:"ttl,omitempty"`                    // the original TTL in nanoseconds, or 0 if the entry never expires
+	// How long older writes of the key must be rejected, in nanoseconds, if that is longer than ttl. It is at least the
+	// age that the entry already had when it was published.
+	Keep  int64 `protobuf:"varint,19,opt,name=keep,proto3" json:"keep,omitempty"`
+	State State `protobuf:"varint,20,opt,name=state,proto3,enum=grapevine.gossip.v1.State" json:"state,omitempty"` // whether the entry is live, deleted or expired
+	Age   int64 `protobuf:"varint,21,opt,name=age,proto3" json:"age,omitempty"`                                    // total time that the entry has spent in nodes since it was written, in nanoseconds
+	Again bool  `protobuf:"varint,22,opt,name=again,proto3" json:"again,omitempty"`                                // whether this origin had written the key before
+	// A compact form of a Range that ends with this entry: twice the number of writes in the range, plus 1 if it is a
+	// repair. It is 0 if the entry declares no range.
+	Claims uint64 `protobuf:"varint,23,opt,name=claims,proto3" json:"claims,omitempty"`
+	// A wall time in Unix nanoseconds. For a value, deletions made at or before this time do not apply to it, whatever
+	// their timestamps, and 0 means that all deletions apply. For a tombstone, it is the time of the deletion, and 0
+	// means the time in its timestamp.
 	Horizon       int64 `protobuf:"varint,24,opt,name=horizon,proto3" json:"horizon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -641,10 +649,10 @@ func (x *Info) GetHorizon() int64 {
 	return 0
 }
 
-// Attributes are an application's words about a node.
+// Attributes are labels that the application attaches to a node.
 type Attributes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attrs         []string               `protobuf:"bytes,1,rep,name=attrs,proto3" json:"attrs,omitempty"` // "ssd", for example
+	Attrs         []string               `protobuf:"bytes,1,rep,name=attrs,proto3" json:"attrs,omitempty"` // for example, "ssd"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -686,11 +694,11 @@ func (x *Attributes) GetAttrs() []string {
 	return nil
 }
 
-// Tier is one level of a locality.
+// Tier is one level of a Locality.
 type Tier struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`     // "region", for example
-	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"` // "eu"
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`     // for example, "region"
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"` // for example, "eu"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -739,10 +747,10 @@ func (x *Tier) GetValue() string {
 	return ""
 }
 
-// Locality says where a node is, the widest tier first.
+// Locality describes where a node runs.
 type Locality struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tiers         []*Tier                `protobuf:"bytes,1,rep,name=tiers,proto3" json:"tiers,omitempty"` // from the widest to the narrowest
+	Tiers         []*Tier                `protobuf:"bytes,1,rep,name=tiers,proto3" json:"tiers,omitempty"` // ordered from the broadest to the narrowest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -784,17 +792,17 @@ func (x *Locality) GetTiers() []*Tier {
 	return nil
 }
 
-// NodeDescriptor describes a node; it is gossiped under "node:<id>". Nodes use node_id, address and forgets, and log the name.
-// The rest, locality too, is only for applications to read.
+// NodeDescriptor describes a node, which publishes it under the key "node:<id>". The protocol uses node_id, address
+// and forgets, and nodes log the name. The other fields, including locality, are only for applications.
 type NodeDescriptor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // never 0
-	Address       *UnresolvedAddr        `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`              // where other nodes dial it
+	Address       *UnresolvedAddr        `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`              // the address at which other nodes dial this node
 	Attrs         *Attributes            `protobuf:"bytes,3,opt,name=attrs,proto3" json:"attrs,omitempty"`                  // optional
 	Locality      *Locality              `protobuf:"bytes,16,opt,name=locality,proto3" json:"locality,omitempty"`           // optional
-	Build         string                 `protobuf:"bytes,17,opt,name=build,proto3" json:"build,omitempty"`                 // version of the program; optional
-	Name          string                 `protobuf:"bytes,18,opt,name=name,proto3" json:"name,omitempty"`                   // for people; optional, and several nodes may have the same
-	Forgets       bool                   `protobuf:"varint,19,opt,name=forgets,proto3" json:"forgets,omitempty"`            // set by the node: it forgets lives of nodes that have ended
+	Build         string                 `protobuf:"bytes,17,opt,name=build,proto3" json:"build,omitempty"`                 // optional version of the program
+	Name          string                 `protobuf:"bytes,18,opt,name=name,proto3" json:"name,omitempty"`                   // optional human-readable name, which need not be unique
+	Forgets       bool                   `protobuf:"varint,19,opt,name=forgets,proto3" json:"forgets,omitempty"`            // set automatically by nodes that garbage-collect the origins of stopped nodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -878,11 +886,11 @@ func (x *NodeDescriptor) GetForgets() bool {
 	return false
 }
 
-// KeyValue is one entry of a SystemConfig.
+// KeyValue is one element of a SystemConfig.
 type KeyValue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`     // as Lookup finds it
-	Value         *Value                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"` // of which raw_bytes is enough
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`     // the key that SystemConfig.Lookup searches for
+	Value         *Value                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"` // only raw_bytes needs to be set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -931,7 +939,7 @@ func (x *KeyValue) GetValue() *Value {
 	return nil
 }
 
-// SystemConfig is the value under "system-db".
+// SystemConfig is the value of the key "system-db".
 type SystemConfig struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        []*KeyValue            `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"` // in any order
@@ -976,11 +984,11 @@ func (x *SystemConfig) GetValues() []*KeyValue {
 	return nil
 }
 
-// Member is a node one may dial.
+// Member is a node that the receiver can dial.
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // its ID
-	Addr          *UnresolvedAddr        `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`                    // where
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // the node's ID
+	Addr          *UnresolvedAddr        `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`                    // the address that the node advertises
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1029,27 +1037,28 @@ func (x *Member) GetAddr() *UnresolvedAddr {
 	return nil
 }
 
-// Hello is the first frame of a link, each way; a later one announces a changed identity.
+// Hello is the handshake: the first frame in each direction of a link. A later Hello announces that the sender's node
+// ID, incarnation or cluster ID has changed.
 type Hello struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
-	MinVersion       uint32                 `protobuf:"varint,1,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`                    // of the protocol, that the sender speaks
-	MaxVersion       uint32                 `protobuf:"varint,2,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`                    // likewise
-	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                        // "": not known yet
-	Incarnation      uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                                    // of the sender, whose ID is in the frame
-	Instance         uint64                 `protobuf:"varint,5,opt,name=instance,proto3" json:"instance,omitempty"`                                          // random, one a process
-	Reason           Reason                 `protobuf:"varint,6,opt,name=reason,proto3,enum=grapevine.gossip.v1.Reason" json:"reason,omitempty"`              // of the dialling end
-	Verdict          Verdict                `protobuf:"varint,7,opt,name=verdict,proto3,enum=grapevine.gossip.v1.Verdict" json:"verdict,omitempty"`           // of the accepting end
-	Refusal          Refusal                `protobuf:"varint,8,opt,name=refusal,proto3,enum=grapevine.gossip.v1.Refusal" json:"refusal,omitempty"`           // with REFUSED
-	Alternates       []*Member              `protobuf:"bytes,10,rep,name=alternates,proto3" json:"alternates,omitempty"`                                      // with REDIRECTED: whom to try
-	KnownIncarnation uint64                 `protobuf:"varint,11,opt,name=known_incarnation,json=knownIncarnation,proto3" json:"known_incarnation,omitempty"` // highest incarnation of the asking node that the answering one knows
-	Digest           uint64                 `protobuf:"fixed64,12,opt,name=digest,proto3" json:"digest,omitempty"`                                            // of the sender's marks
-	Wall             int64                  `protobuf:"varint,14,opt,name=wall,proto3" json:"wall,omitempty"`                                                 // the sender's clock, milliseconds since 1970
-	Rank             uint64                 `protobuf:"fixed64,15,opt,name=rank,proto3" json:"rank,omitempty"`                                                // of processes with one node ID, the one with the lowest rank keeps it
-	Leaf             bool                   `protobuf:"varint,16,opt,name=leaf,proto3" json:"leaf,omitempty"`                                                 // the sender has no place in the overlay (no ID yet)
-	Name             string                 `protobuf:"bytes,17,opt,name=name,proto3" json:"name,omitempty"`                                                  // of the sender, as in its descriptor, which the receiver may not have; "": none
-	MaxFrame         uint64                 `protobuf:"varint,18,opt,name=max_frame,json=maxFrame,proto3" json:"max_frame,omitempty"`                         // bytes of the largest frame that the sender takes; 0: not said
-	MaxKey           uint64                 `protobuf:"varint,19,opt,name=max_key,json=maxKey,proto3" json:"max_key,omitempty"`                               // likewise, of a key
-	MaxValue         uint64                 `protobuf:"varint,20,opt,name=max_value,json=maxValue,proto3" json:"max_value,omitempty"`                         // likewise, of a value
+	MinVersion       uint32                 `protobuf:"varint,1,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`                    // lowest protocol version that the sender supports
+	MaxVersion       uint32                 `protobuf:"varint,2,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`                    // highest protocol version that the sender supports
+	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                        // empty if the sender does not know its cluster ID yet
+	Incarnation      uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                                    // the sender's incarnation; its node ID is in the enclosing frame
+	Instance         uint64                 `protobuf:"varint,5,opt,name=instance,proto3" json:"instance,omitempty"`                                          // random number that identifies the sender's process
+	Reason           Reason                 `protobuf:"varint,6,opt,name=reason,proto3,enum=grapevine.gossip.v1.Reason" json:"reason,omitempty"`              // why the link was dialed
+	Verdict          Verdict                `protobuf:"varint,7,opt,name=verdict,proto3,enum=grapevine.gossip.v1.Verdict" json:"verdict,omitempty"`           // set by the node that accepted the link
+	Refusal          Refusal                `protobuf:"varint,8,opt,name=refusal,proto3,enum=grapevine.gossip.v1.Refusal" json:"refusal,omitempty"`           // set if the verdict is REFUSED
+	Alternates       []*Member              `protobuf:"bytes,10,rep,name=alternates,proto3" json:"alternates,omitempty"`                                      // nodes to try instead, if the verdict is REDIRECTED
+	KnownIncarnation uint64                 `protobuf:"varint,11,opt,name=known_incarnation,json=knownIncarnation,proto3" json:"known_incarnation,omitempty"` // in a response, the highest known incarnation of the node that dialed
+	Digest           uint64                 `protobuf:"fixed64,12,opt,name=digest,proto3" json:"digest,omitempty"`                                            // digest of the sender's replica
+	Wall             int64                  `protobuf:"varint,14,opt,name=wall,proto3" json:"wall,omitempty"`                                                 // the sender's wall time, in Unix milliseconds
+	Rank             uint64                 `protobuf:"fixed64,15,opt,name=rank,proto3" json:"rank,omitempty"`                                                // if several processes have the same node ID, the lowest rank keeps it
+	Leaf             bool                   `protobuf:"varint,16,opt,name=leaf,proto3" json:"leaf,omitempty"`                                                 // the sender is a leaf node: it has no ID yet, and no other links
+	Name             string                 `protobuf:"bytes,17,opt,name=name,proto3" json:"name,omitempty"`                                                  // the sender's name, if any; its descriptor may not have arrived yet
+	MaxFrame         uint64                 `protobuf:"varint,18,opt,name=max_frame,json=maxFrame,proto3" json:"max_frame,omitempty"`                         // largest frame that the sender accepts, in bytes, or 0 if unspecified
+	MaxKey           uint64                 `protobuf:"varint,19,opt,name=max_key,json=maxKey,proto3" json:"max_key,omitempty"`                               // largest key that the sender accepts, in bytes, or 0 if unspecified
+	MaxValue         uint64                 `protobuf:"varint,20,opt,name=max_value,json=maxValue,proto3" json:"max_value,omitempty"`                         // largest value that the sender accepts, in bytes, or 0 if unspecified
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1210,15 +1219,18 @@ func (x *Hello) GetMaxValue() uint64 {
 	return 0
 }
 
-// Range claims: this frame, and what the receiver has, cover everything live that the origin wrote in (from, to].
+// Range declares a range of an origin's writes complete. For every write in (from, to], the current record of its key
+// is in this frame, or the receiver already has it.
 type Range struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // of the origin
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`                   // a sequence number; this one is not claimed
-	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`                       // this one is
-	Repair        bool                   `protobuf:"varint,4,opt,name=repair,proto3" json:"repair,omitempty"`               // asked for: says nothing about the tree
-	Incarnation   uint64                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // 0: the one last declared on this link
-	Parts         uint64                 `protobuf:"varint,6,opt,name=parts,proto3" json:"parts,omitempty"`                 // how many frames it needed, if several, with this one; who lacks one of them is claimed nothing
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	NodeId      uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // the origin's node ID
+	From        uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`                   // sequence number after which the range starts
+	To          uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`                       // last sequence number in the range
+	Repair      bool                   `protobuf:"varint,4,opt,name=repair,proto3" json:"repair,omitempty"`               // the range was requested, so it implies nothing about the broadcast tree
+	Incarnation uint64                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // the origin's incarnation, or 0 for the one last declared on this link
+	// The number of frames that the range spans, including this one, or 0 for a single frame. A receiver that has
+	// missed one of the frames must ignore the Range.
+	Parts         uint64 `protobuf:"varint,6,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1295,12 +1307,13 @@ func (x *Range) GetParts() uint64 {
 	return 0
 }
 
-// Prune asks the receiver to send less (LAZY, MUTE) or, from MUTE, more (LAZY) of the origin.
+// Prune asks the receiver to only announce an origin's writes (LAZY), or to send nothing about them (MUTE). On a
+// muted link, LAZY turns announcements back on.
 type Prune struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`             // of the origin
-	Mode          Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=grapevine.gossip.v1.Mode" json:"mode,omitempty"` // what to send from now on
-	Incarnation   uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                 // 0: the one last declared on this link
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`             // the origin's node ID
+	Mode          Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=grapevine.gossip.v1.Mode" json:"mode,omitempty"` // what the receiver should send from now on
+	Incarnation   uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                 // the origin's incarnation, or 0 for the one last declared on this link
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1356,13 +1369,13 @@ func (x *Prune) GetIncarnation() uint64 {
 	return 0
 }
 
-// Graft asks for everything of the origin past from; with EAGER, for all that comes after it too.
+// Graft asks the receiver for all writes of an origin after a sequence number.
 type Graft struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`             // of the origin
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`                               // a sequence number: what the sender covers
-	Mode          Mode                   `protobuf:"varint,3,opt,name=mode,proto3,enum=grapevine.gossip.v1.Mode" json:"mode,omitempty"` // what to send from now on
-	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                 // 0: the one last declared on this link
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`             // the origin's node ID
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`                               // sequence number up to which the sender already has every write
+	Mode          Mode                   `protobuf:"varint,3,opt,name=mode,proto3,enum=grapevine.gossip.v1.Mode" json:"mode,omitempty"` // EAGER also asks the receiver to push future writes
+	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                 // the origin's incarnation, or 0 for the one last declared on this link
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1425,14 +1438,14 @@ func (x *Graft) GetIncarnation() uint64 {
 	return 0
 }
 
-// Mark says how far the sender covers an origin.
+// Mark is the sender's high-water mark for one origin. All marks together form its version vector.
 type Mark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // of the origin
-	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // of the origin
-	Seq           uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                     // everything up to here is covered
-	Sponsor       uint64                 `protobuf:"varint,4,opt,name=sponsor,proto3" json:"sponsor,omitempty"`             // the node through which the origin joined
-	Lasting       uint64                 `protobuf:"varint,5,opt,name=lasting,proto3" json:"lasting,omitempty"`             // one more than a hash of the sender's infos of the origin that live for more than a day; 0: not said
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // the origin's node ID
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // the origin's incarnation
+	Seq           uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                     // the sender has every write up to this sequence number
+	Sponsor       uint64                 `protobuf:"varint,4,opt,name=sponsor,proto3" json:"sponsor,omitempty"`             // ID of the contact node through which the origin joined
+	Lasting       uint64                 `protobuf:"varint,5,opt,name=lasting,proto3" json:"lasting,omitempty"`             // 1 + a hash of the origin's entries that live longer than a day, or 0 if not sent
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1502,15 +1515,16 @@ func (x *Mark) GetLasting() uint64 {
 	return 0
 }
 
-// Standin says that the info of key, in this frame or held by the receiver, stands for what the origin wrote at seq:
-// another node has overwritten the key. Who is claimed a range has to know which keys the range is about.
+// Standin marks a superseded write: the origin wrote key with the sequence number seq, and another origin has
+// overwritten the key since. The newer entry is in this frame, or the receiver already has it. The receiver needs to
+// know which keys a range includes in order to forward the range.
 type Standin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                      // of the info
-	NodeId        uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // of the origin whose write was overwritten
-	Seq           uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                     // of that write
-	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // 0: the one last declared on this link
-	Keep          int64                  `protobuf:"varint,5,opt,name=keep,proto3" json:"keep,omitempty"`                   // nanoseconds for which older infos of the key must still be kept out, as far as the sender knows
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                      // the key that was written
+	NodeId        uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // node ID of the origin whose write was superseded
+	Seq           uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                     // sequence number of the superseded write
+	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // the origin's incarnation, or 0 for the one last declared on this link
+	Keep          int64                  `protobuf:"varint,5,opt,name=keep,proto3" json:"keep,omitempty"`                   // nanoseconds for which older writes of the key must still be rejected
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1580,22 +1594,24 @@ func (x *Standin) GetKeep() int64 {
 	return 0
 }
 
-// Ping keeps an idle link alive and compares what both ends hold.
+// Ping is the heartbeat of an idle link. It also lets the two nodes compare their digests and clocks.
 type Ping struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Digest  uint64                 `protobuf:"fixed64,1,opt,name=digest,proto3" json:"digest,omitempty"`  // of the sender's marks
-	Wall    int64                  `protobuf:"varint,2,opt,name=wall,proto3" json:"wall,omitempty"`       // the sender's clock, milliseconds since 1970
-	Ask     bool                   `protobuf:"varint,3,opt,name=ask,proto3" json:"ask,omitempty"`         // answer with one that has id
-	Same    bool                   `protobuf:"varint,4,opt,name=same,proto3" json:"same,omitempty"`       // the asked digest was the one here
-	Id      uint64                 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`           // of the ping that is answered, or to be answered
-	Measure bool                   `protobuf:"varint,6,opt,name=measure,proto3" json:"measure,omitempty"` // the answer measures a round trip: it matters who is near
-	Far     bool                   `protobuf:"varint,7,opt,name=far,proto3" json:"far,omitempty"`         // the sender has peers that are much nearer
-	// Links to the nearest node that holds what its network held when it joined; 0: the sender does. From 8 on, none is
-	// in sight: 8 and the links to the nearest node that has addresses to try, up to 16. From 17 on:
-	// 17 and the links to the nearest node that has yet to write infos from its disk, up to 19.
+	Digest  uint64                 `protobuf:"fixed64,1,opt,name=digest,proto3" json:"digest,omitempty"`  // digest of the sender's replica
+	Wall    int64                  `protobuf:"varint,2,opt,name=wall,proto3" json:"wall,omitempty"`       // the sender's wall time, in Unix milliseconds
+	Ask     bool                   `protobuf:"varint,3,opt,name=ask,proto3" json:"ask,omitempty"`         // asks for a response with the same id
+	Same    bool                   `protobuf:"varint,4,opt,name=same,proto3" json:"same,omitempty"`       // in a response, whether the digest in the request matched
+	Id      uint64                 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`           // matches a response to its request
+	Measure bool                   `protobuf:"varint,6,opt,name=measure,proto3" json:"measure,omitempty"` // the sender is measuring the round-trip time, to tell near peers from far ones
+	Far     bool                   `protobuf:"varint,7,opt,name=far,proto3" json:"far,omitempty"`         // the sender considers the receiver far, because it has much nearer peers
+	// How far the sender is from a node that has caught up. 0 means that the sender has caught up, and 1 to 7 is the
+	// number of hops to the nearest node that has. Higher values mean that no such node is within reach. 8 to 16 is 8
+	// plus the hops to the nearest node that still has seeds to try. 17 to 19 is 17 plus the hops to the nearest node
+	// that has yet to republish the entries from its disk.
 	Behind uint32 `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"`
-	// Version 2: with ask, asks how far the receiver holds the writes of this origin; without, answers that in seq. A ping with this
-	// field has no other meaning.
+	// Confirms writes, in protocol version 2. With ask, it asks up to which sequence number the receiver has stored the
+	// writes of this origin. Without ask, it is the response, in seq. If this field is set, all fields other than ask
+	// are ignored.
 	Holds         *Mark `protobuf:"bytes,9,opt,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1694,11 +1710,11 @@ func (x *Ping) GetHolds() *Mark {
 	return nil
 }
 
-// Bye is the last frame of a link.
+// Bye is the last frame on a link.
 type Bye struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        Refusal                `protobuf:"varint,1,opt,name=reason,proto3,enum=grapevine.gossip.v1.Refusal" json:"reason,omitempty"` // why the link ends
-	Alternates    []*Member              `protobuf:"bytes,2,rep,name=alternates,proto3" json:"alternates,omitempty"`                           // whom to try instead
+	Reason        Refusal                `protobuf:"varint,1,opt,name=reason,proto3,enum=grapevine.gossip.v1.Refusal" json:"reason,omitempty"` // why the link is being closed
+	Alternates    []*Member              `protobuf:"bytes,2,rep,name=alternates,proto3" json:"alternates,omitempty"`                           // nodes to try instead
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1747,15 +1763,15 @@ func (x *Bye) GetAlternates() []*Member {
 	return nil
 }
 
-// Cursor says, beside max_seq, where a unary exchange ended. It is for the node that made it: who asks sends back the
-// one of the last Response, as it is. With that of another node, or of an earlier life, a node begins anew, unless
-// it finds itself among the places elsewhere.
+// Cursor, together with max_seq, records how far a request/response client has read. The client must treat it as
+// opaque, and send back the Cursor of the last Response. A node that finds no position for its own incarnation in the
+// Cursor starts from the beginning.
 type Cursor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // of whose arrivals max_seq is one
-	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // of that node
-	Claimed       uint64                 `protobuf:"varint,3,opt,name=claimed,proto3" json:"claimed,omitempty"`             // the ranges claimed so far are those of all arrivals up to here
-	Elsewhere     []*Place               `protobuf:"bytes,4,rep,name=elsewhere,proto3" json:"elsewhere,omitempty"`          // where the exchanges with other nodes ended, the latest first; at most eight
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // the node in whose changelog max_seq is a position
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // the incarnation of that node
+	Claimed       uint64                 `protobuf:"varint,3,opt,name=claimed,proto3" json:"claimed,omitempty"`             // changelog position up to which the client has been sent ranges
+	Elsewhere     []*Place               `protobuf:"bytes,4,rep,name=elsewhere,proto3" json:"elsewhere,omitempty"`          // positions at up to eight other nodes, most recent first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1818,13 +1834,13 @@ func (x *Cursor) GetElsewhere() []*Place {
 	return nil
 }
 
-// Place is where the exchanges with one node have ended.
+// Place is a client's position in the changelog of one node.
 type Place struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // of whose arrivals max_seq is one
-	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // of that node
-	MaxSeq        int64                  `protobuf:"varint,3,opt,name=max_seq,json=maxSeq,proto3" json:"max_seq,omitempty"` // that of the last Response of the node
-	Claimed       uint64                 `protobuf:"varint,4,opt,name=claimed,proto3" json:"claimed,omitempty"`             // as in Cursor
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // the node in whose changelog max_seq is a position
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // the incarnation of that node
+	MaxSeq        int64                  `protobuf:"varint,3,opt,name=max_seq,json=maxSeq,proto3" json:"max_seq,omitempty"` // max_seq of the last Response from that node
+	Claimed       uint64                 `protobuf:"varint,4,opt,name=claimed,proto3" json:"claimed,omitempty"`             // same as Cursor.claimed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1887,37 +1903,45 @@ func (x *Place) GetClaimed() uint64 {
 	return 0
 }
 
-// Request is a frame of the node that dialled.
+// Request is a frame from the node that dialed the link, or from a request/response client.
+//
+// Field numbers 16 to 31 are all in use. The decoder in internal/wire counts fields in a fixed array of 32 elements,
+// which must be enlarged before field 32 is added here or to Response.
 type Request struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
-	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                                          // the sender, 0 while it has no ID
-	Addr   *UnresolvedAddr        `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`                                                                             // where the sender can be dialled; in a Hello
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                                          // the sender's ID, or 0 if it has no ID yet
+	Addr   *UnresolvedAddr        `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`                                                                             // the sender's advertised address, sent with a Hello
 	LAddr  *UnresolvedAddr        `protobuf:"bytes,3,opt,name=l_addr,json=lAddr,proto3" json:"l_addr,omitempty"`                                                              // unused
-	MaxSeq int64                  `protobuf:"varint,4,opt,name=max_seq,json=maxSeq,proto3" json:"max_seq,omitempty"`                                                          // unary exchange: that of the last Response; -1: first contact
-	Delta  map[string]*Info       `protobuf:"bytes,5,rep,name=delta,proto3" json:"delta,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // infos, by key
-	Hello  *Hello                 `protobuf:"bytes,16,opt,name=hello,proto3" json:"hello,omitempty"`                                                                          // who the sender is
-	// What node IDs stand for, from this frame on and on this link. Each declaration is three numbers: the node ID of an origin; its
-	// incarnation less that of the declaration before, of which the first has none (0), as a signed number in zigzag; the node through
-	// which it joined, or 0.
+	MaxSeq int64                  `protobuf:"varint,4,opt,name=max_seq,json=maxSeq,proto3" json:"max_seq,omitempty"`                                                          // request/response only: max_seq of the last Response, or -1 at first
+	Delta  map[string]*Info       `protobuf:"bytes,5,rep,name=delta,proto3" json:"delta,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // entries, by key
+	Hello  *Hello                 `protobuf:"bytes,16,opt,name=hello,proto3" json:"hello,omitempty"`                                                                          // the handshake
+	// Declares which incarnation each node ID refers to on this link, starting with this frame. Each declaration is
+	// three integers: the origin's node ID; its incarnation minus that of the previous declaration (0 for the first),
+	// zigzag-encoded; and the ID of the contact node through which it joined, or 0.
 	Origins []uint64 `protobuf:"varint,17,rep,packed,name=origins,proto3" json:"origins,omitempty"`
-	Ranges  []*Range `protobuf:"bytes,18,rep,name=ranges,proto3" json:"ranges,omitempty"` // what the delta claims
-	// What the sender has to offer: that it covers everything of an origin up to a sequence number. Each advert is three numbers,
-	// or up to five: the node ID of the origin; the sequence number; eight times the links from the origin to the sender, plus two if
-	// nobody pushes this (ask for it), plus one if the incarnation follows, which it does if it is not the one last declared on this
-	// link, plus four if it is said last for how many microseconds the sender has had it, plus one.
-	Adverts       []uint64   `protobuf:"varint,19,rep,packed,name=adverts,proto3" json:"adverts,omitempty"`
-	Prunes        []*Prune   `protobuf:"bytes,20,rep,name=prunes,proto3" json:"prunes,omitempty"`                        // what it wants less of
-	Grafts        []*Graft   `protobuf:"bytes,21,rep,name=grafts,proto3" json:"grafts,omitempty"`                        // what it asks for
-	Marks         []*Mark    `protobuf:"bytes,22,rep,name=marks,proto3" json:"marks,omitempty"`                          // what it covers
-	Ping          *Ping      `protobuf:"bytes,23,opt,name=ping,proto3" json:"ping,omitempty"`                            // that it is there
-	Bye           *Bye       `protobuf:"bytes,24,opt,name=bye,proto3" json:"bye,omitempty"`                              // that this is the last frame
-	MarksEnd      bool       `protobuf:"varint,25,opt,name=marks_end,json=marksEnd,proto3" json:"marks_end,omitempty"`   // the marks, with those of earlier frames, are all
-	Standins      []*Standin `protobuf:"bytes,26,rep,name=standins,proto3" json:"standins,omitempty"`                    // what the delta stands for
-	ClusterId     string     `protobuf:"bytes,27,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // unary exchange; "": not known yet
-	Cursor        *Cursor    `protobuf:"bytes,28,opt,name=cursor,proto3" json:"cursor,omitempty"`                        // unary exchange
-	Incarnation   uint64     `protobuf:"varint,29,opt,name=incarnation,proto3" json:"incarnation,omitempty"`             // unary exchange: of node_id
-	Part          uint64     `protobuf:"varint,30,opt,name=part,proto3" json:"part,omitempty"`                           // in frames of ranges that need several: their number, from 1, on this link and this way
-	Packed        []byte     `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`                        // all other fields, in DEFLATE (RFC 1951), 128 KiB at most; nodes read it and no longer write it
+	Ranges  []*Range `protobuf:"bytes,18,rep,name=ranges,proto3" json:"ranges,omitempty"` // ranges of writes that are complete with this delta
+	// Announces that the sender has every write of an origin up to a sequence number. Each announcement is three to
+	// five integers: the origin's node ID; the sequence number; and 8 times the hops from the origin to the sender,
+	// plus flags. Flag 1 means that the incarnation follows, because it is not the one last declared on this link. Flag
+	// 2 means that no node is pushing the write, so the receiver should request it. Flag 4 means that a final integer
+	// follows, which is 1 plus the microseconds for which the sender has had the write.
+	Adverts     []uint64   `protobuf:"varint,19,rep,packed,name=adverts,proto3" json:"adverts,omitempty"`
+	Prunes      []*Prune   `protobuf:"bytes,20,rep,name=prunes,proto3" json:"prunes,omitempty"`                        // origins that the receiver should stop pushing or announcing
+	Grafts      []*Graft   `protobuf:"bytes,21,rep,name=grafts,proto3" json:"grafts,omitempty"`                        // writes that the sender requests
+	Marks       []*Mark    `protobuf:"bytes,22,rep,name=marks,proto3" json:"marks,omitempty"`                          // the sender's version vector, or a part of it
+	Ping        *Ping      `protobuf:"bytes,23,opt,name=ping,proto3" json:"ping,omitempty"`                            // a heartbeat, or the response to one
+	Bye         *Bye       `protobuf:"bytes,24,opt,name=bye,proto3" json:"bye,omitempty"`                              // set in the last frame on the link
+	MarksEnd    bool       `protobuf:"varint,25,opt,name=marks_end,json=marksEnd,proto3" json:"marks_end,omitempty"`   // the version vector is complete with this frame
+	Standins    []*Standin `protobuf:"bytes,26,rep,name=standins,proto3" json:"standins,omitempty"`                    // superseded writes within the ranges
+	ClusterId   string     `protobuf:"bytes,27,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // request/response only; empty if the cluster ID is not known yet
+	Cursor      *Cursor    `protobuf:"bytes,28,opt,name=cursor,proto3" json:"cursor,omitempty"`                        // request/response only: cursor of the last Response
+	Incarnation uint64     `protobuf:"varint,29,opt,name=incarnation,proto3" json:"incarnation,omitempty"`             // request/response only: the client's incarnation
+	// Numbers the frames that belong to ranges that span several frames. It counts from 1, separately for each link and
+	// direction.
+	Part uint64 `protobuf:"varint,30,opt,name=part,proto3" json:"part,omitempty"`
+	// All other fields, compressed with DEFLATE (RFC 1951), at most 128 KiB. Nodes still read this field, but only
+	// release 1 writes it.
+	Packed        []byte `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2099,36 +2123,41 @@ func (x *Request) GetPacked() []byte {
 	return nil
 }
 
-// Response is a frame of the node that accepted.
+// Response is a frame from the node that accepted the link.
 type Response struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
-	NodeId    uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                                          // the sender, 0 while it has no ID
-	Addr      *UnresolvedAddr        `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`                                                                             // where the sender can be dialled
+	NodeId    uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                                          // the sender's ID, or 0 if it has no ID yet
+	Addr      *UnresolvedAddr        `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`                                                                             // the sender's advertised address
 	Alternate *UnresolvedAddr        `protobuf:"bytes,3,opt,name=alternate,proto3" json:"alternate,omitempty"`                                                                   // the first of the alternates in hello or bye
-	MaxSeq    int64                  `protobuf:"varint,4,opt,name=max_seq,json=maxSeq,proto3" json:"max_seq,omitempty"`                                                          // unary exchange: up to which of its arrivals the sender has told the receiver
-	Delta     map[string]*Info       `protobuf:"bytes,5,rep,name=delta,proto3" json:"delta,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // infos, by key
-	Hello     *Hello                 `protobuf:"bytes,16,opt,name=hello,proto3" json:"hello,omitempty"`                                                                          // who the sender is
-	// What node IDs stand for, from this frame on and on this link. Each declaration is three numbers: the node ID of an origin; its
-	// incarnation less that of the declaration before, of which the first has none (0), as a signed number in zigzag; the node through
-	// which it joined, or 0.
+	MaxSeq    int64                  `protobuf:"varint,4,opt,name=max_seq,json=maxSeq,proto3" json:"max_seq,omitempty"`                                                          // request/response only: changelog position that the client has reached
+	Delta     map[string]*Info       `protobuf:"bytes,5,rep,name=delta,proto3" json:"delta,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // entries, by key
+	Hello     *Hello                 `protobuf:"bytes,16,opt,name=hello,proto3" json:"hello,omitempty"`                                                                          // the handshake
+	// Declares which incarnation each node ID refers to on this link, starting with this frame. Each declaration is
+	// three integers: the origin's node ID; its incarnation minus that of the previous declaration (0 for the first),
+	// zigzag-encoded; and the ID of the contact node through which it joined, or 0.
 	Origins []uint64 `protobuf:"varint,17,rep,packed,name=origins,proto3" json:"origins,omitempty"`
-	Ranges  []*Range `protobuf:"bytes,18,rep,name=ranges,proto3" json:"ranges,omitempty"` // what the delta claims
-	// What the sender has to offer: that it covers everything of an origin up to a sequence number. Each advert is three numbers,
-	// or up to five: the node ID of the origin; the sequence number; eight times the links from the origin to the sender, plus two if
-	// nobody pushes this (ask for it), plus one if the incarnation follows, which it does if it is not the one last declared on this
-	// link, plus four if it is said last for how many microseconds the sender has had it, plus one.
-	Adverts       []uint64   `protobuf:"varint,19,rep,packed,name=adverts,proto3" json:"adverts,omitempty"`
-	Prunes        []*Prune   `protobuf:"bytes,20,rep,name=prunes,proto3" json:"prunes,omitempty"`                        // what it wants less of
-	Grafts        []*Graft   `protobuf:"bytes,21,rep,name=grafts,proto3" json:"grafts,omitempty"`                        // what it asks for
-	Marks         []*Mark    `protobuf:"bytes,22,rep,name=marks,proto3" json:"marks,omitempty"`                          // what it covers
-	Ping          *Ping      `protobuf:"bytes,23,opt,name=ping,proto3" json:"ping,omitempty"`                            // that it is there
-	Bye           *Bye       `protobuf:"bytes,24,opt,name=bye,proto3" json:"bye,omitempty"`                              // that this is the last frame
-	MarksEnd      bool       `protobuf:"varint,25,opt,name=marks_end,json=marksEnd,proto3" json:"marks_end,omitempty"`   // the marks, with those of earlier frames, are all
-	Standins      []*Standin `protobuf:"bytes,26,rep,name=standins,proto3" json:"standins,omitempty"`                    // what the delta stands for
-	ClusterId     string     `protobuf:"bytes,27,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // unary exchange; "": not known yet
-	Cursor        *Cursor    `protobuf:"bytes,28,opt,name=cursor,proto3" json:"cursor,omitempty"`                        // unary exchange: to send back as it is, with max_seq
-	Part          uint64     `protobuf:"varint,30,opt,name=part,proto3" json:"part,omitempty"`                           // in frames of ranges that need several: their number, from 1, on this link and this way
-	Packed        []byte     `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`                        // all other fields, in DEFLATE (RFC 1951), 128 KiB at most; nodes read it and no longer write it
+	Ranges  []*Range `protobuf:"bytes,18,rep,name=ranges,proto3" json:"ranges,omitempty"` // ranges of writes that are complete with this delta
+	// Announces that the sender has every write of an origin up to a sequence number. Each announcement is three to
+	// five integers: the origin's node ID; the sequence number; and 8 times the hops from the origin to the sender,
+	// plus flags. Flag 1 means that the incarnation follows, because it is not the one last declared on this link. Flag
+	// 2 means that no node is pushing the write, so the receiver should request it. Flag 4 means that a final integer
+	// follows, which is 1 plus the microseconds for which the sender has had the write.
+	Adverts   []uint64   `protobuf:"varint,19,rep,packed,name=adverts,proto3" json:"adverts,omitempty"`
+	Prunes    []*Prune   `protobuf:"bytes,20,rep,name=prunes,proto3" json:"prunes,omitempty"`                        // origins that the receiver should stop pushing or announcing
+	Grafts    []*Graft   `protobuf:"bytes,21,rep,name=grafts,proto3" json:"grafts,omitempty"`                        // writes that the sender requests
+	Marks     []*Mark    `protobuf:"bytes,22,rep,name=marks,proto3" json:"marks,omitempty"`                          // the sender's version vector, or a part of it
+	Ping      *Ping      `protobuf:"bytes,23,opt,name=ping,proto3" json:"ping,omitempty"`                            // a heartbeat, or the response to one
+	Bye       *Bye       `protobuf:"bytes,24,opt,name=bye,proto3" json:"bye,omitempty"`                              // set in the last frame on the link
+	MarksEnd  bool       `protobuf:"varint,25,opt,name=marks_end,json=marksEnd,proto3" json:"marks_end,omitempty"`   // the version vector is complete with this frame
+	Standins  []*Standin `protobuf:"bytes,26,rep,name=standins,proto3" json:"standins,omitempty"`                    // superseded writes within the ranges
+	ClusterId string     `protobuf:"bytes,27,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // request/response only; empty if the cluster ID is not known yet
+	Cursor    *Cursor    `protobuf:"bytes,28,opt,name=cursor,proto3" json:"cursor,omitempty"`                        // request/response only: to be sent back unchanged, with max_seq
+	// Numbers the frames that belong to ranges that span several frames. It counts from 1, separately for each link and
+	// direction.
+	Part uint64 `protobuf:"varint,30,opt,name=part,proto3" json:"part,omitempty"`
+	// All other fields, compressed with DEFLATE (RFC 1951), at most 128 KiB. Nodes still read this field, but only
+	// release 1 writes it.
+	Packed        []byte `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

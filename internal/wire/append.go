@@ -2,12 +2,13 @@ package wire
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// The Append functions add one part of a frame to b, the bytes of the frame so far, and return it. A frame is
-// any number of parts, in any order, a [Hello], [Exchange], [Ping] or [Bye] at most once. Nothing is
-// allocated while b has room.
+// Each Append function appends one section of a frame to b and returns the extended slice. A frame consists of any
+// number of sections in any order, but it may contain at most one [Hello], one [Exchange], one [Ping] and one
+// [Bye]. The functions do not allocate if b has enough capacity.
 
-// AppendHello adds who the sender is, with h; response says that this end accepted the link. There, the first
-// of the alternates of a redirection also stands where nodes that know no Hello look for it.
+// AppendHello appends the sender's ID and address, and the handshake h. response is true if the sender accepted the
+// link. In that case, the first target of a redirect is also written to the alternate field, for peers that do not
+// understand Hello.
 func AppendHello(b []byte, nodeID uint64, addr Addr, h *Hello, response bool) []byte {
 	b = appendUint(b, frameNodeID, nodeID)
 	if addr != (Addr{}) {
@@ -40,7 +41,7 @@ func AppendHello(b []byte, nodeID uint64, addr Addr, h *Hello, response bool) []
 	return end(b, at)
 }
 
-// AppendExchange adds who the sender is, with the fields x of a unary exchange.
+// AppendExchange appends the sender's ID and address, and the fields of the request/response exchange x.
 func AppendExchange(b []byte, nodeID uint64, addr Addr, x *Exchange) []byte {
 	b = appendUint(b, frameNodeID, nodeID)
 	if addr != (Addr{}) {
@@ -63,10 +64,11 @@ func AppendExchange(b []byte, nodeID uint64, addr Addr, x *Exchange) []byte {
 	return b
 }
 
-// AppendAlternate adds, to a Response, where to go instead.
+// AppendAlternate appends a redirect target to a Response.
 func AppendAlternate(b []byte, addr Addr) []byte { return appendAddr(b, frameAlternate, addr) }
 
-// AppendOrigins adds declarations, packed: three numbers each. A frame has them in one piece.
+// AppendOrigins appends origin declarations, as a packed list of three integers each. Call it at most once per
+// frame, because each incarnation is encoded relative to the previous one.
 func AppendOrigins(b []byte, origins ...Origin) []byte {
 	if len(origins) == 0 {
 		return b
@@ -82,34 +84,34 @@ func AppendOrigins(b []byte, origins ...Origin) []byte {
 	return end(b, at)
 }
 
-// OriginSize returns how many bytes o takes among declarations, behind one of the incarnation last; the first
-// one in a frame takes up to seven more.
+// OriginSize returns the encoded size of the declaration o, in bytes, if the previous declaration had the
+// incarnation last. The first declaration in a frame takes up to seven more bytes.
 func OriginSize(o Origin, last uint64) int {
 	return protowire.SizeVarint(o.NodeID) + protowire.SizeVarint(incarnationDelta(last, o.Incarnation)) + protowire.SizeVarint(o.Sponsor)
 }
 
-// lifeAfter is how an incarnation is written behind another one: nodes mostly begin within a day of each
-// other.
+// incarnationDelta encodes the incarnation inc relative to the previous one, last. Incarnations are start times,
+// and most nodes start within a day of each other, so the difference takes fewer bytes.
 func incarnationDelta(last, inc uint64) uint64 { return protowire.EncodeZigZag(int64(inc - last)) }
 
-// maxHop is the most bytes that the fields of an info which change per hop take.
+// maxHop is the maximum encoded size of the fields of an entry that change at each hop, in bytes.
 const maxHop = 1 + 5 + 2 + 10 + 2 + 10 + 2 + 10
 
-// InfoSize returns how many bytes [AppendInfo] adds at most.
+// InfoSize returns an upper bound on the number of bytes that [AppendInfo] appends for body.
 func InfoSize(body *Body) int {
-	const framing = 1 + 5 + 1 + 5 // tag and length of the entry and of the info in it
+	const framing = 1 + 5 + 1 + 5 // tags and lengths of the map entry and of the Info inside it
 	return framing + len(body.bytes) + maxHop
 }
 
-// AppendInfo adds an info to the delta: the bytes of body as they are, then what is said of it on this link.
-// The incarnation is left out where it is 0, because the link has declared it. Each key may be added once to
-// a frame.
+// AppendInfo appends an entry to the frame's delta. It copies the encoded body unchanged and adds the fields that
+// differ at each hop. incarnation is 0 if it has already been declared on the link. A key may appear only once in a
+// frame.
 func AppendInfo(b []byte, body *Body, incarnation uint64, hops uint32, age int64) []byte {
 	return appendInfo(b, body, incarnation, hops, age, 0, 0)
 }
 
-// AppendClaimingInfo is AppendInfo with a range that ends with the info, and claims so many writes of its
-// origin; repair says that it was asked for.
+// AppendClaimingInfo is like [AppendInfo], but also declares a complete range that ends with this entry and
+// consists of claims writes. repair is true if the receiver requested that range.
 func AppendClaimingInfo(b []byte, body *Body, incarnation uint64, hops uint32, age int64, claims uint64, repair bool) []byte {
 	claims *= 2
 	if repair && claims > 0 {
@@ -118,11 +120,11 @@ func AppendClaimingInfo(b []byte, body *Body, incarnation uint64, hops uint32, a
 	return appendInfo(b, body, incarnation, hops, age, 0, claims)
 }
 
-// MaxPublic is how many bytes more than AppendInfo, at most, [AppendPublicInfo] adds.
+// MaxPublic is the maximum number of bytes that [AppendPublicInfo] appends beyond what [AppendInfo] does.
 const MaxPublic = 1 + 10
 
-// AppendPublicInfo is AppendInfo for those who are no nodes: ttlStamp, if not 0, says in nanoseconds since
-// 1970 when the info expires.
+// AppendPublicInfo is like [AppendInfo], for a request/response client. ttlStamp is the time at which the entry
+// expires, in Unix nanoseconds, or 0 if it never expires.
 func AppendPublicInfo(b []byte, body *Body, incarnation uint64, hops uint32, age, ttlStamp int64) []byte {
 	return appendInfo(b, body, incarnation, hops, age, ttlStamp, 0)
 }
@@ -145,7 +147,7 @@ func appendInfo(b []byte, body *Body, incarnation uint64, hops uint32, age, ttlS
 	return append(b, h...)
 }
 
-// AppendRange adds a claim.
+// AppendRange appends a declaration that the range r is complete.
 func AppendRange(b []byte, r Range) []byte {
 	repair := uint64(0)
 	if r.Repair {
@@ -154,10 +156,11 @@ func AppendRange(b []byte, r Range) []byte {
 	return appendIntegers(b, frameRange, r.NodeID, r.From, r.To, repair, r.Incarnation, r.Parts)
 }
 
-// AppendPart adds the number of the frame among those of ranges that need several.
+// AppendPart appends the frame's part number. Frames are numbered if they belong to a range that is split across
+// several frames.
 func AppendPart(b []byte, part uint64) []byte { return appendUint(b, framePart, part) }
 
-// AppendStandin adds the standin for a superseded write.
+// AppendStandin appends a stand-in, which marks a write that has been superseded.
 func AppendStandin(b []byte, s Standin) []byte {
 	b, at := begin(b, frameStandin)
 	b = appendString(b, standinKey, s.Key)
@@ -168,7 +171,7 @@ func AppendStandin(b []byte, s Standin) []byte {
 	return end(b, at)
 }
 
-// AppendAdverts adds adverts, packed: three to five numbers each.
+// AppendAdverts appends announcements, as a packed list of three to five integers each.
 func AppendAdverts(b []byte, adverts ...Advert) []byte {
 	if len(adverts) == 0 {
 		return b
@@ -198,25 +201,25 @@ func AppendAdverts(b []byte, adverts ...Advert) []byte {
 	return end(b, at)
 }
 
-// AppendPrune adds a prune.
+// AppendPrune appends a request to change how the receiver forwards an origin's writes.
 func AppendPrune(b []byte, p Prune) []byte {
 	return appendIntegers(b, framePrune, p.NodeID, uint64(p.Mode), p.Incarnation)
 }
 
-// AppendGraft adds a graft.
+// AppendGraft appends a request for an origin's writes.
 func AppendGraft(b []byte, g Graft) []byte {
 	return appendIntegers(b, frameGraft, g.NodeID, g.From, uint64(g.Mode), g.Incarnation)
 }
 
-// AppendMark adds a mark.
+// AppendMark appends one high-water mark of the sender's version vector.
 func AppendMark(b []byte, m Mark) []byte {
 	return appendIntegers(b, frameMark, m.NodeID, m.Incarnation, m.Seq, m.Sponsor, m.Lasting)
 }
 
-// AppendMarksEnd adds that the marks are all.
+// AppendMarksEnd appends the flag that marks the end of the sender's version vector.
 func AppendMarksEnd(b []byte) []byte { return appendBool(b, frameMarksEnd, true) }
 
-// AppendPing adds a ping.
+// AppendPing appends a ping.
 func AppendPing(b []byte, p Ping) []byte {
 	b, at := begin(b, framePing)
 	b = appendFixed64(b, pingDigest, p.Digest)
@@ -233,7 +236,7 @@ func AppendPing(b []byte, p Ping) []byte {
 	return end(b, at)
 }
 
-// AppendBye adds the end of a link.
+// AppendBye appends a notice that the sender is closing the link.
 func AppendBye(b []byte, y Bye) []byte {
 	b, at := begin(b, frameBye)
 	b = appendUint(b, byeReason, uint64(y.Reason))
@@ -259,16 +262,16 @@ func appendAddr(b []byte, tag uint64, a Addr) []byte {
 	return end(b, at)
 }
 
-// begin adds the tag of a message, and room for a length of one byte; the message starts at the returned
-// offset.
+// begin starts a nested message by appending its tag and a one-byte placeholder for its length. It returns the
+// offset of the message's content, which must be passed to end.
 func begin(b []byte, tag uint64) ([]byte, int) {
 	b = protowire.AppendVarint(b, tag)
 	b = append(b, 0)
 	return b, len(b)
 }
 
-// end fills in the length of the message that starts at the offset, and moves the message where that needs
-// more than the one byte.
+// end finishes the nested message whose content starts at the offset at, by filling in its length. If the length
+// needs more than one byte, end moves the content to make space.
 func end(b []byte, at int) []byte {
 	size := len(b) - at
 	if more := protowire.SizeVarint(uint64(size)) - 1; more > 0 {
@@ -280,7 +283,7 @@ func end(b []byte, at int) []byte {
 	return b
 }
 
-// appendIntegers adds a message whose fields are the integers 1, 2, 3, … of gossip.proto.
+// appendIntegers appends a nested message whose fields are all varints, numbered consecutively from 1.
 func appendIntegers(b []byte, tag uint64, fields ...uint64) []byte {
 	b, at := begin(b, tag)
 	for i, v := range fields {
@@ -291,7 +294,7 @@ func appendIntegers(b []byte, tag uint64, fields ...uint64) []byte {
 	return end(b, at)
 }
 
-// appendUint adds an integer. Like the other fields, it is left out where it is zero.
+// appendUint appends a varint field. Like the functions below, it omits a zero value.
 func appendUint(b []byte, tag, v uint64) []byte {
 	if v == 0 {
 		return b

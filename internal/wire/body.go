@@ -8,59 +8,61 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Body is what of an info is the same on every node: immutable, and shared by the store, readers and frames.
+// Body is the part of an entry that is the same on every node. It is immutable, so the store, readers and outgoing
+// frames can share it.
 //
-// Nodes forward fields that they do not know, but drop them if they write the info again. A new field takes
-// this way:
+// Nodes forward fields that they do not know, but drop them if they republish the entry. Adding a field involves
+// these places:
 //
-//   - Its bytes: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.cut,
-//     Body.encode and Body.Expired.
-//   - To the disk: the same bytes, as long as Body.Encoded keeps the field.
-//   - From the writer: gossip/info.go has Info. Only AddInfos and Key.SetAll take it from callers. In
-//     gossip/writes.go, addOne makes a core.Command of it, and submit has to bound the field (see
-//     [MaxExtra]). In internal/core/write.go, the functions "writeAs" and "again" copy between Command and
-//     Body.
-//   - Where equal values count as the same info: writeVersion in internal/core/write.go, kindOf in
-//     internal/core/store/store.go, and View.decode in gossip/view.go. View.replace makes a new Info, which
-//     would lack the field.
-//   - To the reader: gossip/reads.go makes an Info of a record, or of a pendingWrite (inbox.go).
-//   - Out of the process: gossip/infos_json.go, gossip/inspect, and the API and the backups of
-//     examples/gossipd.
+//   - Encoding: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.cut, Body.encode and
+//     Body.Expired.
+//   - Persistence: the same bytes are written to disk, provided that Body.Encoded preserves the field.
+//   - Writing: gossip.Info, which only AddInfos and Key.SetAll accept from callers. Package gossip turns it into a
+//     core.Command and must limit the field's size (see [MaxExtra]). The core copies between Command and Body, both
+//     for a new write and when it republishes an entry.
+//   - Comparing: every place that treats equal values as the same entry. These are the core's handling of versioned
+//     writes, kindOf in package store, and gossip.View, which also builds new Info values that would omit the
+//     field.
+//   - Reading: package gossip builds an Info from a record or from a pending write.
+//   - Exporting: the JSON form in package gossip, package gossip/inspect, and the API and backups of gossipd.
 type Body struct {
-	bytes string // the map entry's key field, then the Info's stable fields, as they stand on the wire
+	bytes string // the encoded key field of the map entry, followed by the Info's stable fields
 
-	// Offsets of the key and the value in bytes. As strings, the two would take 24 bytes more in each
-	// Body, and the garbage collector would follow three pointers instead of one.
-	key, split      uint32 // the Info's fields begin at split, where the key ends
+	// The key and the value are stored as offsets into bytes. Two strings would make each Body 24 bytes larger, and
+	// give the garbage collector three pointers to follow instead of one.
+	key, split      uint32 // the key is bytes[key:split], and the Info's fields start at split
 	value, valueEnd uint32
 
 	hash  uint64 // HashKey of the key
 	Node  uint64
 	Seq   uint64
 	Stamp Stamp
-	TTL   int64 // nanoseconds; 0: for ever
-	Keep  int64 // nanoseconds; see gossippb.Info
+	TTL   int64 // in nanoseconds; 0 means that the entry never expires
+	Keep  int64 // nanoseconds for which older writes of the key must be rejected; see gossippb.Info
 
-	// Horizon is a wall time in nanoseconds that orders values against old deletions; see gossippb.Info.
+	// Horizon is a wall time in Unix nanoseconds. Deletions made at or before it do not apply to this value. In a
+	// tombstone, it is the time of the deletion. See gossippb.Info.
 	Horizon int64
 
 	State State
-	Again bool  // the origin had written the key before
-	Tag   int32 // passed on; nodes neither set nor show it
+	Again bool  // whether the origin had written the key before
+	Tag   int32 // forwarded unchanged; nodes neither set nor expose it
 }
 
-// Key returns the key, which shares the memory of the Body.
+// Key returns the key. The string shares memory with b.
 func (b *Body) Key() string { return b.bytes[b.key:b.split] }
 
-// KeyHash returns [HashKey] of the key.
+// KeyHash returns the cached result of [HashKey] for the key.
 func (b *Body) KeyHash() uint64 { return b.hash }
 
-// Value returns the value, which shares the memory of the Body.
+// Value returns the value. The string shares memory with b.
 func (b *Body) Value() string { return b.bytes[b.value:b.valueEnd] }
 
-// With returns b with a key and a value, and encodes it. The key must be UTF-8 and not empty, Node and Seq
-// not 0, TTL and Keep not negative, for [Decode] to take the info. Only a [Live] info has a value: that of
-// another is dropped.
+// With returns a copy of b that is encoded with the given key and value. The value is dropped unless b.State is
+// [Live].
+//
+// [Decode] accepts the result only if the key is non-empty UTF-8, Node and Seq are nonzero, and TTL and Keep are
+// not negative.
 func (b Body) With(key, value string) Body {
 	b.encode(key, value)
 	return b
@@ -70,10 +72,10 @@ func (b *Body) encode(key, value string) {
 	if b.State != Live {
 		value = ""
 	}
-	var headRoom [32]byte // more than head takes
+	var headRoom [32]byte // large enough for head, which therefore stays on the stack
 	var restRoom [128]byte
 
-	// What stands behind the value: the rest of the Value message, and that of the Info.
+	// rest is everything after the value: the remaining fields of the Value message, then those of the Info.
 	rest := append(restRoom[:0], valueChecksum, 0, 0, 0, 0)
 	if b.Stamp != (Stamp{}) {
 		rest = append(rest, valueTimestamp, 0)
@@ -92,7 +94,7 @@ func (b *Body) encode(key, value string) {
 	rest = appendBool(rest, infoAgain, b.Again)
 	rest = appendUint(rest, infoHorizon, uint64(b.Horizon))
 
-	// What stands before the key, and between key and value.
+	// head is everything before the key, followed by everything between the key and the value.
 	head := protowire.AppendVarint(append(headRoom[:0], entryKey), uint64(len(key)))
 	keyAt := len(head)
 	if value != "" {
@@ -112,17 +114,17 @@ func (b *Body) encode(key, value string) {
 	sum := crc32.Update(crc32.ChecksumIEEE(all[keyAt:split]), crc32.IEEETable, all[valueEnd-len(value):valueEnd])
 	binary.LittleEndian.PutUint32(all[valueEnd+1:], sum)
 
-	b.bytes = unsafe.String(unsafe.SliceData(all), len(all)) // nobody else has all
+	b.bytes = unsafe.String(unsafe.SliceData(all), len(all)) // safe because all is never modified again
 	b.key, b.split = uint32(keyAt), uint32(split)
 	b.value, b.valueEnd = uint32(valueEnd-len(value)), uint32(valueEnd)
 	b.hash = HashKey(key)
 }
 
-// Encoded returns b encoded anew, after a change of its fields. Unknown fields are dropped.
+// Encoded returns a re-encoded copy of b. Call it after changing a field. Unknown fields are dropped.
 func (b Body) Encoded() Body { return b.With(b.Key(), b.Value()) }
 
-// Expired returns the expired record of an info: its place in the order without its value. Unknown fields are
-// dropped with the value, for which they may have spoken.
+// Expired returns the expired record for b, which keeps the key and the timestamp but has no value. Unknown fields
+// are dropped too, because they may describe the value.
 func (b *Body) Expired() Body {
 	expired := *b
 	expired.State = Expired

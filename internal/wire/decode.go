@@ -9,15 +9,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Decode reads a frame: the bytes of a Request or a Response. It checks everything that can be checked
-// without knowing the link: after an error, which wraps [ErrMalformed], [ErrTooLarge] or [ErrChecksum],
-// nothing of the frame is known.
+// Decode decodes a frame, which is an encoded Request or Response, and performs every check that does not depend on
+// the state of the link. An error wraps [ErrMalformed], [ErrTooLarge] or [ErrChecksum].
 //
-// Decode unpacks a packed frame, which older nodes send; lim.Frame bounds it before and after.
+// Unknown fields are skipped, except inside an entry, where they are preserved so that they can be forwarded.
+// Decode checks the limits before it allocates, and allocates memory in proportion to the size of the frame. It
+// does not retain b.
 //
-// Fields that it does not know are skipped, and kept where they are in an Info, which other nodes are told.
-// The memory it takes is proportional to the frame, unpacked, and limited before it is taken. Decode keeps no
-// part of b.
+// Decode also accepts the compressed frames that release 1 sends. lim.Frame then applies both before and after
+// decompression.
 func Decode(b []byte, lim Limits) (*Frame, error) {
 	f := new(Frame)
 	if err := f.Decode(b, lim); err != nil {
@@ -26,11 +26,11 @@ func Decode(b []byte, lim Limits) (*Frame, error) {
 	return f, nil
 }
 
-// Decode reads a frame into f, as the function [Decode] does. F has to be new, or emptied by
-// [Frame.Clear]: then its Infos use their memory again. After an error, f is undefined.
+// Decode is like the function [Decode], but decodes into f. f must be new or have been reset by [Frame.Clear], in
+// which case the memory of f.Infos is reused. After an error, the contents of f are undefined.
 func (f *Frame) Decode(b []byte, lim Limits) error {
 	if len(b) > lim.Frame {
-		return tooLarge("bytes of a frame", len(b), lim.Frame)
+		return tooLarge("frame size", len(b), lim.Frame)
 	}
 	size := len(b)
 	b, err := unpack(b, lim.Frame)
@@ -55,28 +55,31 @@ func (f *Frame) Decode(b []byte, lim Limits) error {
 		}
 	}
 	if x := f.Exchange; x != nil && x.zero() {
-		f.Exchange = nil // fields that are written and zero are no fields
+		f.Exchange = nil // in proto3, a field that is explicitly zero is the same as an absent one
 	}
 	return r.err
 }
 
-// Clear empties f, and leaves the memory of its Infos for the next Decode.
+// Clear resets f, but keeps the memory of f.Infos for the next Decode.
 func (f *Frame) Clear() {
 	clear(f.Infos)
 	*f = Frame{Infos: f.Infos[:0]}
 }
 
-// counts are how often the fields of a frame occur, by number.
+// counts holds the number of occurrences of each field in a frame, indexed by field number.
+//
+// The array must be enlarged before a field numbered 32 or higher is added to the frame. count skips such a field,
+// so Limits.Items would not apply to it, and makeSlice would index out of range.
 type counts [32]int
 
-// loose is where counts has how many numbers of the origins and adverts came in fields of their own. No field
-// has this number.
+// unpacked is the index in counts that tallies the integers of origins and adverts that were sent as separate
+// fields instead of a packed list. No protobuf field has the number 0.
 const unpacked = 0
 
 func numberOf(tag uint64) int { return int(tag >> 3) }
 
-// count walks over the fields of a frame, so that Decode makes slices of the right size, and fails where
-// there are too many of one.
+// count is the first pass over a frame. It counts the fields, so that Decode can allocate slices of the right size,
+// and returns an error if a field occurs too often.
 func count(b []byte, lim Limits) (counts, error) {
 	var n counts
 	r := reader{b: b}
@@ -95,28 +98,28 @@ func count(b []byte, lim Limits) (counts, error) {
 				return n, malformed("field %d at byte %d occurs twice", number, r.from)
 			}
 		case framePacked:
-			return n, malformed("packed frame at byte %d of another frame", r.from)
+			return n, malformed("compressed frame nested at byte %d", r.from)
 		case frameDelta:
 			if int(r.v) < minEntry {
-				return n, malformed("info at byte %d has %d bytes", r.from, int(r.v))
+				return n, malformed("entry at byte %d is too short: %d bytes", r.from, int(r.v))
 			}
 		case frameAdverts, frameOrigins:
 			n[number] += countTriples(r.bytes()) - 1
 			if n[number] > lim.Items {
-				return n, tooLarge(fmt.Sprintf("entries of field %d", number), n[number], lim.Items)
+				return n, tooLarge(fmt.Sprintf("length of field %d", number), n[number], lim.Items)
 			}
 		case frameRange, frameStandin, framePrune, frameGraft, frameMark:
 			if n[number] > lim.Items {
-				return n, tooLarge(fmt.Sprintf("entries of field %d", number), n[number], lim.Items)
+				return n, tooLarge(fmt.Sprintf("length of field %d", number), n[number], lim.Items)
 			}
 		}
 	}
 	return n, r.err
 }
 
-// joined returns the fields of b with all numbers of the origins in one field, and those of the adverts in
-// another, as this module writes them. Other encoders may give each number a field of its own, which parsers
-// have to take.
+// repack returns a copy of the frame b in which origins and adverts are each a single packed field, as this package
+// writes them. Protobuf allows an encoder to write each integer of a repeated field separately, and requires
+// decoders to accept that.
 func repack(b []byte) []byte {
 	all := make([]byte, 0, len(b))
 	var origins, adverts []byte
@@ -139,7 +142,7 @@ func repack(b []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendVarint(all, frameAdverts), adverts)
 }
 
-// makeRoom empties f, and allocates its slices for as many elements as count has found.
+// allocate resets f and allocates its slices with the capacities in n.
 func (n *counts) allocate(f *Frame) {
 	infos := f.Infos[:0]
 	if n[numberOf(frameDelta)] > cap(infos) {
@@ -157,6 +160,8 @@ func (n *counts) allocate(f *Frame) {
 	}
 }
 
+// makeSlice returns an empty slice with capacity for all occurrences of the field with the given tag, or nil if the
+// field does not occur.
 func makeSlice[T any](n *counts, tag uint64) []T {
 	if k := n[numberOf(tag)]; k > 0 {
 		return make([]T, 0, k)
@@ -209,13 +214,13 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 	return nil
 }
 
-// MaxPacked bounds the bytes of a packed frame, before and after unpacking. It limits what a few bytes that
-// unpack to many cost the receiver. Commit e2615620 and earlier ones pack frames of 32 infos and more; later
-// nodes read such frames and write none.
+// MaxPacked is the maximum size of a compressed frame in bytes, both before and after decompression. It protects
+// the receiver from decompression bombs. Release 1 compresses frames with 32 or more entries. Later releases read
+// such frames but never write them.
 const MaxPacked = 128 << 10
 
-// unpack returns the fields of the frame b: what its packed field holds (DEFLATE, RFC 1951), or b itself if
-// it has none. A packed field stands alone.
+// unpack decompresses the frame b if it consists of the packed field (DEFLATE, RFC 1951). Otherwise it returns b. A
+// frame with a packed field must have no other fields.
 func unpack(b []byte, limit int) ([]byte, error) {
 	r := reader{b: b}
 	if !r.next() || r.tag != framePacked {
@@ -223,27 +228,27 @@ func unpack(b []byte, limit int) ([]byte, error) {
 	}
 	packed := r.bytes()
 	if r.next() || r.err != nil {
-		return nil, malformed("field %d beside a packed frame", r.tag>>3)
+		return nil, malformed("unexpected field %d after a compressed frame", r.tag>>3)
 	}
-	if len(packed) > MaxPacked { // blocks of nothing take time, too
-		return nil, tooLarge("bytes of a packed frame", len(packed), MaxPacked)
+	if len(packed) > MaxPacked { // even empty DEFLATE blocks take time to decode
+		return nil, tooLarge("compressed frame size", len(packed), MaxPacked)
 	}
 	limit = min(limit, MaxPacked)
 	in := bytes.NewReader(packed)
 	all, err := io.ReadAll(io.LimitReader(flate.NewReader(in), int64(limit)+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%w: packed: %w", ErrMalformed, err)
+		return nil, fmt.Errorf("%w: decompress: %w", ErrMalformed, err)
 	case len(all) > limit:
-		return nil, tooLarge("bytes of a packed frame", len(all), limit)
+		return nil, tooLarge("compressed frame size", len(all), limit)
 	case in.Len() > 0:
-		return nil, malformed("%d bytes behind a packed frame", in.Len())
+		return nil, malformed("%d trailing bytes in a compressed frame", in.Len())
 	}
 	return all, nil
 }
 
-// LimitsOf returns limits that any frame keeps which is as large as b, packed or not: for whoever only looks
-// at what others send.
+// LimitsOf returns limits that are high enough to decode the frame b, whether or not it is compressed. It is meant
+// for tools and tests that only observe traffic.
 func LimitsOf(b []byte) Limits {
 	n := max(len(b), MaxPacked)
 	return Limits{Frame: n, Key: n, Value: n, Items: n}

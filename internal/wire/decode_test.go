@@ -48,7 +48,7 @@ func TestDecodeValues(t *testing.T) {
 	}{
 		{name: "live", message: with(func(*gossippb.Info) {})},
 		{name: "no node", message: with(func(in *gossippb.Info) { in.NodeId = 0 }), want: wire.ErrMalformed},
-		{name: "no seq", message: with(func(in *gossippb.Info) { in.Seq = 0 }), want: wire.ErrMalformed},
+		{name: "no sequence number", message: with(func(in *gossippb.Info) { in.Seq = 0 }), want: wire.ErrMalformed},
 		{name: "the last seq", message: with(func(in *gossippb.Info) { in.Seq = wire.MaxSeq })},
 		{name: "a seq beyond the last", message: with(func(in *gossippb.Info) { in.Seq = wire.MaxSeq + 1 }), want: wire.ErrMalformed},
 		{name: "negative ttl", message: with(func(in *gossippb.Info) { in.Ttl = -1 }), want: wire.ErrMalformed},
@@ -466,7 +466,7 @@ func TestErrorText(t *testing.T) {
 	lim := wide
 	lim.Value = 3
 	_, err := wire.Decode(b, lim)
-	if got, want := fmt.Sprint(err), `field 5 at byte 2: info of key "load": bytes of a value: 4, limit 3: over the limit`; got != want {
+	if got, want := fmt.Sprint(err), `field 5 at byte 2: entry "load": over the limit: value size is 4, maximum is 3`; got != want {
 		t.Errorf("error %q, want %q", got, want)
 	}
 }

@@ -6,26 +6,27 @@ import (
 )
 
 var (
-	// ErrMalformed is wrapped by the error of a frame that is not protobuf, or says what no node may say.
-	// Where lengths or integers are at fault, the error of package gossippb for it is wrapped too; where
-	// bytes are missing, io.ErrUnexpectedEOF is.
+	// ErrMalformed is wrapped by a decoding error if the frame is not valid protobuf or contains a value that the
+	// protocol forbids. For an invalid length or integer, the error also wraps the matching error of package
+	// gossippb. For a truncated frame, it also wraps io.ErrUnexpectedEOF.
 	ErrMalformed = errors.New("malformed frame")
 
-	// ErrTooLarge is wrapped by the error of a frame that goes over one of the [Limits], or over [MaxText],
-	// [MaxPlaces] or [MaxExtra].
+	// ErrTooLarge is wrapped by a decoding error if the frame exceeds one of the [Limits], [MaxText], [MaxPlaces]
+	// or [MaxExtra].
 	ErrTooLarge = errors.New("over the limit")
 
-	// ErrChecksum is wrapped by the error of a frame with an info whose checksum is not that of its key and
-	// value, or with a live one that has none.
+	// ErrChecksum is wrapped by a decoding error if an entry's checksum does not match its key and value, or if a
+	// live entry has no checksum.
 	ErrChecksum = errors.New("wrong checksum")
 )
 
-// malformed returns an error that wraps ErrMalformed, and what the format wraps.
+// malformed is like fmt.Errorf, but the error also wraps ErrMalformed.
 func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrMalformed, fmt.Errorf(format, args...))
 }
 
-// tooLarge returns the error of something that takes n where limit is allowed.
+// tooLarge returns an error that wraps ErrTooLarge and says that the quantity what, whose value is n, exceeds
+// limit.
 func tooLarge(what string, n, limit int) error {
-	return fmt.Errorf("%s: %d, limit %d: %w", what, n, limit, ErrTooLarge)
+	return fmt.Errorf("%w: %s is %d, maximum is %d", ErrTooLarge, what, n, limit)
 }

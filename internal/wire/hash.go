@@ -2,15 +2,16 @@ package wire
 
 import "hash/maphash"
 
-// seed is another one in each process, so that nobody can choose keys that collide.
-var seed = maphash.MakeSeed() // order: none is taken from it
+// seed differs in each process, so that an attacker cannot choose keys that collide.
+var seed = maphash.MakeSeed() // order: no iteration order is derived from these hashes
 
-// HashKey hashes a key for the tables of one process. Others get another hash: see Hash.
+// HashKey hashes a key for use in this process's hash tables. The result differs between processes. Use [Hash] for
+// values that nodes must agree on.
 func HashKey(key string) uint64 { return maphash.String(seed, key) }
 
-// Hash hashes words, in the way that all nodes have to agree on: for the digest of what they hold and
-// the places of members in the ring. It is the finalizer of splitmix64 (Steele, Lea, Flood: Fast
-// Splittable Pseudorandom Number Generators), once for each word.
+// Hash returns a hash of words that is the same on all nodes. It is part of the protocol, because it defines
+// digests and positions on the ring. It applies the finalizer of splitmix64 (Steele, Lea, Flood: Fast Splittable
+// Pseudorandom Number Generators) once per word.
 func Hash(words ...uint64) uint64 {
 	h := uint64(0x9e3779b97f4a7c15)
 	for _, w := range words {

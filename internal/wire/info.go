@@ -9,22 +9,24 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// minEntry is the least that an entry of the delta can have: a key, a node and a seq.
+// minEntry is the minimum encoded size of an entry in the delta, which needs at least a key, a node ID and a
+// sequence number.
 const minEntry = 3 + 2 + 2 + 3
 
-// parsedInfo is what a walk over the fields of an Info finds.
+// parsedInfo holds the intermediate results of parsing an Info message. Its stable fields are those that are the
+// same on every node, as opposed to the per-hop fields.
 type parsedInfo struct {
-	value    []byte // the Value message; nil: none
-	valueAt  int    // where it begins behind the stable fields before it
-	stable   int    // where the last of the stable fields ends
-	hops     int    // bytes of the fields between stable ones that change per hop
-	raw      []byte // raw_bytes
-	rawAt    int    // where they begin in the Value message
+	value    []byte // the encoded Value message, or nil if it is absent
+	valueAt  int    // offset of value in the message, not counting per-hop fields
+	stable   int    // offset at which the last stable field ends
+	hops     int    // total size of the per-hop fields before that offset
+	raw      []byte // the raw_bytes field of the Value
+	rawAt    int    // offset of raw in value
 	checksum uint32
-	summed   bool // there is a checksum
+	summed   bool // whether the checksum field is present
 }
 
-// decodeInfo adds an entry of the delta to infos, which has room for it.
+// decodeInfo decodes one entry of the delta map and appends it to infos, which must have spare capacity.
 func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet) error {
 	var key, message []byte
 	r := reader{b: entry}
@@ -35,7 +37,7 @@ func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet) error {
 		case r.tag == entryInfo && message == nil:
 			message = r.bytes()
 		case r.tag == entryKey, r.tag == entryInfo:
-			return malformed("entry with two keys or infos")
+			return malformed("map entry has two keys or two values")
 		}
 	}
 	if r.err != nil {
@@ -51,7 +53,7 @@ func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet) error {
 		err = f.verify(key, info)
 	}
 	if err != nil {
-		return fmt.Errorf("info of key %q: %w", key, err)
+		return fmt.Errorf("entry %q: %w", key, err)
 	}
 	info.cut(key, message, &f)
 	if !lim.Twice && !keys.add(*infos) {
@@ -60,9 +62,9 @@ func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet) error {
 	return nil
 }
 
-// parse reads the fields of an Info into all of info but what [Body.cut] sets.
+// parse decodes the Info message into info, except for the fields that [Body.cut] sets.
 func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
-	hops := 0 // bytes of fields that change per hop
+	hops := 0 // total size of the per-hop fields so far
 	r := reader{b: message}
 	for r.next() {
 		switch r.tag {
@@ -114,18 +116,18 @@ func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 		return r.err
 	}
 	if info.Claims > info.Seq {
-		return malformed("claim of %d writes up to the %d-th", info.Claims, info.Seq)
+		return malformed("range of %d writes ends at sequence number %d", info.Claims, info.Seq)
 	}
 	if len(f.raw) > maxValue {
-		return tooLarge("bytes of a value", len(f.raw), maxValue)
+		return tooLarge("value size", len(f.raw), maxValue)
 	}
 	if n := f.stable - f.hops - len(f.raw); n > MaxExtra {
-		return tooLarge("other bytes of an info", n, MaxExtra)
+		return tooLarge("entry metadata size", n, MaxExtra)
 	}
 	return nil
 }
 
-// parseValue reads the fields of f.value.
+// parseValue decodes the Value message in f.value.
 func (f *parsedInfo) parseValue(body *Body) error {
 	var timed bool
 	r := reader{b: f.value}
@@ -171,36 +173,37 @@ func parseTimestamp(p []byte, s *Stamp) error {
 	return r.err
 }
 
-// wrongType returns the error of a known field with another wire type. Elsewhere that is skipped as an
-// unknown field; in what is passed on, it would stop decoders that are stricter.
+// wrongType returns the error for a known field that has the wrong wire type. Outside an entry, such a field is
+// skipped like an unknown one. Inside an entry it must be rejected, because it would be forwarded to peers whose
+// decoders may be stricter.
 func wrongType(tag uint64) error {
-	return malformed("field %d with wire type %d", tag>>3, tag&7)
+	return malformed("field %d has the wrong wire type %d", tag>>3, tag&7)
 }
 
-// verify checks what the fields say together.
+// verify validates the parsed entry, including its checksum.
 func (f *parsedInfo) verify(key []byte, info *Info) error {
 	switch {
 	case info.Node == 0:
 		return malformed("no node ID")
 	case info.Seq == 0:
-		return malformed("no seq")
+		return malformed("no sequence number")
 	case info.TTL < 0:
-		return malformed("ttl %d", info.TTL)
+		return malformed("negative ttl %d", info.TTL)
 	case info.Keep < 0:
-		return malformed("keep %d", info.Keep)
+		return malformed("negative keep %d", info.Keep)
 	case info.Horizon < 0:
-		return malformed("horizon %d", info.Horizon)
+		return malformed("negative horizon %d", info.Horizon)
 	case info.Age < 0:
-		return malformed("age %d", info.Age)
+		return malformed("negative age %d", info.Age)
 	case info.State != Live && len(f.raw) > 0:
-		return malformed("value with state %d", info.State)
+		return malformed("entry in state %d has a value", info.State)
 	case info.State == Live && !f.summed:
-		return fmt.Errorf("%w: none", ErrChecksum)
+		return fmt.Errorf("%w: checksum is missing", ErrChecksum)
 	}
 	if f.summed {
 		sum := crc32.Update(crc32.ChecksumIEEE(key), crc32.IEEETable, f.raw)
 		if sum != f.checksum {
-			return fmt.Errorf("%w: %08x, not %08x", ErrChecksum, f.checksum, sum)
+			return fmt.Errorf("%w: got %08x, want %08x", ErrChecksum, f.checksum, sum)
 		}
 	}
 	if err := checkSeq(info.Seq); err != nil {
@@ -209,7 +212,8 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 	return inRange("state", info.State, Expired)
 }
 
-// cut makes the string of a Body, and notes where key and value stand in it.
+// cut copies the key and the stable fields of message into b.bytes, and records the offsets of the key and the
+// value.
 func (b *Body) cut(key, message []byte, f *parsedInfo) {
 	var head [16]byte
 	h := protowire.AppendVarint(append(head[:0], entryKey), uint64(len(key)))
@@ -230,8 +234,8 @@ func (b *Body) cut(key, message []byte, f *parsedInfo) {
 	b.hash = HashKey(b.Key())
 }
 
-// writeStable writes the fields of an Info that are the same on every node. This module's own frames have
-// them together, but other encoders write fields in the order of their numbers.
+// writeStable writes the stable fields of an Info message to s, skipping the per-hop fields. This package puts the
+// per-hop fields last, but other encoders order fields by number, which interleaves the two kinds.
 func writeStable(s *strings.Builder, message []byte) {
 	r := reader{b: message}
 	for r.next() {
@@ -241,7 +245,8 @@ func writeStable(s *strings.Builder, message []byte) {
 	}
 }
 
-// changesPerHop reports whether nodes write the field of an Info with a tag anew. The others are stable.
+// changesPerHop reports whether the Info field with the given tag is rewritten by each node that forwards the
+// entry.
 func changesPerHop(tag uint64) bool {
 	switch tag {
 	case infoTTLStamp, infoHops, infoIncarnation, infoAge, infoClaims:
@@ -250,12 +255,12 @@ func changesPerHop(tag uint64) bool {
 	return false
 }
 
-// keySet finds a key that occurs twice in a frame. It is an open hash table.
+// keySet detects duplicate keys in a frame. It is a hash table with open addressing.
 type keySet struct {
-	slots []keySlot // a power of two; none where there are too few keys to bother
+	slots []keySlot // the length is a power of two; nil if a linear search is fast enough
 }
 
-type keySlot struct{ hash, index uint32 } // index of the info, plus 1
+type keySlot struct{ hash, index uint32 } // index is the entry's index plus 1, so 0 marks a free slot
 
 func makeKeySet(n int) (s keySet) {
 	const few = 8
@@ -265,7 +270,8 @@ func makeKeySet(n int) (s keySet) {
 	return s
 }
 
-// add adds the key of the last of infos, and returns false if another of them has it too.
+// add adds the key of the last element of infos to the set. It returns false if an earlier element has the same
+// key.
 func (s *keySet) add(infos []Info) bool {
 	last := len(infos) - 1
 	key := infos[last].Key()

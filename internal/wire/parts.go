@@ -8,19 +8,19 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The decode functions fill in a zero part from the bytes of its message.
+// Each decode function in this file decodes one nested message of a frame into a zero value.
 
-// add returns one more element of a slice that has room for it.
+// add extends *s by one element, which must fit in its capacity, and returns a pointer to that element.
 func add[T any](s *[]T) *T {
 	*s = (*s)[:len(*s)+1]
 	return &(*s)[len(*s)-1]
 }
 
-// text returns the cluster ID, network or address in p.
+// text returns p as a string, after checking that it is valid UTF-8 and no longer than MaxText.
 func text(p []byte) (string, error) {
 	switch {
 	case len(p) > MaxText:
-		return "", tooLarge("bytes of a text", len(p), MaxText)
+		return "", tooLarge("string length", len(p), MaxText)
 	case !utf8.Valid(p):
 		return "", malformed("text %q is not UTF-8", p)
 	}
@@ -53,7 +53,8 @@ func decodeMember(p []byte, m *Member) (err error) {
 	return cmp.Or(err, r.err)
 }
 
-// makeAlternates returns a slice with room for the members of a Hello or Bye in p, whose fields have a tag.
+// makeAlternates returns an empty slice with capacity for the redirect targets in p, an encoded Hello or Bye. tag
+// identifies the field that holds them.
 func makeAlternates(p []byte, tag uint64, limit int) ([]Member, error) {
 	n := 0
 	r := reader{b: p}
@@ -64,14 +65,14 @@ func makeAlternates(p []byte, tag uint64, limit int) ([]Member, error) {
 	}
 	switch {
 	case n > limit:
-		return nil, tooLarge("alternates", n, limit)
+		return nil, tooLarge("number of redirect targets", n, limit)
 	case n == 0:
 		return nil, r.err
 	}
 	return make([]Member, 0, n), r.err
 }
 
-// size returns a number of bytes, as far as an int has room for it.
+// size converts a byte count to an int, saturating at math.MaxInt.
 func size(v uint64) int { return int(min(v, math.MaxInt)) }
 
 func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
@@ -123,7 +124,7 @@ func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
 	return inRange("verdict", h.Verdict, Refused)
 }
 
-// integers are those of a message by the numbers of their fields, and 0 for those that it lacks.
+// integers holds the varint fields of a message, indexed by field number. An absent field is 0.
 type integers [7]uint64
 
 func (v *integers) decode(p []byte) error {
@@ -141,7 +142,7 @@ func decodeRange(p []byte, r *Range) error {
 	err := v.decode(p)
 	*r = Range{NodeID: v[1], From: v[2], To: v[3], Repair: v[4] != 0, Incarnation: v[5], Parts: v[6]}
 	if err == nil && r.From >= r.To {
-		return malformed("range of node %d from %d to %d", r.NodeID, r.From, r.To)
+		return malformed("node %d has the empty range (%d, %d]", r.NodeID, r.From, r.To)
 	}
 	return cmp.Or(err, needNode(r.NodeID), checkSeq(r.To))
 }
@@ -167,7 +168,7 @@ func decodeStandin(p []byte, s *Standin, maxKey int) error {
 		return r.err
 	}
 	if s.Keep < 0 {
-		return malformed("keep %d", s.Keep)
+		return malformed("negative keep %d", s.Keep)
 	}
 	if err := checkKey(key, maxKey); err != nil {
 		return err
@@ -181,15 +182,15 @@ func checkKey(p []byte, limit int) error {
 	case len(p) == 0:
 		return malformed("no key")
 	case len(p) > limit:
-		return tooLarge("bytes of a key", len(p), limit)
+		return tooLarge("key size", len(p), limit)
 	case !utf8.Valid(p):
 		return malformed("key %q is not UTF-8", p)
 	}
 	return nil
 }
 
-// countTriples returns how many adverts or declarations there are in p at most: each has three numbers at
-// least.
+// countTriples returns an upper bound on the number of announcements or declarations in the packed list p. Each
+// consists of at least three varints.
 func countTriples(p []byte) int {
 	numbers := 0
 	for _, c := range p {
@@ -200,7 +201,7 @@ func countTriples(p []byte) int {
 	return numbers / 3
 }
 
-// decodeOrigins decodes more elements of a slice that has room for them.
+// decodeOrigins decodes the packed declarations in p and appends them to *s.
 func decodeOrigins(s *[]Origin, p []byte) error {
 	last := uint64(0)
 	if n := len(*s); n > 0 {
@@ -210,7 +211,7 @@ func decodeOrigins(s *[]Origin, p []byte) error {
 		var n [3]uint64
 		for i := range n {
 			if n[i], at = varint(p, at); at < 0 {
-				return malformed("declaration without its number %d", i)
+				return malformed("declaration is truncated at integer %d", i)
 			}
 		}
 		last += uint64(protowire.DecodeZigZag(n[1]))
@@ -222,7 +223,7 @@ func decodeOrigins(s *[]Origin, p []byte) error {
 	return nil
 }
 
-// decodeAdverts decodes more elements of a slice that has room for them.
+// decodeAdverts decodes the packed announcements in p and appends them to *s.
 func decodeAdverts(s *[]Advert, p []byte) error {
 	for at := 0; at < len(p); {
 		var n [5]uint64
@@ -231,7 +232,7 @@ func decodeAdverts(s *[]Advert, p []byte) error {
 				continue
 			}
 			if n[i], at = varint(p, at); at < 0 {
-				return malformed("advert without its number %d", i)
+				return malformed("announcement is truncated at integer %d", i)
 			}
 		}
 		a := Advert{NodeID: n[0], To: n[1], Hops: hops32(n[2] >> advertHops), Pull: n[2]&advertPull != 0, Incarnation: n[3], Held: n[4]}
@@ -293,7 +294,7 @@ func decodePing(p []byte, v *Ping) error {
 	return r.err
 }
 
-// decodeExchange takes in the field of a frame that r stands on.
+// decodeExchange decodes the current field of r into x.
 func decodeExchange(r *reader, x *Exchange) (err error) {
 	switch r.tag {
 	case frameMaxSeq:
@@ -320,7 +321,7 @@ func decodeCursor(p []byte, v *Cursor) (err error) {
 			v.Claimed = r.v
 		case cursorElsewhere:
 			if n := len(v.Elsewhere); n == MaxPlaces {
-				return tooLarge("places", n+1, MaxPlaces)
+				return tooLarge("number of cursor positions", n+1, MaxPlaces)
 			}
 			v.Elsewhere = append(v.Elsewhere, Place{})
 			err = decodePlace(r.bytes(), &v.Elsewhere[len(v.Elsewhere)-1])
@@ -350,7 +351,7 @@ func decodeBye(p []byte, y *Bye, maxAlternates int) (err error) {
 	return cmp.Or(err, r.err)
 }
 
-// hops32 returns a number of hops, and [MaxHops] for any above.
+// hops32 converts a hop count to a uint32, saturating at [MaxHops].
 func hops32(v uint64) uint32 { return uint32(min(v, MaxHops)) }
 
 func needNode(id uint64) error {
@@ -360,26 +361,26 @@ func needNode(id uint64) error {
 	return nil
 }
 
-// needLife returns the error of a part that says which life of a node its ID stands for, and names none.
-// Elsewhere an incarnation of zero is the one that was declared.
+// needIncarnation returns an error if the node ID or the incarnation is zero. It is for declarations and high-water
+// marks. In other sections, a zero incarnation refers to the one that was declared on the link.
 func needIncarnation(id, incarnation uint64) error {
 	if id != 0 && incarnation == 0 {
-		return malformed("node %d without its incarnation", id)
+		return malformed("node %d has no incarnation", id)
 	}
 	return needNode(id)
 }
 
-// possible returns the error of a seq that no node can have come to.
+// checkSeq returns an error if seq exceeds MaxSeq.
 func checkSeq(seq uint64) error {
 	if seq > MaxSeq {
-		return malformed("seq %d", seq)
+		return malformed("sequence number %d is too large", seq)
 	}
 	return nil
 }
 
 func inRange[E ~int32](what string, v, last E) error {
 	if v < 0 || v > last {
-		return malformed("%s %d", what, v)
+		return malformed("unknown %s %d", what, v)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
-// reader walks over the fields of one encoded message.
+// reader iterates over the fields of one encoded protobuf message:
 //
 //	r := reader{b: message}
 //	for r.next() {
@@ -21,16 +21,16 @@ import (
 //	return r.err
 type reader struct {
 	b   []byte
-	at  int   // where the next field begins, which is where the current one ends
-	err error // wraps ErrMalformed
+	at  int   // offset of the next field, which is also the end of the current one
+	err error // the error that stopped the iteration; it wraps ErrMalformed
 
 	// The current field.
-	from int    // where it begins
-	tag  uint64 // number<<3 | wire type
-	v    uint64 // its value, or its length
+	from int    // offset of the field's tag
+	tag  uint64 // field number<<3 | wire type
+	v    uint64 // the field's value or, if it is length-delimited, its length
 }
 
-// next moves to the next field and says whether there is one.
+// next advances to the next field. It returns false at the end of the message or on an error.
 func (r *reader) next() bool {
 	if r.at >= len(r.b) {
 		return false
@@ -44,15 +44,15 @@ func (r *reader) next() bool {
 	return true
 }
 
-// bytes returns the content of a length-delimited field: part of b.
+// bytes returns the payload of the current field, which must be length-delimited. The result aliases r.b.
 func (r *reader) bytes() []byte { return r.b[r.content():r.at] }
 
-// content returns where the content of a length-delimited field begins. It ends where the field does.
+// content returns the offset of the payload of the current field, which must be length-delimited.
 func (r *reader) content() int { return r.at - int(r.v) }
 
-// field returns the tag of the field of b that begins at an offset, its value or length, and where it ends: a
-// negative number if there is no valid field, for [fault] to find out why. Most integers have one byte, which
-// is read here.
+// field parses the field that starts at b[at]. It returns the tag, the value or length, and the offset at which the
+// field ends. end is negative if the field is invalid, and [fieldError] then says why. Most varints are one byte
+// long, so that case is handled inline.
 func field(b []byte, at int) (tag, v uint64, end int) {
 	if tag = uint64(b[at]); tag < 0x80 {
 		at++
@@ -100,7 +100,8 @@ func field(b []byte, at int) (tag, v uint64, end int) {
 	return 0, 0, -1
 }
 
-// varint returns the integer of b that begins at an offset, and where it ends: a negative number if nowhere.
+// varint parses the varint that starts at b[at], and returns it with the offset at which it ends. end is negative
+// if the varint is invalid.
 func varint(b []byte, at int) (v uint64, end int) {
 	v, n := protowire.ConsumeVarint(b[at:])
 	if n < 0 {
@@ -109,7 +110,7 @@ func varint(b []byte, at int) (v uint64, end int) {
 	return v, at + n
 }
 
-// fault returns the error of what stands at an offset of b instead of a field.
+// fieldError returns an error that explains why the field at b[at] is invalid.
 func fieldError(b []byte, at int) error {
 	return malformed("field at byte %d: %w", at, cause(b[at:]))
 }
@@ -123,7 +124,7 @@ func cause(b []byte) error {
 	number, typ := protowire.DecodeTag(tag)
 	switch {
 	case !number.IsValid():
-		return fmt.Errorf("number %d", tag>>3)
+		return fmt.Errorf("invalid field number %d", tag>>3)
 	case typ == protowire.VarintType:
 		_, n := protowire.ConsumeVarint(b)
 		return varintError(n)
@@ -135,7 +136,7 @@ func cause(b []byte) error {
 		case length > math.MaxInt64:
 			return gossippb.ErrInvalidLengthGossip
 		}
-		return fmt.Errorf("%d bytes in %d: %w: %w", length, len(b)-n, gossippb.ErrInvalidLengthGossip, io.ErrUnexpectedEOF)
+		return fmt.Errorf("length %d exceeds the remaining %d bytes: %w: %w", length, len(b)-n, gossippb.ErrInvalidLengthGossip, io.ErrUnexpectedEOF)
 	}
 	return protowire.ParseError(protowire.ConsumeFieldValue(number, typ, b))
 }

@@ -1,6 +1,6 @@
 package wire
 
-// The wire types of protobuf.
+// The protobuf wire types.
 const (
 	typeVarint  = 0
 	typeFixed64 = 1
@@ -9,12 +9,15 @@ const (
 	typeFixed32 = 5
 )
 
-// A tag is a field's number and wire type, as it stands before the field. These are the tags of the fields of
-// gossip.proto that links use, named after message and field.
+// A tag is the field number and wire type that precede an encoded field. These are the tags of the fields in
+// gossip.proto, named after the message and the field.
+//
+// All frame field numbers from 16 to 31 are in use. Before adding field 32, enlarge the type counts in decode.go,
+// which is an array of 32 elements indexed by field number.
 const (
 	frameNodeID      = 1<<3 | typeVarint
 	frameAddr        = 2<<3 | typeBytes
-	frameAlternate   = 3<<3 | typeBytes // of a Response
+	frameAlternate   = 3<<3 | typeBytes // only in a Response
 	frameMaxSeq      = 4<<3 | typeVarint
 	frameDelta       = 5<<3 | typeBytes
 	frameHello       = 16<<3 | typeBytes
@@ -30,14 +33,14 @@ const (
 	frameStandin     = 26<<3 | typeBytes
 	frameCluster     = 27<<3 | typeBytes
 	frameCursor      = 28<<3 | typeBytes
-	frameIncarnation = 29<<3 | typeVarint // of a Request
+	frameIncarnation = 29<<3 | typeVarint // only in a Request
 	framePart        = 30<<3 | typeVarint
 	framePacked      = 31<<3 | typeBytes
 
-	unpackedOrigins = 17<<3 | typeVarint // one number of the origins, from encoders that do not pack them
+	unpackedOrigins = 17<<3 | typeVarint // a single integer of origins, from an encoder that does not pack them
 	unpackedAdverts = 19<<3 | typeVarint
 
-	entryKey  = 1<<3 | typeBytes // of an entry of the delta
+	entryKey  = 1<<3 | typeBytes // fields of an entry in the delta map
 	entryInfo = 2<<3 | typeBytes
 
 	infoValue       = 1<<3 | typeBytes
@@ -53,7 +56,7 @@ const (
 	infoAgain       = 22<<3 | typeVarint
 	infoClaims      = 23<<3 | typeVarint
 	infoHorizon     = 24<<3 | typeVarint
-	infoLast        = infoHorizon // of those that parse knows
+	infoLast        = infoHorizon // the highest field that parsedInfo.parse knows
 
 	valueRawBytes  = 1<<3 | typeBytes
 	valueChecksum  = 3<<3 | typeFixed32
@@ -113,10 +116,10 @@ const (
 	byeAlternate = 2<<3 | typeBytes
 )
 
-// The third number of an advert: these bits, and above them the hops.
+// The third integer of an encoded announcement holds these flags in its low bits, and the hop count above them.
 const (
 	advertNamed = 1 << iota
 	advertPull
 	advertHeld
-	advertHops = iota // bits
+	advertHops = iota // number of bits by which the hop count is shifted
 )

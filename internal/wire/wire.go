@@ -1,14 +1,15 @@
-// Package wire turns frames into values and back: the bytes are those of gossippb.Request and
-// gossippb.Response, written and read without reflection and without building those messages.
+// Package wire encodes and decodes frames. The format is that of the protobuf messages gossippb.Request and
+// gossippb.Response, but this package reads and writes it directly, without reflection and without building those
+// messages.
 //
-// An info travels as the same bytes from its origin to the last node: [Body] keeps them, as one string, from
-// which keys and values are cut. Only what changes per hop (hops, age, and the incarnation where the link has
-// not declared it) is written anew, behind them.
+// An entry, called an info in the API, is encoded once by its origin and then forwarded unchanged. [Body] holds the
+// encoding as a single string, of which the key and the value are substrings. Each node appends only the fields
+// that change per hop: the hop count, the age, and the incarnation unless the link has already declared it.
 package wire
 
 import "strconv"
 
-// Reason, Verdict, Refusal, State and Mode are the enums of gossippb, under short names.
+// Reason, Verdict, Refusal, State and Mode mirror the enums in package gossippb.
 type (
 	Reason  int32
 	Verdict int32
@@ -17,8 +18,8 @@ type (
 	Mode    int32
 )
 
-// Why a link is dialled. Nodes refuse a link for a reason that they do not know, so a new one keeps earlier
-// releases out.
+// The reasons for dialing a link. A node refuses a link whose reason it does not know, so earlier releases would
+// refuse every link with a newly added reason.
 const (
 	Join Reason = iota + 1
 	Ring
@@ -28,7 +29,7 @@ const (
 	Near
 )
 
-// The answers to a Hello.
+// The responses to a Hello. Asked marks a Hello that is not a response.
 const (
 	Asked Verdict = iota
 	Admitted
@@ -36,9 +37,9 @@ const (
 	Refused
 )
 
-// Why a link or an info is refused, or a link is ended. A new reason for links also needs a value in
-// gossip.proto, an error in gossip/errors.go, and a counter in gossip/stats.go, which gossip/metrics and
-// gossip/inspect show.
+// The reasons for refusing or closing a link, or for rejecting an entry. A new reason for links also needs a value
+// in gossip.proto, and an error and a counter in package gossip. Packages gossip/metrics and gossip/inspect display
+// the counters.
 const (
 	NoRefusal Refusal = iota
 	Busy
@@ -56,87 +57,95 @@ const (
 	Barred
 )
 
-// What an info is.
+// The states of a record.
 const (
 	Live State = iota
 	Tombstone
-	Expired // SKELETON in gossip.proto, whose names are released
+	Expired // called SKELETON in gossip.proto, where the name cannot change
 )
 
-// What a node sends a peer of an origin.
+// The modes in which a node forwards an origin's writes to a peer: it announces them (Lazy), pushes them (Eager),
+// or sends nothing (Mute).
 const (
 	Lazy Mode = iota
 	Eager
 	Mute
 )
 
+// Addr is a network address, as a node advertises it.
 type Addr struct{ Network, Address string }
 
-// Stamp is a time of the hybrid logical clock.
+// Stamp is a hybrid logical clock timestamp.
 type Stamp struct {
-	Wall    int64 // nanoseconds since 1970
+	Wall    int64 // Unix time in nanoseconds
 	Logical int32
 }
 
 const (
-	// MaxText is the most bytes of a cluster ID, a name, a network or an address in a frame.
+	// MaxText is the maximum length of a cluster ID, node name, network name or address, in bytes.
 	MaxText = 1 << 10
 
-	// MaxSeq is the most that an origin writes: one info each microsecond for nine years.
+	// MaxSeq is the highest sequence number. It allows one write per microsecond for nine years.
 	MaxSeq = 1 << 48
 
-	// MaxHops is the most hops that count: more are read as that many, so that whoever adds some need not
-	// fear an overflow.
+	// MaxHops is the highest hop count. Decode clamps larger values to it, so that callers can add to a hop count
+	// without overflow.
 	MaxHops = 1 << 20
 
-	// MaxPlaces is the most places of a cursor.
+	// MaxPlaces is the maximum number of other nodes for which a [Cursor] records a position.
 	MaxPlaces = 8
 
-	// MaxExtra is the most bytes of an info besides its key and value, those of unknown fields included. A
-	// frame with a larger info does not decode, so the writer has to bound each field.
+	// MaxExtra is the maximum encoded size of an entry without its key and value, in bytes, including unknown
+	// fields. Decode rejects a frame with a larger entry, so the writer of an entry must limit the size of each
+	// field.
 	MaxExtra = 4 << 10
 )
 
-// Limits bound what [Decode] accepts, besides [MaxText], [MaxPlaces] and [MaxExtra]. A zero field allows
-// nothing.
+// Limits holds the configurable limits that [Decode] enforces, in addition to [MaxText], [MaxPlaces] and
+// [MaxExtra]. A zero limit allows nothing.
 type Limits struct {
-	Frame int  // bytes of a frame
-	Key   int  // bytes of a key
-	Value int  // bytes of a value
-	Items int  // entries of each repeated field, alternates included, but the delta, which the frame bounds
-	Twice bool // a key may occur twice
+	Frame int  // maximum size of a frame, in bytes
+	Key   int  // maximum size of a key, in bytes
+	Value int  // maximum size of a value, in bytes
+	Items int  // maximum length of each repeated field except the delta, which only Frame limits
+	Twice bool // whether a key may occur more than once in a frame
 }
 
-// Info is a Body with what a frame says of it.
+// Info is an entry as it arrived in a frame: its Body, and the fields that change at each hop.
 type Info struct {
 	Body
-	Incarnation uint64 // 0: the one declared on the link
+	Incarnation uint64 // the origin's incarnation, or 0 for the one that was declared on the link
 	Hops        uint32
-	Age         int64  // nanoseconds
-	Claims      uint64 // a range that ends with this info: (Seq - Claims, Seq]; 0: none
-	Repair      bool   // that range was asked for
+	Age         int64  // nanoseconds since the entry was written
+	Claims      uint64 // if nonzero, the range (Seq-Claims, Seq] is complete
+	Repair      bool   // whether the receiver had requested that range
 }
 
-// Claim returns the range that ends with the info, if there is one.
+// Claim returns the complete range that ends with this entry. ok is false if the entry declares no range.
 func (i *Info) Claim() (r Range, ok bool) {
 	return Range{NodeID: i.Node, Incarnation: i.Incarnation, From: i.Seq - i.Claims, To: i.Seq, Repair: i.Repair}, i.Claims > 0
 }
 
-// Frame is a decoded Request or Response. Its slices belong to it; strings do not alias the decoded bytes.
+// Frame is a decoded Request or Response. It does not share memory with the bytes that it was decoded from.
 //
-// A new field of one of its parts needs a number in gossip.proto and tags.go, and code in append.go and
-// parts.go. Package core writes it in write_frame.go, and reads it in read_frame.go. Of a Hello,
-// link.introduce (link.go) reads the first one of a link, and Core.announced (hello.go) later ones. Earlier
-// releases do not send the field.
+// To add a field, give it a number in gossip.proto and tags.go, encode it in append.go, and decode it in parts.go
+// or decode.go. Keep in mind:
+//
+//   - The decoder counts the top-level fields of a frame in a fixed array of 32 elements (the type counts), and the
+//     numbers 16 to 31 are taken. Enlarge the array before adding a top-level field. Fields of nested messages are
+//     not affected.
+//   - Package core reads the first Hello on a link in a different place from later ones, which announce a change of
+//     identity. Package gossip also reads some fields of a Hello before the core sees the frame.
+//   - Earlier releases do not send the new field, and silently skip it.
 type Frame struct {
 	NodeID   uint64
 	Addr     Addr
 	Hello    *Hello
-	Exchange *Exchange // nil where a frame has none of its fields
+	Exchange *Exchange // nil unless the frame belongs to a request/response exchange
 	Origins  []Origin
-	Infos    []Info // in the order of the frame
+	Infos    []Info // in the order in which they were encoded
 	Ranges   []Range
-	Part     uint64 // its number among the frames of ranges that need several; 0: it is none
+	Part     uint64 // the frame's number if it belongs to a range that spans several frames, or 0
 	Standins []Standin
 	Adverts  []Advert
 	Prunes   []Prune
@@ -145,10 +154,10 @@ type Frame struct {
 	MarksEnd bool
 	Ping     *Ping
 	Bye      *Bye
-	Size     int // bytes of the encoded frame
+	Size     int // size of the encoded frame, in bytes
 }
 
-// The parts of a frame; gossippb says what the fields mean.
+// These are the sections of a frame. The messages with the same names in package gossippb document the fields.
 type (
 	Hello struct {
 		MinVersion, MaxVersion uint32
@@ -163,8 +172,8 @@ type (
 		Wall                   int64
 		Rank                   uint64
 		Leaf                   bool
-		Name                   string // for people
-		Limits                 Limits // of the sender, without Items; a zero field: not said
+		Name                   string // human-readable name of the sender
+		Limits                 Limits // the sender's limits, except Items; a zero field was not sent
 	}
 	Member struct {
 		NodeID uint64
@@ -174,13 +183,13 @@ type (
 	Range  struct {
 		NodeID, Incarnation, From, To uint64
 		Repair                        bool
-		Parts                         uint64 // how many frames it needed, if several, with this one
+		Parts                         uint64 // number of frames that the range spans, including this one, or 0 for a single frame
 	}
 	Advert struct {
 		NodeID, Incarnation, To uint64
 		Hops                    uint32
 		Pull                    bool
-		Held                    uint64 // microseconds, plus one; 0: not said
+		Held                    uint64 // 1 + the microseconds for which the sender has had the write, or 0 if not sent
 	}
 	Prune struct {
 		NodeID, Incarnation uint64
@@ -193,12 +202,12 @@ type (
 	Standin struct {
 		Key                      string
 		NodeID, Incarnation, Seq uint64
-		Keep                     int64 // nanoseconds
+		Keep                     int64 // in nanoseconds
 	}
 	Mark struct {
 		NodeID, Incarnation, Seq, Sponsor uint64
 
-		// Lasting is one more than a hash of the origin's infos that live for long; 0: not said.
+		// Lasting is 1 plus a hash of the origin's long-lived entries, or 0 if the sender did not include it.
 		Lasting uint64
 	}
 	Ping struct {
@@ -208,13 +217,13 @@ type (
 		Wall       int64
 		Measure    bool
 		Far        bool
-		HopsBehind uint64 // see hopsBehind in package core
-		Holds      Mark   // see replicas in package core; zero: an ordinary ping
+		HopsBehind uint64 // how far the sender is from a node that has caught up; see gossippb.Ping.Behind
+		Holds      Mark   // a request for or confirmation of a write; zero in an ordinary ping
 	}
-	Exchange struct { // the fields of a unary exchange that are the frame's own
+	Exchange struct { // the top-level fields of a request/response exchange
 		MaxSeq      int64
 		ClusterID   string
-		Incarnation uint64 // of a Request's NodeID
+		Incarnation uint64 // incarnation of the client; only in a Request
 		Cursor      Cursor
 	}
 	Cursor struct {
@@ -232,7 +241,7 @@ type (
 	}
 )
 
-// Summary names what is in a frame besides its infos, for people: "hello", "2 adverts".
+// Summary returns a human-readable list of the frame's control sections, such as "hello" and "2 adverts".
 func (f *Frame) Summary() (parts []string) {
 	if f.Hello != nil {
 		parts = append(parts, "hello")

@@ -1,53 +1,78 @@
-// Package gossipgrpc holds the generated client and server of the gRPC service that gossip nodes talk to each other
-// through, grapevine.gossip.v1.Gossip, for programs that are no nodes: monitors, command-line tools, tests. Its messages are
-// those of gossippb, a package of its own so that who needs no gRPC does not import it. Nodes need neither: the
-// transport/grpctransport package serves and dials the service.
+// Package gossipgrpc contains the generated client and server for grapevine.gossip.v1.Gossip, the gRPC service
+// through which nodes communicate.
 //
-// # What an ordinary client can do
+// It is meant for programs that are not nodes, such as monitors, command-line tools and tests. A node does not need
+// it, because package transport/grpctransport serves and dials the service. The messages are in package gossippb,
+// so that they can be used without importing gRPC.
 //
-// It calls Connect on any node that is served by grpctransport, and sends as its first message a Hello:
+// A client can talk to any node that uses grpctransport, either over a stream or by polling.
 //
-//   - with the versions 1 to 1, the ID of the cluster, and a random instance;
-//   - with the reason JOIN, leaf set, and no node_id: it reads, and takes no place among the members;
-//   - with marks_end beside it: it holds nothing yet.
+// # Streaming with Connect
 //
-// The node answers with a Hello of its own. If the verdict is ADMITTED, messages follow whose deltas have every info
-// that the node holds, and then, as long as the link is up, whatever the origins of those infos write. Of an origin
-// that is new the node may send an Advert first; a Graft asks for the infos. If the verdict is REDIRECTED, the node
-// has no room, and the alternates in its Hello are others to try: a client takes up one of the node's links.
+// Call Connect, and send a first message with a Hello that has:
 //
-// Who cannot hold a stream calls Gossip, again and again, on any nodes of the cluster:
+//   - min_version and max_version 1, the cluster ID, and a random instance;
+//   - the reason JOIN and leaf set. Leave node_id unset: the client only reads, and does not become a member;
+//   - marks_end set in the same message, to say that the client has no entries yet.
 //
-//   - max_seq is -1 the first time. Later, max_seq and cursor are those of the last Response without a bye, as they
-//     are: also where it was another node's, since it has the places at up to eight others.
-//   - cluster_id names the cluster; "" is any. node_id and incarnation are the caller's; a caller that writes nothing
-//     needs neither. node_id is unique in the cluster, as that of a node is; an incarnation is more than any before it,
-//     such as the time of the start in nanoseconds.
-//   - delta has what the caller writes: each Info with the node_id and incarnation of the caller, a seq, the bytes, their
-//     gossippb.Checksum, the time of writing and, if it is not for ever, a ttl. seq counts writes, from 1 in each
-//     incarnation. A write that deletes is an Info of state TOMBSTONE without bytes; its ttl is how long older infos of
-//     the key are kept out.
-//   - ranges has a Range (from, to] of the caller: all that it wrote there is in this request, or overwritten by what is.
-//     It begins where that of the last request ended that was answered: another node may lack what came before, and is
-//     told by the first one. Infos go on to other nodes at once as far as such ranges reach from 0 on without a gap, and beyond it
-//     only when links are idle and compared. So what a request brought that was not answered, or was answered with a
-//     bye, the next one brings again, under the same seq. Nothing is taken in twice. Where the node that answered has
-//     stopped before it handed on what it was brought, the Range of the caller in the Response of another one ends
-//     before that: of each key the latest write, with a Range from there on, closes the gap.
+// The node responds with its own Hello. If the verdict is ADMITTED, the deltas of the following messages contain
+// every entry (called an info in the API) that the node holds. After that, the node sends new writes of the same
+// origins for as long as the stream is open. For a new origin it may send only an announcement, in adverts. Send a
+// Graft to request the entries.
 //
-// The Response has what the caller lacks: on first contact everything, at once, and later what came since, after
-// about an interval of the node at the latest. Where it does not fit, the next Response goes on. An info that is not
-// LIVE says that the key was deleted or has expired. ttl_stamp is when a live one expires, by the clock of the node; 0
-// is never. A caller that asks several nodes may be told what it knows, or something older: the info with the later
-// timestamp stands, and of equal ones that with the higher node_id.
+// A client occupies one of the node's connection slots. If the verdict is REDIRECTED, the node is at capacity, and
+// the alternates in its Hello are other nodes to try.
 //
-// The caller is among the node's incoming peers until it has not called for ten intervals. A Response with a bye has
-// no infos. Its reason is BUSY where the node has no place for the caller, though it has taken in what it was brought;
-// LEAVING where it leaves; any other refuses the request. The alternates name nodes to ask instead.
-//
-// A node ends a link on which it hears nothing for three of its ping intervals, three seconds by default; a
-// client that stays sends an empty Ping each second. One that has read enough calls CloseSend, or ends the context of
+// A node closes a stream on which it receives nothing for three ping intervals, which is three seconds by default.
+// To keep the stream open, send an empty Ping every second. To close it, call CloseSend or cancel the context of
 // the call.
+//
+// # Polling with Gossip
+//
+// A client that cannot hold a stream open calls Gossip repeatedly. Each call may go to any node of the cluster. Set
+// these fields in the Request:
+//
+//   - max_seq is -1 in the first request. After that, copy max_seq and cursor from the last Response that had no
+//     bye. Do so even if that Response came from another node, because the cursor also records the client's
+//     position at up to eight other nodes.
+//   - cluster_id is the ID of the cluster. An empty string matches any cluster.
+//
+// The Response contains the entries that the client is missing. The first request returns all entries immediately.
+// A later request returns as soon as there are changes, and at the latest after about one Timers.Interval of the
+// node. Entries that do not fit in one Response follow in the next.
+//
+// An entry whose state is not LIVE means that the key was deleted or has expired. For a live entry, ttl_stamp is
+// the expiry time by the node's clock, or 0 if it never expires. A client that polls several nodes may receive an
+// entry twice, or receive an older version after a newer one. Keep the entry with the later timestamp or, if the
+// timestamps are equal, the one with the higher node_id.
+//
+// The client counts as an incoming peer of the node until it has made no request for ten intervals. A Response with
+// a bye contains no entries, and its alternates are other nodes to try. The reason BUSY means that the node has no
+// free connection slot, although it has applied the writes in the request. LEAVING means that the node is leaving
+// the cluster. Any other reason means that the request was rejected.
+//
+// # Writing with Gossip
+//
+// A client that writes also sets these fields:
+//
+//   - node_id must be unique in the cluster, like the ID of a node. incarnation must be greater than any that was
+//     used with this ID before. The start time of the client in nanoseconds is a good choice.
+//   - delta holds the writes. Each Info has the client's node_id and incarnation, a seq, the bytes, their
+//     gossippb.Checksum, the timestamp of the write, and optionally a ttl. seq numbers the writes of one
+//     incarnation, starting at 1. To delete a key, send an Info with the state TOMBSTONE and no bytes. Its ttl is
+//     how long older writes of the key are rejected.
+//   - ranges holds one Range (from, to] of the client. It declares that each of the client's writes in that range
+//     is in this request, or was overwritten by a write in this request. from is where the range of the last
+//     successful request ended, even if that request went to another node. The nodes exchange the earlier writes
+//     among themselves.
+//
+// A node forwards a client's writes immediately as far as the client's ranges are contiguous from 0. Writes after a
+// gap spread only by anti-entropy, when links are idle. So if a request fails or its Response has a bye, send its
+// writes again in the next request, with the same seq. No write is applied twice.
+//
+// A node may stop after it has responded but before it has forwarded the writes. The client can detect this,
+// because its own Range in the Response of another node then ends too early. To close the gap, send the latest
+// write of each affected key again, with a Range that starts where the node's Range ended.
 package gossipgrpc
 
 //go:generate go -C ../../.. run -modfile=tools.mod ./.ci/protogen gossip/gossippb/gossipgrpc/gossip_service.proto

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: gossip/gossippb/gossipgrpc/gossip_service.proto
 
-// The service of the gossip protocol. It stands apart from the messages so that whoever needs only those does not
-// import gRPC.
+// The gRPC service of the gossip protocol. It is separate from the messages, so that a program that needs only the
+// messages does not import gRPC.
 
 package gossipgrpc
 

@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: gossip/gossippb/gossipgrpc/gossip_service.proto
 
-// The service of the gossip protocol. It stands apart from the messages so that whoever needs only those does not
-// import gRPC.
+// The gRPC service of the gossip protocol. It is separate from the messages, so that a program that needs only the
+// messages does not import gRPC.
 
 package gossipgrpc
 
@@ -31,13 +31,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Gossip connects two nodes.
+// Gossip is the service through which nodes and clients talk to a node.
 type GossipClient interface {
-	// Connect opens a link: the dialling node sends Requests, the accepting one Responses. Neither answers
-	// the other one for one.
+	// Connect opens a link. The node that dials sends Requests, and the node that accepts sends Responses. The two
+	// streams are independent: a Response is not the reply to a particular Request.
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[gossippb.Request, gossippb.Response], error)
-	// Gossip is for who cannot hold a link: one Request with what the node lacks, answered with what the caller lacks. On
-	// first contact the answer comes at once, later when there is news, at the latest after about an interval of the node.
+	// Gossip is for clients that cannot hold a link open. The Request carries the client's writes, and the Response
+	// carries the entries that the client is missing. The first call returns immediately. Later calls return when there
+	// are changes, and at the latest after about one Timers.Interval of the node.
 	Gossip(ctx context.Context, in *gossippb.Request, opts ...grpc.CallOption) (*gossippb.Response, error)
 }
 
@@ -76,13 +77,14 @@ func (c *gossipClient) Gossip(ctx context.Context, in *gossippb.Request, opts ..
 // All implementations must embed UnimplementedGossipServer
 // for forward compatibility.
 //
-// Gossip connects two nodes.
+// Gossip is the service through which nodes and clients talk to a node.
 type GossipServer interface {
-	// Connect opens a link: the dialling node sends Requests, the accepting one Responses. Neither answers
-	// the other one for one.
+	// Connect opens a link. The node that dials sends Requests, and the node that accepts sends Responses. The two
+	// streams are independent: a Response is not the reply to a particular Request.
 	Connect(grpc.BidiStreamingServer[gossippb.Request, gossippb.Response]) error
-	// Gossip is for who cannot hold a link: one Request with what the node lacks, answered with what the caller lacks. On
-	// first contact the answer comes at once, later when there is news, at the latest after about an interval of the node.
+	// Gossip is for clients that cannot hold a link open. The Request carries the client's writes, and the Response
+	// carries the entries that the client is missing. The first call returns immediately. Later calls return when there
+	// are changes, and at the latest after about one Timers.Interval of the node.
 	Gossip(context.Context, *gossippb.Request) (*gossippb.Response, error)
 	mustEmbedUnimplementedGossipServer()
 }
