@@ -17,7 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
-// codec is what Request, Response and Info have.
+// codec is the set of hand-written methods of Request, Response and Info.
 type codec interface {
 	proto.Message
 	Marshal() ([]byte, error)
@@ -32,17 +32,17 @@ var (
 	_ codec = (*gossippb.Info)(nil)
 )
 
-// generated is what every message has.
+// generated is the set of generated codec methods that every message has.
 type generated interface {
 	proto.Message
 	MarshalVT() ([]byte, error)
 	UnmarshalVT(b []byte) error
 }
 
-// unknown is a field that no message has.
+// unknown is an encoded field whose number no message defines.
 var unknown = protowire.AppendString(protowire.AppendTag(nil, 1000, protowire.BytesType), "from a later version")
 
-// fill sets every field of a message, and of those in it, to values that differ, and adds an unknown field to each.
+// fill recursively sets every field of a message to a distinct value, and adds an unknown field to each message.
 func fill(m protoreflect.Message, next *uint64) {
 	value := func(f protoreflect.FieldDescriptor) protoreflect.Value {
 		*next++
@@ -129,7 +129,7 @@ func TestEveryMessage(t *testing.T) {
 	}
 }
 
-// codecs returns the filled messages whose codec has names of its own.
+// codecs returns the filled messages that implement codec.
 func codecs(t testing.TB) []codec {
 	var list []codec
 	for _, m := range messages(t) {
@@ -150,7 +150,7 @@ func TestCodec(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for range 10 { // maps have another order each time
+			for range 10 { // map iteration order varies between calls
 				got, err := m.Marshal()
 				if err != nil || !bytes.Equal(got, want) {
 					t.Fatalf("Marshal() = %x, %v, want %x", got, err, want)
@@ -171,20 +171,20 @@ func TestCodec(t *testing.T) {
 			}
 
 			back := m.ProtoReflect().New().Interface().(codec)
-			fill(back.ProtoReflect(), new(uint64)) // to be replaced
+			fill(back.ProtoReflect(), new(uint64)) // Unmarshal must replace these values
 			if err := back.Unmarshal(want); err != nil || !proto.Equal(back, m) {
 				t.Errorf("Unmarshal(%x) = %v, %v, want %v", want, back, err, m)
 			}
 			clear(want)
 			if !proto.Equal(back, m) {
-				t.Error("Unmarshal kept a part of the bytes")
+				t.Error("Unmarshal retained its input")
 			}
 		})
 	}
 }
 
-// spoil makes the n-th string of a message, or of those in it, one that is not UTF-8. It returns a negative number if
-// there are so many, and else n less those that there are.
+// spoil replaces the n-th string in a message, counting recursively, with invalid UTF-8. It returns a negative
+// number if it did, and otherwise n minus the number of strings in the message.
 func spoil(m protoreflect.Message, n int) int {
 	const bad = "\xff"
 	fields := m.Descriptor().Fields()
@@ -214,7 +214,8 @@ func spoil(m protoreflect.Message, n int) int {
 	return n
 }
 
-// TestNotUTF8 spoils each string of each message in turn. As package proto does, Marshal and Unmarshal refuse it.
+// TestNotUTF8 makes each string of each message invalid UTF-8 in turn. Marshal and Unmarshal must reject it, as
+// package proto does.
 func TestNotUTF8(t *testing.T) {
 	spoilt := 0
 	for i := range codecs(t) {
@@ -230,7 +231,7 @@ func TestNotUTF8(t *testing.T) {
 			if _, err := m.Marshal(); err == nil || !strings.Contains(err.Error(), "not UTF-8") {
 				t.Errorf("Marshal with string %d of %T: got %v", n, m, err)
 			}
-			b, err := m.(generated).MarshalVT() // does not look
+			b, err := m.(generated).MarshalVT() // the generated encoder does not validate strings
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -261,7 +262,7 @@ func TestUnmarshalErrors(t *testing.T) {
 		name    string
 		message codec
 		bytes   string
-		want    []error // all that are wrapped
+		want    []error // every error that must be wrapped
 	}{
 		{name: "cut off tag", message: &gossippb.Request{}, bytes: "\x80", want: []error{io.ErrUnexpectedEOF}},
 		{name: "cut off integer", message: &gossippb.Request{}, bytes: "\x08\x80", want: []error{io.ErrUnexpectedEOF}},
@@ -347,7 +348,8 @@ func TestGetUser(t *testing.T) {
 	}
 }
 
-// TestGetters: each message of the reference has a getter for its message fields, of a nil message too.
+// TestGetters checks that the messages have the getters of CockroachDB's gossip package, and that they work on a
+// nil message.
 func TestGetters(t *testing.T) {
 	addr, other, value := new(gossippb.UnresolvedAddr), new(gossippb.UnresolvedAddr), new(gossippb.Value)
 	info := &gossippb.Info{Value: value}
@@ -369,7 +371,7 @@ func TestGetters(t *testing.T) {
 	req, resp, info = nil, nil, nil
 	if req.GetAddr() != nil || req.GetLAddr() != nil || req.GetDelta() != nil || info.GetValue() != nil ||
 		resp.GetAddr() != nil || resp.GetAlternate() != nil || resp.GetDelta() != nil {
-		t.Error("a getter of a nil message returns something")
+		t.Error("a getter of a nil message returned a nonzero value")
 	}
 	for _, m := range messages(t) {
 		if m.(interface{ Reset() }).Reset(); proto.Size(m) != 0 {
@@ -379,7 +381,7 @@ func TestGetters(t *testing.T) {
 }
 
 func TestChecksum(t *testing.T) {
-	const want uint32 = 0xcbf43926 // of "123456789", as published
+	const want uint32 = 0xcbf43926 // the standard CRC-32 check value, for "123456789"
 	for _, at := range []int{0, 4, 9} {
 		key, rest := "123456789"[:at], []byte("123456789"[at:])
 		if got := gossippb.Checksum(key, rest); got != want {

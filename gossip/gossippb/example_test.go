@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
-// An info goes from one node to another in the delta of a frame.
+// An entry travels from one node to another in the delta of a frame.
 func Example() {
 	key, value := "load:eu", []byte("0.7")
 	frame, err := (&gossippb.Request{

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
-// FuzzUnmarshal decodes anything as each of the messages. What decodes, survives being encoded.
+// FuzzUnmarshal decodes arbitrary bytes as each message type. Anything that decodes must survive a round trip.
 func FuzzUnmarshal(f *testing.F) {
 	for _, m := range codecs(f) {
 		b, err := m.Marshal()

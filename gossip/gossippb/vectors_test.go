@@ -16,7 +16,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write testdata/messages.json anew")
 
-// vector is one entry of testdata/messages.json: a message, and its bytes, whoever encodes it.
+// vector is one element of testdata/messages.json: a message and its expected encoding.
 type vector struct {
 	Name    string          `json:"name"`
 	Type    string          `json:"type"`
@@ -108,7 +108,7 @@ func TestVectors(t *testing.T) {
 			Hex: hex.EncodeToString(encoded), Message: text,
 		})
 	}
-	got, err := json.MarshalIndent(vectors, "", "\t") // which also takes out the spaces that protojson varies
+	got, err := json.MarshalIndent(vectors, "", "\t") // this also removes the random spaces that protojson adds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,6 +123,6 @@ func TestVectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the messages are encoded as\n%s\nwant, as in %s (-rewrite writes it anew),\n%s", got, file, want)
+		t.Errorf("the messages are encoded as\n%s\nwant, as in %s (-rewrite updates the file),\n%s", got, file, want)
 	}
 }

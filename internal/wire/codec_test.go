@@ -17,13 +17,13 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write testdata/frames.json anew")
 
-// vt is what generated messages have besides package proto.
+// vt is the set of methods that the vtprotobuf generator adds to each message.
 type vt interface {
 	MarshalVT() ([]byte, error)
 	UnmarshalVT(b []byte) error
 }
 
-// TestWrite reads what this package writes by both decoders of gossippb.
+// TestWrite checks that both decoders of package gossippb can read what this package encodes.
 func TestWrite(t *testing.T) {
 	for _, s := range samples() {
 		t.Run(s.name, func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestWrite(t *testing.T) {
 	}
 }
 
-// TestRead reads frames written by this package and by both encoders of gossippb.
+// TestRead decodes frames that were encoded by this package and by both encoders of package gossippb.
 func TestRead(t *testing.T) {
 	for _, s := range samples() {
 		t.Run(s.name, func(t *testing.T) {
@@ -58,10 +58,10 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// TestSamplesHaveEveryField has each field of a frame come out of one of the samples, so that a field which
-// Decode or the samples forget is noticed.
+// TestSamplesHaveEveryField checks that every field of Frame is set in at least one decoded sample. It fails if a
+// new field is missing from Decode or from the samples.
 func TestSamplesHaveEveryField(t *testing.T) {
-	seen := map[string]bool{} // the fields, and whether a sample has them
+	seen := map[string]bool{} // whether each field is set in some sample
 	var note func(v reflect.Value)
 	note = func(v reflect.Value) {
 		switch v.Kind() {
@@ -90,16 +90,17 @@ func TestSamplesHaveEveryField(t *testing.T) {
 		}
 		note(reflect.ValueOf(f))
 	}
-	delete(seen, "Limits.Items") // a peer does not say these two
+	delete(seen, "Limits.Items") // these two fields are not sent on the wire
 	delete(seen, "Limits.Twice")
-	for name, is := range seen { // order: each is reported
+	for name, is := range seen { // order: every missing field is reported
 		if !is {
 			t.Errorf("no sample has %s after Decode", name)
 		}
 	}
 }
 
-// checkDecode decodes a frame and compares, once without and once after the bytes are overwritten.
+// checkDecode decodes a frame and compares it with the expected one, both before and after overwriting the input
+// bytes.
 func checkDecode(t *testing.T, b []byte, want wire.Frame) {
 	t.Helper()
 	want.Size = len(b)
@@ -131,7 +132,7 @@ func TestVectors(t *testing.T) {
 			Hex: hex.EncodeToString(s.bytes), Frame: text,
 		})
 	}
-	got, err := json.MarshalIndent(vectors, "", "\t") // which also takes out the spaces that protojson varies
+	got, err := json.MarshalIndent(vectors, "", "\t") // this also removes the random spaces that protojson adds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,6 +147,6 @@ func TestVectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the frames are encoded as\n%s\nwant, as in %s (-rewrite writes it anew),\n%s", got, file, want)
+		t.Errorf("the frames are encoded as\n%s\nwant, as in %s (-rewrite updates the file),\n%s", got, file, want)
 	}
 }

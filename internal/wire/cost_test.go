@@ -17,7 +17,7 @@ func appendInfos(b []byte, list []wire.Body) []byte {
 	return b
 }
 
-// TestEncodeAllocs has every part written into a buffer with room.
+// TestEncodeAllocs checks that encoding into a large enough buffer does not allocate.
 func TestEncodeAllocs(t *testing.T) {
 	for _, s := range samples() {
 		frame, err := wire.Decode(s.bytes, wide)
@@ -36,7 +36,7 @@ func TestEncodeAllocs(t *testing.T) {
 	}
 }
 
-// TestDecodeAllocs has one allocation an info, and a few a frame.
+// TestDecodeAllocs checks that decoding allocates once per entry, plus a few times per frame.
 func TestDecodeAllocs(t *testing.T) {
 	for _, n := range []int{1, 8, 100, 1000} {
 		b := appendInfos(nil, bodies(n))
@@ -47,8 +47,8 @@ func TestDecodeAllocs(t *testing.T) {
 	}
 }
 
-// TestDecodeIntoUsedFrame decodes all kinds of frames into one frame. Each has to equal the same frame
-// in new memory, and the infos must not allocate a slice again.
+// TestDecodeIntoUsedFrame decodes every sample into the same Frame. Each result must equal a freshly decoded one,
+// and the Infos slice must be reused.
 func TestDecodeIntoUsedFrame(t *testing.T) {
 	used := new(wire.Frame)
 	full := wire.Body{Node: 1, Seq: 9, Stamp: wire.Stamp{Wall: 1, Logical: 1}, TTL: 1, Keep: 1, Again: true, Tag: 1}.With("k", "v")
@@ -85,7 +85,7 @@ func TestDecodeIntoUsedFrame(t *testing.T) {
 	}
 }
 
-// TestDecodeMemory decodes frames that are made to take much memory for their size.
+// TestDecodeMemory bounds the memory used to decode frames that are crafted to be expensive for their size.
 func TestDecodeMemory(t *testing.T) {
 	const size = 1 << 20
 	list := make([]wire.Body, size/16)
@@ -144,12 +144,12 @@ func BenchmarkWith(b *testing.B) {
 	}
 }
 
-// perInfo reports the time of one of the infos of a frame.
+// perInfo reports the benchmark's time per entry.
 func perInfo(b *testing.B, infos int) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*infos), "ns/info")
 }
 
-// manyParts is a frame with a thousand of each part that is no info.
+// manyParts returns a frame with a thousand of each kind of section other than entries.
 func manyParts() *wire.Frame {
 	f := new(wire.Frame)
 	for i := range uint64(1000) {

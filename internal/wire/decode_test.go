@@ -18,7 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// message encodes a frame that this package would not write.
+// message encodes a protobuf message, to produce frames that this package would never write.
 func message(t *testing.T, m proto.Message) []byte {
 	t.Helper()
 	b, err := proto.Marshal(m)
@@ -28,7 +28,7 @@ func message(t *testing.T, m proto.Message) []byte {
 	return b
 }
 
-// with returns a valid info of key k, changed.
+// with returns a frame with a valid entry for key k, after applying the given modification to the entry.
 func with(change func(in *gossippb.Info)) *gossippb.Request {
 	value := []byte("value")
 	in := &gossippb.Info{
@@ -44,7 +44,7 @@ func TestDecodeValues(t *testing.T) {
 	tests := []struct {
 		name    string
 		message *gossippb.Request
-		want    error // nil: it decodes
+		want    error // nil if the frame is valid
 	}{
 		{name: "live", message: with(func(*gossippb.Info) {})},
 		{name: "no node", message: with(func(in *gossippb.Info) { in.NodeId = 0 }), want: wire.ErrMalformed},
@@ -112,7 +112,7 @@ func TestDecodeBytes(t *testing.T) {
 	tests := []struct {
 		name  string
 		bytes string
-		want  []error // besides ErrMalformed
+		want  []error // errors that must be wrapped in addition to ErrMalformed
 	}{
 		{name: "cut off tag", bytes: "\x80", want: []error{io.ErrUnexpectedEOF}},
 		{name: "cut off integer", bytes: "\x08\x80", want: []error{io.ErrUnexpectedEOF}},
@@ -167,8 +167,8 @@ func TestDecodeBytes(t *testing.T) {
 	}
 }
 
-// TestDecodeUnpacked decodes lists of numbers in each form that protobuf asks parsers to take: in one field, in a field
-// for each number, and in a mix of both.
+// TestDecodeUnpacked decodes repeated integers in every form that protobuf allows: packed into one field, one field
+// per integer, and a mix of both.
 func TestDecodeUnpacked(t *testing.T) {
 	origins, adverts := []uint64{1, 2 * 700, 0, 2, 1, 1}, []uint64{1, 5, 8, 2, 300, 1<<3 | 1, 9}
 	want, err := wire.Decode(message(t, &gossippb.Request{NodeId: 3, Origins: origins, Adverts: adverts}), wide)
@@ -178,7 +178,7 @@ func TestDecodeUnpacked(t *testing.T) {
 	if len(want.Origins) != 2 || len(want.Adverts) != 2 {
 		t.Fatalf("got %d origins and %d adverts, want 2 and 2", len(want.Origins), len(want.Adverts))
 	}
-	for packed := range 3 { // so many numbers of each list stand in one field, before the others
+	for packed := range 3 { // number of integers in each list that are packed; the rest follow one by one
 		b := message(t, &gossippb.Request{Origins: origins[:packed], Adverts: adverts[:packed]})
 		for i := range adverts[packed:] {
 			b = protowire.AppendVarint(protowire.AppendTag(b, 19, protowire.VarintType), adverts[packed+i])
@@ -198,7 +198,7 @@ func TestDecodeUnpacked(t *testing.T) {
 	}
 }
 
-// Nobody counts further than an origin can come.
+// TestSeqs checks that every section rejects a sequence number above MaxSeq.
 func TestSeqs(t *testing.T) {
 	for _, seq := range []uint64{wire.MaxSeq, wire.MaxSeq + 1, math.MaxUint64} {
 		for i, m := range []*gossippb.Request{
@@ -218,10 +218,10 @@ func TestSeqs(t *testing.T) {
 	}
 }
 
-// Hops are few; more of them than that are as good as any number of them.
+// TestHops checks that hop counts are clamped to MaxHops.
 func TestHops(t *testing.T) {
 	for _, hops := range []uint64{0, 1, wire.MaxHops, wire.MaxHops + 1, math.MaxUint32, math.MaxUint32 + 1, math.MaxUint64} {
-		field := protowire.AppendVarint(protowire.AppendTag(nil, 3, protowire.VarintType), hops) // of an Info
+		field := protowire.AppendVarint(protowire.AppendTag(nil, 3, protowire.VarintType), hops) // field 3 of Info is hops
 		info := append(message(t, with(func(*gossippb.Info) {}).Delta["k"]), field...)
 		entry := protowire.AppendBytes(protowire.AppendTag(append([]byte{1<<3 | 2, 1}, 'k'), 2, protowire.BytesType), info)
 		b := protowire.AppendBytes(protowire.AppendTag(nil, 5, protowire.BytesType), entry)
@@ -236,7 +236,8 @@ func TestHops(t *testing.T) {
 	}
 }
 
-// TestDuplicateKeys has the same key first and last of as many infos as make no table, a table, a larger table.
+// TestDuplicateKeys repeats the first key at the end of a frame. The frame sizes cover the linear search, a small
+// hash table and a large one.
 func TestDuplicateKeys(t *testing.T) {
 	for _, n := range []int{2, 8, 9, 100, 1000} {
 		list := bodies(n)
@@ -278,7 +279,7 @@ func TestLimits(t *testing.T) {
 	}
 	tests := []struct {
 		name string
-		lim  wire.Limits // besides Frame
+		lim  wire.Limits // the limits other than Frame
 		fits func(b []byte) []byte
 		over func(b []byte) []byte
 	}{
@@ -356,7 +357,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestUnknownFields passes an info with fields of a later version on, from encoders that put them anywhere.
+// TestUnknownFields checks that fields from a future version are forwarded, wherever the encoder has placed them.
 func TestUnknownFields(t *testing.T) {
 	field := func(n protowire.Number, size int) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, n, protowire.BytesType), bytes.Repeat([]byte("u"), size))
@@ -371,14 +372,14 @@ func TestUnknownFields(t *testing.T) {
 		in.Value.ProtoReflect().SetUnknown(field(101, 11))
 		in.Value.Timestamp.ProtoReflect().SetUnknown(field(102, 12))
 	})
-	var shuffled []byte // the fields of the info, the last first
+	var shuffled []byte // the entry's fields in reverse order
 	for rest := message(t, sent.Delta["k"]); len(rest) > 0; {
 		_, _, n := protowire.ConsumeField(rest)
 		shuffled = append(bytes.Clone(rest[:n]), shuffled...)
 		rest = rest[n:]
 	}
 	entry := protowire.AppendBytes([]byte("\x0a\x01k\x12"), shuffled)
-	swapped := append(protowire.AppendBytes([]byte("\x12"), shuffled), "\x0a\x01k\xf8\x07\x01"...) // and a field of its own
+	swapped := append(protowire.AppendBytes([]byte("\x12"), shuffled), "\x0a\x01k\xf8\x07\x01"...) // the map entry has an unknown field too
 	frames := map[string][]byte{
 		"in order":                     message(t, sent),
 		"backwards":                    protowire.AppendBytes([]byte("\x2a"), entry),
@@ -410,7 +411,7 @@ func TestUnknownFields(t *testing.T) {
 	}
 }
 
-// TestExtra has unknown fields that fill what is allowed, and more.
+// TestExtra checks entries whose unknown fields are at and just over the MaxExtra limit.
 func TestExtra(t *testing.T) {
 	const rest = 5 + 2 + 2 + 2 + 3 // checksum, value and raw_bytes, node_id, seq
 	for size, want := range map[int]error{wire.MaxExtra - rest: nil, wire.MaxExtra - rest + 1: wire.ErrTooLarge} {
@@ -423,7 +424,7 @@ func TestExtra(t *testing.T) {
 	}
 }
 
-// TestKnownFieldOfOtherType changes the wire type of each field of an info.
+// TestKnownFieldOfOtherType checks that each field of an entry is rejected if it has the wrong wire type.
 func TestKnownFieldOfOtherType(t *testing.T) {
 	wrap := func(tag string, content []byte) []byte { return protowire.AppendBytes([]byte(tag), content) }
 	info := message(t, with(func(*gossippb.Info) {}).Delta["k"])
@@ -459,7 +460,7 @@ func TestKnownFieldOfOtherType(t *testing.T) {
 	}
 }
 
-// TestErrorText takes an operator's view: what was wrong, where, and how much.
+// TestErrorText checks that an error tells an operator what was wrong, where, and by how much.
 func TestErrorText(t *testing.T) {
 	body := wire.Body{Node: 1, Seq: 1, Stamp: stamp}.With("load", "0.75")
 	b := wire.AppendInfo([]byte("\x08\x07"), &body, 0, 1, 0)

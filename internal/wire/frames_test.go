@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// sample is a frame in three forms: as it is written, as a message, and as it is read.
+// sample is one frame in three forms: encoded by this package, as a protobuf message, and decoded.
 type sample struct {
 	name    string
 	bytes   []byte
@@ -15,7 +15,7 @@ type sample struct {
 	frame   wire.Frame
 }
 
-// samples returns frames with all parts there are, every field set in one of them.
+// samples returns frames that together set every field of every section.
 func samples() []sample {
 	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample()}
 }
@@ -102,7 +102,8 @@ func redirectSample() sample {
 	}
 }
 
-// deltaSample has its infos in the order of their keys, because encoders of messages have no other.
+// deltaSample lists its entries in key order, because that is the only deterministic order of the protobuf
+// encoders.
 func deltaSample() sample {
 	infos := []wire.Info{
 		{Body: wire.Body{Node: 1, Seq: 2, Stamp: stamp, TTL: 60e9, Keep: 70e9, Again: true, Tag: -3}.With("a", "1"), Incarnation: 4, Hops: 5, Age: 6, Claims: 2, Repair: true},

@@ -14,8 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// FuzzDecode decodes anything. An error is of one of the three kinds; what decodes takes memory in proportion, and
-// is the same after it was encoded and decoded again. What this package writes, every decoder takes.
+// FuzzDecode decodes arbitrary bytes. An error must wrap one of the three sentinel errors. A valid frame must use
+// memory in proportion to its size, survive a round trip, and re-encode to bytes that the other decoders accept.
 func FuzzDecode(f *testing.F) {
 	for _, s := range samples() {
 		f.Add(s.bytes)
@@ -34,23 +34,23 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		lim := wire.Limits{Frame: 1 << 16, Key: 64, Value: 256, Items: 100}
 		size := len(b)
-		if bytes.HasPrefix(b, []byte{0xfa, 1}) { // packed
+		if bytes.HasPrefix(b, []byte{0xfa, 1}) { // a compressed frame
 			size = lim.Frame
 		}
 		frame, err := wire.Decode(b, lim)
 		if err != nil {
 			if !errors.Is(err, wire.ErrMalformed) && !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, wire.ErrChecksum) {
-				t.Fatalf("error of no kind: %v", err)
+				t.Fatalf("error wraps no sentinel: %v", err)
 			}
 			if frame != nil {
-				t.Fatalf("frame %+v beside error %v", frame, err)
+				t.Fatalf("frame %+v returned with error %v", frame, err)
 			}
 			return
 		}
 		if got, limit := memory(frame), 64*size+int(unsafe.Sizeof(*frame)+unsafe.Sizeof(*frame.Hello)+unsafe.Sizeof(*frame.Bye)); got > limit {
 			t.Fatalf("%d bytes take %d decoded, want at most %d: %+v", len(b), got, limit, frame)
 		}
-		if frame.Hello == nil { // then AppendHello, which writes these, is not called
+		if frame.Hello == nil { // only AppendHello encodes these fields
 			frame.NodeID, frame.Addr = 0, wire.Addr{}
 		}
 		encoded := encode(frame)
@@ -69,7 +69,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// memory returns about how many bytes a decoded frame takes.
+// memory estimates the size of a decoded frame in memory, in bytes.
 func memory(f *wire.Frame) int {
 	n := int(unsafe.Sizeof(*f)) + len(f.Addr.Network) + len(f.Addr.Address)
 	n += slice(f.Origins) + slice(f.Infos) + slice(f.Ranges) + slice(f.Standins) + slice(f.Adverts) + slice(f.Prunes) +

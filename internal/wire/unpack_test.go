@@ -17,7 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// deltaOf returns a frame with n infos.
+// deltaOf returns a frame with n entries.
 func deltaOf(n int) []byte {
 	var b []byte
 	for _, body := range bodies(n) {
@@ -26,7 +26,7 @@ func deltaOf(n int) []byte {
 	return b
 }
 
-// packed returns a packed frame of any bytes, with more behind what they are packed to.
+// packed compresses arbitrary bytes into a frame, optionally with trailing bytes after the compressed data.
 func packed(t testing.TB, b []byte, behind ...byte) []byte {
 	t.Helper()
 	var buf bytes.Buffer
@@ -43,7 +43,7 @@ func packed(t testing.TB, b []byte, behind ...byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, 31, protowire.BytesType), append(buf.Bytes(), behind...))
 }
 
-// TestUnpackReleased decodes a frame that a node of commit e2615620, which holds 40 infos, sent to one that joined it.
+// TestUnpackReleased decodes a compressed frame that a release 1 node with 40 entries sent to a joining node.
 func TestUnpackReleased(t *testing.T) {
 	b, err := os.ReadFile("testdata/packed.bin")
 	if err != nil {
@@ -69,11 +69,11 @@ func TestUnpackReleased(t *testing.T) {
 		t.Errorf("infos of the frame: %v, want %v", got, want)
 	}
 	if len(f.Origins) != 1 || f.Origins[0].NodeID != 1 {
-		t.Errorf("Origins = %+v, want that of node 1", f.Origins)
+		t.Errorf("Origins = %+v, want the origin of node 1", f.Origins)
 	}
 }
 
-// TestUnpack decodes a frame packed and plain: but for Size, both are the same.
+// TestUnpack checks that a frame decodes to the same result, apart from Size, with and without compression.
 func TestUnpack(t *testing.T) {
 	plain := deltaOf(100)
 	small := packed(t, plain)
@@ -93,12 +93,13 @@ func TestUnpack(t *testing.T) {
 	}
 }
 
-// TestUnpackHostile: a packed frame holds no more than a frame may, nor another packed one, and stands alone.
+// TestUnpackHostile checks that a compressed frame is rejected if it is too large, is nested, or has other fields
+// next to it.
 func TestUnpackHostile(t *testing.T) {
 	inner := deltaOf(4)
 	whole := packed(t, inner)
 	ping := wire.AppendPing(nil, wire.Ping{Digest: 1})
-	nothing := bytes.Repeat([]byte{0, 0, 0, 0xff, 0xff}, wire.MaxPacked/5+1) // blocks of no bytes
+	nothing := bytes.Repeat([]byte{0, 0, 0, 0xff, 0xff}, wire.MaxPacked/5+1) // empty DEFLATE blocks
 	narrow := wide
 	narrow.Frame = len(inner) - 1
 	for _, c := range []struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// wide are limits that allow whatever a test makes.
+// wide is a set of limits that no test frame exceeds.
 var wide = wire.Limits{Frame: 8 << 20, Key: 1 << 10, Value: 1 << 20, Items: 1 << 20}
 
 var stamp = wire.Stamp{Wall: 1_700_000_000_000_000_000, Logical: 2}
@@ -30,10 +30,10 @@ func bodies(n int) []wire.Body {
 	return list
 }
 
-// encode writes a decoded frame again, every part of it.
+// encode re-encodes every section of a decoded frame.
 func encode(f *wire.Frame) []byte { return encodeInto(nil, f) }
 
-// encodeInto is encode behind b.
+// encodeInto is like encode, but appends to b.
 func encodeInto(b []byte, f *wire.Frame) []byte {
 	if f.Hello != nil {
 		b = wire.AppendHello(b, f.NodeID, f.Addr, f.Hello, false)
@@ -41,7 +41,7 @@ func encodeInto(b []byte, f *wire.Frame) []byte {
 	if f.Exchange != nil {
 		id, addr := f.NodeID, f.Addr
 		if f.Hello != nil {
-			id, addr = 0, wire.Addr{} // are there already
+			id, addr = 0, wire.Addr{} // AppendHello has already written these
 		}
 		b = wire.AppendExchange(b, id, addr, f.Exchange)
 	}
@@ -129,7 +129,7 @@ func TestExpiredBody(t *testing.T) {
 	}
 }
 
-// TestNewBody takes what is said of a value that is not there: only a live info has one.
+// TestNewBody checks that Body.With keeps the value only for a live entry.
 func TestNewBody(t *testing.T) {
 	tests := []struct {
 		state wire.State
@@ -142,12 +142,12 @@ func TestNewBody(t *testing.T) {
 	for _, tt := range tests {
 		got := wire.Body{Node: 1, Seq: 2, Stamp: stamp, TTL: 3, Keep: 4, State: tt.state, Tag: 5}.With("k", "value")
 		if got.Key() != "k" || got.Value() != tt.want || got.State != tt.state {
-			t.Errorf("NewBody in state %d has key %q and value %q, want k and %q", tt.state, got.Key(), got.Value(), tt.want)
+			t.Errorf("With() in state %d has key %q and value %q, want k and %q", tt.state, got.Key(), got.Value(), tt.want)
 		}
 	}
 }
 
-// TestInfoSize adds infos of all sizes, and compares with what their sizes promised.
+// TestInfoSize checks that InfoSize is an upper bound for values of many sizes.
 func TestInfoSize(t *testing.T) {
 	for _, size := range []int{0, 1, 100, 127, 128, 200, 16_000, 17_000, 1 << 20} {
 		body := wire.Body{Node: 1 << 63, Seq: 1 << 63, Stamp: wire.Stamp{Wall: -1, Logical: -1}, TTL: 1 << 62, Keep: 1 << 62, Tag: -1}.With("key", strings.Repeat("v", size))

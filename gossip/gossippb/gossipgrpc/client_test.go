@@ -17,7 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestClientSeesEveryInfo has a generated client join a node that holds 200 infos: the delta fields of the responses name all of them.
+// TestClientSeesEveryInfo checks that a generated client that joins a node with 200 entries receives all of them.
 func TestClientSeesEveryInfo(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -58,8 +58,8 @@ func TestClientSeesEveryInfo(t *testing.T) {
 	}
 	for len(missing) > 0 {
 		in, err := stream.Recv()
-		if err != nil { // the node ends a silent link after a few seconds
-			t.Fatalf("the stream ended before these infos came: %v: %v", slices.Sorted(maps.Keys(missing)), err)
+		if err != nil { // the node closes a silent link after a few seconds
+			t.Fatalf("the stream ended before these entries arrived: %v: %v", slices.Sorted(maps.Keys(missing)), err)
 		}
 		for key := range in.GetDelta() {
 			delete(missing, key)

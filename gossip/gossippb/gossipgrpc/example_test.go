@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// An ordinary client reads an info from a node.
+// A plain gRPC client reads an entry from a node.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -44,7 +44,7 @@ func Example() {
 	// load:1 is 0.7
 }
 
-// read prints the info of key that the node at address holds.
+// read prints the entry that the node at address holds for key.
 func read(ctx context.Context, address, key string) error {
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

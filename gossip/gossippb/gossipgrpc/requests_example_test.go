@@ -15,14 +15,14 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// requester takes part in the network by requests alone. What it has to remember is who it is, what it has written and
-// nobody has answered yet, and the last response. The requests may go to any nodes of the cluster, one after the other.
+// requester is a client that uses only request/response calls. It has to remember its identity, its unacknowledged
+// writes, and the last response. Its requests must be sequential, but each may go to any node of the cluster.
 type requester struct {
 	client      gossipgrpc.GossipClient
-	node        uint64 // unique in the cluster, as that of any node
-	incarnation uint64 // of this start: more than that of any before
-	seq         uint64 // counts what it writes
-	arrived     uint64 // up to here, what it wrote has been answered
+	node        uint64 // must be unique in the cluster, like any node ID
+	incarnation uint64 // must be greater than in any earlier run of this client
+	seq         uint64 // sequence number of the latest write
+	arrived     uint64 // sequence number of the latest acknowledged write
 	unanswered  map[string]*gossippb.Info
 	last        *gossippb.Response
 }
@@ -37,7 +37,7 @@ func newRequester(conn grpc.ClientConnInterface, node uint64) *requester {
 	}
 }
 
-// write has the next request bring an info.
+// write queues an entry for the next request.
 func (r *requester) write(key, value string) {
 	r.seq++
 	r.unanswered[key] = &gossippb.Info{
@@ -50,11 +50,12 @@ func (r *requester) write(key, value string) {
 	}
 }
 
-// exchange makes one request and returns the infos that are news. After an error, the next one brings the same writes.
+// exchange makes one request and returns the entries that have changed. If it fails, the next call resends the same
+// writes.
 func (r *requester) exchange(ctx context.Context) (map[string]*gossippb.Info, error) {
 	req := &gossippb.Request{
 		NodeId: r.node, Incarnation: r.incarnation, ClusterId: "demo", Delta: r.unanswered,
-		MaxSeq: r.last.GetMaxSeq(), Cursor: r.last.GetCursor(), // also of another node: it has the places at several
+		MaxSeq: r.last.GetMaxSeq(), Cursor: r.last.GetCursor(), // valid even if the last response came from another node
 	}
 	if r.seq > r.arrived {
 		req.Ranges = []*gossippb.Range{{NodeId: r.node, Incarnation: r.incarnation, From: r.arrived, To: r.seq}}
@@ -64,14 +65,14 @@ func (r *requester) exchange(ctx context.Context) (map[string]*gossippb.Info, er
 		return nil, err
 	}
 	if bye := resp.GetBye(); bye != nil {
-		return nil, fmt.Errorf("%v; others to ask: %v", bye.GetReason(), bye.GetAlternates())
+		return nil, fmt.Errorf("%v; nodes to try instead: %v", bye.GetReason(), bye.GetAlternates())
 	}
 	r.arrived, r.last = r.seq, resp
 	clear(r.unanswered)
 	return resp.GetDelta(), nil
 }
 
-// A program that can only make requests, such as a job that runs now and then, writes an info and reads others.
+// A program that cannot hold a link open, such as a periodic job, writes one entry and reads others.
 func Example_requests() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -113,7 +114,7 @@ func Example_requests() {
 		fmt.Println(err)
 		return
 	}
-	infos, err = job.exchange(ctx) // later: when there is news
+	infos, err = job.exchange(ctx) // a later request waits for changes
 	fmt.Printf("of %d infos, load:1 is %s, %v\n", len(infos), infos["load:1"].GetValue().GetRawBytes(), err)
 	// Output:
 	// load:1 is 0.7

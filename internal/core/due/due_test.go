@@ -13,7 +13,7 @@ type value int
 
 func (v value) Compare(x value) int { return cmp.Compare(v, x) }
 
-// TestList compares the list with sorting.
+// TestList checks the heap against a sorted slice.
 func TestList(t *testing.T) {
 	type timed struct {
 		at int64

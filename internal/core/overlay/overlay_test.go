@@ -13,18 +13,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// node is the owner of an overlay: time passes, and the test says what comes of dials.
+// node drives an overlay in place of the core. The test advances the time and decides the outcome of each dial.
 type node struct {
 	*overlay.Overlay
 	now   time.Duration
-	late  bool            // the node has been late lately
-	spare []*overlay.Peer // what Due returned last
+	late  bool            // whether the node is lagging
+	spare []*overlay.Peer // the eviction candidates from the last call to Due
 }
 
 func addr(of uint64) wire.Addr { return wire.Addr{Network: "tcp", Address: fmt.Sprint("n", of)} }
 
-// newNode returns node 1 of a network in which the others are known, and nothing has changed for
-// long.
+// newNode returns node 1 of a stable cluster, with all other members already known.
 func newNode(others ...uint64) *node {
 	cfg := overlay.Config{
 		Addr: addr(1), MaxPeers: 8,
@@ -44,7 +43,7 @@ func (n *node) at(now time.Duration) {
 	n.SetTime(int64(now), n.late)
 }
 
-// link adds a link that is up.
+// link adds an established link.
 func (n *node) link(id uint64, why wire.Reason, isDialed bool) *overlay.Peer {
 	p := &overlay.Peer{Up: true, IsDialed: isDialed, Reason: why, Node: id, Instance: id, Addr: addr(id), UpAt: int64(n.now), NodeAt: int64(n.now)}
 	n.Add(p)
@@ -52,7 +51,7 @@ func (n *node) link(id uint64, why wire.Reason, isDialed bool) *overlay.Peer {
 	return p
 }
 
-// run lets time pass, and returns the dials that the overlay wants. They stay under way.
+// run advances the time, and returns the dials that the overlay started. They remain pending.
 func (n *node) run(d time.Duration) []*overlay.Dial {
 	var dials []*overlay.Dial
 	for end := n.now + d; n.now < end; {
@@ -67,7 +66,7 @@ func (n *node) run(d time.Duration) []*overlay.Dial {
 	return dials
 }
 
-// dialed returns the nodes that were dialled for a reason.
+// dialed returns the IDs of the nodes that were dialed for the given reason.
 func dialed(dials []*overlay.Dial, why wire.Reason) (ids []uint64) {
 	for _, d := range dials {
 		if d.Reason == why {
@@ -77,7 +76,7 @@ func dialed(dials []*overlay.Dial, why wire.Reason) (ids []uint64) {
 	return ids
 }
 
-// successors returns the members behind node 1 in the ring, in order.
+// successors returns the members that follow node 1 on the ring, in order.
 func successors(members ...uint64) []uint64 {
 	all := []overlay.Member{{Node: 1}}
 	for _, id := range members {
@@ -97,17 +96,17 @@ func TestSuccessorInRingIsDialed(t *testing.T) {
 	}
 }
 
-func TestLostMemberIsNoSuccessor(t *testing.T) {
+func TestSuspectedSuccessorIsSkipped(t *testing.T) {
 	ring := successors(2, 3, 4, 5, 6)
 	n := newNode(2, 3, 4, 5, 6)
 	n.link(ring[4], wire.Join, true)
 	n.SetSuspected(ring[0], true, true)
 	dials := n.run(time.Second)
 	if got := dialed(dials, wire.Ring); !cmp.Equal(got, ring[1:2]) {
-		t.Errorf("the successor is lost, and node 1 dials %v for the ring, want %v", got, ring[1:2])
+		t.Errorf("the successor is suspected, and node 1 dials %v for the ring, want %v", got, ring[1:2])
 	}
 	if got := dialed(dials, wire.Heal); !cmp.Equal(got, ring[:1]) {
-		t.Errorf("node 1 dials %v to heal the network, want %v", got, ring[:1])
+		t.Errorf("node 1 dials %v to heal a partition, want %v", got, ring[:1])
 	}
 }
 
@@ -115,24 +114,24 @@ func TestLinkedSuccessorIsNotDialed(t *testing.T) {
 	n := newNode(2, 3, 4, 5, 6)
 	n.link(successors(2, 3, 4, 5, 6)[0], wire.Chord, false)
 	if got := dialed(n.run(10*time.Second), wire.Ring); len(got) != 0 {
-		t.Errorf("node 1 dials %v for the ring, want nobody", got)
+		t.Errorf("node 1 dials %v for the ring, want no dials", got)
 	}
 }
 
-// On a busy machine, dials compete for the processor.
-func TestLateNodeDialsOneAtATime(t *testing.T) {
+// A lagging node dials one address at a time, because concurrent dials would compete for the CPU.
+func TestLaggingNodeDialsOneAtATime(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		n := newNode(2, 3, 4, 5, 6)
 		n.late = late
 		n.link(successors(2, 3, 4, 5, 6)[4], wire.Join, true)
 		if dials := n.run(10 * time.Second); late != (len(dials) == 1) {
-			t.Errorf("late %t: %d dials are under way", late, len(dials))
+			t.Errorf("lagging %t: %d dials are pending", late, len(dials))
 		}
 	}
 }
 
-// A node that joins dials the next seed while one has not answered, each time after twice as long.
-func TestSlowSeedsAreLeftAlone(t *testing.T) {
+// A joining node dials another seed when the previous one times out, and doubles the timeout each time.
+func TestJoinDialsNextSeedAfterTimeout(t *testing.T) {
 	for _, tt := range []struct {
 		late bool
 		want []time.Duration
@@ -150,22 +149,21 @@ func TestSlowSeedsAreLeftAlone(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, tt.want) {
-			t.Errorf("late %t: seeds are dialled after %v, want %v", tt.late, got, tt.want)
+			t.Errorf("lagging %t: seeds are dialed after %v, want %v", tt.late, got, tt.want)
 		}
 	}
 }
 
-func TestStoppedNodeDialsNobody(t *testing.T) {
+func TestStoppedNodeDoesNotDial(t *testing.T) {
 	n := newNode(2, 3, 4, 5, 6)
 	n.Stop()
 	if dials := n.run(10 * time.Second); len(dials) != 0 {
-		t.Errorf("it dials %d times, want never", len(dials))
+		t.Errorf("the node made %d dials, want 0", len(dials))
 	}
 }
 
-// An address at which nobody has answered is left alone for a while, and the next member takes the
-// place.
-func TestUnreachableSuccessorIsPassedOver(t *testing.T) {
+// If the ring successor does not respond, the node backs off from it and dials the next member.
+func TestUnreachableSuccessorIsSkipped(t *testing.T) {
 	ring := successors(2, 3, 4, 5, 6)
 	n := newNode(2, 3, 4, 5, 6)
 	n.link(ring[4], wire.Join, true)
@@ -180,9 +178,8 @@ func TestUnreachableSuccessorIsPassedOver(t *testing.T) {
 	}
 }
 
-// A node that joins a settled network is admitted at once, in the place of a link that others can do
-// without. A chord is refused.
-func TestFullNodeAdmitsOnlyWhoJoins(t *testing.T) {
+// A full node in a stable cluster admits a joining node by evicting another link, but refuses a random link.
+func TestFullNodeAdmitsOnlyJoins(t *testing.T) {
 	others := []uint64{2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
 	ring := successors(others...)
 	n := newNode(others...)
@@ -195,16 +192,16 @@ func TestFullNodeAdmitsOnlyWhoJoins(t *testing.T) {
 	n.at(n.now + 10*time.Second)
 	p := &overlay.Peer{Node: 20, Instance: 20, Addr: addr(20)}
 	if verdict, refusal, _ := n.HasRoom(p, wire.Chord); verdict != wire.Refused || refusal != wire.Busy {
-		t.Errorf("a chord is answered with %v and %v, want refused and busy", verdict, refusal)
+		t.Errorf("HasRoom(Chord) = %v, %v, want Refused, Busy", verdict, refusal)
 	}
 	verdict, _, spare := n.HasRoom(p, wire.Join)
 	if verdict != wire.Admitted || !slices.Equal(spare, chords) {
-		t.Errorf("a node that joins is answered with %v in the place of %v, want admitted in that of a chord", verdict, spare)
+		t.Errorf("HasRoom(Join) = %v, evicting %v, want Admitted, evicting a random link", verdict, spare)
 	}
 }
 
-// The peers that a full node names are not always the same ones.
-func TestAlternatesTakeTurns(t *testing.T) {
+// A full node rotates through its peers as redirect targets.
+func TestRedirectTargetsRotate(t *testing.T) {
 	n := newNode(2, 3, 4)
 	for id := range uint64(3) {
 		n.link(id+2, wire.Join, false)
@@ -218,9 +215,9 @@ func TestAlternatesTakeTurns(t *testing.T) {
 	}
 }
 
-// A node with more links than it keeps names those that may end, once nothing has changed for long:
-// neither the links of the ring nor new ones.
-func TestNeedlessLinksAreNamed(t *testing.T) {
+// A node with surplus links proposes some for eviction once the membership is stable. It never proposes ring links
+// or new links.
+func TestSurplusLinksAreEvictable(t *testing.T) {
 	others := []uint64{2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
 	ring := successors(others...)
 	n := newNode(others...)
@@ -232,18 +229,18 @@ func TestNeedlessLinksAreNamed(t *testing.T) {
 	}
 	for _, why := range []string{"the links are new", "a member has just come"} {
 		if n.run(4 * time.Second); n.spare != nil {
-			t.Errorf("%s, and %d of them may end, want none", why, len(n.spare))
+			t.Errorf("%s, and %d links are evictable, want 0", why, len(n.spare))
 		}
 		n.SetMember(overlay.Member{Node: 13, Addr: addr(13), Incarnation: 1})
 	}
 	n.link(ring[5], wire.Chord, false)
 	n.run(4 * time.Second)
 	if !slices.Equal(n.spare, old) {
-		t.Errorf("in the end, %d links may end, want the %d old chords", len(n.spare), len(old))
+		t.Errorf("finally, %d links are evictable, want the %d old random links", len(n.spare), len(old))
 	}
 }
 
-// Where some peers are much farther than others, a near one takes the place of the farthest.
+// In a multi-zone cluster, a link from a near peer replaces the link to the farthest peer.
 func TestNearPeerReplacesFarthest(t *testing.T) {
 	n := newNode(2, 3, 4, 5, 6, 7, 8, 9)
 	var peers []*overlay.Peer
@@ -255,16 +252,16 @@ func TestNearPeerReplacesFarthest(t *testing.T) {
 	}
 	n.Rescale()
 	if !n.IsApart() || n.IsFar(peers[0]) || !n.IsFar(peers[2]) {
-		t.Errorf("apart: %t; the peer at 1 ms is far: %t; the one at 40 ms: %t; want true, false, true", n.IsApart(), n.IsFar(peers[0]), n.IsFar(peers[2]))
+		t.Errorf("multi-zone: %t; the peer at 1 ms is far: %t; the one at 40 ms: %t; want true, false, true", n.IsApart(), n.IsFar(peers[0]), n.IsFar(peers[2]))
 	}
 	verdict, _, spare := n.HasRoom(&overlay.Peer{Node: 9, Instance: 9, Addr: addr(9)}, wire.Near)
 	if verdict != wire.Admitted || !slices.Equal(spare, peers[4:5]) {
-		t.Errorf("a near peer is answered with %v in the place of %v, want admitted in that of the farthest", verdict, spare)
+		t.Errorf("HasRoom(Near) = %v, evicting %v, want Admitted, evicting the farthest peer", verdict, spare)
 	}
 }
 
-// A seed leads to a node that is no member: it is in another part of the network, which a link heals.
-func TestSeedOfAnotherPartIsLinked(t *testing.T) {
+// If a seed leads to an unknown node, the node dials it to merge the two partitions.
+func TestSeedInOtherPartitionIsDialed(t *testing.T) {
 	n := newNode(2, 3)
 	n.link(2, wire.Ring, true)
 	n.link(3, wire.Ring, true)
@@ -284,13 +281,12 @@ func TestSeedOfAnotherPartIsLinked(t *testing.T) {
 	n.End(probe)
 	n.Refused(probe, p, wire.Busy)
 	if got := dialed(n.run(time.Second), wire.Heal); !cmp.Equal(got, []uint64{50}) {
-		t.Errorf("once node 50 has answered, node 1 dials %v to heal the network, want 50", got)
+		t.Errorf("once node 50 has answered, node 1 dials %v to heal a partition, want 50", got)
 	}
 }
 
-// Other processes have taken the places of two members, one lost and one live, and are linked. The node
-// does not dial these addresses: it would get one more link to the same process, in the place of the one
-// before.
+// Linked peers have taken over the addresses of two members, one suspected and one live. The node must not dial
+// those addresses, because each dial would only replace the existing link to the same process.
 func TestAddressOfLinkedPeerIsNotDialed(t *testing.T) {
 	ring := successors(2, 3, 4, 5, 6)
 	live, lost := ring[0], ring[1]
@@ -303,7 +299,7 @@ func TestAddressOfLinkedPeerIsNotDialed(t *testing.T) {
 	}
 	for _, d := range n.run(20 * time.Second) {
 		if d.Addr == addr(live) || d.Addr == addr(lost) {
-			t.Errorf("the node dials the place of node %d", d.Node)
+			t.Errorf("the node dials the old address of node %d", d.Node)
 		}
 	}
 }

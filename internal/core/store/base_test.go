@@ -7,10 +7,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core/store"
 )
 
-// TestBaseBehavesAsIfToldAll compares two stores: one was told all writes, the other began with a base
-// of the first half and was told the second. Whatever comes, both make the same changes, hold the same
-// and have the same digest. It does so twice with one base, which the first time must not change.
-func TestBaseBehavesAsIfToldAll(t *testing.T) {
+// TestBaseIsEquivalentToWrites compares a store that receives every write with one that starts from a Base of the
+// first half and receives the second half. Both must report the same changes, and have the same contents and
+// digest. The comparison runs twice with the same Base, to check that the first run did not modify it.
+func TestBaseIsEquivalentToWrites(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		writes := randomWrites(rng, 40)
@@ -33,11 +33,11 @@ func TestBaseBehavesAsIfToldAll(t *testing.T) {
 				got, _ := begun.put(w)
 				want, _ := told.put(w)
 				if got.Kind != want.Kind {
-					t.Fatalf("seed %d: write %+v makes a change of kind %d, want %d", seed, w, got.Kind, want.Kind)
+					t.Fatalf("seed %d: write %+v causes a change of kind %d, want %d", seed, w, got.Kind, want.Kind)
 				}
 			}
 			wantSame(t, seed, "after more writes", begun, told)
-			for range 20 { // closes gaps, of which some are in the base
+			for range 20 { // fill gaps, some of which are in the Base
 				id, inc, from := 1+rng.Uint64N(2), 1+rng.Uint64N(2), rng.Uint64N(12)
 				begun.Claim(now, begun.origin(id, inc), from, from+1)
 				told.Claim(now, told.origin(id, inc), from, from+1)
@@ -57,7 +57,7 @@ func TestBaseBehavesAsIfToldAll(t *testing.T) {
 	}
 }
 
-// wantSame fails the test if a store that began with a base differs from one that was told all.
+// wantSame fails the test if a store that started from a Base differs from one that received every write.
 func wantSame(t *testing.T, seed uint64, when string, begun, told *node) {
 	t.Helper()
 	begun.Tidy()
@@ -79,7 +79,8 @@ func (n *node) expire(at int64) {
 	}
 }
 
-// TestNewBaseIsASnapshot makes a base from a list of infos, and one from a store that was told them.
+// TestNewBaseIsASnapshot checks that a Base built from a list of records equals a snapshot of a store that received
+// them.
 func TestNewBaseIsASnapshot(t *testing.T) {
 	n := newNode()
 	var records []store.Record

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestChangelogListsLatestArrivals asks the changelog for what came behind a number: each key and each
-// covered origin at its latest entry only, and who brought it.
+// TestChangelogListsLatestArrivals checks that the changelog lists each key and origin only at its latest change,
+// along with the client that supplied it.
 func TestChangelogListsLatestArrivals(t *testing.T) {
 	n := newNode()
 	n.put(write{node: 2, seq: 1, key: "b", claims: true})
@@ -39,11 +39,11 @@ func TestChangelogListsLatestArrivals(t *testing.T) {
 		t.Errorf("after three arrivals the changelog has %q, want %q", got, want)
 	}
 	if got, want := latest(104), "105:c via 0, 106:origin 2, "; got != want {
-		t.Errorf("behind entry 104 the changelog has %q, want %q", got, want)
+		t.Errorf("after position 104 the changelog has %q, want %q", got, want)
 	}
 }
 
-// TestChangelogStaysShort writes one key many times.
+// TestChangelogStaysShort checks that the changelog is compacted when one key is written many times.
 func TestChangelogStaysShort(t *testing.T) {
 	n := newNode()
 	n.StartLog(0)

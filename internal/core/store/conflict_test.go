@@ -20,7 +20,7 @@ func TestHorizonInAnyOrder(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		bodies []wire.Body
-		want   uint64 // the node whose record stands
+		want   uint64 // ID of the node whose record must win
 	}{
 		{"import over an old deletion", []wire.Body{value(1, 10, 60), deletion(2, 50, 0)}, 1},
 		{"import under a recent deletion", []wire.Body{value(1, 10, 40), deletion(2, 50, 0)}, 2},
@@ -33,7 +33,7 @@ func TestHorizonInAnyOrder(t *testing.T) {
 			deliver := func(n *node, b wire.Body) {
 				n.Put(n.Key("k"), now, &store.Record{Body: b, Incarnation: 1, From: 1, Born: now}, n.origin(b.Node, 1))
 			}
-			for first := range tt.bodies { // rotations and their reversals are all orders of up to three
+			for first := range tt.bodies { // rotations and their reversals give every order of up to three records
 				order := slices.Concat(tt.bodies[first:], tt.bodies[:first])
 				for range 2 {
 					n := newNode()
@@ -53,7 +53,7 @@ func TestHorizonInAnyOrder(t *testing.T) {
 			}
 			for i, n := range nodes {
 				if got := n.Record("k").Node; got != tt.want {
-					t.Errorf("in order %d, the record of node %d stands, want that of node %d", i, got, tt.want)
+					t.Errorf("in order %d, the record of node %d wins, want node %d", i, got, tt.want)
 				}
 			}
 		})

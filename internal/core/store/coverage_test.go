@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core/store"
 )
 
-// TestClaimsWithGaps claims ranges one after another. An origin is covered up to the first gap, and
-// what was claimed behind a gap counts once that is closed.
+// TestClaimsWithGaps checks that the high-water mark stops at the first gap, and jumps over the ranges above the
+// gap once the gap is filled.
 func TestClaimsWithGaps(t *testing.T) {
 	n := newNode()
 	o := n.origin(2, 1)
@@ -19,22 +19,22 @@ func TestClaimsWithGaps(t *testing.T) {
 	}{
 		{from: 0, to: 2, covered: 2},
 		{from: 3, to: 5, covered: 2},   // 3 is missing
-		{from: 7, to: 9, covered: 2},   // so are 6 and 7
+		{from: 7, to: 9, covered: 2},   // 6 and 7 are missing too
 		{from: 2, to: 3, covered: 5},   // closes the first gap
 		{from: 1, to: 4, covered: 5},   // nothing new
-		{from: 4, to: 8, covered: 9},   // overlaps what is claimed on both sides
+		{from: 4, to: 8, covered: 9},   // overlaps the ranges on both sides
 		{from: 9, to: 10, covered: 10}, // the next write
 	} {
 		before := o.Covered
 		moved := n.Claim(now, o, tt.from, tt.to)
 		if o.Covered != tt.covered || moved != (tt.covered > before) {
-			t.Errorf("after a claim of (%d,%d], covered up to %d, and moved: %t; want %d", tt.from, tt.to, o.Covered, moved, tt.covered)
+			t.Errorf("after Claim(%d, %d): Covered = %d, advanced = %t; want Covered = %d", tt.from, tt.to, o.Covered, moved, tt.covered)
 		}
 	}
 }
 
-// TestAfterListsLastWrites asks for what an origin wrote behind a number: the last write of each key,
-// in order, also if the writes came in another one.
+// TestAfterListsLastWrites checks that After returns the latest write of each key in sequence order, even if the
+// writes arrived out of order.
 func TestAfterListsLastWrites(t *testing.T) {
 	n := newNode()
 	for _, w := range []write{
@@ -47,16 +47,15 @@ func TestAfterListsLastWrites(t *testing.T) {
 	o := n.origin(2, 1)
 	for after, want := range []string{"3c 4b 5a", "3c 4b 5a", "3c 4b 5a", "4b 5a", "5a", ""} {
 		if got := writesAfter(o, uint64(after)); got != want {
-			t.Errorf("behind write %d there are %q, want %q", after, got, want)
+			t.Errorf("after write %d there are %q, want %q", after, got, want)
 		}
 	}
 }
 
-// TestRewrittenKeys asks which keys an origin has written again behind a number. The store lists 32 of
-// them, and says if there are more.
+// TestRewrittenKeys checks that the store tracks up to 32 rewritten keys, and reports when there are more.
 func TestRewrittenKeys(t *testing.T) {
 	n := newNode()
-	for seq := uint64(1); seq <= 80; seq++ { // 40 keys, each of them twice
+	for seq := uint64(1); seq <= 80; seq++ { // write 40 keys twice each
 		n.put(write{node: 2, seq: seq, key: fmt.Sprint("k", seq%40), wall: int64(seq), again: seq > 40})
 	}
 	o := n.origin(2, 1)
@@ -67,10 +66,10 @@ func TestRewrittenKeys(t *testing.T) {
 	}{{0, 32, false}, {47, 32, false}, {48, 32, true}, {78, 2, true}, {80, 0, true}} {
 		ws, all := o.Rewritten(tt.after)
 		if len(ws) != tt.listed || all != tt.all || o.HasRewritten(tt.after) != (tt.listed > 0) {
-			t.Errorf("behind write %d, %d rewritten keys are listed, all: %t; want %d, %t", tt.after, len(ws), all, tt.listed, tt.all)
+			t.Errorf("after write %d, %d rewritten keys are listed, all: %t; want %d, %t", tt.after, len(ws), all, tt.listed, tt.all)
 		}
 		if !slices.IsSortedFunc(ws, func(a, b store.Write) int { return int(a.Seq) - int(b.Seq) }) {
-			t.Errorf("behind write %d, the rewritten keys are not in order", tt.after)
+			t.Errorf("after write %d, the rewritten keys are not in order", tt.after)
 		}
 	}
 }

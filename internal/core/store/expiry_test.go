@@ -10,15 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestExpiredKeepsOlderOut has an info expire. Older writes of its key are kept out for maxTTL. While there
-// are members of earlier releases, they are for as long as an info that it has replaced may live somewhere.
-// Then the key is forgotten.
-func TestExpiredKeepsOlderOut(t *testing.T) {
+// TestExpiredRecordRejectsOlderWrites checks that an expired record rejects older writes for maxTTL and is then
+// garbage-collected. In legacy mode, it must stay for as long as the entry that it replaced may be live elsewhere.
+func TestExpiredRecordRejectsOlderWrites(t *testing.T) {
 	const ttl = 10
 	for _, tt := range []struct {
 		name     string
-		replaced int64 // ttl of the info that it has replaced; -1: there was none
-		keepsAll bool  // there are members of earlier releases
+		replaced int64 // TTL of the entry that was overwritten, or -1 if the key was new
+		keepsAll bool  // whether legacy mode is on
 		forgets  int64
 	}{
 		{name: "nothing replaced", replaced: -1, forgets: now + ttl + maxTTL},
@@ -43,20 +42,20 @@ func TestExpiredKeepsOlderOut(t *testing.T) {
 			}
 			older := write{node: 4, seq: 1, key: "k", value: "older", wall: 1, ttl: 1}
 			if change, _ := n.put(older); change.Kind != store.Unchanged || change.Record.State != wire.Expired {
-				t.Errorf("an older write makes a change of kind %d, and the record has state %d; want %d and %d",
+				t.Errorf("an older write causes a change of kind %d, and the record has state %d; want %d and %d",
 					change.Kind, change.Record.State, store.Unchanged, wire.Expired)
 			}
 			if n.Expire(tt.forgets - 1); n.Record("k") == nil {
-				t.Errorf("the key is forgotten before %d", tt.forgets)
+				t.Errorf("the key was garbage-collected before %d", tt.forgets)
 			}
 			if n.Expire(tt.forgets); n.Record("k") != nil {
-				t.Errorf("at %d the key is still there", tt.forgets)
+				t.Errorf("at %d the key has not been garbage-collected", tt.forgets)
 			}
 		})
 	}
 }
 
-// TestChangeKinds puts writes of one key one after another.
+// TestChangeKinds checks the kind of change that Put reports for a series of writes to one key.
 func TestChangeKinds(t *testing.T) {
 	n := newNode()
 	for i, tt := range []struct {
@@ -74,13 +73,13 @@ func TestChangeKinds(t *testing.T) {
 		w := tt.write
 		w.node, w.seq, w.key, w.wall = 2, uint64(i)+1, "k", w.wall+int64(i)
 		if change, _ := n.put(w); change.Kind != tt.want {
-			t.Errorf("write %d makes a change of kind %d, want %d", i+1, change.Kind, tt.want)
+			t.Errorf("write %d causes a change of kind %d, want %d", i+1, change.Kind, tt.want)
 		}
 	}
 }
 
-// TestOldValuesAreFreed writes one key again and again, with a megabyte each time. Only the last
-// value stays in memory.
+// TestOldValuesAreFreed overwrites a key many times with 1 MB values, and checks that only the last value stays in
+// memory.
 func TestOldValuesAreFreed(t *testing.T) {
 	const size, writes = 1 << 20, 5
 	heap := func() uint64 {
@@ -99,9 +98,9 @@ func TestOldValuesAreFreed(t *testing.T) {
 	runtime.KeepAlive(n)
 }
 
-// TestEndedOriginIsFreed has an origin write keys, and nothing more once they have expired. What it
-// wrote must not stay in memory, or each start of a node would leave all of its keys behind.
-func TestEndedOriginIsFreed(t *testing.T) {
+// TestStoppedOriginIsFreed checks that the keys of an origin that no longer writes are freed after they expire.
+// Otherwise every restart of a node would leak all of its keys.
+func TestStoppedOriginIsFreed(t *testing.T) {
 	const keys, ttl = 1000, 10
 	n := newNode()
 	for i := range uint64(keys) {
@@ -117,7 +116,8 @@ func TestEndedOriginIsFreed(t *testing.T) {
 	}
 }
 
-// TestRenewedInfoExpiresOnce renews an info before it expires, with lifetimes that grow and shrink.
+// TestRenewedInfoExpiresOnce refreshes an entry with longer and shorter TTLs, and checks that it expires exactly
+// once.
 func TestRenewedInfoExpiresOnce(t *testing.T) {
 	n := newNode()
 	for i, ttl := range []int64{10, 30, 5, 20} {

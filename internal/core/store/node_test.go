@@ -11,27 +11,27 @@ import (
 )
 
 const (
-	now    = int64(1000) // when all writes arrive
+	now    = int64(1000) // the time at which every write arrives
 	maxTTL = int64(500)
 )
 
-// node is a store that is filled write by write.
+// node wraps a store with helpers that apply writes one at a time.
 type node struct{ *store.Store }
 
 func newNode() *node { return &node{store.New(maxTTL)} }
 
-// write is one write of a key, in the form in which it arrives.
+// write describes one write as it arrives from a peer.
 type write struct {
-	node, inc, seq uint64 // inc 0 is incarnation 1
+	node, inc, seq uint64 // an inc of 0 means incarnation 1
 	key, value     string
-	wall           int64 // its stamp
-	ttl            int64 // 0: it never expires
-	deletes        bool  // it is a tombstone
-	again          bool  // the origin had written the key before
-	claims         bool  // the range that ends with it is (seq-1, seq]
+	wall           int64 // wall time of the timestamp
+	ttl            int64 // 0 means that the entry never expires
+	deletes        bool  // whether the write is a tombstone
+	again          bool  // whether the origin had written the key before
+	claims         bool  // whether the write also completes the range (seq-1, seq]
 }
 
-// newNodeFrom returns a store that begins with a base.
+// newNodeFrom returns a store that starts from a Base.
 func newNodeFrom(b *store.Base) *node {
 	n := newNode()
 	n.Begin(b, 0)
@@ -42,7 +42,7 @@ func newNodeFrom(b *store.Base) *node {
 	return n
 }
 
-// Expire returns the first change since now, if there is one.
+// Expire returns the first change that is due at the time now, if any.
 func (n *node) Expire(now int64) (change store.Change, old *store.Record, ok bool) {
 	for ok = true; ok; {
 		if change, old, ok = n.Store.Expire(now); change.Kind != store.Unchanged {
@@ -52,7 +52,7 @@ func (n *node) Expire(now int64) (change store.Change, old *store.Record, ok boo
 	return change, old, ok
 }
 
-// origin returns an origin, which it adds if it is unknown.
+// origin returns the given origin, adding it if it is unknown.
 func (n *node) origin(id, inc uint64) *store.Origin {
 	n.CopyLives(id)
 	if o := n.Origin(id, inc); o != nil {
@@ -61,7 +61,7 @@ func (n *node) origin(id, inc uint64) *store.Origin {
 	return n.AddOrigin(id, inc)
 }
 
-// put has a write arrive, and returns the change and the record that it has replaced.
+// put applies a write, and returns the change and the record that was replaced.
 func (n *node) put(w write) (store.Change, *store.Record) {
 	state := wire.Live
 	if w.deletes {
@@ -79,8 +79,8 @@ func (n *node) put(w write) (store.Change, *store.Record) {
 	return change, old
 }
 
-// contents lists what stands under each key and until when older writes cannot take its place, and how
-// far each origin is covered.
+// contents describes the store for comparison: each key's record, the time until which the key rejects older
+// writes, and each origin's high-water mark.
 func (n *node) contents() string {
 	var lines []string
 	for k := range n.Keys() {
@@ -97,7 +97,7 @@ func (n *node) contents() string {
 	return strings.Join(lines, "\n")
 }
 
-// writesAfter lists what an origin wrote behind a number: the last write of each key.
+// writesAfter lists an origin's latest write to each key, after a given sequence number.
 func writesAfter(o *store.Origin, after uint64) string {
 	var all []string
 	for _, w := range o.After(after) {
@@ -108,12 +108,12 @@ func writesAfter(o *store.Origin, after uint64) string {
 	return strings.Join(all, " ")
 }
 
-// lastWrites lists the last write of each key by an origin.
+// lastWrites lists an origin's latest write to each key.
 func (n *node) lastWrites(id store.OriginID) string {
 	return writesAfter(n.origin(id.Node, id.Incarnation), 0)
 }
 
-// randomWrites returns writes of few origins, keys and stamps, so that many of them compete.
+// randomWrites returns writes that are drawn from few origins, keys and timestamps, so that many of them conflict.
 func randomWrites(rng *rand.Rand, n int) []write {
 	type origin struct{ node, inc uint64 }
 	last := map[origin]uint64{}

@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestCompareIsTotal compares each pair of a list that is in order: the stamp decides, then the node,
-// the incarnation and the number of the write.
+// TestCompareIsTotal compares every pair in a list of records that is sorted by timestamp, node, incarnation and
+// sequence number.
 func TestCompareIsTotal(t *testing.T) {
 	record := func(wall int64, logical int32, node, inc, seq uint64) *store.Record {
 		body := wire.Body{Stamp: wire.Stamp{Wall: wall, Logical: logical}, Node: node, Seq: seq}
@@ -34,8 +34,8 @@ func TestCompareIsTotal(t *testing.T) {
 	}
 }
 
-// TestArrivalOrderDoesNotMatter puts the same writes into two stores, each in an order of its own and
-// some of them twice. Both then hold the same, and their digests are equal.
+// TestArrivalOrderDoesNotMatter applies the same writes to two stores, in different orders and with duplicates.
+// Their contents and digests must be equal.
 func TestArrivalOrderDoesNotMatter(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -57,7 +57,7 @@ func TestArrivalOrderDoesNotMatter(t *testing.T) {
 			t.Fatalf("seed %d: one store holds\n%s\nthe other\n%s", seed, got, want)
 		}
 		if got, want := b.Digest(), a.Digest(); got != want {
-			t.Errorf("seed %d: the stores hold the same, and their digests are %x and %x", seed, got, want)
+			t.Errorf("seed %d: the stores have equal contents but different digests, %x and %x", seed, got, want)
 		}
 		for _, o := range a.Origins() {
 			if got, want := b.lastWrites(o.ID), a.lastWrites(o.ID); got != want {
@@ -67,7 +67,7 @@ func TestArrivalOrderDoesNotMatter(t *testing.T) {
 	}
 }
 
-// TestDigestShowsEachDifference leaves out one thing at a time that another store has.
+// TestDigestShowsEachDifference checks that stores that differ in any one respect have different digests.
 func TestDigestShowsEachDifference(t *testing.T) {
 	covered := write{node: 2, seq: 1, key: "covered", claims: true}
 	uncovered := write{node: 2, seq: 5, key: "uncovered"}
@@ -88,14 +88,14 @@ func TestDigestShowsEachDifference(t *testing.T) {
 		"another write number": digest(covered, write{node: 2, seq: 6, key: "uncovered"}),
 	} {
 		if other, ok := names[got]; ok {
-			t.Errorf("the digest of a store with %s is that of one with %s", name, other)
+			t.Errorf("a store with %s has the same digest as a store with %s", name, other)
 		}
 		names[got] = name
 	}
 }
 
-// TestDigestAfterClaim covers a write that came without a claim: the digest is that of a store to
-// which the same came with one.
+// TestDigestAfterClaim checks that the digest is the same whether a range is completed together with its writes or
+// later.
 func TestDigestAfterClaim(t *testing.T) {
 	late, atOnce := newNode(), newNode()
 	for seq := uint64(1); seq <= 3; seq++ {
@@ -105,7 +105,7 @@ func TestDigestAfterClaim(t *testing.T) {
 	late.Tidy()
 	atOnce.Tidy()
 	if late.Digest() == atOnce.Digest() {
-		t.Error("before the claim, the digest is that of a store that covers the writes")
+		t.Error("before Claim, the digest already equals that of a store with the complete range")
 	}
 	late.Claim(now, late.origin(2, 1), 0, 3)
 	late.Tidy()

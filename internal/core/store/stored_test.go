@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestStoredRecords puts records from disk in. The digest, the origins and a snapshot do not have them, and
-// each loses to a record with its stamp.
+// TestStoredRecords checks that records restored from disk are not part of the digest, the origins or a snapshot,
+// and that they lose to a record with the same timestamp.
 func TestStoredRecords(t *testing.T) {
 	stored := func(key string, wall, ttl, born int64) *store.Record {
 		return &store.Record{Body: wire.Body{Stamp: wire.Stamp{Wall: wall}, TTL: ttl}.With(key, "v"), Born: born}
@@ -23,7 +23,7 @@ func TestStoredRecords(t *testing.T) {
 		{stored("over", 5, 10, now-10), store.Buried},
 	} {
 		if got := n.PutStored(now, tt.rec); got.Kind != tt.want {
-			t.Errorf("%s makes a change of kind %d, want %d", tt.rec.Key(), got.Kind, tt.want)
+			t.Errorf("%s causes a change of kind %d, want %d", tt.rec.Key(), got.Kind, tt.want)
 		}
 	}
 	n.DropStored(n.Key("dropped"))
@@ -35,12 +35,12 @@ func TestStoredRecords(t *testing.T) {
 		t.Errorf("the digest is %x, and %d origins are known; want %x as before, and none", n.Digest(), n.Known(), empty)
 	}
 	if base := n.Snapshot(now); base.Record("lives") != nil {
-		t.Error("a snapshot has a stored record, which no origin stands for")
+		t.Error("the snapshot contains a restored record, which has no origin")
 	}
 	if change, _ := n.put(write{node: 1, seq: 1, key: "lives", value: "v", wall: 5}); change.Kind != store.Moved {
-		t.Errorf("the same info from its origin makes a change of kind %d, want %d", change.Kind, store.Moved)
+		t.Errorf("the same info from its origin causes a change of kind %d, want %d", change.Kind, store.Moved)
 	}
 	if left := n.Key("over"); left.Record.RememberedUntil(now, maxTTL) != now+maxTTL {
-		t.Errorf("what is left of an expired info is forgotten at %d, want %d", left.Record.RememberedUntil(now, maxTTL), now+maxTTL)
+		t.Errorf("the expired record is garbage-collected at %d, want %d", left.Record.RememberedUntil(now, maxTTL), now+maxTTL)
 	}
 }

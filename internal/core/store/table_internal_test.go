@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestTableKeepsKeysWithSameHash puts key a where the hash of "b" belongs, as if both names had the
-// same hash. Then it adds key b, looks it up and removes it.
+// TestTableKeepsKeysWithSameHash simulates a hash collision by storing key a under the hash of "b". It then adds,
+// looks up and removes key b.
 func TestTableKeepsKeysWithSameHash(t *testing.T) {
 	key := func(name string) *Key {
 		return &Key{Record: &Record{Body: wire.Body{Node: 1, Seq: 1}.With(name, "")}}
