@@ -5,6 +5,28 @@ import (
 	"sort"
 )
 
+// Changelog lists the contents of a store in order of arrival, so that the changes since a given position can be
+// found without scanning the whole store. Only request/response clients, which have no link, need the log. It stays
+// off until the first such request: see [Store.StartLog].
+type Changelog struct {
+	On   bool
+	Last uint64 // position of the newest log entry
+	// Via is the ID of the request/response client whose writes are being applied, or 0. It is recorded in new log
+	// entries, so that a client is not sent its own writes.
+	Via uint64
+
+	entries []Entry
+	stale   int // number of obsolete log entries
+}
+
+// Entry is an element of the [Changelog]. Exactly one of Key and Origin is set.
+type Entry struct {
+	Seq    uint64
+	Key    *Key    // a key that has a new record or a new writer
+	Origin *Origin // an origin whose high-water mark has advanced
+	Via    uint64  // ID of the request/response client that supplied the record, or 0
+}
+
 // IsLast reports whether e is the newest log entry for its key or origin. It returns false if the key has been
 // removed from the store.
 func (e *Entry) IsLast() bool {

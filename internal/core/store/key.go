@@ -10,6 +10,46 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
+// Key is the state of one key: its current record, and the origins that have written it.
+//
+// The writers are needed to send complete ranges. A range of an origin must include the current record of every key
+// that the origin wrote in that range, even if another origin has overwritten the key since.
+type Key struct {
+	Record *Record // the current record; never nil
+	// ShutOutUntil is the monotonic time until which an overwritten entry of this key may still be live on another
+	// node. In legacy mode, a dead record is not garbage-collected before then.
+	ShutOutUntil int64
+
+	// collectAt is the monotonic time at which the dead record is aged or garbage-collected. It is 0 while the
+	// record is live, and -1 once the key has been removed.
+	collectAt int64
+	// dueAt is the deadline of the key's current item in Store.expiry, or 0 if the key is not scheduled.
+	dueAt int64
+	// digest is the term that the record contributes to the store's digest. It is 0 unless the record is out of
+	// order.
+	digest uint64
+	// outOfOrderIn is the origin whose outOfOrder map lists this key, or nil if the record is not out of order.
+	outOfOrderIn *Origin
+	// logged is the position of the key's latest changelog entry, or 0 if it was never logged.
+	logged uint64
+	first  writer
+	// others lists the writers other than first. It is nil for the typical key, which has only one writer.
+	others *writers
+}
+
+// writer identifies an origin that has written a key. The zero value means no writer.
+type writer struct {
+	origin int32  // the origin's Index
+	seq    uint64 // sequence number of the origin's latest write to the key
+}
+
+// writers lists the second and later origins that have written a key.
+type writers struct {
+	list []writer
+	// positions maps an Origin.Index to its position in list. It is nil until the list grows beyond manyWriters.
+	positions map[int32]int32
+}
+
 // Name returns the key as a string.
 func (k *Key) Name() string { return k.Record.Key() }
 

@@ -4,7 +4,63 @@ import (
 	"cmp"
 	"slices"
 	"sort"
+
+	"github.com/grapevine-go/grapevine/internal/core/due"
 )
+
+// OriginID identifies an origin, which is one incarnation of a node in its role as a writer.
+type OriginID struct{ Node, Incarnation uint64 }
+
+// Origin tracks which writes of one origin the store has received.
+type Origin struct {
+	ID OriginID
+	// Index is the origin's position among all known origins. It does not change until the origin is dropped.
+	Index int32
+	// Slot is the origin's position among the origins that are not only in the Base. The core uses it to index its
+	// per-origin arrays. Without a Base, Slot equals Index.
+	Slot int32
+	// Sponsor is the ID of the contact node through which the origin joined the cluster, or 0 if that is unknown.
+	Sponsor uint64
+	// Covered is the origin's high-water mark. For every write of the origin up to this sequence number, the store
+	// has received that write or a newer record of the same key.
+	Covered uint64
+	// MovedAt is the monotonic time at which Covered last advanced.
+	MovedAt int64
+
+	tally
+	incarnations *incarnations
+	// ahead lists the complete ranges that were received above Covered. They are sorted and do not touch each
+	// other.
+	ahead []span
+	// missing encloses the writes that were discarded because the node was at capacity. It is zero if no write is
+	// missing.
+	missing span
+	// writes lists the origin's latest write to each key, sorted by sequence number. It may also contain obsolete
+	// writes: see Write.IsLast.
+	writes []Write
+	late   []Write // writes that arrived out of order, until Tidy merges them into writes
+	stale  int     // number of obsolete elements in writes
+	rewritten
+
+	// outOfOrder holds, by name, the keys whose current record is a write of this origin above Covered.
+	outOfOrder map[string]*Key
+	// recheck orders the keys of outOfOrder by sequence number, so that Tidy can find those that Covered has
+	// reached.
+	recheck    due.List[*Key]
+	isAdvanced bool   // whether the origin is listed in Store.advanced
+	logged     uint64 // position of the origin's latest changelog entry, or 0 if it was never logged
+}
+
+// span is the half-open range of sequence numbers (from, to].
+type span struct{ from, to uint64 }
+
+// incarnations lists the origins that share one node ID, oldest first.
+type incarnations struct {
+	all []*Origin
+	// first is the initial backing array of all. It saves an allocation for the typical node, which has only one
+	// incarnation.
+	first [1]*Origin
+}
 
 func (n *incarnations) newest() *Origin { return n.all[len(n.all)-1] }
 
@@ -141,3 +197,77 @@ func (s *Store) At(index int32) *Origin {
 
 // HasBase reports whether the store was initialized from a [Base], which happens only in simulations.
 func (s *Store) HasBase() bool { return s.base != nil }
+
+// Claim records that the store has received all writes of o with sequence numbers in (from, to]. It reports whether
+// the high-water mark, o.Covered, has advanced. If from is above the mark, the range is remembered until the gap
+// below it is filled.
+func (s *Store) Claim(now int64, o *Origin, from, to uint64) bool {
+	if from > o.Covered {
+		o.addAhead(span{from, to})
+		return false
+	}
+	if to <= o.Covered {
+		return false
+	}
+	for len(o.ahead) > 0 && o.ahead[0].from <= to {
+		to = max(to, o.ahead[0].to)
+		o.ahead = o.ahead[1:]
+	}
+	o.Covered, o.MovedAt = to, now
+	s.recountLater(o, &o.tally)
+	s.Log.origin(o)
+	if len(o.outOfOrder) > 0 && !o.isAdvanced {
+		o.isAdvanced = true
+		s.advanced = append(s.advanced, o)
+	}
+	return true
+}
+
+// maxAhead is the number of ranges above the high-water mark that are remembered per origin. If there are more, the
+// highest are discarded, and a peer has to send them again.
+const maxAhead = 32
+
+// addAhead records a range that was received above the high-water mark, merging it with the ranges that it overlaps
+// or touches.
+func (o *Origin) addAhead(s span) {
+	i, _ := slices.BinarySearchFunc(o.ahead, s.from, func(g span, from uint64) int {
+		if g.to < from {
+			return -1
+		}
+		return 1
+	})
+	j := i
+	for j < len(o.ahead) && o.ahead[j].from <= s.to {
+		s.from, s.to = min(s.from, o.ahead[j].from), max(s.to, o.ahead[j].to)
+		j++
+	}
+	o.ahead = slices.Replace(o.ahead, i, j, s)
+	if len(o.ahead) > maxAhead {
+		o.ahead = o.ahead[:maxAhead]
+	}
+}
+
+// CanDrop reports whether the origin o can be garbage-collected, because the store holds none of its records and is
+// not waiting for any.
+func (s *Store) CanDrop(o *Origin) bool {
+	return s.base == nil && !s.keepsAll && o.records+o.aged == 0 && o.missing.to == 0 && o.ID.Node != 0
+}
+
+// Drop garbage-collects an origin for which [Store.CanDrop] returned true. The caller must not use o afterward. Its
+// Index and Slot may be reused for another origin.
+func (s *Store) Drop(o *Origin) {
+	s.Tidy()
+	for _, w := range o.writes {
+		w.Key.removeWriter(o)
+	}
+	if o.logged != 0 {
+		o.logged = 0
+		s.Log.stale++
+	}
+	lives := s.nodes[o.ID.Node]
+	if lives.remove(o); len(lives.all) == 0 {
+		delete(s.nodes, o.ID.Node)
+	}
+	s.origins[o.Index] = &Origin{Index: o.Index, Slot: o.Slot}
+	s.dropped = append(s.dropped, o.Index)
+}

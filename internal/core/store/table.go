@@ -6,6 +6,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
+// table maps key names to keys. It is indexed by [wire.HashKey] and not by the name itself, so that neither a
+// lookup nor the growth of the map has to read other names. In a large store, each such read would be a cache miss.
+type table struct {
+	byHash map[uint64]*Key
+	others map[string]*Key // keys whose hash collides with that of a key in byHash
+}
+
 func newTable() table { return table{byHash: map[uint64]*Key{}} }
 
 func (t *table) len() int { return len(t.byHash) + len(t.others) }

@@ -6,6 +6,12 @@ import (
 	"sort"
 )
 
+// Write records that an origin wrote Key with the sequence number Seq.
+type Write struct {
+	Seq uint64
+	Key *Key
+}
+
 func (w Write) compare(x Write) int { return cmp.Compare(w.Seq, x.Seq) }
 
 // IsLast reports whether w is o's latest write to its key and the key is still in the store. Otherwise w is
@@ -54,6 +60,18 @@ func (o *Origin) sort() {
 		}
 	}
 	o.late = nil
+}
+
+// rewritten tracks the keys that an origin has written more than once.
+//
+// The store keeps only an origin's latest write to each key. Suppose that the origin wrote key k at sequence
+// numbers 5 and 900, and that the range (0, 1000] has to be split across frames. The first frame cannot declare (0,
+// 100] complete unless it includes k, but k is now listed under 900. So every frame of a split range also carries
+// the keys that were rewritten later in the range.
+type rewritten struct {
+	lastAgain uint64  // sequence number of the newest write that overwrote an earlier one
+	again     []Write // up to maxRewritten of the newest rewrites, sorted; some may be obsolete
+	unlisted  uint64  // sequence number of the newest rewrite that did not fit in again, or 0
 }
 
 // maxRewritten is the number of rewritten keys that are tracked per origin. A typical node refreshes only a few
