@@ -78,7 +78,7 @@ const unpacked = 0
 
 func numberOf(tag uint64) int { return int(tag >> 3) }
 
-// count is the first pass over a frame. It counts the fields, so that Decode can allocate slices of the right size,
+// count is the first of two decoding passes. It counts the fields, so that Decode can allocate slices of the right size,
 // and returns an error if a field occurs too often.
 func count(b []byte, lim Limits) (counts, error) {
 	var n counts

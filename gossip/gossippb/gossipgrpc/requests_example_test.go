@@ -101,7 +101,7 @@ func Example_requests() {
 	defer conn.Close()
 	job := newRequester(conn, 50)
 	job.write("job:backup", "done")
-	infos, err := job.exchange(ctx) // first contact: everything, at once
+	infos, err := job.exchange(ctx) // the first request returns every entry immediately
 	if err != nil {
 		fmt.Println(err)
 		return
