@@ -183,7 +183,7 @@ type (
 	Range  struct {
 		NodeID, Incarnation, From, To uint64
 		Repair                        bool
-		Parts                         uint64 // number of frames that the range spans, including this one, or 0 for a single frame
+		Parts                         uint64 // number of frames that the range spans, or 0 if only one
 	}
 	Advert struct {
 		NodeID, Incarnation, To uint64

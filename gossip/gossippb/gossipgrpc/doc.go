@@ -38,7 +38,7 @@
 //   - cluster_id is the ID of the cluster. An empty string matches any cluster.
 //
 // The Response contains the entries that the client is missing. The first request returns all entries immediately.
-// A later request returns as soon as there are changes, and at the latest after about one Timers.Interval of the
+// A later request returns as soon as there are changes, and at the latest after about one Config.Interval of the
 // node. Entries that do not fit in one Response follow in the next.
 //
 // An entry whose state is not LIVE means that the key was deleted or has expired. For a live entry, ttl_stamp is

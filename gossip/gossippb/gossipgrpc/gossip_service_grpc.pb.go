@@ -38,7 +38,7 @@ type GossipClient interface {
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[gossippb.Request, gossippb.Response], error)
 	// Gossip is for clients that cannot hold a link open. The Request carries the client's writes, and the Response
 	// carries the entries that the client is missing. The first call returns immediately. Later calls return when there
-	// are changes, and at the latest after about one Timers.Interval of the node.
+	// are changes, and at the latest after about one Config.Interval of the node.
 	Gossip(ctx context.Context, in *gossippb.Request, opts ...grpc.CallOption) (*gossippb.Response, error)
 }
 
@@ -84,7 +84,7 @@ type GossipServer interface {
 	Connect(grpc.BidiStreamingServer[gossippb.Request, gossippb.Response]) error
 	// Gossip is for clients that cannot hold a link open. The Request carries the client's writes, and the Response
 	// carries the entries that the client is missing. The first call returns immediately. Later calls return when there
-	// are changes, and at the latest after about one Timers.Interval of the node.
+	// are changes, and at the latest after about one Config.Interval of the node.
 	Gossip(context.Context, *gossippb.Request) (*gossippb.Response, error)
 	mustEmbedUnimplementedGossipServer()
 }
