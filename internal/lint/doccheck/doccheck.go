@@ -1,8 +1,8 @@
-// Package doccheck checks what the documentation claims against the source tree it stands in: that links lead
-// somewhere, that named tests exist, that shown code is the code that is compiled, that exported names have
-// comments and packages examples.
+// Package doccheck checks the documentation against the source tree. It verifies that links resolve, that tests
+// mentioned by name exist, that Go snippets match compiled code, that exported names have doc comments, and that
+// public packages have examples.
 //
-// Each check returns every problem it finds, in order of file and line.
+// Each check returns all the problems that it finds, ordered by file and line.
 package doccheck
 
 import (
@@ -14,8 +14,8 @@ import (
 	"strings"
 )
 
-// Files returns the paths of the files in fsys whose names end in suffix, sorted. Directories whose names
-// begin with a dot or are "testdata" are left out.
+// Files returns the sorted paths of the files in fsys whose names end in suffix. It skips hidden directories and
+// directories named "testdata".
 func Files(fsys fs.FS, suffix string) ([]string, error) {
 	var files []string
 	err := fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error {
@@ -38,8 +38,8 @@ var (
 	dropped = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// Links checks that each relative link of the given Markdown files leads to a file or directory of fsys, and
-// its fragment, if any, to a heading there. Links in code blocks are no links.
+// Links checks that every relative link in the given Markdown files points to a file or directory in fsys, and that
+// its fragment, if any, matches a heading in that file. It ignores code blocks.
 func Links(fsys fs.FS, files []string) []error {
 	var errs []error
 	for _, file := range files {
@@ -61,7 +61,7 @@ func Links(fsys fs.FS, files []string) []error {
 }
 
 func follow(fsys fs.FS, file, target string) error {
-	if strings.Contains(target, ":") { // another site
+	if strings.Contains(target, ":") { // External URLs are not checked.
 		return nil
 	}
 	name, fragment, _ := strings.Cut(target, "#")
@@ -87,7 +87,7 @@ func follow(fsys fs.FS, file, target string) error {
 	return err
 }
 
-// anchor returns the fragment under which a heading is reached.
+// anchor returns the URL fragment that GitHub generates for a heading.
 func anchor(heading string) string {
 	return strings.ReplaceAll(dropped.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
 }
@@ -97,15 +97,15 @@ var (
 	declared = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark|Example)[A-Za-z0-9_]*)\(`)
 )
 
-// Tests checks that each test, fuzz target, benchmark, example or suite named in the given Markdown files is
-// declared in the Go files of fsys. It is named between backquotes, after its package: `gossip.TestAddInfo`,
-// where the package is the last part of its directory or more of it.
+// Tests checks that every test, fuzz target, benchmark, example or suite that the given Markdown files mention is
+// declared in a Go file in fsys. A mention has the form `gossip.TestAddInfo`, in backquotes, where the qualifier is
+// one or more trailing elements of the package's directory.
 func Tests(fsys fs.FS, files []string) []error {
 	sources, err := Files(fsys, ".go")
 	if err != nil {
 		return []error{err}
 	}
-	tests := make(map[string]bool) // "/dir.TestName"
+	tests := make(map[string]bool) // The keys have the form "/dir.TestName".
 	for _, source := range sources {
 		text, err := fs.ReadFile(fsys, source)
 		if err != nil {
@@ -139,8 +139,9 @@ func Tests(fsys fs.FS, files []string) []error {
 	return errs
 }
 
-// Shown checks that every Go block of a Markdown file stands, line for line, in one of the given Go files: at
-// the left margin, or one tab to the right of it, as the body of a function does.
+// Shown checks that every Go code block in a Markdown file appears, line for line, in one of the given Go files.
+// The code may be indented by up to two more tabs in the Go file, so that a page can show the body of a function or
+// of a closure without its indentation.
 func Shown(fsys fs.FS, file string, sources ...string) []error {
 	var errs []error
 	var texts []string
@@ -149,7 +150,8 @@ func Shown(fsys fs.FS, file string, sources ...string) []error {
 		if err != nil {
 			return []error{err}
 		}
-		texts = append(texts, "\n"+string(text), strings.ReplaceAll("\n"+string(text), "\n\t", "\n"))
+		whole := "\n" + string(text)
+		texts = append(texts, whole, strings.ReplaceAll(whole, "\n\t", "\n"), strings.ReplaceAll(whole, "\n\t\t", "\n"))
 	}
 	var block strings.Builder
 	begin, goCode := 0, false
@@ -174,8 +176,8 @@ func Shown(fsys fs.FS, file string, sources ...string) []error {
 	return errs
 }
 
-// eachLine calls f for each line of a file with its number, from 1 on, and whether it belongs to a code
-// block. The opening fence does, the closing one does not.
+// eachLine calls f for each line of a file, with the line's 1-based number and whether it is inside a code block.
+// The opening fence counts as inside the block, and the closing fence does not.
 func eachLine(fsys fs.FS, file string, f func(n int, line string, code bool)) error {
 	text, err := fs.ReadFile(fsys, file)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/lint/doccheck"
 )
 
-// root is the source tree of the module.
+// root is the root directory of the repository.
 var root = os.DirFS("../../..")
 
 func pages(t *testing.T, fsys fs.FS) []string {
@@ -45,14 +45,14 @@ func TestReadme(t *testing.T) {
 	}
 }
 
-// TestTestingPage checks the page on testing against tests.
+// TestTestingPage checks that the snippets in docs/testing.md match compiled test code.
 func TestTestingPage(t *testing.T) {
 	for _, err := range doccheck.Shown(root, "docs/testing.md", "gossiptest/docs_test.go") {
 		t.Error(err)
 	}
 }
 
-// TestGuide checks the pages for embedders against the examples that are compiled and run.
+// TestGuide checks that the snippets in the user guide match runnable examples.
 func TestGuide(t *testing.T) {
 	sources, err := doccheck.Files(root, "_test.go")
 	if err != nil {
@@ -69,7 +69,7 @@ func TestGuide(t *testing.T) {
 	}
 }
 
-// TestFindings shows that each check finds what it is for, and nothing else.
+// TestFindings verifies that each check reports the problems that it should, and no others.
 func TestFindings(t *testing.T) {
 	links := func(fsys fs.FS) []error { return doccheck.Links(fsys, pages(t, fsys)) }
 	tests := func(fsys fs.FS) []error { return doccheck.Tests(fsys, pages(t, fsys)) }
@@ -77,7 +77,7 @@ func TestFindings(t *testing.T) {
 	tree := func(page string) fs.FS {
 		return fstest.MapFS{
 			"README.md":        {Data: []byte(page)},
-			"main.go":          {Data: []byte("package main\n\nfunc main() {\n\trun()\n}\n")},
+			"main.go":          {Data: []byte("package main\n\nfunc main() {\n\trun()\n}\n\nfunc f() {\n\tgo func() {\n\t\tnested()\n\t}()\n}\n")},
 			"docs/page.md":     {Data: []byte("# What `it` is: a page\n\n```\n# no heading\n```\n")},
 			"kit/kit.go":       {Data: []byte("package kit\n\nfunc TestThing(t *testing.T, x thing) {\n}\n")},
 			"b/a/a_test.go":    {Data: []byte("package a\n\nfunc TestA(t *testing.T) {}\nfunc FuzzA(f *testing.F) {}\n")},
@@ -91,7 +91,7 @@ func TestFindings(t *testing.T) {
 		name  string
 		check func(fs.FS) []error
 		page  string
-		want  []string // a part of each problem
+		want  []string // One substring for each expected error.
 	}{
 		{name: "good links", check: links, page: "[a](docs/page.md) [b](docs) [c](https://go.dev/x) [d](docs/page.md#what-it-is-a-page)"},
 		{name: "dead link", check: links, page: "first\n[a](docs/gone.md)", want: []string{"README.md:2: link to docs/gone.md"}},
@@ -105,7 +105,8 @@ func TestFindings(t *testing.T) {
 		{name: "code", check: shown, page: "```go\nfunc main() {\n\trun()\n}\n```\n```\nrun(1)\n```\n"},
 		{name: "other code", check: shown, page: "```go\nfunc main() {\n\trun(1)\n}\n```\n", want: []string{"README.md:1: this code is not in main.go"}},
 		{name: "half a line", check: shown, page: "```go\nun()\n```\n", want: []string{"README.md:1"}},
-		{name: "code of a body", check: shown, page: "```go\nrun()\n```\n"},
+		{name: "body of a function", check: shown, page: "```go\nrun()\n```\n"},
+		{name: "body of a closure", check: shown, page: "```go\nnested()\n```\n"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -122,8 +123,9 @@ func TestFindings(t *testing.T) {
 	}
 }
 
-// TestDecisions: each difference in behaviour has its row, and a test that is named after it.
-func TestDecisions(t *testing.T) {
+// TestCockroachDBDifferences checks that the CockroachDB migration guide has a row for each difference in behavior, D1 to D28,
+// and that each difference has a test named after it.
+func TestCockroachDBDifferences(t *testing.T) {
 	page, err := fs.ReadFile(root, "docs/guide/from-cockroachdb.md")
 	if err != nil {
 		t.Fatal(err)
@@ -141,17 +143,17 @@ func TestDecisions(t *testing.T) {
 	}
 	for n := 1; n <= 28; n++ {
 		if !bytes.Contains(page, fmt.Appendf(nil, "\n| D%d | ", n)) {
-			t.Errorf("docs/guide/from-cockroachdb.md has no row of D%d", n)
+			t.Errorf("docs/guide/from-cockroachdb.md has no row for D%d", n)
 		}
 		if !regexp.MustCompile(fmt.Sprintf(`\nfunc TestD%02d[A-Z]`, n)).Match(tests) {
-			t.Errorf("no test shows D%d", n)
+			t.Errorf("no test is named after D%d", n)
 		}
 	}
 }
 
-// TestSeedAPI: each exported item of the reference has its row, which says what stands for it here
-// and names a test that shows it.
-func TestSeedAPI(t *testing.T) {
+// TestCockroachDBAPI checks that the CockroachDB migration guide has a row for each exported name in CockroachDB's gossip
+// package, and that each row names a test.
+func TestCockroachDBAPI(t *testing.T) {
 	items := strings.Fields(`
 		MaxPeers TestInterval TestBootstrap
 		KeyClusterID KeySentinel KeyNodeIDPrefix KeyStorePrefix KeyFirstRangeDescriptor KeySystemConfig
@@ -175,7 +177,7 @@ func TestSeedAPI(t *testing.T) {
 		if strings.HasPrefix(line, "#") {
 			heading = line
 		}
-		if heading != "## API" || !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| there |") {
+		if heading != "## API" || !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| CockroachDB |") {
 			continue
 		}
 		cells := strings.Split(strings.Trim(line, "| "), " | ")
@@ -184,7 +186,7 @@ func TestSeedAPI(t *testing.T) {
 			continue
 		}
 		if !test.MatchString(cells[2]) {
-			t.Errorf("docs/guide/from-cockroachdb.md:%d: no test shows %s", n+1, cells[0])
+			t.Errorf("docs/guide/from-cockroachdb.md:%d: no test is listed for %s", n+1, cells[0])
 		}
 		for _, m := range item.FindAllStringSubmatch(cells[0], -1) {
 			found[m[1]] = true
@@ -192,7 +194,7 @@ func TestSeedAPI(t *testing.T) {
 	}
 	for _, name := range items {
 		if !found[name] {
-			t.Errorf("docs/guide/from-cockroachdb.md has no row of %s", name)
+			t.Errorf("docs/guide/from-cockroachdb.md has no row for %s", name)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"strings"
 )
 
-// Packages returns the directories of fsys that hold Go files which others can import, sorted: all but those
-// of programs and of packages below an internal directory.
+// Packages returns the sorted directories of the public packages in fsys. It excludes main packages and packages
+// under an internal directory.
 func Packages(fsys fs.FS) ([]string, error) {
 	files, err := Files(fsys, ".go")
 	if err != nil {
@@ -37,8 +37,8 @@ func Packages(fsys fs.FS) ([]string, error) {
 	return slices.Sorted(maps.Keys(dirs)), nil
 }
 
-// Comments checks that each exported name of the package in dir has a comment: functions, types and their
-// fields and methods, constants and variables. Generated files are left out.
+// Comments checks that every exported name in the package in dir has a comment, including methods and struct
+// fields. It skips generated files.
 func Comments(fsys fs.FS, dir string) []error {
 	var errs []error
 	err := eachGoFile(fsys, dir, func(fset *token.FileSet, file *ast.File, test bool) {
@@ -61,7 +61,7 @@ func Comments(fsys fs.FS, dir string) []error {
 				for _, spec := range d.Specs {
 					group := d.Doc
 					if len(d.Specs) > 1 {
-						group = nil // speaks of all, not of each
+						group = nil // A comment on the whole group does not document its individual names.
 					}
 					switch s := spec.(type) {
 					case *ast.TypeSpec:
@@ -88,7 +88,7 @@ func Comments(fsys fs.FS, dir string) []error {
 	return errs
 }
 
-// Examples checks that the package in dir has an example that go test runs: one that says what it prints.
+// Examples checks that the package in dir has an example with an output comment, because go test runs only those.
 func Examples(fsys fs.FS, dir string) []error {
 	var tests []*ast.File
 	err := eachGoFile(fsys, dir, func(_ *token.FileSet, file *ast.File, test bool) {
@@ -100,12 +100,12 @@ func Examples(fsys fs.FS, dir string) []error {
 		return []error{err}
 	}
 	if !slices.ContainsFunc(doc.Examples(tests...), func(e *doc.Example) bool { return e.Output != "" || e.EmptyOutput }) {
-		return []error{fmt.Errorf("%s has no example that runs", dir)}
+		return []error{fmt.Errorf("%s has no runnable example", dir)}
 	}
 	return nil
 }
 
-// eachField calls f for the fields of a struct, or the methods of an interface.
+// eachField calls f for each field of a struct type, or each method of an interface type.
 func eachField(typ ast.Expr, f func(*ast.Field)) {
 	var list *ast.FieldList
 	switch t := typ.(type) {
@@ -121,7 +121,7 @@ func eachField(typ ast.Expr, f func(*ast.Field)) {
 	}
 }
 
-// receiver returns the name of the type that a method belongs to.
+// receiver returns the name of a method's receiver type.
 func receiver(recv *ast.FieldList) *ast.Ident {
 	var name *ast.Ident
 	ast.Inspect(recv.List[0].Type, func(n ast.Node) bool {
@@ -133,7 +133,7 @@ func receiver(recv *ast.FieldList) *ast.Ident {
 	return name
 }
 
-// eachGoFile parses the Go files of a directory and calls f for each, in the order of their names.
+// eachGoFile parses the Go files in dir and calls f for each, in file name order.
 func eachGoFile(fsys fs.FS, dir string, f func(fset *token.FileSet, file *ast.File, test bool)) error {
 	names, err := fs.Glob(fsys, path.Join(dir, "*.go"))
 	if err != nil {

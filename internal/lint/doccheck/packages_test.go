@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/lint/doccheck"
 )
 
-// TestPackages: each exported name of the packages that others can import is documented, and each has an example.
+// TestPackages checks that every public package documents all its exported names and has an example.
 func TestPackages(t *testing.T) {
 	dirs, err := doccheck.Packages(root)
 	if err != nil {
@@ -28,7 +28,7 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// TestPackageTable: docs/README.md links to each package that others can import.
+// TestPackageTable checks that docs/README.md links to every public package.
 func TestPackageTable(t *testing.T) {
 	page, err := fs.ReadFile(root, "docs/README.md")
 	if err != nil {
@@ -82,7 +82,7 @@ func (c *Config) Run() {}
 `
 	for _, c := range []struct {
 		name, old, new string
-		want           string // "": nothing
+		want           string // A substring of the first error, or "" if none is expected.
 	}{
 		{name: "good"},
 		{name: "type", old: "// Config is made of\n", want: "p/p.go:4:6: Config has no comment"},
@@ -98,9 +98,9 @@ func (c *Config) Run() {}
 			errs := doccheck.Comments(fsys, "p")
 			switch {
 			case c.want == "" && len(errs) > 0:
-				t.Errorf("finds %v in what is good", errs)
+				t.Errorf("Comments = %v, want no errors", errs)
 			case c.want != "" && (len(errs) == 0 || !strings.Contains(errs[0].Error(), c.want)):
-				t.Errorf("finds %v, want %q", errs, c.want)
+				t.Errorf("Comments = %v, want %q", errs, c.want)
 			}
 		})
 	}
@@ -126,7 +126,7 @@ func TestExampleFindings(t *testing.T) {
 	}
 	for dir, want := range map[string]int{"a": 0, "a/generated": 0, "b": 1, "c": 1} {
 		if errs := append(doccheck.Examples(fsys, dir), doccheck.Comments(fsys, dir)...); len(errs) != want {
-			t.Errorf("%s: finds %v, want %d", dir, errs, want)
+			t.Errorf("%s: got errors %v, want %d", dir, errs, want)
 		}
 	}
 }

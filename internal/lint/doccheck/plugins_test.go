@@ -6,7 +6,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/lint/doccheck"
 )
 
-// TestPluginsPage checks the page on plug-ins against tests.
+// TestPluginsPage checks that the snippets in docs/plugins.md match compiled test code.
 func TestPluginsPage(t *testing.T) {
 	for _, err := range doccheck.Shown(root, "docs/plugins.md", "gossiptest/plugins_test.go") {
 		t.Error(err)
