@@ -1,12 +1,14 @@
-// Package grapevine is the root of a library that keeps a set of keys and values the same on every server of a cluster, by
-// gossip. It has no code: programs import the packages below it.
+// Package grapevine is the root of Grapevine, an eventually consistent, in-memory key-value store that
+// you embed in a Go server. Every node holds a full replica, updates spread by gossip, and the last
+// writer wins.
 //
-//   - [github.com/grapevine-go/grapevine/gossip] is a node: what a server embeds.
-//   - [github.com/grapevine-go/grapevine/transport/grpctransport] links nodes over gRPC.
-//   - [github.com/grapevine-go/grapevine/resolver] finds other nodes by DNS names, files or HTTP servers.
-//   - [github.com/grapevine-go/grapevine/gossip/members] lists who is alive, suspect, has failed or left.
-//   - [github.com/grapevine-go/grapevine/gossiptest] is for tests of programs that gossip.
+// This package contains no code. Most programs import some of the following:
 //
-// The smallest program with a node in it is examples/embed. README.md says what the library is for, and docs/guide how to
-// use it.
+//   - [github.com/grapevine-go/grapevine/gossip] implements the node that a server embeds.
+//   - [github.com/grapevine-go/grapevine/transport/grpctransport] connects nodes over gRPC.
+//   - [github.com/grapevine-go/grapevine/resolver] discovers other nodes through DNS, files or HTTP.
+//   - [github.com/grapevine-go/grapevine/gossip/members] reports which nodes are alive, suspect, failed or gone.
+//   - [github.com/grapevine-go/grapevine/gossiptest] tests programs that embed a node.
+//
+// See examples/embed for a minimal program, README.md for an overview, and docs/guide for the user guide.
 package grapevine

@@ -11,7 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// One node writes a key, and another reads it. The network is in memory here: a server has grpctransport.Listen instead.
+// One node writes a key and another reads it. The example uses an in-memory network, where a real server would call
+// grpctransport.Listen.
 func Example() {
 	ctx := context.Background()
 	net := gossiptest.NewNetwork(nil, nil)

@@ -8,18 +8,18 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// A node checks the name in the certificate of each peer. Each name has one node ID, so nobody can
-// take the place of another node.
+// Admission checks the name in each peer's certificate. Binding each name to one node ID prevents a member from
+// impersonating another node.
 func ExampleAdmission() {
-	t := gossiptest.NewNetwork(nil, nil).Listen("web-1") // a service uses TLS here
+	t := gossiptest.NewNetwork(nil, nil).Listen("web-1") // A real service would use a transport with TLS.
 
 	g, err := gossip.New(gossip.Config{
 		ClusterID: "shop",
-		Name:      "web-1.gossip.example", // as in the certificate of this node
+		Name:      "web-1.gossip.example", // This must match the node's certificate.
 		Transport: t,
 		Admission: gossip.Admission{
 			Names:  []string{"*.gossip.example"},
-			NodeID: gossip.MakeNodeID, // which also makes the ID of this node from its name
+			NodeID: gossip.MakeNodeID, // A peer's ID must be derived from its certificate name.
 		},
 	})
 	if err != nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A program finds the other nodes by an API that lists them. docs/guide/discovery.md shows it.
+// A resolver.Func discovers nodes through any API that can list them.
 func Example_resolverFunc() {
-	hosts := func(context.Context) ([]string, error) { return []string{"10.0.0.1", "10.0.0.2"}, nil }
+	listHosts := func(context.Context) ([]string, error) { return []string{"10.0.0.1", "10.0.0.2"}, nil }
 	seeds := resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
-		ips, err := hosts(ctx)
+		ips, err := listHosts(ctx)
 		if err != nil {
-			return nil, err // the log has it, and the node asks again
+			return nil, err // The node logs the error and retries.
 		}
 		var addrs []transport.Addr
 		for _, ip := range ips {

@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// This server used memberlist to know the load of other servers. docs/guide/from-memberlist.md
-// links to it.
+// This server does what many programs use memberlist for: it publishes its own load, follows the load of the other
+// servers, and leaves the cluster on shutdown.
 func Example_fromMemberlist() {
 	serve := func(ctx context.Context, show gossip.Callback, id gossip.NodeID, listen string, seeds ...resolver.Resolver) error {
 		t, err := streamtransport.Listen(listen, nil)
@@ -24,19 +24,21 @@ func Example_fromMemberlist() {
 		if err != nil {
 			return errors.Join(err, t.Close())
 		}
-		stop := g.Start(context.WithoutCancel(ctx)) // so that it can leave before it stops
+		// The node must outlive ctx, so that it can still leave the cluster after ctx is canceled.
+		stop := g.Start(context.WithoutCancel(ctx))
 		if _, err := g.RegisterCallback(gossip.MakePrefixPattern("load"), show); err != nil {
 			return errors.Join(err, stop())
 		}
 		key := gossip.MakeKey("load", strconv.FormatUint(uint64(id), 10))
-		if err := g.AddInfo(key, []byte("0.7"), time.Minute); err != nil { // refreshed before it expires
+		// A real server would refresh this entry before it expires.
+		if err := g.AddInfo(key, []byte("0.7"), time.Minute); err != nil {
 			return errors.Join(err, stop())
 		}
 
-		select { // the server works here
+		select { // A real server would do its work here.
 		case <-ctx.Done():
-		case <-g.Done(): // the node has ended by itself
-			return stop() // says why, such as ErrDuplicateNodeID
+		case <-g.Done(): // The node has failed.
+			return stop() // This returns the reason, such as ErrDuplicateNodeID.
 		}
 
 		leaving, cancel := context.WithTimeout(context.Background(), 2*time.Second)

@@ -13,10 +13,10 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// The ID of a node is made from its name.
+// If Config.NodeID is not set, the node's ID is derived from its name.
 func Example_name() {
 	t := gossiptest.NewNetwork(nil, nil).Listen("n1")
-	host := "web-1" // os.Hostname()
+	host := "web-1" // A real program would call os.Hostname.
 	g, err := gossip.New(gossip.Config{ClusterID: "example", Name: host, Transport: t})
 	if err != nil {
 		log.Fatal(err)
@@ -30,7 +30,7 @@ func Example_name() {
 	// true <nil>
 }
 
-// The ID of a node lives with its disk. docs/guide/membership.md shows it.
+// With KeepNodeID, a node saves its ID in the Store and keeps it when its host name changes.
 func Example_keepNodeID() {
 	serve := func(host string, store storage.Store, t transport.Transport, seeds ...resolver.Resolver) (gossip.NodeID, error) {
 		g, err := gossip.New(gossip.Config{
@@ -45,9 +45,9 @@ func Example_keepNodeID() {
 		return g.GetNodeID(), errors.Join(err, stop())
 	}
 
-	store := new(storage.Memory) // in a real program, filestore.Open
+	store := new(storage.Memory) // A real program would call filestore.Open.
 	var ids [2]gossip.NodeID
-	for i, host := range []string{"c7b3a1", "f09e22"} { // a container is made anew
+	for i, host := range []string{"c7b3a1", "f09e22"} { // A container gets a new host name on each start.
 		net := gossiptest.NewNetwork(nil, nil)
 		var err error
 		if ids[i], err = serve(host, store, net.Listen(host), net.Resolver()); err != nil {

@@ -20,9 +20,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// docs/guide shows code of this file.
+// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
 
-// A readiness probe.
+// A readiness probe reports ready once the node has caught up with the cluster.
 func Example_readiness() {
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
 	http.HandleFunc("/ready", func(w http.ResponseWriter, _ *http.Request) {
@@ -32,21 +32,21 @@ func Example_readiness() {
 	})
 	stop := g.Start(context.Background())
 	fmt.Println(g.WaitCaughtUp(context.Background()))
-	answer := httptest.NewRecorder()
-	http.DefaultServeMux.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/ready", nil))
-	fmt.Println(answer.Code, stop())
+	resp := httptest.NewRecorder()
+	http.DefaultServeMux.ServeHTTP(resp, httptest.NewRequest(http.MethodGet, "/ready", nil))
+	fmt.Println(resp.Code, stop())
 	// Output:
 	// <nil>
 	// 200 <nil>
 }
 
-// A node shares the gRPC server of a program. The order in which they end matters.
+// A node can share the program's gRPC server. Stop the node before the server.
 func Example_sharedServer() {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := grpc.NewServer() // and the services of the program
+	server := grpc.NewServer() // The program also registers its own services here.
 
 	t, err := grpctransport.Register(server, transport.MakeAddr("tcp", listener.Addr().String()), nil)
 	if err != nil {
@@ -63,22 +63,23 @@ func Example_sharedServer() {
 	}()
 	stop := g.Start(context.Background())
 
-	fmt.Println(stop())   // first the node, to end the streams of its links
-	server.GracefulStop() // then the server
+	// Stop the node first. Each link is a gRPC stream, and GracefulStop waits for all streams to finish.
+	fmt.Println(stop())
+	server.GracefulStop()
 	// Output: <nil>
 }
 
-// Log what an operator needs to know.
+// An Observer reports events that need an operator's attention.
 func Example_observer() {
 	refused := expvar.NewInt("gossip_refused")
 	observer := &gossip.Observer{
 		Refused: func(err *gossip.RefusedError) {
 			refused.Add(1)
 			if errors.Is(err, gossip.ErrOtherCluster) {
-				slog.Error("somebody is in the wrong cluster", "err", err)
+				slog.Error("peer belongs to another cluster", "err", err)
 			}
 		},
-		InfoRefused: func(key string, err error) { slog.Error("info lost", "key", key, "err", err) },
+		InfoRefused: func(key string, err error) { slog.Error("entry refused", "key", key, "err", err) },
 	}
 	t := gossiptest.NewNetwork(nil, nil).Listen("n1")
 	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: t, Logger: slog.Default(), Observer: observer})
@@ -86,11 +87,11 @@ func Example_observer() {
 		log.Fatal(err)
 	}
 	expvar.Publish("gossip", expvar.Func(func() any { return g.Stats() }))
-	fmt.Println(g.Status().Ready) // for a readiness probe
+	fmt.Println(g.Status().Ready) // Ready is false until the node runs.
 	// Output: false
 }
 
-// A program waits until it can rely on what it reads. docs/guide/lifecycle.md shows it.
+// A program waits until the node has synchronized with the cluster before it relies on reads.
 func ExampleGossip_WaitJoined() {
 	begin := func(ctx context.Context, g *gossip.Gossip) error {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -98,13 +99,13 @@ func ExampleGossip_WaitJoined() {
 		joined, err := g.WaitJoined(ctx)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			fmt.Println("others are there, but the node does not hold yet what they know")
+			fmt.Println("found other nodes, but still catching up")
 		case err != nil:
 			return err
 		case !joined:
-			fmt.Println("nobody answers: this may be the first node")
+			fmt.Println("no other node answered: this may be the first one")
 		}
-		return nil // the program begins its work
+		return nil // The program can now start serving.
 	}
 
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
@@ -114,6 +115,6 @@ func ExampleGossip_WaitJoined() {
 	}
 	fmt.Println(stop())
 	// Output:
-	// nobody answers: this may be the first node
+	// no other node answered: this may be the first one
 	// <nil>
 }

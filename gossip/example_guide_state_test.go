@@ -15,9 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// docs/guide/durability.md shows code of this file.
+// docs/guide/durability.md quotes code from this file. Package doccheck verifies that they match.
 
-// The infos of some keys are there again after all nodes have stopped.
+// Entries under the prefixes in KeepInfos survive a restart of the whole cluster.
 func Example_keepInfos() {
 	serve := func(dir string, t transport.Transport, seeds ...resolver.Resolver) error {
 		store, err := filestore.Open(dir)
@@ -33,7 +33,8 @@ func Example_keepInfos() {
 			return errors.Join(err, t.Close())
 		}
 		stop := g.Start(context.Background())
-		if err := g.WaitCaughtUp(context.Background()); err != nil { // from here on, they are there
+		// Once the node has caught up, it holds both its persisted entries and those of its peers.
+		if err := g.WaitCaughtUp(context.Background()); err != nil {
 			return errors.Join(err, stop())
 		}
 		if val, err := g.GetInfo("silence:disk"); err == nil {
@@ -58,11 +59,11 @@ func Example_keepInfos() {
 	// Output: silenced by ann
 }
 
-// Data with a version of their own, which the application loads from disk.
+// An application loads its own data with the original versions, so that it cannot overwrite newer values.
 func Example_versions() {
 	type entry struct {
 		value   []byte
-		updated time.Time // its version
+		updated time.Time // The time of the last change serves as the version.
 		ttl     time.Duration
 	}
 	load := func(ctx context.Context, g *gossip.Gossip, entries map[string]entry) error {
@@ -82,9 +83,9 @@ func Example_versions() {
 	}
 	yesterday := time.Now().Add(-24 * time.Hour)
 	if err := load(context.Background(), g, map[string]entry{
-		"a": {value: []byte("of yesterday"), updated: yesterday},
-		"b": {value: []byte("of yesterday"), updated: yesterday},
-		"c": {value: []byte("over"), updated: yesterday, ttl: time.Hour},
+		"a": {value: []byte("written yesterday"), updated: yesterday},
+		"b": {value: []byte("written yesterday"), updated: yesterday},
+		"c": {value: []byte("expired"), updated: yesterday, ttl: time.Hour},
 	}); err != nil {
 		log.Fatal(err)
 	}
@@ -97,6 +98,6 @@ func Example_versions() {
 	}
 	// Output:
 	// a: written now <nil>
-	// b: of yesterday <nil>
+	// b: written yesterday <nil>
 	// c:  get info "c": gossip: not found
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// docs/guide shows code of this file.
+// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
 
-// exampleNode returns a node on a network in memory.
+// exampleNode returns a node on the in-memory network net. The node is not running yet.
 func exampleNode(net *gossiptest.Network, id gossip.NodeID) *gossip.Gossip {
 	g, err := gossip.New(gossip.Config{
 		ClusterID: "example",
@@ -30,7 +30,7 @@ func exampleNode(net *gossiptest.Network, id gossip.NodeID) *gossip.Gossip {
 	return g
 }
 
-// A write is visible on this node at once, and on all others a moment later.
+// A write is visible immediately on the local node, and shortly afterward on the others.
 func Example_infos() {
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
 
@@ -41,7 +41,7 @@ func Example_infos() {
 	val, err := g.GetInfo(key)
 	fmt.Printf("%s is %s, %v\n", key, val, err)
 
-	for key, info := range g.Infos("load:") { // in key order
+	for key, info := range g.Infos("load:") { // Entries are sorted by key.
 		fmt.Printf("%s is %s: node %d, for %v\n", key, info.Value, info.NodeID, info.TTL)
 	}
 
@@ -56,20 +56,20 @@ func Example_infos() {
 	// gone: true
 }
 
-// Handle the errors of AddInfo.
+// This example shows how to handle each error that AddInfo can return.
 func Example_refusals() {
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
 	report := func(key string, val []byte, ttl time.Duration) {
 		err := g.AddInfo(key, val, ttl)
 		switch {
-		case err == nil: // the info is written
-		case errors.Is(err, gossip.ErrTooLarge): // store it elsewhere, and gossip its location
+		case err == nil: // The write is queued.
+		case errors.Is(err, gossip.ErrTooLarge): // Store the value elsewhere and publish its location.
 			fmt.Println(err)
-		case errors.Is(err, gossip.ErrLimit): // too many calls are queued: try again later
+		case errors.Is(err, gossip.ErrLimit): // Too many calls are queued. Retry later.
 			fmt.Println("busy:", err)
-		case errors.Is(err, gossip.ErrStopped): // the node has stopped, or left
-			fmt.Println("over:", err)
-		default: // ErrBadKey, ErrConfig, ErrNoNodeID: the program's mistake
+		case errors.Is(err, gossip.ErrStopped): // The node has stopped or left the cluster.
+			fmt.Println("stopped:", err)
+		default: // ErrBadKey, ErrConfig and ErrNoNodeID indicate a bug in the program.
 			fmt.Println(err)
 		}
 	}
@@ -82,7 +82,7 @@ func Example_refusals() {
 	// add info "load:1": gossip: bad configuration: negative ttl -1s
 }
 
-// An info shows that its node is alive: it expires a while after the node has gone.
+// An entry with a short TTL works as a heartbeat: it expires soon after its node stops refreshing it.
 func Example_refresh() {
 	refresh := func(ctx context.Context, g *gossip.Gossip, key string, load func() []byte) error {
 		const ttl = 10 * time.Second
@@ -95,7 +95,7 @@ func Example_refresh() {
 			select {
 			case <-ticker.C:
 			case <-ctx.Done():
-				return g.DeleteInfo(key) // without waiting for its TTL
+				return g.DeleteInfo(key) // Remove the entry now instead of letting it expire.
 			}
 		}
 	}
@@ -106,39 +106,39 @@ func Example_refresh() {
 	// Output: <nil>
 }
 
-// The callback only signals a change. The goroutine that receives the signal reads the current
-// value.
+// The callback only signals that something has changed. The goroutine that receives the signal reads the current
+// values.
 func Example_callbacks() {
 	net := gossiptest.NewNetwork(nil, nil)
-	one, two := exampleNode(net, 1), exampleNode(net, 2)
-	stopOne, stopTwo := one.Start(context.Background()), two.Start(context.Background())
+	writer, g := exampleNode(net, 1), exampleNode(net, 2)
+	stopWriter, stop := writer.Start(context.Background()), g.Start(context.Background())
 
 	changed := make(chan struct{}, 1)
-	unregister, err := two.RegisterCallback(gossip.MakePrefixPattern("flag"), func(string, []byte) {
+	unregister, err := g.RegisterCallback(gossip.MakePrefixPattern("flag"), func(string, []byte) {
 		select {
 		case changed <- struct{}{}:
-		default: // a signal is pending already
+		default: // A signal is already pending.
 		}
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	if err := one.AddInfo(gossip.MakeKey("flag", "dark-mode"), []byte("on"), 0); err != nil {
+	if err := writer.AddInfo(gossip.MakeKey("flag", "dark-mode"), []byte("on"), 0); err != nil {
 		log.Fatal(err)
 	}
 	<-changed
-	for key, info := range two.Infos("flag:") {
+	for key, info := range g.Infos("flag:") {
 		fmt.Printf("%s is %s\n", key, info.Value)
 	}
 	unregister()
-	fmt.Println(stopTwo(), stopOne())
+	fmt.Println(stop(), stopWriter())
 	// Output:
 	// flag:dark-mode is on
 	// <nil> <nil>
 }
 
-// A node publishes a description of itself, and others read it.
+// A node publishes a descriptor, which any node can then read.
 func Example_descriptors() {
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
 	err := g.SetNodeDescriptor(&gossip.NodeDescriptor{
@@ -162,7 +162,7 @@ func Example_descriptors() {
 	// Output: v1.4.2 [ssd] mem n1
 }
 
-// To leave, delete the infos that this node refreshes, then stop the node.
+// To remove a node from the cluster, delete its entries, call Leave, and then stop it.
 func Example_leave() {
 	net := gossiptest.NewNetwork(nil, nil)
 	one, two := exampleNode(net, 1), exampleNode(net, 2)
@@ -178,7 +178,7 @@ func Example_leave() {
 	}
 	<-linked
 
-	goodbye := func(g *gossip.Gossip, stop func() error) error {
+	leave := func(g *gossip.Gossip, stop func() error) error {
 		key := gossip.MakeKey("load", strconv.FormatUint(uint64(g.GetNodeID()), 10))
 		if err := g.DeleteInfo(key); err != nil {
 			return err
@@ -186,18 +186,19 @@ func Example_leave() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		peers, err := g.Leave(ctx)
-		fmt.Println("peers that know:", peers)
+		fmt.Println("peers that confirmed:", peers)
 		return errors.Join(err, stop())
 	}
-	fmt.Println(goodbye(two, stopTwo))
-	if err := one.Sync(context.Background()); err != nil { // infos that have arrived are visible now
+	fmt.Println(leave(two, stopTwo))
+	// Sync makes the updates that node 1 has already received visible to reads.
+	if err := one.Sync(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	_, err = one.GetNodeDescriptor(2)
 	fmt.Println("gone:", errors.Is(err, gossip.ErrNotFound))
 	fmt.Println(stopOne())
 	// Output:
-	// peers that know: 1
+	// peers that confirmed: 1
 	// <nil>
 	// gone: true
 	// <nil>

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// A table follows the infos, including deletes and expiries. docs/guide/callbacks.md shows it.
+// A watch keeps a map in sync with the entries under a prefix, including deletions and expirations.
 func Example_watches() {
 	follow := func(ctx context.Context, g *gossip.Gossip, changed func(loads map[string]string)) error {
 		events, err := g.Watch(ctx, "load:", &gossip.WatchOptions{Prefix: true})
@@ -28,7 +28,7 @@ func Example_watches() {
 			}
 			changed(loads)
 		}
-		return nil // ctx or the node has ended
+		return nil // The loop exits when ctx is canceled or the node stops.
 	}
 
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
@@ -52,7 +52,7 @@ func Example_watches() {
 	// <nil> <nil>
 }
 
-// A callback follows the configuration of the whole system.
+// A callback receives each new version of the cluster-wide system config.
 func Example_systemConfig() {
 	one := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
 	stop := one.Start(context.Background())

@@ -10,8 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// Two nodes are linked by a network in memory instead of a real one. The second gets what the first
-// writes.
+// Two nodes connect over an in-memory network. A callback on the second node receives what the first one writes.
 func Example() {
 	net := gossiptest.NewNetwork(nil, nil)
 	first, err := gossip.New(gossip.Config{ClusterID: "example", NodeID: 1, Transport: net.Listen("first")})

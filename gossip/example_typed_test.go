@@ -12,9 +12,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// docs/guide shows code of this file.
+// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
 
-// The loop gets all values of a family, also one that a newer program has written.
+// All yields every entry under the key's prefix. An entry that cannot be decoded, for example because a newer
+// version of the program wrote it, has Err set.
 func ExampleKey_All() {
 	log.SetFlags(0)
 	log.SetOutput(os.Stdout)
@@ -32,8 +33,8 @@ func ExampleKey_All() {
 		log.Fatal(err)
 	}
 
-	for id, info := range load.All(g) { // in key order
-		if info.Err != nil { // this program does not know the format
+	for id, info := range load.All(g) { // Entries are sorted by key.
+		if info.Err != nil { // The value could not be decoded.
 			log.Print(info.Err)
 			continue
 		}
@@ -45,7 +46,7 @@ func ExampleKey_All() {
 	// load of 3 is 0.2
 }
 
-// After one call, GetInfosAsJSON shows the family decoded.
+// After a call to ShowAsJSON, GetInfosAsJSON includes the decoded values of the typed key.
 func ExampleKey_ShowAsJSON() {
 	type server struct{ Zone string }
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
@@ -71,7 +72,7 @@ func ExampleKey_ShowAsJSON() {
 	// "Zone": "eu"
 }
 
-// The callback passes over what its own node has written.
+// The callback uses Info.Own to skip the writes of its own node.
 func ExampleGossip_RegisterInfoCallback() {
 	net := gossiptest.NewNetwork(nil, nil)
 	g, other := exampleNode(net, 1), exampleNode(net, 2)

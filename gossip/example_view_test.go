@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// A program keeps something that it has made of all entries. docs/guide/entries.md shows it.
+// A program recomputes a summary, the number of servers in each zone, whenever an entry changes.
 func ExampleKey_View() {
 	g, stop := loneNode()
 	defer stop()
@@ -19,27 +19,29 @@ func ExampleKey_View() {
 		Tasks int
 	}
 	servers := gossip.NewKey("server", gossip.JSON[server](), nil)
+
+	// SkipGone hides entries whose writer has failed, left or restarted.
+	view, err := servers.View(g, &gossip.ViewOptions[server]{SkipGone: true})
+	if err != nil {
+		log.Fatal(err)
+	}
 	for name, zone := range map[string]string{"a": "eu", "b": "eu", "c": "us"} {
 		if err := servers.For(name).Set(g, server{Zone: zone}); err != nil {
 			log.Fatal(err)
 		}
 	}
 
-	view, err := servers.View(g, &gossip.ViewOptions[server]{SkipGone: true}) // without those of failed nodes
-	if err != nil {
-		log.Fatal(err)
-	}
 	changes, err := view.Changes(ctx)
 	if err != nil {
 		log.Fatal(err)
 	}
-	for changed := range changes { // first all, then what has changed since the last time
+	for changed := range changes { // The first batch lists all entries, and later ones the changes.
 		zones := make(map[string]int)
 		for _, s := range view.All() {
 			zones[s.Zone]++
 		}
 		fmt.Println(changed, zones)
-		break // a server goes on
+		break // A real server would keep looping.
 	}
 
 	err = view.Update(ctx, "a", func(s server, found bool) (server, error) {

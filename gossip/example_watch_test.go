@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// loneNode returns a node that runs alone, on a network in memory.
+// loneNode starts a single node on an in-memory network.
 func loneNode() (g *gossip.Gossip, stop func() error) {
 	g, err := gossip.New(gossip.Config{
 		ClusterID: "example",
@@ -22,7 +22,7 @@ func loneNode() (g *gossip.Gossip, stop func() error) {
 	return g, g.Start(context.Background())
 }
 
-// The loop gets the known infos first, then each change, until the program leaves it.
+// A watch yields the existing entries first, and then each change until the loop exits.
 func ExampleGossip_Watch() {
 	g, stop := loneNode()
 	defer stop()
@@ -47,7 +47,7 @@ func ExampleGossip_Watch() {
 	// deleted load:1
 }
 
-// When Sync returns, the callback has got all infos that were added before.
+// When Sync returns, the callback has been called for all earlier writes.
 func ExampleGossip_Sync() {
 	g, stop := loneNode()
 	defer stop()
@@ -70,7 +70,7 @@ func ExampleGossip_Sync() {
 	// Output: map[load:1:0.7 load:2:0.7]
 }
 
-// Another goroutine, or another node, writes the value that this one waits for.
+// WaitFor blocks until another goroutine, or another node, writes the expected value.
 func ExampleGossip_WaitFor() {
 	g, stop := loneNode()
 	defer stop()
@@ -88,7 +88,7 @@ func ExampleGossip_WaitFor() {
 	// Output: ready <nil>
 }
 
-// A key is declared once, for its family of keys: "load:1", "load:2" and so on.
+// One Key declaration covers all keys under its prefix: "load:1", "load:2" and so on.
 func ExampleKey() {
 	load := gossip.NewKey("load", gossip.JSON[float64](), &gossip.KeyOptions{TTL: time.Minute, MaxSize: 32})
 

@@ -1,4 +1,5 @@
-// Command embed is the smallest program with a gossip node in it, the one in README. Run it in two terminals:
+// Command embed is a minimal program that embeds a gossip node. The README shows its serve function. Run it in two
+// terminals:
 //
 //	go run ./examples/embed 1 127.0.0.1:7946
 //	go run ./examples/embed 2 127.0.0.1:7947 127.0.0.1:7946
@@ -20,7 +21,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// serve tells the other nodes the load of this one, and prints theirs, until ctx or the node ends.
+// serve publishes this node's load and prints every node's load, until ctx is canceled or the node fails.
 func serve(ctx context.Context, out io.Writer, id gossip.NodeID, listen string, seeds ...resolver.Resolver) error {
 	t, err := grpctransport.Listen(listen, nil)
 	if err != nil {
@@ -30,7 +31,7 @@ func serve(ctx context.Context, out io.Writer, id gossip.NodeID, listen string, 
 	if err != nil {
 		return errors.Join(err, t.Close())
 	}
-	stop := g.Start(context.WithoutCancel(ctx)) // the node stops last
+	stop := g.Start(context.WithoutCancel(ctx)) // The node outlives ctx, so shutdown code can still write.
 	show := func(key string, load []byte) { fmt.Fprintf(out, "%s is %s\n", key, load) }
 	if _, err := g.RegisterCallback(gossip.MakePrefixPattern("load"), show); err != nil {
 		return errors.Join(err, stop())
@@ -39,9 +40,9 @@ func serve(ctx context.Context, out io.Writer, id gossip.NodeID, listen string, 
 	if err := g.AddInfo(key, []byte("0.7"), time.Hour); err != nil {
 		return errors.Join(err, stop())
 	}
-	select { // here your server does its work
+	select { // A real server would do its work here.
 	case <-ctx.Done():
-	case <-g.Done(): // the node has ended by itself; stop says why
+	case <-g.Done(): // The node has failed, and stop returns the reason.
 	}
 	return stop()
 }
@@ -55,10 +56,10 @@ func main() {
 	}
 }
 
-// run reads the arguments, the ID of the node, the address to listen on and those of other nodes, and serves.
+// run parses the command line (a node ID, a listen address and any number of seed addresses) and calls serve.
 func run(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) < 2 {
-		return errors.New("usage: embed id address [address of another node ...]")
+		return errors.New("usage: embed node-id listen-address [seed-address ...]")
 	}
 	id, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// node runs the program and returns what it prints, line by line.
+// node runs the program until the test ends, and returns a scanner over its output.
 func node(t *testing.T, args ...string) *bufio.Scanner {
 	ctx, cancel := context.WithCancel(t.Context())
 	r, w := io.Pipe()
@@ -20,7 +20,7 @@ func node(t *testing.T, args ...string) *bufio.Scanner {
 	go func() { ended <- run(ctx, args, w) }()
 	t.Cleanup(func() {
 		cancel()
-		r.Close() // whatever is being printed is not waited for
+		r.Close() // Unblock the program if it is in the middle of printing.
 		if err := <-ended; err != nil {
 			t.Errorf("run(%q): %v", args, err)
 		}
@@ -28,7 +28,8 @@ func node(t *testing.T, args ...string) *bufio.Scanner {
 	return bufio.NewScanner(r)
 }
 
-// expect reads as many lines as are wanted, which may come in any order.
+// expect reads len(want) lines and checks that they match want, which must be sorted. The lines may arrive in any
+// order.
 func expect(t *testing.T, lines *bufio.Scanner, want ...string) {
 	t.Helper()
 	var got []string
@@ -55,7 +56,7 @@ func TestTwoNodes(t *testing.T) {
 	expect(t, one, "load:2 is 0.7")
 }
 
-// TestDuplicateID starts two programs with one node ID. One of the nodes ends by itself, and its program with it.
+// TestDuplicateID starts two programs with the same node ID. One of them must exit with ErrDuplicateNodeID.
 func TestDuplicateID(t *testing.T) {
 	dir := t.TempDir()
 	first, second := filepath.Join(dir, "1"), filepath.Join(dir, "2")
