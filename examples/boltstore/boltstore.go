@@ -1,5 +1,5 @@
-// Package boltstore keeps what a gossip node remembers in a database of go.etcd.io/bbolt. Copy it
-// if your program uses bbolt anyway, or as the beginning of a store on another database.
+// Package boltstore implements [storage.Store] on a go.etcd.io/bbolt database. Copy it if your program already uses
+// bbolt, or use it as a template for a store on another database.
 package boltstore
 
 import (
@@ -12,17 +12,19 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Store is a [storage.Store] in a file of bbolt.
+// Store is a [storage.Store] backed by a bbolt file. It is safe for concurrent use.
 type Store struct {
-	db   *bbolt.DB
-	turn chan struct{} // holds a token during a call; bbolt would wait for others even after the end of ctx
+	db *bbolt.DB
+	// turn is a semaphore that admits one call at a time. Calls wait here instead of on bbolt's own lock, because
+	// waiting for that lock cannot be interrupted when the context is canceled.
+	turn chan struct{}
 }
 
 var _ storage.Store = (*Store)(nil)
 
 var bucket = []byte("gossip")
 
-// Open opens the file at path, or creates it. It fails if another process has the file open.
+// Open opens the database at path, creating it if necessary. It fails if another process has the file open.
 func Open(path string) (*Store, error) {
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Millisecond})
 	if err != nil {
@@ -39,7 +41,7 @@ func Open(path string) (*Store, error) {
 	return &Store{db: db, turn: make(chan struct{}, 1)}, nil
 }
 
-// Close closes the file.
+// Close closes the database. Call it only after the node has stopped.
 func (s *Store) Close() error { return s.db.Close() }
 
 // Get implements [storage.Store].
@@ -49,13 +51,13 @@ func (s *Store) Get(ctx context.Context, key string) (value []byte, err error) {
 		if stored == nil {
 			return storage.ErrNotFound
 		}
-		value = bytes.Clone(stored) // bbolt's own bytes end with the transaction
+		value = bytes.Clone(stored) // The bytes that bbolt returns are valid only during the transaction.
 		return nil
 	})
 	return value, err
 }
 
-// Put implements [storage.Store]. Keys have at most 32 KiB.
+// Put implements [storage.Store]. bbolt limits keys to 32 KiB.
 func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 	return s.do(ctx, s.db.Update, "put", key, func(b *bbolt.Bucket, k []byte) error { return b.Put(k, value) })
 }
@@ -65,13 +67,15 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.do(ctx, s.db.Update, "delete", key, func(b *bbolt.Bucket, k []byte) error { return b.Delete(k) })
 }
 
+// do runs f in a transaction, and adds the operation name and the key to any error. It returns early if ctx is
+// canceled before the transaction starts.
 func (s *Store) do(ctx context.Context, transaction func(func(*bbolt.Tx) error) error, call, key string, f func(b *bbolt.Bucket, k []byte) error) error {
 	err := ctx.Err()
 	if err == nil {
 		select {
 		case s.turn <- struct{}{}:
 			err = transaction(func(tx *bbolt.Tx) error {
-				return f(tx.Bucket(bucket), []byte("/"+key)) // bbolt refuses an empty key
+				return f(tx.Bucket(bucket), []byte("/"+key)) // The prefix allows an empty key, which bbolt would reject.
 			})
 			<-s.turn
 		case <-ctx.Done():

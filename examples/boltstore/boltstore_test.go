@@ -15,7 +15,7 @@ func TestContract(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.db.NoSync = true // no machine crashes here
+		s.db.NoSync = true // Skip fsync to make the tests faster.
 		t.Cleanup(func() { s.Close() })
 		return s
 	}
@@ -27,8 +27,8 @@ func TestContract(t *testing.T) {
 			}
 			return open(t, dir)
 		},
-		// After a crash, bbolt finds the last transaction that was complete. A copy of the database
-		// has the same.
+		// After a crash, bbolt recovers the last committed transaction. A copy of the database has the same
+		// contents, so it can stand in for the crashed file.
 		Crash: func(t *testing.T, s storage.Store, _, image string) storage.Store {
 			err := s.(*Store).db.View(func(tx *bbolt.Tx) error {
 				return tx.CopyFile(filepath.Join(image, "store.db"), 0o600)
@@ -48,7 +48,7 @@ func TestContract(t *testing.T) {
 		},
 		Waiting: func(t *testing.T, dir string) storage.Store {
 			s := open(t, dir)
-			s.(*Store).turn <- struct{}{} // as a call that hangs
+			s.(*Store).turn <- struct{}{} // Take the semaphore, as a hung call would.
 			return s
 		},
 		Failing: func(t *testing.T, dir string) storage.Store {

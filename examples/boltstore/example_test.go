@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// A node gets the Store in Config.Store. Close it after the node has stopped.
+// Pass the Store to a node as Config.Store, and close it after the node has stopped.
 func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	if err != nil {

@@ -13,9 +13,9 @@ import (
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// converge waits until every node knows every node.
+// converge waits until every node has received the descriptor of every node.
 func (c *cluster) converge(ctx context.Context, rep *report) error {
-	fmt.Fprintf(c.words, "starting %d nodes; each is told of the first %d\n", len(c.nodes), min(seeds, len(c.nodes)))
+	fmt.Fprintf(c.progress, "starting %d nodes; the first %d are seeds\n", len(c.nodes), min(seeds, len(c.nodes)))
 	shown := -1
 	err := c.until(ctx, func() bool {
 		complete, known := 0, 0
@@ -28,7 +28,7 @@ func (c *cluster) converge(ctx context.Context, rep *report) error {
 		}
 		if step := 4 * known / (len(c.nodes) * len(c.nodes)); step > shown {
 			shown = step
-			fmt.Fprintf(c.words, "  %7.1f ms: %d of %d nodes know everybody, on average %.1f\n", ms(time.Since(c.started)),
+			fmt.Fprintf(c.progress, "  %7.1f ms: %d of %d nodes know all members (%.1f known on average)\n", ms(time.Since(c.started)),
 				complete, len(c.nodes), float64(known)/float64(len(c.nodes)))
 		}
 		return complete == len(c.nodes)
@@ -41,17 +41,17 @@ func (c *cluster) converge(ctx context.Context, rep *report) error {
 }
 
 func (c *cluster) drawLinks(rep *report) {
-	fmt.Fprintln(c.words, "\nlinks (> dialled, < accepted)")
+	fmt.Fprintln(c.progress, "\nlinks (> dialed, < accepted)")
 	for _, n := range c.alive() {
 		out, in := n.gossip.Outgoing(), n.gossip.Incoming()
 		rep.Links += len(out)
-		fmt.Fprintf(c.words, "  node %3d  > %-30s < %s\n", n.id, list(out), list(in))
+		fmt.Fprintf(c.progress, "  node %3d  > %-30s < %s\n", n.id, list(out), list(in))
 	}
 }
 
 func list(ids []gossip.NodeID) string { return strings.Trim(fmt.Sprint(ids), "[]") }
 
-// update writes an info at the last node and follows it to all others.
+// update writes an entry on the last node, and measures when each of the other nodes receives it.
 func (c *cluster) update(ctx context.Context, rep *report) error {
 	const key = "greeting"
 	from := c.nodes[len(c.nodes)-1]
@@ -63,14 +63,14 @@ func (c *cluster) update(ctx context.Context, rep *report) error {
 	if err := from.gossip.AddInfo(key, []byte("hello"), time.Minute); err != nil {
 		return err
 	}
-	lacks := func(n *node) bool { _, err := n.gossip.GetInfo(key); return err != nil }
-	if err := c.until(ctx, func() bool { return !slices.ContainsFunc(c.nodes, lacks) }); err != nil {
-		return fmt.Errorf("the update did not reach everybody: %w", err)
+	missing := func(n *node) bool { _, err := n.gossip.GetInfo(key); return err != nil }
+	if err := c.until(ctx, func() bool { return !slices.ContainsFunc(c.nodes, missing) }); err != nil {
+		return fmt.Errorf("the update did not reach all nodes: %w", err)
 	}
-	c.settle(ctx) // a second copy comes late, if it comes
-	fmt.Fprintf(c.words, "\nnode %d writes %q; who learned it when\n", from.id, key)
+	c.settle(ctx) // Wait, so that late duplicates are counted too.
+	fmt.Fprintf(c.progress, "\nnode %d writes %q; time until each node received it\n", from.id, key)
 	took := func(n *node) (time.Duration, int) {
-		e, _ := n.gossip.Explain(key) // it is there
+		e, _ := n.gossip.Explain(key) // This cannot fail, because every node has the key by now.
 		return e.Taken.Sub(start), e.Info.Hops
 	}
 	byTime := slices.SortedFunc(slices.Values(c.nodes), func(a, b *node) int {
@@ -83,47 +83,47 @@ func (c *cluster) update(ctx context.Context, rep *report) error {
 		t, hops := took(n)
 		rep.UpdateMS, rep.UpdateHopsMax = ms(t), max(rep.UpdateHopsMax, hops)
 		copies += n.copies.n.Load()
-		fmt.Fprintf(c.words, "  node %3d  %7.2f ms  %d hops\n", n.id, ms(t), hops)
+		fmt.Fprintf(c.progress, "  node %3d  %7.2f ms  %d hops\n", n.id, ms(t), hops)
 	}
 	rep.UpdateCopies = float64(copies) / float64(max(1, len(c.nodes)-1))
 	return nil
 }
 
-// killAndRecover kills some nodes, and waits until the others hear each other again and have no
-// link to the dead.
+// killAndRecover kills some nodes, and waits until the survivors receive each other's writes again and have closed
+// all links to the killed nodes.
 func (c *cluster) killAndRecover(ctx context.Context, kill int, rep *report) error {
 	var dead []gossip.NodeID
 	start := time.Now()
-	for i := range kill { // spread over the IDs: seeds die too
+	for i := range kill { // Spread the victims over all IDs, so that seeds are killed too.
 		n := c.nodes[(1+i*len(c.nodes)/kill)%len(c.nodes)]
 		n.kill()
 		dead = append(dead, n.id)
 	}
 	rep.Killed = len(dead)
-	fmt.Fprintf(c.words, "\nkilled without a goodbye: %s\n", list(dead))
+	fmt.Fprintf(c.progress, "\nkilled nodes: %s\n", list(dead))
 	alive := c.alive()
 	for _, n := range alive {
 		if err := n.gossip.AddInfo(gossip.MakeKey("alive", fmt.Sprint(n.id)), nil, time.Minute); err != nil {
 			return err
 		}
 	}
-	haunted := func(n *node) bool {
+	hasDeadLink := func(n *node) bool {
 		return slices.ContainsFunc(n.links(), func(id gossip.NodeID) bool { return slices.Contains(dead, id) })
 	}
-	deaf, free := -1, -1
+	lastBehind, lastClean := -1, -1
 	err := c.until(ctx, func() bool {
 		d, f := 0, 0
 		for _, n := range alive {
 			if n.learned.count("alive") < len(alive) {
 				d++
 			}
-			if !haunted(n) {
+			if !hasDeadLink(n) {
 				f++
 			}
 		}
-		if d != deaf || f != free {
-			deaf, free = d, f
-			fmt.Fprintf(c.words, "  %7.1f ms: %d of %d survivors hear all others, %d have no dead link\n", ms(time.Since(start)),
+		if d != lastBehind || f != lastClean {
+			lastBehind, lastClean = d, f
+			fmt.Fprintf(c.progress, "  %7.1f ms: %d of %d survivors receive writes from all others, %d have no dead link\n", ms(time.Since(start)),
 				len(alive)-d, len(alive), f)
 		}
 		return d == 0 && f == len(alive)

@@ -14,29 +14,30 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// seeds is how many nodes the others are told of.
+// seeds is the number of nodes that serve as seeds.
 const seeds = 3
 
-// cluster is all nodes, and the words about them.
+// cluster holds all the nodes and the writer for progress messages.
 type cluster struct {
-	words    io.Writer
-	still    time.Duration // without a change of links, until the overlay counts as settled
-	resolver resolver.Resolver
-	observer *gossip.Observer
-	started  time.Time
-	news     chan struct{} // capacity 1: an info or a link has changed since the last look
-	relinked chan struct{} // capacity 1: a link has changed since the last look
+	progress  io.Writer
+	stableFor time.Duration // How long the links must be unchanged to count as stable.
+	resolver  resolver.Resolver
+	observer  *gossip.Observer
+	started   time.Time
+	changed   chan struct{} // Signaled when an entry or a link changes. It has capacity 1.
+	relinked  chan struct{} // Signaled when a link changes. It has capacity 1.
 
-	mu    sync.Mutex // guards nodes, and those in it, from the page on
+	// mu guards nodes and each node's fields once the live page is being served.
+	mu    sync.Mutex
 	nodes []*node
 }
 
-// newCluster gives n nodes an address each, and starts them all at once.
-func newCluster(n int, still time.Duration, words io.Writer) (*cluster, error) {
-	c := &cluster{words: words, still: still, news: make(chan struct{}, 1), relinked: make(chan struct{}, 1)}
+// newCluster opens a listener for each of n nodes, and then starts them all together.
+func newCluster(n int, stableFor time.Duration, progress io.Writer) (*cluster, error) {
+	c := &cluster{progress: progress, stableFor: stableFor, changed: make(chan struct{}, 1), relinked: make(chan struct{}, 1)}
 	relink := func(gossip.Peer) {
 		notify(c.relinked)
-		notify(c.news)
+		notify(c.changed)
 	}
 	c.observer = &gossip.Observer{LinkUp: relink, LinkDown: relink}
 	var transports []transport.Transport
@@ -69,7 +70,8 @@ func newCluster(n int, still time.Duration, words io.Writer) (*cluster, error) {
 	return c, nil
 }
 
-// assemble makes the gossip.Gossip of a node. The first one keeps the sentinel.
+// assemble creates the gossip.Gossip for n. Node 1 is the sentinel keeper, so after a partition the nodes on the
+// other side report that they are partitioned.
 func (c *cluster) assemble(n *node, t transport.Transport) (err error) {
 	n.gossip, err = gossip.New(gossip.Config{
 		ClusterID:    "example",
@@ -82,7 +84,7 @@ func (c *cluster) assemble(n *node, t transport.Transport) (err error) {
 	if err == nil {
 		_, err = n.gossip.RegisterCallback("", func(key string, _ []byte) {
 			n.learned.add(key)
-			notify(c.news)
+			notify(c.changed)
 		})
 	}
 	if err != nil {
@@ -91,7 +93,7 @@ func (c *cluster) assemble(n *node, t transport.Transport) (err error) {
 	return nil
 }
 
-// notify puts a token into c, a channel of capacity 1, unless c has one already.
+// notify signals c, a channel of capacity 1, unless a signal is already pending.
 func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -99,11 +101,11 @@ func notify(c chan<- struct{}) {
 	}
 }
 
-// until waits until done returns true, which it asks whenever something has changed.
+// until waits until done returns true. It calls done again whenever an entry or a link changes.
 func (c *cluster) until(ctx context.Context, done func() bool) error {
 	for !done() {
 		select {
-		case <-c.news:
+		case <-c.changed:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -111,15 +113,15 @@ func (c *cluster) until(ctx context.Context, done func() bool) error {
 	return nil
 }
 
-// settle waits until no link has come or gone for a while: knowing each other is one thing, being
-// well linked another.
+// settle waits until no link has opened or closed for c.stableFor. Nodes keep adjusting their links for a while
+// after they have discovered each other.
 func (c *cluster) settle(ctx context.Context) {
-	timer := time.NewTimer(c.still)
+	timer := time.NewTimer(c.stableFor)
 	defer timer.Stop()
 	for {
 		select {
 		case <-c.relinked:
-			timer.Reset(c.still)
+			timer.Reset(c.stableFor)
 		case <-timer.C:
 			return
 		case <-ctx.Done():
@@ -145,6 +147,6 @@ func (c *cluster) stop() error {
 		})
 	}
 	wg.Wait()
-	c.nodes = nil // the page starts none again
+	c.nodes = nil // This keeps the live page from restarting a node after shutdown.
 	return errors.Join(errs...)
 }

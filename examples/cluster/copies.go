@@ -10,10 +10,10 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// copies counts how often a node receives an info, the first time included. It reads along as
-// anybody could: the frames are the messages of gossip.proto.
+// copies counts how many times a node receives the entry with a given key. It wraps the node's transport and
+// decodes each incoming frame, which is an ordinary protobuf message defined in gossip.proto.
 type copies struct {
-	key atomic.Pointer[string] // nil: count nothing
+	key atomic.Pointer[string] // The key to count. Nothing is counted while it is nil.
 	n   atomic.Int64
 }
 
@@ -47,7 +47,7 @@ func (t *countedTransport) Accept() (transport.Link, error) {
 type countedLink struct {
 	transport.Link
 	copies  *copies
-	message func() delta // of the kind that the peer sends
+	message func() delta // Returns an empty message of the type that the peer sends.
 }
 
 type delta interface {

@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// oneFrame is a link over which the same frame comes again and again.
+// oneFrame is a link on which every Recv returns the same frame.
 type oneFrame struct {
 	transport.Link
 	frame []byte
@@ -17,7 +17,7 @@ type oneFrame struct {
 
 func (l oneFrame) Recv() ([]byte, error) { return l.frame, nil }
 
-// TestCopies counts the frames that hold the info, and no others.
+// TestCopies checks that only frames containing the key are counted.
 func TestCopies(t *testing.T) {
 	frame, err := proto.Marshal(&gossippb.Response{Delta: map[string]*gossippb.Info{"greeting": {}}})
 	if err != nil {

@@ -1,6 +1,6 @@
-// Command cluster runs a gossip network of real nodes on gRPC over loopback, all in this process. The nodes
-// find each other, pass an info on to all, and recover when some are killed. Until it is interrupted, a
-// browser can watch the network, kill nodes and cut it in two.
+// Command cluster runs a cluster of real nodes in one process, connected by gRPC over loopback. It reports how
+// quickly the nodes discover each other, spread an update, and recover when some are killed. It then serves a live
+// page, where you can kill nodes and partition the network, until it is interrupted.
 //
 //	go run ./examples/cluster
 //	go run ./examples/cluster -nodes 50 -for 30s -kill 5 -json
@@ -19,25 +19,25 @@ import (
 )
 
 type options struct {
-	nodes int
-	kill  int
-	life  time.Duration // 0: until interrupted
-	json  bool
-	still time.Duration // no flag: how long no link must change before links are drawn
+	nodes     int
+	kill      int
+	runFor    time.Duration // How long to run. Zero means until interrupted.
+	json      bool
+	stableFor time.Duration // How long the links must be unchanged to count as stable. Only tests change it.
 }
 
-// report is what -json prints.
+// report holds the measurements that -json prints.
 type report struct {
 	Nodes         int     `json:"nodes"`
-	Converged     bool    `json:"converged"`       // every node knew every node
-	ConvergeMS    float64 `json:"converge_ms"`     // after the first was started
-	Links         int     `json:"links"`           // of all nodes, each counted once
-	UpdateMS      float64 `json:"update_ms"`       // until an info had reached every node
-	UpdateHopsMax int     `json:"update_hops_max"` // links it crossed, at most
-	UpdateCopies  float64 `json:"update_copies"`   // times it was received, per node that had to
+	Converged     bool    `json:"converged"`       // Whether every node discovered every other node.
+	ConvergeMS    float64 `json:"converge_ms"`     // Time from startup to convergence.
+	Links         int     `json:"links"`           // Number of links in the cluster.
+	UpdateMS      float64 `json:"update_ms"`       // Time for one update to reach every node.
+	UpdateHopsMax int     `json:"update_hops_max"` // Most hops that the update took to reach a node.
+	UpdateCopies  float64 `json:"update_copies"`   // Average copies of the update per receiving node.
 	Killed        int     `json:"killed"`
-	Recovered     bool    `json:"recovered"`  // the survivors hear each other and keep no link to the dead
-	RecoverMS     float64 `json:"recover_ms"` // after the kill
+	Recovered     bool    `json:"recovered"`  // Whether the survivors reconnected and dropped all dead links.
+	RecoverMS     float64 `json:"recover_ms"` // Time from the kill to recovery.
 }
 
 func main() {
@@ -54,13 +54,13 @@ func main() {
 }
 
 func parse(args []string, errOut io.Writer) (options, error) {
-	o := options{still: 300 * time.Millisecond}
+	o := options{stableFor: 300 * time.Millisecond}
 	flags := flag.NewFlagSet("cluster", flag.ContinueOnError)
 	flags.SetOutput(errOut)
-	flags.IntVar(&o.nodes, "nodes", 5, "how many nodes to run")
-	flags.IntVar(&o.kill, "kill", 0, "once they have converged, close the sockets of `n` of them without a goodbye")
-	flags.DurationVar(&o.life, "for", 0, "stop after this time; 0 runs until interrupted")
-	flags.BoolVar(&o.json, "json", false, "print the figures as one JSON object, on the last line of standard output")
+	flags.IntVar(&o.nodes, "nodes", 5, "number of nodes to run")
+	flags.IntVar(&o.kill, "kill", 0, "kill `n` nodes after the cluster has converged, by closing their sockets")
+	flags.DurationVar(&o.runFor, "for", 0, "stop after this `duration`; 0 runs until interrupted")
+	flags.BoolVar(&o.json, "json", false, "print the measurements as one JSON object, on the last line of standard output")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -69,11 +69,11 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	case flags.NArg() > 0:
 		err = fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	case o.nodes < 1:
-		err = fmt.Errorf("-nodes %d: at least one", o.nodes)
+		err = fmt.Errorf("-nodes %d: must be at least 1", o.nodes)
 	case o.kill < 0 || o.kill >= o.nodes:
-		err = fmt.Errorf("-kill %d of %d nodes: at least one has to survive", o.kill, o.nodes)
-	case o.life < 0:
-		err = fmt.Errorf("-for %v: negative", o.life)
+		err = fmt.Errorf("-kill %d of %d nodes: must not be negative, and at least one node must survive", o.kill, o.nodes)
+	case o.runFor < 0:
+		err = fmt.Errorf("-for %v: must not be negative", o.runFor)
 	}
 	if err != nil {
 		fmt.Fprintln(errOut, "cluster:", err)
@@ -81,19 +81,19 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	return o, err
 }
 
-// run runs a cluster and reports on it: in words, or with -json in figures on out and in words on
-// errOut.
+// run runs a cluster and writes a progress report to out. With -json, it writes the progress report to errOut
+// instead, and the measurements to out.
 func run(ctx context.Context, o options, out, errOut io.Writer) error {
-	words := out
+	progress := out
 	if o.json {
-		words = errOut
+		progress = errOut
 	}
-	if o.life > 0 {
+	if o.runFor > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, o.life)
+		ctx, cancel = context.WithTimeout(ctx, o.runFor)
 		defer cancel()
 	}
-	c, err := newCluster(o.nodes, o.still, words)
+	c, err := newCluster(o.nodes, o.stableFor, progress)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func run(ctx context.Context, o options, out, errOut io.Writer) error {
 	err = show(ctx, c, o, &rep)
 	switch {
 	case err != nil:
-	case o.life == 0:
+	case o.runFor == 0:
 		err = c.servePage(ctx)
 	default:
 		<-ctx.Done()
@@ -127,7 +127,7 @@ func show(ctx context.Context, c *cluster, o options, rep *report) error {
 		return err
 	}
 	if o.kill == 0 {
-		rep.Recovered = true // nothing to recover from
+		rep.Recovered = true // No node was killed, so there is nothing to recover from.
 		return nil
 	}
 	return c.killAndRecover(ctx, o.kill, rep)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// stopAt is a writer that calls stop once text has gone through it.
+// stopAt is a buffer that calls stop once text has been written to it.
 type stopAt struct {
 	bytes.Buffer
 	text string
@@ -37,14 +37,14 @@ func TestCluster(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
-			words := &stopAt{text: "running until interrupted", stop: stop}
+			progress := &stopAt{text: "running until interrupted", stop: stop}
 			var out bytes.Buffer
-			o := options{nodes: test.nodes, kill: test.kill, json: true, still: time.Millisecond}
-			if err := run(ctx, o, &out, words); err != nil {
-				t.Fatalf("run(%+v) = %v\n%s", o, err, words)
+			o := options{nodes: test.nodes, kill: test.kill, json: true, stableFor: time.Millisecond}
+			if err := run(ctx, o, &out, progress); err != nil {
+				t.Fatalf("run(%+v) = %v\n%s", o, err, progress)
 			}
-			if !strings.Contains(words.String(), "sees it: http://127.0.0.1:") {
-				t.Errorf("no link to the page:\n%s", words)
+			if !strings.Contains(progress.String(), "live page of node 1: http://127.0.0.1:") {
+				t.Errorf("no link to the page:\n%s", progress)
 			}
 			var rep report
 			if err := json.Unmarshal(lastLine(out.Bytes()), &rep); err != nil {
@@ -54,24 +54,24 @@ func TestCluster(t *testing.T) {
 				t.Errorf("run(%+v) reports %+v", o, rep)
 			}
 			if test.nodes > 1 && (rep.UpdateCopies < 1 || rep.UpdateHopsMax < 1 || rep.Links < test.nodes-1) {
-				t.Errorf("run(%+v) reports %+v: an update needs a copy and a hop to each node, and links to go over", o, rep)
+				t.Errorf("run(%+v) reports %+v: want at least one copy per node, one hop, and enough links to connect all nodes", o, rep)
 			}
 		})
 	}
 }
 
-// TestClusterFails proves that a cluster that had no time to converge says so, with an error and in
-// its figures.
+// TestClusterFails checks that a cluster that is canceled before it converges returns an error and reports the
+// failure in its JSON output.
 func TestClusterFails(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	var out bytes.Buffer
 	if err := run(ctx, options{nodes: 3, json: true}, &out, io.Discard); err == nil {
-		t.Error("run of a cluster without time = nil, want an error")
+		t.Error("run with a canceled context = nil, want an error")
 	}
 	var rep report
 	if err := json.Unmarshal(lastLine(out.Bytes()), &rep); err != nil || rep.Converged || rep.Recovered {
-		t.Errorf("it reports %s (%v), want neither converged nor recovered", out.String(), err)
+		t.Errorf("run reports %s (%v), want neither converged nor recovered", out.String(), err)
 	}
 }
 
@@ -83,17 +83,17 @@ func lastLine(b []byte) []byte {
 func TestParse(t *testing.T) {
 	for _, test := range []struct {
 		args string
-		want options // the zero value: an error
+		want options // The zero value means that an error is expected.
 	}{
 		{args: "", want: options{nodes: 5}},
-		{args: "-nodes 10 -for 20s -kill 2 -json", want: options{nodes: 10, kill: 2, life: 20 * time.Second, json: true}},
+		{args: "-nodes 10 -for 20s -kill 2 -json", want: options{nodes: 10, kill: 2, runFor: 20 * time.Second, json: true}},
 		{args: "-nodes 0"},
 		{args: "-nodes 3 -kill 3"},
 		{args: "-for -1s"},
 		{args: "more"},
 	} {
 		got, err := parse(strings.Fields(test.args), io.Discard)
-		got.still = 0
+		got.stableFor = 0
 		if ok := test.want != (options{}); ok != (err == nil) || ok && got != test.want {
 			t.Errorf("parse(%q) = %+v, %v, want %+v", test.args, got, err, test.want)
 		}

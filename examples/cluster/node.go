@@ -16,7 +16,7 @@ import (
 
 type node struct {
 	id      gossip.NodeID
-	addr    string // where it listens, also after a restart
+	addr    string // The listen address, which is reused after a restart.
 	gossip  *gossip.Gossip
 	sockets sockets
 	copies  copies
@@ -25,8 +25,8 @@ type node struct {
 	dead    bool
 }
 
-// listen gives a node an address, before any of them runs: so all can be told where the first ones
-// are.
+// listen opens the node's listener and returns its transport. It is separate from starting the node, so that the
+// addresses of the seeds are known before any node is configured.
 func (n *node) listen() (transport.Transport, error) {
 	lis, err := net.Listen("tcp", n.addr)
 	if err != nil {
@@ -46,7 +46,7 @@ func (n *node) listen() (transport.Transport, error) {
 	return n.copies.count(t), nil
 }
 
-// kill ends the node as a crash would: its connections break, and nothing it says later gets out.
+// kill simulates a crash: it closes the node's connections and blocks any new ones.
 func (n *node) kill() {
 	n.dead = true
 	n.sockets.kill()
@@ -56,9 +56,9 @@ func (n *node) links() []gossip.NodeID {
 	return append(n.gossip.Outgoing(), n.gossip.Incoming()...)
 }
 
-// keys are those of the infos that a node has learned, by the part before the first colon.
+// keys is the set of keys that a node has received, grouped by the prefix before the first colon.
 type keys struct {
-	mu  sync.Mutex // guards all
+	mu  sync.Mutex // mu guards all.
 	all map[string]map[string]bool
 }
 
@@ -81,23 +81,22 @@ func (k *keys) count(prefix string) int {
 	return len(k.all[prefix])
 }
 
-// sockets are all connections of one node, so that they can be cut at once: as when its process dies,
-// or the network breaks.
+// sockets tracks the listener and connections of one node, so that they can be closed together to simulate a crash
+// or a partition.
 type sockets struct {
-	mu    sync.Mutex // guards all below
+	mu    sync.Mutex // mu guards the fields below.
 	dead  bool
 	lis   net.Listener
 	conns map[*trackedConn]bool
-	far   []string // addresses on the other side of a cut
+	far   []string // The addresses on the other side of the current partition.
 }
 
 var (
 	errDead = errors.New("this node was killed")
-	errCut  = errors.New("the network is cut between here and there")
+	errCut  = errors.New("the network is partitioned")
 )
 
-// listener makes the connections that lis accepts the node's. If the node was killed, it lives
-// again.
+// listener wraps lis so that the connections it accepts are tracked. It also revives a node that was killed.
 func (s *sockets) listener(lis net.Listener) net.Listener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,7 +125,8 @@ func (s *sockets) dial(ctx context.Context, to transport.Addr) (net.Conn, error)
 	return s.track(conn, to.String())
 }
 
-// track keeps conn in mind until it is closed. to is the address that was dialled, if one was.
+// track records conn until it is closed. It rejects conn if the node is dead or partitioned from to, the dialed
+// address. For an accepted connection, to is empty.
 func (s *sockets) track(conn net.Conn, to string) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,7 +159,7 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// kill closes everything, without a goodbye.
+// kill closes the listener and all connections without notifying the peers.
 func (s *sockets) kill() {
 	s.mu.Lock()
 	s.dead = true
@@ -171,8 +171,8 @@ func (s *sockets) kill() {
 	}
 }
 
-// cut breaks the connections that were dialled to some addresses. New ones fail until the next cut,
-// which may be from nowhere.
+// cut closes the outbound connections to the addresses in far, and makes new dials to them fail. Each call replaces
+// the previous list, so cut(nil) heals the partition.
 func (s *sockets) cut(far []string) {
 	s.mu.Lock()
 	s.far = far

@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 )
 
-// servePage serves the live page of each node until ctx ends, for this machine only.
+// servePage serves every node's live page on a loopback port until ctx is canceled.
 func (c *cluster) servePage(ctx context.Context) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -22,22 +22,22 @@ func (c *cluster) servePage(ctx context.Context) error {
 	}
 	server := &http.Server{Handler: c.pages()}
 	context.AfterFunc(ctx, func() { server.Close() })
-	fmt.Fprintf(c.words, "\nthe network, live, as node 1 sees it: http://%s/1/\n", l.Addr())
-	fmt.Fprintln(c.words, "kill nodes there, cut the network in two, heal it, and write values")
-	fmt.Fprintln(c.words, "running until interrupted (Ctrl-C)")
+	fmt.Fprintf(c.progress, "\nlive page of node 1: http://%s/1/\n", l.Addr())
+	fmt.Fprintln(c.progress, "use it to write values, kill nodes, and partition and heal the network")
+	fmt.Fprintln(c.progress, "running until interrupted (Ctrl-C)")
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil
 }
 
-// pages has the page of node 1 at /1/, and so on.
+// pages returns a handler that serves the page of node 1 at /1/, that of node 2 at /2/, and so on.
 func (c *cluster) pages() http.Handler {
 	options := &inspect.Options{Allow: fromHere, Nodes: c.gossips, Actions: c.buttons(),
 		PageOf: func(id gossip.NodeID) string { return fmt.Sprintf("../%d/", id) }}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/{node}/", func(w http.ResponseWriter, r *http.Request) {
-		all := c.gossips() // a restarted node has a new one
+		all := c.gossips() // Look the node up on each request, because a restart replaces its Gossip.
 		i, err := strconv.Atoi(r.PathValue("node"))
 		if err != nil || i < 1 || i > len(all) {
 			http.NotFound(w, r)
@@ -48,11 +48,11 @@ func (c *cluster) pages() http.Handler {
 	return mux
 }
 
-// fromHere reports whether the browser asked for an address of this machine. A page elsewhere could
-// have a name that leads here.
+// fromHere reports whether the request's Host header is a loopback address or "localhost". This defeats DNS
+// rebinding, in which another site points its own host name at this machine.
 func fromHere(r *http.Request) bool {
 	host, _, err := net.SplitHostPort(r.Host)
-	if err != nil { // it has no port
+	if err != nil { // The host has no port.
 		host = r.Host
 	}
 	ip, err := netip.ParseAddr(host)
@@ -73,12 +73,12 @@ func (c *cluster) buttons() []inspect.Action {
 	return []inspect.Action{
 		{Name: "Kill", Each: true, Do: c.kill},
 		{Name: "Restart", Each: true, Do: c.restart},
-		{Name: "Cut the network in two", Do: c.cut},
+		{Name: "Partition the network", Do: c.cut},
 		{Name: "Heal the network", Do: c.heal},
 	}
 }
 
-// kill ends a node as a crash would.
+// kill simulates a crash of the node with the given ID.
 func (c *cluster) kill(_ context.Context, id gossip.NodeID) error {
 	return c.with(id, func(n *node) error {
 		n.kill()
@@ -86,11 +86,12 @@ func (c *cluster) kill(_ context.Context, id gossip.NodeID) error {
 	})
 }
 
-// restart starts a node again at its address. If it runs, it crashes first.
+// restart starts a new node with the given ID at the same address. If the old node is still running, it is killed
+// first.
 func (c *cluster) restart(_ context.Context, id gossip.NodeID) error {
 	return c.with(id, func(n *node) error {
 		n.kill()
-		n.stop() // its error is that it was killed
+		n.stop() // Ignore the error, which only reports that the node was killed.
 		t, err := n.listen()
 		if err != nil {
 			return err
@@ -114,7 +115,7 @@ func (c *cluster) with(id gossip.NodeID, do func(*node) error) error {
 	return fmt.Errorf("there is no node %d", id)
 }
 
-// cut breaks the connections between the first half of the nodes and the second. New ones fail.
+// cut partitions the first half of the nodes from the second half, until heal is called.
 func (c *cluster) cut(context.Context, gossip.NodeID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,7 +132,7 @@ func (c *cluster) cut(context.Context, gossip.NodeID) error {
 	return nil
 }
 
-// heal lets nodes dial each other again after cut.
+// heal removes the partition that cut created.
 func (c *cluster) heal(context.Context, gossip.NodeID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

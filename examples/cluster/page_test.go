@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// startCluster returns n nodes that know each other. They stop when the test ends.
+// startCluster starts n nodes and waits until they have discovered each other. They stop when the test ends.
 func startCluster(t *testing.T, n int) *cluster {
 	c, err := newCluster(n, time.Millisecond, io.Discard)
 	if err != nil {
@@ -30,7 +30,7 @@ func startCluster(t *testing.T, n int) *cluster {
 	return c
 }
 
-// wait returns when done returns true.
+// wait blocks until done returns true.
 func (c *cluster) wait(t *testing.T, done func() bool) {
 	if err := c.until(t.Context(), done); err != nil {
 		t.Fatal(err)
@@ -85,8 +85,8 @@ func TestKillAndRestart(t *testing.T) {
 	}
 }
 
-// TestPagesAreForThisMachine proves that a page has buttons only for a browser that asked for an
-// address of this machine.
+// TestPagesAreForThisMachine checks that the page shows its buttons only if the Host header is a loopback address
+// or "localhost".
 func TestPagesAreForThisMachine(t *testing.T) {
 	c := startCluster(t, 1)
 	for host, want := range map[string]bool{

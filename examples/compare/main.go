@@ -1,14 +1,15 @@
-// Command compare measures this library beside others, by the workloads of docs/benchmarks.md:
+// Command compare benchmarks Grapevine against other ways of distributing data, using the workloads in
+// docs/benchmarks.md:
 //
-//	go run . -workload burst            # 16 nodes, one writes 10,000 infos as fast as it can
-//	go run . -workload paced            # 16 nodes, one writes 1,000 infos a second for 5 seconds
-//	go run . -workload one -nodes 100   # one info at a time
-//	go run . -workload idle -nodes 100  # nothing happens
+//	go run . -workload burst            # 16 nodes; one writes 10,000 entries as fast as it can
+//	go run . -workload paced            # 16 nodes; one writes 1,000 entries per second for 5 seconds
+//	go run . -workload one -nodes 100   # the latency of one entry at a time
+//	go run . -workload idle -nodes 100  # the cost of an idle cluster
 //	go run . -workload join -infos 100000
 //
-// The systems take turns, -rounds times, in one process. So what else the machine does meets all of
-// them. The program prints the median and the range of each figure, as a table in Markdown. Set
-// GODEBUG=madvdontneed=0, so that nobody pays for the first use of memory, see touch.
+// The systems run in turn in one process, repeated -rounds times, so that background load on the machine affects
+// them all equally. The program prints the median and range of each measurement as a Markdown table. Set
+// GODEBUG=madvdontneed=0 to keep page faults out of the measurements: see the function touch.
 package main
 
 import (
@@ -37,13 +38,13 @@ func main() {
 	log.SetPrefix("compare: ")
 	var f flags
 	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle or join")
-	flag.StringVar(&f.systems, "systems", "", "`names`, separated by commas: "+names()+"; all by default")
+	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+names())
 	flag.IntVar(&f.nodes, "nodes", 16, "number of nodes")
-	flag.IntVar(&f.infos, "infos", 10_000, "number of infos of burst and join")
-	flag.IntVar(&f.rounds, "rounds", 3, "how often each system has its turn")
-	flag.StringVar(&f.values, "values", "random", "256 bytes each: random, text or zeros")
-	flag.StringVar(&f.hold, "hold", "", "used by the workload join: hold infos as this `system`, until standard input ends")
-	profile := flag.String("cpuprofile", "", "write a profile of the processor time to this `file`")
+	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst and join workloads")
+	flag.IntVar(&f.rounds, "rounds", 3, "number of times to run each system")
+	flag.StringVar(&f.values, "values", "random", "contents of the 256-byte values: random, text or zeros")
+	flag.StringVar(&f.hold, "hold", "", "internal to the join workload: run a populated cluster of this `system` until standard input is closed")
+	profile := flag.String("cpuprofile", "", "write a CPU profile to this `file`")
 	flag.Parse()
 	if *profile != "" {
 		must(pprof.StartCPUProfile(try(os.Create(*profile))))
@@ -56,7 +57,7 @@ func main() {
 	run(f, os.Stdout)
 }
 
-// must ends the program if something fails.
+// must exits the program if err is not nil.
 func must(err error) {
 	if err != nil {
 		log.Fatal(err)
@@ -71,7 +72,7 @@ func try[T any](v T, err error) T {
 func run(f flags, out io.Writer) {
 	work, ok := workloads[f.workload]
 	if !ok {
-		log.Fatalf("no workload %q", f.workload)
+		log.Fatalf("unknown workload %q", f.workload)
 	}
 	chosen := systems
 	if f.systems != "" {
@@ -79,12 +80,12 @@ func run(f flags, out io.Writer) {
 		for name := range strings.SplitSeq(f.systems, ",") {
 			i := slices.IndexFunc(systems, func(s system) bool { return s.name == name })
 			if i < 0 {
-				log.Fatalf("no system %q, only %s", name, names())
+				log.Fatalf("unknown system %q; choose from %s", name, names())
 			}
 			chosen = append(chosen, systems[i])
 		}
 	}
-	results := make(map[string]map[string][]float64) // by system and figure
+	results := make(map[string]map[string][]float64) // Indexed by system name, then by figure name.
 	var figures []string
 	for range f.rounds {
 		for _, s := range chosen {

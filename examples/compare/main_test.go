@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestBurst has each system bring a few values to two other nodes. On a busy machine, memberlist loses some.
+// TestBurst checks that each system delivers a few values to two other nodes. It allows memberlist to lose some, as
+// it does on a busy machine.
 func TestBurst(t *testing.T) {
 	var out bytes.Buffer
 	run(flags{workload: "burst", nodes: 3, infos: 20, rounds: 1, values: "text"}, &out)

@@ -15,10 +15,10 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// In a star, the first node sends each value to all others over a stream of its own. Nobody passes
-// anything on, nobody notices that a node is gone: it is what no network can do with less.
+// In a star topology, the first node sends each value directly to every other node over a dedicated stream. There
+// is no forwarding and no failure detection, so a star gives a lower bound on the cost of any system.
 
-// star is the first node of one. Each other node has a queue and a goroutine that sends.
+// star is the hub of a star topology. It has a queue and a sending goroutine for each of the other nodes.
 type star struct {
 	queues []chan []byte
 	got    atomic.Uint64
@@ -43,7 +43,7 @@ func (s *star) stop() {
 	s.work.Wait()
 }
 
-// add adds a node: send sends one value, and flush what a buffer may hold back.
+// add connects a node to the hub. send transmits or buffers one value, and flush transmits any buffered values.
 func (s *star) add(send func([]byte) error, flush func() error) {
 	q := make(chan []byte, 1024)
 	s.queues = append(s.queues, q)
@@ -97,7 +97,7 @@ func startTCPStar(n int, heard func()) network {
 	return s
 }
 
-// keep stores a value, as every node does.
+// keep stores a received value in held, so that the star does the same minimal work as the other systems.
 func (s *star) keep(held map[string][]byte, b []byte, heard func()) {
 	s.got.Add(1)
 	if key, value, ok := bytes.Cut(b, []byte{0}); ok {
@@ -139,7 +139,7 @@ func startGRPCStar(n int, heard func()) network {
 		conn := try(grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())))
 		conns = append(conns, conn)
 		out := try(conn.NewStream(context.Background(), &stream, "/star/Values"))
-		var packed []byte // one message for many values
+		var packed []byte // Batches many values into one message.
 		flush := func() error {
 			err := out.SendMsg(wrapperspb.Bytes(packed))
 			packed = packed[:0]

@@ -21,18 +21,18 @@ import (
 
 const prefix = "measured"
 
-// A system is one way to bring what a node writes to all others.
+// A system is one way to distribute the first node's writes to all other nodes.
 type system struct {
 	name string
 
-	// start starts n nodes and returns once they know each other. It calls heard whenever another
-	// node than the first has got a value that was written to be measured, and was not there before.
+	// start starts n nodes and returns once they have discovered each other. It calls heard each time a node other
+	// than the first receives a measured value for the first time.
 	start func(n int, heard func()) network
 }
 
 type network interface {
-	write(key string, value []byte) // at the first node
-	copies() uint64                 // values that all nodes have received so far; 0: unknown
+	write(key string, value []byte) // Writes a value on the first node.
+	copies() uint64                 // Counts the values received by all nodes, or returns 0 if unknown.
 	stop()
 }
 
@@ -47,7 +47,7 @@ var systems = []system{
 func listenStream() transport.Transport { return try(streamtransport.Listen("127.0.0.1:0", nil)) }
 func listenGRPC() transport.Transport   { return try(grpctransport.Listen("127.0.0.1:0", nil)) }
 
-// few is how many nodes have no surplus links.
+// few is the largest cluster size in which nodes have no surplus links to close.
 const few = 4
 
 type gossipNetwork struct {
@@ -81,10 +81,10 @@ func startGossip(n int, heard func(), listen func() transport.Transport) *gossip
 	select {
 	case <-all:
 	case <-time.After(time.Minute):
-		log.Fatal("the nodes do not find each other")
+		log.Fatal("the nodes did not discover each other within a minute")
 	}
 	if n > few {
-		time.Sleep(7 * time.Second) // nodes end surplus links up to five seconds after the last one has joined
+		time.Sleep(7 * time.Second) // Nodes close surplus links for up to five seconds after the last join.
 	}
 	return w
 }
@@ -97,7 +97,7 @@ func startNode(i int, t transport.Transport, seeds []transport.Addr) *gossip.Gos
 
 func (w *gossipNetwork) write(key string, value []byte) {
 	err := w.nodes[0].AddInfo(prefix+":"+key, value, time.Hour)
-	for errors.Is(err, gossip.ErrLimit) { // the node has to work off what it was given
+	for errors.Is(err, gossip.ErrLimit) { // The command queue is full, so wait for it to drain.
 		time.Sleep(time.Millisecond)
 		err = w.nodes[0].AddInfo(prefix+":"+key, value, time.Hour)
 	}
@@ -117,8 +117,8 @@ func (w *gossipNetwork) stop() {
 	}
 }
 
-// memberNetwork runs nodes of hashicorp/memberlist. A node puts each value that is new to it into
-// memberlist's broadcast queue, which sends the value a few times.
+// memberNetwork is a cluster of hashicorp/memberlist nodes. Each node adds every new value to memberlist's
+// broadcast queue, which retransmits it a few times.
 type memberNetwork struct{ nodes []*member }
 
 type member struct {
@@ -126,7 +126,7 @@ type member struct {
 	queue memberlist.TransmitLimitedQueue
 	heard func()
 	got   atomic.Uint64
-	seen  map[string]bool // owned by the one goroutine that memberlist calls NotifyMsg on
+	seen  map[string]bool // Accessed only by the single goroutine on which memberlist calls NotifyMsg.
 }
 
 func startMemberlist(n int, heard func()) network {
@@ -134,7 +134,7 @@ func startMemberlist(n int, heard func()) network {
 	for i := range n {
 		m := &member{heard: heard, seen: make(map[string]bool)}
 		if i == 0 {
-			m.heard = func() {} // it wrote them
+			m.heard = func() {} // The first node is the writer, so it does not count as a receiver.
 		}
 		c := memberlist.DefaultLocalConfig()
 		c.Name, c.BindAddr, c.BindPort, c.AdvertisePort = fmt.Sprint("n", i), "127.0.0.1", 0, 0
@@ -156,12 +156,12 @@ func startMemberlist(n int, heard func()) network {
 			return w
 		}
 		if time.Now().After(deadline) {
-			log.Fatal("the nodes do not find each other")
+			log.Fatal("the nodes did not discover each other within a minute")
 		}
 	}
 }
 
-// broadcast is a value on its way: its key, a zero byte, and its bytes.
+// broadcast is an encoded entry: the key, a zero byte, and the value.
 type broadcast []byte
 
 func (b broadcast) Invalidates(memberlist.Broadcast) bool { return false }

@@ -29,17 +29,17 @@ var workloads = map[string]func(f flags, s system) []figure{
 	"burst": burst, "paced": paced, "one": one, "idle": idle, "join": join,
 }
 
-// patience is how long a workload waits for values that do not come any more.
-const patience = 15 * time.Second
+// stallTimeout is how long a workload waits without receiving a value before it gives up.
+const stallTimeout = 15 * time.Second
 
-// values returns values of 256 bytes that compress as the flag says.
+// values returns a generator of 256-byte values of the kind that the -values flag selects.
 func values(f flags) func(i int) []byte {
 	random := rand.NewChaCha8([32]byte{1})
 	return func(i int) []byte {
 		v := make([]byte, 256)
 		switch f.values {
 		case "random":
-			_, _ = random.Read(v) // never fails
+			_, _ = random.Read(v) // ChaCha8.Read never fails.
 		case "text":
 			copy(v, strings.Repeat(fmt.Sprintf(`{"id":%d,"state":"running","load":%d},`, i, i*7919%100), 8))
 		}
@@ -47,7 +47,7 @@ func values(f flags) func(i int) []byte {
 	}
 }
 
-// cpu returns the processor time that this process has used, all nodes and the kernel's part.
+// cpu returns the user and system CPU time that this process, and hence all its nodes, has used.
 func cpu() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -56,9 +56,9 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// touch allocates memory for so many infos, writes to each page, and frees it. On a virtual machine,
-// the first use of a page can take as long as several infos. With madvdontneed=0 in GODEBUG, the
-// process keeps the pages.
+// touch pre-faults enough memory for the given number of entries, by allocating it, writing to each page and
+// freeing it. On a virtual machine, a page fault can cost as much as processing several entries. With
+// GODEBUG=madvdontneed=0, the process keeps the pages after they are freed.
 func touch(infos int) {
 	const perInfo, piece = 2 << 10, 1 << 20
 	var pieces [][]byte
@@ -75,9 +75,9 @@ func touch(infos int) {
 
 type counter struct{ n atomic.Int64 }
 
-// wait returns once there were so many, or once none has come for long.
+// wait returns once the count reaches want, or has not changed for stallTimeout.
 func (c *counter) wait(want int64) {
-	for last, since := c.n.Load(), time.Now(); last < want && time.Since(since) < patience; {
+	for last, since := c.n.Load(), time.Now(); last < want && time.Since(since) < stallTimeout; {
 		time.Sleep(time.Millisecond)
 		if n := c.n.Load(); n != last {
 			last, since = n, time.Now()
@@ -85,8 +85,8 @@ func (c *counter) wait(want int64) {
 	}
 }
 
-// spread writes infos at the first node, and measures what each delivery costs. It waits for pace
-// between two writes; 0 means no wait.
+// spread writes entries on the first node and measures the cost per delivery. pace is the interval between writes;
+// zero means as fast as possible.
 func spread(f flags, s system, infos int, pace time.Duration) []figure {
 	var c counter
 	w := s.start(f.nodes, func() { c.n.Add(1) })
@@ -111,10 +111,10 @@ func spread(f flags, s system, infos int, pace time.Duration) []figure {
 	runtime.ReadMemStats(&after)
 	got := float64(c.n.Load())
 	return []figure{
-		{"µs CPU a delivery", float64((cpu() - used).Microseconds()) / got},
+		{"µs CPU per delivery", float64((cpu() - used).Microseconds()) / got},
 		{"copies", float64(w.copies()-copies) / got},
 		{"delivered, %", 100 * got / float64(want)},
-		{"allocations a delivery", float64(after.Mallocs-before.Mallocs) / got},
+		{"allocations per delivery", float64(after.Mallocs-before.Mallocs) / got},
 	}
 }
 
@@ -122,7 +122,7 @@ func burst(f flags, s system) []figure { return spread(f, s, f.infos, 0) }
 
 func paced(f flags, s system) []figure { return spread(f, s, 5000, time.Millisecond) }
 
-// one writes one info after the other, and measures how long each takes to the last node.
+// one writes entries one at a time, and measures how long each takes to reach the last node.
 func one(f flags, s system) []figure {
 	var c counter
 	done := make(chan struct{}, 1)
@@ -140,8 +140,8 @@ func one(f flags, s system) []figure {
 		select {
 		case <-done:
 			times = append(times, time.Since(begin))
-		case <-time.After(patience):
-			log.Fatal("an info does not arrive everywhere")
+		case <-time.After(stallTimeout):
+			log.Fatal("an entry did not reach all nodes")
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -167,15 +167,15 @@ func idle(f flags, s system) []figure {
 	took := time.Since(begin).Seconds()
 	n := float64(f.nodes)
 	return []figure{
-		{"B/s a node written", float64(written()-wrote) / took / n},
-		{"µs CPU a node and second", float64((cpu() - used).Microseconds()) / took / n},
-		{"heap and stacks a node, kB", (memory() - before) / n / 1000},
-		{"goroutines a node", float64(runtime.NumGoroutine()-goroutines) / n},
+		{"B/s written per node", float64(written()-wrote) / took / n},
+		{"µs CPU per node per second", float64((cpu() - used).Microseconds()) / took / n},
+		{"heap and stacks per node, kB", (memory() - before) / n / 1000},
+		{"goroutines per node", float64(runtime.NumGoroutine()-goroutines) / n},
 	}
 }
 
-// written returns how many bytes this process has written to files and streams, as Linux counts them.
-// What goes out as datagrams is not among them.
+// written returns the number of bytes that this process has written to files and streams, according to Linux's
+// /proc/self/io. The count excludes UDP datagrams.
 func written() (n int64) {
 	b, _ := os.ReadFile("/proc/self/io")
 	for line := range strings.Lines(string(b)) {
@@ -186,7 +186,8 @@ func written() (n int64) {
 	return n
 }
 
-// hold is the other process of join: three nodes hold infos, and it prints their addresses.
+// hold is the child process of the join workload. It starts a cluster, fills it with entries, prints the nodes'
+// addresses, and runs until standard input is closed.
 func hold(f flags) {
 	listen := listenStream
 	if strings.Contains(f.hold, "gRPC") {
@@ -198,9 +199,9 @@ func hold(f flags) {
 	for i := range f.infos {
 		w.write(strconv.Itoa(i), value(i))
 	}
-	must(w.nodes[0].Sync(context.Background())) // it may still have writes to work off
+	must(w.nodes[0].Sync(context.Background())) // Wait until the queued writes have been applied.
 	c.wait(int64(f.infos * (f.nodes - 1)))
-	runtime.GC() // so that no join meets the garbage of the writes
+	runtime.GC() // Collect now, so that the garbage from the writes does not slow down the join.
 	for _, a := range w.addrs {
 		fmt.Print(string(try(a.MarshalText())), " ")
 	}
@@ -209,14 +210,15 @@ func hold(f flags) {
 	w.stop()
 }
 
-// join has a node join others in another process, which hold infos, and measures the one that joins.
+// join measures a node that joins an already populated cluster. The cluster runs in a child process, so that only
+// the joining node's CPU time and memory are counted.
 func join(f flags, s system) []figure {
 	listen := listenStream
 	switch {
 	case strings.Contains(s.name, "over gRPC"):
 		listen = listenGRPC
 	case !strings.Contains(s.name, "over streams"):
-		return nil // the others keep no state
+		return nil // The other systems do not transfer state to a joining node.
 	}
 	child := exec.Command(os.Args[0], "-hold", s.name, "-nodes", strconv.Itoa(f.nodes), "-infos", strconv.Itoa(f.infos), "-values", f.values)
 	child.Stderr = os.Stderr
@@ -258,24 +260,24 @@ func joined(f flags, listen func() transport.Transport, seeds []transport.Addr) 
 	used, begin := cpu(), time.Now()
 	stop := g.Start(context.Background())
 	defer func() { must(stop()) }()
-	var first time.Duration // until infos came: the node has found the others by then
+	var first time.Duration // The time until the first entries arrived, which is spent finding the cluster.
 	for s := g.Stats(); s.InfosTaken < uint64(f.infos); s = g.Stats() {
 		if first == 0 && s.InfosTaken > uint64(f.nodes) {
 			first = time.Since(begin)
 		}
 		time.Sleep(200 * time.Microsecond)
 		if time.Since(begin) > 5*time.Minute {
-			log.Fatal("not all infos have come in 5 minutes")
+			log.Fatal("the joining node did not receive all entries within 5 minutes")
 		}
 	}
 	took, work := time.Since(begin), cpu()-used
-	time.Sleep(2 * time.Second) // further copies may be on their way
+	time.Sleep(2 * time.Second) // Wait for any duplicates that are still in flight.
 	received := g.Stats().InfosReceived
 	return []figure{
 		{"s", took.Seconds()},
-		{"µs an info, behind the first", float64((took - first).Microseconds()) / float64(f.infos)},
-		{"µs CPU an info, of the node that joins", float64(work.Microseconds()) / float64(f.infos)},
+		{"µs per entry after the first", float64((took - first).Microseconds()) / float64(f.infos)},
+		{"µs CPU per entry on the joining node", float64(work.Microseconds()) / float64(f.infos)},
 		{"copies", float64(received) / float64(f.infos)},
-		{"peak, B an info", float64(peak.Load()-before) / float64(f.infos)},
+		{"peak B per entry", float64(peak.Load()-before) / float64(f.infos)},
 	}
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// A server that has crashed hears from the others what it had set itself. This is what is left of a failure of TestFlagsConverge: the
-// fault is pasted from its message, and the rest made as simple as it gets.
+// TestRestart is a regression test: a server that has crashed must get back from its peers the flags that it had
+// set itself. It was derived from a failure of TestFlagsConverge, by pasting the fault from the failure report and
+// simplifying the rest.
 func TestRestart(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, newServer)
@@ -30,16 +31,20 @@ func TestRestart(t *testing.T) {
 	})
 }
 
-// The package once had a bug: see own_bug.go. With it, the tests fail, and say why.
+// TestHistoricalBug reintroduces the bug in own_bug.go, and checks that the tests catch it and produce a useful
+// report.
 func TestHistoricalBug(t *testing.T) {
+	if testing.Short() {
+		t.Skip("recompiles the package and shrinks a failure")
+	}
 	text := withBug(t, "^TestFlagsConverge$", "GOSSIPTEST_SAVE=0")
 	t.Logf("with the bug:\n%s", text)
 	for _, part := range []string{
 		`--- FAIL: TestFlagsConverge`,
 		`seed \d+ \(run \d+ of 100\), \d+ steps, trace [0-9a-f]{16}\n`,
 		`not converged within 10s: \d different states on 5 hosts\n`,
-		`n\d( n\d)*: - is what they show, \+ is n\d\n`, // who
-		`\n *-.*(feature\d+|Dark).*{On: true, .*},?\n`, // what it lacks
+		`n\d( n\d)*: - is what they show, \+ is n\d\n`, // The hosts that disagree.
+		`\n *-.*(feature\d+|Dark).*{On: true, .*},?\n`, // The missing flag.
 		`the last \d of \d+ frames to n\d`,
 		`the fewest faults with which it fails \([12] of 12 are left, \d+ replays in `,
 		`\n +(crash|silence|restart) at \S+( for \S+)? nodes \d`,
@@ -63,12 +68,12 @@ func TestHistoricalBug(t *testing.T) {
 	}
 }
 
-// withBug runs a test of this package with the bug, which is to fail, and returns what it prints.
+// withBug runs one of this package's tests with the bug enabled, checks that it fails, and returns its output.
 func withBug(t *testing.T, test string, env ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-tags", "historicalbug", "-count=1", "-timeout=5m", "-run", test, ".")
 	clean := slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "GOSSIPTEST_") })
-	cmd.Env = append(append(clean, "GOSSIPTEST_SHRINK=4m"), env...) // a busy machine may need more than the usual 20 s
+	cmd.Env = append(append(clean, "GOSSIPTEST_SHRINK=4m"), env...) // On a busy machine, shrinking may need more than the default 20 s.
 	out, err := cmd.CombinedOutput()
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) {
 		t.Fatalf("go test -tags historicalbug -run %s: %v, want a failure\n%s", test, err, out)

@@ -15,13 +15,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// server is what runs on a host of a cluster: a node, the service on it, and somebody who watches a flag.
+// server is the application on each simulated host: a node, the flag service, and a watcher of the flag "dark".
 type server struct {
 	*flags.Service
 	node *gossip.Gossip
 
-	mu   sync.Mutex // guards dark
-	dark flags.Flag // as the watch has seen it last
+	mu   sync.Mutex // mu guards dark.
+	dark flags.Flag // The last value that the watcher received.
 }
 
 func newServer(h *gossiptest.Host) *server { return serverOf(h, h.Config()) }
@@ -34,9 +34,9 @@ func serverOf(h *gossiptest.Host, cfg gossip.Config) *server {
 	return &server{Service: flags.New(g), node: g}
 }
 
-// Run is what main does in production.
+// Run does what the program's main function would do in production.
 func (s *server) Run(ctx context.Context) error {
-	stop := s.node.Start(context.WithoutCancel(ctx)) // the node stops last
+	stop := s.node.Start(context.WithoutCancel(ctx)) // The node outlives ctx, so that it stops after the service.
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for f := range s.Watch(ctx, "dark") {
@@ -50,7 +50,7 @@ func (s *server) Run(ctx context.Context) error {
 	return errors.Join(err, stop())
 }
 
-// seen is what hosts have to agree on.
+// seen is the state on which all hosts must eventually agree.
 type seen struct {
 	Flags map[string]flags.Flag
 	Dark  flags.Flag
@@ -62,9 +62,14 @@ func (s *server) seen() seen {
 	return seen{Flags: s.All(), Dark: s.dark}
 }
 
-// Whatever the network and the machines do: when it is over, all servers have the same flags, and so has who watches.
+// TestFlagsConverge sets flags during random network and machine faults. Once the faults are over, all servers and
+// their watchers must have the same flags.
 func TestFlagsConverge(t *testing.T) {
-	gossiptest.RunSeeds(t, 100, func(s *gossiptest.Sim) {
+	seeds := 100
+	if testing.Short() {
+		seeds = 5
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, newServer)
 		s.Network(gossiptest.NetworkModel{Latency: 5 * time.Millisecond, Jitter: 0.5, Loss: 0.02})
 		s.Chaos(fault.Chaos{Count: 12, Within: 20 * time.Second})
@@ -75,7 +80,7 @@ func TestFlagsConverge(t *testing.T) {
 					name = fmt.Sprint("feature", i)
 				}
 				err := c.App(i%5).Set(name, flags.Flag{On: true, Percent: i})
-				if err != nil && !errors.Is(err, gossip.ErrStopped) { // the server may be down
+				if err != nil && !errors.Is(err, gossip.ErrStopped) { // ErrStopped is expected if the server is down.
 					s.Error(err)
 				}
 			})

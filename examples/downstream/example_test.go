@@ -11,7 +11,7 @@ import (
 )
 
 func Example() {
-	// In production, a transport such as that of package grpctransport, and resolvers that know other servers.
+	// In production, use a real transport, such as grpctransport, and resolvers that return the other servers.
 	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("")})
 	if err != nil {
 		fmt.Println(err)

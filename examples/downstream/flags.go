@@ -1,6 +1,5 @@
-// Package flags has feature flags that are set anywhere and known everywhere: whoever sets a flag on one
-// server, all servers of a network act by it a few milliseconds later. It is built on a gossip node, and is
-// an example of how such a service is tested.
+// Package flags implements replicated feature flags on top of a gossip node. A flag that is set on one server takes
+// effect on all servers within milliseconds. The package is an example of how to test such a service.
 package flags
 
 import (
@@ -16,32 +15,31 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// Flag says for whom a feature is switched on. The zero Flag is off, and stands for all flags that nobody has
+// Flag specifies which users have a feature. The zero Flag is off, and is the value of any flag that has not been
 // set.
 type Flag struct {
-	On      bool // for Percent of the users; otherwise for nobody
-	Percent int  // of users, 0 to 100
+	On      bool // If On is false, no user has the feature.
+	Percent int  // The percentage of users who have the feature, from 0 to 100.
 }
 
 var flagKey = gossip.NewKey("flag", gossip.JSON[Flag](), nil)
 
-// Service is the flags on one server. They are kept decoded, because Enabled is called for each request. All
-// methods may be called at any time, by any number of goroutines; changes from other servers are seen while
-// Run runs.
+// Service provides the flags on one server. It caches them in decoded form, because Enabled is called for every
+// request. A Service is safe for concurrent use. It sees changes from other servers only while Run is running.
 type Service struct {
 	g *gossip.Gossip
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // mu guards the fields below.
 	flags   map[string]Flag
-	changed chan struct{} // is closed at the next change
+	changed chan struct{} // Closed and replaced whenever a flag changes.
 }
 
-// New returns a Service on the node g, which runs or is going to.
+// New returns a Service that uses the node g. The caller is responsible for running g.
 func New(g *gossip.Gossip) *Service {
 	return &Service{g: g, flags: make(map[string]Flag), changed: make(chan struct{})}
 }
 
-// Run follows what other servers do until ctx or the node ends.
+// Run applies changes from other servers until ctx is canceled or the node stops.
 func (s *Service) Run(ctx context.Context) error {
 	events, err := flagKey.WatchFamily(ctx, s.g, nil)
 	if err != nil {
@@ -58,7 +56,8 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
-// refresh takes in what the node has of a flag. An event may be older than that. s.mu is held.
+// refresh updates the cached flag from the node. It reads the current value instead of using the one in an event,
+// because a later local write may have replaced that. The caller must hold s.mu.
 func (s *Service) refresh(name string) {
 	f, err := flagKey.For(name).Value(s.g)
 	old, known := s.flags[name]
@@ -66,7 +65,7 @@ func (s *Service) refresh(name string) {
 	case errors.Is(err, gossip.ErrNotFound):
 		delete(s.flags, name)
 	case err != nil:
-		return // it makes no sense: the last one that did goes on
+		return // The value cannot be decoded, so keep the last valid one.
 	default:
 		s.flags[name] = f
 	}
@@ -76,12 +75,13 @@ func (s *Service) refresh(name string) {
 	}
 }
 
-// Set sets a flag, on all servers. Of several who set one, the last wins.
+// Set sets a flag on all servers. If several servers set it concurrently, the last writer wins.
 func (s *Service) Set(name string, f Flag) error {
 	return s.update(name, func(Flag) (Flag, error) { return f, nil })
 }
 
-// update sets a flag to what change makes of it, and nobody else of this server sets it meanwhile.
+// update sets a flag to the result of calling change on its current value. It is atomic with respect to other
+// writers on this server only.
 func (s *Service) update(name string, change func(Flag) (Flag, error)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,16 +90,16 @@ func (s *Service) update(name string, change func(Flag) (Flag, error)) error {
 		return err
 	}
 	if f.Percent < 0 || f.Percent > 100 {
-		return fmt.Errorf("set flag %s: %d percent", name, f.Percent)
+		return fmt.Errorf("set flag %s: percentage %d is not between 0 and 100", name, f.Percent)
 	}
-	if err := flagKey.For(name).Set(s.g, f); err != nil { // waits for nothing, so it may be called with the lock
+	if err := flagKey.For(name).Set(s.g, f); err != nil { // Set never blocks, so it is safe to call with s.mu held.
 		return fmt.Errorf("set flag %s: %w", name, err)
 	}
 	s.refresh(name)
 	return nil
 }
 
-// Delete deletes a flag, on all servers.
+// Delete deletes a flag on all servers.
 func (s *Service) Delete(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,15 +110,15 @@ func (s *Service) Delete(name string) error {
 	return nil
 }
 
-// Get returns a flag.
+// Get returns the named flag, or the zero Flag if it is not set.
 func (s *Service) Get(name string) Flag {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.flags[name]
 }
 
-// Enabled reports whether a feature is on for a user. The same users have it on all servers, and those who
-// have it keep it when the percentage rises.
+// Enabled reports whether a feature is on for a user. The result is the same on every server, and a user who has
+// the feature keeps it when the percentage is raised.
 func (s *Service) Enabled(name, user string) bool {
 	h := fnv.New32a()
 	fmt.Fprintf(h, "%s/%s", name, user)
@@ -126,15 +126,15 @@ func (s *Service) Enabled(name, user string) bool {
 	return f.On && int(h.Sum32()%100) < f.Percent
 }
 
-// All returns all flags that are set. The map is the caller's.
+// All returns a copy of all flags that are set.
 func (s *Service) All() map[string]Flag {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.flags)
 }
 
-// Watch yields a flag as it is, and then each time it has changed, until ctx ends. Of changes that come while
-// the loop is at work, it yields the last.
+// Watch yields the current value of a flag and then each new value, until ctx is canceled. If the flag changes
+// several times while the loop body runs, only the latest value is yielded.
 func (s *Service) Watch(ctx context.Context, name string) iter.Seq[Flag] {
 	look := func() (Flag, chan struct{}) {
 		s.mu.Lock()
@@ -158,11 +158,11 @@ func (s *Service) Watch(ctx context.Context, name string) iter.Seq[Flag] {
 	}
 }
 
-// errOvertaken ends a rollout.
-var errOvertaken = errors.New("somebody else has set it")
+// errOvertaken aborts a rollout when another writer changes the flag.
+var errOvertaken = errors.New("the flag was changed by another writer")
 
-// Rollout switches a flag on for ten percent of users, and for ten more each time that every has passed,
-// until all have it. It returns an error if somebody else sets the flag meanwhile, or ctx ends.
+// Rollout enables a flag for 10% of users, and adds another 10% after each interval of length every, until all
+// users have it. It returns an error if another writer changes the flag in the meantime, or if ctx is canceled.
 func (s *Service) Rollout(ctx context.Context, name string, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -190,11 +190,11 @@ func (s *Service) Rollout(ctx context.Context, name string, every time.Duration)
 	}
 }
 
-// Health returns nil as long as the flags of this server are those of the others, as far as it can tell. It
-// is for a load balancer.
+// Health returns an error if this server's flags may be stale because its node is not ready. It is intended for a
+// load balancer's health check.
 func (s *Service) Health() error {
 	if st := s.g.Status(); !st.Ready {
-		return errors.New("flags may be old: the node is not ready")
+		return errors.New("flags may be stale: the node is not ready")
 	}
 	return nil
 }

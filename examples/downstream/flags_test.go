@@ -24,7 +24,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// start runs a Service on a node of its own, until the test ends. The node is made as opts say; nil is fine.
+// start runs a Service on a new node until the test ends. opts configures the node, and may be nil.
 func start(t *testing.T, opts *gossiptest.NodeOptions) (*flags.Service, *gossiptest.Node) {
 	t.Helper()
 	n := gossiptest.NewNode(t, opts)
@@ -53,7 +53,7 @@ func TestSet(t *testing.T) {
 	}
 }
 
-// The users who have a feature keep it as the percentage rises.
+// TestEnabled checks that users who have a feature keep it as the percentage rises.
 func TestEnabled(t *testing.T) {
 	s, _ := start(t, nil)
 	var had []string
@@ -68,18 +68,19 @@ func TestEnabled(t *testing.T) {
 			}
 		}
 		if n := len(have); n < percent*10-50 || n > percent*10+50 {
-			t.Errorf("%d of 1000 users have it, want %d%%", n, percent)
+			t.Errorf("%d of 1000 users have the feature, want %d%%", n, percent)
 		}
 		for _, user := range had {
 			if !slices.Contains(have, user) {
-				t.Errorf("%s has lost it at %d%%", user, percent)
+				t.Errorf("%s lost the feature at %d%%", user, percent)
 			}
 		}
 		had = have
 	}
 }
 
-// What one server sets another one sees. In a bubble, Wait returns when everything has happened that can without more time.
+// TestWatch checks that one server sees the flags that another sets. It runs in a synctest bubble, where Sleep
+// takes no real time and Wait returns once all other goroutines are blocked.
 func TestWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond})
@@ -103,12 +104,13 @@ func TestWatch(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if want := []flags.Flag{{}, {On: true, Percent: 10}, {On: true, Percent: 20}, {On: true, Percent: 30}, {}}; !slices.Equal(seen, want) {
-			t.Errorf("seen are %v, want %v", seen, want)
+			t.Errorf("Watch yielded %v, want %v", seen, want)
 		}
 	})
 }
 
-// What is no flag, of a newer version for example, leaves the last one that was.
+// TestUnknownForm checks that the service keeps the last valid flag if it cannot decode a value, such as one
+// written by a newer version.
 func TestUnknownForm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, n := start(t, nil)
@@ -126,7 +128,7 @@ func TestUnknownForm(t *testing.T) {
 	})
 }
 
-// A rollout of ten minutes takes no time in a bubble.
+// TestRollout runs a nine-minute rollout, which takes no real time in a synctest bubble.
 func TestRollout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := start(t, nil)
@@ -135,7 +137,7 @@ func TestRollout(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d := time.Since(begin); d != 9*time.Minute {
-			t.Errorf("it takes %v, want 9m", d)
+			t.Errorf("Rollout took %v, want 9m", d)
 		}
 		if got, want := s.Get("dark"), (flags.Flag{On: true, Percent: 100}); got != want {
 			t.Errorf("Get = %v, want %v", got, want)
@@ -147,22 +149,23 @@ func TestRollout(t *testing.T) {
 		if err := s.Set("search", flags.Flag{}); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-overtaken; err == nil || !strings.Contains(err.Error(), "somebody else") {
+		if err := <-overtaken; err == nil || !strings.Contains(err.Error(), "another writer") {
 			t.Errorf("Rollout of a flag that is switched off: %v", err)
 		}
 		if got := s.Get("search"); got.On {
-			t.Errorf("it is on again: %v", got)
+			t.Errorf("the aborted rollout switched the flag on again: %v", got)
 		}
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := s.Rollout(ctx, "mail", time.Minute); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Rollout that has a second: %v", err)
+			t.Errorf("Rollout with a 1s timeout = %v, want DeadlineExceeded", err)
 		}
 	})
 }
 
-// A server whose disk is full does not take part before there is room. A fake does as its function does.
+// TestHealth checks that a server with a full disk is unhealthy until space is freed. It uses a fake Store whose
+// Put is replaced by a function.
 func TestHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk storage.Memory
@@ -184,12 +187,13 @@ func TestHealth(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if err := s.Health(); err != nil {
-			t.Errorf("Health with room on the disk: %v", err)
+			t.Errorf("Health after freeing disk space: %v", err)
 		}
 	})
 }
 
-// The service writes nothing to the disk but what the node does when it starts. A mock fails the test for a call that is not expected.
+// TestNothingIsStored checks that nothing is written to disk except the node's own startup record. It uses a mock
+// Store, which fails the test on any unexpected call.
 func TestNothingIsStored(t *testing.T) {
 	store := gossipmock.NewMockStore(gossipmock.NewController(t))
 	store.EXPECT().Get(gomock.Any(), gossipmock.KeyMatches("^gossip\\.")).Return(nil, storage.ErrNotFound)

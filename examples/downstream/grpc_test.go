@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// newGRPCServer is newServer with the transport of production, gRPC, on connections of the simulated network.
+// newGRPCServer is like newServer, but runs the production gRPC transport over simulated connections.
 func newGRPCServer(h *gossiptest.Host) *server {
 	tr, err := grpctransport.Listen("", &grpctransport.Options{Listener: h.Listen(), Dialer: h.Dial})
 	if err != nil {
@@ -22,7 +22,8 @@ func newGRPCServer(h *gossiptest.Host) *server {
 	return serverOf(h, cfg)
 }
 
-// Over gRPC, with all that it does by itself, servers agree after a partition and a crash, too. Half a minute passes in no time.
+// TestOverGRPC checks that the servers converge after a partition and a crash when they use real gRPC. It covers
+// about half a minute of virtual time.
 func TestOverGRPC(t *testing.T) {
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, newGRPCServer)
@@ -41,13 +42,13 @@ func TestOverGRPC(t *testing.T) {
 			s.Errorf("n0 has %v, want %v", got, want)
 		}
 		s.RunFor(3 * time.Second)
-		set(2, 20) // which is cut off
+		set(2, 20) // Server 2 is partitioned at this point.
 		s.RunFor(3 * time.Second)
 		if got, want := c.App(0).Get("dark"), (flags.Flag{On: true, Percent: 10}); got != want {
 			s.Errorf("n0 has %v through a partition, want %v", got, want)
 		}
 		s.RunFor(3 * time.Second)
-		set(1, 30) // which has crashed, and is back
+		set(1, 30) // Server 1 has crashed and restarted by now.
 		s.RunFor(10 * time.Second)
 		c.Converged(10*time.Second, func(s *server) any { return s.seen() })
 		if got, want := c.App(2).Get("dark"), (flags.Flag{On: true, Percent: 30}); got != want {

@@ -2,7 +2,7 @@
 
 package flags
 
-// skipOwn brings back a bug of this package: a server ignored flags that it had written itself, since Set had
-// stored them. After a restart, other servers send it these flags, and it ignored them, too. TestHistoricalBug
-// finds the bug.
+// skipOwn reintroduces a bug that this package once had. A server ignored events for flags that it had written
+// itself, because Set had already cached them. After a restart, it therefore also ignored its own earlier flags
+// when its peers sent them back. TestHistoricalBug checks that the tests catch this.
 const skipOwn = true

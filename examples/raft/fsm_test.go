@@ -7,15 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// register is the value on one server: raft's state machine.
+// register is the replicated state machine: a single string value.
 type register struct {
-	mu    sync.Mutex // guards value
+	mu    sync.Mutex // mu guards value.
 	value string
 }
 
 var _ raft.FSM = (*register)(nil)
 
-// get returns the value, which may be older than what others have read already.
+// get returns the local value, which may be stale.
 func (r *register) get() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -28,7 +28,7 @@ func (r *register) set(value string) {
 	r.value = value
 }
 
-// Apply writes what the log entry has, if anything, and returns the value.
+// Apply stores the log entry's data, unless it is empty, and returns the current value. An empty entry is a read.
 func (r *register) Apply(l *raft.Log) any {
 	if len(l.Data) > 0 {
 		r.set(string(l.Data))
@@ -36,10 +36,10 @@ func (r *register) Apply(l *raft.Log) any {
 	return r.get()
 }
 
-// Snapshot returns the value as raft stores it.
+// Snapshot returns a snapshot of the current value.
 func (r *register) Snapshot() (raft.FSMSnapshot, error) { return snapshot(r.get()), nil }
 
-// Restore replaces the value by that of a snapshot.
+// Restore replaces the value with the contents of a snapshot.
 func (r *register) Restore(from io.ReadCloser) error {
 	defer from.Close()
 	value, err := io.ReadAll(from)

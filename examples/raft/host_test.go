@@ -12,24 +12,24 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// cluster is some servers in a simulated network.
+// cluster is a group of raft servers on a simulated network.
 type cluster = *gossiptest.Cluster[*server]
 
-// server is what runs on each host.
+// server is the application that runs on each simulated host.
 type server struct {
 	*raft.Raft
 	register *register
 	network  *raft.NetworkTransport
 }
 
-// Run lasts until the host crashes, or the test is over.
+// Run blocks until the host crashes or the test ends, and then shuts raft down.
 func (s *server) Run(ctx context.Context) error {
 	<-ctx.Done()
-	defer s.network.Close() // raft leaves it open if it has ended by itself
+	defer s.network.Close() // Raft does not close the transport if it has already shut itself down.
 	return s.Shutdown().Error()
 }
 
-// stream gives raft the connections of a host.
+// stream implements raft.StreamLayer on the simulated connections of a host.
 type stream struct {
 	net.Listener
 	host *gossiptest.Host
@@ -41,13 +41,13 @@ func (s stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, er
 	return s.host.DialContext(ctx, "tcp", string(to))
 }
 
-// disk holds what survives a crash.
+// disk holds a server's state that survives a crash.
 type disk struct {
 	*raft.InmemStore
 	*raft.InmemSnapshotStore
 }
 
-// newCluster starts n servers, which all have a vote.
+// newCluster starts n servers, all of which are voters.
 func newCluster(s *gossiptest.Sim, n int) cluster {
 	disks := make([]disk, n)
 	var all raft.Configuration
@@ -73,10 +73,10 @@ func newCluster(s *gossiptest.Sim, n int) cluster {
 	})
 }
 
-// id returns the name of a server, which is also its address.
+// id returns the ID of server i, which is also its address.
 func id(i int) raft.ServerID { return raft.ServerID(fmt.Sprint("n", i)) }
 
-// leader returns the number of the server that leads, 0 if there is none.
+// leader returns the index of the current leader, or 0 if there is no leader.
 func leader(c cluster) int {
 	for i := range c.Len() {
 		if c.Up(i) && c.App(i).State() == raft.Leader {

@@ -15,16 +15,23 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// TestRead checks that reads return what was written last, whatever happens to the servers and the network.
+// TestRead checks that reads are linearizable during random server and network faults.
 func TestRead(t *testing.T) {
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	seeds := 10
+	if testing.Short() {
+		seeds = 1
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		writeAndRead(s, (*server).read)
 	})
 }
 
-// TestStaleRead checks that the test above finds a common mistake: the leader answers from its own copy.
-// A new leader may not have applied the last writes there yet.
+// TestStaleRead checks that the same workload catches a common mistake: serving reads from the leader's local
+// state. A newly elected leader may not have applied the latest writes yet.
 func TestStaleRead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("searches up to 100 seeds for a failure")
+	}
 	fails(t, 100, "contradict", func(s *gossiptest.Sim) {
 		writeAndRead(s, func(leader *server) (any, error) {
 			if leader.State() != raft.Leader {
@@ -35,7 +42,7 @@ func TestStaleRead(t *testing.T) {
 	})
 }
 
-// read asks the leader for the value. That the answer goes through the log makes it the latest.
+// read returns the current value. It goes through the raft log, which guarantees that the value is not stale.
 func (s *server) read() (any, error) {
 	f := s.Apply(nil, 0)
 	if err := f.Error(); err != nil {
@@ -52,23 +59,24 @@ type read struct{}
 
 func (read) String() string { return "reads" }
 
-// writeAndRead has four clients write and read during faults, and checks what they are told.
+// writeAndRead runs four clients that write and read during random faults, and checks that the results are
+// linearizable. The clients read by calling readAt on the leader.
 func writeAndRead(s *gossiptest.Sim, readAt func(leader *server) (any, error)) {
 	c := newCluster(s, 3)
 	s.Network(gossiptest.NetworkModel{Latency: 50 * time.Millisecond})
 	s.Chaos(fault.Chaos{From: 5 * time.Second, Within: 40 * time.Second, Count: 16})
 	h := gossiptest.NewHistory(s)
-	var waiting [4]sync.Mutex // each is locked while a client waits for an answer
+	var waiting [4]sync.Mutex // A client's mutex is held while it has a request in flight.
 	for i := range 800 {
 		client, input, ask := i%4, any(read{}), readAt
-		if value := fmt.Sprint(i); client%2 == 0 { // two clients write, and two read
+		if value := fmt.Sprint(i); client%2 == 0 { // Even clients write, and odd clients read.
 			input = write(value)
 			ask = func(leader *server) (any, error) { return nil, leader.Apply([]byte(value), 0).Error() }
 		}
 		s.At(5*time.Second+time.Duration(i)*50*time.Millisecond, func() {
 			h.Do(client, input, func() (any, error) {
 				if !waiting[client].TryLock() {
-					return nil, errors.New("the client still waits for the last answer")
+					return nil, errors.New("the client already has a request in flight")
 				}
 				defer waiting[client].Unlock()
 				return c.Ask(leader(c), ask)
@@ -79,15 +87,16 @@ func writeAndRead(s *gossiptest.Sim, readAt func(leader *server) (any, error)) {
 	h.Check(linearizable)
 }
 
-// linearizable reports whether the answers could be those of a single server without faults.
+// linearizable reports whether a single fault-free server could have produced the results of the operations.
 func linearizable(operations []gossiptest.Operation) bool {
-	seen := make(map[any]time.Duration) // when a value was read
+	seen := make(map[any]time.Duration) // Maps each value to the time at which a read returned it.
 	for _, o := range operations {
 		seen[o.Output] = o.Return
 	}
 	var list []porcupine.Operation
 	for _, o := range operations {
-		if o.Return == math.MaxInt64 { // A write without an answer matters only if somebody has seen it.
+		// An operation that never returned matters only if it is a write whose value was read.
+		if o.Return == math.MaxInt64 {
 			w, ok := o.Input.(write)
 			if o.Return = seen[string(w)]; !ok || o.Return == 0 {
 				continue
@@ -101,7 +110,7 @@ func linearizable(operations []gossiptest.Operation) bool {
 	return porcupine.CheckOperations(model, list)
 }
 
-// model says what one operation after the other does to a register.
+// model is the sequential specification of a register.
 var model = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (ok bool, next any) {

@@ -14,12 +14,12 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// TestLeaderDemotesItself shows that raft shuts down on a leader that demotes itself. DemoteVoter
-// promises that "the server will continue to receive log entries".
+// TestLeaderDemotesItself shows that a leader shuts down when it demotes itself, although DemoteVoter promises that
+// "the server will continue to receive log entries".
 func TestLeaderDemotesItself(t *testing.T) {
-	fails(t, 1, "is a member, and has ended", func(s *gossiptest.Sim) {
+	fails(t, 1, "is a member, but has shut down", func(s *gossiptest.Sim) {
 		c := newCluster(s, 3)
-		s.RunFor(20 * time.Second) // they elect a leader
+		s.RunFor(20 * time.Second) // Let the servers elect a leader.
 		a := leader(c)
 		if err := c.App(a).DemoteVoter(id(a), 0, 0).Error(); err != nil {
 			s.Fatal(err)
@@ -28,10 +28,11 @@ func TestLeaderDemotesItself(t *testing.T) {
 	})
 }
 
-// TestLeaderRemovesItself has the leader of two servers remove itself while it is cut off. Once it is
-// back, the other server gets no vote, since its log is older. The old leader asks for none.
+// TestLeaderRemovesItself shows a two-server cluster that stays leaderless. The leader removes itself while it is
+// partitioned. After the partition heals, the other server cannot win an election because its log is older, and the
+// old leader does not start one.
 func TestLeaderRemovesItself(t *testing.T) {
-	fails(t, 1, "no server leads", func(s *gossiptest.Sim) {
+	fails(t, 1, "there is no leader", func(s *gossiptest.Sim) {
 		c := newCluster(s, 2)
 		s.RunFor(20 * time.Second)
 		a := leader(c)
@@ -42,11 +43,12 @@ func TestLeaderRemovesItself(t *testing.T) {
 	})
 }
 
-// TestLeaderDemotesAnother has a leader, a, demote b while a is cut off. The others elect a leader, and
-// d crashes. Once a is back, two of three voters are up, and b has the newest log. But a does not vote
-// for b, since b is demoted in the configuration that only a has.
+// TestLeaderDemotesAnother shows a three-server cluster that stays leaderless. The leader, a, demotes b while a is
+// partitioned. Servers b and d elect a new leader, and then d crashes. After the partition heals, two of three
+// voters are up and b has the newest log. But a does not vote for b, because b is demoted in a configuration that
+// only a has.
 func TestLeaderDemotesAnother(t *testing.T) {
-	fails(t, 1, "no server leads", func(s *gossiptest.Sim) {
+	fails(t, 1, "there is no leader", func(s *gossiptest.Sim) {
 		c := newCluster(s, 3)
 		s.RunFor(20 * time.Second)
 		a := leader(c)
@@ -60,30 +62,31 @@ func TestLeaderDemotesAnother(t *testing.T) {
 	})
 }
 
-// fails expects that a test fails, as it does with hashicorp/raft v1.7.2. Once raft is mended, replace
-// fails by gossiptest.RunSeeds, which takes the same arguments without why.
+// fails checks that test fails, with a report that contains why, as it does with hashicorp/raft v1.7.2. Once raft
+// is fixed, replace the call with gossiptest.RunSeeds, which takes the same arguments except why.
 func fails(t *testing.T, seeds int, why string, test func(s *gossiptest.Sim)) {
 	t.Helper()
 	if !testing.Verbose() {
-		t.Setenv("GOSSIPTEST_SHRINK", "0") // nobody reads the report
+		t.Setenv("GOSSIPTEST_SHRINK", "0") // Skip shrinking, because the report is printed only with -v.
 	}
 	report := gossiptest.Failure(t, seeds, test)
 	if !strings.Contains(report, why) {
-		t.Errorf("no failure with %q: if raft is mended, call gossiptest.RunSeeds\n%s", why, report)
+		t.Errorf("no failure with %q: if raft has been fixed, call gossiptest.RunSeeds\n%s", why, report)
 	}
 	t.Log(report)
 }
 
-// cut cuts a server off from the others.
+// cut partitions server i from the others for the duration d.
 func cut(s *gossiptest.Sim, i int, d time.Duration) {
 	s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: d, Nodes: []int{i}})
 }
 
-// works checks what raft promises once all servers that are up reach each other. No member has ended. A
-// server leads, if a majority of the voters is up that the server with the newest log knows.
+// works checks the liveness that raft promises once all running servers can reach each other. No member may have
+// shut itself down, and there must be a leader if a majority of the voters is up. The voters are taken from the
+// configuration of the server with the newest log.
 func works(s *gossiptest.Sim, c cluster) {
 	s.Eventually(20*time.Second, "raft works", func() error {
-		var newest []int // term and index of the last entry of the newest log
+		var newest []int // The term and index of the last entry in the newest log.
 		var members []raft.Server
 		for i := range c.Len() {
 			if r := c.App(i); c.Up(i) && r.State() != raft.Shutdown {
@@ -98,7 +101,7 @@ func works(s *gossiptest.Sim, c cluster) {
 		for _, m := range members {
 			i := int(m.ID[1] - '0')
 			if c.Up(i) && c.App(i).State() == raft.Shutdown {
-				return fmt.Errorf("%s is a member, and has ended", m.ID)
+				return fmt.Errorf("%s is a member, but has shut down", m.ID)
 			}
 			if m.Suffrage == raft.Voter {
 				voters++
@@ -108,7 +111,7 @@ func works(s *gossiptest.Sim, c cluster) {
 			}
 		}
 		if up > voters/2 && c.App(leader(c)).State() != raft.Leader {
-			return errors.New("no server leads")
+			return errors.New("there is no leader")
 		}
 		return nil
 	})

@@ -10,20 +10,23 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// TestMembers finds the schedules of schedules_test.go. At about the time when a random server is cut
-// off, the leader changes the members. Then another server crashes.
+// TestMembers rediscovers the failures in schedules_test.go by random search. The leader changes the membership at
+// about the time that a random server is partitioned, and then another server crashes.
 func TestMembers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("searches up to 100 seeds for each failure")
+	}
 	for _, test := range []struct {
 		what    string
 		servers int
 		why     string
 		change  func(leader *server, self, other raft.ServerID)
 	}{
-		{"demotes itself", 3, "has ended",
+		{"demotes itself", 3, "has shut down",
 			func(l *server, self, _ raft.ServerID) { l.DemoteVoter(self, 0, 0) }},
-		{"removes itself", 2, "no server leads",
+		{"removes itself", 2, "there is no leader",
 			func(l *server, self, _ raft.ServerID) { l.RemoveServer(self, 0, 0) }},
-		{"demotes another", 3, "no server leads",
+		{"demotes another", 3, "there is no leader",
 			func(l *server, _, other raft.ServerID) { l.DemoteVoter(other, 0, 0) }},
 	} {
 		t.Run(test.what, func(t *testing.T) {
@@ -39,7 +42,7 @@ func TestMembers(t *testing.T) {
 					}
 					s.Do("the leader "+test.what, func() { test.change(c.App(a), id(a), id(other)) })
 				})
-				if len(order) > 2 { // the rest is a majority
+				if len(order) > 2 { // Crash a server only if the others still form a majority.
 					s.At(15*time.Second, func() { s.Do("a server crashes", func() { c.Crash(order[2]) }) })
 				}
 				s.RunFor(16 * time.Second)

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// Two instances serve from one node. A key belongs to both if it has two replicas.
+// Two instances run on one node. A key can have at most two replicas, even if more are requested.
 func Example() {
 	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("n1")})
 	if err != nil {
@@ -32,7 +32,7 @@ func Example() {
 	}
 	<-loaded
 	<-loaded
-	for len(r.Replicas("user-7", 2)) < 2 { // until the ring has them
+	for len(r.Replicas("user-7", 2)) < 2 { // Wait until both instances are active in the ring.
 		time.Sleep(time.Millisecond)
 	}
 	fmt.Println(len(r.Replicas("user-7", 1)), len(r.Replicas("user-7", 3)))

@@ -1,8 +1,8 @@
-// Package ring finds the instances of a service that store a key, as the hash rings of Mimir and
-// Loki do. Each instance owns tokens, which are random numbers. To find the instances of a key,
-// ring hashes the key and takes the owners of the next higher tokens.
+// Package ring implements a consistent hash ring, like those in Mimir and Loki, that maps a key to the service
+// instances that store it. Each instance owns a set of random tokens. A key belongs to the owners of the first
+// tokens that follow the key's hash on the ring.
 //
-// Each instance writes an entry of its own, so no instance overwrites what another one has written.
+// Each instance writes only its own entry, so concurrent updates never overwrite each other.
 package ring
 
 import (
@@ -19,37 +19,38 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// State says what an instance does.
+// State is the stage of an instance's lifecycle.
 type State string
 
-// The states of an instance.
+// An instance goes through these states in order.
 const (
-	Joining State = "joining" // it has tokens, and gets the data that belong there
-	Active  State = "active"  // it gets keys
-	Leaving State = "leaving" // it hands its data to others
+	Joining State = "joining" // The instance has tokens and is loading its data.
+	Active  State = "active"  // The instance is serving, and Replicas can return it.
+	Leaving State = "leaving" // The instance is handing its data to other instances.
 )
 
-// Instance is a part of the service.
+// Instance describes one instance of the service.
 type Instance struct {
-	Addr   string   // where clients reach it
-	Zone   string   // replicas are in different zones as far as there are enough
-	State  State    // set by Serve
-	Tokens []uint32 // set by Serve
+	Addr   string   // The address at which clients reach the instance.
+	Zone   string   // Replicas are placed in different zones where possible.
+	State  State    // The lifecycle state, which Serve sets.
+	Tokens []uint32 // The instance's positions on the ring, which Serve sets.
 }
 
 const (
-	tokens = 128 // of each instance, so that all get about the same share
-	beat   = 5 * time.Second
-	lost   = 4 * beat // without a heartbeat for so long, an instance gets no keys
+	tokens  = 128             // Tokens per instance. Having many evens out the load.
+	beat    = 5 * time.Second // The heartbeat interval.
+	beatTTL = 4 * beat        // An instance gets no keys after this long without a heartbeat.
 )
 
-// Tokens change rarely, and heartbeats often. In entries of their own, a heartbeat is a few bytes.
+// Tokens rarely change, but heartbeats are frequent. Keeping them under separate keys means that a heartbeat costs
+// only a few bytes instead of resending all tokens.
 var (
 	instances  = gossip.NewKey("ring", gossip.JSON[Instance](), nil)
-	heartbeats = gossip.NewKey("ring-beat", gossip.JSON[time.Time](), &gossip.KeyOptions{TTL: lost})
+	heartbeats = gossip.NewKey("ring-beat", gossip.JSON[time.Time](), &gossip.KeyOptions{TTL: beatTTL})
 )
 
-// Ring is the ring as one node sees it. Its methods may be called by any number of goroutines at once.
+// Ring is one node's view of the hash ring. It is safe for concurrent use.
 type Ring struct {
 	g         *gossip.Gossip
 	instances *gossip.View[Instance]
@@ -57,15 +58,18 @@ type Ring struct {
 	layout    atomic.Pointer[layout]
 }
 
+// layout is an immutable snapshot of the ring. Run replaces it on each change, so that Replicas needs no lock.
 type layout struct {
 	names     []string
 	instances []Instance
-	points    []uint64 // sorted: a token in the upper 32 bits, the index of its instance in the lower ones
+	// points is sorted. Each element holds a token in its upper 32 bits, and the index of the token's owner in
+	// names and instances in its lower 32 bits.
+	points []uint64
 }
 
-// New returns the ring of the network of g.
+// New returns the ring of the cluster that g belongs to. The ring is empty until Run is called.
 func New(g *gossip.Gossip) (*Ring, error) {
-	// An instance goes with its node.
+	// SkipGone removes an instance from the ring when its node fails, leaves or restarts.
 	all, err := instances.View(g, &gossip.ViewOptions[Instance]{SkipGone: true})
 	beats, err2 := heartbeats.View(g, nil)
 	if err := errors.Join(err, err2); err != nil {
@@ -76,13 +80,13 @@ func New(g *gossip.Gossip) (*Ring, error) {
 	return r, nil
 }
 
-// Run follows the instances until ctx or the node ends.
+// Run keeps the ring up to date until ctx is canceled or the node stops.
 func (r *Ring) Run(ctx context.Context) error {
 	changes, err := r.instances.Changes(ctx)
 	if err != nil {
 		return err
 	}
-	for range changes { // once for all that have changed together
+	for range changes { // Changes are batched, so a burst causes only one rebuild.
 		l := new(layout)
 		for name, i := range r.instances.All() {
 			for _, token := range i.Tokens {
@@ -96,26 +100,28 @@ func (r *Ring) Run(ctx context.Context) error {
 	return nil
 }
 
-// Replicas returns up to n active instances for a key, the first of which is the same on all nodes
-// that know the same instances. It never blocks.
+// Replicas returns up to n active instances that own key. Nodes that know the same instances return the same
+// result. Replicas never blocks.
 func (r *Ring) Replicas(key string, n int) (replicas []Instance) {
 	h := fnv.New32a()
 	h.Write([]byte(key))
 	l := r.layout.Load()
 	first, _ := slices.BinarySearch(l.points, uint64(h.Sum32())<<32)
 	seen, zones := map[uint32]bool{}, map[string]bool{}
-	for _, sameZone := range []bool{false, true} { // zones may repeat only if there are too few
+	// The first pass picks at most one instance per zone. If that is not enough, the second pass allows zones to
+	// repeat.
+	for _, sameZone := range []bool{false, true} {
 		for i := range l.points {
 			if len(replicas) == n {
 				return replicas
 			}
-			who := uint32(l.points[(first+i)%len(l.points)])
-			instance := l.instances[who]
-			if seen[who] || zones[instance.Zone] && !sameZone || instance.State != Active {
+			owner := uint32(l.points[(first+i)%len(l.points)])
+			instance := l.instances[owner]
+			if seen[owner] || zones[instance.Zone] && !sameZone || instance.State != Active {
 				continue
 			}
-			if _, alive := r.beats.Get(l.names[who]); alive {
-				seen[who], zones[instance.Zone] = true, true
+			if _, alive := r.beats.Get(l.names[owner]); alive {
+				seen[owner], zones[instance.Zone] = true, true
 				replicas = append(replicas, instance)
 			}
 		}
@@ -123,15 +129,17 @@ func (r *Ring) Replicas(key string, n int) (replicas []Instance) {
 	return replicas
 }
 
-// Instance returns the instance with a name.
+// Instance returns the instance with the given name, and reports whether it exists.
 func (r *Ring) Instance(name string) (i Instance, ok bool) { return r.instances.Get(name) }
 
-// Serve has an instance take part until ctx or the node ends. load gets the data that belong to it, and
-// unload hands them to others; both may take long, and nil does nothing.
+// Serve adds an instance to the ring until ctx is canceled or the node stops. It calls load in the Joining state,
+// to fetch the instance's data, and unload in the Leaving state, to hand the data off. Either function may be slow
+// or nil.
 func (r *Ring) Serve(ctx context.Context, name string, i Instance, load, unload func() error) error {
 	h := fnv.New64a()
 	h.Write([]byte(name))
-	random := rand.New(rand.NewPCG(h.Sum64(), 0)) // the same tokens after a restart: its data are still there
+	// Derive the tokens from the name, so that a restarted instance owns the same keys and can reuse its data.
+	random := rand.New(rand.NewPCG(h.Sum64(), 0))
 	i.Tokens = make([]uint32, tokens)
 	for t := range i.Tokens {
 		i.Tokens[t] = random.Uint32()
@@ -139,7 +147,7 @@ func (r *Ring) Serve(ctx context.Context, name string, i Instance, load, unload 
 	become := func(s State, first func() error) error {
 		if first != nil {
 			if err := first(); err != nil {
-				return fmt.Errorf("instance %s is not %s: %w", name, s, err)
+				return fmt.Errorf("instance %s cannot become %s: %w", name, s, err)
 			}
 		}
 		return r.instances.Update(context.WithoutCancel(ctx), name, func(Instance, bool) (Instance, error) {
@@ -157,7 +165,7 @@ func (r *Ring) Serve(ctx context.Context, name string, i Instance, load, unload 
 	if err == nil {
 		select {
 		case <-ctx.Done():
-		case <-r.g.Done(): // by itself: become returns an error
+		case <-r.g.Done(): // The node has stopped, so become will return ErrStopped.
 		}
 		err = become(Leaving, nil)
 	}
@@ -171,7 +179,7 @@ func (r *Ring) Serve(ctx context.Context, name string, i Instance, load, unload 
 
 func (r *Ring) beat(ctx context.Context, name string) {
 	for ctx.Err() == nil {
-		_ = heartbeats.For(name).Set(r.g, time.Now()) // it fails only if the node is stopping
+		_ = heartbeats.For(name).Set(r.g, time.Now()) // This fails only if the node is stopping.
 		select {
 		case <-time.After(beat):
 		case <-ctx.Done():

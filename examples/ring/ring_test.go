@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// server is a node with an instance.
+// server is a gossip node with one ring instance.
 type server struct {
 	g    *gossip.Gossip
 	ring *ring.Ring
@@ -36,16 +36,16 @@ func newServer(h *gossiptest.Host) *server {
 	return &server{g, r, h.String(), fmt.Sprint("zone-", h.Index()%3)}
 }
 
-// Run runs the node, its view of the ring and its instance, as a main function does.
+// Run runs the node, its view of the ring and its instance, as a program's main function would.
 func (s *server) Run(ctx context.Context) error {
-	stop := s.g.Start(context.WithoutCancel(ctx)) // the node stops last
+	stop := s.g.Start(context.WithoutCancel(ctx)) // The node outlives ctx, so that Serve can still delete its entries.
 	follows := make(chan error, 1)
 	go func() { follows <- s.ring.Run(ctx) }()
 	err := s.ring.Serve(ctx, s.name, ring.Instance{Addr: s.name + ":80", Zone: s.zone}, nil, nil)
 	return errors.Join(err, <-follows, stop())
 }
 
-// shares says which servers have which of forty keys.
+// shares lists the replicas of forty sample keys, one key per line.
 func (s *server) shares() string {
 	var all strings.Builder
 	for key := range 40 {
@@ -57,10 +57,18 @@ func (s *server) shares() string {
 	return all.String()
 }
 
-// TestRingConverges has six servers fail in many ways. In the end, all send each key to the same
-// three servers, in three zones.
+// seeds returns the number of random runs for each simulated test.
+func seeds() int {
+	if testing.Short() {
+		return 1
+	}
+	return 10
+}
+
+// TestRingConverges subjects six servers to random faults. Afterward, all servers must map each key to the same
+// three replicas, in three different zones.
 func TestRingConverges(t *testing.T) {
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, seeds(), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 6, newServer)
 		s.Chaos(fault.Chaos{})
 		s.RunFor(30 * time.Second)
@@ -72,7 +80,7 @@ func TestRingConverges(t *testing.T) {
 		for _, line := range all {
 			zones := map[byte]bool{}
 			for _, addr := range strings.Fields(line) {
-				zones[addr[1]%3] = true // n0 to n5
+				zones[addr[1]%3] = true // Hosts are named n0 to n5, and the digit modulo 3 gives the zone.
 			}
 			if len(zones) != 3 {
 				s.Fatalf("a key has the replicas %s, want three in three zones", line)
@@ -81,9 +89,10 @@ func TestRingConverges(t *testing.T) {
 	})
 }
 
-// TestOnlyKeysOfStoppedServerMove stops a server. Its keys move to others, and no other key does.
+// TestOnlyKeysOfStoppedServerMove checks that stopping a server moves its keys to other servers, and moves no other
+// keys.
 func TestOnlyKeysOfStoppedServerMove(t *testing.T) {
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, seeds(), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 6, newServer)
 		s.RunFor(15 * time.Second)
 		before := strings.Split(c.App(0).shares(), "\n")
@@ -93,13 +102,13 @@ func TestOnlyKeysOfStoppedServerMove(t *testing.T) {
 		s.RunFor(15 * time.Second)
 		for i, after := range strings.Split(c.App(0).shares(), "\n") {
 			if strings.Contains(after, "n4") || after != before[i] && !strings.Contains(before[i], "n4") {
-				s.Errorf("the replicas of key %d were %s and are %s", i, before[i], after)
+				s.Errorf("the replicas of key %d changed from %s to %s", i, before[i], after)
 			}
 		}
 	})
 }
 
-// TestServeEndsWithItsNode stops a node below an instance. The program has to learn of that.
+// TestServeEndsWithItsNode checks that Serve returns ErrStopped if the node stops while the instance is running.
 func TestServeEndsWithItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := gossiptest.NewNode(t, nil)

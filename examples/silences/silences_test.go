@@ -1,4 +1,4 @@
-// Package silences_test runs the silences of Alertmanager on five simulated hosts.
+// Package silences_test runs Alertmanager's silence replication on five simulated hosts.
 package silences_test
 
 import (
@@ -26,10 +26,10 @@ import (
 
 var (
 	alerts = []string{"DiskFull", "HighLoad", "NodeDown"}
-	start  = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // when each run begins
+	start  = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // The virtual time at which each run starts.
 )
 
-// server does with silences what the main function of Alertmanager does.
+// server wires up silences in the same way as Alertmanager's main function.
 type server struct {
 	*silence.Silences
 	silencer *silence.Silencer
@@ -45,8 +45,8 @@ func newServer(h *gossiptest.Host) *server {
 	return &server{all, silence.NewSilencer(all, slog.New(slog.DiscardHandler), eventrecorder.NopRecorder()), h}
 }
 
-// Run merges what other servers send. Every second it looks which alerts are muted, as notifications
-// do, and every ten seconds it sends all silences.
+// Run merges the silences that other servers send. It also checks which alerts are muted every second, as the
+// notification pipeline does, and broadcasts all silences every ten seconds.
 func (s *server) Run(ctx context.Context) error {
 	go func() {
 		for n := 1; ctx.Err() == nil; n++ {
@@ -65,7 +65,8 @@ func (s *server) Run(ctx context.Context) error {
 	return nil
 }
 
-// silence mutes an alert until a time of the run, or extends the silence that mutes it already.
+// silence mutes an alert until the given time after the start of the run. If the alert is already muted, it extends
+// the existing silence.
 func (s *server) silence(alert string, until time.Duration) {
 	matches := silence.QMatches(model.LabelSet{"alertname": model.LabelValue(alert)})
 	active, _, err := s.Query(context.Background(), silence.QState(silence.SilenceStateActive), matches)
@@ -82,7 +83,7 @@ func (s *server) silence(alert string, until time.Duration) {
 	}
 }
 
-// describe describes a message in a failure: which alerts are silenced until when.
+// describe formats a message for the failure report, as a list of silenced alerts and their end times.
 func describe(message []byte) string {
 	var list []string
 	var m silencepb.MeshSilence
@@ -93,9 +94,9 @@ func describe(message []byte) string {
 	return strings.Join(list, ", ")
 }
 
-// TestLateExtension has a server silence each alert for eight seconds. A second before the end,
-// another server extends the silence by a minute. The test passes as long as Alertmanager has the bug
-// that README.md describes.
+// TestLateExtension silences each alert for eight seconds on a random server. One second before the silence
+// expires, a random server extends it by a minute. The test passes as long as Alertmanager has the bug that
+// README.md describes.
 func TestLateExtension(t *testing.T) {
 	report := gossiptest.Failure(t, 50, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, newServer)
@@ -120,7 +121,8 @@ func TestLateExtension(t *testing.T) {
 	}
 }
 
-// muted is what the test checks: for each alert, whether the server sends no notifications about it.
+// muted reports, for each alert, whether this server suppresses its notifications. All servers must eventually
+// agree on the result.
 func (s *server) muted() map[string]bool {
 	m := make(map[string]bool)
 	for _, alert := range alerts {

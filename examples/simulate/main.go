@@ -1,15 +1,14 @@
-// Command simulate measures what the gossip protocol costs and how fast it is, in a simulated network:
-// settled, from a cold start, or with a fault. The nodes are the real ones, without sockets; time is virtual.
+// Command simulate measures the latency and traffic of the gossip protocol in a simulated cluster: in a steady
+// state, from a cold start, or during a fault. It runs the real protocol code, without sockets and in virtual time.
 //
 //	go run ./examples/simulate -nodes 1000
 //	go run ./examples/simulate -nodes 10 -kill 1 -trials 200 -json
 //	go run ./examples/simulate -nodes 40 -svg overlay.svg -html play.html
 //	go run ./examples/simulate -h
 //
-// With -svg, the last network is drawn as it is when it has been measured: its links, and the tree along
-// which the infos of one node spread. With -html, a network of the same nodes, seed, latency, jitter, dials
-// and links plays a few scenes, and a page shows them in a browser: which frame goes where and what is in it,
-// which node has what and when.
+// With -svg, it draws the cluster at the end of the last trial, showing all links and one node's broadcast tree.
+// With -html, it runs a separate simulation with the same size, seed and network settings, and writes a web page
+// that animates it. The page shows each frame in flight and when each node receives an update.
 package main
 
 import (
@@ -27,13 +26,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
 )
 
-// options are the flags.
+// options holds the command-line flags.
 type options struct {
 	measure.Options
 	json   bool
-	events string // file; "": none
-	svg    string // file; "": none
-	html   string // file; "": none
+	events string // Path of the event log, or "" for none.
+	svg    string // Path of the SVG drawing, or "" for none.
+	html   string // Path of the animated page, or "" for none.
 }
 
 func main() {
@@ -56,36 +55,36 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	var o options
 	f := flag.NewFlagSet("simulate", flag.ContinueOnError)
 	f.SetOutput(errOut)
-	f.IntVar(&o.Nodes, "nodes", 100, "how many nodes there are")
-	f.Uint64Var(&o.Seed, "seed", 1, "of all randomness; each further trial has the next one")
-	f.IntVar(&o.Trials, "trials", 1, "how many networks to measure")
-	f.IntVar(&o.Updates, "updates", 0, "how many updates to measure, of as many nodes; 0 is 20, with -kill 2")
-	f.DurationVar(&o.Latency, "latency", 0, "one way; 0 is 10ms")
-	f.Float64Var(&o.Jitter, "jitter", 0, "`fraction` of the latency by which each frame's is off at most; 0 is 0.1, negative none")
-	f.Float64Var(&o.Dial, "dial", 0, "`latencies` that a dial costs besides its first frames: 2 is a handshake")
-	f.IntVar(&o.MaxPeers, "maxpeers", 10, "cap of a node's links, dialled and accepted each")
-	f.IntVar(&o.Zones, "zones", 1, "how many zones the nodes are in: a tenth of the latency within, three between")
-	f.Float64Var(&o.Loss, "loss", 0, "`share` of frames that are lost and sent again, once the network has settled; with -cold from the beginning")
-	f.BoolVar(&o.Datagram, "datagram", false, "what is lost is not sent again")
-	f.DurationVar(&o.Virtual, "virtual", 0, "how long -churn and -rate last; 0 is 30s and 10s")
+	f.IntVar(&o.Nodes, "nodes", 100, "number of nodes")
+	f.Uint64Var(&o.Seed, "seed", 1, "random seed of the first trial; each further trial adds 1")
+	f.IntVar(&o.Trials, "trials", 1, "number of clusters to simulate")
+	f.IntVar(&o.Updates, "updates", 0, "number of updates to measure, each from a different node; 0 means 20, or 2 with -kill")
+	f.DurationVar(&o.Latency, "latency", 0, "one-way link latency; 0 means 10ms")
+	f.Float64Var(&o.Jitter, "jitter", 0, "maximum deviation from the latency, as a `fraction` of it; 0 means 0.1, negative means none")
+	f.Float64Var(&o.Dial, "dial", 0, "extra time to open a connection, in one-way `latencies`; 2 models a handshake")
+	f.IntVar(&o.MaxPeers, "maxpeers", 10, "limit on a node's outbound links, and separately on its inbound links")
+	f.IntVar(&o.Zones, "zones", 1, "number of zones; the latency is multiplied by 0.1 within a zone and by 3 between zones")
+	f.Float64Var(&o.Loss, "loss", 0, "`fraction` of frames that are lost and retransmitted, once the cluster is stable (with -cold, from the start)")
+	f.BoolVar(&o.Datagram, "datagram", false, "do not retransmit lost frames")
+	f.DurationVar(&o.Virtual, "virtual", 0, "virtual time for which -churn and -rate run; 0 means 30s for -churn and 10s for -rate")
 	f.BoolVar(&o.Cold, "cold", false, "measure the cold start only")
-	f.IntVar(&o.Kill, "kill", 0, "crash `n` nodes at once, while half of the updates are under way; the others are written then")
-	f.BoolVar(&o.Silent, "silent", false, "with -kill: they fall silent instead, which nobody is told")
+	f.IntVar(&o.Kill, "kill", 0, "crash `n` nodes together while half of the updates are in flight, and write the other half afterward")
+	f.BoolVar(&o.Silent, "silent", false, "with -kill: the nodes stop responding without closing their links")
 	f.BoolVar(&o.Restart, "restart", false,
-		"with -kill: they start again after 2s; with -join: who joins was a member, and has crashed")
-	f.Float64Var(&o.Churn, "churn", 0, "`share` of the nodes that crash each second, and come back empty after 2s")
-	f.DurationVar(&o.Partition, "partition", 0, "how long two halves are cut off from each other")
-	f.DurationVar(&o.Skew, "skew", 0, "by how much one node's clock is wrong: ahead, and in a second run behind")
-	f.Float64Var(&o.Rate, "rate", 0, "updates that each node writes each second")
-	f.IntVar(&o.Join, "join", 0, "have `n` nodes join, one after another")
-	f.StringVar(&o.Sponsor, "sponsor", "", "have -updates nodes join and write their first info, while the node they joined through is `known or dead`")
+		"with -kill: restart the nodes after 2s; with -join: the joining nodes are members that have crashed")
+	f.Float64Var(&o.Churn, "churn", 0, "`fraction` of the nodes that crash each second, and restart without data after 2s")
+	f.DurationVar(&o.Partition, "partition", 0, "partition the cluster into two halves for this long")
+	f.DurationVar(&o.Skew, "skew", 0, "set one node's clock ahead by this much, and behind in a second run")
+	f.Float64Var(&o.Rate, "rate", 0, "updates per second that each node writes")
+	f.IntVar(&o.Join, "join", 0, "add `n` nodes to the cluster, one at a time")
+	f.StringVar(&o.Sponsor, "sponsor", "", "add -updates nodes and measure their first writes, with the contact node in this `state`: known or dead")
 	f.BoolVar(&o.Placed, "placed", false,
-		"place the network, with the links that the protocol wants, instead of having it assemble itself")
-	f.IntVar(&o.Eager, "eager", 1, "`links` that each node gets the infos of a node on at once: 1, or 2, for whom a second copy is worth less delay where frames are lost")
-	f.BoolVar(&o.json, "json", false, "print the figures as one JSON object, on the last line of standard output")
-	f.StringVar(&o.events, "events", "", "write every event to this `file`, one JSON object a line")
-	f.StringVar(&o.svg, "svg", "", "draw the network as it is at the end, and the tree of the node that wrote last, to this `file`")
-	f.StringVar(&o.html, "html", "", "write a page to this `file` that plays how such a network assembles, spreads updates, loses a node, is cut in two and heals: 5 to 100 nodes")
+		"start with the links already in place, instead of letting the cluster form")
+	f.IntVar(&o.Eager, "eager", 1, "number of `parents` that push each update to a node: 1, or 2 to trade a second copy for lower latency under frame loss")
+	f.BoolVar(&o.json, "json", false, "print the results as one JSON object, on the last line of standard output")
+	f.StringVar(&o.events, "events", "", "write every event to this `file`, one JSON object per line")
+	f.StringVar(&o.svg, "svg", "", "write a drawing of the final cluster and the last writer's broadcast tree to this `file`")
+	f.StringVar(&o.html, "html", "", "write a web page to this `file` that animates cluster formation, an update, a crash and a partition (5 to 100 nodes)")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -97,11 +96,13 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	return o, nil
 }
 
-// run measures and prints the figures: in words, or with -json as one object on out. On a terminal, errOut
-// shows how far it is.
+// run runs the simulation and prints the results to out, one per line, or as a JSON object with -json. If terminal
+// is true, it shows a progress bar on errOut.
 func run(o options, out, errOut io.Writer, terminal bool) (err error) {
 	if o.events != "" {
-		o.Events = io.Discard // until the options have been checked: making the file empties it
+		// Use a placeholder until the options are validated, because creating the file would truncate an existing
+		// one.
+		o.Events = io.Discard
 	}
 	if err := o.Check(); err != nil {
 		return err
@@ -127,7 +128,7 @@ func run(o options, out, errOut io.Writer, terminal bool) (err error) {
 	}
 	res, failed := measure.Run(o.Options)
 	if terminal {
-		fmt.Fprint(errOut, "\r\x1b[K") // the figures begin where the bar did
+		fmt.Fprint(errOut, "\r\x1b[K") // Erase the progress bar.
 	}
 	if err := errors.Join(failed, err); err != nil {
 		return err
@@ -147,11 +148,11 @@ func run(o options, out, errOut io.Writer, terminal bool) (err error) {
 	return nil
 }
 
-// bar returns a function that shows on a terminal how far the trials are, each time a phase of one begins.
+// bar returns a callback that redraws a progress bar on w at the start of each phase of a trial.
 func bar(w io.Writer, trials int) func(trial int, what string) {
 	const (
 		width  = 20
-		phases = 6 // of a trial without faults; what comes after them counts as the last one
+		phases = 6 // The phases of a fault-free trial. Extra phases do not advance the bar.
 	)
 	last, phase := -1, 0
 	return func(trial int, what string) {
@@ -164,7 +165,7 @@ func bar(w io.Writer, trials int) func(trial int, what string) {
 	}
 }
 
-// draw writes the picture of a network to a file.
+// draw writes an SVG drawing of the cluster to the named file.
 func draw(name string, s *sim.Swarm) error {
 	return create(name, func(w io.Writer) error { return picture.Overlay(w, s, picture.Origin(s)) })
 }

@@ -32,7 +32,7 @@ func TestSimulate(t *testing.T) {
 		t.Fatalf("%q: %v", out.String(), err)
 	}
 	if got.Nodes != 5 || got.Seed != 9 || got.CopiesMean < 1 || got.Undelivered > 0 {
-		t.Errorf("it reports %+v", got)
+		t.Errorf("simulate reports %+v", got)
 	}
 	log, err := os.ReadFile(file)
 	if err != nil {
@@ -41,7 +41,7 @@ func TestSimulate(t *testing.T) {
 	lines := bytes.Split(bytes.TrimSuffix(log, []byte("\n")), []byte("\n"))
 	for _, line := range lines {
 		if !json.Valid(line) {
-			t.Fatalf("an event is %q", line)
+			t.Fatalf("event %q is not valid JSON", line)
 		}
 	}
 	if len(lines) < 1000 {
@@ -49,9 +49,10 @@ func TestSimulate(t *testing.T) {
 	}
 }
 
-// Words have a line for each figure, and a terminal sees how far it is.
-func TestWordsAndProgress(t *testing.T) {
-	var screen bytes.Buffer // of both outputs
+// TestTextOutputAndProgress checks that the text output has one line per result, and that a terminal gets a
+// progress bar.
+func TestTextOutputAndProgress(t *testing.T) {
+	var screen bytes.Buffer // Receives both stdout and stderr.
 	o, err := parse(strings.Fields("-nodes 3 -updates 1 -trials 2"), io.Discard)
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +78,7 @@ func TestWordsAndProgress(t *testing.T) {
 	}
 }
 
-// Pictures change no figure, and show the last trial's network.
+// TestPictures checks that -svg and -html do not affect the results, and that the SVG shows the last trial.
 func TestPictures(t *testing.T) {
 	dir := t.TempDir()
 	figures := func(args string) measure.Result {
@@ -114,7 +115,7 @@ func TestSimulateFails(t *testing.T) {
 		{"-events /nowhere/at/all", "no such file"},
 		{"-svg /nowhere/at/all -nodes 3 -cold", "no such file"},
 		{"-html /nowhere/at/all -nodes 5", "no such file"},
-		{"-html page.html -nodes 101", "101 nodes, and a page shows 5 to 100"},
+		{"-html page.html -nodes 101", "cannot animate 101 nodes: a page supports 5 to 100"},
 		{"-nodes 10 -kill 10", "kill: 10 of 10"},
 	} {
 		o, err := parse(strings.Fields(test.args), io.Discard)
@@ -128,7 +129,7 @@ func TestSimulateFails(t *testing.T) {
 	}
 }
 
-// A run that is refused leaves the files that are there.
+// TestRefusedKeepsFiles checks that invalid options leave existing output files untouched.
 func TestRefusedKeepsFiles(t *testing.T) {
 	events, html := filepath.Join(t.TempDir(), "events"), filepath.Join(t.TempDir(), "html")
 	for _, name := range []string{events, html} {
@@ -146,7 +147,7 @@ func TestRefusedKeepsFiles(t *testing.T) {
 		}
 		for _, name := range []string{events, html} {
 			if b, err := os.ReadFile(name); err != nil || string(b) != "old" {
-				t.Errorf("after simulate %s, %s is %.20q, %v, want what was there", args, filepath.Base(name), b, err)
+				t.Errorf("after simulate %s, %s is %.20q, %v, want it unchanged", args, filepath.Base(name), b, err)
 			}
 		}
 	}
@@ -178,7 +179,7 @@ func toJSON(t *testing.T, o options) string {
 		JSON      bool
 		EventFile string
 		SVG, HTML string
-		Progress  *int // shadows a function
+		Progress  *int // Shadows a func field, which JSON cannot encode.
 		Done      *int
 	}{Options: o.Options, JSON: o.json, EventFile: o.events, SVG: o.svg, HTML: o.html})
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Two nodes, each at a path of an HTTP server that has other things to do as well.
+// Two nodes connect over WebSockets. Each is mounted at a path of an ordinary HTTP server.
 func Example() {
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
@@ -35,7 +35,7 @@ func Example() {
 		g, err := gossip.New(gossip.Config{
 			ClusterID: "example",
 			NodeID:    gossip.NodeID(i + 1),
-			Transport: t, // the node closes it
+			Transport: t, // The node closes the transport when it stops.
 			Resolvers: []resolver.Resolver{resolver.Static(first)},
 		})
 		if err != nil {

@@ -19,7 +19,7 @@ import (
 
 const token = "Bearer example"
 
-// serve starts an HTTPS server. Who connects to it has to show the token.
+// serve starts an HTTPS server that rejects requests without the token.
 func serve(t *testing.T) (server *httptest.Server, mux *http.ServeMux) {
 	mux = http.NewServeMux()
 	server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -33,7 +33,7 @@ func serve(t *testing.T) (server *httptest.Server, mux *http.ServeMux) {
 	return server, mux
 }
 
-// TestThreeNodes has three nodes on one HTTPS server, the last of which dials through a proxy.
+// TestThreeNodes runs three nodes on one HTTPS server. The third node dials through a proxy.
 func TestThreeNodes(t *testing.T) {
 	server, mux := serve(t)
 	address := server.Listener.Addr().String()
@@ -89,7 +89,8 @@ func TestThreeNodes(t *testing.T) {
 	}
 }
 
-// startProxy starts a forward proxy, which lets CONNECT pass to one address. It counts the tunnels.
+// startProxy starts a forward proxy that accepts CONNECT requests for one address. It returns the proxy's URL and a
+// counter of the tunnels that it has opened.
 func startProxy(t *testing.T, allowed string) (*url.URL, *atomic.Int64) {
 	tunnels := new(atomic.Int64)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -125,7 +126,7 @@ func startProxy(t *testing.T, allowed string) (*url.URL, *atomic.Int64) {
 	return proxyURL, tunnels
 }
 
-// TestUnauthorized: the node's log shows such errors as warnings.
+// TestUnauthorized checks that a rejected dial wraps ErrUnauthorized, so that the node logs it as a warning.
 func TestUnauthorized(t *testing.T) {
 	server, _ := serve(t)
 	address := server.Listener.Addr().String()
@@ -143,6 +144,6 @@ func TestHeaderNeedsTLS(t *testing.T) {
 	defer plain.Close()
 	tr := open(t, "wss://localhost/1", &websocket.Options{Header: http.Header{"Authorization": {token}}})
 	if _, err := tr.Dial(t.Context(), transport.MakeAddr("ws", "//"+plain.Listener.Addr().String())); err == nil {
-		t.Error("a node that uses TLS has dialled one without")
+		t.Error("a node that uses TLS dialed a peer without TLS")
 	}
 }

@@ -1,11 +1,11 @@
-// Package websocket links gossip nodes by WebSockets, with github.com/coder/websocket. Copy it if
-// nodes have to reach each other through what lets only HTTP pass:
+// Package websocket is a transport that connects gossip nodes over WebSockets, using github.com/coder/websocket.
+// Copy it if your nodes must communicate through something that only carries HTTP, such as:
 //
-//   - an HTTP server that the program has anyway, on the one port that is open;
-//   - a load balancer or an ingress in front of it;
-//   - a forward proxy on the way out, such as the one in HTTPS_PROXY.
+//   - the program's existing HTTP server, on the only open port;
+//   - a load balancer or ingress in front of that server;
+//   - a forward proxy, such as the one in HTTPS_PROXY.
 //
-// Where nodes can dial each other directly, package streamtransport alone is faster and smaller.
+// If nodes can dial each other directly, plain streamtransport is faster and uses less memory.
 //
 //	t, err := websocket.New("wss://node-1.example/gossip", nil)
 //	if err != nil {
@@ -14,8 +14,8 @@
 //	mux.Handle("/gossip", t)
 //	g, err := gossip.New(gossip.Config{Transport: t, ...})
 //
-// A peer has an address of the same form: [transport.ParseAddr] makes one of a URL, and
-// resolver.Static a resolver of that.
+// Peer addresses are URLs of the same form. To use one as a seed, parse it with [transport.ParseAddr] and pass the
+// result to resolver.Static.
 package websocket
 
 import (
@@ -31,21 +31,21 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// Options are the optional parts of a [Transport]. The zero value is ready to use.
+// Options configures a [Transport]. The zero value is valid.
 type Options struct {
-	// Client dials the peers. Nil means http.DefaultClient, which uses the proxy in the environment
-	// variable HTTPS_PROXY. For another proxy, set Proxy in the http.Transport of the Client. For
-	// "wss", a proxy only has to know CONNECT. For "ws", it has to pass WebSockets on, which many
-	// do not.
+	// Client is used to dial peers. If it is nil, http.DefaultClient is used, which honors the HTTPS_PROXY
+	// environment variable. To use a different proxy, set Proxy in the client's http.Transport. For "wss" URLs, the
+	// proxy only needs to support CONNECT. For "ws" URLs, it must forward WebSocket upgrades, which many proxies do
+	// not.
 	Client *http.Client
 
-	// Header is sent to each peer that this node dials, for example an Authorization. Members name
-	// the addresses of others, so any member can have it sent to a server of its choice.
+	// Header holds HTTP headers, such as Authorization, to send with every dial. Nodes learn addresses from other
+	// members, so any member can cause these headers to be sent to a server of its choice.
 	Header http.Header
 }
 
-// Transport is a [transport.Transport] whose links are WebSockets. It is also the handler that
-// accepts them. To check the header of peers, wrap the handler, and answer 401 or 403.
+// Transport is a [transport.Transport] whose links are WebSockets. It is also the [http.Handler] that accepts
+// incoming links. To authenticate peers, wrap the handler and respond with status 401 or 403 to reject them.
 type Transport struct {
 	*streamtransport.Transport
 	incoming *listener
@@ -56,15 +56,16 @@ var (
 	_ http.Handler      = (*Transport)(nil)
 )
 
-// New returns a Transport that peers reach at a URL, "ws://host/path" or "wss://host/path". It
-// dials only peers with the same scheme, so that no Header meant for TLS travels without it.
+// New returns a Transport that advertises address, which must have the form "ws://host/path" or "wss://host/path".
+// The Transport dials only peers with the same scheme, so that a "wss" node never sends its Header in cleartext.
+// opts may be nil.
 func New(address string, opts *Options) (*Transport, error) {
 	u, err := url.Parse(address)
 	if err != nil {
 		return nil, err
 	}
 	if u.Scheme != "ws" && u.Scheme != "wss" || u.Host == "" {
-		return nil, fmt.Errorf("%q is no URL like wss://host/path", address)
+		return nil, fmt.Errorf("%q is not a URL of the form ws://host/path or wss://host/path", address)
 	}
 	addr, err := transport.ParseAddr(address)
 	if err != nil {
@@ -87,23 +88,24 @@ func New(address string, opts *Options) (*Transport, error) {
 	return &Transport{Transport: t, incoming: l}, err
 }
 
-// dial opens a WebSocket. Its error wraps transport.ErrUnauthorized if the peer refuses the Header.
+// dial opens a WebSocket to url. The error wraps transport.ErrUnauthorized if the peer responds with status 401 or
+// 403.
 func (o *Options) dial(ctx context.Context, url string) (net.Conn, error) {
-	ws, answer, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: o.Client, HTTPHeader: o.Header})
+	ws, resp, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: o.Client, HTTPHeader: o.Header})
 	switch {
 	case err == nil:
 		return newConn(ws), nil
-	case answer != nil && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
+	case resp != nil && (resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden):
 		return nil, fmt.Errorf("%w: %w", transport.ErrUnauthorized, err)
 	}
 	return nil, err
 }
 
-// ServeHTTP accepts a link. It refuses web pages of other sites, which a browser names in Origin.
+// ServeHTTP accepts an incoming link. It rejects cross-origin requests from browsers.
 func (t *Transport) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ws, err := websocket.Accept(w, r, nil)
 	if err != nil {
-		return // Accept has answered
+		return // Accept has already written the error response.
 	}
 	select {
 	case t.incoming.conns <- newConn(ws):
@@ -112,25 +114,27 @@ func (t *Transport) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// conn is a WebSocket as a stream of bytes. A Write is a message, a Read returns a part of one: so
-// their boundaries mean nothing, and their size needs no limit.
+// conn adapts a WebSocket to a byte stream. Each Write sends one message, and a Read may return part of a message.
+// Message boundaries therefore carry no meaning, and messages need no size limit.
 type conn struct {
 	net.Conn
 	ws *websocket.Conn
 }
 
-// newConn returns a conn that outlives the request and the dial that it comes from.
+// newConn wraps ws in a net.Conn. It uses a background context because the connection must outlive the HTTP request
+// or the dial that created it.
 func newConn(ws *websocket.Conn) net.Conn {
 	return conn{Conn: websocket.NetConn(context.Background(), ws, websocket.MessageBinary), ws: ws}
 }
 
-// Close closes the connection without the closing handshake of WebSockets, which would wait for
-// the peer. An error would only mean that TLS could not say goodbye to a peer that has gone.
+// Close closes the connection without the WebSocket closing handshake, which would block on the peer. It always
+// returns nil, because the only possible error is that TLS could not notify a peer that is already gone.
 func (c conn) Close() error {
 	c.ws.CloseNow()
 	return nil
 }
 
+// listener is the net.Listener through which ServeHTTP hands accepted WebSockets to streamtransport.
 type listener struct {
 	addr   transport.Addr
 	conns  chan net.Conn

@@ -24,7 +24,7 @@ func TestContract(t *testing.T) {
 	} {
 		t.Run(tt.scheme, func(t *testing.T) {
 			mux := http.NewServeMux()
-			server := tt.serve(mux) // one for all nodes, each at a path of its own
+			server := tt.serve(mux) // All nodes share this server, each at its own path.
 			defer server.Close()
 			silent, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
@@ -51,7 +51,7 @@ func TestContract(t *testing.T) {
 	}
 }
 
-// open returns a transport that the test closes.
+// open returns a transport that is closed when the test ends.
 func open(t *testing.T, url string, opts *websocket.Options) *websocket.Transport {
 	t.Helper()
 	tr, err := websocket.New(url, opts)

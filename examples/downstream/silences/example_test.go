@@ -20,7 +20,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	stop := g.Start(context.Background())
-	s := silences.New(g, new(storage.Memory)) // filestore.Open returns one on disk
+	s := silences.New(g, new(storage.Memory)) // Use filestore.Open for a Store on disk.
 	if err := s.Set(context.Background(), "1", "disk full", time.Now().Add(time.Hour)); err != nil {
 		log.Fatal(err)
 	}

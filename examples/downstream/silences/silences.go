@@ -1,7 +1,8 @@
-// Package silences mutes alerts: who sets a silence on one server has it on all of them. Each
-// server keeps the silences in a file of its own, too, so that they outlive a restart of all
-// servers. It is an example of data that have a version and a home on disk, for which the network
-// is the way from one server to the others.
+// Package silences is a replicated service that mutes alerts. A silence that is set on one server applies on all of
+// them. Each server also saves the silences to its own file, so that they survive a restart of all servers.
+//
+// The package is an example of an application that versions and persists its own data, and uses gossip only to
+// replicate it.
 package silences
 
 import (
@@ -18,40 +19,41 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// Silence mutes the alerts of a name until it ends.
+// Silence mutes the alerts with a given name until a given time.
 type Silence struct {
-	Alert   string    // its name
-	Ends    time.Time // from then on, the alert is heard again
-	Updated time.Time // the version: of two silences with one ID, the later one counts
+	Alert   string    // The name of the alert to mute.
+	Ends    time.Time // The time at which the silence expires.
+	Updated time.Time // The version. Of two silences with the same ID, the later one wins.
 }
 
 var silenceKey = gossip.NewKey("silence", gossip.JSON[Silence](), nil)
 
 const (
-	// retention is how long a silence is kept after its end. Until then, it keeps older versions of
-	// itself out.
+	// retention is how long a silence is kept after it expires. During that time, it acts as a tombstone that keeps
+	// older versions from coming back.
 	retention = time.Hour
 
-	// file is the key in the Store for all silences, in JSON.
+	// file is the Store key under which all silences are saved, as JSON.
 	file = "silences"
 )
 
-// Service is the silences on one server.
+// Service manages the silences on one server. It is safe for concurrent use.
 type Service struct {
 	g      *gossip.Gossip
 	disk   storage.Store
-	saving chan struct{} // holds a token while somebody writes to disk
+	saving chan struct{} // A semaphore that serializes writes to disk.
 
-	mu  sync.Mutex // guards all
+	mu  sync.Mutex // mu guards the map below.
 	all map[string]Silence
 }
 
-// New returns a Service on the node g that keeps its silences on disk.
+// New returns a Service that replicates its silences through g and saves them to disk.
 func New(g *gossip.Gossip, disk storage.Store) *Service {
 	return &Service{g: g, disk: disk, saving: make(chan struct{}, 1), all: make(map[string]Silence)}
 }
 
-// Run loads the silences, and follows what other servers do until ctx or the node ends.
+// Run loads the saved silences, and then applies and saves changes from other servers until ctx is canceled or the
+// node stops.
 func (s *Service) Run(ctx context.Context) error {
 	events, err := silenceKey.WatchFamily(ctx, s.g, nil)
 	if err != nil {
@@ -60,17 +62,18 @@ func (s *Service) Run(ctx context.Context) error {
 	if err := s.load(ctx); err != nil {
 		return fmt.Errorf("load silences: %w", err)
 	}
-	changed := make(chan struct{}, 1) // holds a token while something is not on disk
+	changed := make(chan struct{}, 1) // Holds a signal while there are unsaved changes.
 	saved := make(chan error, 1)
 	go func() {
 		var err error
-		for range changed { // whatever comes meanwhile is saved by the next turn
+		for range changed { // Changes that arrive during a save are batched into the next one.
 			err = errors.Join(err, s.save(ctx))
 		}
 		saved <- err
 	}()
 	for e := range events {
-		if e.Err != nil || !s.take(e.Suffix, e.Value) { // an error means that a newer program has written it
+		// Skip values that cannot be decoded, which a newer version of the program may have written.
+		if e.Err != nil || !s.apply(e.Suffix, e.Value) {
 			continue
 		}
 		select {
@@ -82,9 +85,9 @@ func (s *Service) Run(ctx context.Context) error {
 	return <-saved
 }
 
-// take takes a silence unless it has a newer one, and reports whether it did. Of two with the same
-// version, the node has chosen one.
-func (s *Service) take(id string, silence Silence) bool {
+// apply stores silence under id unless the service has a newer version, and reports whether anything changed. If
+// the versions are equal, it accepts the silence, because the node has already broken the tie.
+func (s *Service) apply(id string, silence Silence) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old := s.all[id]; silence.Updated.Before(old.Updated) || silence == old {
@@ -94,8 +97,8 @@ func (s *Service) take(id string, silence Silence) bool {
 	return true
 }
 
-// load reads the silences from disk and writes them to the node. A newer version on another server
-// stays as it is.
+// load reads the saved silences and publishes them with their original versions, so that they cannot overwrite
+// newer versions on other servers.
 func (s *Service) load(ctx context.Context) error {
 	text, err := s.disk.Get(ctx, file)
 	if errors.Is(err, storage.ErrNotFound) {
@@ -109,12 +112,13 @@ func (s *Service) load(ctx context.Context) error {
 		return err
 	}
 	for id, x := range loaded {
-		s.take(id, x)
+		s.apply(id, x)
 	}
-	return s.tell(ctx, loaded)
+	return s.publish(ctx, loaded)
 }
 
-func (s *Service) tell(ctx context.Context, silences map[string]Silence) error {
+// publish writes the silences to the node as versioned writes.
+func (s *Service) publish(ctx context.Context, silences map[string]Silence) error {
 	return silenceKey.SetAll(ctx, s.g, func(yield func(string, gossip.KeyInfo[Silence]) bool) {
 		for _, id := range slices.Sorted(maps.Keys(silences)) {
 			x := silences[id]
@@ -125,7 +129,7 @@ func (s *Service) tell(ctx context.Context, silences map[string]Silence) error {
 	})
 }
 
-// save writes all silences to disk, but those that nobody needs any more.
+// save writes all silences to disk, after dropping those that expired more than retention ago.
 func (s *Service) save(ctx context.Context) error {
 	s.saving <- struct{}{}
 	defer func() { <-s.saving }()
@@ -142,19 +146,21 @@ func (s *Service) save(ctx context.Context) error {
 	return nil
 }
 
-// Set mutes an alert, or changes a silence. Once it returns nil, the silence is on disk. After an error, it
-// still counts on all servers that can be reached, but this server may lose it when it restarts.
+// Set creates or updates the silence with the given ID. If it returns nil, the silence is on disk. If saving fails,
+// the silence still applies on all reachable servers, but this server may lose it when it restarts.
 func (s *Service) Set(ctx context.Context, id, alert string, ends time.Time) error {
 	s.mu.Lock()
 	updated := time.Now().Round(0)
-	if old := s.all[id].Updated; !updated.After(old) { // the clock of another server is ahead
+	// The new version must be later than the old one, even if the old one came from a server whose clock is ahead.
+	if old := s.all[id].Updated; !updated.After(old) {
 		updated = old.Add(1)
 	}
 	silence := Silence{Alert: alert, Ends: ends.Round(0), Updated: updated}
 	s.all[id] = silence
 	s.mu.Unlock()
-	err := s.save(ctx) // first: after a crash, nobody else would have what this server has confirmed
-	if err = errors.Join(err, s.tell(ctx, map[string]Silence{id: silence})); err != nil {
+	// Save before returning. Replication is asynchronous, so a crash could otherwise lose an acknowledged silence.
+	err := s.save(ctx)
+	if err = errors.Join(err, s.publish(ctx, map[string]Silence{id: silence})); err != nil {
 		return fmt.Errorf("set silence %s: %w", id, err)
 	}
 	return nil
@@ -170,7 +176,7 @@ func (s *Service) Muted(alert string) bool {
 	return false
 }
 
-// All returns all silences, those that have ended lately included. The map is the caller's.
+// All returns a copy of all silences, including those that expired recently.
 func (s *Service) All() map[string]Silence {
 	s.mu.Lock()
 	defer s.mu.Unlock()

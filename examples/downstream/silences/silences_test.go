@@ -18,7 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// server is a node and the service on it.
+// server is the application on each simulated host: a node and the silence service.
 type server struct {
 	*silences.Service
 	node *gossip.Gossip
@@ -33,29 +33,33 @@ func newServer(h *gossiptest.Host) *server {
 }
 
 func (s *server) Run(ctx context.Context) error {
-	stop := s.node.Start(context.WithoutCancel(ctx)) // the node stops last
+	stop := s.node.Start(context.WithoutCancel(ctx)) // The node outlives ctx, so that it stops after the service.
 	err := s.Service.Run(ctx)
 	if ctx.Err() != nil {
-		err = nil // what was cut short
+		err = nil // Ignore errors that the shutdown itself caused.
 	}
 	return errors.Join(err, stop())
 }
 
-// TestSilencesOutliveEverything has five servers change silences while servers and links fail, and
-// all servers start again at once. In the end, each server has the latest version of each silence.
+// TestSilencesOutliveEverything changes silences on five servers during random faults, including a simultaneous
+// restart of all servers. Afterward, every server must have the latest version of every silence.
 func TestSilencesOutliveEverything(t *testing.T) {
-	gossiptest.RunSeeds(t, 100, func(s *gossiptest.Sim) {
+	seeds := 100
+	if testing.Short() {
+		seeds = 5
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, newServer)
 		s.Chaos(fault.Chaos{Count: 6, Within: 20 * time.Second})
 		s.Faults(fault.Fault{Kind: fault.Restart, At: 11 * time.Second, Nodes: []int{0, 1, 2, 3, 4}})
-		var mu sync.Mutex // guards set
+		var mu sync.Mutex // mu guards set.
 		set := map[string]time.Time{}
 		for i := range 20 {
 			s.At(time.Duration(i)*time.Second+time.Millisecond, func() {
 				id, app := fmt.Sprint("s", i%4), c.App(i*3%5)
 				go func() {
 					if app.Set(s.Context(), id, "disk full", time.Now().Add(time.Duration(i%3)*time.Hour)) != nil {
-						return // the server is down
+						return // The server is down.
 					}
 					mu.Lock()
 					defer mu.Unlock()
@@ -71,31 +75,35 @@ func TestSilencesOutliveEverything(t *testing.T) {
 		defer mu.Unlock()
 		for id, at := range set {
 			if got := c.App(0).All()[id]; got.Updated.Before(at) {
-				s.Errorf("silence %s is that of %v, and it was set at %v", id, got.Updated, at)
+				s.Errorf("silence %s has version %v, but was last set at %v", id, got.Updated, at)
 			}
 		}
 	})
 }
 
-// TestVersionsAreNeeded runs the same test with a service that writes its silences again when it
-// starts. It fails within ten seeds.
+// TestVersionsAreNeeded runs TestSilencesOutliveEverything against a variant of the service that republishes its
+// silences without versions at startup. That variant must fail within ten seeds.
 func TestVersionsAreNeeded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("recompiles the package")
+	}
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-tags", "writeagain", "-count=1", "-run", "^TestSilencesOutliveEverything$", ".")
 	cmd.Env = append(os.Environ(), "GOSSIPTEST_RUNS=10", "GOSSIPTEST_SAVE=0", "GOSSIPTEST_SHRINK=0")
 	out, err := cmd.CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "not converged") && !strings.Contains(string(out), "and it was set at") {
-		t.Errorf("go test -tags writeagain: %v, want silences that differ or are old:\n%s", err, out)
+	if err == nil || !strings.Contains(string(out), "not converged") && !strings.Contains(string(out), "but was last set at") {
+		t.Errorf("go test -tags writeagain: %v, want silences that differ or are stale:\n%s", err, out)
 	}
 }
 
-// TestSetOnFullDisk sets a silence on a server whose disk is full. All servers get the silence.
+// TestSetOnFullDisk checks that Set returns an error if the disk is full, and that the silence still reaches all
+// servers.
 func TestSetOnFullDisk(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, newServer)
 		s.Faults(fault.Fault{Kind: fault.StoreError, At: time.Second, For: time.Second, Nodes: []int{0}})
 		s.RunFor(1500 * time.Millisecond)
 		if err := c.App(0).Set(s.Context(), "s", "disk full", time.Now().Add(time.Hour)); err == nil {
-			s.Error("Set returns nil, though the disk is full")
+			s.Error("Set on a full disk = nil, want an error")
 		}
 		c.Converged(10*time.Second, func(s *server) any { return s.All() })
 	})

@@ -4,7 +4,7 @@ package silences
 
 import "github.com/grapevine-go/grapevine/gossip"
 
-// version returns when a silence was made, and for how long it counts.
+// version returns the timestamp and TTL with which to publish x. The TTL is measured from the timestamp.
 func version(x Silence) gossip.Info {
 	return gossip.Info{Stamp: x.Updated, TTL: x.Ends.Add(retention).Sub(x.Updated)}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// version returns no version, as if the silence had just been made. After a restart, it takes the
-// place of whatever others have made of it since: TestVersionsAreNeeded has the tests find that.
+// version is a deliberately buggy variant that omits the timestamp, so x is published as if it were new. After a
+// restart, a stale silence then overwrites newer versions on other servers. TestVersionsAreNeeded checks that the
+// tests catch this.
 func version(x Silence) gossip.Info { return gossip.Info{TTL: time.Until(x.Ends.Add(retention))} }

@@ -1,6 +1,6 @@
-// Command compare measures a hash ring of 500 instances on ten nodes: that of examples/ring, and
-// that of dskit, which Mimir, Loki and Tempo use, on memberlist. Both get the same instances,
-// tokens and heartbeats, in one process.
+// Command compare benchmarks examples/ring against the memberlist-based hash ring of dskit, which Mimir, Loki and
+// Tempo use. Both rings run in one process, with 500 instances on ten nodes and the same number of tokens and
+// heartbeats.
 //
 //	go -C examples/ring/compare run .
 package main
@@ -35,15 +35,15 @@ const (
 	nodes     = 10
 	instances = 500
 	tokens    = 128
-	beats     = 30 * time.Second // for which heartbeats are counted
-	beat      = 5 * time.Second  // between two of one instance
+	beats     = 30 * time.Second // How long heartbeat traffic is measured.
+	beat      = 5 * time.Second  // The heartbeat interval of each instance.
 	changes   = 20
 )
 
 type system interface {
-	add(node int, name string)      // an active instance, which has heartbeats from now on
-	has(node int, name string) bool // whether a node knows it
-	sent() uint64                   // bytes, by all nodes
+	add(node int, name string)      // Adds an active instance and starts its heartbeats.
+	has(node int, name string) bool // Reports whether the node knows the instance.
+	sent() uint64                   // Returns the total bytes sent by all nodes.
 	stop()
 }
 
@@ -56,7 +56,7 @@ func main() {
 	}
 }
 
-// must ends the program if something fails.
+// must exits the program if err is not nil.
 func must(err error) {
 	if err != nil {
 		log.Fatal(err)
@@ -77,7 +77,7 @@ func measure(name string, s system) {
 	time.Sleep(beat)
 	used, before := cpu(), s.sent()
 	time.Sleep(beats)
-	fmt.Printf("%-20s %d heartbeats: %.1f MB, %v of processor time\n",
+	fmt.Printf("%-20s %d heartbeats: %.1f MB, %v of CPU time\n",
 		name, int(beats/beat)*instances, float64(s.sent()-before)/1e6, cpu()-used)
 
 	var took []time.Duration
@@ -89,11 +89,11 @@ func measure(name string, s system) {
 		took = append(took, time.Since(begin))
 	}
 	slices.Sort(took)
-	fmt.Printf("%-20s a new instance is known to all: median %v, longest %v\n",
+	fmt.Printf("%-20s time until all nodes know a new instance: median %v, max %v\n",
 		name, took[changes/2], took[changes-1])
 }
 
-// known returns once all nodes know an instance.
+// known waits until all nodes know the named instance.
 func known(s system, name string) {
 	for n, deadline := 0, time.Now().Add(time.Minute); n < nodes; {
 		switch {
@@ -176,7 +176,8 @@ type onMemberlist struct {
 	registry *prometheus.Registry
 }
 
-// addresses stores the addresses of seeds for dskit, which asks it to look up names. These seeds have none.
+// addresses implements the DNS provider that dskit requires. The seeds are IP addresses, so it returns them
+// unchanged.
 type addresses struct{ all []string }
 
 func (a *addresses) Resolve(_ context.Context, all []string) error {
@@ -206,7 +207,7 @@ func startDskit() system {
 	return s
 }
 
-// change changes an instance, as dskit's lifecycler does.
+// change updates an instance in the same way as dskit's lifecycler.
 func (s *onMemberlist) change(node int, name string, change func(*dskit.InstanceDesc)) error {
 	return s.clients[node].CAS(s.ctx, "ring", func(in any) (any, bool, error) {
 		desc, ok := in.(*dskit.Desc)
@@ -233,7 +234,7 @@ func (s *onMemberlist) add(node int, name string) {
 		for ticker := time.Tick(beat); ; {
 			select {
 			case <-ticker:
-				_ = s.change(node, name, func(*dskit.InstanceDesc) {}) // the next one follows
+				_ = s.change(node, name, func(*dskit.InstanceDesc) {}) // If this heartbeat fails, the next one replaces it.
 			case <-s.ctx.Done():
 				return
 			}

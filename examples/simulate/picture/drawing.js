@@ -5,13 +5,13 @@ const $ = id => document.getElementById(id)
 const reduced = matchMedia('(prefers-reduced-motion: reduce)').matches
 const L = film.latency
 
-// What is in a frame, the most telling first. A frame is drawn as the first of these that it has.
+// The kinds of frame content, most important first. A frame is drawn as the first kind that it contains.
 const kinds = [
-	{name: 'infos', shape: 'disc', about: 'Infos'},
-	{name: 'grafts', shape: 'diamond', about: 'Graft: asks for infos'},
-	{name: 'adverts', shape: 'ring', about: 'Advert: has infos'},
-	{name: 'prunes', shape: 'square', about: 'Prune: wants none'},
-	{name: 'other', shape: 'dot', about: 'Hello, marks, end'},
+	{name: 'infos', shape: 'disc', about: 'Entries'},
+	{name: 'grafts', shape: 'diamond', about: 'Graft: requests entries'},
+	{name: 'adverts', shape: 'ring', about: 'Announcement: offers entries'},
+	{name: 'prunes', shape: 'square', about: 'Prune: stops pushes'},
+	{name: 'other', shape: 'dot', about: 'Handshake, sync or close'},
 	{name: 'lost', shape: 'cross', about: 'Lost'},
 ]
 const bit = name => 1 << film.parts.indexOf(name)
@@ -38,7 +38,7 @@ for (const s of film.scenes) {
 	}).filter(Boolean)
 }
 
-// state works out from the scene's events what each node has at a time.
+// state replays the events of scene s up to time t, and returns the state of each node.
 function state(s, t) {
 	const nodes = Array.from({length: film.nodes}, () => ({known: 0, hops: -1, at: null, has: []}))
 	s.updates.forEach((u, i) => {
@@ -67,7 +67,7 @@ function color(s, n) {
 	return n.hops < 0 ? css('paper') : hopColors[Math.min(n.hops, hopColors.length - 1)]
 }
 
-// place returns where a node or a point of a link is, in pixels.
+// layout returns the canvas size, the scale and the position of each node, in pixels.
 function layout() {
 	const c = $('picture'), w = c.clientWidth, h = c.clientHeight
 	const unit = scene.split ? Math.min(w / 2.24, h / 1.12) : Math.min(w, h) / 2.24
@@ -75,7 +75,7 @@ function layout() {
 	return {w, h, unit, places}
 }
 
-// curve returns the control point of the link of two nodes.
+// curve returns the control point of the curve for the link between nodes a and b.
 function curve(g, a, b) {
 	const [ax, ay] = g.places[a], [bx, by] = g.places[b]
 	const same = film.left[a] === film.left[b]
@@ -106,7 +106,7 @@ function mark(g, shape, [x, y], fill, size) {
 	}
 }
 
-// fit gives a canvas as many pixels as the screen has for it, and returns what to draw with, in CSS pixels.
+// fit sizes a canvas to the device resolution, clears it, and returns a context that draws in CSS pixels.
 function fit(c) {
 	const ratio = devicePixelRatio || 1, w = c.clientWidth, h = c.clientHeight
 	if (c.width !== Math.round(w * ratio) || c.height !== Math.round(h * ratio)) { c.width = Math.round(w * ratio); c.height = Math.round(h * ratio) }
@@ -138,7 +138,7 @@ function drawLinks(g, geo) {
 	g.setLineDash([])
 	g.globalAlpha = 1
 	g.lineWidth = 2
-	for (const [a, b, at, hops] of scene.tree) { // the way it took
+	for (const [a, b, at, hops] of scene.tree) { // Highlight the path that the update took.
 		if (at > time) break
 		g.strokeStyle = hopColors[Math.min(hops, hopColors.length - 1)]
 		line(g, geo, a, b)
@@ -146,7 +146,7 @@ function drawLinks(g, geo) {
 	return cut
 }
 
-// drawFrames draws what is on its way, and for a moment the links where something was.
+// drawFrames draws the frames in flight, and a fading trace on links that recently carried one.
 function drawFrames(g, geo) {
 	const fade = scene.play ? (scene.to - scene.from) / scene.play * 350_000 : 0
 	const counts = kinds.map(() => 0), marks = []
@@ -184,7 +184,7 @@ function drawNodes(g, geo, nodes) {
 		g.arc(x, y, r, 0, 7)
 		g.fillStyle = n.down || n.off || letters.length ? css('paper') : color(scene, n)
 		g.fill()
-		if (letters.length) { // a half of the disc for each
+		if (letters.length) { // Fill one half of the disc for each of the two updates.
 			scene.updates.forEach((u, k) => {
 				if (!n.has[k] || n.down) return
 				g.beginPath()
@@ -198,7 +198,7 @@ function drawNodes(g, geo, nodes) {
 		g.stroke()
 		g.setLineDash([])
 		if (n.down) mark(g, 'cross', [x, y], css('lost'), r * 0.7)
-		if (scene.updates.some(u => u.node === i)) { // who writes
+		if (scene.updates.some(u => u.node === i)) { // Circle the writers.
 			g.beginPath()
 			g.arc(x, y, r + 4, 0, 7)
 			g.stroke()

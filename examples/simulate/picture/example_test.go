@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/examples/simulate/picture"
 )
 
-// A page about ten nodes.
+// Record a cluster of ten nodes, and render it as a web page.
 func Example() {
 	film, err := picture.Record(picture.Options{Nodes: 10, Seed: 1})
 	if err != nil {
@@ -22,9 +22,9 @@ func Example() {
 		fmt.Println(s.Name)
 	}
 	// Output:
-	// Assembling
+	// The cluster forms
 	// An update spreads
 	// A node dies
-	// Cut in two
-	// Healing
+	// A partition
+	// The partition heals
 }

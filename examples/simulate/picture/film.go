@@ -1,5 +1,6 @@
-// Package picture shows what happens in a simulated network: as a drawing of its links and of one tree, or as
-// a page that plays how it assembles, spreads updates, and heals.
+// Package picture visualizes a simulated cluster. [Overlay] draws its links and one broadcast tree as an SVG image.
+// [Record] and [Page] produce a web page that animates how the cluster forms, spreads updates and recovers from
+// faults.
 package picture
 
 import (
@@ -11,78 +12,79 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Options say which network [Record] plays with. Latency, Jitter and MaxPeers are as in sim.Options.
+// Options configures the cluster that [Record] simulates. Latency, Jitter and MaxPeers have the same meaning as in
+// sim.Options.
 type Options struct {
-	Nodes    int           // how many there are: MinFilm to MaxFilm
-	Seed     uint64        // of all randomness
-	Latency  time.Duration // one way
-	Jitter   float64       // of the latency
-	Dial     float64       // latencies that a dial costs besides its first frames
-	MaxPeers int           // cap of a node's links, dialled and accepted each
+	Nodes    int           // Number of nodes, from MinFilm to MaxFilm.
+	Seed     uint64        // Seed for all randomness.
+	Latency  time.Duration // One-way link latency. Zero means 10 ms.
+	Jitter   float64       // Maximum deviation from Latency, as a fraction of it.
+	Dial     float64       // Extra time to open a connection, in multiples of Latency.
+	MaxPeers int           // Limit on a node's outbound links, and separately on its inbound links.
 
-	event func(sim.Event)          // also told of each event
-	scene func(*sim.Swarm, *Scene) // told of each scene when it has been recorded
+	event func(sim.Event)          // Test hook that is called for each event.
+	scene func(*sim.Swarm, *Scene) // Test hook that is called after each scene is recorded.
 }
 
-// Bounds of [Options.Nodes].
+// The allowed range of [Options.Nodes].
 const (
-	MinFilm = 5   // fewer have nothing to show
-	MaxFilm = 100 // more cannot be told apart on a screen
+	MinFilm = 5   // Smaller clusters are too trivial to show the protocol.
+	MaxFilm = 100 // Larger clusters do not fit on a screen.
 )
 
-// Film is what a page shows. All times are in microseconds.
+// Film is a recorded simulation that [Page] can animate. All times are in microseconds.
 type Film struct {
-	Nodes   int      `json:"nodes"`       // how many there are
-	Seed    uint64   `json:"seed,string"` // of the network
-	Latency int64    `json:"latency"`     // one way, in the mean
-	Ring    []Place  `json:"ring"`        // of each node, with all on one circle of radius 1 around 0, 0
-	Halves  []Place  `json:"two"`         // and with each half on a circle of its own, of radius 0.44
-	Left    []bool   `json:"left"`        // whether each node is in the left half, when the network is cut
-	Parts   []string `json:"parts"`       // names of the bits of what is in a frame, the lowest first
-	Scenes  []*Scene `json:"scenes"`      // what happens, one after another
+	Nodes   int      `json:"nodes"`       // Number of nodes.
+	Seed    uint64   `json:"seed,string"` // Seed of the simulation.
+	Latency int64    `json:"latency"`     // Mean one-way link latency.
+	Ring    []Place  `json:"ring"`        // Each node's position on the unit circle.
+	Halves  []Place  `json:"two"`         // Each node's position during the partition, on one of two smaller circles.
+	Left    []bool   `json:"left"`        // Whether each node is on the left side of the partition.
+	Parts   []string `json:"parts"`       // Names of the bits in a frame's content mask, lowest bit first.
+	Scenes  []*Scene `json:"scenes"`      // The scenes, in playing order.
 }
 
-// Place is a point: x to the right, y down.
+// Place is a position in the drawing, with x increasing to the right and y downward.
 type Place [2]float64
 
-// Scene is a part of a film. Its times count from an instant of its own: that of an update, of a crash, of a
-// cut.
+// Scene is one part of a Film. Its times are in microseconds, relative to the scene's main event, such as a write,
+// a crash or a partition.
 type Scene struct {
-	Name    string   `json:"name"`    // a headline
-	About   string   `json:"about"`   // what is to be seen, in a sentence or two
-	From    int64    `json:"from"`    // when it begins
-	To      int64    `json:"to"`      // when it ends
-	Zero    int64    `json:"zero"`    // when its time 0 is, since the network's start
-	Play    int64    `json:"play"`    // how long it should take to play
-	Split   bool     `json:"split"`   // the nodes are in Halves, not in the Ring
-	Cut     [2]int64 `json:"cut"`     // when the halves are cut off from each other; twice the same: never
-	Updates []Update `json:"updates"` // whose spreading is to be seen; none: that of all descriptors
-	Learned [][4]int `json:"learned"` // update, or -1 for a descriptor; node, when, number of links
-	Up      [][2]int `json:"up"`      // node and when: it starts
-	Down    [][2]int `json:"down"`    // it crashes
-	Links   [][4]int `json:"links"`   // two nodes, from when to when
-	Frames  [][5]int `json:"frames"`  // from, to, sent, received, contents or -1: lost; no mere pings
-	Notes   []Note   `json:"notes"`   // in order
+	Name    string   `json:"name"`    // Title.
+	About   string   `json:"about"`   // A short explanation for the viewer.
+	From    int64    `json:"from"`    // Start time.
+	To      int64    `json:"to"`      // End time.
+	Zero    int64    `json:"zero"`    // The scene's time 0, measured from the start of the simulation.
+	Play    int64    `json:"play"`    // Real time that playback should take.
+	Split   bool     `json:"split"`   // Whether nodes are drawn at Film.Halves instead of Film.Ring.
+	Cut     [2]int64 `json:"cut"`     // Start and end of the partition. They are equal if there is none.
+	Updates []Update `json:"updates"` // The writes to follow. If empty, the scene follows all node descriptors.
+	Learned [][4]int `json:"learned"` // Deliveries: index in Updates (-1 for a descriptor), node, time, hops.
+	Up      [][2]int `json:"up"`      // Node starts: node, time.
+	Down    [][2]int `json:"down"`    // Node crashes: node, time.
+	Links   [][4]int `json:"links"`   // Links: the two nodes, time opened, time closed.
+	Frames  [][5]int `json:"frames"`  // Frames other than pings: sender, receiver, time sent, time received, content mask (-1 if lost).
+	Notes   []Note   `json:"notes"`   // Captions, sorted by time.
 }
 
-// Update is one that a node writes.
+// Update is a write that a scene follows.
 type Update struct {
-	Node  int    `json:"node"` // that writes
-	At    int64  `json:"at"`   // when it does
-	Name  string `json:"name"` // for people
-	write int    // its number
+	Node  int    `json:"node"` // The node that makes the write.
+	At    int64  `json:"at"`   // Time of the write.
+	Name  string `json:"name"` // Label for the viewer.
+	write int    // The simulator's number for the write, as in sim.Event.Write.
 }
 
-// Note says what happens.
+// Note is a caption for an event in a scene.
 type Note struct {
-	At   int64  `json:"at"`   // when it does
-	Text string `json:"text"` // a few words
+	At   int64  `json:"at"`   // Time of the event.
+	Text string `json:"text"` // A short description.
 }
 
-// Record simulates a network and films it: same options, same film.
+// Record simulates a cluster and records it as a Film. The same options always produce the same Film.
 func Record(o Options) (*Film, error) {
 	if o.Nodes < MinFilm || o.Nodes > MaxFilm {
-		return nil, fmt.Errorf("picture: %d nodes, and a page shows %d to %d", o.Nodes, MinFilm, MaxFilm)
+		return nil, fmt.Errorf("picture: cannot animate %d nodes: a page supports %d to %d", o.Nodes, MinFilm, MaxFilm)
 	}
 	o.Latency = cmp.Or(o.Latency, 10*time.Millisecond)
 	d := &director{film: &Film{Nodes: o.Nodes, Seed: o.Seed, Latency: o.Latency.Microseconds()},

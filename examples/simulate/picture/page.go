@@ -21,7 +21,7 @@ var (
 
 var page = template.Must(template.New("page").Parse(pageHTML))
 
-// Page writes a film as an HTML page that needs nothing else. Same film, same bytes.
+// Page writes f as a self-contained HTML page. The output is deterministic.
 func Page(w io.Writer, f *Film) error {
 	return page.Execute(w, struct {
 		Title  string

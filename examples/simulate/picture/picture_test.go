@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// network is one in which node 3 has written until its tree has grown, and node 7 has crashed.
+// network returns a cluster in which node 3's broadcast tree has formed and node 7 has crashed.
 func network(t *testing.T, nodes int) *sim.Swarm {
 	t.Helper()
 	s := sim.New(sim.Options{Nodes: nodes, Seed: 4})
@@ -35,14 +35,14 @@ func network(t *testing.T, nodes int) *sim.Swarm {
 func TestOverlay(t *testing.T) {
 	s := network(t, 30)
 	if got := Origin(s); got != 3 {
-		t.Errorf("the origin is %d, want 3, who has written", got)
+		t.Errorf("the origin is %d, want 3, which has written", got)
 	}
 	var out, again bytes.Buffer
 	if err := errors.Join(Overlay(&out, s, 3), Overlay(&again, network(t, 30), 3)); err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(out.Bytes(), again.Bytes()) {
-		t.Error("the same network is drawn in two ways")
+		t.Error("two drawings of the same cluster differ")
 	}
 	count := map[string]int{}
 	for d := xml.NewDecoder(&out); ; {
@@ -76,19 +76,19 @@ func TestOverlay(t *testing.T) {
 	}
 }
 
-// An origin has to run, and one that wrote something of its own is better than others.
+// TestOrigin checks that Origin returns a running node, and prefers one that has written an application key.
 func TestOrigin(t *testing.T) {
 	s := sim.New(sim.Options{Nodes: 3, Seed: 1, Sentinel: 10 * time.Second})
 	s.Start(1, 2)
 	s.RunFor(time.Minute)
 	if got := Origin(s); got != 1 {
-		t.Errorf("the origin is %d, want 1: 0 does not run, and nobody has written", got)
+		t.Errorf("the origin is %d, want 1: 0 does not run, and no node has written", got)
 	}
 	if err := s.Add(2, "k", nil, 0); err != nil {
 		t.Fatal(err)
 	}
 	if got := Origin(s); got != 2 {
-		t.Errorf("the origin is %d, want 2, who has written", got)
+		t.Errorf("the origin is %d, want 2, which has written", got)
 	}
 	s.Crash(2)
 	if got := Origin(s); got != 1 {
@@ -98,16 +98,16 @@ func TestOrigin(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	if err := Overlay(io.Discard, sim.New(sim.Options{Nodes: MaxOverlay + 1}), 0); err == nil || !strings.Contains(err.Error(), "at most 2000") {
-		t.Errorf("Overlay of too many = %v, want an error that says how many", err)
+		t.Errorf("Overlay of too many = %v, want an error that states the limit", err)
 	}
 	for _, n := range []int{MinFilm - 1, MaxFilm + 1} {
 		if _, err := Record(Options{Nodes: n}); err == nil || !strings.Contains(err.Error(), "5 to 100") {
-			t.Errorf("Record of %d = %v, want an error that says how many", n, err)
+			t.Errorf("Record of %d = %v, want an error that states the limit", n, err)
 		}
 	}
 }
 
-// readFilm returns what a page has to play.
+// readFilm extracts the film that is embedded in a page.
 func readFilm(t *testing.T, page string) *Film {
 	t.Helper()
 	_, data, ok := strings.Cut(page, `<script id="film" type="application/json">`)
@@ -120,7 +120,11 @@ func readFilm(t *testing.T, page string) *Film {
 }
 
 func TestPage(t *testing.T) {
-	for _, nodes := range []int{MinFilm, 10, 40} {
+	sizes := []int{MinFilm, 10, 40}
+	if testing.Short() {
+		sizes = sizes[:2]
+	}
+	for _, nodes := range sizes {
 		var events []sim.Event
 		ends := map[*Scene][]pair{}
 		record := func() (*Film, string) {
@@ -138,7 +142,7 @@ func TestPage(t *testing.T) {
 		_, before := record()
 		film, page := record()
 		if page != before {
-			t.Error("the same options give two pages")
+			t.Error("two pages with the same options differ")
 		}
 		for _, text := range []string{"http:", "https:", "src=", "href=", "@import", "url("} {
 			if strings.Contains(page, text) {
@@ -147,7 +151,7 @@ func TestPage(t *testing.T) {
 		}
 		got := readFilm(t, page)
 		if len(got.Scenes) != 5 || len(got.Ring) != nodes || len(got.Halves) != nodes {
-			t.Fatalf("%d scenes, %d and %d places, want 5 and one a node", len(got.Scenes), len(got.Ring), len(got.Halves))
+			t.Fatalf("%d scenes, %d and %d places, want 5 and one per node", len(got.Scenes), len(got.Ring), len(got.Halves))
 		}
 		for i, s := range got.Scenes {
 			compare(t, s, events, film.Scenes[i])
@@ -169,7 +173,7 @@ func linksAt(s *Scene, at int64) []pair {
 	return slices.Compact(alive)
 }
 
-// compare holds a scene of a page against the events of the Swarm.
+// compare checks a scene decoded from a page against the simulator's events.
 func compare(t *testing.T, s *Scene, events []sim.Event, recorded *Scene) {
 	t.Helper()
 	type frame struct{ from, to, sent, got, parts int }
@@ -208,16 +212,17 @@ func compare(t *testing.T, s *Scene, events []sim.Event, recorded *Scene) {
 			t.Errorf("%s: a frame %v that was not sent", s.Name, f)
 		}
 		if came[b]--; came[b] < 0 {
-			t.Errorf("%s: a frame %v that did not come, or not with that", s.Name, f)
+			t.Errorf("%s: a frame %v that did not arrive, or had different contents", s.Name, f)
 		}
 		if f[4] >= 0 && f[3] > int(s.From)+20_000 {
 			arrivals--
 		}
 	}
 	if arrivals != 0 {
-		t.Errorf("%s: %d more frames came than the page has", s.Name, arrivals)
+		t.Errorf("%s: %d more frames arrived than the page shows", s.Name, arrivals)
 	}
-	late := slices.DeleteFunc(slices.Clone(s.Learned), func(l [4]int) bool { return l[2] < int(s.From) }) // those of the scene before
+	// Ignore the deliveries that were carried over from the previous scene.
+	late := slices.DeleteFunc(slices.Clone(s.Learned), func(l [4]int) bool { return l[2] < int(s.From) })
 	if !slices.Equal(late, learned) {
 		t.Errorf("%s: learned is\n%v, want\n%v", s.Name, late, learned)
 	}
@@ -229,7 +234,7 @@ func compare(t *testing.T, s *Scene, events []sim.Event, recorded *Scene) {
 	}
 }
 
-// A page says that a film is of its options, and nothing it says can be taken for code.
+// TestPageTitle checks that the title shows the film's options, and that text in the film is escaped.
 func TestPageTitle(t *testing.T) {
 	f := &Film{Nodes: 12, Seed: 99, Latency: 5000, Scenes: []*Scene{{Name: "</script><script>"}}}
 	var page bytes.Buffer
@@ -244,7 +249,8 @@ func TestPageTitle(t *testing.T) {
 	}
 }
 
-// The halves of a cut know of each other's update when it has healed, and not before.
+// TestScenes checks that each side of a partition receives the other side's update only after healing, and that a
+// crash is repaired by grafts.
 func TestScenes(t *testing.T) {
 	f, err := Record(Options{Nodes: 20, Seed: 3})
 	if err != nil {
@@ -273,7 +279,8 @@ func TestScenes(t *testing.T) {
 	}
 }
 
-// A frame may be lost when it is sent, while others are on their way, or where it would have arrived.
+// TestRecorderLost checks that the recorder marks the right frame as lost, whether it is lost when sent or when it
+// would have arrived.
 func TestRecorderLost(t *testing.T) {
 	r := recorder{opened: map[int]int{}, flying: map[way][]int{}}
 	s := &Scene{}

@@ -1,7 +1,7 @@
-// The rest of the page: the chart, the texts beside the picture, and the controls. drawing.js has the drawing, and comes first.
+// This file implements the chart, the legends and the playback controls. It depends on drawing.js, which is loaded first.
 const inL = t => (t / L).toFixed(Math.abs(t) < 100 * L ? 1 : 0) + ' L'
 const inTime = t => Math.abs(t) >= 1e6 ? (t / 1e6).toFixed(2) + ' s' : (t / 1e3).toFixed(1) + ' ms'
-const reached = s => s.updates.length ? 'nodes that have it' : 'descriptors known'
+const reached = s => s.updates.length ? 'nodes that have the update' : 'descriptors known'
 
 function drawChart() {
 	const c = $('chart'), g = fit(c), w = c.clientWidth, h = c.clientHeight - 14, pad = 8
@@ -44,7 +44,7 @@ function drawChart() {
 	g.fillStyle = css('soft')
 	g.font = '11px system-ui, sans-serif'
 	g.textAlign = 'left'
-	g.fillText('bars: frames sent, by what is in them · line: ' + reached(scene), pad, h + 11)
+	g.fillText('bars: frames sent, by content · line: ' + reached(scene), pad, h + 11)
 	g.strokeStyle = css('accent')
 	g.lineWidth = 2
 	g.beginPath()
@@ -53,7 +53,7 @@ function drawChart() {
 	g.stroke()
 }
 
-// legend fills a list with rows of a mark, a name and a number that changes.
+// legend fills a list with rows of a symbol, a label and a counter, and returns the counter elements.
 function legend(list, rows) {
 	list.replaceChildren(...rows.map(({draw, text}) => {
 		const li = document.createElement('li'), c = document.createElement('canvas'), name = document.createElement('span'), n = document.createElement('b')
@@ -76,7 +76,7 @@ const halves = which => g => which.forEach(k => {
 	g.beginPath(); g.arc(9, 9, 6.5, Math.PI / 2 + k * Math.PI, Math.PI * 1.5 + k * Math.PI); g.fillStyle = css('ab'[k]); g.fill()
 })
 
-// nodeRows says how nodes look in a scene.
+// nodeRows returns the legend rows for the node states in scene s.
 function nodeRows(s) {
 	const live = n => !n.down && !n.off, rows = []
 	if (s.updates.length === 0) {
@@ -91,7 +91,7 @@ function nodeRows(s) {
 			nodeRow(halves([1]), 'has B', is(false, true)), nodeRow(halves([0, 1]), 'both', is(true, true)))
 	} else {
 		const far = Math.max(0, ...s.learned.map(l => l[3]))
-		rows.push(nodeRow(css('paper'), 'lacks it', n => live(n) && n.hops < 0), nodeRow(hopColors[0], 'wrote it', n => live(n) && n.hops === 0))
+		rows.push(nodeRow(css('paper'), 'not received', n => live(n) && n.hops < 0), nodeRow(hopColors[0], 'writer', n => live(n) && n.hops === 0))
 		for (let h = 1; h <= Math.min(far, hopColors.length - 1); h++) {
 			const more = h === hopColors.length - 1 && far > h
 			rows.push(nodeRow(hopColors[h], 'after ' + h + (h > 1 ? ' hops' : ' hop') + (more ? ' or more' : ''), n => live(n) && (more ? n.hops >= h : n.hops === h)))
@@ -120,7 +120,7 @@ function choose(i) {
 	draw()
 }
 
-// texts makes the legends, whose colours depend on the screen's.
+// texts rebuilds the legends, whose colors depend on the light or dark color scheme.
 function texts() {
 	style = getComputedStyle(document.documentElement)
 	rows = nodeRows(scene)
@@ -141,7 +141,7 @@ function draw() {
 		g.fillStyle = css(cut ? 'lost' : 'soft')
 		g.font = '600 13px system-ui, sans-serif'
 		g.textAlign = 'center'
-		g.fillText(cut ? 'cut' : scene.cut[0] > scene.from ? 'not cut yet' : 'healed', geo.w / 2, 12)
+		g.fillText(cut ? 'partitioned' : scene.cut[0] > scene.from ? 'connected' : 'healed', geo.w / 2, 12)
 		g.strokeStyle = css(cut ? 'lost' : 'line')
 		g.lineWidth = cut ? 2 : 1
 		g.setLineDash([8, 6])
@@ -162,13 +162,13 @@ function draw() {
 	tell(nodes)
 }
 
-// tell says more of the node that is pointed at.
+// tell shows the details of the node under the pointer.
 function tell(nodes) {
-	if (hovered < 0) { $('hover').textContent = 'Point at a node to see more of it.'; return }
+	if (hovered < 0) { $('hover').textContent = 'Point at a node for details.'; return }
 	const n = nodes[hovered], links = scene.links.filter(l => l[2] <= time && time < l[3] && (l[0] === hovered || l[1] === hovered)).length
 	let text = 'Node ' + hovered + ': ' + (n.down ? 'crashed' : n.off ? 'not started' : links + ' links')
 	if (scene.updates.length === 0) text += ', knows ' + n.known + ' others'
-	else if (n.at !== null) text += ', has ' + scene.updates.filter((_, i) => n.has[i]).map(u => u.name).join(' and ') + (n.hops > 0 ? ', over ' + n.hops + ' links' : '') + ', since ' + inL(n.at)
+	else if (n.at !== null) text += ', has ' + scene.updates.filter((_, i) => n.has[i]).map(u => u.name).join(' and ') + (n.hops > 0 ? ', after ' + n.hops + ' hops' : '') + ', since ' + inL(n.at)
 	$('hover').textContent = text + '.'
 }
 
@@ -218,7 +218,7 @@ document.onkeydown = e => {
 addEventListener('resize', () => draw())
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => { texts(); draw() })
 
-// #2@35 opens the second scene, 35 percent through; #2 plays it.
+// The URL fragment #2 plays the second scene, and #2@35 opens it paused at 35%.
 const asked = /^#(\d+)(?:@(\d+))?$/.exec(location.hash)
 choose(asked ? Math.min(film.scenes.length, Math.max(1, Number(asked[1]))) - 1 : 1)
 if (asked && asked[2]) seek(scene.from + Number(asked[2]) / 100 * (scene.to - scene.from))

@@ -9,29 +9,30 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// recorder takes down what happens in a Swarm. It knows the links at any time; all else, it notes in a scene.
+// recorder turns the events of a Swarm into scenes. It tracks links at all times, and records everything else only
+// while a scene is in progress.
 type recorder struct {
-	links  [][4]int      // as in Scene, since the beginning and with the Swarm's times
-	opened map[int]int   // number of a link to its index in links
-	flying map[way][]int // frames on their way, as indices of the scene's; -1: sent before it began
-	sent   way           // whence the last frame was sent, if nothing has happened since
+	links  [][4]int      // All links so far, as in Scene.Links but in simulation time.
+	opened map[int]int   // Maps a link's number to its index in links.
+	flying map[way][]int // Frames in flight, as indexes into scene.Frames, or -1 if sent before the scene.
+	sent   way           // The direction of the previous event if it sent a frame, and otherwise zero.
 
 	scene *Scene
 }
 
-// way is one direction of a link.
+// way identifies one direction of a link.
 type way struct{ link, from int }
 
-// never is when a link ends that has not ended: after 35 minutes, in microseconds. Films take two, and an int
-// may have 32 bits.
+// never is the end time of a link that is still open, or of a frame that is still in flight. It is about 35 minutes
+// in microseconds, which is far longer than any film and still fits in a 32-bit int.
 const never = math.MaxInt32
 
-// micro returns a time in the scene.
+// micro converts a simulation time to microseconds relative to the current scene's time 0.
 func (r *recorder) micro(at time.Duration) int { return int(at.Microseconds() - r.scene.Zero) }
 
 func (r *recorder) begin(s *Scene) {
 	r.scene = s
-	s.Links, s.Frames, s.Up, s.Down = [][4]int{}, [][5]int{}, [][2]int{}, [][2]int{} // not null
+	s.Links, s.Frames, s.Up, s.Down = [][4]int{}, [][5]int{}, [][2]int{}, [][2]int{} // Encode as [], not null.
 	if s.Updates == nil {
 		s.Updates, s.Learned = []Update{}, [][4]int{}
 	}
@@ -40,7 +41,7 @@ func (r *recorder) begin(s *Scene) {
 	}
 }
 
-// end ends the scene at a time since its Zero.
+// end finishes the current scene at time to, which is relative to the scene's time 0.
 func (r *recorder) end(to int64) {
 	s := r.scene
 	s.To = to
@@ -53,7 +54,7 @@ func (r *recorder) end(to int64) {
 	r.scene = nil
 }
 
-// event takes note of an event.
+// event records one simulator event.
 func (r *recorder) event(e sim.Event) {
 	last := r.sent
 	r.sent = way{}
@@ -86,7 +87,9 @@ func (r *recorder) event(e sim.Event) {
 		r.frameSent(e)
 	case sim.FrameReceived:
 		r.frameEnds(way{e.Link, e.Peer}, false, e.At, int(e.Parts))
-	case sim.FrameLost: // at once, or when it would have arrived, as the first one
+	// A frame is lost either when it is sent, in which case it is the newest in flight, or when it would have
+	// arrived, in which case it is the oldest.
+	case sim.FrameLost:
 		w := way{e.Link, e.Node}
 		r.frameEnds(w, w == last, e.At, -1)
 	case sim.InfoLearned:
@@ -103,8 +106,8 @@ func (r *recorder) frameSent(e sim.Event) {
 	r.flying[w] = append(r.flying[w], i)
 }
 
-// frameEnds takes note that a frame is not on its way any more: the last one that was sent there, or the
-// first.
+// frameEnds records that a frame in direction w has arrived or been lost. The frame is the most recently sent one
+// if newest is true, and otherwise the oldest one in flight.
 func (r *recorder) frameEnds(w way, newest bool, at time.Duration, parts int) {
 	frames := r.flying[w]
 	k := 0

@@ -11,17 +11,17 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// director has the network do what is to be seen.
+// director drives the simulation through the scenes of a film.
 type director struct {
 	film    *Film
 	s       *sim.Swarm
 	rec     recorder
 	onScene func(*sim.Swarm, *Scene)
-	writes  int   // so far
-	err     error // the first one, except that of s; the scene ends before the next one begins
+	writes  int   // Number of writes so far.
+	err     error // The first error other than s.Err. Record checks it between scenes.
 }
 
-// layout fills in what no scene changes.
+// layout fills in the parts of the film that are the same in all scenes.
 func (d *director) layout() {
 	f := d.film
 	for p := sim.Hello; p <= sim.Bye; p <<= 1 {
@@ -44,10 +44,10 @@ func place(p point) Place {
 	return Place{round(p.X), round(p.Y)}
 }
 
-// l returns n latencies.
+// l returns the duration of n one-way link latencies.
 func (d *director) l(n float64) time.Duration { return time.Duration(n * float64(d.s.Latency())) }
 
-// begin begins a scene whose time 0 is from now by lead, which then passes.
+// begin starts recording a scene, and runs the simulation for lead so that it reaches the scene's time 0.
 func (d *director) begin(s *Scene, lead time.Duration) {
 	s.Zero = (d.s.Now() + lead).Microseconds()
 	s.From = -lead.Microseconds()
@@ -56,7 +56,7 @@ func (d *director) begin(s *Scene, lead time.Duration) {
 	d.s.RunFor(lead)
 }
 
-// end ends the scene now.
+// end finishes the current scene at the current simulation time.
 func (d *director) end() {
 	s := d.rec.scene
 	d.rec.end(d.s.Now().Microseconds() - s.Zero)
@@ -66,12 +66,12 @@ func (d *director) end() {
 	}
 }
 
-// note says what happens, at a time of the scene.
+// note adds a caption at the given time in the current scene.
 func (d *director) note(at int, format string, args ...any) {
 	d.rec.scene.Notes = append(d.rec.scene.Notes, Note{int64(at), fmt.Sprintf(format, args...)})
 }
 
-// write has a node write an update, to be watched under the name if there is a scene.
+// write makes a write on a node. If a scene is being recorded, the scene follows the write under the given name.
 func (d *director) write(node int, name string) {
 	d.writes++
 	key := "update/" + strconv.Itoa(node)
@@ -86,12 +86,12 @@ func (d *director) write(node int, name string) {
 	}
 }
 
-// until lets time pass until cond holds.
+// until runs the simulation until cond is true. It records an error if that takes longer than limit.
 func (d *director) until(cond func() bool, limit time.Duration) {
 	d.err = cmp.Or(d.err, d.s.RunUntil(cond, limit))
 }
 
-// last returns how many nodes have learned an update in this scene, and when the last of them did.
+// last returns the number of nodes that received the given update in this scene, and the time of the last delivery.
 func (d *director) last(update int) (nodes, at int) {
 	for _, l := range d.rec.scene.Learned {
 		if l[0] == update {
@@ -101,7 +101,8 @@ func (d *director) last(update int) (nodes, at int) {
 	return nodes, at
 }
 
-// warmUp has nodes write until their trees have grown.
+// warmUp makes several writes on each of the nodes, so that their broadcast trees have formed before a scene
+// starts.
 func (d *director) warmUp(nodes ...int) {
 	for range 8 {
 		for _, node := range nodes {
@@ -111,12 +112,12 @@ func (d *director) warmUp(nodes ...int) {
 	}
 }
 
-// assemble is the scene in which all nodes start.
+// assemble records the scene in which all nodes start and form a cluster.
 func (d *director) assemble() {
 	d.begin(&Scene{
-		Name: "Assembling", Play: 20e6,
-		About: "All nodes start within one L. Each knows the addresses of three others and asks one of them to let it in; a full node sends it on " +
-			"to another. Over these links each hears of all others. Then the ring and the chords are linked.",
+		Name: "The cluster forms", Play: 20e6,
+		About: "All nodes start within one link latency (L). Each has three seeds and dials one of them; a node at capacity redirects it " +
+			"to another node. Over these links, every node discovers all the others. The nodes then add ring links and random links.",
 	}, 0)
 	d.s.StartAll(d.s.Latency())
 	all := func() bool { return d.s.Count(d.film.Nodes-1) == d.film.Nodes && d.s.Converged() }
@@ -126,25 +127,25 @@ func (d *director) assemble() {
 	known, first := make([]int, d.film.Nodes), true
 	for _, l := range s.Learned {
 		if known[l[1]]++; known[l[1]] == d.film.Nodes-1 && first {
-			d.note(l[2], "node %d is the first to know all", l[1])
+			d.note(l[2], "node %d is the first to know all members", l[1])
 			first = false
 		}
 	}
 	_, last := d.last(-1)
-	d.note(last, "all know all")
+	d.note(last, "all nodes know all members")
 	d.s.RunFor(d.l(20))
 	d.end()
 	d.s.RunFor(time.Minute)
 }
 
-// spread is the scene of one update.
+// spread records the scene in which one update spreads along a broadcast tree.
 func (d *director) spread() {
 	origin := d.s.Ring()[0]
 	d.warmUp(origin)
 	d.begin(&Scene{
 		Name: "An update spreads", Play: 14e6,
-		About: "A minute later. The node at the top has written before, so its tree has grown: each node gets the info once, from its parent. " +
-			"Adverts on a few other links say who could help if that fails.",
+		About: "A minute later. The node at the top has written before, so its broadcast tree has formed: each node receives the update once, from its parent. " +
+			"Announcements on a few other links tell nodes where to get it if their parent fails.",
 	}, d.l(0.5))
 	d.write(origin, "an update")
 	d.s.RunFor(d.l(9))
@@ -152,7 +153,7 @@ func (d *director) spread() {
 	d.end()
 }
 
-// hops notes how an update comes farther and farther.
+// hops adds a caption for each hop count, at the time when the last node at that distance received the update.
 func (d *director) hops(update int) {
 	var count []int
 	var last []int
@@ -168,12 +169,12 @@ func (d *director) hops(update int) {
 	}
 	for h, n := range count {
 		if n > 0 {
-			d.note(last[h], "%s %s have it", plural(n, "node"), plural(h, "hop")+" away")
+			d.note(last[h], "the update has reached %s at %s", plural(n, "node"), plural(h, "hop"))
 		}
 	}
 }
 
-// crash is the scene in which a node of a tree dies before it has passed an update on.
+// crash records the scene in which an interior node of a broadcast tree crashes before it can forward an update.
 func (d *director) crash() {
 	origin := d.s.Ring()[0]
 	children := make([]int, d.film.Nodes)
@@ -189,19 +190,19 @@ func (d *director) crash() {
 			dies = i
 		}
 	}
-	if dies == origin { // everybody has infos from the origin
+	if dies == origin { // The tree has no interior node, so crash a leaf.
 		dies = d.s.Ring()[1]
 	}
 	d.begin(&Scene{
 		Name: "A node dies", Play: 18e6,
-		About: "An inner node of the tree crashes just as the update comes there. The nodes below it ask a neighbour from which they had an advert: a graft, " +
-			"which is answered with what is missing and makes that neighbour the new parent.",
+		About: "An interior node of the tree crashes just as the update reaches it. The nodes below it send a graft to a peer that announced the update. " +
+			"That peer sends the missing update and becomes their new parent.",
 	}, d.l(0.5))
 	d.write(origin, "an update")
 	at := d.l(float64(max(t.hops[dies], 1)) - 0.5)
 	d.s.RunFor(at)
 	d.s.Crash(dies)
-	d.note(int(at.Microseconds()), "node %d crashes, from which %s had infos", dies, plural(children[dies], "node"))
+	d.note(int(at.Microseconds()), "node %d crashes; it was the parent of %s", dies, plural(children[dies], "node"))
 	d.s.RunFor(d.l(16) - at)
 	s := d.rec.scene
 	grafts := 0
@@ -218,21 +219,21 @@ func (d *director) crash() {
 			last = l
 		}
 	}
-	d.note(last[2], "node %d is the last survivor to have it", last[1])
+	d.note(last[2], "node %d is the last survivor to receive the update", last[1])
 	d.end()
 	d.s.RunFor(time.Second)
 	d.s.Restart(dies)
 	d.s.RunFor(30 * time.Second)
 }
 
-// cut is the scene in which two halves are cut off from each other.
+// cut records the scene in which the cluster is partitioned into two halves.
 func (d *director) cut() {
 	left, right := slices.Index(d.film.Left, true), slices.Index(d.film.Left, false)
 	d.warmUp(left, right)
 	d.begin(&Scene{
-		Name: "Cut in two", Play: 18e6, Split: true, Cut: [2]int64{0, never},
-		About: "Nothing comes from the left half to the right any more, nor back. Links across are ended after three seconds without a frame. Each half closes its ring. " +
-			"Meanwhile one node of each half writes.",
+		Name: "A partition", Play: 18e6, Split: true, Cut: [2]int64{0, never},
+		About: "The two halves can no longer reach each other. Links between them time out after three seconds, and each half repairs its ring. " +
+			"Meanwhile, one node in each half writes an update.",
 	}, 500*time.Millisecond)
 	var half []int
 	for i, is := range d.film.Left {
@@ -241,7 +242,7 @@ func (d *director) cut() {
 		}
 	}
 	d.s.Partition(half)
-	d.note(0, "the network is cut: %d nodes and %d", len(half), d.film.Nodes-len(half))
+	d.note(0, "the cluster splits into %d and %d nodes", len(half), d.film.Nodes-len(half))
 	d.s.RunFor(time.Second)
 	for i, node := range []int{left, right} {
 		d.write(node, string(rune('A'+i)))
@@ -251,7 +252,7 @@ func (d *director) cut() {
 	s := d.rec.scene
 	for i, u := range s.Updates {
 		n, last := d.last(i)
-		d.note(last, "%s of that half have %s", plural(n+1, "node"), u.Name)
+		d.note(last, "%s in the writer's half have %s", plural(n+1, "node"), u.Name)
 	}
 	first, end := never, 0
 	for _, l := range d.rec.links {
@@ -260,43 +261,43 @@ func (d *director) cut() {
 		}
 	}
 	if first != never {
-		d.note(first, "the first link across is given up")
-		d.note(end, "the last link across is given up")
+		d.note(first, "the first link between the halves times out")
+		d.note(end, "the last link between the halves times out")
 	}
 	d.end()
 }
 
-// heal is the scene in which the halves find together.
+// heal records the scene in which the partition heals.
 func (d *director) heal() {
 	before := d.film.Scenes[len(d.film.Scenes)-1]
 	cut := d.s.Now()
 	d.s.RunFor(12*time.Second - d.l(20))
 	s := &Scene{
-		Name: "Healing", Play: 20e6, Split: true, Updates: slices.Clone(before.Updates), Learned: slices.Clone(before.Learned),
-		About: "Each half has kept greeting members that it has lost, about ten a second: so they meet. On the first links across they compare what they " +
-			"have, and what one half lacks spreads there along its trees.",
+		Name: "The partition heals", Play: 20e6, Split: true, Updates: slices.Clone(before.Updates), Learned: slices.Clone(before.Learned),
+		About: "Each half keeps dialing its lost members, about ten per second, so they reconnect. Over the first new links, the halves compare their " +
+			"replicas, and the updates that each has missed spread along its broadcast trees.",
 	}
 	d.begin(s, d.l(20))
 	s.Cut = [2]int64{s.From, 0}
-	for i := range s.Updates { // of the scene before
+	for i := range s.Updates { // These updates come from the previous scene, so convert their times.
 		s.Updates[i].At += before.Zero - s.Zero
 	}
 	for i := range s.Learned {
 		s.Learned[i][2] += int(before.Zero - s.Zero)
 	}
 	d.s.Heal()
-	d.note(0, "the cut heals, %v after it was made", (d.s.Now() - cut + 7*time.Second).Round(time.Second))
+	d.note(0, "the partition heals after %v", (d.s.Now() - cut + 7*time.Second).Round(time.Second))
 	d.until(d.s.Converged, 10*time.Second)
 	d.s.RunFor(d.l(30))
 	for _, l := range d.rec.links {
 		if at := l[2] - int(s.Zero); at >= 0 && d.film.Left[l[0]] != d.film.Left[l[1]] {
-			d.note(at, "the first link across: node %d and node %d", l[0], l[1])
+			d.note(at, "the first link between the halves: node %d and node %d", l[0], l[1])
 			break
 		}
 	}
 	for i, u := range s.Updates {
 		_, last := d.last(i)
-		d.note(last, "all have %s", u.Name)
+		d.note(last, "all nodes have %s", u.Name)
 	}
 	d.end()
 }

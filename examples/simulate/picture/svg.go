@@ -10,26 +10,25 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// MaxOverlay is how many nodes [Overlay] draws at most.
+// MaxOverlay is the largest number of nodes that [Overlay] can draw.
 const MaxOverlay = 2000
 
 const (
 	svgWidth  = 760
 	svgHeight = 800
-	svgRing   = 310.0 // radius
-	svgLabels = 60    // so many nodes have a number beside them at most
+	svgRing   = 310.0 // Radius of the circle of nodes.
+	svgLabels = 60    // Nodes are labeled with their numbers only in clusters up to this size.
 )
 
-// hopColors are for nodes 0, 1, 2, ... links away from the origin; the last is for all that are farther. They
-// can be seen on white and on black.
+// hopColors are the colors of nodes that are 0, 1, 2, ... hops from the origin. The last color is also used for all
+// greater distances. All are visible on both light and dark backgrounds.
 var hopColors = [...]string{"#f0e442", "#7ad151", "#22a884", "#3a8bc2", "#7a68d0", "#c05bb0"}
 
-// Overlay draws the network as it is now, as an SVG: a circle for each node, in the order of the ring, a path
-// for each link, and of these the tree of one node's infos in colour, by how many links an info has crossed.
-// Same Swarm, same bytes.
+// Overlay writes an SVG drawing of the current state of s. Nodes are arranged on a circle in ring order, with a
+// curve for each link. The broadcast tree of the node origin is colored by hop count. The output is deterministic.
 func Overlay(w io.Writer, s *sim.Swarm, origin int) error {
 	if s.Len() > MaxOverlay {
-		return fmt.Errorf("picture: %d nodes, and at most %d can be drawn", s.Len(), MaxOverlay)
+		return fmt.Errorf("picture: cannot draw %d nodes: at most %d are supported", s.Len(), MaxOverlay)
 	}
 	b := bufio.NewWriter(w)
 	d := drawing{b: b, s: s, origin: origin, tree: treeOf(s, origin), places: ringPlaces(s, svgRing), links: links(s)}
@@ -52,7 +51,7 @@ type drawing struct {
 
 func (d *drawing) head() {
 	fmt.Fprintf(d.b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="%d %d %d %d" width="%d" height="%d" role="img">
-<title>%d nodes, and the tree of node %d</title>
+<title>%d nodes and the broadcast tree of node %d</title>
 <style>
 svg { font: 13px system-ui, sans-serif; --paper: #fff; --ink: #24292f; --soft: #6e7781; --line: #b6bec8 }
 @media (prefers-color-scheme: dark) { svg { --paper: #0d1117; --ink: #e6edf3; --soft: #9198a1; --line: #454c55 } }
@@ -68,7 +67,7 @@ svg { font: 13px system-ui, sans-serif; --paper: #fff; --ink: #24292f; --soft: #
 		-svgWidth/2, -svgHeight/2-10, svgWidth, svgHeight)
 }
 
-// class returns the class of what is so many hops from the origin.
+// class returns the CSS class for a node or link at the given hop count from the origin.
 func class(hops int) string {
 	if hops < 0 {
 		return "apart"
@@ -76,7 +75,7 @@ func class(hops int) string {
 	return fmt.Sprintf("h%d", min(hops, len(hopColors)-1))
 }
 
-// drawLinks draws the links, those of the tree above the others.
+// drawLinks draws all links, with those in the tree on top.
 func (d *drawing) drawLinks() {
 	for _, inTree := range []bool{false, true} {
 		for _, l := range d.links {
@@ -94,7 +93,7 @@ func (d *drawing) drawLinks() {
 	}
 }
 
-// edge returns which end of a link has infos over it, if one has.
+// edge reports whether l is an edge of the tree, and if so, which of its ends is the child.
 func (d *drawing) edge(l pair) (child int, ok bool) {
 	for _, e := range []pair{{l.a, l.b}, {l.b, l.a}} {
 		if d.parent[e.a] == e.b && d.hops[e.a] >= 0 {
@@ -127,7 +126,7 @@ func (d *drawing) drawNodes() {
 	}
 }
 
-// about says what there is to say of a node.
+// about returns the part of node i's tooltip that follows its number.
 func (d *drawing) about(i int) string {
 	switch {
 	case !d.s.Running(i):
@@ -137,10 +136,10 @@ func (d *drawing) about(i int) string {
 	case d.hops[i] < 0:
 		return ", not in the tree"
 	}
-	return fmt.Sprintf(", %d from the origin, by node %d", d.hops[i], d.parent[i])
+	return fmt.Sprintf(", hop %d from the origin, via node %d", d.hops[i], d.parent[i])
 }
 
-// legend says what is to be seen.
+// legend draws the title and the color key.
 func (d *drawing) legend() {
 	running, most, apart := 0, 0, 0
 	count := make([]int, len(hopColors))
@@ -157,8 +156,8 @@ func (d *drawing) legend() {
 		most = max(most, h)
 	}
 	left, top := -svgWidth/2+20, -svgHeight/2+20
-	fmt.Fprintf(d.b, "<text class=\"head\" x=\"%d\" y=\"%d\">%d nodes, %d links, and the tree of node %d</text>\n", left, top, running, len(d.links), d.origin)
-	text := fmt.Sprintf("seed %d, L = %v, at %v. In the order of the ring; %s",
+	fmt.Fprintf(d.b, "<text class=\"head\" x=\"%d\" y=\"%d\">%d nodes, %d links, and the broadcast tree of node %d</text>\n", left, top, running, len(d.links), d.origin)
+	text := fmt.Sprintf("seed %d, L = %v, at %v. Nodes in ring order; tree depth %s",
 		d.s.Seed(), d.s.Latency(), d.s.Now().Round(time.Millisecond), plural(most, "hop"))
 	if down := d.s.Len() - running; down > 0 {
 		text += fmt.Sprintf(". %d down (dashed)", down)

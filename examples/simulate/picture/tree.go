@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Origin returns the running node that wrote an update last, which neither a descriptor nor anything else of
-// the protocol's own is: a node with a tree that has grown. If none did, it returns the first node that runs.
+// Origin picks a node whose broadcast tree is worth drawing: the running node that most recently wrote an
+// application key. If there is none, it returns the first running node.
 func Origin(s *sim.Swarm) int {
 	origin, last := 0, 0
 	for origin < s.Len()-1 && !s.Running(origin) {
@@ -22,19 +22,19 @@ func Origin(s *sim.Swarm) int {
 	return origin
 }
 
-// own reports whether the protocol itself writes the key.
+// own reports whether key is one that the protocol itself writes.
 func own(key string) bool {
 	return strings.HasPrefix(key, "node:") || strings.HasPrefix(key, "suspect:") ||
 		strings.HasPrefix(key, "duplicate:") || key == "sentinel" || key == "cluster-id"
 }
 
-// tree is what ways infos of one node take.
+// tree is the broadcast tree of one origin. Its slices are indexed by node.
 type tree struct {
-	parent []int // of each node, whom it has them from; -1: nobody
-	hops   []int // of each node, how many links they cross; -1: nobody knows
+	parent []int // The node's parent, or -1 if it has none.
+	hops   []int // The node's depth, or -1 if it is not connected to the origin.
 }
 
-// treeOf returns the tree of the infos that the node writes now.
+// treeOf returns the broadcast tree of the current incarnation of origin.
 func treeOf(s *sim.Swarm, origin int) tree {
 	t := tree{make([]int, s.Len()), make([]int, s.Len())}
 	for i := range s.Len() {
@@ -60,10 +60,10 @@ func treeOf(s *sim.Swarm, origin int) tree {
 	return t
 }
 
-// pair is two linked nodes, the lower one first.
+// pair is a link between two nodes, with a < b.
 type pair struct{ a, b int }
 
-// links returns the pairs of running nodes of which one has a link with the other, in order.
+// links returns each pair of running nodes that has a link, in a deterministic order.
 func links(s *sim.Swarm) []pair {
 	there := map[pair]bool{}
 	var all []pair
@@ -79,7 +79,7 @@ func links(s *sim.Swarm) []pair {
 	return all
 }
 
-// point is a place in a picture whose middle is 0, 0; x goes to the right, y down.
+// point is a position relative to the center of the drawing, with X increasing to the right and Y downward.
 type point struct{ X, Y float64 }
 
 func (p point) scaled(f float64) point { return point{p.X * f, p.Y * f} }
@@ -88,13 +88,13 @@ func (p point) plus(q point) point { return point{p.X + q.X, p.Y + q.Y} }
 
 func (p point) length() float64 { return math.Hypot(p.X, p.Y) }
 
-// onCircle returns the i-th of n places on a circle around the middle, clockwise from the top.
+// onCircle returns the ith of n evenly spaced points on a circle around the center, clockwise from the top.
 func onCircle(i, n int, radius float64) point {
 	sin, cos := math.Sincos(2 * math.Pi * float64(i) / float64(n))
 	return point{radius * sin, -radius * cos}
 }
 
-// ringPlaces returns the place of each node on one circle, in the order of the ring.
+// ringPlaces returns each node's position on a single circle, in ring order.
 func ringPlaces(s *sim.Swarm, radius float64) []point {
 	places := make([]point, s.Len())
 	for i, node := range s.Ring() {
@@ -103,7 +103,8 @@ func ringPlaces(s *sim.Swarm, radius float64) []point {
 	return places
 }
 
-// twoCircles returns the place of each node on one of two circles side by side, in the order of the ring.
+// twoCircles returns each node's position on one of two circles, in ring order. The circles are centered at the
+// distance apart to the left and right of the center.
 func twoCircles(s *sim.Swarm, left []bool, radius, apart float64) []point {
 	places := make([]point, s.Len())
 	for _, side := range []bool{true, false} {
@@ -124,8 +125,8 @@ func twoCircles(s *sim.Swarm, left []bool, radius, apart float64) []point {
 	return places
 }
 
-// bend returns the control point of the curve from a to b: the farther they are apart, the nearer it is to
-// the middle, so that chords part from the ring.
+// bend returns the control point of the curve from a to b. Longer links bend more toward the center, which
+// separates the random links from the ring.
 func bend(a, b point, radius float64) point {
 	half := a.plus(b).scaled(0.5)
 	apart := a.plus(b.scaled(-1)).length() / (2 * radius)
