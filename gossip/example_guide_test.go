@@ -77,7 +77,7 @@ func Example_refusals() {
 	report("", nil, 0)
 	report("load:1", nil, -time.Second)
 	// Output:
-	// add info "picture": gossip: too large: 2097152 bytes, over 1048576
+	// add info "picture": gossip: too large: 2097152 bytes exceed Limits.Value (1048576)
 	// add info "": gossip: bad key: empty
 	// add info "load:1": gossip: bad configuration: negative ttl -1s
 }

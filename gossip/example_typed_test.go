@@ -42,7 +42,7 @@ func ExampleKey_All() {
 	}
 	// Output:
 	// load of 1 is 0.7
-	// decode "load:2" of node 1: json: cannot unmarshal array into Go value of type float64
+	// decode "load:2" written by node 1: json: cannot unmarshal array into Go value of type float64
 	// load of 3 is 0.2
 }
 

@@ -105,7 +105,7 @@ func ExampleKey() {
 	fmt.Println(err)
 	// Output:
 	// 0.7 <nil>
-	// decode "load:2" of node 1: invalid character 'm' looking for beginning of value
+	// decode "load:2" written by node 1: invalid character 'm' looking for beginning of value
 }
 
 func ExampleKey_WatchFamily() {

@@ -31,6 +31,9 @@ func TestContract(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer silent.Close()
+			if testing.Short() {
+				tt.links = 10
+			}
 			nodes := 0
 			gossiptest.TestTransport(t, gossiptest.TransportHarness{
 				New: func(t *testing.T, n int) (ts []transport.Transport) {
