@@ -42,6 +42,7 @@ func TestAwayForLongerThanDeletionsAreRemembered(t *testing.T) {
 		{name: "two parts", leave: cut(3, 4), comeBack: (*sim.Swarm).Heal, writes: []int{0, 4}, halves: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			skipIfShort(t, tt.name != "down", "simulates two days")
 			s := sim.New(sim.Options{
 				Nodes: 5, Seed: 1, KeepInfos: true, Timers: sim.Timers{Ping: time.Minute},
 			})

@@ -13,6 +13,7 @@ import (
 func TestPartsMeetWhileNodesWrite(t *testing.T) {
 	for _, every := range []time.Duration{0, 200 * time.Millisecond, 50 * time.Millisecond} {
 		t.Run(fmt.Sprint("each ", every), func(t *testing.T) {
+			skipIfShort(t, true, "simulates 20 nodes and 1,000 entries for two hours")
 			t.Parallel()
 			const nodes = 20
 			s := sim.New(sim.Options{Nodes: nodes, Seed: 1, Timers: sim.Timers{TombstoneTTL: time.Hour}})

@@ -12,6 +12,7 @@ import (
 // half a minute. Nobody suspects a node that is only slow. Five seconds after the programs have ended, the
 // network costs no more than one that had the processor for itself.
 func TestNetworkRestsAfterBusyMachine(t *testing.T) {
+	skipIfShort(t, true, "simulates 100 nodes for over a minute")
 	const nodes, step = 100, 40 * time.Microsecond
 	for seed := range uint64(3) {
 		suspicions := 0

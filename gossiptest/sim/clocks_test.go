@@ -21,7 +21,7 @@ func TestOnlyWrongClockIsCorrected(t *testing.T) {
 		{name: "slow", opts: sim.Options{Latency: 400 * time.Millisecond}},
 		{name: "varying", opts: sim.Options{Latency: 300 * time.Millisecond, Jitter: 1, Spread: sim.LogNormal}},
 	} {
-		for _, ahead := range []time.Duration{-time.Hour, -3 * time.Second, 0, 3 * time.Second, time.Hour} {
+		for _, ahead := range unlessShort([]time.Duration{-time.Hour, -3 * time.Second, 0, 3 * time.Second, time.Hour}, []time.Duration{time.Hour}) {
 			opts, corrected := tt.opts, map[int]int{}
 			opts.Nodes = 20
 			opts.OnEvent = func(e sim.Event) {

@@ -97,7 +97,7 @@ func TestPartition(t *testing.T) {
 		{nodes: 10, left: []int{1, 3, 5, 7, 9}},
 		{nodes: 50, left: all(25)},
 	}
-	for _, tt := range tests {
+	for _, tt := range unlessShort(tests, tests[:4]) {
 		for seed := range uint64(3) {
 			t.Run(fmt.Sprintf("nodes=%d,left=%d,seed=%d", tt.nodes, tt.left, seed), func(t *testing.T) {
 				s := assembled(t, sim.Options{Nodes: tt.nodes, Seed: seed})
@@ -125,6 +125,7 @@ func TestPartition(t *testing.T) {
 
 // TestMinorityCrashesAtOnce checks that the rest of a hundred nodes carries on.
 func TestMinorityCrashesAtOnce(t *testing.T) {
+	skipIfShort(t, true, "75 of 100 nodes write")
 	s := assembled(t, sim.Options{Nodes: 100, Seed: 4})
 	s.RunFor(second)
 	var dead []int

@@ -34,6 +34,7 @@ func TestEndedLivesAreForgotten(t *testing.T) {
 			continue
 		}
 		t.Run(tt.name, func(t *testing.T) {
+			skipIfShort(t, true, "simulates four days")
 			nodes := others + 2
 			if !tt.restarts {
 				nodes = others + 1 + int(total/tt.every)

@@ -10,6 +10,7 @@ import (
 // TestNothingIsLostInReturns has nodes write infos that nobody deletes, and return in several ways. All nodes
 // hold these infos in the end, and none that was deleted.
 func TestNothingIsLostInReturns(t *testing.T) {
+	skipIfShort(t, true, "simulates several days for each case")
 	for _, tt := range []struct {
 		name string
 		late bool // node 4 is not started at first

@@ -10,6 +10,7 @@ import (
 
 // TestLateReturns plays absences of more than a day, and compares what all nodes hold in the end.
 func TestLateReturns(t *testing.T) {
+	skipIfShort(t, true, "simulates several days for each case")
 	for _, tt := range []struct {
 		name  string
 		nodes int

@@ -34,7 +34,7 @@ func TestLongTimers(t *testing.T) {
 			if err := s.RunUntil(allKnowAll(s), math.MaxInt64); err != nil {
 				t.Error(err)
 			}
-			s.RunFor(time.Hour)
+			s.RunFor(unlessShort(time.Hour, time.Minute))
 			if err := s.Err(); err != nil {
 				t.Error(err)
 			}

@@ -122,6 +122,7 @@ func placedStory(t *testing.T, nodes int, seed uint64) *sim.Swarm {
 // TestPlacedNetworkBehavesNormally checks that placed networks work like others, and give the same
 // trace each time.
 func TestPlacedNetworkBehavesNormally(t *testing.T) {
+	skipIfShort(t, true, "simulates 40 nodes for eight minutes")
 	a, b := placedStory(t, 40, 1), placedStory(t, 40, 1)
 	if a.Trace() != b.Trace() || a.Trace() == placedStory(t, 40, 2).Trace() {
 		t.Errorf("traces are %x and %x, want them equal, and that of another seed to differ", a.Trace(), b.Trace())
@@ -199,7 +200,7 @@ func TestRing(t *testing.T) {
 
 // TestPlaceWithWrongClock checks that a clock that is wrong from the start does not age infos.
 func TestPlaceWithWrongClock(t *testing.T) {
-	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
+	for _, ahead := range unlessShort([]time.Duration{time.Hour, -time.Hour}, []time.Duration{time.Hour}) {
 		s := sim.New(sim.Options{Nodes: 10, Seed: 1, DescriptorTTL: 20 * time.Minute})
 		s.SetClock(3, ahead, 0)
 		s.Place()

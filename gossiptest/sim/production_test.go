@@ -256,7 +256,7 @@ func (w *twin) Step(now core.Now, in core.Input) *core.Outputs {
 // TestProductionAddsNothing checks that each core takes the same steps under the engine and under
 // gossip.Gossip with all its goroutines, through a partition and crashes.
 func TestProductionAddsNothing(t *testing.T) {
-	sizes := []int{5, 50}
+	sizes := unlessShort([]int{5, 50}, []int{5, 12})
 	switch {
 	case os.Getenv("GRAPEVINE_FULL") == "1" && !raceEnabled:
 		sizes = []int{5, 50, 200}

@@ -41,7 +41,7 @@ func story(seed uint64, nodes int) *sim.Swarm {
 }
 
 func TestSameSeedSameTrace(t *testing.T) {
-	for _, nodes := range []int{5, 20, 60} {
+	for _, nodes := range unlessShort([]int{5, 20, 60}, []int{5, 20}) {
 		a, b, other := story(1, nodes), story(1, nodes), story(2, nodes)
 		if a.Err() != nil {
 			t.Fatal(a.Err())
@@ -62,7 +62,8 @@ func TestSameSeedSameTrace(t *testing.T) {
 // TestColdStartIsDeterministic checks that a cold start and a large network give the same trace
 // twice.
 func TestColdStartIsDeterministic(t *testing.T) {
-	if a, b := coldStart(t, 250, 9).Trace(), coldStart(t, 250, 9).Trace(); a != b {
+	nodes := unlessShort(250, 50)
+	if a, b := coldStart(t, nodes, 9).Trace(), coldStart(t, nodes, 9).Trace(); a != b {
 		t.Errorf("traces are %x and %x, want them equal", a, b)
 	}
 }
@@ -140,7 +141,7 @@ func TestUpdates(t *testing.T) {
 		{nodes: 10, copies: 1.01, last: 35 * time.Millisecond},
 		{nodes: 100, copies: 1.01, last: 55 * time.Millisecond},
 	}
-	for _, tt := range tests {
+	for _, tt := range unlessShort(tests, tests[:1]) {
 		t.Run(fmt.Sprint("nodes=", tt.nodes), func(t *testing.T) {
 			s := assembled(t, sim.Options{Nodes: tt.nodes, Seed: 3})
 			s.RunFor(10 * second)

@@ -25,6 +25,7 @@ func TestIdleTraffic(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(fmt.Sprintf("nodes=%d,sentinel=%v", tt.nodes, tt.sentinel), func(t *testing.T) {
+			skipIfShort(t, tt.nodes > 10, "large cluster")
 			s := assembled(t, sim.Options{Nodes: tt.nodes, Seed: 1, Sentinel: tt.sentinel})
 			s.RunFor(30 * second)
 			before := s.Stats()
@@ -48,7 +49,7 @@ func TestIdleTraffic(t *testing.T) {
 // next ones crash, another node takes over before the sentinel expires, and few nodes write it at
 // once.
 func TestSentinelByDefault(t *testing.T) {
-	for _, dead := range []int{1, 5, 20} {
+	for _, dead := range unlessShort([]int{1, 5, 20}, []int{5}) {
 		t.Run(fmt.Sprint("dead=", dead), func(t *testing.T) {
 			s := assembled(t, sim.Options{Nodes: 100, Seed: uint64(dead), Sentinel: 10 * second})
 			s.RunFor(30 * second)

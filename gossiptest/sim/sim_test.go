@@ -154,6 +154,7 @@ func TestColdStart(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(fmt.Sprintf("nodes=%d,dial=%v,late=%t", tt.nodes, tt.dial, tt.late), func(t *testing.T) {
+			skipIfShort(t, tt.nodes > 10, "large cluster")
 			const seeds = 8
 			var slowest time.Duration
 			infos := 0

@@ -37,6 +37,7 @@ func far(s *sim.Swarm, node int, zone []int) (n int) {
 // than others, and that an update crosses between zones only a few times and without detours: in each
 // network, and on average in little more than the time that one way between zones takes.
 func TestLinksPreferNearPeers(t *testing.T) {
+	skipIfShort(t, true, "the limit applies to the mean of four large clusters")
 	const networks = 4
 	var sum time.Duration
 	for seed := range uint64(networks) {
@@ -111,6 +112,7 @@ func spreadOverZones(t *testing.T, seed uint64) (last time.Duration) {
 // TestNodeWithoutNearLinkFindsOne checks that a node without links to near peers learns of some
 // from its peers, and links to one.
 func TestNodeWithoutNearLinkFindsOne(t *testing.T) {
+	skipIfShort(t, true, "simulates 60 nodes for up to a minute")
 	const nodes, zones = 60, 6
 	zone := make([]int, nodes)
 	for i := range zone {
@@ -200,6 +202,7 @@ func TestRemoteNodeKeepsLinks(t *testing.T) {
 // TestJitterIsNotDistance checks that occasional latencies ten times the usual do not make a peer
 // count as distant, so no link is replaced.
 func TestJitterIsNotDistance(t *testing.T) {
+	skipIfShort(t, true, "simulates 100 nodes for minutes")
 	for _, spread := range []sim.Spread{sim.Uniform, sim.LogNormal} {
 		changes := 0
 		s := assembled(t, sim.Options{Nodes: 100, Seed: 1, Jitter: 0.95, Spread: spread, OnEvent: func(e sim.Event) {

@@ -9,7 +9,7 @@ import (
 // TestHandover checks that nodes complete among themselves what a crashed node has sent them in
 // part, even while they write continuously.
 func TestHandover(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range unlessShort[uint64](10, 1) {
 		if _, err := search.Run(search.Handover(seed)); err != nil {
 			t.Error(err)
 		}

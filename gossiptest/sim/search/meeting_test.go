@@ -15,7 +15,8 @@ var meetings = flag.Int("meetings", 12, "`number` of networks of TestMeet, from 
 // whatever the resolvers returned before.
 func TestMeet(t *testing.T) {
 	var took, balanced []time.Duration
-	for i := range *meetings {
+	n := count("meetings", *meetings, 2)
+	for i := range n {
 		seed := *base + uint64(i)
 		m, err := search.Meet(seed)
 		if err != nil {
@@ -37,8 +38,8 @@ func TestMeet(t *testing.T) {
 		}
 	}
 	all := slices.Concat(took, balanced)
-	if len(all) < *meetings/10 {
-		t.Fatalf("%d of %d networks had parts", len(all), *meetings)
+	if len(all) < n/10 {
+		t.Fatalf("%d of %d networks had parts", len(all), n)
 	}
 	for _, d := range [][]time.Duration{took, balanced, all} {
 		slices.Sort(d)

@@ -258,6 +258,9 @@ func TestLossAfterFaultsIsFound(t *testing.T) {
 		{seed: 1, away: []int{1}, again: true},
 		{seed: 2, away: []int{1}, again: true},
 	} {
+		if testing.Short() && (tt.seed != 1 || tt.again) {
+			continue
+		}
 		s := search.Generate(tt.seed)
 		network := sim.New(s.Options())
 		at := s.For + 10*time.Second
@@ -282,7 +285,7 @@ func TestLossAfterFaultsIsFound(t *testing.T) {
 // TestOverload checks the guarantees of the protocol where all processors are busy for a while, beside all
 // other faults.
 func TestOverload(t *testing.T) {
-	sum := search.SeedsOf(overloaded, 1, 16)
+	sum := search.SeedsOf(overloaded, 1, unlessShort(16, 1))
 	for _, f := range sum.Failures {
 		t.Errorf("seed %d: %v", f.Schedule.Seed, f.Err)
 	}

@@ -19,7 +19,7 @@ func trySeeds(t *testing.T, draw func(uint64) search.Schedule) search.Summary {
 		s := draw(*base)
 		t.Logf("\n%v", &s)
 	}
-	sum := search.SeedsOf(draw, *base, *seeds)
+	sum := search.SeedsOf(draw, *base, count("seeds", *seeds, 2))
 	for _, f := range sum.Failures {
 		t.Errorf("%v\nreplay it: go test -count=1 -v -run='^%s$' ./gossiptest/sim/search -base=%d -seeds=1", f.Err, t.Name(), f.Schedule.Seed)
 	}

@@ -88,7 +88,7 @@ func network(t *testing.T, n int, seed uint64, span time.Duration) func(w *simho
 // traces that it prints with and without the race detector. GRAPEVINE_FULL=1 adds larger networks.
 func TestReplay(t *testing.T) {
 	type size struct {
-		nodes, runs, races int // runs with the race detector
+		nodes, runs, races int // races replaces runs with -race or -short
 		span               time.Duration
 	}
 	sizes := []size{{5, 50, 5, 30 * time.Second}}
@@ -96,7 +96,7 @@ func TestReplay(t *testing.T) {
 		sizes = []size{{5, 100, 20, 30 * time.Second}, {50, 100, 4, 10 * time.Second}, {200, 100, 2, 2 * time.Second}}
 	}
 	for _, z := range sizes {
-		if raceEnabled {
+		if raceEnabled || testing.Short() {
 			z.runs = z.races
 		}
 		var logs [2]*simhost.Log
