@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/sim/agenda"
 )
 
 // Clock is a clock.Clock that stands still until [Clock.Advance] or [Clock.AdvanceToNext] moves it. These
@@ -28,8 +29,8 @@ import (
 type Clock struct {
 	mu     sync.Mutex // guards the following fields, and the timers
 	now    time.Time
-	armed  agenda[*timer] // pending
-	serial uint64         // serial number of the last AfterFunc or Reset
+	armed  agenda.Queue[*timer] // pending
+	serial uint64               // serial number of the last AfterFunc or Reset
 	moving bool
 }
 
@@ -81,7 +82,7 @@ func (c *Clock) AdvanceToNext() bool {
 	if len(c.armed) == 0 {
 		return false
 	}
-	c.moveTo(c.armed[0].due)
+	c.moveTo(c.armed[0].Due)
 	return true
 }
 
@@ -100,7 +101,7 @@ func (c *Clock) Next() (time.Time, bool) {
 	if len(c.armed) == 0 {
 		return time.Time{}, false
 	}
-	return c.armed[0].due, true
+	return c.armed[0].Due, true
 }
 
 // moveTo moves the clock to until, and calls the functions due on the way. c.mu is held, except
@@ -114,13 +115,13 @@ func (c *Clock) moveTo(until time.Time) {
 	defer func() { c.moving = false }() // also if a function panics or ends the goroutine
 	// last serial number when the clock reached now; number of functions scheduled and called since then
 	before, atOnce := c.serial, 0
-	for len(c.armed) > 0 && !c.armed[0].due.After(until) {
+	for len(c.armed) > 0 && !c.armed[0].Due.After(until) {
 		t := c.armed[0]
-		c.armed.remove(t)
-		if t.due.After(c.now) {
-			c.now, before, atOnce = t.due, c.serial, 0
+		c.armed.Remove(t)
+		if t.Due.After(c.now) {
+			c.now, before, atOnce = t.Due, c.serial, 0
 		}
-		if t.serial > before {
+		if t.Serial > before {
 			atOnce++
 		}
 		if atOnce > maxAtOnce {
@@ -141,7 +142,7 @@ func (c *Clock) call(f func()) {
 
 // timer is a pending call of a function.
 type timer struct {
-	appointment
+	agenda.Item
 	clock *Clock
 	f     func()
 }
@@ -150,7 +151,7 @@ type timer struct {
 func (t *timer) Stop() bool {
 	t.clock.mu.Lock()
 	defer t.clock.mu.Unlock()
-	return t.clock.armed.remove(t)
+	return t.clock.armed.Remove(t)
 }
 
 // Reset reschedules the call for when the clock has advanced by d from now. It reports whether the
@@ -159,9 +160,9 @@ func (t *timer) Reset(d time.Duration) bool {
 	c := t.clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pending := c.armed.remove(t)
+	pending := c.armed.Remove(t)
 	c.serial++
-	t.serial, t.due = c.serial, c.now.Add(max(d, 0))
-	c.armed.add(t)
+	t.Serial, t.Due = c.serial, c.now.Add(max(d, 0))
+	c.armed.Add(t)
 	return pending
 }

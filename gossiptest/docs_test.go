@@ -23,6 +23,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
@@ -182,7 +183,7 @@ func TestNames(t *testing.T) {
 
 // TestFragments has what docs/testing.md shows of smaller things.
 func TestFragments(t *testing.T) {
-	n := gossiptest.NewNetwork(nil, nil)
+	n := memnet.New(nil, nil)
 	listen := func(*testing.T) transport.Transport { return n.Listen("") }
 
 	w := gossiptest.NewWeather(&gossiptest.WeatherOptions{Seed: 7})

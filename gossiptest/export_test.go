@@ -14,8 +14,5 @@ func RunImpatient(t *testing.T, body func(*Sim)) {
 // Again runs a test in a separate process with variables set, and returns its output.
 var Again = again
 
-// ChildTimeout is a flag of such a process.
-const ChildTimeout = childTimeout
-
 // TracesNameHosts says that stack traces show the host.
 var TracesNameHosts = tracesNameHosts

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
+	"github.com/grapevine-go/grapevine/internal/sim/agenda"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/transport"
@@ -65,8 +66,8 @@ type Weather struct {
 	model       bool // Network was called, so there are latencies
 	stream      float64
 	datagram    float64
-	alarm       alarm    // for the next event of net
-	afterUnlock []func() // functions to call after unlocking mu
+	alarm       agenda.Alarm // for the next event of net
+	afterUnlock []func()     // functions to call after unlocking mu
 }
 
 // WeatherOptions configure a Weather. The zero value is ready for use.
@@ -266,13 +267,13 @@ func (w *Weather) unlock() {
 // arm sets the alarm for the next event.
 func (w *Weather) arm() {
 	if at, ok := w.net.Next(); ok {
-		w.alarm.set(w.clock, w.start.Add(at), at-w.Now(), w.ring)
+		w.alarm.Set(w.clock, w.start.Add(at), at-w.Now(), w.ring)
 	}
 }
 
 // ring is called by the alarm.
 func (w *Weather) ring() {
 	w.lock()
-	w.alarm.at = time.Time{}
+	w.alarm.Fired()
 	w.unlock()
 }

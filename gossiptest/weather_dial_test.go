@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -38,7 +39,7 @@ func (s slowDial) Dial(ctx context.Context, to transport.Addr) (transport.Link, 
 // TestWrapDialAcrossShortCut has a link lost before the real link exists.
 func TestWrapDialAcrossShortCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, w := gossiptest.NewNetwork(nil, nil), gossiptest.NewWeather(nil)
+		n, w := memnet.New(nil, nil), gossiptest.NewWeather(nil)
 		w.Network(gossiptest.NetworkModel{Latency: 50 * time.Millisecond, Jitter: -1})
 		a, b := gossiptest.Wrap(slowDial{n.Listen("")}, w), gossiptest.Wrap(n.Listen(""), w)
 		defer a.Close()

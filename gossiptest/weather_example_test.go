@@ -6,12 +6,13 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
 
 // A partition between two transports, which could also use real sockets. It loses what is sent, so the
 // link ends together with the partition.
 func ExampleWrap() {
-	n := gossiptest.NewNetwork(nil, nil)
+	n := memnet.New(nil, nil)
 	w := gossiptest.NewWeather(nil)
 	a, b := gossiptest.Wrap(n.Listen("a"), w), gossiptest.Wrap(n.Listen("b"), w)
 	defer a.Close()

@@ -11,6 +11,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
+// maxFlight is the number of frames that may be in flight in one direction of a link before Send blocks.
+const maxFlight = 64
+
 // wrappedLink is the dialling end of a link that was dialled through a wrapped transport. It consists of the
 // real link and one in the simulated network. Frames cross the simulated link before they are sent on the
 // real one, and after they are received from it. Weather.mu guards its fields.

@@ -14,62 +14,43 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// wrapAll returns h with all transports wrapped.
-func wrapAll(h gossiptest.TransportHarness, prepare func(*gossiptest.Weather)) gossiptest.TransportHarness {
-	make := h.New
-	h.New = func(t *testing.T, n int) []transport.Transport {
-		w := gossiptest.NewWeather(nil)
-		ts := make(t, n)
-		for i := range ts {
-			ts[i] = gossiptest.Wrap(ts[i], w)
-			t.Cleanup(func() { ts[i].Close() })
-		}
-		prepare(w)
-		return ts
+// connect returns both ends of a new link.
+func connect(t *testing.T, from, to transport.Transport) (near, far transport.Link) {
+	t.Helper()
+	near, err := from.Dial(t.Context(), to.Addr())
+	if err != nil {
+		t.Fatal(err)
 	}
-	return h
+	far, err = to.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return near, far
+}
+
+func send(t *testing.T, l transport.Link, frames ...string) {
+	t.Helper()
+	for _, frame := range frames {
+		if err := l.Send([]byte(frame)); err != nil {
+			t.Errorf("Send(%q): %v", frame, err)
+		}
+	}
+}
+
+func receive(t *testing.T, l transport.Link, want ...string) {
+	t.Helper()
+	for _, frame := range want {
+		if got, err := l.Recv(); err != nil || string(got) != frame {
+			t.Errorf("Recv() = %q, %v, want %q", got, err, frame)
+		}
+	}
 }
 
 func passAll(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{} }
-
-func TestWrapKeepsTheContract(t *testing.T) {
-	delayed := harness(0)
-	delayed.MaxFrame = 0 // delayed frames are checked too late
-	for _, c := range []struct {
-		name    string
-		harness gossiptest.TransportHarness
-		prepare func(w *gossiptest.Weather)
-	}{
-		{name: "calm", harness: harness(0), prepare: func(*gossiptest.Weather) {}},
-		{name: "another transport", harness: baseHarness(nil), prepare: func(*gossiptest.Weather) {}},
-		{name: "a rule", harness: delayed, prepare: func(w *gossiptest.Weather) { w.Rule(passAll) }},
-		{name: "latency", harness: delayed, prepare: func(w *gossiptest.Weather) { w.Network(gossiptest.NetworkModel{}) }},
-		{name: "loss", harness: delayed, prepare: func(w *gossiptest.Weather) {
-			w.Network(gossiptest.NetworkModel{Loss: 0.3, Jitter: 0.9})
-			w.Begin(fault.Fault{Kind: fault.Bandwidth, Nodes: []int{0}, Amount: 1 << 30})
-		}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			h := wrapAll(c.harness, c.prepare)
-			h.Timeout = 24 * time.Hour
-			for _, tc := range gossiptest.TransportCases(h) {
-				t.Run(tc.Name, func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
-						if err := tc.Run(t, h); err != nil {
-							t.Error(err)
-						}
-					})
-				})
-			}
-		})
-	}
-	t.Run("real time", func(t *testing.T) {
-		gossiptest.TestTransport(t, wrapAll(harness(0), func(*gossiptest.Weather) {}))
-	})
-}
 
 // stormy is a link between two nodes of a Weather, in a bubble.
 type stormy struct {
@@ -81,7 +62,7 @@ type stormy struct {
 func inWeather(t *testing.T, model *gossiptest.NetworkModel, f func(t *testing.T, s *stormy)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		n := gossiptest.NewNetwork(nil, nil)
+		n := memnet.New(nil, nil)
 		s := &stormy{w: gossiptest.NewWeather(&gossiptest.WeatherOptions{Seed: 7})}
 		if model != nil {
 			s.w.Network(*model)
@@ -271,7 +252,7 @@ func TestWrapCloseUnblocksSend(t *testing.T) {
 func TestWrapFateDependsOnSeed(t *testing.T) {
 	run := func(seed uint64, calm int, drop string) (got []string) {
 		synctest.Test(t, func(t *testing.T) {
-			n := gossiptest.NewNetwork(nil, nil)
+			n := memnet.New(nil, nil)
 			w := gossiptest.NewWeather(&gossiptest.WeatherOptions{Seed: seed})
 			a, b := gossiptest.Wrap(n.Listen(""), w), gossiptest.Wrap(n.Listen(""), w)
 			defer a.Close()
@@ -318,7 +299,7 @@ func TestWrapFateDependsOnSeed(t *testing.T) {
 // TestWrapOnAClock checks that frames arrive while a manual clock advances.
 func TestWrapOnAClock(t *testing.T) {
 	clk := gossiptest.NewClock(time.Time{})
-	n := gossiptest.NewNetwork(clk, nil)
+	n := memnet.New(clk, nil)
 	w := gossiptest.NewWeather(&gossiptest.WeatherOptions{Clock: clk})
 	a, b := gossiptest.Wrap(n.Listen(""), w), gossiptest.Wrap(n.Listen(""), w)
 	defer a.Close()
@@ -340,7 +321,7 @@ func TestWrapOnAClock(t *testing.T) {
 
 func TestWeatherRefuses(t *testing.T) {
 	w := gossiptest.NewWeather(nil)
-	n := gossiptest.NewNetwork(nil, nil)
+	n := memnet.New(nil, nil)
 	tr := gossiptest.Wrap(n.Listen(""), w)
 	defer tr.Close()
 	for _, f := range []fault.Fault{
@@ -379,7 +360,7 @@ func TestWeatherRefuses(t *testing.T) {
 // meanwhile.
 func TestWrapUnderGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, w := gossiptest.NewNetwork(nil, nil), gossiptest.NewWeather(nil)
+		n, w := memnet.New(nil, nil), gossiptest.NewWeather(nil)
 		var nodes []*gossiptest.Node
 		for range 3 {
 			nodes = append(nodes, gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: n, Configure: func(cfg *gossip.Config) {

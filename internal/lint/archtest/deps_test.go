@@ -20,7 +20,7 @@ func TestDependencies(t *testing.T) {
 	}{
 		{library: "google.golang.org/grpc", users: []string{"gossip/gossippb/gossipgrpc", "transport/grpctransport"}},
 		{library: "testing", users: []string{"gossiptest", "internal/testutil/dnstest", "internal/sim/simhost", "internal/sim/tracetest", "internal/testutil/testca", "gossiptest/conformance"}},
-		{library: "github.com/google/go-cmp", users: []string{"gossiptest", "gossiptest/conformance"}},
+		{library: "github.com/google/go-cmp", users: []string{"gossiptest"}},
 		{library: "github.com/golang/mock", users: []string{"gossiptest/gossipmock"}},
 	}
 	imports := load(t)

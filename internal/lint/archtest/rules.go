@@ -23,6 +23,7 @@ func Rules() []Rule {
 		{Package: "internal/testutil/testca", Testing: true},
 		{Package: "internal/acceptance/durabilitytest"}, // has only tests
 		{Package: "internal/sim/simnet"},
+		{Package: "internal/sim/agenda", Module: []string{"clock"}},
 		{Package: "internal/testutil/goroutines"},
 		{Package: "internal/sim/tracehash", Module: []string{"internal/core", "internal/sim/simnet", "internal/wire"}},
 		{Package: "internal/sim/tracetest", Module: []string{"internal/core", "internal/sim/simnet", "internal/sim/tracehash"}, Testing: true},
@@ -62,7 +63,9 @@ func Rules() []Rule {
 		{Package: "gossiptest/gossipmock", Module: join(roles, "gossip", "internal/testutil/goroutines", "internal/wire"), Libs: []string{"github.com/golang/mock", "google.golang.org/protobuf"}, Sealed: true},
 		{Package: "gossiptest/gossipfake", Module: roles},
 		{Package: "gossiptest/locks"},
-		{Package: "gossiptest", Module: join(roles, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/fault", "gossiptest/sim", "internal/sim/activefaults", "internal/testutil/goroutines", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
+		{Package: "gossiptest/memnet", Module: []string{"clock", "internal/sim/agenda", "resolver", "transport"}, Sealed: true},
+		{Package: "gossiptest/conformance", Module: join(roles, "internal/testutil/goroutines"), Testing: true, Sealed: true},
+		{Package: "gossiptest", Module: join(roles, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
 
 		{Package: "examples/...", Module: []string{"..."}, Libs: []string{"*"}, Public: true},
 	}

@@ -1,0 +1,394 @@
+package conformance
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
+)
+
+func tryNow(tr *clockTrial) {
+	var mu sync.Mutex // guards latest and back
+	var latest time.Time
+	var back error
+	look := func() {
+		mu.Lock()
+		defer mu.Unlock()
+		now := tr.Now()
+		if now.Before(latest) && back == nil {
+			back = fmt.Errorf("Now returned %v, and then %v, which is %v earlier", latest, now, latest.Sub(now))
+		}
+		latest = now
+	}
+	often := func() error {
+		for range 100 {
+			look()
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		return back
+	}
+	for _, d := range []time.Duration{0, 1, time.Millisecond, time.Second, 36 * time.Hour, 0, time.Second} {
+		tr.AfterFunc(d/2, look)
+		tr.AfterFunc(d, look)
+		before := tr.Now()
+		tr.move(d)
+		if passed := tr.Now().Sub(before); passed < d {
+			tr.fatalf("Now shows that %v passed, when %v did", passed, d)
+		}
+		tr.must(concurrently(often, often))
+	}
+}
+
+func tryAfterFunc(tr *clockTrial) {
+	for _, d := range []time.Duration{1, 10 * time.Microsecond, time.Millisecond, time.Second, 36 * time.Hour, 60 * 24 * time.Hour} {
+		tr.after(d)
+		tr.advance(0)
+		tr.advance(d - 1)
+		tr.advance(1)
+		tr.advance(2 * d)
+	}
+}
+
+func tryLongest(tr *clockTrial) {
+	tr.advance(time.Second) // 292 years from here, some clocks cannot represent the time
+	longest, other := tr.after(math.MaxInt64), tr.after(time.Hour)
+	other.reset(math.MaxInt64 - 1)
+	for _, d := range []time.Duration{0, time.Second, 48 * time.Hour} {
+		tr.advance(d)
+	}
+	longest.stop()
+	other.stop()
+}
+
+func tryOnTime(tr *clockTrial) {
+	for _, step := range []time.Duration{time.Hour, 700 * time.Millisecond} {
+		for i := range 5 {
+			tr.after(time.Duration(5-i) * time.Second)
+		}
+		for passed := time.Duration(0); passed < 10*time.Second; passed += step {
+			tr.advance(step)
+		}
+	}
+}
+
+// tryAtOnce tests durations that pass at once, with timers in all states.
+func (tr *clockTrial) tryAtOnce(durations ...time.Duration) {
+	for _, d := range durations {
+		t := tr.after(d)
+		tr.advance(0)
+		tr.advance(time.Second)
+		t.reset(d) // fired
+		tr.advance(0)
+		t.reset(time.Hour)
+		t.reset(d) // pending
+		tr.advance(0)
+		t.reset(time.Hour)
+		t.stop()
+		t.reset(d) // stopped
+		tr.advance(0)
+		tr.advance(2 * time.Hour)
+	}
+}
+
+func tryNotInside(tr *clockTrial) {
+	var inside atomic.Pointer[string] // goroutine that is in a call of the clock
+	var caught atomic.Bool
+	f := func() {
+		if g := inside.Load(); g != nil && *g == goroutines.ID() {
+			caught.Store(true)
+		}
+	}
+	call := func(name string, g func()) {
+		this := goroutines.ID()
+		inside.Store(&this)
+		g()
+		inside.Store(nil)
+		if caught.Load() {
+			tr.fatalf("%s has called the function itself", name)
+		}
+		tr.move(0)
+	}
+	for _, d := range []time.Duration{0, -1, 1, -time.Hour} {
+		var timer clock.Timer
+		reset := func() { call(fmt.Sprintf("Reset(%v)", d), func() { timer.Reset(d) }) }
+		call(fmt.Sprintf("AfterFunc(%v)", d), func() { timer = tr.AfterFunc(d, f) })
+		reset()
+		timer.Reset(time.Hour)
+		reset()
+		timer.Stop()
+	}
+}
+
+// tryCallsClock makes all calls from within a function, ten times in steps of a second, and ten times in a
+// single step.
+func tryCallsClock(tr *clockTrial) {
+	for _, step := range []time.Duration{time.Second, 10 * time.Second} {
+		idle := tr.after(0)
+		tr.advance(0)
+		var calls, fresh atomic.Int64
+		made, results := make(chan clock.Timer, 1), make(chan error, 100)
+		own := tr.AfterFunc(time.Second, func() {
+			calls.Add(1)
+			timer := <-made
+			made <- timer
+			tr.Now()
+			other := tr.AfterFunc(time.Hour, func() {})
+			tr.AfterFunc(0, func() { fresh.Add(1) })
+			results <- errors.Join(
+				wantResult("Stop of a function's own timer, in the function,", timer.Stop(), false),
+				wantResult("Reset of a function's own timer, in the function,", timer.Reset(time.Second), false),
+				wantResult("Stop of another timer, which has fired,", idle.Stop(), false),
+				wantResult("Reset of another timer, which is pending,", other.Reset(time.Minute), true),
+				wantResult("Stop of another timer, which is pending,", other.Stop(), true))
+		})
+		made <- own
+		for passed := step; passed <= 10*time.Second; passed += step {
+			tr.advance(step)
+			tr.advance(0)
+			if got, want := calls.Load(), int64(passed/time.Second); got != want {
+				tr.fatalf("a function that resets its timer to a second was called %d times in %v, want %d", got, passed, want)
+			}
+		}
+		for range 10 {
+			tr.must(<-results)
+		}
+		tr.must(wantResult("Stop of a timer that its function has reset", own.Stop(), true))
+		tr.advance(time.Hour)
+		if calls.Load() != 10 || fresh.Load() != 10 {
+			tr.fatalf("a function was called %d times, and those of timers that it made %d times, want 10 each, also after Stop",
+				calls.Load(), fresh.Load())
+		}
+	}
+}
+
+func tryNoLock(tr *clockTrial) {
+	pending, stopped := tr.after(time.Hour), tr.after(time.Hour)
+	stopped.stop()
+	tr.whileRunning(func(*modelTimer) {
+		tr.Now()
+		made := tr.after(time.Minute)
+		pending.reset(time.Minute)
+		pending.stop()
+		stopped.reset(time.Hour)
+		stopped.stop()
+		made.reset(time.Hour)
+	})
+	tr.advance(2 * time.Hour)
+}
+
+// tryTies has timers due at the same time that were started and reset at different times. One of them stops
+// another.
+func tryTies(tr *clockTrial) {
+	const timers = 100
+	for i := range timers {
+		left := time.Duration(timers-i) * time.Millisecond
+		switch t := tr.after(left); i % 3 {
+		case 1:
+			t.reset(time.Hour)
+			t.reset(left)
+		case 2:
+			t.stop()
+			t.reset(left)
+		}
+		tr.advance(time.Millisecond / 2)
+		tr.advance(time.Millisecond / 2)
+	}
+	tr.advance(0)
+	tr.stopTied(true)
+	tr.stopTied(false)
+}
+
+// stopTied has a function stop a timer that is due at the same time, and was started before or after the
+// function's own timer.
+func (tr *clockTrial) stopTied(before bool) {
+	var calls atomic.Int64
+	victim, stopped := make(chan clock.Timer, 1), make(chan bool, 1)
+	start := func() { victim <- tr.AfterFunc(time.Second, func() { calls.Add(1) }) }
+	if before {
+		start()
+	}
+	tr.AfterFunc(time.Second, func() { stopped <- (<-victim).Stop() })
+	if !before {
+		start()
+	}
+	tr.advance(time.Second)
+	tr.advance(time.Hour)
+	tr.must(wantCalls("Stop in a function due at the same time", <-stopped, calls.Load(), 0))
+}
+
+func tryThousandTimers(tr *clockTrial) {
+	const timers = 1000
+	for i := range timers {
+		tr.after(time.Duration(i*7919%timers+1) * time.Millisecond)
+	}
+	for i, t := range tr.timers {
+		switch i % 4 {
+		case 1:
+			t.stop()
+		case 2:
+			t.reset(time.Duration(timers-i) * time.Millisecond)
+		case 3:
+			t.stop()
+			t.reset(t.due)
+		}
+	}
+	for range 8 {
+		tr.advance(timers * time.Millisecond / 8)
+	}
+	tr.advance(time.Hour)
+	for _, t := range tr.timers {
+		t.stop()
+	}
+}
+
+func tryStop(tr *clockTrial) {
+	for _, passed := range []time.Duration{0, 1, time.Minute - 1} {
+		t := tr.after(time.Minute)
+		tr.advance(passed)
+		t.stop()
+		tr.advance(time.Hour)
+	}
+}
+
+func tryStopIdle(tr *clockTrial) {
+	fired := tr.after(time.Minute)
+	tr.advance(time.Minute)
+	stopped := tr.after(time.Minute)
+	stopped.stop()
+	for range 2 {
+		fired.stop()
+		stopped.stop()
+		tr.advance(time.Hour)
+	}
+	fired.reset(time.Minute)
+	tr.advance(time.Hour)
+	fired.stop()
+}
+
+// tryStopBeside stops and resets timers around the moment at which they are due.
+func tryStopBeside(tr *clockTrial) {
+	for i := range 60 {
+		var calls atomic.Int64
+		timer := tr.AfterFunc(time.Millisecond, func() { calls.Add(1) })
+		moving := background(func() error {
+			tr.move(time.Millisecond)
+			return nil
+		})
+		if i%3 == 0 {
+			<-moving
+		}
+		for range i % 20 {
+			runtime.Gosched()
+		}
+		call, pending, again := "Stop", false, int64(0)
+		if i%2 == 0 {
+			call, pending, again = "Reset", timer.Reset(time.Hour), 1
+		} else {
+			pending = timer.Stop()
+		}
+		if i%3 != 0 {
+			<-moving
+		}
+		tr.move(2 * time.Hour)
+		tr.must(wantCalls(call+", when the timer is about to fire or has fired,", pending, calls.Load(), again))
+	}
+}
+
+func tryStopDoesNotWait(tr *clockTrial) {
+	tr.whileRunning(func(t *modelTimer) {
+		t.stop()
+		t.stop()
+	})
+	tr.advance(time.Hour)
+}
+
+func tryReset(tr *clockTrial) {
+	// earlier, at the same time, and later than before
+	for _, d := range []time.Duration{time.Second, time.Minute, time.Hour} {
+		t := tr.after(time.Minute)
+		for range 3 {
+			t.reset(d)
+		}
+		tr.advance(d - 1)
+		tr.advance(1)
+		tr.advance(2 * time.Hour)
+	}
+}
+
+func tryResetIdle(tr *clockTrial) {
+	t := tr.after(time.Minute)
+	tr.advance(time.Minute)
+	for range 50 { // no need to drain anything first
+		t.reset(time.Second)
+		tr.advance(time.Second - 1)
+		tr.advance(1)
+	}
+	t = tr.after(time.Minute) // has never fired when it is stopped
+	for range 3 {
+		t.reset(time.Minute)
+		t.stop()
+		tr.advance(time.Hour)
+		t.reset(time.Minute)
+		tr.advance(time.Minute - 1)
+		tr.advance(time.Hour)
+	}
+}
+
+func tryResetRunning(tr *clockTrial) {
+	tr.whileRunning(func(t *modelTimer) {
+		t.reset(time.Minute)
+		t.reset(time.Second)
+	})
+	tr.advance(time.Second)
+	tr.advance(time.Hour)
+}
+
+// tryConcurrentTimers makes all calls from several goroutines while the clock advances. Each timer belongs to
+// one goroutine, and none is due while it is stopped or reset.
+func tryConcurrentTimers(tr *clockTrial) {
+	const workers, rounds = 8, 20
+	type counts struct{ reset, stopped, untouched atomic.Int64 } // calls of the functions of three timers
+	count := func(n *atomic.Int64) clock.Timer { return tr.AfterFunc(time.Hour, func() { n.Add(1) }) }
+	fs := []func() error{func() error {
+		for range rounds {
+			tr.move(time.Second)
+		}
+		return nil
+	}}
+	calls := make([]counts, workers*rounds)
+	for own := range slices.Chunk(calls, rounds) {
+		fs = append(fs, func() error {
+			for i := range own {
+				timer, other := count(&own[i].reset), count(&own[i].stopped)
+				count(&own[i].untouched)
+				tr.Now()
+				if err := errors.Join(
+					wantResult("beside others, Reset of a pending timer", timer.Reset(2*time.Hour), true),
+					wantResult("beside others, Stop of a pending timer", timer.Stop(), true),
+					wantResult("beside others, Reset of a stopped timer", timer.Reset(time.Hour), false),
+					wantResult("beside others, Stop of a pending timer", other.Stop(), true),
+				); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	tr.must(concurrently(fs...))
+	tr.move(2 * time.Hour)
+	for i := range calls {
+		reset, stopped, untouched := calls[i].reset.Load(), calls[i].stopped.Load(), calls[i].untouched.Load()
+		if reset != 1 || stopped != 0 || untouched != 1 {
+			tr.fatalf("the functions of three timers made beside others, the second of them stopped, "+
+				"were called %d, %d and %d times, want 1, 0 and 1", reset, stopped, untouched)
+		}
+	}
+}

@@ -1,0 +1,26 @@
+// Package conformance checks that a plugin satisfies the contract of the interface it implements. Call the
+// matching suite from a test of your implementation:
+//
+//   - [TestTransport] for a [transport.Transport] and its links
+//   - [TestStore] for a [storage.Store]
+//   - [TestResolver] for a [resolver.Resolver]
+//   - [TestClock] for a [clock.Clock] and its timers
+//
+// Each suite takes a harness, a struct of functions that create instances of your plugin. Most fields are
+// optional, and leaving one unset skips the test cases that need it. Each case runs as a subtest and checks one
+// rule. When a case fails, it quotes that rule from the documentation of the interface. No case sleeps, and none
+// depends on the speed of the plugin or the machine. Run the suites with -race.
+//
+// [BenchmarkTransport], [BenchmarkStore], [BenchmarkResolver] and [BenchmarkClock] measure a plugin.
+//
+// # Hangs
+//
+// A case is abandoned when its goroutines have made no progress for a few seconds, or at the latest after the
+// harness's Timeout. The failure lists the calls that did not return and the stacks of the goroutines. If the
+// test's cleanup then hangs too, for example in Close, go test never prints the failure, so a summary is also
+// written to standard error immediately.
+//
+// To tell a plugin's goroutines from the others in the process, the suites give them a profiler label (see
+// [runtime/pprof.Do]) and add tracebacklabels=1 to the GODEBUG environment variable. If a plugin replaces the
+// labels of a goroutine, the suites do not see that goroutine.
+package conformance

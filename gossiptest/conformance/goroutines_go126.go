@@ -1,0 +1,21 @@
+//go:build go1.26
+
+package conformance
+
+import (
+	"slices"
+	"strings"
+)
+
+// family finds the goroutines of a trial by their label, which stack traces show from Go 1.26 on.
+type family struct{ label string }
+
+func newFamily(label string) *family { return &family{label} }
+
+// among returns the stacks that belong to the trial. It changes stacks.
+func (f *family) among(stacks []string) []string {
+	return slices.DeleteFunc(stacks, func(stack string) bool {
+		header, _, _ := strings.Cut(stack, "\n")
+		return !strings.Contains(header, f.label)
+	})
+}

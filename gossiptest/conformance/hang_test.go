@@ -1,0 +1,24 @@
+package conformance_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// TestHangIsNoticedSoon runs a case that hangs outside a bubble, with the default time limit.
+func TestHangIsNoticedSoon(t *testing.T) {
+	t.Parallel()
+	h := baseHarness(func(n *baseNet, b *baseTransport) transport.Transport {
+		return brokenTransport{baseTransport: b, accept: func() (transport.Link, error) {
+			<-n.over
+			return nil, transport.ErrClosed
+		}}
+	})
+	err := conformance.TransportCases(h)[0].Run(t, h)
+	if err == nil || !strings.Contains(err.Error(), "frames: hangs: nothing happens any more") {
+		t.Errorf("the case returns %v, want that nothing happens any more", err)
+	}
+}

@@ -1,0 +1,147 @@
+package conformance_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+// This is the code that docs/plugins.md shows.
+
+// Listener is a net.Listener for connections that something else accepts.
+type Listener struct {
+	Stop func() // ends what accepts them; nil: nothing has to end
+
+	addr   transport.Addr
+	conns  chan net.Conn
+	closed chan struct{}
+	close  sync.Once
+}
+
+func NewListener(addr transport.Addr) *Listener {
+	return &Listener{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+// Deliver passes a new connection to Accept. If it returns an error, it has closed the connection.
+func (l *Listener) Deliver(ctx context.Context, c net.Conn) error {
+	select {
+	case l.conns <- c:
+		return nil
+	case <-l.closed:
+		c.Close()
+		return net.ErrClosed
+	case <-ctx.Done():
+		c.Close()
+		return ctx.Err()
+	}
+}
+
+func (l *Listener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *Listener) Addr() net.Addr { return l.addr }
+
+func (l *Listener) Close() error {
+	l.close.Do(func() {
+		close(l.closed)
+		if l.Stop != nil {
+			l.Stop()
+		}
+	})
+	return nil
+}
+
+// Pipes connects the nodes of one process.
+type Pipes map[transport.Addr]*Listener
+
+// Listen returns the transport of one node. Call it for all nodes before any of them dials.
+func (p Pipes) Listen(name string) (*streamtransport.Transport, error) {
+	addr := transport.MakeAddr("pipe", name)
+	p[addr] = NewListener(addr)
+	return streamtransport.Listen("", &streamtransport.Options{Listener: p[addr], Dialer: p.Dial})
+}
+
+func (p Pipes) Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
+	l, ok := p[to]
+	if !ok {
+		return nil, fmt.Errorf("no node %q", to)
+	}
+	near, far := net.Pipe()
+	if err := l.Deliver(ctx, far); err != nil {
+		return nil, err
+	}
+	return near, nil
+}
+
+func TestPipes(t *testing.T) {
+	silent := transport.MakeAddr("pipe", "silent")
+	conformance.TestTransport(t, conformance.TransportHarness{
+		New: func(t *testing.T, n int) (ts []transport.Transport) {
+			pipes := Pipes{silent: NewListener(silent)} // nobody calls its Accept
+			for i := range n {
+				tr, err := pipes.Listen(fmt.Sprint("node-", i))
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { tr.Close() })
+				ts = append(ts, tr)
+			}
+			return ts
+		},
+		MaxFrame: streamtransport.DefaultMaxFrame,
+		Silent:   silent,
+	})
+}
+
+// Registry is a resolver that asks a service registry for the nodes of a region.
+func Registry(lookup func(ctx context.Context, service string) (hosts []string, err error)) resolver.Resolver {
+	return resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
+		hosts, err := lookup(ctx, "flags")
+		if err != nil {
+			return nil, fmt.Errorf("look up flags: %w", err)
+		}
+		var addrs []transport.Addr
+		for _, host := range hosts {
+			addrs = append(addrs, transport.MakeAddr("tcp", host+":7946"))
+		}
+		return addrs, nil
+	})
+}
+
+func TestRegistry(t *testing.T) {
+	conformance.TestResolver(t, conformance.ResolverHarness{
+		New: func(t *testing.T) resolver.Resolver {
+			return Registry(func(context.Context, string) ([]string, error) { return []string{"db1", "db2"}, nil })
+		},
+		Want: []transport.Addr{transport.MakeAddr("tcp", "db1:7946"), transport.MakeAddr("tcp", "db2:7946")},
+		Silent: func(t *testing.T) resolver.Resolver {
+			return Registry(func(ctx context.Context, _ string) ([]string, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			})
+		},
+	})
+}
+
+func TestSkewedClock(t *testing.T) {
+	conformance.TestClock(t, conformance.ClockHarness{
+		New: func(t *testing.T) clock.Clock {
+			return clock.From(func() time.Time { return time.Now().Add(time.Hour) }, time.AfterFunc)
+		},
+	})
+}

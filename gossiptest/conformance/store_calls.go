@@ -1,0 +1,364 @@
+package conformance
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+func tryAtomic(ctx context.Context, tr *storeTrial) {
+	values := [][]byte{bytes.Repeat([]byte("a"), 100), bytes.Repeat([]byte("b"), 5000), bytes.Repeat([]byte("c"), 1)}
+	tr.must(putValue(ctx, tr.s, "key", values[0]))
+	var over atomic.Bool
+	write := func() error {
+		defer over.Store(true)
+		for i := range 100 {
+			if err := putValue(ctx, tr.s, "key", values[i%len(values)]); err != nil {
+				return err
+			}
+			// Without pauses, most stores handle many calls at once. With pauses, readers run in between. In
+			// a bubble, readers continue only while the writers pause.
+			switch {
+			case i < 50:
+			case i%2 == 0:
+				runtime.Gosched()
+			default:
+				time.Sleep(time.Nanosecond)
+			}
+		}
+		return nil
+	}
+	read := func() error {
+		for n := 0; n < 1000 && !over.Load(); n++ {
+			if n%10 == 0 {
+				time.Sleep(time.Nanosecond) // lets a writer begin or continue
+			}
+			if _, err := oneOf(ctx, tr.s, "key", values...); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	tr.must(concurrently(write, write, read, read))
+}
+
+func trySeesPut(ctx context.Context, tr *storeTrial) {
+	for i := range 20 {
+		want := testFrame(i, 10+i)
+		tr.must(<-background(func() error { return putValue(ctx, tr.s, "key", want) }))
+		see := func() error { return wantValue(ctx, tr.s, "key", want) }
+		tr.must(concurrently(see, see, see))
+	}
+	tr.must(<-background(func() error { return deleteKey(ctx, tr.s, "key") }))
+	miss := func() error { return wantMissing(ctx, tr.s, "key") }
+	tr.must(concurrently(miss, miss, miss))
+}
+
+// tryConcurrent runs goroutines that make all calls, each with its own keys, which the others must not
+// affect.
+func tryConcurrent(ctx context.Context, tr *storeTrial) {
+	const writers, rounds = 8, 10
+	key := func(w int) string { return fmt.Sprintf("key/%d", w) }
+	var fs []func() error
+	for w := range writers {
+		fs = append(fs, func() error {
+			for i := range rounds {
+				value, passing := testFrame(w*rounds+i, 100+w), fmt.Sprintf("passing/%d/%d", w, i)
+				if err := errors.Join(
+					putValue(ctx, tr.s, key(w), value),
+					wantValue(ctx, tr.s, key(w), value),
+					putValue(ctx, tr.s, passing, value),
+					putValue(ctx, tr.s, "shared", value),
+					deleteKey(ctx, tr.s, passing),
+					wantMissing(ctx, tr.s, passing),
+				); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	tr.mustAfter("beside calls for other keys", concurrently(fs...))
+	for w := range writers {
+		tr.mustAfter("after calls for other keys", wantValue(ctx, tr.s, key(w), testFrame(w*rounds+rounds-1, 100+w)))
+	}
+}
+
+// wantContextError checks the result of a call whose context has ended: no value, and the error of ctx.
+func wantContextError(ctx context.Context, call string, value []byte, err error) error {
+	if value != nil || !errors.Is(err, ctx.Err()) || errors.Is(err, storage.ErrNotFound) {
+		return fmt.Errorf("%s returned %s and error %v, want nil and one that wraps %v, of its context, and not ErrNotFound",
+			call, showValue(value), err, ctx.Err())
+	}
+	return nil
+}
+
+func tryEndedContext(ctx context.Context, tr *storeTrial) {
+	tr.must(putValue(ctx, tr.s, "key", []byte("old")))
+	cancelled, cancel := context.WithCancel(ctx)
+	cancel()
+	past, cancel := context.WithDeadline(ctx, time.Time{})
+	defer cancel()
+	for _, ended := range []context.Context{cancelled, past} {
+		for _, key := range []string{"key", "other"} {
+			value, err := tr.s.Get(ended, key)
+			tr.mustAfter("with an ended context",
+				wantContextError(ended, "Get of "+showKey(key), value, err),
+				wantContextError(ended, "Put of "+showKey(key), nil, tr.s.Put(ended, key, []byte("new"))),
+				wantContextError(ended, "Delete of "+showKey(key), nil, tr.s.Delete(ended, key)))
+		}
+		tr.mustAfter("after calls with an ended context",
+			wantValue(ctx, tr.s, "key", []byte("old")), wantMissing(ctx, tr.s, "other"))
+	}
+}
+
+// tryContextEnds ends contexts during calls. A call may succeed or fail then, but it must take effect
+// completely or not at all.
+func tryContextEnds(ctx context.Context, tr *storeTrial) {
+	// during calls f with a context that ends meanwhile, and returns its error if that is the error of the
+	// context.
+	during := func(call string, f func(ctx context.Context) ([]byte, error)) error {
+		ends, cancel := context.WithCancel(ctx)
+		go cancel()
+		value, err := f(ends)
+		if cancel(); err != nil {
+			tr.must(wantContextError(ends, call+", on the end of its context,", value, err))
+		}
+		return err
+	}
+	old := testFrame(0, 3000)
+	tr.must(putValue(ctx, tr.s, "key", old))
+	for i := range 20 {
+		value, possible := testFrame(i+1, 3000+i), [][]byte{old}
+		err := during("Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", value) })
+		if possible = append(possible, value); err == nil {
+			possible = possible[1:]
+		}
+		old, err = oneOf(ctx, tr.s, "key", possible...)
+		tr.mustAfter("after a Put whose context ended", err)
+
+		var got []byte
+		if during("Get", func(ctx context.Context) (_ []byte, err error) {
+			got, err = tr.s.Get(ctx, "key")
+			return got, err
+		}) == nil {
+			tr.must(sameValue("key", got, old))
+		}
+
+		tr.must(putValue(ctx, tr.s, "passing", value))
+		err = during("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
+		if missing := wantMissing(ctx, tr.s, "passing"); missing != nil && err == nil {
+			tr.mustAfter("after a Delete whose context ended", missing)
+		} else if missing != nil {
+			tr.mustAfter("after a Delete whose context ended", wantValue(ctx, tr.s, "passing", value))
+		}
+	}
+}
+
+func tryWaiting(ctx context.Context, tr *storeTrial) {
+	tr.replace(ctx, func() storage.Store { return tr.harness.Waiting(tr.t, tr.newDir()) })
+	for _, c := range []struct {
+		name string
+		call func(ctx context.Context) ([]byte, error)
+	}{
+		{"Get", func(ctx context.Context) ([]byte, error) { return tr.s.Get(ctx, "key") }},
+		{"Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", []byte("value")) }},
+		{"Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "key") }},
+	} {
+		ends, cancel := context.WithCancel(ctx)
+		defer cancel()
+		calling := background(func() error {
+			value, err := c.call(ends)
+			if ends.Err() == nil {
+				return fmt.Errorf("%s returned error %v without waiting, although the harness says that it waits", c.name, err)
+			}
+			return wantContextError(ends, c.name+", on the end of its context,", value, err)
+		})
+		tr.waitIdle(ctx)
+		cancel()
+		tr.must(<-calling)
+	}
+}
+
+// tryFailing checks that all calls of a failing store return errors.
+func tryFailing(ctx context.Context, tr *storeTrial) {
+	tr.replace(ctx, func() storage.Store { return tr.harness.Failing(tr.t, tr.newDir()) })
+	for range 2 {
+		value, err := tr.s.Get(ctx, "key")
+		if err == nil || value != nil || errors.Is(err, storage.ErrNotFound) {
+			tr.fatalf("a Get returned %s and error %v, want nil and one that does not wrap ErrNotFound", showValue(value), err)
+		}
+		if tr.s.Put(ctx, "key", []byte("value")) == nil {
+			tr.fatalf("a Put returned nil, want an error")
+		}
+		if tr.s.Delete(ctx, "key") == nil {
+			tr.fatalf("a Delete returned nil, want an error")
+		}
+	}
+}
+
+// storeKeys contains keys of all kinds, many of them similar to each other.
+var storeKeys = []string{
+	"key", "Key", "KEY", "key ", " key", "key.", "key.tmp", "key~", "key\n", "key\x00", "key\x00key", "ke", "k",
+	"", ".", "..", "/", "//", "a/b", "a/b/", "/a/b", "a", "b", "../../a", "a/../b", `a\b`, "C:", "CON", "con", "-rf",
+	"\x00", "\xff", "\xfe\xff", "a\xc3", "ä", "a\u0308", "Ä", "日本", "%2e", "%2E", "a=b", "a%b", "*", "lock", "LOCK",
+	strings.Repeat("k", 60),
+}
+
+func tryMissing(ctx context.Context, tr *storeTrial) {
+	for _, key := range storeKeys {
+		tr.must(wantMissing(ctx, tr.s, key))
+	}
+}
+
+func tryPut(ctx context.Context, tr *storeTrial) {
+	for _, value := range []string{"one", "a longer one", "two", "two", ""} {
+		tr.must(putValue(ctx, tr.s, "key", []byte(value)))
+		for range 2 {
+			tr.must(wantValue(ctx, tr.s, "key", []byte(value)))
+		}
+	}
+}
+
+func tryValues(ctx context.Context, tr *storeTrial) {
+	every := make([]byte, 256)
+	for i := range every {
+		every[i] = byte(i)
+	}
+	for _, value := range [][]byte{
+		{}, nil, {0}, {'\n'}, []byte("\r\n"), []byte(" a "), []byte("a\n"), []byte("null"), every, testFrame(1, 1000),
+		bytes.Repeat([]byte{0}, 4096), testFrame(2, 8<<10),
+	} {
+		tr.must(putValue(ctx, tr.s, "key", value))
+		tr.must(wantValue(ctx, tr.s, "key", value))
+	}
+}
+
+func tryKeys(ctx context.Context, tr *storeTrial) {
+	for _, key := range storeKeys {
+		tr.must(putValue(ctx, tr.s, key, []byte("one")))
+		tr.must(wantValue(ctx, tr.s, key, []byte("one")))
+		tr.must(deleteKey(ctx, tr.s, key))
+		tr.must(wantMissing(ctx, tr.s, key))
+	}
+}
+
+// tryKeysDiffer puts a different value under every key, and then deletes the keys one by one.
+func tryKeysDiffer(ctx context.Context, tr *storeTrial) {
+	value := func(i int) []byte { return fmt.Appendf(nil, "of %q", storeKeys[i]) }
+	for i, key := range storeKeys {
+		tr.must(wantMissing(ctx, tr.s, key))
+		tr.must(putValue(ctx, tr.s, key, value(i)))
+	}
+	for i, key := range storeKeys {
+		tr.must(wantValue(ctx, tr.s, key, value(i)))
+	}
+	for i, key := range storeKeys {
+		tr.mustAfter("after others were deleted", wantValue(ctx, tr.s, key, value(i)))
+		tr.must(deleteKey(ctx, tr.s, key))
+	}
+}
+
+// tryLarge puts values of the size that gossip.Config.KeepInfos needs.
+func tryLarge(ctx context.Context, tr *storeTrial) {
+	for i := range 2 {
+		value := testFrame(i, 1<<20+8<<10)
+		tr.must(putValue(ctx, tr.s, "key", value))
+		tr.must(wantValue(ctx, tr.s, "key", value))
+	}
+}
+
+// tryTooLong puts values and keys that may be too long. The store may accept or refuse them, but must keep
+// all other entries.
+func tryTooLong(ctx context.Context, tr *storeTrial) {
+	huge := testFrame(3, 4<<20)
+	tr.must(putValue(ctx, tr.s, "key", []byte("old")))
+	possible := [][]byte{huge}
+	if tr.s.Put(ctx, "key", huge) != nil {
+		possible = append(possible, []byte("old"))
+	}
+	_, err := oneOf(ctx, tr.s, "key", possible...)
+	tr.mustAfter(fmt.Sprintf("after a Put of %d bytes", len(huge)), err)
+	tr.must(putValue(ctx, tr.s, "key", []byte("new")))
+
+	taken := map[string][]byte{"key": []byte("new")}
+	for i, n := range []int{100, 255, 256, 1 << 10, 4 << 10, 1 << 16, 1 << 17} {
+		for _, end := range []string{"a", "b"} {
+			key, value := strings.Repeat("k", n-1)+end, fmt.Appendf(nil, "%d%s", i, end)
+			if tr.s.Put(ctx, key, value) == nil {
+				taken[key] = value
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(taken)) {
+		tr.mustAfter("beside long keys", wantValue(ctx, tr.s, key, taken[key]))
+	}
+}
+
+func tryDelete(ctx context.Context, tr *storeTrial) {
+	for i := range 3 {
+		value := fmt.Append(nil, i)
+		tr.must(putValue(ctx, tr.s, "key", value), putValue(ctx, tr.s, "neighbour", value))
+		tr.must(deleteKey(ctx, tr.s, "key"))
+		tr.must(wantMissing(ctx, tr.s, "key"), wantValue(ctx, tr.s, "neighbour", value))
+	}
+}
+
+func tryDeleteMissing(ctx context.Context, tr *storeTrial) {
+	for _, key := range storeKeys {
+		tr.must(deleteKey(ctx, tr.s, key))
+	}
+	tr.must(putValue(ctx, tr.s, "key", nil))
+	for range 3 {
+		tr.must(deleteKey(ctx, tr.s, "key"))
+	}
+	tr.must(wantMissing(ctx, tr.s, "key"))
+}
+
+func tryGivenBytes(ctx context.Context, tr *storeTrial) {
+	want, given := testFrame(1, 200), testFrame(1, 200)
+	for range 2 { // the second Put sets the same value again
+		tr.must(putValue(ctx, tr.s, "key", given[:100]))
+		tr.must(sameFrame("after a Put, the value that it was given", given[:100], want[:100]))
+		tr.must(sameFrame("after a Put, the memory up to behind the value that it was given", given, want))
+	}
+	clear(given)
+	tr.mustAfter("after the bytes passed to Put were changed", wantValue(ctx, tr.s, "key", want[:100]))
+}
+
+func tryReturnedBytes(ctx context.Context, tr *storeTrial) {
+	one, two := testFrame(1, 100), testFrame(2, 100)
+	tr.must(putValue(ctx, tr.s, "one", one), putValue(ctx, tr.s, "two", two))
+	held, err := getValue(ctx, tr.s, "one")
+	tr.must(err)
+	tr.must(wantValue(ctx, tr.s, "two", two))
+	tr.must(putValue(ctx, tr.s, "one", two))
+	tr.must(wantValue(ctx, tr.s, "one", two))
+	tr.must(deleteKey(ctx, tr.s, "one"))
+	tr.must(sameFrame("after later calls, the value that Get returned", held, one))
+	held, err = getValue(ctx, tr.s, "two")
+	tr.must(err)
+	clear(held[:cap(held)])
+	tr.mustAfter("after the bytes returned by an earlier Get were changed", wantValue(ctx, tr.s, "two", two))
+}
+
+// oneOf returns the value of key, and an error unless it is one of wants.
+func oneOf(ctx context.Context, s storage.Store, key string, wants ...[]byte) ([]byte, error) {
+	got, err := getValue(ctx, s, key)
+	if err == nil && !slices.ContainsFunc(wants, func(want []byte) bool { return bytes.Equal(got, want) }) {
+		if len(wants) == 1 {
+			return got, sameValue(key, got, wants[0])
+		}
+		err = fmt.Errorf("a Get of %s returned %s, want one of %d other values", showKey(key), showValue(got), len(wants))
+	}
+	return got, err
+}

@@ -1,0 +1,321 @@
+package conformance
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+func tryFrames(ctx context.Context, tr *transportTrial) {
+	d, a := tr.pair(ctx, 0, 1)
+	sizes := []int{0, 1, 1 << 16, 0, 0, 2, 1000, 1<<14 + 1, 1, 1<<16 - 1}
+	var there, back [][]byte
+	for i := range 4 * len(sizes) {
+		there = append(there, testFrame(i, sizes[i%len(sizes)]))
+		back = append(back, testFrame(-i, sizes[i%len(sizes)]))
+	}
+	tr.must(concurrently(
+		func() error { return sendFrames(d, there...) },
+		func() error { return sendFrames(a, back...) },
+		func() error { return recvFrames(a, there...) },
+		func() error { return recvFrames(d, back...) },
+	))
+	tr.must(exchange(d, a))
+}
+
+func trySharedFrame(ctx context.Context, tr *transportTrial) {
+	var dialled, accepted []transport.Link
+	for _, far := range []int{1, 2, 1} {
+		d, a := tr.pair(ctx, 0, far)
+		dialled, accepted = append(dialled, d), append(accepted, a)
+	}
+	for _, size := range []int{1, 1 << 10, 1 << 16} {
+		want, shared := testFrame(size, size+100), testFrame(size, size+100)
+		var fs []func() error
+		for i := range dialled {
+			fs = append(fs,
+				func() error { return sendFrames(dialled[i], shared[:size], shared[:size]) },
+				func() error { return recvFrames(accepted[i], want[:size], want[:size]) })
+		}
+		tr.mustAfter("with one frame sent on several links", concurrently(fs...))
+		tr.must(sameFrame("after Send, the frame", shared[:size], want[:size]))
+		tr.must(sameFrame("after Send, the memory behind the frame", shared[size:], want[size:]))
+	}
+}
+
+// tryReusedFrame sends frames from the same memory, where that is allowed, to a receiver that is late.
+func tryReusedFrame(ctx context.Context, tr *transportTrial) {
+	d, a := tr.pair(ctx, 0, 1)
+	for _, size := range []int{1, 1 << 10, 1 << 16, min(tr.harness.MaxFrame, 1<<20)} {
+		for _, ends := range bothWays(d, a) {
+			if _, ok := ends.from.(transport.Copier); !ok {
+				continue
+			}
+			var want [][]byte
+			for i := range 16 {
+				want = append(want, testFrame(i, size))
+			}
+			sent := background(func() error {
+				frame := make([]byte, size)
+				for _, w := range want {
+					copy(frame, w)
+					if err := sendFrames(ends.from, frame); err != nil {
+						return err
+					}
+					clear(frame)
+				}
+				return nil
+			})
+			tr.waitIdle(ctx) // by now the frames have travelled as far as they can without a Recv
+			tr.mustAfter("the link is a Copier, but with frames from the same memory", concurrently(
+				func() error { return <-sent },
+				func() error { return recvFrames(ends.to, want...) },
+			))
+		}
+	}
+}
+
+// tryHeldFrame checks that the frame received last does not change, whatever else happens on the link.
+func tryHeldFrame(ctx context.Context, tr *transportTrial) {
+	for _, size := range []int{100, 1 << 16} {
+		for k := range 2 {
+			ends := bothWays(tr.pair(ctx, 0, 1))[k]
+			from, to := ends.from, ends.to
+			var frames [][]byte
+			for i := range 4 {
+				frames = append(frames, testFrame(i, size))
+			}
+			var held []byte
+			tr.must(concurrently(
+				func() error { return sendFrames(from, frames[0]) },
+				func() (err error) { held, err = recvFrame(to, 0, size); return err },
+			))
+			tr.must(sameFrame("the frame received", held, frames[0]))
+			sent := background(func() error { return sendFrames(from, frames[1:]...) })
+			tr.waitIdle(ctx) // by now the other frames have travelled as far as they can without a Recv
+			tr.must(sameFrame("with others behind it, the frame received", held, frames[0]))
+			tr.must(pass(to, from, frames[1]))
+			tr.must(sameFrame("after a Send at the same end, the frame received", held, frames[0]))
+
+			tr.must(recvFrames(to, frames[1:3]...))
+			held, err := recvFrame(to, 3, size)
+			tr.must(err, <-sent, closeAll(to, from))
+			tr.waitIdle(ctx)
+			tr.must(sameFrame("after Close, the frame received", held, frames[3]))
+		}
+	}
+}
+
+func tryFrameLimit(ctx context.Context, tr *transportTrial) {
+	d, a := tr.pair(ctx, 0, 1)
+	limit := tr.harness.MaxFrame
+	for _, ends := range bothWays(d, a) {
+		err := ends.from.Send(make([]byte, limit+1))
+		if !errors.Is(err, transport.ErrFrameTooLarge) || errors.Is(err, transport.ErrClosed) {
+			tr.fatalf("Send of %d bytes returned error %v, want one that wraps ErrFrameTooLarge and not ErrClosed", limit+1, err)
+		}
+		for _, size := range []int{3, limit} {
+			tr.mustAfter(fmt.Sprintf("after a Send of %d bytes", limit+1), concurrently(
+				func() error { return sendFrames(ends.from, testFrame(7, size)) },
+				func() error { return recvFrames(ends.to, testFrame(7, size)) }))
+		}
+	}
+	tr.must(exchange(d, a))
+}
+
+// trySaidLimit sends frames of the size that the transports say they carry, if they say it.
+func trySaidLimit(ctx context.Context, tr *transportTrial) {
+	const enough = 64 << 20 // more would take too much memory
+	d, a := tr.pair(ctx, 0, 1)
+	for i, t := range tr.ts {
+		said, limit := transport.MaxFrame(t), tr.harness.MaxFrame
+		what := fmt.Sprintf("MaxFrame of transport %d returned %d", i, said)
+		switch {
+		case said == 0:
+			continue
+		case said < smallestLimit:
+			tr.fatalf("%s, want at least %d", what, smallestLimit)
+		case limit > 0 && said != limit:
+			tr.fatalf("%s, but the harness has %d", what, limit)
+		}
+		for _, ends := range bothWays(d, a) {
+			tr.mustAfter(what, pass(ends.from, ends.to, testFrame(i, min(said, enough))))
+		}
+	}
+}
+
+func tryBackPressure(ctx context.Context, tr *transportTrial) {
+	d, a := tr.pair(ctx, 0, 1)
+	for _, ends := range bothWays(d, a) {
+		stop := make(chan struct{})
+		flooding := background(func() error { return flood(ends.from, stop) })
+		tr.waitIdle(ctx)
+		close(stop)
+		last := testFrame(0, 1)
+		tr.must(concurrently(
+			func() error {
+				if err := <-flooding; err != nil {
+					return err
+				}
+				return sendFrames(ends.from, last)
+			},
+			func() error {
+				for {
+					f, err := ends.to.Recv()
+					if err != nil || len(f) == len(last) {
+						return err
+					}
+					if err := sameFrame("a frame that had to wait", f, testFrame(0, floodFrame)); err != nil {
+						return err
+					}
+				}
+			},
+		))
+	}
+	tr.must(exchange(d, a))
+}
+
+func trySlowLink(ctx context.Context, tr *transportTrial) {
+	slow, slowEnd := tr.pair(ctx, 0, 1)
+	d, a := tr.pair(ctx, 0, 1)
+	stop := make(chan struct{})
+	var floods []<-chan error
+	for _, l := range []transport.Link{slow, slowEnd} {
+		floods = append(floods, background(func() error { return flood(l, stop) }))
+	}
+	tr.waitIdle(ctx)
+	tr.mustAfter("beside a link that nobody receives from", exchange(d, a))
+	d, a = tr.pair(ctx, 1, 0)
+	tr.mustAfter("on a link made beside one that nobody receives from", exchange(d, a))
+	close(stop)
+	tr.must(closeAll(slow, slowEnd))
+	for _, f := range floods {
+		if err := <-f; !errors.Is(err, transport.ErrClosed) {
+			tr.must(err)
+		}
+	}
+	tr.must(exchange(d, a))
+}
+
+// endNames are the names of the ends that pair returns.
+var endNames = []string{"the dialling end", "the accepting end"}
+
+// wantEnded checks that all calls on link l, whose end Close or Recv has reported, return ErrClosed.
+func wantEnded(end string, l transport.Link) error {
+	for range 2 {
+		f, err := l.Recv()
+		if err == nil {
+			return fmt.Errorf("Recv at %s, where the link has ended, returned a frame of %d bytes", end, len(f))
+		}
+		if err := wantClosed("Recv at "+end, err); err != nil {
+			return err
+		}
+		if err := wantClosed("Send at "+end, l.Send([]byte("too late"))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func tryCloseRecv(ctx context.Context, tr *transportTrial) {
+	for closer := range 2 {
+		d, a := tr.pair(ctx, 0, 1)
+		ends := []transport.Link{d, a}
+		var receiving []<-chan error
+		for _, l := range ends {
+			receiving = append(receiving, background(func() error { _, err := l.Recv(); return err }))
+		}
+		tr.waitIdle(ctx)
+		tr.mustAfter("at "+endNames[closer], closeAll(ends[closer]))
+		for i, r := range receiving {
+			tr.must(wantClosed(fmt.Sprintf("Recv at %s, after Close at %s,", endNames[i], endNames[closer]), <-r))
+			tr.must(wantEnded(endNames[i], ends[i]))
+		}
+	}
+}
+
+func tryCloseSend(ctx context.Context, tr *transportTrial) {
+	for sender := range 2 {
+		for closer := range 2 {
+			d, a := tr.pair(ctx, 0, 1)
+			ends := []transport.Link{d, a}
+			flooding := background(func() error { return flood(ends[sender], nil) })
+			tr.waitIdle(ctx)
+			tr.mustAfter("at "+endNames[closer], closeAll(ends[closer]))
+			call := fmt.Sprintf("Send at %s, after Close at %s,", endNames[sender], endNames[closer])
+			tr.must(wantClosed(call, <-flooding))
+			tr.must(wantClosed(call, ends[sender].Send(nil)))
+		}
+	}
+}
+
+func tryClosedLink(ctx context.Context, tr *transportTrial) {
+	for closer := range 2 {
+		ends := bothWays(tr.pair(ctx, 0, 1))[closer]
+		near, far := ends.from, ends.to
+		sent := background(func() error { return sendFrames(far, testFrame(0, 9), testFrame(1, 9), testFrame(2, 9)) })
+		tr.must(recvFrames(near, testFrame(0, 9)))
+		tr.waitIdle(ctx) // by now the other frames are waiting to be received
+		tr.must(closeAll(near))
+		tr.must(wantEnded("the end that was closed", near))
+		if err := <-sent; !errors.Is(err, transport.ErrClosed) {
+			tr.must(err)
+		}
+		if _, err := far.Recv(); err == nil {
+			tr.fatalf("at the end that was closed, Send sent a frame")
+		}
+		tr.must(wantEnded("the far end", far))
+	}
+}
+
+// tryCloseAnyTime makes all other calls while Send and Recv are busy at both ends.
+func tryCloseAnyTime(ctx context.Context, tr *transportTrial) {
+	d, a := tr.pair(ctx, 0, 1)
+	var busy sync.WaitGroup // done once frames have arrived at both ends
+	busy.Add(2)
+	var calls []func() error
+	for _, l := range []transport.Link{d, a} {
+		closing := func() error {
+			busy.Wait()
+			l.Peer()
+			defer l.Peer()
+			return closeAll(l)
+		}
+		calls = append(calls, closing, closing,
+			func() error { return wantClosed("Send", sendNumbers(l)) },
+			func() error { return wantClosed("Recv", recvNumbers(l, busy.Done)) })
+	}
+	tr.must(concurrently(calls...))
+	tr.mustAfter("called once more", closeAll(d, a))
+	tr.must(wantEnded(endNames[0], d), wantEnded(endNames[1], a))
+}
+
+// sendNumbers sends numbered frames until Send returns an error.
+func sendNumbers(l transport.Link) error {
+	for n := uint64(0); ; n++ {
+		if err := l.Send(binary.BigEndian.AppendUint64(nil, n)); err != nil {
+			return err
+		}
+	}
+}
+
+// recvNumbers receives the frames of sendNumbers until Recv returns an error. It calls first after a few
+// frames.
+func recvNumbers(l transport.Link, first func()) error {
+	for n := uint64(0); ; n++ {
+		f, err := l.Recv()
+		if err != nil {
+			return err
+		}
+		if err := sameFrame(fmt.Sprintf("frame %d", n), f, binary.BigEndian.AppendUint64(nil, n)); err != nil {
+			return err
+		}
+		if n == 10 {
+			first()
+		}
+	}
+}

@@ -1,0 +1,315 @@
+package conformance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+func tryAddresses(ctx context.Context, tr *transportTrial) {
+	var addrs []transport.Addr
+	for i, t := range tr.ts {
+		addr := t.Addr()
+		if addr.IsZero() || slices.Contains(addrs, addr) {
+			tr.fatalf("transport %d has address %q of network %q, want one of its own", i, addr, addr.Network())
+		}
+		if ip, err := netip.ParseAddrPort(addr.String()); err == nil && ip.Addr().Unmap().IsUnspecified() {
+			tr.fatalf("transport %d has address %q: that is where it listens, and leads other machines to themselves", i, addr)
+		}
+		addrs = append(addrs, addr)
+	}
+	for i := range tr.ts {
+		d, a := tr.pair(ctx, i, (i+1)%len(tr.ts))
+		tr.must(exchange(d, a))
+		for k, l := range []transport.Link{d, a} {
+			before, own := l.Peer(), addrs[(i+k)%len(addrs)]
+			if before.Addr.IsZero() {
+				tr.fatalf("Peer = %+v, want one with an address", before)
+			}
+			if before.Addr == own {
+				tr.fatalf("Peer of a link with another transport has the address of its own end, %q", own)
+			}
+			tr.must(closeAll(l))
+			if after := l.Peer(); after != before {
+				tr.fatalf("after Close, Peer = %+v, want %+v as before", after, before)
+			}
+		}
+	}
+	for i, t := range tr.ts {
+		tr.must(closeAll(t))
+		if addr := t.Addr(); addr != addrs[i] {
+			tr.fatalf("after Close, transport %d has address %q, want %q as before", i, addr, addrs[i])
+		}
+	}
+}
+
+// tryDialContext dials with contexts that have ended, or that end during the call, and checks the links that
+// the other end accepts: each of them must either have been returned by Dial, and carry a frame, or have
+// ended.
+func tryDialContext(ctx context.Context, tr *transportTrial) {
+	from, to := tr.ts[0], tr.ts[1]
+	var mu sync.Mutex // guards accepted
+	var accepted []transport.Link
+	accepting := background(func() error {
+		for {
+			l, err := to.Accept()
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			accepted = append(accepted, l)
+			mu.Unlock()
+		}
+	})
+
+	past, cancel := context.WithDeadline(ctx, time.Time{})
+	defer cancel()
+	tr.dialEnded(past, context.DeadlineExceeded)
+	for range 10 {
+		dctx, cancel := context.WithCancel(ctx)
+		cancel()
+		tr.dialEnded(dctx, context.Canceled)
+
+		dctx, cancel = context.WithCancel(ctx)
+		go cancel()
+		l, err := from.Dial(dctx, to.Addr())
+		if err == nil {
+			go l.Send([]byte("dialled"))
+		} else if !errors.Is(err, context.Canceled) {
+			tr.fatalf("Dial returned error %v, want one that wraps %v, of its context", err, context.Canceled)
+		}
+	}
+
+	tr.waitIdle(ctx)
+	select {
+	case err := <-accepting:
+		tr.fatalf("Accept, though nobody closed the transport: %w", err)
+	default:
+	}
+	mu.Lock()
+	links := slices.Clone(accepted)
+	mu.Unlock()
+	for _, l := range links {
+		if _, err := l.Recv(); err != nil {
+			tr.must(wantClosed("Recv at the far end of a Dial that was cut short", err))
+		}
+	}
+}
+
+// dialEnded dials with a context that has ended with the given error.
+func (tr *transportTrial) dialEnded(ctx context.Context, want error) {
+	if l, err := tr.ts[0].Dial(ctx, tr.ts[1].Addr()); err == nil {
+		tr.fatalf("Dial with an ended context returned a link with %v", l.Peer())
+	} else if !errors.Is(err, want) || errors.Is(err, transport.ErrClosed) {
+		tr.fatalf("Dial with an ended context returned error %v, want one that wraps %v and not ErrClosed", err, want)
+	}
+}
+
+func tryLinkOutlivesContext(ctx context.Context, tr *transportTrial) {
+	dctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	d, a := tr.pair(dctx, 0, 1)
+	receiving := background(func() error { return recvFrames(d, []byte("early")) })
+	tr.waitIdle(ctx)
+	cancel()
+	tr.waitIdle(ctx)
+	tr.mustAfter("after the end of Dial's context", concurrently(
+		func() error { return sendFrames(a, []byte("early")) },
+		func() error { return <-receiving },
+	))
+	tr.mustAfter("after the end of Dial's context", exchange(d, a))
+}
+
+func tryDialSilent(ctx context.Context, tr *transportTrial) {
+	t := tr.ts[0]
+	dial := func(ctx context.Context) <-chan error {
+		return background(func() error {
+			l, err := t.Dial(ctx, tr.harness.Silent)
+			if err == nil {
+				return fmt.Errorf("Dial returned a link with %v", l.Peer())
+			}
+			return err
+		})
+	}
+	dctx, cancel := context.WithCancel(ctx)
+	dialling := dial(dctx)
+	tr.waitIdle(ctx)
+	cancel()
+	if err := <-dialling; !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
+		tr.fatalf("Dial, on the end of its context, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
+	}
+	for range 10 { // other goroutines that watch the same deadline may notice it first
+		dctx, cancel := context.WithTimeout(ctx, time.Millisecond)
+		err := <-dial(dctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, transport.ErrClosed) {
+			tr.fatalf("Dial, on the deadline of its context, returned %v, want an error that wraps context.DeadlineExceeded "+
+				"and not ErrClosed (a dialler may report the deadline a moment before ctx.Err does)", err)
+		}
+	}
+	dialling = dial(ctx)
+	tr.waitIdle(ctx)
+	tr.must(closeAll(t))
+	tr.must(wantClosed("Dial, on Close of its transport,", <-dialling))
+}
+
+func tryDialNobody(ctx context.Context, tr *transportTrial) {
+	gone := tr.ts[1].Addr()
+	tr.must(closeAll(tr.ts[1]))
+	for _, to := range []transport.Addr{
+		gone, {}, transport.MakeAddr("no-such-network", gone.String()), transport.MakeAddr(gone.Network(), ""),
+	} {
+		l, err := tr.ts[0].Dial(ctx, to)
+		what := fmt.Sprintf("Dial of address %q in network %q returned", to, to.Network())
+		switch {
+		case err == nil && to == gone:
+			_, err := l.Recv()
+			tr.must(wantClosed("Recv of a link with a closed transport", err))
+		case err == nil:
+			tr.fatalf("%s a link, want an error", what)
+		case errors.Is(err, transport.ErrClosed):
+			tr.fatalf("%s error %v, want one that does not wrap ErrClosed", what, err)
+		}
+	}
+}
+
+func tryClosedTransport(ctx context.Context, tr *transportTrial) {
+	t, other := tr.ts[0], tr.ts[1].Addr()
+	accepting := background(func() error { _, err := t.Accept(); return err })
+	tr.waitIdle(ctx)
+	closing := func() error { return closeAll(t) }
+	tr.must(concurrently(closing, closing, closing))
+	tr.must(wantClosed("Accept, on Close of its transport,", <-accepting))
+	for range 2 {
+		_, err := t.Accept()
+		tr.must(wantClosed("Accept of a closed transport", err))
+		_, err = t.Dial(ctx, other)
+		tr.must(wantClosed("Dial of a closed transport", err))
+		tr.mustAfter("called once more", closeAll(t))
+	}
+}
+
+func tryTransportCloseEndsLinks(ctx context.Context, tr *transportTrial) {
+	var ended []<-chan error
+	for _, hub := range [][2]int{{0, 1}, {2, 0}} {
+		d, a := tr.pair(ctx, hub[0], hub[1])
+		for _, l := range []transport.Link{d, a} {
+			ended = append(ended, background(func() error { return wantEnded("an end of a link", l) }))
+		}
+	}
+	d, a := tr.pair(ctx, 0, 1)
+	for _, l := range []transport.Link{d, a} {
+		ended = append(ended, background(func() error { return wantClosed("Send", flood(l, nil)) }))
+	}
+	ended = append(ended, background(func() error {
+		l, err := tr.ts[1].Dial(ctx, tr.ts[0].Addr())
+		if err != nil {
+			return nil // allowed, since nobody has accepted the link
+		}
+		return wantEnded("the dialling end of a link that was not accepted", l)
+	}))
+	d, a = tr.pair(ctx, 1, 2)
+
+	tr.waitIdle(ctx)
+	tr.must(closeAll(tr.ts[0]))
+	for _, e := range ended {
+		tr.mustAfter("after Close of the transport", <-e)
+	}
+	tr.mustAfter("between transports that nobody closed", exchange(d, a))
+}
+
+// tryManyLinks opens many links, 50 at a time, uses all of them, closes half, and uses the rest.
+func tryManyLinks(ctx context.Context, tr *transportTrial) {
+	links, batch := cmp.Or(tr.harness.Links, 1000), 50 // more may be refused
+	dialled := make([]transport.Link, links)
+	each := func(from, to, step int, f func(i int) error) error {
+		var fs []func() error
+		for i := from; i < to; i += step {
+			fs = append(fs, func() error {
+				if err := f(i); err != nil {
+					return fmt.Errorf("link %d of %d: %w", i, links, err)
+				}
+				return nil
+			})
+		}
+		return concurrently(fs...)
+	}
+	ask := func(i int) error {
+		for k := range 5 {
+			f := testFrame(i*5+k, i%100*10+k)
+			if err := errors.Join(sendFrames(dialled[i], f), recvFrames(dialled[i], f)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
+	for from := 0; from < links; from += batch {
+		to := min(from+batch, links)
+		dialling := background(func() error {
+			return each(from, to, 1, func(i int) (err error) {
+				dialled[i], err = tr.ts[0].Dial(ctx, tr.ts[1].Addr())
+				return err
+			})
+		})
+		accepting := background(func() error {
+			for range to - from {
+				l, err := tr.ts[1].Accept()
+				if err != nil {
+					return fmt.Errorf("Accept: %w", err)
+				}
+				go echo(l)
+			}
+			return nil
+		})
+		tr.must(concurrently(func() error { return <-dialling }, func() error { return <-accepting }))
+	}
+	tr.must(each(0, links, 1, ask))
+	tr.must(each(0, links, 2, func(i int) error { return closeAll(dialled[i]) }))
+	tr.waitIdle(ctx)
+	tr.mustAfter("with every other link closed", each(1, links, 2, ask))
+}
+
+// echo sends back every frame until the link ends.
+func echo(l transport.Link) {
+	for {
+		f, err := l.Recv()
+		if err != nil || l.Send(slices.Clone(f)) != nil {
+			return
+		}
+	}
+}
+
+// tryGoroutines closes transports during calls of all kinds, and checks that no goroutines are left.
+func tryGoroutines(ctx context.Context, tr *transportTrial) {
+	var calls []<-chan error
+	for i := range tr.ts {
+		d, _ := tr.pair(ctx, i, (i+1)%len(tr.ts))
+		calls = append(calls,
+			background(func() error { return flood(d, nil) }),
+			background(func() error { _, err := d.Recv(); return err }))
+		closed, far := tr.pair(ctx, i, (i+1)%len(tr.ts))
+		tr.must(exchange(closed, far), closeAll(closed, far))
+	}
+	calls = append(calls, background(func() error { _, err := tr.ts[0].Accept(); return err }))
+	tr.waitIdle(ctx)
+	var closing []func() error
+	for _, t := range tr.ts {
+		closing = append(closing, func() error { return closeAll(t) })
+	}
+	tr.must(concurrently(closing...))
+	for _, c := range calls {
+		tr.must(wantClosed("a call, on Close of its transport,", <-c))
+	}
+	if left := tr.waitingGoroutines(ctx); len(left) > 0 {
+		tr.fatalf("after Close of all transports, %d goroutines still wait:\n%s", len(left), strings.Join(left, "\n\n"))
+	}
+}

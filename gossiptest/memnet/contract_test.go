@@ -1,0 +1,53 @@
+package memnet_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// harness creates the endpoints of each case on a new network.
+func harness(latency time.Duration) conformance.TransportHarness {
+	const silent = "silent"
+	return conformance.TransportHarness{
+		New: func(t *testing.T, nodes int) []transport.Transport {
+			n := memnet.New(nil, &memnet.Options{Latency: latency})
+			transports := make([]transport.Transport, nodes+1)
+			for i := range transports {
+				name := ""
+				if i == nodes {
+					name = silent
+				}
+				tr := n.Listen(name)
+				t.Cleanup(func() { tr.Close() })
+				transports[i] = tr
+			}
+			n.Silence(transports[nodes].Addr())
+			return transports[:nodes]
+		},
+		MaxFrame: 4 << 20,
+		Silent:   transport.MakeAddr("mem", silent),
+	}
+}
+
+func TestNetworkContract(t *testing.T) { conformance.TestTransport(t, harness(0)) }
+
+// TestNetworkContractWithLatency runs each case in a bubble, where latencies pass at once and hangs
+// are detected.
+func TestNetworkContractWithLatency(t *testing.T) {
+	h := harness(time.Second)
+	h.Timeout = 24 * time.Hour
+	for _, c := range conformance.TransportCases(h) {
+		t.Run(c.Name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				if err := c.Run(t, h); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,15 @@
+// Package memnet provides an in-memory network for tests. [Network.Listen] returns transports that can dial each
+// other without sockets, and the other methods of [Network] add latency, partitions and crashes. To run gossip
+// nodes on such a network, pass it to gossiptest.NewNode.
+//
+// The network starts no goroutines and uses no randomness. It measures time on the clock passed to [New], so a
+// test that uses a manual clock or a [testing/synctest] bubble never waits in real time.
+//
+// # Comparison with gossiptest.Run
+//
+// gossiptest.Run and gossiptest.Weather use a different network model, and the two models treat a partition
+// differently. Here, a partition holds frames back and delivers them in order after [Network.Heal], so links
+// survive it, as a TCP connection survives a short outage by retransmitting. There, a partition drops frames; a
+// link that has lost a frame delivers nothing more in that direction and closes when the partition ends. Use
+// memnet to script an exact sequence of events, and gossiptest.Run to search for failures under random faults.
+package memnet

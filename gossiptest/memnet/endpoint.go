@@ -1,0 +1,276 @@
+package memnet
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// maxBacklog is the number of links waiting for Accept with which an endpoint refuses more.
+const maxBacklog = 1024
+
+// endpoint is a transport of a Network. The network's mu guards everything except addr.
+type endpoint struct {
+	network  *Network
+	addr     transport.Addr
+	links    []*link // not closed at this end, in the order of opening
+	dials    []*dial // in progress
+	backlog  []*link // not accepted yet, in order
+	incoming sync.Cond
+	closed   bool
+	silent   bool
+}
+
+var _ transport.FrameLimiter = (*endpoint)(nil)
+
+// dial is a Dial in progress.
+type dial struct {
+	endpoint *endpoint
+	to       transport.Addr
+	link     *link         // this end of the link, once the other end exists
+	done     chan struct{} // closed when the dial is answered, or its endpoint closed
+	over     bool
+	err      error
+}
+
+func newEndpoint(n *Network, addr transport.Addr) *endpoint {
+	ep := &endpoint{network: n, addr: addr}
+	ep.incoming.L = &n.mu
+	return ep
+}
+
+func (ep *endpoint) Addr() transport.Addr { return ep.addr }
+
+func (ep *endpoint) MaxFrame() int { return ep.network.maxFrame }
+
+func (ep *endpoint) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	l, err := ep.dial(ctx, to)
+	if err != nil {
+		return nil, fmt.Errorf("dial %s from %s: %w", to, ep.addr, err)
+	}
+	return l, nil
+}
+
+func (ep *endpoint) dial(ctx context.Context, to transport.Addr) (*link, error) {
+	d, err := ep.startDial(ctx, to)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-d.done:
+	case <-ctx.Done():
+	}
+	n := ep.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	ep.dials = slices.DeleteFunc(ep.dials, func(other *dial) bool { return other == d })
+	switch {
+	case !d.over:
+		d.over = true
+		if d.link != nil { // the far end may have accepted it
+			d.link.close(nil)
+			n.run()
+		}
+		return nil, ctx.Err()
+	case d.err != nil:
+		return nil, d.err
+	}
+	return d.link, nil
+}
+
+func (ep *endpoint) startDial(ctx context.Context, to transport.Addr) (*dial, error) {
+	n := ep.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.stats.Dials++
+	switch {
+	case ep.closed:
+		return nil, transport.ErrClosed
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case to.Network() != network:
+		return nil, fmt.Errorf("network %q is not %q", to.Network(), network)
+	}
+	d := &dial{endpoint: ep, to: to, done: make(chan struct{})}
+	ep.dials = append(ep.dials, d)
+	n.post(&parcel{route: pair{ep.addr, to}, sender: ep, dial: d, arrive: func() { n.dialArrived(d) }})
+	n.run()
+	return d, nil
+}
+
+// finish ends the dial, successfully if err is nil. Network.mu is held.
+func (d *dial) finish(err error) {
+	d.over, d.err = true, err
+	close(d.done)
+}
+
+func (ep *endpoint) Accept() (transport.Link, error) {
+	ep.network.mu.Lock()
+	defer ep.network.mu.Unlock()
+	for len(ep.backlog) == 0 && !ep.closed {
+		ep.incoming.Wait()
+	}
+	if ep.closed {
+		return nil, fmt.Errorf("accept at %s: %w", ep.addr, transport.ErrClosed)
+	}
+	l := ep.backlog[0]
+	ep.backlog = slices.Delete(ep.backlog, 0, 1)
+	return l, nil
+}
+
+func (ep *endpoint) Close() error {
+	ep.network.mu.Lock()
+	defer ep.network.mu.Unlock()
+	ep.close(nil)
+	ep.network.run()
+	return nil
+}
+
+// close closes the endpoint's dials and links, and notifies the other ends of the cause. Network.mu
+// is held, and the caller calls Network.run.
+func (ep *endpoint) close(cause error) {
+	if ep.closed {
+		return
+	}
+	ep.closed = true
+	for _, d := range ep.dials {
+		if !d.over {
+			d.finish(transport.ErrClosed)
+		}
+	}
+	for _, l := range slices.Clone(ep.links) { // close removes l from ep.links
+		l.close(cause)
+	}
+	ep.backlog = nil
+	ep.incoming.Broadcast()
+}
+
+// maxFlight is the number of unreceived frames in one direction of a link with which Send blocks.
+const maxFlight = 64
+
+// link is one end of a link. Network.mu guards everything except endpoint and far.
+type link struct {
+	endpoint *endpoint // the endpoint at this end
+	far      transport.Addr
+	peer     *link
+
+	inbox   [][]byte // arrived, but not yet received
+	arrived sync.Cond
+	flight  int // frames sent from here that the other end has not received
+	room    sync.Cond
+
+	closed  bool      // by this end
+	end     error     // why the other end has ended the link; nil: it has not
+	lost    uint64    // frames up to this serial number are lost, and no longer arrive here
+	transit []*parcel // in flight towards this end, in the order of sending
+	last    time.Time // when the last of them is or was due
+}
+
+var _ transport.Link = (*link)(nil)
+
+// newLink returns a link's end at ep. The network's mu is held.
+func newLink(ep *endpoint, far transport.Addr) *link {
+	l := &link{endpoint: ep, far: far}
+	l.arrived.L, l.room.L = &ep.network.mu, &ep.network.mu
+	ep.links = append(ep.links, l)
+	return l
+}
+
+func (l *link) Peer() transport.Peer { return transport.Peer{Addr: l.far} }
+
+func (l *link) Send(frame []byte) error {
+	n := l.endpoint.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for {
+		switch {
+		case l.closed || l.end != nil:
+			return fmt.Errorf("send to %s from %s: %w", l.far, l.endpoint.addr, l.endError())
+		case len(frame) > n.maxFrame:
+			return fmt.Errorf("send to %s from %s: %w: %d bytes, over %d",
+				l.far, l.endpoint.addr, transport.ErrFrameTooLarge, len(frame), n.maxFrame)
+		case l.flight < maxFlight:
+			l.flight++
+			n.stats.Frames++
+			n.stats.Bytes += uint64(len(frame))
+			serial, far := n.serial+1, l.peer
+			l.post(func() {
+				if serial > far.lost {
+					far.inbox = append(far.inbox, frame)
+					far.arrived.Signal()
+				}
+			})
+			n.run()
+			return nil
+		}
+		l.room.Wait()
+	}
+}
+
+func (l *link) Recv() ([]byte, error) {
+	n := l.endpoint.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for len(l.inbox) == 0 && l.end == nil && !l.closed {
+		l.arrived.Wait()
+	}
+	if len(l.inbox) == 0 {
+		return nil, fmt.Errorf("recv from %s at %s: %w", l.far, l.endpoint.addr, l.endError())
+	}
+	frame := l.inbox[0]
+	l.inbox = slices.Delete(l.inbox, 0, 1)
+	l.peer.flight--
+	l.peer.room.Signal()
+	return frame, nil
+}
+
+func (l *link) Close() error {
+	l.endpoint.network.mu.Lock()
+	defer l.endpoint.network.mu.Unlock()
+	l.close(nil)
+	l.endpoint.network.run()
+	return nil
+}
+
+func (l *link) endError() error {
+	if l.closed {
+		return transport.ErrClosed
+	}
+	return fmt.Errorf("%w: %w", transport.ErrClosed, l.end)
+}
+
+// close closes this end and notifies the other one of the cause; nil means an orderly end.
+// Network.mu is held, and the caller calls Network.run.
+func (l *link) close(cause error) {
+	if l.closed {
+		return
+	}
+	l.closed, l.inbox, l.transit = true, nil, nil
+	l.wake()
+	ep := l.endpoint
+	ep.links = slices.DeleteFunc(ep.links, func(other *link) bool { return other == l })
+	far := l.peer
+	l.post(func() {
+		far.end = cmp.Or(cause, io.EOF)
+		far.wake()
+	})
+}
+
+// post sends something to the other end.
+func (l *link) post(arrive func()) {
+	l.endpoint.network.post(&parcel{
+		route: pair{l.endpoint.addr, l.far}, sender: l.endpoint, receiver: l.peer.endpoint, link: l.peer, arrive: arrive,
+	})
+}
+
+// wake makes blocked calls of Send and Recv notice that the link has ended.
+func (l *link) wake() {
+	l.arrived.Broadcast()
+	l.room.Broadcast()
+}
