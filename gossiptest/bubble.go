@@ -18,15 +18,15 @@ import (
 // Use Run for everything else. It takes gRPC, TLS and HTTP, too, as [Host.Listen] says.
 func Bubble(t *testing.T, body func(s *Sim)) {
 	t.Helper()
-	freeRunner(t, body).runSeeds()
+	newBubbleRunner(t, body).runSeeds()
 }
 
-func freeRunner(t *testing.T, body func(s *Sim)) *runner {
+func newBubbleRunner(t *testing.T, body func(s *Sim)) *runner {
 	t.Helper()
 	e := readSettings(t, 1)
 	e.check, e.save = "none", false
 	r := newRunner(t, e, body)
-	r.unordered = true
+	r.bubbleMode = true
 	return r
 }
 

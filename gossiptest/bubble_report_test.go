@@ -14,7 +14,7 @@ import (
 // failingBubble runs body as Bubble does, and returns the failure.
 func failingBubble(t *testing.T, body func(*Sim)) (text string) {
 	t.Helper()
-	r := freeRunner(t, body)
+	r := newBubbleRunner(t, body)
 	r.fail = func(s string) { text += s }
 	r.runSeeds()
 	return text

@@ -38,7 +38,7 @@ var _ clock.Clock = (*Clock)(nil)
 
 // maxAtOnce is the number of functions scheduled without delay at the same time after which a Clock
 // assumes an endless loop.
-const maxAtOnce = 100_000
+const maxImmediate = 100_000
 
 // NewClock returns a clock that shows start. If start is the zero Time, it shows midnight UTC of 1
 // January 2000, like a new testing/synctest bubble.
@@ -114,19 +114,19 @@ func (c *Clock) moveTo(until time.Time) {
 	c.moving = true
 	defer func() { c.moving = false }() // also if a function panics or ends the goroutine
 	// last serial number when the clock reached now; number of functions scheduled and called since then
-	before, atOnce := c.serial, 0
+	before, immediate := c.serial, 0
 	for len(c.armed) > 0 && !c.armed[0].Due.After(until) {
 		t := c.armed[0]
 		c.armed.Remove(t)
 		if t.Due.After(c.now) {
-			c.now, before, atOnce = t.Due, c.serial, 0
+			c.now, before, immediate = t.Due, c.serial, 0
 		}
 		if t.Serial > before {
-			atOnce++
+			immediate++
 		}
-		if atOnce > maxAtOnce {
+		if immediate > maxImmediate {
 			panic(fmt.Sprintf("gossiptest: %d functions armed at %v with no delay, and called: does one arm itself again?",
-				maxAtOnce, c.now))
+				maxImmediate, c.now))
 		}
 		c.call(t.f)
 	}

@@ -41,8 +41,8 @@ func InfoOptions() gocmp.Option {
 		cmpopts.AcyclicTransformer("SortByKey", func(events []gossip.Event) []gossip.Event {
 			return slices.SortedStableFunc(slices.Values(events), func(a, b gossip.Event) int { return cmp.Compare(a.Key, b.Key) })
 		}),
-		gocmp.Transformer("Member", func(m members.Member) shownMember {
-			return shownMember{m.NodeID, m.Network, m.Address, m.State, m.Descriptor()}
+		gocmp.Transformer("Member", func(m members.Member) comparedMember {
+			return comparedMember{m.NodeID, m.Network, m.Address, m.State, m.Descriptor()}
 		}),
 		gocmp.FilterPath(isValue, cmpopts.EquateEmpty()),
 		protocmp.Transform(),
@@ -50,7 +50,7 @@ func InfoOptions() gocmp.Option {
 }
 
 // shownMember contains the fields of a members.Member that are compared.
-type shownMember struct {
+type comparedMember struct {
 	NodeID           gossip.NodeID
 	Network, Address string
 	State            members.State

@@ -27,18 +27,18 @@ type contradiction struct {
 	ok  func([]Operation) bool
 
 	explained bool
-	few       []recorded // that contradict each other; nil: unknown
+	result    []recorded // that contradict each other; nil: unknown
 }
 
 // fewest returns the few operations that contradict each other, nil if they are unknown.
-func (c *contradiction) fewest() []recorded {
+func (c *contradiction) minimal() []recorded {
 	if c == nil {
 		return nil
 	}
 	if !c.explained {
-		c.explained, c.few = true, c.find()
+		c.explained, c.result = true, c.find()
 	}
-	return c.few
+	return c.result
 }
 
 // find returns the first answer that does not fit as the last operation. Before it come those that make the
@@ -101,7 +101,7 @@ func plain(list []recorded) []Operation {
 
 // text lists the operations that contradict each other, "" if they are unknown or all of the run.
 func (c *contradiction) text(all int) string {
-	few := c.fewest()
+	few := c.minimal()
 	if len(few) == 0 || len(few) == all {
 		return ""
 	}

@@ -98,10 +98,10 @@ const (
 
 // Cluster is a set of hosts that run an application of type A. Its methods are called by the test.
 type Cluster[A App] struct {
-	sim   *Sim
-	make  func(*Host) A
-	first int
-	slots []slot[A]
+	sim    *Sim
+	newApp func(*Host) A
+	first  int
+	slots  []slot[A]
 }
 
 // slot is one host of the cluster.
@@ -137,7 +137,7 @@ type slot[A App] struct {
 //		return errors.Join(s.Service.Run(ctx), stop())
 //	}
 func NewCluster[A App](s *Sim, n int, newApp func(h *Host) A) *Cluster[A] {
-	c := &Cluster[A]{sim: s, make: newApp, first: s.world.Len(), slots: make([]slot[A], n)}
+	c := &Cluster[A]{sim: s, newApp: newApp, first: s.world.Len(), slots: make([]slot[A], n)}
 	s.world.Grow(n)
 	s.mu.Lock()
 	for i := range n {
@@ -279,7 +279,7 @@ func (c *Cluster[A]) start(i int) {
 				_ = recover()
 			}
 		}()
-		app := c.make(h)
+		app := c.newApp(h)
 		s.mu.Lock()
 		c.slots[i].app, c.slots[i].host = app, h
 		s.mu.Unlock()

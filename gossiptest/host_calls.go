@@ -16,7 +16,7 @@ import (
 //
 // Each Call has a link of its own. As with [Host.Send], the host must not use [Host.Transport] as well.
 func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte, err error) {
-	h.sim.world.Locked(func() { h.sim.history.foreign = true })
+	h.sim.world.Locked(func() { h.sim.history.nonGossip = true })
 	l, err := h.Transport().Dial(ctx, simhost.Addr(to))
 	if err != nil {
 		return nil, err

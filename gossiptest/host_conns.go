@@ -65,8 +65,8 @@ func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, er
 // one.
 func (s *Sim) useConns() {
 	s.mu.Lock()
-	first := !s.conns
-	s.conns = true
+	first := !s.usesConns
+	s.usesConns = true
 	s.mu.Unlock()
 	if first {
 		runtime.GC()

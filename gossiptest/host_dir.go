@@ -67,7 +67,7 @@ func (s *Sim) nextDir(host int, keep bool) {
 // copyDir copies a folder with the modes of its files. It leaves out sockets, pipes and what is deleted
 // meanwhile.
 func copyDir(from, to string) error {
-	var folders []func() error // set their modes, which may forbid to write
+	var chmods []func() error // set their modes, which may forbid to write
 	err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {
@@ -83,7 +83,7 @@ func copyDir(from, to string) error {
 		target := filepath.Join(to, rel)
 		switch mode := info.Mode(); {
 		case mode.IsDir():
-			folders = append(folders, func() error { return os.Chmod(target, mode.Perm()) })
+			chmods = append(chmods, func() error { return os.Chmod(target, mode.Perm()) })
 			return os.MkdirAll(target, 0o777)
 		case mode.IsRegular():
 			return unlessDeleted(copyFile(path, target, mode.Perm()))
@@ -96,7 +96,7 @@ func copyDir(from, to string) error {
 		}
 		return nil
 	})
-	for _, setMode := range slices.Backward(folders) {
+	for _, setMode := range slices.Backward(chmods) {
 		err = errors.Join(err, setMode())
 	}
 	return err

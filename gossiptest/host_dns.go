@@ -25,7 +25,7 @@ import (
 func HostResolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		if goroutines.Bubble(goroutines.Own()) != "" {
-			return &nameServer{}, nil
+			return &dnsConn{}, nil
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}}
@@ -40,12 +40,12 @@ var prepareLookups = sync.OnceFunc(func() {
 
 // nameServer is a connection to a DNS server that knows the hosts of a run by their names, such as n0. As on
 // TCP, the length precedes each message.
-type nameServer struct {
+type dnsConn struct {
 	net.Conn // nil: a resolver calls no other methods
 	answers  []byte
 }
 
-func (s *nameServer) Write(query []byte) (int, error) {
+func (s *dnsConn) Write(query []byte) (int, error) {
 	const header, fixed = 2 + 12, 4 // bytes: the length and the header; type and class after the name
 	end := header
 	for end < len(query) && query[end] != 0 {
@@ -74,12 +74,12 @@ func (s *nameServer) Write(query []byte) (int, error) {
 	return len(query), nil
 }
 
-func (s *nameServer) Read(b []byte) (int, error) {
+func (s *dnsConn) Read(b []byte) (int, error) {
 	n := copy(b, s.answers)
 	s.answers = s.answers[n:]
 	return n, nil
 }
 
-func (s *nameServer) SetDeadline(time.Time) error { return nil }
+func (s *dnsConn) SetDeadline(time.Time) error { return nil }
 
-func (s *nameServer) Close() error { return nil }
+func (s *dnsConn) Close() error { return nil }

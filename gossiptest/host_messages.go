@@ -35,7 +35,7 @@ func (h *Host) Send(to int, message []byte) {
 	o := h.out[to]
 	if o == nil {
 		o = &outbox{host: h, to: to}
-		h.sim.world.Locked(func() { h.sim.history.foreign = true })
+		h.sim.world.Locked(func() { h.sim.history.nonGossip = true })
 		h.out[to] = o
 	}
 	o.queue = append(o.queue, queuedMessage{h.sim.Now(), bytes.Clone(message)})
@@ -142,13 +142,13 @@ func (o *outbox) flush() {
 		if l, err := h.Transport().Dial(context.Background(), simhost.Addr(o.to)); err == nil {
 			o.link = l
 		} else {
-			o.lose(begin)
+			o.dropQueued(begin)
 		}
 	}
 }
 
 // lose drops the messages that were sent before a dial that has failed. Later ones are worth another dial.
-func (o *outbox) lose(dialed time.Duration) {
+func (o *outbox) dropQueued(dialed time.Duration) {
 	h, n := o.host, 0
 	h.mu.Lock()
 	for n < len(o.queue) && o.queue[n].at <= dialed {

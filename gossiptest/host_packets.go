@@ -31,7 +31,7 @@ type packetConn struct {
 	closed chan struct{}
 
 	mu       sync.Mutex // guards the following fields
-	over     bool       // closed is closed
+	isClosed bool       // closed is closed
 	deadline time.Time  // of ReadFrom; zero: none
 	changed  chan struct{}
 }
@@ -83,10 +83,10 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (n int, err error) {
 func (c *packetConn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over {
+	if c.isClosed {
 		return c.fail("close", net.ErrClosed)
 	}
-	c.over = true
+	c.isClosed = true
 	close(c.closed)
 	return nil
 }

@@ -123,7 +123,7 @@ func Start(t testing.TB, app App) (stop func() error) {
 
 // patience is how long a node on a manual clock may take to stop, in real time, before the clock is advanced
 // for it: Run gives up on code that hangs only after some time on that clock.
-const patience = 3 * time.Second
+const stopTimeout = 3 * time.Second
 
 // runUntilStopped calls app.Run on a new goroutine, until stop is called or the test ends. clk is the manual
 // clock on which the app may wait, or nil.
@@ -141,7 +141,7 @@ func runUntilStopped(t testing.TB, name string, clk *Clock, app App) (stop func(
 		cancel()
 		var late <-chan time.Time
 		if clk != nil {
-			ticker := time.NewTicker(patience)
+			ticker := time.NewTicker(stopTimeout)
 			defer ticker.Stop()
 			late = ticker.C
 		}

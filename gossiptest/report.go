@@ -23,9 +23,9 @@ type runner struct {
 	settings    settings
 	fail        func(text string)
 	dir         string        // directory of saved failures
-	patience    time.Duration // permitted real time without a step
+	hangTimeout time.Duration // permitted real time without a step
 	leaked      bool          // goroutines of the current run are left, and were reported
-	unordered   bool          // runs of a seed may differ, as in Bubble
+	bubbleMode  bool          // runs of a seed may differ, as in Bubble
 	progress    atomic.Pointer[simhost.Log]
 	current     atomic.Pointer[Sim] // the run that progress belongs to
 	drainChecks atomic.Int64        // checks by awaitGoroutines, which are progress without steps
@@ -40,7 +40,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 		second := r.run(a)
 		switch differs := difference(first, second); {
 		case differs == "" || first.failed() && second.leaked:
-		case first.conns, first.log.DiffersByRace(second.log):
+		case first.usesConns, first.log.DiffersByRace(second.log):
 			// Goroutines do not take turns on connections, nor when they write to one node concurrently.
 			if !first.failed() {
 				first = second
@@ -56,7 +56,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			if both := append(first.failures, second.failures...); len(both) > 0 {
 				text += "failures in one or both runs:\n" + failuresText(both)
 			}
-			r.fail(text + rules)
+			r.fail(text + determinismRules)
 			return false
 		}
 	}
@@ -71,7 +71,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 // difference describes how two runs of a seed differ, "" if they are equal.
 func difference(first, second outcome) string {
 	switch {
-	case first.history.describes != nil || second.history.describes != nil:
+	case first.history.describeFunc != nil || second.history.describeFunc != nil:
 		if d := first.history.diff(second.history); d != "" {
 			return d
 		}
@@ -85,7 +85,7 @@ func difference(first, second outcome) string {
 }
 
 // rules are the conditions for reproducible runs.
-const rules = `For runs to be reproducible, the code must keep six rules:
+const determinismRules = `For runs to be reproducible, the code must keep six rules:
   - it takes time from package time or the Host's Clock, and randomness from the Host's Rand;
   - the iteration order of maps does not affect what it sends: sort the keys;
   - goroutines share data only through locks or channels, and do not depend on which of them comes first (try -race);
@@ -99,10 +99,10 @@ If you cannot change the code, change the check:
 // report reduces the faults and operations of a failed run, and reports the failure.
 func (r *runner) report(a attempt, i int, first outcome) {
 	r.t.Helper()
-	d := r.reduce(a, first, nil)
-	d.o = r.findParting(attempt{a.seed, a.explore, &d.override, nil}, d.o)
+	d := r.shrink(a, first, nil)
+	d.o = r.findDivergence(attempt{a.seed, a.explore, &d.override, nil}, d.o)
 	var b strings.Builder
-	if r.unordered || first.unchecked {
+	if r.bubbleMode || first.unchecked {
 		fmt.Fprintf(&b, "seed %d (run %d of %d), which may behave differently the next time\n", a.seed, i+1, r.settings.runs)
 	} else {
 		fmt.Fprintf(&b, "seed %d (run %d of %d), %d steps, trace %016x\n", a.seed, i+1, r.settings.runs, d.o.log.Len(), d.o.log.Hash())
@@ -114,28 +114,28 @@ func (r *runner) report(a attempt, i int, first outcome) {
 	}
 	b.WriteString(r.diagramText(d.o))
 	if first.differs != "" {
-		fmt.Fprintf(&b, "The seed also gives two different runs: %s\n%s", first.differs, rules)
+		fmt.Fprintf(&b, "The seed also gives two different runs: %s\n%s", first.differs, determinismRules)
 	}
 	r.fail(b.String())
 }
 
 // describe describes a failed run, its faults and its operations.
-func (r *runner) describe(d reduced) string {
+func (r *runner) describe(d shrinkResult) string {
 	before, after, o := "", "", d.o
 	switch {
 	case len(o.operations) > 0: // this list tells the story of the failure
 		until := time.Duration(0)
-		if few := o.contradiction.fewest(); len(few) > 0 {
+		if few := o.contradiction.minimal(); len(few) > 0 {
 			until = few[len(few)-1].Return
 		}
-		before = fmt.Sprintf("  %s\n%s", d.how, timeline(o.operations, d.Faults, until))
-	case d.how != "":
-		after = fmt.Sprintf("  %s\n%s", d.how, d.list())
+		before = fmt.Sprintf("  %s\n%s", d.headline, timeline(o.operations, d.Faults, until))
+	case d.headline != "":
+		after = fmt.Sprintf("  %s\n%s", d.headline, d.list())
 	}
-	if r.unordered && o.state != "" {
+	if r.bubbleMode && o.state != "" {
 		after = "  the hosts at the end:\n" + indent(strings.TrimRight(o.state, "\n"), "    ") + after
 	}
-	return before + o.text() + after + o.operationsLiteral() + d.literals(o.asked > 0)
+	return before + o.text() + after + o.operationsLiteral() + d.literals(o.requested > 0)
 }
 
 // text describes the failures, and the log and writes that led to them.
@@ -198,19 +198,19 @@ func (g override) list() string {
 
 // literals returns the faults as Go code: one call of Faults for each original call, since a test
 // may wait between them for all faults to end. If they are apart from the list, it says what they are.
-func (g override) literals(apart bool) string {
+func (g override) literals(separate bool) string {
 	var b strings.Builder
 	what, place := "as Go", ""
-	if apart {
+	if separate {
 		what, place = "the faults as Go", ", in place of Faults or Chaos"
 	}
-	for n := range len(g.Asked) + 1 {
+	for n := range len(g.CallTimes) + 1 {
 		part := slices.DeleteFunc(slices.Clone(g.Faults), func(f fault.Fault) bool { return g.call(f) != n })
 		if len(part) == 0 {
 			continue
 		}
 		where := place
-		if n > 0 && g.Asked[n-1] > g.Asked[0] {
+		if n > 0 && g.CallTimes[n-1] > g.CallTimes[0] {
 			where = fmt.Sprintf(", in place of call %d of Faults or Chaos", n)
 		}
 		fmt.Fprintf(&b, "  %s%s:\n%s", what, where, indent("s.Faults("+literals(part)+")", "    "))
@@ -221,7 +221,7 @@ func (g override) literals(apart bool) string {
 // call returns the number of the call to which a fault belongs, from 1: the last one before the
 // fault begins. 0 means that the calls are unknown.
 func (g override) call(f fault.Fault) (n int) {
-	for n < len(g.Asked) && g.Asked[n] <= f.At {
+	for n < len(g.CallTimes) && g.CallTimes[n] <= f.At {
 		n++
 	}
 	return n

@@ -22,9 +22,9 @@ type frameHistory struct {
 	received [][]byte // the first frames that arrived, to compare two runs
 	size     int      // bytes that received takes
 
-	foreign   bool                      // frames are not those of package gossip
-	describes func(frame []byte) string // set by DescribeFrames
-	described []string                  // results of describes for the frames that have arrived
+	nonGossip    bool                      // frames are not those of package gossip
+	describeFunc func(frame []byte) string // set by DescribeFrames
+	described    []string                  // results of describes for the frames that have arrived
 
 	usage map[int]Usage // by sender
 }
@@ -34,7 +34,7 @@ const maxCompared = 100_000
 
 // keptFrames is the usual number of frames kept for each receiver. keptToFollow is that of a run
 // which looks for the moment at which hosts part.
-const keptFrames, keptToFollow = 200, 1 << 16
+const keptFrames, keptFramesWhenFollowing = 200, 1 << 16
 
 // maxReceived limits the bytes of the frames kept to compare two runs.
 const maxReceived = 4 << 20
@@ -92,8 +92,8 @@ func (h *frameHistory) record(p simhost.FrameEvent) {
 		h.received = append(h.received, p.Frame)
 		h.size += len(p.Frame) + 24 // the slice itself
 	}
-	if h.describes != nil {
-		what := h.describes(p.Frame) // for each frame, as DescribeFrames says
+	if h.describeFunc != nil {
+		what := h.describeFunc(p.Frame) // for each frame, as DescribeFrames says
 		if len(h.described) < maxCompared {
 			h.described = append(h.described, fmt.Sprintf("%v %s -> %s %s", p.At, simhost.Name(p.From), simhost.Name(p.To), what))
 		}
@@ -140,7 +140,7 @@ func (s *Sim) deliveries(host int, until time.Duration) (before, after []string,
 		for i := len(kept) - 1; i >= 0 && kept[i].At > until; i-- {
 			n--
 		}
-		news, left := s.history.news(kept)
+		news, left := s.history.notable(kept)
 		aside = left
 		for _, p := range news {
 			line := strings.TrimRight(s.history.describe(p), " ")
@@ -156,7 +156,7 @@ func (s *Sim) deliveries(host int, until time.Duration) (before, after []string,
 
 // news returns the frames that say something new, and which ones it leaves out. These are gossip
 // frames without infos, unless there are no others, and other frames that repeat an earlier one.
-func (h *frameHistory) news(frames []simhost.FrameEvent) (news []simhost.FrameEvent, aside string) {
+func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.FrameEvent, aside string) {
 	seen := map[string]bool{}
 	for _, p := range frames {
 		if h.isGossip(p) {
@@ -183,7 +183,7 @@ func (h *frameHistory) news(frames []simhost.FrameEvent) (news []simhost.FrameEv
 // isGossip reports whether a frame is one of package gossip.
 func (h *frameHistory) isGossip(p simhost.FrameEvent) bool {
 	_, ok := decodeGossip(p.Frame)
-	return ok && !h.foreign && !p.Stream
+	return ok && !h.nonGossip && !p.Stream
 }
 
 // isRoutine reports whether a received gossip frame carries no infos except those that are
@@ -212,9 +212,9 @@ func (h *frameHistory) describe(p simhost.FrameEvent) string {
 // content describes the contents of a frame, by the function of the test if there is one.
 func (h *frameHistory) content(p simhost.FrameEvent) string {
 	switch {
-	case h.describes != nil && !p.Stream:
-		return h.describes(p.Frame)
-	case h.foreign && !p.Stream:
+	case h.describeFunc != nil && !p.Stream:
+		return h.describeFunc(p.Frame)
+	case h.nonGossip && !p.Stream:
 		return quote(string(p.Frame))
 	}
 	return describeContent(p)
@@ -281,7 +281,7 @@ func gossipContent(f *wire.Frame, size int) string {
 // f is called for each frame that arrives, while the simulation is locked. It must use only the
 // frame, and not change it.
 func (s *Sim) DescribeFrames(f func(frame []byte) string) {
-	s.world.Locked(func() { s.history.describes, s.history.described = f, nil })
+	s.world.Locked(func() { s.history.describeFunc, s.history.described = f, nil })
 }
 
 // SkipCheck tells [Run] not to compare two runs of this test, whose code does not repeat itself: it
@@ -303,7 +303,7 @@ func (s *Sim) AllowLeaks(packages ...string) {
 
 // diff names the first frame that the test describes differently in another run, "" if there is none.
 func (h *frameHistory) diff(other *frameHistory) string {
-	if h.describes == nil || other.describes == nil {
+	if h.describeFunc == nil || other.describeFunc == nil {
 		return "only one of them has called DescribeFrames"
 	}
 	for i := range max(len(h.described), len(other.described)) {

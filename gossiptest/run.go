@@ -23,13 +23,13 @@ import (
 const defaultRuns = 10
 
 const (
-	maxSimFrame = 4 << 20          // maximum size of a frame on a link, in bytes
-	maxSteps    = 5_000_000        // maximum number of steps in a run
-	endLimit    = time.Minute      // virtual time for the hosts to stop at the end
-	settleTime  = 5 * time.Second  // virtual time that passes after it in any case
-	leftLimit   = 10 * time.Minute // virtual time for goroutines that the hosts do not wait for
-	hangLimit   = 5 * time.Second  // real time without a step after which a run is hanging
-	shrinkLimit = 20 * time.Second // real time for replays to find the necessary faults
+	maxSimFrame        = 4 << 20          // maximum size of a frame on a link, in bytes
+	maxSteps           = 5_000_000        // maximum number of steps in a run
+	hostStopTimeout    = time.Minute      // virtual time for the hosts to stop at the end
+	settleTime         = 5 * time.Second  // virtual time that passes after it in any case
+	leakTimeout        = 10 * time.Minute // virtual time for goroutines that the hosts do not wait for
+	defaultHangTimeout = 5 * time.Second  // real time without a step after which a run is hanging
+	shrinkLimit        = 20 * time.Second // real time for replays to find the necessary faults
 )
 
 // Run runs body in simulated networks, each time with another seed, until a run fails or ten have passed.
@@ -148,7 +148,7 @@ func Failure(t *testing.T, n int, body func(s *Sim)) (report string) {
 
 func newRunner(t *testing.T, e settings, body func(s *Sim)) *runner {
 	fail := func(text string) { t.Helper(); t.Error(strings.TrimRight(text, "\n")) }
-	return &runner{t: t, name: t.Name(), body: body, settings: e, patience: hangLimit, fail: fail}
+	return &runner{t: t, name: t.Name(), body: body, settings: e, hangTimeout: defaultHangTimeout, fail: fail}
 }
 
 func (r *runner) runAll() {
@@ -212,7 +212,7 @@ type outcome struct {
 func (o outcome) failed() bool { return len(o.failures) > 0 }
 
 // varies reports whether the run may be different the next time.
-func (o outcome) varies() bool { return o.unchecked || o.conns }
+func (o outcome) mayVary() bool { return o.unchecked || o.usesConns }
 
 // failedLike reports whether the run's first failure is the same as that of another run. Failures
 // at the same instant may come in any order.
@@ -235,7 +235,7 @@ func (r *runner) run(a attempt) (o outcome) {
 	today := time.Now()
 	left := r.bubble(func(t *testing.T) {
 		seedGlobals(t, a.seed)
-		if r.unordered { // A bubble begins in the year 2000, when certificates of today are not valid yet.
+		if r.bubbleMode { // A bubble begins in the year 2000, when certificates of today are not valid yet.
 			time.Sleep(time.Until(today))
 		}
 		o = r.inBubble(t, a)
@@ -255,17 +255,17 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 		s = a.follow.sim
 	}
 	*s = Sim{name: r.name, seed: a.seed,
-		named: make(map[string]int), leftOut: make(map[operation]bool), follow: a.follow,
+		named: make(map[string]int), skipped: make(map[operation]bool), follow: a.follow,
 		dirs: dirs{temp: t.TempDir, version: make(map[int]int)}}
 	s.rand = rand.New(rand.NewPCG(a.seed, saltTest))
 	s.history.keep = keptFrames
 	if a.follow != nil {
-		s.history.keep = keptToFollow
+		s.history.keep = keptFramesWhenFollowing
 	}
 	if a.change != nil {
-		s.override = &override{Faults: slices.Clone(a.change.Faults), Asked: a.change.Asked, Only: a.change.Only}
+		s.override = &override{Faults: slices.Clone(a.change.Faults), CallTimes: a.change.CallTimes, Only: a.change.Only}
 		for _, o := range a.change.Without {
-			s.leftOut[o] = true
+			s.skipped[o] = true
 		}
 	}
 	s.world = simhost.New(simhost.Options{
@@ -292,13 +292,13 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	}
 	cancel()
 	state := ""
-	if r.unordered && s.Failed() {
+	if r.bubbleMode && s.Failed() {
 		state = s.state()
 	}
 	if err == nil && !s.fatal {
-		s.world.End(endLimit, func(host int) {
+		s.world.End(hostStopTimeout, func(host int) {
 			s.Errorf("%s: Run does not return within %v after the end of its context%s",
-				simhost.Name(host), endLimit, stacksOf(simhost.Name(host)))
+				simhost.Name(host), hostStopTimeout, stacksOf(simhost.Name(host)))
 		})
 	}
 	r.stopAll(s)
@@ -309,7 +309,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	slices.SortStableFunc(s.failures, func(a, b failure) int { return compareMessages(a.message, b.message) })
 	slices.SortStableFunc(s.logs, compareMessages)
 	history := s.history // findParting uses the Sim for another run
-	s.faultsLeft = s.faultsLeft || s.override != nil && len(s.override.Faults) > 0
+	s.unusedFaults = s.unusedFaults || s.override != nil && len(s.override.Faults) > 0
 	return outcome{evidence: s.evidence, log: s.world.Log(), hosts: s.world.Len(), history: &history, state: state, end: end}
 }
 
@@ -330,12 +330,12 @@ func (s *Sim) runCleanups() {
 
 // stopAll stops everything that is still running, and reports what does not stop.
 func (r *runner) stopAll(s *Sim) {
-	hung, body := s.world.Abandon(endLimit)
+	hung, body := s.world.Abandon(hostStopTimeout)
 	for _, host := range hung {
-		s.Errorf("%s: Run does not return within %v after a crash%s", simhost.Name(host), endLimit, stacksOf(simhost.Name(host)))
+		s.Errorf("%s: Run does not return within %v after a crash%s", simhost.Name(host), hostStopTimeout, stacksOf(simhost.Name(host)))
 	}
 	if body {
-		s.Errorf("the test function does not return within %v after the end of the run%s", endLimit, testStack())
+		s.Errorf("the test function does not return within %v after the end of the run%s", hostStopTimeout, testStack())
 	}
 	r.leaked = r.leaked || len(hung) > 0 || body
 }

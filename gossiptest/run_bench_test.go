@@ -21,7 +21,7 @@ func benchmarkRun(b *testing.B, body func(*Sim)) {
 			return
 		}
 		ran = true
-		r := &runner{t: t, name: b.Name(), body: body, patience: time.Minute}
+		r := &runner{t: t, name: b.Name(), body: body, hangTimeout: time.Minute}
 		b.ReportAllocs()
 		b.ResetTimer()
 		for i := range b.N {

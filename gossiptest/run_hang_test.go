@@ -37,7 +37,7 @@ func (s *saver) Run(ctx context.Context) error {
 func TestHangNamesHolder(t *testing.T) {
 	const child = "GOSSIPTEST_HANGS_IN_STORE"
 	if os.Getenv(child) != "" {
-		gossiptest.RunImpatient(t, func(s *gossiptest.Sim) {
+		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {
 			gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *saver { return &saver{h: h} })
 			s.RunFor(time.Second)
 		})
@@ -76,7 +76,7 @@ func (h *holder) Run(ctx context.Context) error {
 func TestHangOfTestNamesHolder(t *testing.T) {
 	const child = "GOSSIPTEST_HANGS_IN_TEST"
 	if os.Getenv(child) != "" {
-		gossiptest.RunImpatient(t, func(s *gossiptest.Sim) {
+		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {
 			c := gossiptest.NewCluster(s, 1, func(*gossiptest.Host) *holder { return new(holder) })
 			s.At(time.Second, c.App(0).peek)
 			s.RunFor(time.Minute)
@@ -98,7 +98,7 @@ var signal = make(chan struct{})
 func TestHangNamesStarter(t *testing.T) {
 	const child = "GOSSIPTEST_HANGS_OUTSIDE"
 	if os.Getenv(child) != "" {
-		gossiptest.RunImpatient(t, func(s *gossiptest.Sim) {
+		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {
 			go func() {
 				select {
 				case <-signal:
@@ -121,7 +121,7 @@ func TestHangNamesStarter(t *testing.T) {
 func TestHangShowsEarlierPanic(t *testing.T) {
 	const child = "GOSSIPTEST_HANGS_AFTER_PANIC"
 	if os.Getenv(child) != "" {
-		gossiptest.RunImpatient(t, func(s *gossiptest.Sim) {
+		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {
 			var mu sync.Mutex
 			s.At(time.Second, func() {
 				mu.Lock()

@@ -61,7 +61,7 @@ func TestLeakedGoroutinesAreReported(t *testing.T) {
 // goroutines.
 func TestRunMayEndAtAnyInstant(t *testing.T) {
 	for seed := range uint64(60) {
-		r := &runner{t: t, name: t.Name(), patience: hangLimit, body: func(s *Sim) {
+		r := &runner{t: t, name: t.Name(), hangTimeout: defaultHangTimeout, body: func(s *Sim) {
 			heard := [3]bool{}
 			NewCluster(s, 3, func(h *Host) appFunc {
 				return func(ctx context.Context) error {

@@ -68,7 +68,7 @@ func TestIrreproducibleRunIsReported(t *testing.T) {
 				tt.body(s, c.App(0))
 				s.RunFor(time.Second)
 			})
-			for _, part := range []string{"gives two different runs: ", tt.want, rules} {
+			for _, part := range []string{"gives two different runs: ", tt.want, determinismRules} {
 				if !strings.Contains(text, part) {
 					t.Errorf("no %q in\n%s", part, text)
 				}
@@ -95,7 +95,7 @@ func TestWhichRunsAreRepeated(t *testing.T) {
 		{"none", 3, 3},
 	} {
 		runs, seeds := 0, map[uint64]bool{}
-		r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 4, check: tt.check}, dir: t.TempDir(), patience: hangLimit, fail: func(string) {}}
+		r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 4, check: tt.check}, dir: t.TempDir(), hangTimeout: defaultHangTimeout, fail: func(string) {}}
 		r.body = func(s *Sim) {
 			runs++
 			seeds[s.Seed()] = true
@@ -285,7 +285,7 @@ func TestPanicNamesHost(t *testing.T) {
 func TestEndlessGoroutineEndsProcess(t *testing.T) {
 	const child = "GOSSIPTEST_ENDLESS"
 	if os.Getenv(child) != "" {
-		r := &runner{t: t, name: t.Name(), settings: settings{runs: 1}, dir: t.TempDir(), patience: 20 * time.Millisecond, fail: func(s string) { t.Error(s) }}
+		r := &runner{t: t, name: t.Name(), settings: settings{runs: 1}, dir: t.TempDir(), hangTimeout: 20 * time.Millisecond, fail: func(s string) { t.Error(s) }}
 		r.body = func(s *Sim) {
 			n, mu := 0, sync.Mutex{}
 			NewCluster(s, 2, func(h *Host) appFunc {

@@ -10,7 +10,7 @@ import (
 )
 
 // triesOfSaved is how often a saved failure is tried if the code does not repeat itself.
-const triesOfSaved = 5
+const savedReplays = 5
 
 // savedFailure is the JSON form of a saved failure.
 type savedFailure struct {
@@ -36,7 +36,7 @@ func (r *runner) filePrefix() string {
 }
 
 // save saves a failure at a path, and returns whether it has.
-func (r *runner) save(path string, a attempt, d reduced) bool {
+func (r *runner) save(path string, a attempt, d shrinkResult) bool {
 	if !r.settings.save || r.settings.seedGiven {
 		return false
 	}
@@ -75,31 +75,31 @@ func (r *runner) replaySaved() bool {
 		}
 		a := attempt{k.Seed, k.Explore, &k.override, nil}
 		o := r.run(a)
-		for i := 1; i < triesOfSaved && (k.Varies || o.varies()) && !o.failed(); i++ {
+		for i := 1; i < savedReplays && (k.Varies || o.mayVary()) && !o.failed(); i++ {
 			o = r.run(a)
 		}
 		o.unchecked = o.unchecked || k.Varies
 		if !o.failed() {
 			what := "passes: delete it"
 			switch {
-			case o.faultsLeft:
+			case o.unusedFaults:
 				what = "contains faults that no longer fit this test: delete it"
-			case o.varies():
-				what = fmt.Sprintf("passes %d times: delete it if the bug is fixed", triesOfSaved)
+			case o.mayVary():
+				what = fmt.Sprintf("passes %d times: delete it if the bug is fixed", savedReplays)
 			}
 			r.t.Logf("gossiptest: %s %s", path, what)
 			continue
 		}
-		still, d := "still fails", reduced{override: k.override, o: o}
+		still, d := "still fails", shrinkResult{override: k.override, o: o}
 		switch {
 		case !o.failedWith(k.Failure):
 			still = fmt.Sprintf("fails differently than when it was saved, with %q", k.Failure)
 		case k.Tried != nil && r.settings.shrink:
-			d = r.reduce(a, o, k.Tried)
+			d = r.shrink(a, o, k.Tried)
 			r.save(path, a, d)
 		}
-		if d.how == "" && o.ingredients() != "" {
-			d.how = "with these " + o.ingredients() + ":"
+		if d.headline == "" && o.inputKinds() != "" {
+			d.headline = "with these " + o.inputKinds() + ":"
 		}
 		r.fail(fmt.Sprintf("%s %s: seed %d, trace %016x\n%s  replay: go test %s-run '%s' .\n%s", path, still, k.Seed, d.o.log.Hash(),
 			r.describe(d), tags(), pattern(r.name), r.diagramText(d.o)))

@@ -13,59 +13,59 @@ import (
 )
 
 // reduction is a search for the fewest faults and operations with which a run fails in the same way.
-type reduction struct {
-	r       *runner
-	attempt attempt
-	first   outcome // the failure to look for
-	begin   time.Time
-	end     time.Time // when to end the search
-	replays int
-	late    bool // the time for the search is up
+type shrinker struct {
+	r        *runner
+	attempt  attempt
+	first    outcome // the failure to look for
+	begin    time.Time
+	end      time.Time // when to end the search
+	replays  int
+	timedOut bool // the time for the search is up
 
 	// tried identifies the changes with which the run does not fail in the same way. A search that goes on
 	// later does not repeat them.
 	tried map[uint64]bool
 
-	least  override // the latest change with which it fails
-	latest outcome  // of the run with it
-	fewer  bool     // the search has found such a change
+	best        override // the latest change with which it fails
+	bestOutcome outcome  // of the run with it
+	improved    bool     // the search has found such a change
 }
 
 // reduced is the result of a reduction.
-type reduced struct {
+type shrinkResult struct {
 	override          // the change to the test that leaves the necessary faults and operations
 	o        outcome  // of a run with it
-	how      string   // headline of their list; "" if the test has neither faults nor operations
+	headline string   // headline of their list; "" if the test has neither faults nor operations
 	tried    []uint64 // what an incomplete search has tried; nil: the search is complete
 }
 
 // reduce reduces the faults and operations of a failed run. tried is what an earlier search for the same
 // failure has tried.
-func (r *runner) reduce(a attempt, first outcome, tried []uint64) reduced {
-	d := &reduction{r: r, attempt: a, first: first, begin: time.Now(), tried: map[uint64]bool{}}
-	d.least, d.latest = override{Faults: first.schedule, Asked: d.first.faultCalls}, first
+func (r *runner) shrink(a attempt, first outcome, tried []uint64) shrinkResult {
+	d := &shrinker{r: r, attempt: a, first: first, begin: time.Now(), tried: map[uint64]bool{}}
+	d.best, d.bestOutcome = override{Faults: first.schedule, CallTimes: d.first.faultCalls}, first
 	deadline, _ := r.t.Deadline()
-	d.end = endOfSearch(d.begin, cmp.Or(r.settings.shrinkFor, shrinkLimit), deadline)
+	d.end = shrinkDeadline(d.begin, cmp.Or(r.settings.shrinkFor, shrinkLimit), deadline)
 	if a.change != nil {
-		d.least = *a.change
+		d.best = *a.change
 	}
 	for _, n := range tried {
 		d.tried[n] = true
 	}
-	what := first.ingredients()
+	what := first.inputKinds()
 	if what == "" {
-		return reduced{d.least, first, "", nil}
+		return shrinkResult{d.best, first, "", nil}
 	}
 	if !r.settings.shrink {
-		return reduced{d.least, first, "the " + what + ":", append([]uint64{}, tried...)}
+		return shrinkResult{d.best, first, "the " + what + ":", append([]uint64{}, tried...)}
 	}
 	faults, keep := d.search()
-	if !d.fewer && !d.late && !d.try(faults, keep) {
-		return reduced{d.least, first, "all " + what + `, since a run that repeats them from a list fails differently, or not at all. That may be because
+	if !d.improved && !d.timedOut && !d.try(faults, keep) {
+		return shrinkResult{d.best, first, "all " + what + `, since a run that repeats them from a list fails differently, or not at all. That may be because
   the test or the code depends on something besides the seed (GOSSIPTEST_CHECK=all looks for it), or the test looks at the faults:`, nil}
 	}
-	left := reduced{d.least, d.latest, d.headline(what, len(faults), len(keep)), nil}
-	if d.late {
+	left := shrinkResult{d.best, d.bestOutcome, d.headline(what, len(faults), len(keep)), nil}
+	if d.timedOut {
 		left.tried = append([]uint64{}, slices.Sorted(maps.Keys(d.tried))...)
 	}
 	return left
@@ -73,7 +73,7 @@ func (r *runner) reduce(a attempt, first outcome, tried []uint64) reduced {
 
 // endOfSearch returns when a search that may take limit has to end, so that it can be reported before go test
 // ends the process at deadline. A zero deadline means none.
-func endOfSearch(begin time.Time, limit time.Duration, deadline time.Time) time.Time {
+func shrinkDeadline(begin time.Time, limit time.Duration, deadline time.Time) time.Time {
 	if !deadline.IsZero() {
 		limit = min(limit, deadline.Sub(begin)*9/10)
 	}
@@ -81,7 +81,7 @@ func endOfSearch(begin time.Time, limit time.Duration, deadline time.Time) time.
 }
 
 // ingredients names what a run has, "" if it has neither faults nor operations.
-func (o outcome) ingredients() string {
+func (o outcome) inputKinds() string {
 	switch {
 	case len(o.schedule)+len(o.operations) == 0:
 		return ""
@@ -93,9 +93,9 @@ func (o outcome) ingredients() string {
 	return "operations and faults"
 }
 
-func (d *reduction) search() (fault.Schedule, []performed) {
+func (d *shrinker) search() (fault.Schedule, []performed) {
 	faults, keep := d.first.schedule, d.first.operations
-	if few := d.first.contradiction.fewest(); len(few) > 0 { // probably enough
+	if few := d.first.contradiction.minimal(); len(few) > 0 { // probably enough
 		some := slices.DeleteFunc(slices.Clone(keep), func(p performed) bool {
 			return !slices.ContainsFunc(few, func(o recorded) bool { return o.n == p.n })
 		})
@@ -113,8 +113,8 @@ func (d *reduction) search() (fault.Schedule, []performed) {
 }
 
 // try reports whether the run fails in the same way with these faults and operations alone.
-func (d *reduction) try(faults fault.Schedule, keep []performed) bool {
-	change := override{Faults: faults, Asked: d.first.faultCalls}
+func (d *shrinker) try(faults fault.Schedule, keep []performed) bool {
+	change := override{Faults: faults, CallTimes: d.first.faultCalls}
 	if len(d.first.operations) > 0 {
 		change.Only = numbers(keep)
 	}
@@ -122,7 +122,7 @@ func (d *reduction) try(faults fault.Schedule, keep []performed) bool {
 	if d.tried[id] {
 		return false
 	}
-	if d.late = d.late || time.Now().After(d.end); d.late {
+	if d.timedOut = d.timedOut || time.Now().After(d.end); d.timedOut {
 		return false
 	}
 	d.replays++
@@ -132,24 +132,24 @@ func (d *reduction) try(faults fault.Schedule, keep []performed) bool {
 		return false
 	}
 	next.unchecked = next.unchecked || d.first.unchecked
-	d.least, d.latest, d.fewer = change, next, true
+	d.best, d.bestOutcome, d.improved = change, next, true
 	return true
 }
 
 // id identifies the faults and operations of a change across processes.
 func (g override) id() uint64 {
-	g.Asked = nil
+	g.CallTimes = nil
 	h := fnv.New64a()
 	_ = json.NewEncoder(h).Encode(g)
 	return h.Sum64()
 }
 
 // headline describes what is left of the faults and operations, which what names.
-func (d *reduction) headline(what string, faults, operations int) string {
+func (d *shrinker) headline(what string, faults, operations int) string {
 	allFaults, allOperations := len(d.first.schedule), len(d.first.operations)
 	how := "the fewest " + what + " with which it fails"
 	switch {
-	case d.late:
+	case d.timedOut:
 		how = what + " with which it fails, maybe not the fewest: GOSSIPTEST_SHRINK=10m gives the search more time"
 	case faults+operations == 0:
 		if allOperations == 0 {

@@ -125,7 +125,7 @@ func TestReductionGoesOn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			text := ""
-			r := &runner{t: t, name: "TestOfUser", settings: first, dir: t.TempDir(), patience: hangLimit, fail: func(s string) { text = s }}
+			r := &runner{t: t, name: "TestOfUser", settings: first, dir: t.TempDir(), hangTimeout: defaultHangTimeout, fail: func(s string) { text = s }}
 			r.body = func(s *Sim) {
 				c := NewCluster(s, 2, newIdle)
 				s.Faults(crashOf(0, time.Second), crashOf(1, 2*time.Second))
@@ -158,7 +158,7 @@ func TestEndOfSearch(t *testing.T) {
 		if c.deadline > 0 {
 			deadline = begin.Add(c.deadline)
 		}
-		if got := endOfSearch(begin, c.limit, deadline).Sub(begin); got != c.want {
+		if got := shrinkDeadline(begin, c.limit, deadline).Sub(begin); got != c.want {
 			t.Errorf("a search for %v with a deadline at %v ends after %v, want %v", c.limit, c.deadline, got, c.want)
 		}
 	}
@@ -167,7 +167,7 @@ func TestEndOfSearch(t *testing.T) {
 // TestReductionRepeatsNothing checks that a search does not try again what it has tried before.
 func TestReductionRepeatsNothing(t *testing.T) {
 	runs := 0
-	r := &runner{t: t, name: "TestOfUser", settings: settings{shrink: true}, patience: hangLimit, body: func(s *Sim) {
+	r := &runner{t: t, name: "TestOfUser", settings: settings{shrink: true}, hangTimeout: defaultHangTimeout, body: func(s *Sim) {
 		runs++
 		c := NewCluster(s, 2, newIdle)
 		s.Faults(crashOf(0, time.Second), crashOf(1, 2*time.Second))
@@ -177,10 +177,10 @@ func TestReductionRepeatsNothing(t *testing.T) {
 	}}
 	first := r.run(attempt{seed: 1})
 	runs = 0
-	r.reduce(attempt{seed: 1}, first, nil)
+	r.shrink(attempt{seed: 1}, first, nil)
 	all := runs
 	runs = 0
-	r.reduce(attempt{seed: 1}, first, []uint64{override{}.id()})
+	r.shrink(attempt{seed: 1}, first, []uint64{override{}.id()})
 	if runs != all-1 {
 		t.Errorf("%d runs, want %d", runs, all-1)
 	}
@@ -191,7 +191,7 @@ func TestReductionRepeatsNothing(t *testing.T) {
 func TestReducedInPhases(t *testing.T) {
 	dir := t.TempDir()
 	fail := func(texts *[]string) {
-		r := &runner{t: t, name: "TestPhases", settings: settings{runs: 1, shrink: true, save: true}, dir: dir, patience: hangLimit, fail: func(s string) { *texts = append(*texts, s) }}
+		r := &runner{t: t, name: "TestPhases", settings: settings{runs: 1, shrink: true, save: true}, dir: dir, hangTimeout: defaultHangTimeout, fail: func(s string) { *texts = append(*texts, s) }}
 		r.body = func(s *Sim) {
 			c := NewCluster(s, 3, newIdle)
 			s.Faults(crashOf(0, time.Second))
@@ -335,7 +335,7 @@ func TestSavedFailureWithoutCalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := 0
-	r := &runner{t: t, name: "TestOld", settings: settings{runs: 1}, dir: dir, patience: hangLimit, fail: func(string) { n++ }, body: func(s *Sim) {
+	r := &runner{t: t, name: "TestOld", settings: settings{runs: 1}, dir: dir, hangTimeout: defaultHangTimeout, fail: func(string) { n++ }, body: func(s *Sim) {
 		c := NewCluster(s, 1, newIdle)
 		s.Faults(crashOf(0, 5*time.Second))
 		if s.RunFor(3 * time.Second); c.Host(0).Run() > 1 {

@@ -19,7 +19,7 @@ import (
 func failing(t *testing.T, body func(*Sim)) (text string) {
 	t.Helper()
 	r := &runner{
-		t: t, name: "TestOfUser", body: body, settings: settings{runs: defaultRuns, shrink: true, shrinkFor: 10 * time.Minute, save: true}, dir: filepath.Join(t.TempDir(), "kept"), patience: hangLimit,
+		t: t, name: "TestOfUser", body: body, settings: settings{runs: defaultRuns, shrink: true, shrinkFor: 10 * time.Minute, save: true}, dir: filepath.Join(t.TempDir(), "kept"), hangTimeout: defaultHangTimeout,
 		fail: func(s string) { text += s },
 	}
 	r.runAll()
@@ -71,7 +71,7 @@ func TestSavedFailureIsReplayedFirst(t *testing.T) {
 	var texts []string
 	runs, bug := 0, true
 	r := &runner{
-		t: t, name: "TestOfUser", settings: settings{runs: 3, shrink: true, save: true}, dir: filepath.Join(t.TempDir(), "kept"), patience: hangLimit,
+		t: t, name: "TestOfUser", settings: settings{runs: 3, shrink: true, save: true}, dir: filepath.Join(t.TempDir(), "kept"), hangTimeout: defaultHangTimeout,
 		body: func(s *Sim) {
 			runs++
 			s.Faults(fault.Fault{Kind: fault.Loss, At: time.Second, For: time.Second, Amount: 0.1})
@@ -114,7 +114,7 @@ func TestSavedFailureThatChanged(t *testing.T) {
 	for _, begin := range []string{"", "\n"} {
 		var text, bug string
 		r := &runner{
-			t: t, name: "TestOfUser", settings: settings{runs: 1, save: true}, dir: filepath.Join(t.TempDir(), "kept"), patience: hangLimit,
+			t: t, name: "TestOfUser", settings: settings{runs: 1, save: true}, dir: filepath.Join(t.TempDir(), "kept"), hangTimeout: defaultHangTimeout,
 			body: func(s *Sim) { s.Errorf("%s", begin+bug) }, fail: func(s string) { text = s },
 		}
 		for _, tt := range []struct{ bug, want string }{
@@ -147,7 +147,7 @@ func TestSavedFailureElsewhere(t *testing.T) {
 func TestSavedFailureOfOddName(t *testing.T) {
 	var texts []string
 	r := &runner{
-		t: t, name: "TestOfUser/a+b[1]*", settings: settings{runs: 1, save: true}, dir: filepath.Join(t.TempDir(), "kept"), patience: hangLimit,
+		t: t, name: "TestOfUser/a+b[1]*", settings: settings{runs: 1, save: true}, dir: filepath.Join(t.TempDir(), "kept"), hangTimeout: defaultHangTimeout,
 		body: func(s *Sim) { s.Errorf("bug") }, fail: func(s string) { texts = append(texts, s) },
 	}
 	r.runAll()

@@ -23,7 +23,7 @@ func (r *runner) watch(a attempt) (stop func()) {
 	done := make(chan struct{})
 	r.progress.Store(nil)
 	go func() {
-		tick := time.NewTicker(r.patience / checksPerLimit)
+		tick := time.NewTicker(r.hangTimeout / checksPerLimit)
 		defer tick.Stop()
 		last, still := -1, 0
 		for {
@@ -44,9 +44,9 @@ func (r *runner) watch(a attempt) (stop func()) {
 			if still++; still < checksPerLimit {
 				continue
 			}
-			if why := hang(still >= checksPerLimit*endlessLimits); why != "" {
+			if why := describeHang(still >= checksPerLimit*endlessLimits); why != "" {
 				fmt.Fprintf(os.Stderr, "gossiptest: %s hangs with seed %d after %d steps. %s%s\nreplay: GOSSIPTEST_SEED=%d go test %s-run '%s' .\n",
-					r.name, a.seed, steps, why, r.current.Load().failedBefore(), a.seed, tags(), pattern(r.name))
+					r.name, a.seed, steps, why, r.current.Load().earlierFailures(), a.seed, tags(), pattern(r.name))
 				os.Exit(2)
 			}
 		}
@@ -56,7 +56,7 @@ func (r *runner) watch(a attempt) (stop func()) {
 
 // failedBefore describes the failures of a run that hangs, "" if there are none. They may be the
 // cause: a panic leaves a mutex locked that is not unlocked by a defer.
-func (s *Sim) failedBefore() string {
+func (s *Sim) earlierFailures() string {
 	if s == nil || !s.mu.TryLock() { // the goroutine that hangs may hold it
 		return ""
 	}
@@ -68,11 +68,11 @@ func (s *Sim) failedBefore() string {
 }
 
 // letTimePass names the cure for code that cannot be changed.
-const letTimePass = "let time pass: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
+const overlayAdvice = "let time pass: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
 
 // hang describes what blocks a run without progress, "" if the run may still continue. late says
 // that a running goroutine has used up its time.
-func hang(late bool) string {
+func describeHang(late bool) string {
 	stuck, busy := blocked(dump())
 	switch {
 	case len(stuck) > 0:
@@ -88,15 +88,15 @@ func hang(late bool) string {
 			text += "\n\nIt waits for something outside the bubble: a socket, a process, or a channel created before the run. Create it during the run, or use a fake. " +
 				"If a library keeps this goroutine for the whole process, as metrics do, have it start the goroutine before the run.\n"
 			if strings.Contains(stuck[0], " [select") {
-				text += "If a library keeps the channel in a package variable, as etcd's client does, " + letTimePass
+				text += "If a library keeps the channel in a package variable, as etcd's client does, " + overlayAdvice
 			}
-			if starter := starter(stuck[0]); starter != "" {
+			if starter := creatorStack(stuck[0]); starter != "" {
 				text += "This goroutine has started it:\n\n" + starter + "\n"
 			}
 			return text
 		}
 		text += "\n\nDo not hold a mutex while waiting for something else: virtual time stands still as long as a goroutine waits for the mutex.\n" +
-			"If you cannot change the code, " + letTimePass
+			"If you cannot change the code, " + overlayAdvice
 		if holders := holders(stuck[0]); len(holders) > 0 {
 			text += "These goroutines are waiting, and may hold the mutex:\n\n" + strings.Join(holders, "\n\n") + "\n"
 		}
@@ -158,7 +158,7 @@ func heldOutside(stack string) bool {
 }
 
 // starter returns the stack of the goroutine that has started another one, "" if it has ended.
-func starter(stack string) string {
+func creatorStack(stack string) string {
 	_, id, _ := strings.Cut(stack, " in goroutine ")
 	id, _, _ = strings.Cut(id, "\n")
 	return goroutines.Stack(id)
@@ -292,7 +292,7 @@ func inBubble(bubble string) (stacks []string) {
 // goroutines of synctest.Test are left in the bubble. Others of the process may end or begin meanwhile.
 func (r *runner) awaitGoroutines() {
 	bubble := goroutines.Bubble(goroutines.Own())
-	for wait := 10 * time.Millisecond; wait < leftLimit && len(inBubble(bubble)) > 2; wait += wait / 4 {
+	for wait := 10 * time.Millisecond; wait < leakTimeout && len(inBubble(bubble)) > 2; wait += wait / 4 {
 		time.Sleep(wait / 4)
 		r.drainChecks.Add(1)
 	}

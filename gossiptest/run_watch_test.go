@@ -15,7 +15,7 @@ const hangs = "GOSSIPTEST_HANGS"
 // time limit. The report shows only the goroutine that waits for it, with its host.
 func TestHangOnMutexEndsProcess(t *testing.T) {
 	if os.Getenv(hangs) != "" {
-		r := &runner{t: t, name: t.Name(), settings: settings{runs: 1}, dir: t.TempDir(), patience: 50 * time.Millisecond, fail: func(s string) { t.Error(s) }}
+		r := &runner{t: t, name: t.Name(), settings: settings{runs: 1}, dir: t.TempDir(), hangTimeout: 50 * time.Millisecond, fail: func(s string) { t.Error(s) }}
 		r.body = func(s *Sim) {
 			c := NewCluster(s, 3, newMember)
 			var mu sync.Mutex
@@ -52,7 +52,7 @@ func TestHangOnMutexEndsProcess(t *testing.T) {
 func TestHangOnOutsideChannelEndsProcess(t *testing.T) {
 	if os.Getenv(hangs) != "" {
 		outside, runs := make(chan bool), 0
-		RunImpatient(t, func(s *Sim) {
+		RunWithShortHangTimeout(t, func(s *Sim) {
 			if runs++; runs == 1 {
 				go time.Sleep(2 * settleTime) // Run waits for it, and takes no step
 				return

@@ -36,7 +36,7 @@ type Sim struct {
 	override *override      // changes to what the test asks for; nil: none
 	only     []int          // numbers of the operations that the test wants; nil: all
 	named    map[string]int // number of calls of Do with each name
-	leftOut  map[operation]bool
+	skipped  map[operation]bool
 	mayLeak  []string // packages given to AllowLeaks
 	dirs     dirs
 	agreed   time.Duration // when follow last held; -1: never
@@ -55,22 +55,22 @@ type evidence struct {
 	logs          []message
 	schedule      fault.Schedule  // faults that the test has requested, or that replaced them
 	faultCalls    []time.Duration // times of the calls of Faults
-	faultsLeft    bool            // some of the given faults do not fit this test
+	unusedFaults  bool            // some of the given faults do not fit this test
 	operations    []performed     // those of Do and History.Do that were not left out
-	asked         int             // number of operations, with those left out
+	requested     int             // number of operations, with those left out
 	contradiction *contradiction  // the first failed Check of a History; nil: none
 	agreement     *agreement      // what the first failed Converged wanted; nil: none has failed
 	unchecked     bool            // SkipCheck was called, or another run of the seed was different
-	conns         bool            // Listen or Dial of a Host was called
+	usesConns     bool            // Listen or Dial of a Host was called
 }
 
 // override changes what a test asks for when its run is repeated.
 type override struct {
 	Faults fault.Schedule `json:"faults"` // replace those of the test
 	// times of the test's calls of Faults; a fault belongs to the last call before it begins
-	Asked   []time.Duration `json:"asked,omitempty"`
-	Only    []int           `json:"operations,omitzero"` // numbers of the operations to perform; nil: all
-	Without []operation     `json:"without,omitempty"`   // operations to leave out, in older files
+	CallTimes []time.Duration `json:"asked,omitempty"`
+	Only      []int           `json:"operations,omitzero"` // numbers of the operations to perform; nil: all
+	Without   []operation     `json:"without,omitempty"`   // operations to leave out, in older files
 }
 
 // NetworkModel describes the network of a Sim. The zero value of a field means its default.
@@ -177,8 +177,8 @@ func (s *Sim) Faults(faults ...fault.Fault) {
 // belong to a later call, before which the test may wait for all faults to end. s.mu is locked.
 func (s *Sim) takeFaults(now time.Duration, hosts int) (fit fault.Schedule) {
 	next := time.Duration(math.MaxInt64)
-	if n := len(s.faultCalls) + 1; n < len(s.override.Asked) {
-		next = s.override.Asked[n]
+	if n := len(s.faultCalls) + 1; n < len(s.override.CallTimes) {
+		next = s.override.CallTimes[n]
 	}
 	left := s.override.Faults[:0]
 	for _, f := range s.override.Faults {
@@ -186,7 +186,7 @@ func (s *Sim) takeFaults(now time.Duration, hosts int) (fit fault.Schedule) {
 		case f.At >= next:
 			left = append(left, f)
 		case f.At < now:
-			s.faultsLeft = true
+			s.unusedFaults = true
 		case f.Check(hosts) != nil:
 			left = append(left, f)
 		default:

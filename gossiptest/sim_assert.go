@@ -49,7 +49,7 @@ func (s *Sim) Always(what string, f func() error) {
 		for s.ctx.Err() == nil {
 			if err := f(); err != nil {
 				s.recordFailure(what, fmt.Sprintf("%s: %v", what, err))
-				s.end()
+				s.abort()
 			}
 			s.world.Watch(checkInterval)
 		}
@@ -147,13 +147,13 @@ func (c *Cluster[A]) checkAgreement(view func(A) any, opts []cmp.Option) error {
 		}
 	}
 	if !some {
-		return errNone
+		return errNoHosts
 	}
 	_ = cmp.Equal(first, first, opts...) // panics if options are missing, which must not depend on the views
 	return nil
 }
 
-var errNone = errors.New("no host runs")
+var errNoHosts = errors.New("no host runs")
 
 // group is a set of hosts with the same view.
 type group struct {
@@ -185,7 +185,7 @@ next:
 // report describes the differences, after a headline.
 func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) string {
 	if len(groups) == 0 {
-		return fmt.Sprintf("%s: %v", what, errNone)
+		return fmt.Sprintf("%s: %v", what, errNoHosts)
 	}
 	var b strings.Builder
 	total := 0
@@ -194,7 +194,7 @@ func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) stri
 	}
 	fmt.Fprintf(&b, "%s: %d different states on %d hosts\n", what, len(groups), total)
 	fmt.Fprintf(&b, "  %s agree\n", names(groups[0].hosts))
-	parted, known := c.sim.parting(c.first)
+	lastAgreed, known := c.sim.lastAgreement(c.first)
 	for _, g := range groups[1:] {
 		first := simhost.Name(g.hosts[0])
 		fmt.Fprintf(&b, "  %s: - is what they show, + is %s\n", names(g.hosts), first)
@@ -205,9 +205,9 @@ func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) stri
 		}
 	}
 	if known {
-		fmt.Fprintf(&b, "  all hosts last agreed at %v\n", parted)
+		fmt.Fprintf(&b, "  all hosts last agreed at %v\n", lastAgreed)
 		for _, g := range groups {
-			b.WriteString(c.sim.framesText(g.hosts[0], parted))
+			b.WriteString(c.sim.framesText(g.hosts[0], lastAgreed))
 		}
 	}
 	for _, g := range groups[1:] {
@@ -295,7 +295,7 @@ type agreement struct {
 // findParting repeats a run in which hosts do not agree, and checks all the time whether they do.
 // So it learns when they parted, and can show the frames of that time. It returns o if the run does
 // not fail in the same way: checking may change what a view returns.
-func (r *runner) findParting(a attempt, o outcome) outcome {
+func (r *runner) findDivergence(a attempt, o outcome) outcome {
 	if o.agreement == nil || !r.settings.shrink {
 		return o
 	}
@@ -325,7 +325,7 @@ func (s *Sim) followAgreement(first int, cluster any) {
 }
 
 // parting returns when the hosts of the cluster last agreed, and false if that is unknown.
-func (s *Sim) parting(first int) (time.Duration, bool) {
+func (s *Sim) lastAgreement(first int) (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.agreed, s.follow != nil && s.follow.first == first && s.agreed >= 0

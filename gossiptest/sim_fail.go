@@ -134,19 +134,19 @@ func firstLine(text string) string {
 // Fatal reports a failure, and ends the run and the calling goroutine.
 func (s *Sim) Fatal(args ...any) {
 	s.Error(args...)
-	s.end()
+	s.abort()
 }
 
 // Fatalf reports a failure, and ends the run and the calling goroutine.
 func (s *Sim) Fatalf(format string, args ...any) {
 	s.Errorf(format, args...)
-	s.end()
+	s.abort()
 }
 
 // FailNow reports a failure, and ends the run and the calling goroutine.
 func (s *Sim) FailNow() {
 	s.Fail()
-	s.end()
+	s.abort()
 }
 
 // recoverPanic turns a panic into a failure. It must be deferred.
@@ -154,7 +154,7 @@ func (s *Sim) recoverPanic(who string) {
 	if v := recover(); v != nil {
 		text := fmt.Sprintf("%s panics: %v", who, v)
 		s.recordFailure(withoutNumbers(text), text+callers())
-		s.end()
+		s.abort()
 	}
 }
 
@@ -175,7 +175,7 @@ func callers() string {
 	}
 }
 
-func (s *Sim) end() {
+func (s *Sim) abort() {
 	s.mu.Lock()
 	s.fatal = true
 	s.mu.Unlock()

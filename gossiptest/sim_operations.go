@@ -26,7 +26,7 @@ import (
 func (s *Sim) Do(name string, f func()) {
 	s.mu.Lock()
 	s.named[name]++
-	out := s.leftOut[operation{name, s.named[name]}]
+	out := s.skipped[operation{name, s.named[name]}]
 	s.mu.Unlock()
 	s.perform(func() string { return name }, out, func(int) { f() })
 }
@@ -45,8 +45,8 @@ func (s *Sim) DoOnly(numbers ...int) {
 // and how it ended.
 func (s *Sim) perform(describe func() string, out bool, f func(n int)) {
 	s.mu.Lock()
-	s.asked++
-	n := s.asked
+	s.requested++
+	n := s.requested
 	out = out || s.only != nil && !slices.Contains(s.only, n)
 	if s.override != nil && s.override.Only != nil {
 		out = out || !slices.Contains(s.override.Only, n)
@@ -84,7 +84,7 @@ func numbers(operations []performed) []int {
 
 // operationsLiteral returns the operations as Go code, "" if the test performs them all.
 func (o outcome) operationsLiteral() string {
-	if len(o.operations) == o.asked {
+	if len(o.operations) == o.requested {
 		return ""
 	}
 	list := strings.Trim(strings.ReplaceAll(fmt.Sprint(numbers(o.operations)), " ", ", "), "[]")
@@ -103,7 +103,7 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 	}
 	var all []entry
 	for _, f := range faults { // at the same instant, faults come first
-		all = append(all, entry{f.At, sentence(f)})
+		all = append(all, entry{f.At, describeFault(f)})
 	}
 	for _, p := range operations {
 		all = append(all, entry{p.at, p.describe()})
@@ -133,7 +133,7 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 }
 
 // sentence describes a fault to somebody who does not know the kinds.
-func sentence(f fault.Fault) string {
+func describeFault(f fault.Fault) string {
 	who, are, s, es := hostList(f.Nodes), "is", "s", "es"
 	if len(f.Nodes) != 1 {
 		are, s, es = "are", "", ""

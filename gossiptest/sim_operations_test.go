@@ -17,7 +17,7 @@ import (
 func TestOperationsAreReduced(t *testing.T) {
 	dir := t.TempDir()
 	var texts []string
-	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, shrink: true, save: true}, dir: dir, patience: hangLimit, fail: func(s string) { texts = append(texts, s) }}
+	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, shrink: true, save: true}, dir: dir, hangTimeout: defaultHangTimeout, fail: func(s string) { texts = append(texts, s) }}
 	r.body = func(s *Sim) {
 		c := NewCluster(s, 3, newIdle)
 		s.Faults(crashOf(1, 2*time.Second), crashOf(2, 4*time.Second))
@@ -123,7 +123,7 @@ func TestSavedNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := ""
-	r := &runner{t: t, name: "TestOld", dir: dir, patience: hangLimit, fail: func(s string) { text += s }, body: func(s *Sim) {
+	r := &runner{t: t, name: "TestOld", dir: dir, hangTimeout: defaultHangTimeout, fail: func(s string) { text += s }, body: func(s *Sim) {
 		sum := 0
 		for i := range 3 {
 			s.Do("add", func() { sum += 1 << i })
@@ -138,14 +138,14 @@ func TestSavedNames(t *testing.T) {
 // TestSavedFailureOfCodeThatDoesNotRepeat checks that such a failure is tried several times.
 func TestSavedFailureOfCodeThatDoesNotRepeat(t *testing.T) {
 	text, runs := "", 0
-	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, save: true}, dir: t.TempDir(), patience: hangLimit, fail: func(s string) { text = s }, body: func(s *Sim) {
+	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, save: true}, dir: t.TempDir(), hangTimeout: defaultHangTimeout, fail: func(s string) { text = s }, body: func(s *Sim) {
 		s.SkipCheck()
-		if runs++; runs%triesOfSaved == 1 {
+		if runs++; runs%savedReplays == 1 {
 			s.Errorf("the bug")
 		}
 	}}
 	r.runAll()
-	if r.runAll(); !strings.Contains(text, "still fails") || runs != 1+triesOfSaved {
+	if r.runAll(); !strings.Contains(text, "still fails") || runs != 1+savedReplays {
 		t.Errorf("after %d runs, the failure is\n%s", runs, text)
 	}
 }
@@ -183,11 +183,11 @@ func TestSentences(t *testing.T) {
 		{fault.Fault{Kind: fault.Loss, Amount: 0.1}, "loss at 1s for 2s amount 0.1"},
 	} {
 		tt.f.At, tt.f.For = time.Second, 2*time.Second
-		if got := sentence(tt.f); got != tt.want {
+		if got := describeFault(tt.f); got != tt.want {
 			t.Errorf("%v: %q, want %q", tt.f, got, tt.want)
 		}
 	}
-	if got := sentence(fault.Fault{Kind: fault.Restart, Nodes: []int{0}}); got != "n0 crashes, and restarts at once" {
+	if got := describeFault(fault.Fault{Kind: fault.Restart, Nodes: []int{0}}); got != "n0 crashes, and restarts at once" {
 		t.Errorf("a restart: %q", got)
 	}
 }
@@ -284,7 +284,7 @@ func TestCodeThatDoesNotRepeat(t *testing.T) {
 // first, with both versions of the frame that differs behind it. The saved failure is tried several times.
 func TestFailureBeforeDifference(t *testing.T) {
 	text, runs := "", 0
-	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, shrink: true, save: true}, dir: t.TempDir(), patience: hangLimit, fail: func(s string) { text = s }}
+	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, shrink: true, save: true}, dir: t.TempDir(), hangTimeout: defaultHangTimeout, fail: func(s string) { text = s }}
 	r.body = func(s *Sim) {
 		runs++
 		c := NewCluster(s, 2, newIdle)
@@ -300,7 +300,7 @@ func TestFailureBeforeDifference(t *testing.T) {
 	for _, part := range []string{
 		"which may behave differently the next time\n", "at 5s: the bug\n", "(1 of 2 are left, ", "replay: ",
 		"gives two different runs: step ",
-		"\n  from byte 17 on, the first run has  \"g, then run 1\"\n  and the second run has \"g, then run 2\"\n", rules,
+		"\n  from byte 17 on, the first run has  \"g, then run 1\"\n  and the second run has \"g, then run 2\"\n", determinismRules,
 	} {
 		_, after, ok := strings.Cut(rest, part)
 		if !ok {
@@ -310,11 +310,11 @@ func TestFailureBeforeDifference(t *testing.T) {
 	}
 	body := r.body
 	runs, r.body = 0, func(s *Sim) {
-		if body(s); runs < triesOfSaved {
+		if body(s); runs < savedReplays {
 			s.failures = nil
 		}
 	}
-	if r.runAll(); !strings.Contains(text, "still fails") || runs != triesOfSaved {
+	if r.runAll(); !strings.Contains(text, "still fails") || runs != savedReplays {
 		t.Errorf("after %d runs, the saved failure is\n%s", runs, text)
 	}
 }

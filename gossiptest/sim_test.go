@@ -28,7 +28,7 @@ func newIdle(*Host) appFunc {
 // attempts runs each of the first n seeds, which must not fail.
 func attempts(t *testing.T, n int, body func(*Sim)) (outcomes []outcome) {
 	t.Helper()
-	r := &runner{t: t, name: t.Name(), body: body, patience: hangLimit}
+	r := &runner{t: t, name: t.Name(), body: body, hangTimeout: defaultHangTimeout}
 	for i := range n {
 		o := r.run(attempt{seed: uint64(i), explore: i > 0})
 		if o.failed() {
@@ -165,7 +165,7 @@ func TestReplacedFaultsWaitForHosts(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var got [2]int
-			r := &runner{t: t, name: t.Name(), patience: hangLimit, body: func(s *Sim) {
+			r := &runner{t: t, name: t.Name(), hangTimeout: defaultHangTimeout, body: func(s *Sim) {
 				a := NewCluster(s, 1, newIdle)
 				s.RunFor(time.Second)
 				s.Faults(crash(0, 3*time.Second))
@@ -175,8 +175,8 @@ func TestReplacedFaultsWaitForHosts(t *testing.T) {
 				s.RunFor(3 * time.Second)
 				got = [2]int{a.Host(0).Run(), b.Host(0).Run()}
 			}}
-			if o := r.run(attempt{seed: 1, change: &override{Faults: tt.faults}}); o.failed() || o.faultsLeft != tt.unfit || got != tt.runs {
-				t.Errorf("runs %v, unfit %v, want %v and %v; %v", got, o.faultsLeft, tt.runs, tt.unfit, o.failures)
+			if o := r.run(attempt{seed: 1, change: &override{Faults: tt.faults}}); o.failed() || o.unusedFaults != tt.unfit || got != tt.runs {
+				t.Errorf("runs %v, unfit %v, want %v and %v; %v", got, o.unusedFaults, tt.runs, tt.unfit, o.failures)
 			}
 		})
 	}
