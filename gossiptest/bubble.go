@@ -11,11 +11,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// Bubble is [Run] for code whose certificates come from files: its time begins today, so that they are valid.
-// It never compares two runs, saves no failures, and tries one seed, unless GOSSIPTEST_RUNS asks for more. A
-// failure also shows the state of the hosts.
+// Bubble is a variant of [Run] for code that loads certificates from files. Its virtual clock starts at the current
+// time instead of in the year 2000, so the certificates are valid. Bubble tries one seed unless GOSSIPTEST_RUNS is
+// set, never checks that a run is deterministic, and does not save failures. Its failure reports also show the
+// final state of each host.
 //
-// Use Run for everything else. It takes gRPC, TLS and HTTP, too, as [Host.Listen] says.
+// Use Run for everything else, including code that uses gRPC, TLS or HTTP (see [Host.Listen]).
 func Bubble(t *testing.T, body func(s *Sim)) {
 	t.Helper()
 	newBubbleRunner(t, body).runSeeds()
@@ -30,8 +31,9 @@ func newBubbleRunner(t *testing.T, body func(s *Sim)) *runner {
 	return r
 }
 
-// state describes the hosts. It returns "" if an application panics, or does not answer within a second:
-// it may wait for the network, where nothing happens any more.
+// state describes the hosts at the end of a run. It returns "" if an application panics or does not respond within
+// a second. The timeout is needed because the application may be waiting for the network, which is no longer
+// running.
 func (s *Sim) state() string {
 	text := make(chan string, 1)
 	go func() {
@@ -63,7 +65,8 @@ func (s *Sim) describeHosts() string {
 	return b.String()
 }
 
-// describeApp describes an application, as far as it can be queried.
+// describeApp summarizes an application by calling its Status or String method. It returns "" if the application
+// has neither.
 func describeApp(app any) string {
 	switch app := app.(type) {
 	case interface{ Status() gossip.Status }:

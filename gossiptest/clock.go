@@ -9,47 +9,48 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/agenda"
 )
 
-// Clock is a clock.Clock that stands still until [Clock.Advance] or [Clock.AdvanceToNext] moves it. These
-// call the functions that are due, on the goroutine of their caller, and return after the last of them.
+// Clock is a manual [clock.Clock]. Its time stands still until [Clock.Advance] or [Clock.AdvanceToNext] moves it.
+// Those methods run the timer functions that become due on the caller's goroutine, and return after the last one
+// has returned.
 //
-//   - Functions are called in the order of their due times. Functions due at the same time are called in the
-//     order of the calls of AfterFunc or Reset that scheduled them.
-//   - While a function runs, Now returns the time at which it was due. No lock is held, so the function may
-//     use the clock and all timers, including its own. What it schedules is called by the same Advance if it
-//     is due in time.
-//   - A duration of zero or less is due at once: the next Advance calls the function, even Advance(0), or the
-//     current one does, after the functions already due at the same time. AfterFunc itself never calls it.
-//     Advance panics if functions keep scheduling each other without delay.
+//   - Functions run in order of due time. Functions due at the same time run in the order in which AfterFunc or
+//     Reset scheduled them.
+//   - While a function runs, Now returns its due time. No lock is held, so the function may use the clock and any
+//     timer, including its own. A function that it schedules runs during the same Advance if it becomes due by
+//     then.
+//   - A timer with a duration of zero or less is due immediately, but AfterFunc itself never runs it. It runs
+//     during the current Advance, after the functions already due, or else during the next one, even Advance(0).
+//     Advance panics if functions keep scheduling each other with no delay.
 //
-// A Clock is safe for concurrent use, but only one goroutine at a time may move it: Advance and AdvanceToNext
-// panic if either is already running, on another goroutine or in a function that it calls.
+// A Clock is safe for concurrent use, but only one goroutine at a time may advance it. Advance and AdvanceToNext
+// panic if either is already running, whether they are called from another goroutine or from a timer function.
 //
-// A Clock does not affect deadlines of contexts, nor anything else that uses package time. This
-// also applies in testing/synctest bubbles.
+// A Clock does not affect context deadlines or anything else that uses package time, even in a testing/synctest
+// bubble.
 type Clock struct {
-	mu     sync.Mutex // guards the following fields, and the timers
+	mu     sync.Mutex // guards the following fields and all timers
 	now    time.Time
-	armed  agenda.Queue[*timer] // pending
-	serial uint64               // serial number of the last AfterFunc or Reset
+	armed  agenda.Queue[*timer] // timers that have not fired or been stopped
+	serial uint64               // number of calls to AfterFunc and Reset so far
 	moving bool
 }
 
 var _ clock.Clock = (*Clock)(nil)
 
-// maxAtOnce is the number of functions scheduled without delay at the same time after which a Clock
-// assumes an endless loop.
+// maxImmediate is the number of zero-delay functions that a Clock runs at one instant before it assumes an infinite
+// loop and panics.
 const maxImmediate = 100_000
 
-// NewClock returns a clock that shows start. If start is the zero Time, it shows midnight UTC of 1
-// January 2000, like a new testing/synctest bubble.
+// NewClock returns a clock set to start. If start is the zero Time, the clock is set to midnight UTC on January 1,
+// 2000, like a new testing/synctest bubble.
 func NewClock(start time.Time) *Clock {
 	if start.IsZero() {
 		start = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 	}
-	return &Clock{now: start.Round(0)} // remove the monotonic reading
+	return &Clock{now: start.Round(0)} // strip the monotonic clock reading
 }
 
-// Now returns the time that the clock shows.
+// Now returns the clock's current time.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,8 +64,8 @@ func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 	return t
 }
 
-// Advance moves the clock forward by d and calls the functions due until then, as described at
-// [Clock]. It panics if d is negative.
+// Advance moves the clock forward by d and runs the functions that become due, as described for [Clock]. It panics
+// if d is negative.
 func (c *Clock) Advance(d time.Duration) {
 	if d < 0 {
 		panic(fmt.Sprintf("gossiptest: Advance(%v): a clock does not go back", d))
@@ -74,8 +75,8 @@ func (c *Clock) Advance(d time.Duration) {
 	c.moveTo(c.now.Add(d))
 }
 
-// AdvanceToNext moves the clock to the time that [Clock.Next] returns, and calls the functions due
-// then. If there are none, it does nothing and returns false.
+// AdvanceToNext moves the clock to the time that [Clock.Next] returns, runs the functions due then, and returns
+// true. If no function is pending, it does nothing and returns false.
 func (c *Clock) AdvanceToNext() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,8 +94,8 @@ func (c *Clock) Pending() int {
 	return len(c.armed)
 }
 
-// Next returns the due time of the first pending function, and false if there is none. If that time
-// is not after Now, the next Advance calls the function, however short.
+// Next returns the due time of the earliest pending function, and whether there is one. If that time is not after
+// Now, even Advance(0) runs the function.
 func (c *Clock) Next() (time.Time, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,16 +105,17 @@ func (c *Clock) Next() (time.Time, bool) {
 	return c.armed[0].Due, true
 }
 
-// moveTo moves the clock to until, and calls the functions due on the way. c.mu is held, except
-// while a function runs.
+// moveTo advances the clock to until, running the functions that become due. c.mu must be held; it is released
+// while each function runs.
 func (c *Clock) moveTo(until time.Time) {
 	if c.moving {
 		panic("gossiptest: Advance or AdvanceToNext called while the clock is moving: " +
 			"functions that it calls must not move it, and only one goroutine at a time may")
 	}
 	c.moving = true
-	defer func() { c.moving = false }() // also if a function panics or ends the goroutine
-	// last serial number when the clock reached now; number of functions scheduled and called since then
+	defer func() { c.moving = false }() // deferred in case a function panics or calls runtime.Goexit
+	// To detect infinite loops, count the functions that were both scheduled and run at the current instant. They
+	// are the ones whose serial number is greater than before.
 	before, immediate := c.serial, 0
 	for len(c.armed) > 0 && !c.armed[0].Due.After(until) {
 		t := c.armed[0]
@@ -133,14 +135,14 @@ func (c *Clock) moveTo(until time.Time) {
 	c.now = until
 }
 
-// call calls f without holding the lock.
+// call releases c.mu, calls f, and locks c.mu again.
 func (c *Clock) call(f func()) {
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	f()
 }
 
-// timer is a pending call of a function.
+// timer implements clock.Timer for a Clock.
 type timer struct {
 	agenda.Item
 	clock *Clock

@@ -13,26 +13,26 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 )
 
-// InfoOptions returns options for go-cmp that compare what two nodes hold, regardless of when and
-// how it reached them:
+// InfoOptions returns go-cmp options for comparing the state of two nodes while ignoring when and how that state
+// reached each node. With these options:
 //
-//   - a gossip.Info by its value, lifetime and origin, ignoring its stamp, age, time known, local expiry and
-//     hops, and whether a node wrote it itself;
-//   - a gossip.Event by its key, kind and info, ignoring whether it is a replay and how many events were
-//     dropped. Events in a slice are compared by key, and those of the same key in their order;
-//   - a gossip.Explanation without the peer that delivered the info, the time of delivery and the delay;
-//   - a members.Member by its ID, address, state and descriptor, ignoring when it entered that state;
-//   - protobuf messages, including descriptors and the system config, by proto.Equal;
-//   - an empty value equals nil.
+//   - A [gossip.Info] is compared by its value, TTL and origin. Its timestamp, age, local expiry time, hop count,
+//     how long it has been known, and whether the node wrote it are ignored. An empty value equals nil.
+//   - A [gossip.Event] is compared by its key, kind and Info. Replay and Dropped are ignored. A slice of events is
+//     sorted by key first, keeping the order of events with the same key.
+//   - A [gossip.Explanation] is compared without its Pending, Peer, Taken and Delay fields.
+//   - A [members.Member] is compared by its ID, address, state and descriptor, but not by when it entered the
+//     state.
+//   - Protobuf messages, including descriptors and the system config, are compared as by proto.Equal.
 //
-// [Cluster.Converged] uses them by default. They also work with cmp.Diff:
+// [Cluster.Converged] uses these options by default. They also work with cmp.Diff:
 //
 //	if diff := cmp.Diff(want, maps.Collect(g.Infos("order/")), gossiptest.InfoOptions()); diff != "" {
-//		t.Errorf("infos differ (-want +got):\n%s", diff)
+//		t.Errorf("entries differ (-want +got):\n%s", diff)
 //	}
 //
-// Do not combine them with another comparer or transformer for the same types, such as
-// protocmp.Transform, which they include: go-cmp panics if two apply.
+// Do not combine them with another comparer or transformer for the same types, because go-cmp panics if two apply.
+// In particular, they already include protocmp.Transform.
 func InfoOptions() gocmp.Option {
 	return gocmp.Options{
 		cmpopts.IgnoreFields(gossip.Info{}, "Stamp", "Expires", "Hops", "Age", "Known", "Own"),
@@ -49,7 +49,7 @@ func InfoOptions() gocmp.Option {
 	}
 }
 
-// shownMember contains the fields of a members.Member that are compared.
+// comparedMember holds the fields of a members.Member that InfoOptions compares.
 type comparedMember struct {
 	NodeID           gossip.NodeID
 	Network, Address string
@@ -57,7 +57,7 @@ type comparedMember struct {
 	Descriptor       *gossip.NodeDescriptor
 }
 
-// isValue reports whether a path leads to the value of an info.
+// isValue reports whether p refers to the Value field of a gossip.Info.
 func isValue(p gocmp.Path) bool {
 	field, ok := p.Last().(gocmp.StructField)
 	if !ok || field.Name() != "Value" {

@@ -1,56 +1,52 @@
-// Package gossiptest tests applications built with this module, and plug-ins for it, without waiting for real
-// time.
+// Package gossiptest provides tools for testing distributed applications in virtual time, whether or not they use
+// a gossip node.
 //
-// It has five parts. The names of a part's files begin with the same word:
+// # Simulating a cluster
 //
-//   - run: an application on simulated hosts under faults, reproducibly from a seed. Begin with [Run],
-//     [Cluster] and [Host], whose connections also carry unmodified HTTP, gRPC and TLS.
-//   - suite: [TestTransport], [TestStore], [TestResolver] and [TestClock] check a plug-in against its
-//     contract, and [BenchmarkTransport] and the others measure one.
-//   - network: an in-memory network with controllable faults ([NewNetwork]), and real nodes on it
-//     ([NewNode]).
-//   - clock: [Clock] is a clock.Clock that moves only on request.
-//   - weather: [Wrap] adds the faults of a [Weather] to transports of any kind.
+// [Run] runs a test as a deterministic simulation, once for each of several seeds. Within a run, a [Cluster]
+// starts your application, with its own goroutines, on several simulated hosts. [Sim.Chaos] and [Sim.Faults]
+// crash, pause and partition the hosts. [Cluster.Converged], [Sim.Eventually] and [Sim.Always] assert what must
+// hold. When a run fails, Run reports a minimal set of faults that causes the failure and the command that
+// reproduces it.
 //
-// [InfoOptions] compares the contents of nodes, in any of them.
+// Each [Host] gives the application a network, a clock and storage. [Host.Config] configures a gossip node.
+// [Host.Listen], [Host.Send] and [Host.Call] support other protocols, including unmodified HTTP, gRPC and TLS.
+// [Sim.Do] names the test's operations so that a failure can list them, and a [History] also records their
+// results for a linearizability checker.
 //
-// The packages below this one are for special purposes: gossipfake has fakes of a node's parts, and
-// gossipmock has mocks, for answers that are hard to provoke otherwise. Package fault describes faults as
-// data. Package sim simulates the protocol alone, in networks of up to thousands of nodes: its Swarm has
-// neither an application nor goroutines, whereas a [Sim] is one run of a test of yours.
+// # Nodes in an ordinary test
 //
-// # Runs of an application
+// [NewNode] starts a gossip node on an in-memory network, waits until it is connected, and stops it when the test
+// ends. [Start] does the same for an application that uses the node. [InfoOptions] lets go-cmp compare the
+// entries (called infos in the API) of two nodes. There are two ways to avoid waiting in real time:
 //
-// [Run] runs a test in simulated networks, one seed after another. A [Cluster] runs the application, with its
-// own goroutines, on each of several hosts. [Sim.Chaos] and [Sim.Faults] make hosts crash, freeze or lose
-// their connections. [Cluster.Converged], [Sim.Eventually] and [Sim.Always] state what must hold. A seed
-// gives the same run every time. If a test fails, it reports the minimal set of faults that causes the
-// failure, and how to reproduce it.
+//   - Run the test in a [testing/synctest] bubble, with the default system clock. Time in a bubble jumps ahead
+//     whenever all of its goroutines are blocked. Use this for whole nodes, whose goroutines need to run as time
+//     passes.
+//   - Use a manual [Clock] for code that takes a clock.Clock and does its work in AfterFunc callbacks.
+//     [Clock.Advance] runs the callbacks on the test's goroutine, so the next line of the test sees their effects.
 //
-// The application may use a gossip node, or a protocol of its own: [Host.Listen], [Host.Send] and [Host.Call]
-// connect any code. [Sim.Do] names what the test does, so that a failure can list it. A [History] also records
-// the answers, so that a checker can tell whether they contradict each other.
+// # Faults on real transports
 //
-// # Nodes in a test of your own
+// A [Weather] is a fault injector. [Wrap] applies its latency, loss and partitions to any transport, including
+// one that uses real sockets.
 //
-// [NewNode] starts a node on a [Network], waits until it is connected, and stops it at the end of the test.
-// [Start] runs an application that uses a node. The links of a Network have a latency but never lose or
-// reorder frames, since links must not. Faults affect the network beneath them: partitions and one-way cuts
-// hold frames back, a crash ends links, and a silent host leaves its links open without a peer.
+// # Related packages
 //
-// No such test needs real time to pass. There are two ways to avoid it:
+//   - [conformance] checks a transport, store, resolver or clock against its contract.
+//   - [memnet] is the in-memory network that NewNode uses.
+//   - [fault] describes faults as data.
+//   - gossipfake and gossipmock provide fakes and mocks of the plugin interfaces, for errors that are hard to
+//     provoke otherwise.
+//   - [sim] simulates the gossip protocol alone, without applications or goroutines, for clusters of thousands of
+//     nodes. Its Swarm type is unrelated to [Sim], which is one run of your test.
 //
-//   - In a testing/synctest bubble, all goroutines of a test live in virtual time, and so does all that uses
-//     package time. Give nodes and the network clock.System(): a wait of an hour is over as soon as every
-//     goroutine of the bubble is blocked. Use this for whole nodes, whose goroutines have to run between two
-//     points in time.
-//   - The manual [Clock] is for code that takes a clock.Clock and does its work in the functions passed to
-//     AfterFunc. [Clock.Advance] calls these on the test's own goroutine and returns when they have returned,
-//     so that the next line of the test sees their effects.
+// The exported names of conformance and memnet that earlier releases declared here, such as [TestStore] and
+// [NewNetwork], remain available in this package.
 package gossiptest
 
 import "time"
 
-// Interval is the interval of this package's clusters. It is short, so that little virtual time has to pass,
-// and long compared with the work of a computer, so that tests of real transports can keep to it as well.
+// Interval is the gossip interval (gossip.Config.Interval) of the nodes that this package configures. It is short
+// enough that little time has to pass in a test, and long enough for tests that run in real time over sockets.
 const Interval = 10 * time.Millisecond

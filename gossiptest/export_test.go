@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// RunImpatient is Run with one seed and a short time limit for hangs.
+// RunWithShortHangTimeout is Run with one seed and a short time limit for hangs.
 func RunWithShortHangTimeout(t *testing.T, body func(*Sim)) {
 	r := &runner{t: t, name: t.Name(), settings: settings{runs: 1}, dir: t.TempDir(), hangTimeout: 50 * time.Millisecond, body: body, fail: func(s string) { t.Error(s) }}
 	r.runAll()

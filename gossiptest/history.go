@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// History records what clients ask of the hosts, and what they are told. So a test can check that the answers
-// fit together, as those of a register or a lock service must. A checker such as
-// github.com/anishathalye/porcupine decides whether they do:
+// A History records the requests that clients make and the responses they get, so that a test can check a
+// consistency model such as linearizability for a register or a lock service. The check itself is done by a checker
+// such as github.com/anishathalye/porcupine:
 //
 //	h := gossiptest.NewHistory(s)
 //	s.At(2*time.Second, func() {
@@ -25,7 +25,7 @@ import (
 //		var list []porcupine.Operation
 //		for _, o := range operations {
 //			if o.Return == math.MaxInt64 && o.Input == (read{}) {
-//				continue // a read without an answer changes nothing, and a checker needs long for many of them
+//				continue // an unanswered read has no effect and only slows the checker down
 //			}
 //			list = append(list, porcupine.Operation{
 //				ClientId: o.Client, Input: o.Input, Output: o.Output, Call: int64(o.Call), Return: int64(o.Return),
@@ -34,32 +34,33 @@ import (
 //		return porcupine.CheckOperations(register, list)
 //	})
 //
-// The model must accept any answer where Output is nil. To find rare contradictions, have operations overlap:
-// raise the latency, and ask often.
+// The checker's model must accept any result for an operation whose Output is nil. To find rare violations, make
+// operations overlap by raising the latency and sending requests often.
 //
 // A History is safe for concurrent use.
 type History struct {
 	sim *Sim
 
 	mu         sync.Mutex    // guards the following fields
-	last       time.Duration // latest time of a call or return
-	operations []*recorded   // in the order of their calls
+	last       time.Duration // the last time returned by tick
+	operations []*recorded   // in call order
 }
 
-// Operation is one operation of a [History].
+// An Operation is one request in a [History], with its result.
 type Operation struct {
-	Client int   // who asked
-	Input  any   // what the client asked
-	Output any   // nil if the outcome is unknown
-	Err    error // returned by the operation
+	Client int   // the client that made the request
+	Input  any   // the request
+	Output any   // the response, or nil if the outcome is unknown
+	Err    error // the error that the operation returned, if any
 
-	// Call and Return are times of the run. No two are equal: of events at the same instant, each is recorded
-	// 1ns after the one before. Return is math.MaxInt64 if the outcome is unknown, since the operation has not
-	// returned or has returned an error: it may take effect at any time after Call, or never.
+	// Call and Return are the virtual times at which the operation started and returned. All recorded times in a
+	// History are distinct: simultaneous events are recorded 1ns apart. Return is math.MaxInt64 if the operation
+	// has not returned or returned an error. Its outcome is then unknown: it may take effect at any time after
+	// Call, or never.
 	Call, Return time.Duration
 }
 
-// String says what the client has asked, and the answer.
+// String describes the request and its result.
 func (o Operation) String() string {
 	answer, at := "no answer", o.Return.Round(time.Microsecond)
 	switch {
@@ -76,15 +77,15 @@ func (o Operation) String() string {
 	return fmt.Sprintf("client %d: %v, %s", o.Client, o.Input, answer)
 }
 
-// NewHistory returns an empty History of a run.
+// NewHistory returns an empty History for the run s.
 func NewHistory(s *Sim) *History { return &History{sim: s} }
 
-// Do calls f at once, as an operation of the test, like [Sim.Do], and records what it returns. client is a
-// number from 0, and input says what f does. A failure shows input as fmt.Sprint does.
+// Do calls f immediately as an operation of the test, like [Sim.Do], and records its result. The client argument is
+// a client number, starting at 0. The input argument describes the request; failure reports format it with
+// fmt.Sprint.
 //
-// If f returns an error, the operation may still have taken effect. If the error says that it has not, as
-// that of a host that is not the leader, leave the operation out in [History.Check]: this makes the check
-// faster.
+// An operation that returns an error may still have taken effect. If the error proves that it did not, as a "not
+// the leader" error does, omit the operation in [History.Check] to make the check faster.
 func (h *History) Do(client int, input any, f func() (output any, err error)) {
 	o := &recorded{Operation: Operation{Client: client, Input: input, Return: math.MaxInt64}}
 	h.sim.perform(h.describe(o), false, func(n int) {
@@ -101,13 +102,15 @@ func (h *History) Do(client int, input any, f func() (output any, err error)) {
 	})
 }
 
-// tick returns the current time, or 1ns more than the time it last returned. h.mu is locked.
+// tick returns the current virtual time, raised if necessary so that each result is later than the previous one.
+// h.mu must be held.
 func (h *History) tick() time.Duration {
 	h.last = max(h.last+1, h.sim.Now())
 	return h.last
 }
 
-// describe returns a function that describes an operation.
+// describe returns a function that formats o. Formatting is deferred so that the text includes the operation's
+// result.
 func (h *History) describe(o *recorded) func() string {
 	return func() string {
 		h.mu.Lock()
@@ -116,9 +119,9 @@ func (h *History) describe(o *recorded) func() string {
 	}
 }
 
-// Check fails the test if ok returns false for the operations so far, which are in the order of their calls.
-// The failure shows the few operations that contradict each other. To find them, it calls ok again after the
-// run, with some of the operations: ok must depend on nothing else.
+// Check calls ok with the operations recorded so far, in call order, and reports a failure if ok returns false. The
+// failure shows a minimal set of operations that contradict each other. To find that set, ok is called again with
+// subsets after the run has ended, so its result must depend only on its argument.
 func (h *History) Check(ok func(operations []Operation) bool) {
 	h.mu.Lock()
 	c := &contradiction{ok: ok}

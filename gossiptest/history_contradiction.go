@@ -12,25 +12,26 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// explainLimit is the real time for finding the operations of a contradiction.
+// explainLimit is the maximum real time spent searching for a minimal set of contradictory operations.
 const explainLimit = 5 * time.Second
 
-// recorded is an operation of a History with its number among all operations of the run.
+// recorded is an Operation together with its number among all operations of the run.
 type recorded struct {
 	Operation
 	n int
 }
 
-// contradiction is a failed Check of a History.
+// A contradiction is a history that failed History.Check.
 type contradiction struct {
-	all []recorded // in the order of their calls
+	all []recorded // in call order
 	ok  func([]Operation) bool
 
 	explained bool
-	result    []recorded // that contradict each other; nil: unknown
+	result    []recorded // cached result of find, valid once explained is set
 }
 
-// fewest returns the few operations that contradict each other, nil if they are unknown.
+// minimal returns a minimal set of operations that contradict each other. It returns nil if c is nil or no such set
+// was found in time.
 func (c *contradiction) minimal() []recorded {
 	if c == nil {
 		return nil
@@ -41,8 +42,9 @@ func (c *contradiction) minimal() []recorded {
 	return c.result
 }
 
-// find returns the first answer that does not fit as the last operation. Before it come those that make the
-// answer possible, and one that rules it out.
+// find searches for the earliest response that the checker rejects, and returns a list that ends with that
+// operation. The list starts with the operations that would make the response valid, followed by one operation that
+// rules it out. It returns nil if the search takes longer than explainLimit.
 func (c *contradiction) find() []recorded {
 	end := time.Now().Add(explainLimit)
 	fits := func(list []recorded) bool { return time.Now().Before(end) && c.ok(plain(list)) }
@@ -68,7 +70,7 @@ func (c *contradiction) find() []recorded {
 		return nil
 	}
 	if k < 0 {
-		return []recorded{wrong} // which is never possible
+		return []recorded{wrong} // no prefix of the history makes this response valid
 	}
 	few := fault.Minimize(before[:k], func(some []recorded) bool {
 		return possible(some) && !possible(some, before[k]) && time.Now().Before(end)
@@ -76,7 +78,8 @@ func (c *contradiction) find() []recorded {
 	return append(slices.Clone(few), before[k], wrong)
 }
 
-// until returns the operations as they were at the given time.
+// until returns the history as it was at time at: later calls are omitted, and operations that returned later have
+// an unknown outcome.
 func (c *contradiction) until(at time.Duration) (list []recorded) {
 	for _, o := range c.all {
 		if o.Call > at {
@@ -90,7 +93,7 @@ func (c *contradiction) until(at time.Duration) (list []recorded) {
 	return list
 }
 
-// plain returns the operations as a test sees them.
+// plain strips the operation numbers from list.
 func plain(list []recorded) []Operation {
 	operations := make([]Operation, len(list))
 	for i, o := range list {
@@ -99,7 +102,8 @@ func plain(list []recorded) []Operation {
 	return operations
 }
 
-// text lists the operations that contradict each other, "" if they are unknown or all of the run.
+// text formats the minimal set of contradictory operations. It returns "" if the set is unknown, or if it consists
+// of all the run's operations, which the report lists anyway.
 func (c *contradiction) text(all int) string {
 	few := c.minimal()
 	if len(few) == 0 || len(few) == all {

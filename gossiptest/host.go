@@ -16,30 +16,32 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// App is the application under test, which runs on the hosts of a [Cluster] with any number of goroutines.
+// An App is an application under test. It runs on the hosts of a [Cluster] and may start any number of goroutines.
 type App interface {
-	// Run runs the application until ctx ends, and returns once all its goroutines have ended. On a
-	// host, the test fails if Run returns before ctx ends, with or without an error. Cluster.Stop
-	// returns an error that Run returns afterwards.
+	// Run runs the application until ctx is canceled, and returns once all of its goroutines have exited. On a
+	// simulated host, returning before ctx is canceled fails the test, even with a nil error. An error returned
+	// after cancellation becomes the result of Cluster.Stop.
 	Run(ctx context.Context) error
 }
 
-// Host is one run of a machine in a [Sim], and provides what an application needs there. When the machine
-// crashes and restarts, the application is created anew, with a new Host that has the same store.
+// A Host is a simulated machine in a [Sim], from one boot until it crashes or stops. It provides what an
+// application needs from its environment: a network, a clock, storage and randomness. After a restart, the
+// application is created again with a new Host that has the same index and store.
 //
-// The parts of a Host may be used by the goroutines of its application, and of the test.
+// A Host and its parts may be used from the goroutines of its application and of the test.
 type Host struct {
 	sim   *Sim
 	run   *simhost.Run
 	index int
-	dir   int // version of its folder
+	dir   int // version of the directory returned by Dir; see nextDir
 	*messages
 }
 
-// Index returns the number of the host in the Sim, from 0.
+// Index returns the index of the host in the Sim, starting at 0.
 func (h *Host) Index() int { return h.index }
 
-// Run returns the number of this run of the host, from 1.
+// Run returns the number of times the machine has been started: 1 for the first Host, 2 after one restart, and so
+// on.
 func (h *Host) Run() int { return h.run.Number() }
 
 // String returns the name of the host, such as "n0".
@@ -48,33 +50,33 @@ func (h *Host) String() string { return simhost.Name(h.index) }
 // Sim returns the simulation that the host belongs to.
 func (h *Host) Sim() *Sim { return h.sim }
 
-// Transport returns the transport of this run. It keeps the contract of package transport, unless a
-// fault breaks it. The host with Index 2 has the address transport.MakeAddr("sim", "n2").
+// Transport returns the host's transport. It satisfies the contract of package transport, except under faults that
+// deliberately violate it. The host with index 2 has the address transport.MakeAddr("sim", "n2").
 func (h *Host) Transport() transport.Transport { return h.run.Transport() }
 
-// Clock returns the clock of the host. It follows the time of the Sim, except for [fault.Clock] and
-// [fault.Drift], which do not reach package time. Its Now never goes back: if the clock is set back,
-// Now stands still until the time has caught up.
+// Clock returns the host's clock. It follows the virtual time of the Sim, skewed by any [fault.Clock] and
+// [fault.Drift] faults. Those faults do not affect package time. The clock's Now never goes backward: if a fault
+// sets the clock back, Now stands still until the clock has caught up.
 func (h *Host) Clock() clock.Clock { return h.run.Clock() }
 
-// Store returns the store of the host, which survives crashes. An application may share it with a
-// gossip.Gossip, whose keys begin with "gossip.".
+// Store returns the host's store, which survives crashes. An application may share it with a gossip node, whose
+// keys all begin with "gossip.".
 func (h *Host) Store() storage.Store { return h.run.Store() }
 
-// Resolver returns a resolver that returns the first three hosts of each Cluster in the Sim.
+// Resolver returns a resolver that lists the first three hosts of each Cluster in the Sim.
 func (h *Host) Resolver() resolver.Resolver { return h.run.Resolver() }
 
-// Rand returns a random source that depends on the seed, the host and its run. Each call returns a
-// new source from the beginning.
+// Rand returns a random source derived from the seed, the host's index and [Host.Run]. Each call returns a new
+// source that produces the same sequence.
 func (h *Host) Rand() *rand.Rand {
 	return rand.New(rand.NewPCG(h.seed(saltRand), uint64(h.run.Number())))
 }
 
 func (h *Host) seed(salt uint64) uint64 { return simnet.Hash(h.sim.seed, salt, uint64(h.index)) }
 
-// Config returns the configuration of a [gossip.Gossip] on this host: its transport, resolver,
-// clock and store, the host's index plus one as the NodeID, the cluster's ID, a seed derived from
-// the Sim's, and [Interval] as the interval.
+// Config returns a configuration for a [gossip.Gossip] on this host. It uses the host's transport, resolver, clock
+// and store. NodeID is the host's index plus one, ClusterID is the same on all hosts, Seed is derived from the seed
+// of the run, and Interval is [Interval].
 func (h *Host) Config() gossip.Config {
 	return gossip.Config{
 		ClusterID: clusterID,
@@ -88,7 +90,8 @@ func (h *Host) Config() gossip.Config {
 	}
 }
 
-// The purposes of random numbers, hashed right after the seed. The network uses other values.
+// These salts are hashed with the run's seed to give each use of randomness an independent stream. They start at
+// 1000 to stay clear of the salts that the simulated network uses.
 const (
 	saltRand uint64 = iota + 1000
 	saltNode
@@ -96,7 +99,8 @@ const (
 	saltFaults
 )
 
-// Cluster is a set of hosts that run an application of type A. Its methods are called by the test.
+// A Cluster is a set of hosts that each run an application of type A. Its methods are for use by the test, not by
+// the applications.
 type Cluster[A App] struct {
 	sim    *Sim
 	newApp func(*Host) A
@@ -104,20 +108,20 @@ type Cluster[A App] struct {
 	slots  []slot[A]
 }
 
-// slot is one host of the cluster.
+// A slot holds the state of one of a cluster's hosts across restarts.
 type slot[A App] struct {
 	app     A
 	host    *Host
-	stopped bool // stopped by the test: the end of a fault does not restart it
+	stopped bool // the test called Crash or Stop, so the end of a fault must not restart the host
 }
 
-// NewCluster adds n hosts to the simulation, and starts the application on each in turn. On the
-// host's own goroutine it calls newApp to create the application, and then its Run. It starts the
-// next host once newApp has returned, and the application waits for something: a call, a timer or a
-// channel. So newApp must not wait for a later host: do that in Run.
+// NewCluster adds n hosts to the simulation and starts an application on each, one host at a time. On each host's
+// own goroutine, it calls newApp and then the application's Run method. The next host starts once newApp has
+// returned and the application has blocked on a call, a timer or a channel. Therefore newApp must not wait for a
+// later host; do that in Run.
 //
-// If the application uses a *gossip.Gossip that its main function runs, let a type of the test do
-// what main does:
+// If your main function runs both a gossip node and a service that uses it, define a type in the test that does the
+// same:
 //
 //	type server struct {
 //		*orders.Service
@@ -154,18 +158,18 @@ func NewCluster[A App](s *Sim, n int, newApp func(h *Host) A) *Cluster[A] {
 // Len returns the number of hosts.
 func (c *Cluster[A]) Len() int { return len(c.slots) }
 
-// App returns the application on the i-th host: that of its latest run, which may have ended. Calls of a
-// crashed application still return: [Cluster.Ask] returns an error then, as a client would get. On a paused
-// host, calls proceed until they need something from the host.
+// App returns the application most recently started on the i'th host, even if it has since crashed or stopped.
+// Method calls on a crashed application still return results; use [Cluster.Ask] to get an error instead, as a real
+// client would. On a paused host, a call proceeds until it needs something from the Host.
 func (c *Cluster[A]) App(i int) A {
 	c.sim.mu.Lock()
 	defer c.sim.mu.Unlock()
 	return c.slots[i].app
 }
 
-// Ask returns what f does with the application on the i-th host, as for a client that is connected to it. It
-// returns an error if the host is down, or if the application crashes or is stopped before f returns. What f
-// did may then have an effect, or none.
+// Ask calls f with the application on the i'th host and returns f's results, modeling a request from a client. It
+// returns an error if the host is down, or if the application crashes or is stopped before f returns. In the second
+// case, f may or may not have taken effect.
 //
 //	h.Do(0, write("a"), func() (any, error) {
 //		return c.Ask(1, func(r *register) (any, error) { return nil, r.Write("a") })
@@ -182,7 +186,7 @@ func (c *Cluster[A]) Ask(i int, f func(app A) (answer any, err error)) (answer a
 	return answer, err
 }
 
-// app returns the result of App, nil if there is none yet.
+// app is like App but returns nil if the application has not been created yet.
 func (c *Cluster[A]) app(i int) any {
 	if c.Host(i) == nil {
 		return nil
@@ -190,15 +194,15 @@ func (c *Cluster[A]) app(i int) any {
 	return c.App(i)
 }
 
-// Host returns the latest run of the i-th host.
+// Host returns the Host of the application that [Cluster.App] returns for i. Each restart creates a new Host.
 func (c *Cluster[A]) Host(i int) *Host {
 	c.sim.mu.Lock()
 	defer c.sim.mu.Unlock()
 	return c.slots[i].host
 }
 
-// Up reports whether the i-th host is running the application that App returns. A host that is
-// started during a [fault.Pause] has none until the pause ends.
+// Up reports whether the i'th host is running the application that App returns. A host that is started during a
+// [fault.Pause] is not up until the pause ends.
 func (c *Cluster[A]) Up(i int) bool {
 	r := c.sim.world.Host(c.first + i).Run()
 	c.sim.mu.Lock()
@@ -209,9 +213,9 @@ func (c *Cluster[A]) Up(i int) bool {
 
 func (c *Cluster[A]) down(i int) bool { return c.sim.world.Host(c.first+i).Run() == nil }
 
-// Crash stops the i-th host like a crash of its process: links break, nothing that it still does
-// has an effect, and its store keeps what was written. The host stays down until Start, even if it
-// was down already, and even if a fault ends that would restart it.
+// Crash simulates a crash of the process on the i'th host. Its links break, its store keeps what was written, and
+// nothing that the application does afterward has any effect. The host then stays down until [Cluster.Start], even
+// if a fault had already taken it down and that fault ends.
 func (c *Cluster[A]) Crash(i int) {
 	c.setStopped(i, true)
 	c.crash(i, false)
@@ -235,7 +239,7 @@ func (c *Cluster[A]) setStopped(i int, down bool) {
 	c.slots[i].stopped = down
 }
 
-// restart starts the i-th host at the end of a fault, unless the test has stopped it.
+// restart starts the i'th host at the end of a fault, unless the test has stopped it.
 func (c *Cluster[A]) restart(i int) {
 	c.sim.mu.Lock()
 	kept := c.slots[i].stopped
@@ -245,9 +249,9 @@ func (c *Cluster[A]) restart(i int) {
 	}
 }
 
-// Stop cancels the context of the application on the i-th host, waits until its Run has returned,
-// and returns the error of Run, nil if the host is down. Any number of goroutines may call it at
-// once. The host stays down until Start, as after Crash.
+// Stop cancels the context of the application on the i'th host, waits for its Run method to return, and returns
+// Run's error. It returns nil if the host is already down. The host stays down until [Cluster.Start]. Stop may be
+// called concurrently.
 func (c *Cluster[A]) Stop(i int) error {
 	c.setStopped(i, true)
 	r := c.sim.world.Host(c.first + i).Run()
@@ -258,9 +262,9 @@ func (c *Cluster[A]) Stop(i int) error {
 	return r.Join()
 }
 
-// Start restarts the i-th host after a Crash or a Stop, or before the end of a fault that keeps it
-// down. It does nothing if the host is running. A gossip.Gossip there has what its Store keeps once its
-// WaitRestored returns.
+// Start restarts the i'th host after Crash or Stop, or before the end of a fault that is keeping it down. It does
+// nothing if the host is running. To read the entries that a gossip node on the host had persisted, first wait for
+// the node's WaitRestored to return.
 func (c *Cluster[A]) Start(i int) {
 	c.setStopped(i, false)
 	if c.down(i) {
@@ -275,7 +279,8 @@ func (c *Cluster[A]) start(i int) {
 		h := &Host{sim: s, run: r, index: c.first + i, dir: s.dirVersion(c.first + i), messages: newMessages()}
 		defer s.recoverPanic(h.String())
 		defer func() {
-			if s.world.Host(h.index).Run() != r { // the host has crashed, and what it still does has no effect
+			// Ignore a panic in an application whose host has crashed: the real process would no longer exist.
+			if s.world.Host(h.index).Run() != r {
 				_ = recover()
 			}
 		}()
@@ -283,7 +288,7 @@ func (c *Cluster[A]) start(i int) {
 		s.mu.Lock()
 		c.slots[i].app, c.slots[i].host = app, h
 		s.mu.Unlock()
-		s.world.After(0, func() { close(made) }) // once the application waits for something
+		s.world.After(0, func() { close(made) }) // runs as the next step, once the application has blocked
 		err := app.Run(r.Context())
 		if r.Context().Err() == nil {
 			text := fmt.Sprintf("%v: Run: %v", h, cmp.Or(err, errors.New("it returned before its context ended")))
@@ -293,11 +298,11 @@ func (c *Cluster[A]) start(i int) {
 	})
 	select {
 	case <-made:
-	case <-run.Done(): // crashed before it began
+	case <-run.Done(): // the host crashed before the application started
 	}
 }
 
-// owner is the cluster of a host, which is the i-th one there.
+// An owner identifies the cluster that a host belongs to, and the host's index in that cluster.
 type owner struct {
 	cluster interface {
 		crash(i int, silence bool)
@@ -308,7 +313,7 @@ type owner struct {
 	i int
 }
 
-// faultHandler stops and starts the hosts of a Sim for faults.
+// faultHandler crashes and restarts the hosts of a Sim when a fault begins or ends.
 type faultHandler struct{ *Sim }
 
 func (l faultHandler) owner(host int) owner {

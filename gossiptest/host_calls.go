@@ -10,11 +10,11 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Call sends a request to the host with the given Index, whose [Host.Serve] answers it, and returns the
-// answer. It fails if ctx ends, or if the other host is down, crashes or is cut off. Then nobody knows
-// whether the request was served.
+// Call sends a request to the host with index to and returns the response from that host's [Host.Serve]. It returns
+// an error if ctx is done, or if the other host is down, crashes or is unreachable. After an error, the request may
+// or may not have been served.
 //
-// Each Call has a link of its own. As with [Host.Send], the host must not use [Host.Transport] as well.
+// Each call opens its own link. A host that uses Call must not also use [Host.Transport].
 func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte, err error) {
 	h.sim.world.Locked(func() { h.sim.history.nonGossip = true })
 	l, err := h.Transport().Dial(ctx, simhost.Addr(to))
@@ -36,9 +36,9 @@ func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte,
 	return bytes.Clone(answer), nil
 }
 
-// Serve answers each [Host.Call] of another host with the result of f, which it calls on a new goroutine. It
-// returns when ctx ends or the host crashes, and f has returned everywhere. An answer of more than 4 MiB ends
-// the run as a failure.
+// Serve handles the requests that other hosts send with [Host.Call]. It calls f on a new goroutine for each request
+// and sends back the result. Serve returns after ctx is done or the host crashes, once all calls to f have
+// returned. A response larger than 4 MiB fails and ends the run.
 func (h *Host) Serve(ctx context.Context, f func(from int, request []byte) (answer []byte)) {
 	h.acceptLinks()
 	var wg sync.WaitGroup
@@ -49,7 +49,7 @@ func (h *Host) Serve(ctx context.Context, f func(from int, request []byte) (answ
 			wg.Go(func() {
 				answer := f(c.from, c.message)
 				h.checkSize(c.from, answer)
-				_ = c.link.Send(answer) // the caller notices if it fails
+				_ = c.link.Send(answer) // if this fails, Call returns an error on the other host
 			})
 		case <-ctx.Done():
 			return
@@ -59,11 +59,11 @@ func (h *Host) Serve(ctx context.Context, f func(from int, request []byte) (answ
 	}
 }
 
-// receivedCall is a request whose link waits for the answer.
+// A receivedCall is a request together with the link on which to respond.
 type receivedCall struct {
 	receivedMessage
 	link transport.Link
 }
 
-// linkOf returns the number of a link, which is the same at both ends.
+// linkOf returns the number of a simulated link, which is the same at both ends.
 func linkOf(l transport.Link) int { return l.(interface{ Number() int }).Number() }

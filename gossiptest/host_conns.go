@@ -11,25 +11,26 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Listen makes the host accept connections, at the address of [Host.Transport]. So the tested code may use
-// HTTP, gRPC, TLS or anything else that works on a net.Conn, unmodified and in virtual time:
+// Listen returns a listener at the address of [Host.Transport]. With Listen and [Host.Dial], code that uses HTTP,
+// gRPC, TLS or anything else built on net.Conn runs unmodified in virtual time:
 //
 //	tr, err := grpctransport.Listen("", &grpctransport.Options{Listener: h.Listen(), Dialer: h.Dial})
 //
-// Listen ends the run if the host is listening already. Closing the listener does not close the connections
-// that it has accepted. After a crash, Accept returns once the application closes the listener, or has ended.
+// Listen fails and ends the run if the host is already listening. Closing the listener does not close the
+// connections that it accepted. After a crash, Accept blocks until the application closes the listener or returns
+// from Run.
 //
-// Connections have the latency of the network, lose nothing and keep the order: what the network or a
-// [Sim.Rule] loses is sent again, and arrives late. A cut silently loses what is sent, and a connection that
-// has lost data to it ends with ECONNRESET when the cut ends; the code above it may notice earlier. Write
-// blocks while 256 KiB are written but not read. The faults Datagrams, Duplicate and Reorder have no effect.
+// Connections behave like TCP. They have the latency of the network and deliver data reliably and in order: data
+// dropped by the network or by a [Sim.Rule] is retransmitted and arrives late. A partition drops data silently, and
+// a connection that lost data fails with ECONNRESET when the partition ends, unless the application gives up first.
+// Write blocks while 256 KiB are unread. The faults Datagrams, Duplicate and Reorder do not affect connections.
 //
-// Goroutines do not take turns on connections, as they do on links. So a seed repeats simple protocols
-// exactly, and others roughly, such as gRPC. Run takes both.
+// The simulator does not control the order in which goroutines use a connection. A seed therefore reproduces a
+// simple protocol exactly, but a complex one such as gRPC only approximately. [Run] accepts both.
 func (h *Host) Listen() net.Listener { return h.ListenPort(0) }
 
-// ListenPort is Listen for one port, so that a host can have several servers. Listen, and port 0, get the
-// connections to all other ports.
+// ListenPort is like [Host.Listen] for a single port, so that a host can run several servers. Listen is equivalent
+// to port 0, which receives the connections to every port that has no listener of its own.
 func (h *Host) ListenPort(port int) net.Listener {
 	h.sim.useConns()
 	l, err := h.run.Listen(port)
@@ -39,9 +40,9 @@ func (h *Host) ListenPort(port int) net.Listener {
 	return l
 }
 
-// Dial opens a connection to the host at the given address, which must be listening. It returns
-// once the connection is open. It fails if ctx ends, or if nobody answers within the DialTimeout of
-// the [NetworkModel]. A host that is up but not listening closes the connection.
+// Dial connects to the host at the given address and returns once the connection is open. It returns an error if
+// ctx is done, or if there is no response within the DialTimeout of the [NetworkModel]. If the other host is up but
+// not listening, it closes the connection.
 func (h *Host) Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 	name, text, _ := strings.Cut(to.String(), ":")
 	port, _ := strconv.Atoi(text)
@@ -53,16 +54,16 @@ func (h *Host) Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 	return c, nil
 }
 
-// DialContext is Dial in the form of [net.Dialer], for http.Transport and others. The address is the name of
-// a host, such as "n1", or its IP address, such as 10.0.0.1, with or without a port. The network has no
-// effect.
+// DialContext is like [Host.Dial] but has the signature of [net.Dialer.DialContext], for use with http.Transport
+// and similar types. The address is a host name such as "n1" or an IP address such as "10.0.0.1", with an optional
+// port. The network argument is ignored.
 func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, error) {
 	return h.Dial(ctx, transport.MakeAddr(simhost.Network, address))
 }
 
-// useConns records that the run has connections. It first empties every sync.Pool, which takes two
-// collections: libraries keep channels and timers there, and those of an earlier run cannot be used in this
-// one.
+// useConns records that the run uses connections. The first call empties every sync.Pool, which takes two garbage
+// collections. Libraries keep channels and timers in pools, and using one that was created in an earlier run's
+// bubble would crash the process.
 func (s *Sim) useConns() {
 	s.mu.Lock()
 	first := !s.usesConns
@@ -74,7 +75,7 @@ func (s *Sim) useConns() {
 	}
 }
 
-// Break ends all links and connections between two hosts, like a device on the way that loses its
-// state. Both ends are notified, after the data in flight: a reader gets ECONNRESET, not io.EOF.
-// Break returns the number of links and connections that it ended. New ones can be opened at once.
+// Break closes all links and connections between hosts i and j, as when a NAT or firewall between them loses its
+// state. Both ends are notified after the data in flight has arrived; a reader gets ECONNRESET, not io.EOF. The
+// hosts can reconnect immediately. Break returns the number of links and connections that it closed.
 func (s *Sim) Break(i, j int) int { return s.world.Break(i, j) }

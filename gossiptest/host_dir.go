@@ -12,23 +12,23 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// dirs has the folders of the hosts.
+// dirs manages the directories returned by Host.Dir.
 type dirs struct {
-	temp    func() string // creates a folder that lives as long as the run
-	root    string        // the result of temp; "" if no host has called Dir
-	version map[int]int   // number of the current folder of each host
+	temp    func() string // creates a directory that is deleted after the run
+	root    string        // the result of temp; empty until a host calls Dir
+	version map[int]int   // current directory version of each host, by host index
 }
 
 func (d *dirs) path(host, version int) string {
 	return filepath.Join(d.root, fmt.Sprintf("%s-%d", simhost.Name(host), version))
 }
 
-// Dir returns a folder on the disk of the host. Like the Store, it survives crashes, and [fault.Wipe] empties
-// it. After a crash the next run gets a copy of the folder as it was at that moment, which has another path: so
-// what the old run still does has no effect. Faults of the Store do not concern the folder. It is deleted after
-// the run of the test, when the hosts have stopped.
+// Dir returns a real directory that serves as the host's disk. Like the Store, its contents survive crashes and are
+// erased by [fault.Wipe], but the faults that make a Store slow or fail do not affect it. After a crash, the
+// restarted host gets a copy of the directory at a different path, so the crashed application cannot affect it by
+// continuing to write. The directory is deleted at the end of the run, after the hosts have stopped.
 //
-// Databases wait for the disk in real time. TMPDIR=/dev/shm can make such tests several times as fast.
+// Disk I/O takes real time. Setting TMPDIR=/dev/shm can make tests of databases several times faster.
 func (h *Host) Dir() string {
 	s := h.sim
 	s.mu.Lock()
@@ -49,7 +49,8 @@ func (s *Sim) dirVersion(host int) int {
 	return s.dirs.version[host]
 }
 
-// nextDir gives the next run of a host another folder, with or without a copy of what is in the current one.
+// nextDir switches a host to a new directory for its next start. If keep is set, the new directory is a copy of the
+// current one; otherwise it is empty.
 func (s *Sim) nextDir(host int, keep bool) {
 	s.mu.Lock()
 	n, used := s.dirs.version[host], s.dirs.root != ""
@@ -64,10 +65,10 @@ func (s *Sim) nextDir(host int, keep bool) {
 	}
 }
 
-// copyDir copies a folder with the modes of its files. It leaves out sockets, pipes and what is deleted
-// meanwhile.
+// copyDir copies a directory tree, preserving file modes. It skips sockets, pipes and files that are deleted during
+// the copy.
 func copyDir(from, to string) error {
-	var chmods []func() error // set their modes, which may forbid to write
+	var chmods []func() error // applied last, because a directory's mode may forbid writing to it
 	err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {

@@ -13,10 +13,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// HostResolver returns a resolver that finds the hosts of a run by their names, such as n1, and knows no
-// other names there. Outside of runs, it asks the name servers of the system. Some libraries look names up
-// although they are given a function that dials. Give them the IP address of a host, or set the resolver for
-// all tests of a package:
+// HostResolver returns a DNS resolver for simulated hosts. Inside a run, it resolves host names such as "n1" and no
+// other names. Outside a run, it queries the system's DNS servers.
+//
+// Some libraries resolve names themselves even when they are given a dial function. Either give such a library the
+// host's IP address, or install the resolver for all tests in the package:
 //
 //	func TestMain(m *testing.M) {
 //		net.DefaultResolver = gossiptest.HostResolver()
@@ -31,22 +32,24 @@ func HostResolver() *net.Resolver {
 	}}
 }
 
-// prepareLookups has package net read its settings, once. It keeps a channel for that, which must not belong
-// to a run.
+// prepareLookups makes package net load its resolver configuration before the first run. Package net creates a
+// global channel when it does so, and a channel created inside one run's bubble cannot be used outside it.
 var prepareLookups = sync.OnceFunc(func() {
 	r := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }}
 	_, _ = r.LookupHost(context.Background(), "n0")
 })
 
-// nameServer is a connection to a DNS server that knows the hosts of a run by their names, such as n0. As on
-// TCP, the length precedes each message.
+// dnsConn is a fake connection to a DNS server that resolves the names of simulated hosts, such as "n0". It uses
+// the TCP framing, in which each message is preceded by its length.
 type dnsConn struct {
-	net.Conn // nil: a resolver calls no other methods
+	net.Conn // always nil; net.Resolver calls only the methods defined below
 	answers  []byte
 }
 
 func (s *dnsConn) Write(query []byte) (int, error) {
-	const header, fixed = 2 + 12, 4 // bytes: the length and the header; type and class after the name
+	// In bytes, header is the length prefix plus the DNS header, and fixed is the type and class that follow the
+	// name.
+	const header, fixed = 2 + 12, 4
 	end := header
 	for end < len(query) && query[end] != 0 {
 		end += 1 + int(query[end])
@@ -57,15 +60,15 @@ func (s *dnsConn) Write(query []byte) (int, error) {
 	name := query[header : end-1]
 	kind := binary.BigEndian.Uint16(query[end:])
 	a := slices.Clone(query[:end+fixed])
-	copy(a[4:], []byte{0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}) // an answer without records
+	copy(a[4:], []byte{0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}) // header of a response with one question and no records
 	host, err := -1, error(nil)
 	if len(name) > 2 && int(name[0]) == len(name)-1 && name[1] == 'n' {
 		host, err = strconv.Atoi(string(name[2:]))
 	}
 	switch {
 	case host < 0 || host >= 1<<16 || err != nil:
-		a[5] |= 3 // there is no such name
-	case kind == 1: // an IPv4 address
+		a[5] |= 3 // NXDOMAIN
+	case kind == 1: // query for an A record
 		a[9] = 1
 		a = append(a, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, byte(host>>8), byte(host))
 	}

@@ -13,18 +13,18 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Send sends a message to the host with the given Index, as a program sends a datagram. It copies
-// the message and returns at once, so it may be called under a lock. A message of more than 4 MiB
-// ends the run as a failure.
+// Send sends a datagram to the host with index to. It copies the message and returns immediately, so it may be
+// called while holding a lock. A message larger than 4 MiB fails and ends the run.
 //
-// The message arrives after one latency. It is lost if the other host is down or cut off.
-// [fault.Datagrams], [fault.Duplicate] and [fault.Reorder] affect it, and only Reorder changes the
-// order of messages from one host to another.
+// The message arrives after the network's one-way latency. It is lost if the other host is down or unreachable. It
+// is subject to [fault.Datagrams], [fault.Duplicate] and [fault.Reorder]. Without Reorder, messages from one host
+// to another arrive in order.
 //
-// Messages travel on a link, which Send opens when it needs one. So after a host was cut off or down, the
-// first messages to it may take up to two DialTimeouts. After a [fault.Silence], the first one is lost.
+// Messages travel over a link that Send opens on demand. After a host has been unreachable or down, the first
+// messages to it can therefore take up to twice the DialTimeout of the [NetworkModel]. After a [fault.Silence], the
+// first message is lost.
 //
-// A host that uses Send or [Host.Receive] must not use [Host.Transport] as well.
+// A host that uses Send or [Host.Receive] must not also use [Host.Transport].
 func (h *Host) Send(to int, message []byte) {
 	if n := h.sim.world.Len(); to < 0 || to >= n {
 		h.sim.Fatalf("%v sends to host %d, and there are %d", h, to, n)
@@ -45,14 +45,14 @@ func (h *Host) Send(to int, message []byte) {
 	}
 }
 
-// checkSize ends the run if a message is too large for a link.
+// checkSize fails and ends the run if message is too large for a link.
 func (h *Host) checkSize(to int, message []byte) {
 	if n := len(message); n > maxSimFrame {
 		h.sim.Fatalf("%v sends %d bytes to %s, and a message may have %d", h, n, simhost.Name(to), maxSimFrame)
 	}
 }
 
-// Broadcast sends a message to all other hosts of the [Sim], as Send does.
+// Broadcast calls [Host.Send] for every other host in the [Sim].
 func (h *Host) Broadcast(message []byte) {
 	for i := range h.sim.world.Len() {
 		if i != h.index {
@@ -61,14 +61,15 @@ func (h *Host) Broadcast(message []byte) {
 	}
 }
 
-// Receive returns the messages that other hosts send to this one, each with the Index of its
-// sender. The loop ends when ctx ends, or the host crashes. A message belongs to the caller.
+// Receive returns an iterator over the messages sent to this host, each with the index of its sender. The iteration
+// ends when ctx is done or the host crashes. The caller may keep and modify each message.
 //
 //	for from, message := range h.Receive(ctx) {
 //		app.merge(from, message)
 //	}
 //
-// While the loop does something else, messages wait. Several loops share the messages.
+// Messages are queued while the loop body runs. If several loops run concurrently, each message goes to one of
+// them.
 func (h *Host) Receive(ctx context.Context) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		h.acceptLinks()
@@ -86,9 +87,9 @@ func (h *Host) Receive(ctx context.Context) iter.Seq2[int, []byte] {
 	}
 }
 
-// messages is the state of a host's Send and Receive.
+// messages holds a host's state for Send, Receive and Serve.
 type messages struct {
-	mu     sync.Mutex // guards out, and the queues of its elements
+	mu     sync.Mutex // guards out and each outbox's queue and busy fields
 	out    map[int]*outbox
 	accept sync.Once
 	in     chan receivedMessage
@@ -109,11 +110,11 @@ type queuedMessage struct {
 	message []byte
 }
 
-// outbox sends the messages of one host to another.
+// An outbox queues the messages from one host to another and sends them in order.
 type outbox struct {
 	host  *Host
 	to    int
-	link  transport.Link // used by flush only
+	link  transport.Link // accessed only by flush
 	queue []queuedMessage
 	busy  bool // flush is running
 }
@@ -136,7 +137,7 @@ func (o *outbox) flush() {
 				h.mu.Unlock()
 				continue
 			}
-			_ = o.link.Close() // it has ended already
+			_ = o.link.Close() // Send failed, so the link is already down
 		}
 		begin := h.sim.Now()
 		if l, err := h.Transport().Dial(context.Background(), simhost.Addr(o.to)); err == nil {
@@ -147,7 +148,8 @@ func (o *outbox) flush() {
 	}
 }
 
-// lose drops the messages that were sent before a dial that has failed. Later ones are worth another dial.
+// dropQueued drops the messages that were already queued when a failed dial started at time dialed. Messages queued
+// later stay, and trigger another dial.
 func (o *outbox) dropQueued(dialed time.Duration) {
 	h, n := o.host, 0
 	h.mu.Lock()
@@ -164,12 +166,12 @@ func (o *outbox) dropQueued(dialed time.Duration) {
 	})
 }
 
-// acceptLinks starts acceptMessages, once.
+// acceptLinks starts acceptMessages if it is not running yet.
 func (h *Host) acceptLinks() {
 	h.accept.Do(func() { h.run.Go("accept messages", 0, h.acceptMessages) })
 }
 
-// acceptMessages accepts the links on which other hosts send messages, until the run ends.
+// acceptMessages accepts the links that other hosts open for messages and calls, until this host crashes or stops.
 func (h *Host) acceptMessages() {
 	tr := h.Transport()
 	for n := uint64(1); ; n++ {
@@ -181,7 +183,8 @@ func (h *Host) acceptMessages() {
 	}
 }
 
-// receiveFrom passes on what arrives on a link until it ends. Of a call, it passes on the link as well.
+// receiveFrom forwards the frames that arrive on l until l closes: requests from Call go to Serve, and all other
+// frames go to Receive.
 func (h *Host) receiveFrom(l transport.Link) {
 	defer l.Close()
 	from, _ := strconv.Atoi(strings.TrimPrefix(l.Peer().Addr.String(), "n"))

@@ -12,9 +12,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// ListenPacket returns a connection for datagrams, as [net.ListenPacket] does, for QUIC and other protocols
-// on UDP. The host with index i has the address 10.0.0.i, and each port of it leads there. Datagrams travel
-// as those of [Host.Send] do. A host uses either ListenPacket, or Send and [Host.Receive].
+// ListenPacket returns a datagram socket like that of [net.ListenPacket], for QUIC and other UDP-based protocols.
+// The host with index i has the IP address 10.0.0.i and receives the datagrams sent to any of its ports. Datagrams
+// are delivered like the messages of [Host.Send]. A host that uses ListenPacket must not also use Send or
+// [Host.Receive].
 func (h *Host) ListenPacket() net.PacketConn {
 	h.sim.useConns()
 	h.acceptLinks()
@@ -22,8 +23,8 @@ func (h *Host) ListenPacket() net.PacketConn {
 }
 
 const (
-	packetPort = 10000 // of all senders
-	packetSize = 65507 // the largest datagram of UDP over IPv4
+	packetPort = 10000 // source port of every datagram
+	packetSize = 65507 // maximum UDP payload over IPv4, in bytes
 )
 
 type packetConn struct {
@@ -31,8 +32,8 @@ type packetConn struct {
 	closed chan struct{}
 
 	mu       sync.Mutex // guards the following fields
-	isClosed bool       // closed is closed
-	deadline time.Time  // of ReadFrom; zero: none
+	isClosed bool       // the closed channel has been closed
+	deadline time.Time  // read deadline, or zero if there is none
 	changed  chan struct{}
 }
 
@@ -77,7 +78,7 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (n int, err error) {
 	case ok && i < c.h.sim.world.Len():
 		c.h.Send(i, b)
 	}
-	return len(b), nil // a datagram to nobody is lost
+	return len(b), nil // as with UDP, a datagram to an unknown address is dropped silently
 }
 
 func (c *packetConn) Close() error {
@@ -104,7 +105,7 @@ func (c *packetConn) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// SetWriteDeadline has no effect, since WriteTo does not block.
+// SetWriteDeadline has no effect, because WriteTo never blocks.
 func (c *packetConn) SetWriteDeadline(time.Time) error { return nil }
 
 func (c *packetConn) fail(op string, err error) error {
@@ -115,7 +116,8 @@ func udpAddr(host int) net.Addr {
 	return &net.UDPAddr{IP: net.IPv4(10, 0, byte(host>>8), byte(host)), Port: packetPort}
 }
 
-// hostOfIP returns the index of the host with an IP address.
+// hostOfIP returns the index of the simulated host that has the given IP address, and whether the address is in the
+// hosts' range, 10.0.0.0/16.
 func hostOfIP(ip netip.Addr) (i int, ok bool) {
 	if ip = ip.Unmap(); !ip.Is4() {
 		return 0, false
@@ -124,7 +126,8 @@ func hostOfIP(ip netip.Addr) (i int, ok bool) {
 	return int(b[2])<<8 | int(b[3]), b[0] == 10 && b[1] == 0
 }
 
-// nameOf returns the name of the host that an address without a port means: its name, or its IP address.
+// nameOf converts a host's IP address, such as "10.0.0.1", to its name, "n1". It returns any other address
+// unchanged.
 func nameOf(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if i, ok := hostOfIP(ip); err == nil && ok {

@@ -13,48 +13,51 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Node is a gossip node that runs during a test.
+// A Node is a gossip node that runs on an in-memory network for the duration of a test.
 type Node struct {
 	*gossip.Gossip
-	Network *Network       // the network of NodeOptions, or the node's own
-	Addr    transport.Addr // on Network
+	Network *Network       // the network that the node listens on
+	Addr    transport.Addr // the node's address on Network
 
 	stop func() error
 }
 
-// NodeOptions configure a node. The zero value gives a node with a network of its own.
+// NodeOptions configures [NewNode]. The zero value creates a node that is alone on a new network.
 type NodeOptions struct {
-	// Network is where the node listens, and what it joins: its resolver returns all nodes on it.
-	// Nil means a new network without latency, on the system's clock.
+	// Network is the network to listen on. The node joins the other nodes on it. If Network is nil, the node gets a
+	// new network with no latency that uses the system clock.
 	Network *Network
 
-	// Configure, if not nil, may change the node's configuration. The defaults are set already: a transport
-	// and a resolver of the network, a unique NodeID, a Seed that is the same in each run, a ClusterID,
-	// KeepSentinel for the first node, Interval as the interval, and the network's Clock. A longer interval
-	// saves much work if hours are to pass in a bubble, since an isolated node searches for others every five
-	// intervals.
+	// Configure, if not nil, is called to modify the node's configuration after the defaults are set. The defaults
+	// are the network's transport, resolver and clock, a unique NodeID, a fixed Seed and ClusterID, KeepSentinel on
+	// the first node, and [Interval].
+	//
+	// If hours of virtual time are to pass, set a longer interval to save CPU time, because an isolated node
+	// searches for peers every five intervals.
 	Configure func(*gossip.Config)
 }
 
-// clusterID is the cluster ID of all nodes in tests.
+// clusterID is the cluster ID of all nodes that this package configures.
 const clusterID = "gossiptest"
 
-// NewNode starts a node, waits until it is connected, and stops it at the end of the test. Run must
-// return nil then, unless the test has stopped the node before. Nil opts mean the zero NodeOptions.
-// The node is stopped by a t.Cleanup, so after everything that the test creates later: use [Start]
-// to run what depends on the node.
+// NewNode starts a node, waits until it is connected, and arranges for it to stop when the test ends. If opts is
+// nil, NewNode uses the zero NodeOptions.
 //
 //	g := gossiptest.NewNode(t, nil)
 //
-// The first node of a network is connected at once, and any other as soon as it has heard from the others.
-// NewNode waits as long as the test may take: it does not fail if a node cannot join, only if the node ends.
+// The node is stopped by t.Cleanup, so it outlives everything that the test creates later; use [Start] to run code
+// that depends on it. The test fails if the node's Run method then returns an error, unless the test had already
+// stopped the node.
 //
-// On a manual [Clock], a node joins a network without latency while the clock stands still, but
-// infos may need the clock to advance. Use a testing/synctest bubble to know when to advance it:
-// synctest.Wait, then Advance. If a node on a manual clock does not stop, for example because a
-// Callback hangs, the clock is advanced until Run gives up.
+// The first node on a network is connected immediately, and later nodes are connected once they have heard from a
+// peer. NewNode has no timeout of its own. It fails the test if the node stops, but blocks if the node cannot join.
 //
-// NewNode must be called from the goroutine of the test, and may be called in a testing/synctest bubble.
+// With a manual [Clock], a node can join a zero-latency network without the clock advancing, but entries may not
+// propagate until it does. To know when to advance the clock, run the test in a testing/synctest bubble and call
+// synctest.Wait before Advance. If such a node does not stop, for example because a callback is blocked, the clock
+// is advanced automatically until the node's shutdown times out.
+//
+// NewNode must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
 func NewNode(t testing.TB, opts *NodeOptions) *Node {
 	t.Helper()
 	opts = cmp.Or(opts, &NodeOptions{})
@@ -91,47 +94,47 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 	return n
 }
 
-// Stop stops the node as an orderly shutdown of its process would, and returns the result of Run. The node
-// does not leave the cluster first: see gossip.Gossip.Leave. Stop may be called any number of times.
+// Stop shuts the node down cleanly and returns the result of its Run method. The node does not leave the cluster
+// first; see [gossip.Gossip.Leave]. Stop may be called more than once.
 func (n *Node) Stop() error { return n.stop() }
 
-// Crash stops the node as a crash of its process would: its links break, and nothing it still sends
-// gets out. The result of Run is ignored, since the node has lost its transport.
+// Crash simulates a crash of the node's process: its links break, and nothing that it sends afterward is delivered.
+// The result of Run is ignored, because the node has lost its transport.
 func (n *Node) Crash() {
 	n.Network.Crash(n.Addr)
 	_ = n.Stop()
 }
 
-// Start runs an application during a test, as a [Cluster] does on its hosts: it calls app.Run on a new
-// goroutine, with a context that ends with the test. Run must return nil then, unless the test has stopped it
-// before.
+// Start runs an application for the rest of a test. It calls app.Run on a new goroutine, with a context that is
+// canceled when the test ends.
 //
 //	n := gossiptest.NewNode(t, nil)
 //	o := orders.New(n.Gossip)
 //	gossiptest.Start(t, o)
 //
-// The application is stopped by a t.Cleanup, so before everything that the test created earlier. It can use
-// its node until the end. stop stops it earlier, and returns the result of Run; it may be called any number
-// of times.
+// The application is stopped by t.Cleanup, so it stops before anything that the test created earlier and can use
+// its node to the end. The test fails if Run then returns an error. To stop the application sooner, call stop,
+// which returns the result of Run instead of failing the test. It may be called more than once.
 //
-// Start must be called from the goroutine of the test, and may be called in a testing/synctest bubble.
+// Start must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
 func Start(t testing.TB, app App) (stop func() error) {
 	t.Helper()
 	stop, _ = runUntilStopped(t, "", nil, app)
 	return stop
 }
 
-// patience is how long a node on a manual clock may take to stop, in real time, before the clock is advanced
-// for it: Run gives up on code that hangs only after some time on that clock.
+// stopTimeout is how long to wait, in real time, for a node with a manual clock to stop before advancing that
+// clock. The node's shutdown timeout runs on the manual clock, so a blocked callback would otherwise hang the test.
 const stopTimeout = 3 * time.Second
 
-// runUntilStopped calls app.Run on a new goroutine, until stop is called or the test ends. clk is the manual
-// clock on which the app may wait, or nil.
+// runUntilStopped runs app on a new goroutine until stop is called or the test ends. The ended channel is closed
+// when app.Run returns. If the application uses a manual clock, clk is that clock; otherwise it is nil.
 func runUntilStopped(t testing.TB, name string, clk *Clock, app App) (stop func() error, ended <-chan struct{}) {
 	t.Helper()
-	// The context must outlive the test's, so that the app stops in its turn among the cleanups.
+	// t.Context is canceled before any cleanup runs. Detach from it so that applications and nodes stop in cleanup
+	// order instead of all together.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	var result error // may be read once done is closed
+	var result error // valid once done is closed
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -154,7 +157,7 @@ func runUntilStopped(t testing.TB, name string, clk *Clock, app App) (stop func(
 			}
 		}
 	}
-	var stopped atomic.Bool // by the test, which handles the result of Run
+	var stopped atomic.Bool // the test called stop, so it is responsible for the error
 	t.Cleanup(func() {
 		if err := end(); err != nil && !stopped.Load() {
 			t.Errorf("gossiptest: %sRun: %v", name, err)

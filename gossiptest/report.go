@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// runner runs a test with one seed after another.
+// A runner runs one test with a series of seeds and reports the first failure.
 type runner struct {
 	t           *testing.T
 	name        string
@@ -23,15 +23,16 @@ type runner struct {
 	settings    settings
 	fail        func(text string)
 	dir         string        // directory of saved failures
-	hangTimeout time.Duration // permitted real time without a step
-	leaked      bool          // goroutines of the current run are left, and were reported
-	bubbleMode  bool          // runs of a seed may differ, as in Bubble
+	hangTimeout time.Duration // real time without a step after which a run counts as hung
+	leaked      bool          // the current run leaked goroutines, and the leak has been recorded
+	bubbleMode  bool          // the runner was created by Bubble, so runs need not be deterministic
 	progress    atomic.Pointer[simhost.Log]
-	current     atomic.Pointer[Sim] // the run that progress belongs to
-	drainChecks atomic.Int64        // checks by awaitGoroutines, which are progress without steps
+	current     atomic.Pointer[Sim] // the run in progress, for the watchdog
+	drainChecks atomic.Int64        // iterations of awaitGoroutines, which the watchdog counts as progress
 }
 
-// trySeed makes the i-th run, and reports a failure. It returns false after a failure.
+// trySeed executes the i'th run of the test and, if the settings call for it, repeats the run to check that it is
+// deterministic. It reports any failure and returns whether the seed passed.
 func (r *runner) trySeed(a attempt, i int) bool {
 	r.t.Helper()
 	first := r.run(a)
@@ -41,7 +42,8 @@ func (r *runner) trySeed(a attempt, i int) bool {
 		switch differs := difference(first, second); {
 		case differs == "" || first.failed() && second.leaked:
 		case first.usesConns, first.log.DiffersByRace(second.log):
-			// Goroutines do not take turns on connections, nor when they write to one node concurrently.
+			// These differences are not the test's fault. The simulator does not control the order of goroutines
+			// that use a net.Conn, or of goroutines that write to one node during the same step.
 			if !first.failed() {
 				first = second
 			}
@@ -68,7 +70,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 	return false
 }
 
-// difference describes how two runs of a seed differ, "" if they are equal.
+// difference describes how two runs with the same seed differ. It returns "" if they match.
 func difference(first, second outcome) string {
 	switch {
 	case first.history.describeFunc != nil || second.history.describeFunc != nil:
@@ -84,7 +86,7 @@ func difference(first, second outcome) string {
 	return "all steps are equal, but only one of the runs fails"
 }
 
-// rules are the conditions for reproducible runs.
+// determinismRules is the advice printed when two runs with the same seed differ.
 const determinismRules = `For runs to be reproducible, the code must keep six rules:
   - it takes time from package time or the Host's Clock, and randomness from the Host's Rand;
   - the iteration order of maps does not affect what it sends: sort the keys;
@@ -96,7 +98,7 @@ If you cannot change the code, change the check:
   - Sim.DescribeFrames compares descriptions of frames, which can leave out random IDs and sort entries, instead of their bytes;
   - Sim.SkipCheck turns the check off.`
 
-// report reduces the faults and operations of a failed run, and reports the failure.
+// report shrinks a failed run, saves it, and fails the test with the full report.
 func (r *runner) report(a attempt, i int, first outcome) {
 	r.t.Helper()
 	d := r.shrink(a, first, nil)
@@ -119,11 +121,11 @@ func (r *runner) report(a attempt, i int, first outcome) {
 	r.fail(b.String())
 }
 
-// describe describes a failed run, its faults and its operations.
+// describe formats the body of a failure report: the failures, and the faults and operations that cause them.
 func (r *runner) describe(d shrinkResult) string {
 	before, after, o := "", "", d.o
 	switch {
-	case len(o.operations) > 0: // this list tells the story of the failure
+	case len(o.operations) > 0: // the timeline explains the failure, so it goes first
 		until := time.Duration(0)
 		if few := o.contradiction.minimal(); len(few) > 0 {
 			until = few[len(few)-1].Return
@@ -138,7 +140,7 @@ func (r *runner) describe(d shrinkResult) string {
 	return before + o.text() + after + o.operationsLiteral() + d.literals(o.requested > 0)
 }
 
-// text describes the failures, and the log and writes that led to them.
+// text formats the run's failures, its last 20 log messages and its most recent writes.
 func (o outcome) text() string {
 	var b strings.Builder
 	b.WriteString(failuresText(o.failures) + o.contradiction.text(len(o.operations)))
@@ -149,8 +151,8 @@ func (o outcome) text() string {
 	return b.String()
 }
 
-// writesText lists the latest writes of each host to each key. If there are many, it prefers keys
-// that several hosts have written.
+// writesText formats up to 12 writes, which are each a host's last write to a key. If there are more, it prefers
+// keys written by several hosts, and then recent writes.
 func writesText(writes []simhost.Write) string {
 	const shown = 12
 	if len(writes) == 0 {
@@ -196,8 +198,9 @@ func (g override) list() string {
 	return indent(strings.TrimRight(g.Faults.String(), "\n"), "    ")
 }
 
-// literals returns the faults as Go code: one call of Faults for each original call, since a test
-// may wait between them for all faults to end. If they are apart from the list, it says what they are.
+// literals formats the faults as Go code. It emits one call to Sim.Faults for each call that the test made, because
+// a test may wait for all faults to end between two calls. If separate is set, the code does not directly follow
+// the list of faults in the report, so it gets a longer label.
 func (g override) literals(separate bool) string {
 	var b strings.Builder
 	what, place := "as Go", ""
@@ -218,8 +221,8 @@ func (g override) literals(separate bool) string {
 	return b.String()
 }
 
-// call returns the number of the call to which a fault belongs, from 1: the last one before the
-// fault begins. 0 means that the calls are unknown.
+// call returns the number, starting at 1, of the test's call to Sim.Faults that f is attributed to: the last call
+// made no later than f begins. It returns 0 if the call times are unknown.
 func (g override) call(f fault.Fault) (n int) {
 	for n < len(g.CallTimes) && g.CallTimes[n] <= f.At {
 		n++
@@ -227,7 +230,8 @@ func (g override) call(f fault.Fault) (n int) {
 	return n
 }
 
-// diagramText draws the last frames, and describes where the diagram is.
+// diagramText writes a diagram of the last frames and returns the report line that points to it, or "" if no
+// diagram was written.
 func (r *runner) diagramText(o outcome) string {
 	if path := r.writeDiagram(o); path != "" {
 		return fmt.Sprintf("  the last frames: %s (go test -artifacts keeps it)\n", path)
@@ -235,7 +239,7 @@ func (r *runner) diagramText(o outcome) string {
 	return ""
 }
 
-// literals returns the faults as the arguments of a call.
+// literals formats the faults as the arguments of a Go call.
 func literals(s fault.Schedule) string {
 	var list []string
 	for _, f := range s {
@@ -247,8 +251,8 @@ func literals(s fault.Schedule) string {
 	return "\n\t" + strings.Join(list, ",\n\t") + ",\n"
 }
 
-// tags returns the -tags flag with which this program was built, followed by a space, "" if there
-// are no tags.
+// tags returns the -tags flag that this test binary was built with, followed by a space. It returns "" if there
+// were no build tags.
 func tags() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {

@@ -14,11 +14,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// writeDiagram writes a diagram of the last frames of a run, and returns its path. It returns "" if
-// go test was not asked for artifacts, or if there were no frames.
+// writeDiagram writes an SVG diagram of the last frames of a run and returns its path. It returns "" if go test was
+// run without -artifacts, there were no frames, or the file could not be written.
 func (r *runner) writeDiagram(o outcome) string {
 	asked := flag.Lookup("test.artifacts")
-	t, ok := any(r.t).(interface{ ArtifactDir() string }) // from Go 1.26 on
+	t, ok := any(r.t).(interface{ ArtifactDir() string }) // added in Go 1.26
 	if !ok || asked == nil || asked.Value.String() != "true" {
 		return ""
 	}
@@ -43,8 +43,8 @@ const (
 	bottom = 60
 )
 
-// drawFrames draws the last frames of a run: a line for each host, time from left to right, and an
-// arrow for each frame. Lost frames end in a cross. The times of faults are shaded.
+// drawFrames returns an SVG sequence diagram of the last frames of a run. Each host is a horizontal line, time runs
+// from left to right, and each frame is an arrow. Dropped frames end in a cross, and faults are shaded.
 func drawFrames(o outcome) string {
 	passes := o.history.last.all()
 	if len(passes) == 0 || o.hosts == 0 {
@@ -78,7 +78,8 @@ func drawFrames(o outcome) string {
 	return p.b.String()
 }
 
-// frameID identifies a frame. Frames of the same link never share memory.
+// frameID matches the sending of a frame with its delivery. The address of the first byte identifies the frame,
+// because frames on one link never share memory.
 type frameID struct {
 	link, from int
 	first      *byte
@@ -92,7 +93,7 @@ func identify(p simhost.FrameEvent) frameID {
 	return id
 }
 
-// plot is a diagram under construction.
+// A plot is an SVG diagram under construction.
 type plot struct {
 	b        strings.Builder
 	from, to time.Duration
@@ -178,7 +179,7 @@ func (p *plot) frame(f simhost.FrameEvent, begin time.Duration, title string) {
 	class := "recv"
 	if f.Fate != "recv" {
 		class = "lost"
-		x2, y2 = (x1+x2)/2, (y1+y2)/2 // a lost frame ends halfway
+		x2, y2 = (x1+x2)/2, (y1+y2)/2 // draw a dropped frame only halfway
 	}
 	fmt.Fprintf(&p.b, `<g><title>%s</title>`, escape(strings.TrimSpace(title)))
 	p.line(class, x1, y1, x2, y2)
@@ -199,6 +200,6 @@ func (p *plot) text(class string, x, y float64, text string) {
 
 func escape(text string) string {
 	var b strings.Builder
-	_ = xml.EscapeText(&b, []byte(text)) // writes to memory
+	_ = xml.EscapeText(&b, []byte(text)) // writing to a strings.Builder cannot fail
 	return b.String()
 }

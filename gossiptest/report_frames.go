@@ -13,42 +13,42 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// frameHistory records the latest frames.
+// frameHistory records the frames of a run, for failure reports and for comparing two runs.
 type frameHistory struct {
-	last ring          // all frames
-	to   map[int]*ring // by receiver
-	keep int           // number of frames kept for each receiver
+	last ring          // the most recent frame events on all hosts, for the diagram
+	to   map[int]*ring // the most recent deliveries and drops, by receiving host
+	keep int           // capacity of each ring in to
 
-	received [][]byte // the first frames that arrived, to compare two runs
-	size     int      // bytes that received takes
+	received [][]byte // the first frames delivered, for showing where two runs differ
+	size     int      // memory used by received, in bytes
 
-	nonGossip    bool                      // frames are not those of package gossip
-	describeFunc func(frame []byte) string // set by DescribeFrames
-	described    []string                  // results of describes for the frames that have arrived
+	nonGossip    bool                      // the test uses Host.Send or Host.Call, so frames are not decoded as gossip
+	describeFunc func(frame []byte) string // set by DescribeFrames; may be nil
+	described    []string                  // the result of describeFunc for each delivered frame
 
-	usage map[int]Usage // by sender
+	usage map[int]Usage // traffic totals by sending host
 }
 
-// maxCompared limits how many descriptions of frames are kept, to compare two runs of a seed.
+// maxCompared is the maximum number of frame descriptions kept for comparing two runs.
 const maxCompared = 100_000
 
-// keptFrames is the usual number of frames kept for each receiver. keptToFollow is that of a run
-// which looks for the moment at which hosts part.
+// keptFrames is the number of frames normally kept for each receiving host. A replay by findDivergence keeps
+// keptFramesWhenFollowing instead, because the hosts may have diverged long before the run ends.
 const keptFrames, keptFramesWhenFollowing = 200, 1 << 16
 
-// maxReceived limits the bytes of the frames kept to compare two runs.
+// maxReceived is the maximum total size, in bytes, of the frames kept for comparing two runs.
 const maxReceived = 4 << 20
 
 // maxDrawn is the number of frame events kept for the diagram.
 const maxDrawn = 400
 
-// ring has the latest frames.
+// A ring is a circular buffer of the most recent frame events.
 type ring struct {
-	last []simhost.FrameEvent // once it is full, the oldest is at index n modulo its length
-	n    int                  // number of frames so far
+	last []simhost.FrameEvent // when the buffer is full, the oldest event is at index n % len(last)
+	n    int                  // total number of events added
 }
 
-// add adds a frame. Of more frames than keep, it forgets the oldest.
+// add adds an event, overwriting the oldest one if the ring already holds keep events.
 func (r *ring) add(p simhost.FrameEvent, keep int) {
 	if len(r.last) < keep {
 		r.last = append(r.last, p)
@@ -58,7 +58,7 @@ func (r *ring) add(p simhost.FrameEvent, keep int) {
 	r.n++
 }
 
-// all returns the frames, the oldest first.
+// all returns the events in the ring, oldest first.
 func (r *ring) all() []simhost.FrameEvent {
 	if r.n == len(r.last) {
 		return r.last
@@ -67,10 +67,11 @@ func (r *ring) all() []simhost.FrameEvent {
 	return slices.Concat(r.last[i:], r.last[:i])
 }
 
-// shownFrames is the number of these frames that a failure shows.
+// shownFrames is the number of frames that a failure report shows for a host, both before and after the time of
+// interest.
 const shownFrames = 6
 
-// record records what happened to a frame. The World is locked.
+// record records that a frame was sent, delivered or dropped. It is called with the World locked.
 func (h *frameHistory) record(p simhost.FrameEvent) {
 	if h.to == nil {
 		h.to, h.usage = make(map[int]*ring), make(map[int]Usage)
@@ -90,17 +91,17 @@ func (h *frameHistory) record(p simhost.FrameEvent) {
 	}
 	if h.size < maxReceived {
 		h.received = append(h.received, p.Frame)
-		h.size += len(p.Frame) + 24 // the slice itself
+		h.size += len(p.Frame) + 24 // 24 bytes for the slice header
 	}
 	if h.describeFunc != nil {
-		what := h.describeFunc(p.Frame) // for each frame, as DescribeFrames says
+		what := h.describeFunc(p.Frame) // called even past maxCompared, because DescribeFrames promises a call for every frame
 		if len(h.described) < maxCompared {
 			h.described = append(h.described, fmt.Sprintf("%v %s -> %s %s", p.At, simhost.Name(p.From), simhost.Name(p.To), what))
 		}
 	}
 }
 
-// frame returns the frame with a hash, and false if it was not kept.
+// frame returns the delivered frame that has the given hash, and whether it was found.
 func (h *frameHistory) frame(hash uint64) (string, bool) {
 	i := slices.IndexFunc(h.received, func(f []byte) bool { return simnet.MixBytes(0, f) == hash })
 	if i < 0 {
@@ -109,9 +110,10 @@ func (h *frameHistory) frame(hash uint64) (string, bool) {
 	return string(h.received[i]), true
 }
 
-// diffFrames shows where the first frame that differs in two runs does so, "" if that is unknown.
+// diffFrames finds the first frame that differs between two runs and shows both versions around the first differing
+// byte. It returns "" if the runs differ in another way or the frames were not kept.
 func diffFrames(first, second outcome) string {
-	const before = 12 // bytes shown before the difference
+	const before = 12 // bytes of context shown before the difference
 	x, y := first.log.DiffFrames(second.log)
 	a, ok := first.history.frame(x)
 	b, too := second.history.frame(y)
@@ -127,8 +129,9 @@ func diffFrames(first, second outcome) string {
 		at, quote(a[at:]), quote(b[at:]))
 }
 
-// deliveries describes frames to a host: the latest ones up to an instant, and the first ones after it. It
-// leaves out frames with nothing new, and says so in aside. n is the number of frames up to that instant.
+// deliveries describes the last frames sent to host up to time until, and the first frames after it. Uninformative
+// frames are omitted, and aside is a note for the report that says so. n is the total number of frames up to time
+// until.
 func (s *Sim) deliveries(host int, until time.Duration) (before, after []string, n int, aside string) {
 	s.world.Locked(func() {
 		t := s.history.to[host]
@@ -154,8 +157,9 @@ func (s *Sim) deliveries(host int, until time.Duration) (before, after []string,
 	return before[max(len(before)-shownFrames, 0):], after[:min(len(after), shownFrames)], n, aside
 }
 
-// news returns the frames that say something new, and which ones it leaves out. These are gossip
-// frames without infos, unless there are no others, and other frames that repeat an earlier one.
+// notable filters out the frames that would not help the reader of a report: routine gossip frames, and non-gossip
+// frames that repeat an earlier one. It also returns a note that says what was omitted. If no frame would remain,
+// it returns all of them.
 func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.FrameEvent, aside string) {
 	seen := map[string]bool{}
 	for _, p := range frames {
@@ -180,27 +184,28 @@ func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.Fram
 	return news, aside
 }
 
-// isGossip reports whether a frame is one of package gossip.
+// isGossip reports whether p is a frame of the gossip protocol.
 func (h *frameHistory) isGossip(p simhost.FrameEvent) bool {
 	_, ok := decodeGossip(p.Frame)
 	return ok && !h.nonGossip && !p.Stream
 }
 
-// isRoutine reports whether a received gossip frame carries no infos except those that are
-// refreshed regularly.
+// isRoutine reports whether p is a delivered gossip frame that carries no handshake and no entries other than the
+// periodically refreshed sentinel and cluster ID.
 func isRoutine(p simhost.FrameEvent) bool {
 	f, _ := decodeGossip(p.Frame)
 	return p.Fate == "recv" && f.Hello == nil && !slices.ContainsFunc(f.Infos,
 		func(in wire.Info) bool { return in.Key() != gossip.KeySentinel && in.Key() != gossip.KeyClusterID })
 }
 
-// decodeGossip decodes a frame, and reports whether it is a gossip frame.
+// decodeGossip decodes raw and reports whether it is a valid gossip frame.
 func decodeGossip(raw []byte) (*wire.Frame, bool) {
 	f, err := wire.Decode(raw, wire.LimitsOf(raw))
 	return f, err == nil && len(raw) > 0
 }
 
-// describe describes a frame in one line: time, fate, sender, receiver and contents.
+// describe formats a frame event as one line: the time, whether the frame was received or dropped, the sender, the
+// receiver and the contents.
 func (h *frameHistory) describe(p simhost.FrameEvent) string {
 	what, why := p.Fate, ""
 	if what != "recv" {
@@ -209,7 +214,7 @@ func (h *frameHistory) describe(p simhost.FrameEvent) string {
 	return fmt.Sprintf("%12s  %s  %s -> %s  %s%s", millis(p.At), what, simhost.Name(p.From), simhost.Name(p.To), h.content(p), why)
 }
 
-// content describes the contents of a frame, by the function of the test if there is one.
+// content describes the contents of a frame, using the function passed to DescribeFrames if there is one.
 func (h *frameHistory) content(p simhost.FrameEvent) string {
 	switch {
 	case h.describeFunc != nil && !p.Stream:
@@ -220,13 +225,13 @@ func (h *frameHistory) content(p simhost.FrameEvent) string {
 	return describeContent(p)
 }
 
-// millis formats a time in milliseconds with three decimals.
+// millis formats a duration in milliseconds with three decimal places.
 func millis(d time.Duration) string {
 	return strconv.FormatFloat(float64(d.Microseconds())/1000, 'f', 3, 64) + "ms"
 }
 
-// describeContent describes the contents of a frame: the infos and other parts of a gossip frame, the
-// beginning of any other frame, or the size of a chunk of a stream.
+// describeContent summarizes a frame. It returns the keys and sections of a gossip frame, the size of data sent on
+// a connection, or the first bytes of anything else.
 func describeContent(p simhost.FrameEvent) string {
 	raw := p.Frame
 	if p.Stream {
@@ -238,7 +243,7 @@ func describeContent(p simhost.FrameEvent) string {
 	return quote(string(raw))
 }
 
-// quote quotes the beginning of a text. quoted avoids backslashes if possible.
+// quote quotes the first 40 bytes of s. quoted does the same but uses backquotes if possible.
 func quote(s string) string  { return formatStart("%q", s) }
 func quoted(s string) string { return formatStart("%#q", s) }
 
@@ -271,37 +276,39 @@ func gossipContent(f *wire.Frame, size int) string {
 	return strings.Join(parts, ", ")
 }
 
-// DescribeFrames makes failures show what f returns for a frame, in place of its bytes.
+// DescribeFrames makes failure reports show the result of f for each frame instead of the frame's bytes.
 //
-// When [Run] compares two runs of a seed, it then compares these descriptions, with the time, the sender and
-// the receiver of each frame, and nothing else. So code whose frames differ from run to run passes if f
-// leaves out what differs, such as random IDs, and sorts what comes in any order. DescribeFrames does not
-// concern connections ([Host.Listen]): a failure shows only how many bytes they carry.
+// It also changes the determinism check: [Run] then compares only the time, sender, receiver and description of
+// each frame. Code whose frames vary from run to run can pass the check if f omits the parts that vary, such as
+// random IDs, and sorts the parts whose order varies. DescribeFrames does not apply to connections (see
+// [Host.Listen]), for which a report shows only byte counts.
 //
-// f is called for each frame that arrives, while the simulation is locked. It must use only the
-// frame, and not change it.
+// f is called for every delivered frame, with the simulation locked. It must use nothing but the frame, and must
+// not modify it.
 func (s *Sim) DescribeFrames(f func(frame []byte) string) {
 	s.world.Locked(func() { s.history.describeFunc, s.history.described = f, nil })
 }
 
-// SkipCheck tells [Run] not to compare two runs of this test, whose code does not repeat itself: it
-// draws random numbers of its own, for example. A seed then gives similar runs, and Run still
-// reduces a failure to what was seen to fail.
+// SkipCheck turns off the check by [Run] that two runs with the same seed are identical. Call it if the code under
+// test is not deterministic, for example because it uses its own source of randomness. A seed then produces similar
+// runs instead of identical ones. Run still shrinks a failure, to a set of faults and operations that it has seen
+// fail.
 func (s *Sim) SkipCheck() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unchecked = true
 }
 
-// AllowLeaks tells [Run] that goroutines of these packages may be left after the end: their library does not
-// end them. A failure that is due to them names their packages.
+// AllowLeaks tells [Run] to ignore goroutines of the given packages that remain after the run. Use it for libraries
+// that never stop their goroutines. The failure report for such a leak names the packages to pass.
 func (s *Sim) AllowLeaks(packages ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mayLeak = append(s.mayLeak, packages...)
 }
 
-// diff names the first frame that the test describes differently in another run, "" if there is none.
+// diff describes the first frame for which DescribeFrames produced different descriptions in two runs. It returns
+// "" if all descriptions match.
 func (h *frameHistory) diff(other *frameHistory) string {
 	if h.describeFunc == nil || other.describeFunc == nil {
 		return "only one of them has called DescribeFrames"

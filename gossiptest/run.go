@@ -24,56 +24,73 @@ const defaultRuns = 10
 
 const (
 	maxSimFrame        = 4 << 20          // maximum size of a frame on a link, in bytes
-	maxSteps           = 5_000_000        // maximum number of steps in a run
-	hostStopTimeout    = time.Minute      // virtual time for the hosts to stop at the end
-	settleTime         = 5 * time.Second  // virtual time that passes after it in any case
-	leakTimeout        = 10 * time.Minute // virtual time for goroutines that the hosts do not wait for
-	defaultHangTimeout = 5 * time.Second  // real time without a step after which a run is hanging
-	shrinkLimit        = 20 * time.Second // real time for replays to find the necessary faults
+	maxSteps           = 5_000_000        // default limit on the number of steps in a run
+	hostStopTimeout    = time.Minute      // virtual time that a host gets to stop at the end of a run
+	settleTime         = 5 * time.Second  // virtual time that always passes after the hosts have stopped
+	leakTimeout        = 10 * time.Minute // virtual time after which a remaining goroutine counts as leaked
+	defaultHangTimeout = 5 * time.Second  // real time without a step after which a run counts as hung
+	shrinkLimit        = 20 * time.Second // default real time spent shrinking a failure
 )
 
-// Run runs body in simulated networks, each time with another seed, until a run fails or ten have passed.
-// That is enough to find frequent failures. Use [RunSeeds] or GOSSIPTEST_RUNS=1000 to find rare ones.
+// Run runs body as a simulation, once for each of ten seeds, and stops at the first failure. Each execution of body
+// is called a run. Ten seeds are enough to find frequent failures; use [RunSeeds] or GOSSIPTEST_RUNS=1000 to find
+// rare ones.
 //
 //	func TestOrders(t *testing.T) {
 //		gossiptest.Run(t, func(s *gossiptest.Sim) {
 //			c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *orders.Service { return orders.New(h.Config()) })
 //			s.Chaos(fault.Chaos{Count: 12})
 //			s.At(2*time.Second, func() { c.App(0).Put("order/1", "paid") })
-//			s.RunFor(30 * time.Second) // of the run's time: some milliseconds of yours
+//			s.RunFor(30 * time.Second) // virtual time; takes milliseconds
 //			c.Converged(10*time.Second, func(a *orders.Service) any { return a.Snapshot() })
 //		})
 //	}
 //
-// body, the applications and their goroutines run in a testing/synctest bubble, one step at a time: a seed
-// gives the same run on every machine. The seeds depend on the name of the test, so go test can cache the
-// result. With the first seed, events due at the same instant happen in a fixed order, and with each other
-// seed in a different one.
+// The body, the applications and their goroutines run in a testing/synctest bubble, in virtual time. The simulator
+// executes one event, called a step, and waits for all goroutines to block before it executes the next, so a seed
+// produces the same run on every machine. The seeds are derived from the name of the test, which lets go test cache
+// the result. With the first seed, simultaneous events happen in a fixed order. Every other seed shuffles them.
+//
+// Run must be called from the goroutine running the test, outside any bubble. The body must not call synctest.Wait,
+// which panics because the simulator is already calling it. Call [Sim.RunFor] with 0 instead.
+//
+// # Failures
+//
+// When a run fails, Run shrinks it: it replays the run with fewer faults and operations (see [Sim.Do] and
+// [History.Do]) to find a minimal set that still causes the failure. The report shows the error, that set as text
+// and as Go code, and the command that reproduces the run. With go test -artifacts, Run also writes a diagram of
+// the last frames to T.ArtifactDir.
+//
+// Run saves the failure in testdata/gossiptest and replays it first from then on. If shrinking ran out of time, the
+// replay resumes it. Delete the file once the bug is fixed.
+//
+// Leaked goroutines also fail the run. A goroutine counts as leaked if it still exists ten virtual minutes after
+// all hosts have stopped, unless its package was passed to [Sim.AllowLeaks].
+//
+// A panic in body, in a function passed to At or Cleanup, or in an application's Run method is reported like any
+// other failure. A panic on any other goroutine ends the process; from Go 1.26 on, the stack trace shows the seed
+// and the host as labels.
 //
 // # Reproducible code
 //
-// Run executes the first seed, and each seed that fails, twice, and reports the first step that differs,
-// behind the failure if there is one. For code that you cannot change, [Sim.DescribeFrames] says what to
-// compare, and [Sim.SkipCheck] turns this off.
-// For runs to be equal, the tested code must keep six rules:
+// To check that the code under test is deterministic, Run executes the first seed and every failing seed twice, and
+// reports the first step at which the two runs differ. The code must follow six rules:
 //
-//   - It takes time from package time or the Host's Clock, and randomness from the Host's Rand. A seed also
-//     repeats the global sources of math/rand and, with Go 1.26, of crypto/rand, if no test runs in parallel.
-//   - The iteration order of maps does not affect what it sends.
-//   - Goroutines share data only through locks or channels, and do not depend on which of them comes first.
-//   - Only one case of a select is ready at a time, since the runtime chooses one at random.
-//   - No goroutine holds a mutex while it waits for something else, such as a Store.
-//   - At the end, things stop one after another, the gossip node last.
+//   - Take the time from package time or [Host.Clock], and randomness from [Host.Rand]. If no test runs in
+//     parallel, Run also seeds the global source of math/rand and, from Go 1.26 on, crypto/rand.
+//   - Do not let map iteration order affect what is sent.
+//   - Share data between goroutines only through locks or channels, and do not depend on which goroutine runs
+//     first.
+//   - Have only one case of a select ready at a time, because the runtime chooses among ready cases at random.
+//   - Do not hold a mutex while waiting for something else, such as a Store.
+//   - Shut components down one after another, the gossip node last.
 //
-// Calls to one gossip node take effect in call order, whichever goroutines make them. If several goroutines
-// wake together and write to the same node, the Go scheduler decides that order. Run accepts the difference,
-// but such a seed may not repeat a failure. To avoid that, let the goroutines wake at different instants.
+// If you cannot change the code, use [Sim.DescribeFrames] to choose what is compared, or [Sim.SkipCheck] to turn
+// the check off.
 //
-// Package variables of the tested code keep their values from run to run, and all hosts share them.
-//
-// Two cases of a select can be ready if a slow Store or a fault.Pause has delayed the goroutine while a
-// ticker fired and another goroutine sent. Use a separate goroutine for each case, or check the more
-// important one first:
+// Two cases of a select can become ready together when a slow Store or a fault.Pause delays the goroutine while a
+// ticker fires and another goroutine sends. Use a separate goroutine for each case, or check the more important
+// case first:
 //
 //	select {
 //	case r := <-requests:
@@ -87,43 +104,34 @@ const (
 //		}
 //	}
 //
-// The steps are run by synctest.Wait, which panics if the test calls it as well: call [Sim.RunFor] with 0
-// instead.
+// Calls to a gossip node take effect in the order in which they are made. If several goroutines wake at the same
+// instant and write to the same node, the Go scheduler decides that order. Run tolerates the resulting difference,
+// but the seed may then fail to reproduce a failure. To avoid this, wake the goroutines at different instants.
 //
-// Nothing interrupts a goroutine between two points where it waits. So use -race to find data races. Neither
-// finds errors that occur only if another goroutine runs between the release of a lock and the next
-// acquisition of the same lock, unless the code waits there: insert a time.Sleep(1) for the test.
+// Package-level variables keep their values from one run to the next, and all hosts share them.
 //
-// # Failures
+// # Limitations
 //
-// A failure shows the error, the minimal set of faults and of operations ([Sim.Do], [History.Do]) that causes
-// it, both also as Go code, and the command to reproduce it. Run saves them in testdata/gossiptest, and from
-// then on tries them first; delete the file once the bug is fixed. If the time for the search was up, the
-// search goes on then. With go test -artifacts it also writes a diagram of the last frames to the directory of
-// T.ArtifactDir. Goroutines that are left ten minutes of virtual time after all hosts have stopped are a
-// failure, too, unless [Sim.AllowLeaks] names their package.
-//
-// A panic in body, in a function passed to At or Cleanup, or in an application's Run is a failure like any
-// other. A panic on another goroutine ends the process. Go's stack trace then shows the seed and the host as
-// labels.
+// The simulator does not preempt a goroutine between the points where it blocks, so use -race to find data races.
+// Neither Run nor -race finds a bug that occurs only if another goroutine runs between an Unlock and the next Lock
+// of the same mutex, unless the code blocks there. To expose such a bug, insert time.Sleep(1) at that point for the
+// test.
 //
 // # Environment
 //
-//	GOSSIPTEST_RUNS=n      number of seeds, at least one; the default is 10, or the argument of RunSeeds
-//	GOSSIPTEST_BASE=n      try other seeds, which depend on n as well: GOSSIPTEST_BASE=$(date +%s) in CI
-//	GOSSIPTEST_SEED=n      try only this seed, with its order of events
-//	GOSSIPTEST_CHECK=all   run every seed twice; none: run no seed twice
-//	GOSSIPTEST_SHRINK=10m  reduce faults and operations for that long; the default is 20s, and 0 is not at all
+//	GOSSIPTEST_RUNS=n      try n seeds (at least 1) instead of 10 or the argument of RunSeeds
+//	GOSSIPTEST_BASE=n      derive different seeds from n; in CI, use GOSSIPTEST_BASE=$(date +%s)
+//	GOSSIPTEST_SEED=n      try only this seed
+//	GOSSIPTEST_CHECK=all   run every seed twice; "none" runs no seed twice
+//	GOSSIPTEST_SHRINK=10m  spend this long shrinking a failure; the default is 20s, and 0 disables shrinking
 //	GOSSIPTEST_SAVE=0      do not save failures
-//
-// Run must be called on the goroutine of the test, outside any bubble.
 func Run(t *testing.T, body func(s *Sim)) {
 	t.Helper()
 	RunSeeds(t, defaultRuns, body)
 }
 
-// RunSeeds is Run with n seeds, at least one, unless GOSSIPTEST_RUNS is set. The first seeds are
-// those of Run.
+// RunSeeds is like [Run] but tries n seeds, starting with the ones that Run uses. GOSSIPTEST_RUNS overrides n.
+// RunSeeds panics if n is less than 1.
 func RunSeeds(t *testing.T, n int, body func(s *Sim)) {
 	t.Helper()
 	if n < 1 {
@@ -134,8 +142,8 @@ func RunSeeds(t *testing.T, n int, body func(s *Sim)) {
 	r.runAll()
 }
 
-// Failure runs body as [RunSeeds] does, but returns the failure instead of reporting it, "" if no run fails.
-// So a test can show that it finds a known bug. Failure neither saves what it finds nor tries saved failures.
+// Failure is like [RunSeeds] but returns the failure report instead of failing the test. It returns "" if every run
+// passes. Use it to show that a test detects a known bug. Failure neither saves failures nor replays saved ones.
 func Failure(t *testing.T, n int, body func(s *Sim)) (report string) {
 	t.Helper()
 	e := readSettings(t, n)
@@ -177,8 +185,8 @@ func (r *runner) runSeeds() {
 	}
 }
 
-// seedOf returns the i-th seed of a test. Different tests have different seeds. Odd seeds use the
-// fixed order of events.
+// seedOf returns the i'th seed of the named test. Only the first seed is odd. An odd seed selects the fixed order
+// of simultaneous events, so GOSSIPTEST_SEED alone is enough to reproduce a run.
 func seedOf(name string, i int) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s %d", name, i)
@@ -189,38 +197,44 @@ func seedOf(name string, i int) uint64 {
 	return seed
 }
 
-// attempt describes how to make a run.
+// An attempt holds the parameters of one run.
 type attempt struct {
 	seed    uint64
 	explore bool
-	change  *override  // changes to the test; nil: none
-	follow  *agreement // records when hosts agree; nil: nothing
+	// change replaces the faults and operations that the test requests. If it is nil, the test runs as written.
+	change *override
+	// follow, if not nil, is a convergence condition to evaluate throughout the run. See findDivergence.
+	follow *agreement
 }
 
-// outcome is the result of a run.
+// An outcome is the result of one run.
 type outcome struct {
 	evidence
-	differs string // how another run of the seed was different; "" if it was not, or may be
+	// differs describes how a second run with the same seed differed from this one. It is empty if the runs matched
+	// or were allowed to differ.
+	differs string
 	log     *simhost.Log
 	history *frameHistory
 	hosts   int
-	leaked  bool // goroutines are left
+	leaked  bool // the run leaked goroutines
 	end     time.Duration
-	state   string // of the hosts; "" if it is unknown, or not shown
+	// state describes the hosts at the end of a failed run of Bubble. It is empty otherwise, or if the applications
+	// could not be queried.
+	state string
 }
 
 func (o outcome) failed() bool { return len(o.failures) > 0 }
 
-// varies reports whether the run may be different the next time.
+// mayVary reports whether another run with the same seed may behave differently.
 func (o outcome) mayVary() bool { return o.unchecked || o.usesConns }
 
-// failedLike reports whether the run's first failure is the same as that of another run. Failures
-// at the same instant may come in any order.
+// failedLike reports whether o failed in the same way as other, judging by the first failure. Failures at the same
+// instant can be recorded in any order, so any of o's earliest failures may match.
 func (o outcome) failedLike(other outcome) bool {
 	return o.anyFirst(func(f failure) bool { return f.id == other.failures[0].id })
 }
 
-// anyFirst reports whether is holds for any failure at the instant of the first one.
+// anyFirst reports whether any failure recorded at the same instant as the first failure satisfies is.
 func (o outcome) anyFirst(is func(f failure) bool) bool {
 	return slices.ContainsFunc(o.failures, func(f failure) bool { return f.at == o.failures[0].at && is(f) })
 }
@@ -235,7 +249,9 @@ func (r *runner) run(a attempt) (o outcome) {
 	today := time.Now()
 	left := r.bubble(func(t *testing.T) {
 		seedGlobals(t, a.seed)
-		if r.bubbleMode { // A bubble begins in the year 2000, when certificates of today are not valid yet.
+		// A bubble's clock starts in the year 2000. Skip ahead to today so that certificates loaded from files are
+		// valid.
+		if r.bubbleMode {
 			time.Sleep(time.Until(today))
 		}
 		o = r.inBubble(t, a)
@@ -248,10 +264,11 @@ func (r *runner) run(a attempt) (o outcome) {
 	return o
 }
 
-// inBubble makes a run inside its bubble.
+// inBubble executes one run and stops its hosts. It must be called inside the run's synctest bubble.
 func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	s := new(Sim)
-	if a.follow != nil { // its view refers to the Sim of the run that failed
+	// The user's view function may have captured the Sim of the failed run, so reuse that Sim for this run.
+	if a.follow != nil {
 		s = a.follow.sim
 	}
 	*s = Sim{name: r.name, seed: a.seed,
@@ -284,7 +301,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 			defer s.runCleanups()
 			defer s.recoverPanic("the test")
 			r.body(s)
-			s.world.Settle() // so that Always checks the last instant
+			s.world.Settle() // let Always check the final instant
 		})
 	})
 	if err != nil {
@@ -303,12 +320,12 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	}
 	r.stopAll(s)
 	end := s.Now()
-	time.Sleep(settleTime) // goroutines that end by themselves do so now
+	time.Sleep(settleTime) // give goroutines that are shutting down time to exit
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	slices.SortStableFunc(s.failures, func(a, b failure) int { return compareMessages(a.message, b.message) })
 	slices.SortStableFunc(s.logs, compareMessages)
-	history := s.history // findParting uses the Sim for another run
+	history := s.history // copied because findDivergence reuses the Sim
 	s.unusedFaults = s.unusedFaults || s.override != nil && len(s.override.Faults) > 0
 	return outcome{evidence: s.evidence, log: s.world.Log(), hosts: s.world.Len(), history: &history, state: state, end: end}
 }
@@ -323,12 +340,13 @@ func (s *Sim) runCleanups() {
 	f := s.cleanups[n-1]
 	s.cleanups = s.cleanups[:n-1]
 	s.mu.Unlock()
-	defer s.runCleanups() // even if f ends the goroutine
+	defer s.runCleanups() // deferred so that the remaining cleanups run even if f calls runtime.Goexit
 	defer s.recoverPanic("a function given to Cleanup")
 	f()
 }
 
-// stopAll stops everything that is still running, and reports what does not stop.
+// stopAll abandons everything that is still running, and records a failure for each host or test function that does
+// not return.
 func (r *runner) stopAll(s *Sim) {
 	hung, body := s.world.Abandon(hostStopTimeout)
 	for _, host := range hung {
@@ -340,7 +358,8 @@ func (r *runner) stopAll(s *Sim) {
 	r.leaked = r.leaked || len(hung) > 0 || body
 }
 
-// seeds returns the hosts that resolvers return: the first three of each cluster. The World is locked.
+// seeds returns the hosts that Host.Resolver lists: the first three of each cluster. It is called with the World
+// locked.
 func (s *Sim) seeds() (hosts []int) {
 	for host, o := range s.owners {
 		if o.i < 3 {
@@ -350,7 +369,8 @@ func (s *Sim) seeds() (hosts []int) {
 	return hosts
 }
 
-// bubble calls f in a bubble, and describes the goroutines that are left there.
+// bubble calls f in a new synctest bubble. It returns a description of the goroutines that f leaked, or "" if there
+// are none to report.
 func (r *runner) bubble(f func(t *testing.T)) (left string) {
 	r.t.Helper()
 	self := ""

@@ -9,23 +9,26 @@ import (
 	"strings"
 )
 
-// triesOfSaved is how often a saved failure is tried if the code does not repeat itself.
+// savedReplays is the number of times a saved failure is replayed when the code under test is not deterministic.
 const savedReplays = 5
 
-// savedFailure is the JSON form of a saved failure.
+// savedFailure is the JSON format of a failure saved in testdata/gossiptest.
 type savedFailure struct {
 	Test    string `json:"test"`
 	Seed    uint64 `json:"seed"`
 	Explore bool   `json:"explore"`
-	Failure string `json:"failure"` // first line of the first failure
+	Failure string `json:"failure"` // first line of the first failure message
 	override
-	Tried  []uint64 `json:"tried,omitzero"`  // what the search for fewer faults and operations has tried; nil: it is complete
-	Varies bool     `json:"varies,omitzero"` // the code does not repeat itself
+	// Tried holds the IDs of the candidates that shrinking had ruled out when it ran out of time, so that it can
+	// resume. It is nil if shrinking finished.
+	Tried []uint64 `json:"tried,omitzero"`
+	// Varies is set if the code under test is not deterministic.
+	Varies bool `json:"varies,omitzero"`
 }
 
-// filePrefix returns the prefix of the names of the test's files. It contains no characters that are
-// special in filepath.Glob or in file systems. The contents of the files distinguish tests whose
-// names differ only in such characters.
+// filePrefix returns the prefix of the test's saved-failure file names: the test name, with characters that are
+// special to filepath.Glob or to file systems replaced by hyphens. Two tests can share a prefix, so each file also
+// records the full test name.
 func (r *runner) filePrefix() string {
 	return strings.Map(func(c rune) rune {
 		if strings.ContainsRune(`/\:*?"<>|[]`, c) {
@@ -35,7 +38,8 @@ func (r *runner) filePrefix() string {
 	}, r.name)
 }
 
-// save saves a failure at a path, and returns whether it has.
+// save writes a failure to path and reports whether it succeeded. It writes nothing if saving is disabled or
+// GOSSIPTEST_SEED is set.
 func (r *runner) save(path string, a attempt, d shrinkResult) bool {
 	if !r.settings.save || r.settings.seedGiven {
 		return false
@@ -44,15 +48,16 @@ func (r *runner) save(path string, a attempt, d shrinkResult) bool {
 	if err != nil || os.MkdirAll(r.dir, 0o777) != nil {
 		return false
 	}
-	return os.WriteFile(path, append(data, '\n'), 0o666) == nil // false if the directory is not writable
+	return os.WriteFile(path, append(data, '\n'), 0o666) == nil // a read-only directory is not a test failure
 }
 
-// pathFor returns the path of the file for a failure.
+// pathFor returns the path of the file in which to save a failed run.
 func (r *runner) pathFor(o outcome) string {
 	return filepath.Join(r.dir, fmt.Sprintf("%s-%016x.json", r.filePrefix(), o.log.Hash()))
 }
 
-// replaySaved replays the saved failures. It returns false if one still fails.
+// replaySaved replays the test's saved failures. If one still fails or cannot be read, replaySaved reports it and
+// returns false.
 func (r *runner) replaySaved() bool {
 	r.t.Helper()
 	if r.settings.seedGiven {
@@ -108,9 +113,10 @@ func (r *runner) replaySaved() bool {
 	return true
 }
 
-// failedWith reports whether the line is the first failure, apart from numbers. Failures at the same
-// instant may come in any order. It ignores folders, since assertion libraries may begin with the path
-// of the test. Older files have an empty line for texts that begin with a line break.
+// failedWith reports whether the run's first failure matches line, the message stored in a saved failure. The
+// comparison ignores numbers. It also ignores directories, because assertion libraries may begin a message with the
+// path of the test file. An empty line matches any failure, because earlier releases saved an empty line for a
+// message that began with a newline.
 func (o outcome) failedWith(line string) bool {
 	known := func(text string) string { return filepath.Base(withoutNumbers(text)) }
 	return line == "" || o.anyFirst(func(f failure) bool { return known(f.text) == known(line) })

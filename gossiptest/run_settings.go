@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// settings holds the settings from the environment.
+// settings holds the values of the GOSSIPTEST_* environment variables.
 type settings struct {
 	runs      int
 	seedGiven bool // GOSSIPTEST_SEED is set
 	seed      uint64
-	base      string // text that is hashed into the seeds, besides the name of the test
+	base      string // from GOSSIPTEST_BASE; hashed with the test name to derive the seeds
 	explore   bool
 	check     string
 	shrink    bool
-	shrinkFor time.Duration // zero means shrinkLimit
+	shrinkFor time.Duration // time limit for shrinking; zero means shrinkLimit
 	save      bool
 }
 
@@ -54,7 +54,9 @@ func readSettings(t *testing.T, runs int) settings {
 	e.shrink = true
 	if text := os.Getenv("GOSSIPTEST_SHRINK"); text != "" {
 		d, err := time.ParseDuration(text)
-		if n, notNumber := strconv.ParseUint(text, 10, 64); notNumber == nil { // others than 0 mean the default
+		// A number without a unit is a switch: 0 disables shrinking, and any other number selects the default
+		// limit.
+		if n, notNumber := strconv.ParseUint(text, 10, 64); notNumber == nil {
 			d, err = time.Duration(min(n, 1))*shrinkLimit, nil
 		}
 		if err != nil || d < 0 {

@@ -12,35 +12,36 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// reduction is a search for the fewest faults and operations with which a run fails in the same way.
+// A shrinker searches for a minimal subset of a failed run's faults and operations that still causes the same
+// failure.
 type shrinker struct {
 	r        *runner
 	attempt  attempt
-	first    outcome // the failure to look for
+	first    outcome // the original failed run
 	begin    time.Time
-	end      time.Time // when to end the search
+	end      time.Time // real-time deadline of the search
 	replays  int
-	timedOut bool // the time for the search is up
+	timedOut bool // the deadline passed before the search finished
 
-	// tried identifies the changes with which the run does not fail in the same way. A search that goes on
-	// later does not repeat them.
+	// tried holds the IDs of the candidates that did not reproduce the failure. They are saved with the failure so
+	// that a resumed search does not replay them.
 	tried map[uint64]bool
 
-	best        override // the latest change with which it fails
-	bestOutcome outcome  // of the run with it
-	improved    bool     // the search has found such a change
+	best        override // smallest candidate so far that reproduces the failure
+	bestOutcome outcome  // result of the run with best
+	improved    bool     // at least one candidate has reproduced the failure
 }
 
-// reduced is the result of a reduction.
+// shrinkResult is the result of shrinking a failed run.
 type shrinkResult struct {
-	override          // the change to the test that leaves the necessary faults and operations
-	o        outcome  // of a run with it
-	headline string   // headline of their list; "" if the test has neither faults nor operations
-	tried    []uint64 // what an incomplete search has tried; nil: the search is complete
+	override          // the faults and operations that remain
+	o        outcome  // result of the run with only those faults and operations
+	headline string   // heading for the report; empty if the test has no faults or operations
+	tried    []uint64 // IDs of the candidates ruled out so far; nil if the search finished
 }
 
-// reduce reduces the faults and operations of a failed run. tried is what an earlier search for the same
-// failure has tried.
+// shrink minimizes the faults and operations of the failed run first. When an earlier search is being resumed,
+// tried holds the IDs of the candidates that it ruled out.
 func (r *runner) shrink(a attempt, first outcome, tried []uint64) shrinkResult {
 	d := &shrinker{r: r, attempt: a, first: first, begin: time.Now(), tried: map[uint64]bool{}}
 	d.best, d.bestOutcome = override{Faults: first.schedule, CallTimes: d.first.faultCalls}, first
@@ -71,8 +72,9 @@ func (r *runner) shrink(a attempt, first outcome, tried []uint64) shrinkResult {
 	return left
 }
 
-// endOfSearch returns when a search that may take limit has to end, so that it can be reported before go test
-// ends the process at deadline. A zero deadline means none.
+// shrinkDeadline returns the time at which a search that starts at begin must stop. The search gets at most limit,
+// and at most 90% of the time until the test's deadline, so that the failure is reported before go test kills the
+// process. A zero deadline means that the test has none.
 func shrinkDeadline(begin time.Time, limit time.Duration, deadline time.Time) time.Time {
 	if !deadline.IsZero() {
 		limit = min(limit, deadline.Sub(begin)*9/10)
@@ -80,7 +82,8 @@ func shrinkDeadline(begin time.Time, limit time.Duration, deadline time.Time) ti
 	return begin.Add(limit)
 }
 
-// ingredients names what a run has, "" if it has neither faults nor operations.
+// inputKinds returns "faults", "operations" or "operations and faults", depending on which of them the run had, or
+// "" if it had neither.
 func (o outcome) inputKinds() string {
 	switch {
 	case len(o.schedule)+len(o.operations) == 0:
@@ -95,7 +98,9 @@ func (o outcome) inputKinds() string {
 
 func (d *shrinker) search() (fault.Schedule, []performed) {
 	faults, keep := d.first.schedule, d.first.operations
-	if few := d.first.contradiction.minimal(); len(few) > 0 { // probably enough
+	// If a History check failed, try the contradictory operations alone first. They are often enough to reproduce
+	// the failure.
+	if few := d.first.contradiction.minimal(); len(few) > 0 {
 		some := slices.DeleteFunc(slices.Clone(keep), func(p performed) bool {
 			return !slices.ContainsFunc(few, func(o recorded) bool { return o.n == p.n })
 		})
@@ -107,12 +112,13 @@ func (d *shrinker) search() (fault.Schedule, []performed) {
 	reduceFaults()
 	keep = fault.Minimize(keep, func(some []performed) bool { return d.try(faults, some) })
 	if len(keep) < len(d.first.operations) {
-		reduceFaults() // with fewer operations, some may have become unnecessary
+		reduceFaults() // removing operations may have made more faults unnecessary
 	}
 	return faults, keep
 }
 
-// try reports whether the run fails in the same way with these faults and operations alone.
+// try replays the run with only the given faults and operations, and reports whether it fails in the same way. It
+// returns false without a replay if the candidate is already ruled out or the deadline has passed.
 func (d *shrinker) try(faults fault.Schedule, keep []performed) bool {
 	change := override{Faults: faults, CallTimes: d.first.faultCalls}
 	if len(d.first.operations) > 0 {
@@ -136,7 +142,7 @@ func (d *shrinker) try(faults fault.Schedule, keep []performed) bool {
 	return true
 }
 
-// id identifies the faults and operations of a change across processes.
+// id returns a hash of g's faults and operations that is stable across processes.
 func (g override) id() uint64 {
 	g.CallTimes = nil
 	h := fnv.New64a()
@@ -144,7 +150,8 @@ func (g override) id() uint64 {
 	return h.Sum64()
 }
 
-// headline describes what is left of the faults and operations, which what names.
+// headline returns the report's heading for the faults and operations that remain after shrinking. The what
+// argument is the result of inputKinds.
 func (d *shrinker) headline(what string, faults, operations int) string {
 	allFaults, allOperations := len(d.first.schedule), len(d.first.operations)
 	how := "the fewest " + what + " with which it fails"

@@ -12,13 +12,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// checksPerLimit is how often watch checks for progress within the permitted time. endless is how
-// many times that time must pass before a running goroutine counts as an endless loop.
+// The watchdog checks for progress checksPerLimit times per hang timeout. A goroutine that is running, as opposed
+// to blocked, gets endlessLimits hang timeouts before it is considered to be in an infinite loop.
 const checksPerLimit, endlessLimits = 5, 6
 
-// watch ends the process if a run makes no progress: there has been no step for a while, and a
-// goroutine of the bubble waits for something outside it, typically a mutex. It also ends the
-// process if a goroutine has been running for much longer. The test cannot end in these cases.
+// watch starts a watchdog that prints a diagnosis and exits the process if the run hangs. A run hangs if no step
+// has been executed for hangTimeout and a goroutine in the bubble is blocked on something outside it, typically a
+// mutex, or if a goroutine keeps running for much longer. Exiting is the only option, because a bubble in that
+// state never returns to the test.
 func (r *runner) watch(a attempt) (stop func()) {
 	done := make(chan struct{})
 	r.progress.Store(nil)
@@ -33,7 +34,9 @@ func (r *runner) watch(a attempt) (stop func()) {
 			case <-tick.C:
 			}
 			log := r.progress.Load()
-			if log == nil { // the bubble has not begun: with the overlay of gossiptest/locks, it awaits its turn
+			// The bubble has not started. With the overlay of gossiptest/locks, it may be waiting for another
+			// bubble to finish.
+			if log == nil {
 				continue
 			}
 			steps := log.Steps()
@@ -54,10 +57,10 @@ func (r *runner) watch(a attempt) (stop func()) {
 	return func() { close(done) }
 }
 
-// failedBefore describes the failures of a run that hangs, "" if there are none. They may be the
-// cause: a panic leaves a mutex locked that is not unlocked by a defer.
+// earlierFailures formats the failures that a hung run recorded before it hung, or returns "" if there are none.
+// They may explain the hang, because a panic leaves a mutex locked unless the Unlock was deferred.
 func (s *Sim) earlierFailures() string {
-	if s == nil || !s.mu.TryLock() { // the goroutine that hangs may hold it
+	if s == nil || !s.mu.TryLock() { // the hung goroutine may hold s.mu
 		return ""
 	}
 	defer s.mu.Unlock()
@@ -67,11 +70,11 @@ func (s *Sim) earlierFailures() string {
 	return "\nThe run failed before it hung. A panic leaves mutexes locked, except those that a defer unlocks.\n" + failuresText(s.failures)
 }
 
-// letTimePass names the cure for code that cannot be changed.
+// overlayAdvice is the workaround for a hang in code that the user cannot change.
 const overlayAdvice = "let time pass: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
 
-// hang describes what blocks a run without progress, "" if the run may still continue. late says
-// that a running goroutine has used up its time.
+// describeHang explains why a run is making no progress and what to do about it. It returns "" if the run may still
+// continue. If late is set, goroutines that are still running are reported as a hang too.
 func describeHang(late bool) string {
 	stuck, busy := blocked(dump())
 	switch {
@@ -107,8 +110,9 @@ func describeHang(late bool) string {
 	return ""
 }
 
-// setDebug makes stack traces show the labels of goroutines, especially those of panics. It also makes
-// rand.Seed work, which has no effect since Go 1.24 otherwise. Each run calls it: a test may set GODEBUG.
+// setDebug adds two settings to GODEBUG. One makes stack traces, including those of panics, show goroutine labels.
+// The other re-enables rand.Seed, which has been a no-op since Go 1.24. Every run calls setDebug, because a test
+// may have changed GODEBUG.
 func setDebug() {
 	old := os.Getenv("GODEBUG")
 	text := old
@@ -122,24 +126,24 @@ func setDebug() {
 	}
 }
 
-// dump returns the stacks of all goroutines with their labels, the calling one first.
+// dump returns the stacks of all goroutines, with their labels, starting with the caller's.
 func dump() []string {
 	setDebug()
 	return goroutines.All()
 }
 
-// blocked returns, of all stacks, those of a bubble's goroutines that are blocked by something outside the
-// bubble. If any goroutines are running, it returns those instead.
+// blocked classifies the stacks of the goroutines that are in a bubble. If any of them are running, it returns
+// those as busy. Otherwise it returns, as stuck, the ones that are blocked on something outside the bubble.
 func blocked(all []string) (stuck, busy []string) {
 	for _, g := range all {
 		head, _, _ := strings.Cut(g, "\n")
 		switch {
 		case !strings.Contains(head, "synctest bubble"), strings.Contains(head, "(durable)"), strings.Contains(head, "synctest.Wait"):
-		case strings.Contains(g, "gossiptest.dump("): // awaitGoroutines waits for this very dump
+		case strings.Contains(g, "gossiptest.dump("): // awaitGoroutines, waiting for the watchdog's own dump to finish
 		case heldOutside(g):
 			stuck = append(stuck, g)
 		case strings.Contains(head, "[running"), strings.Contains(head, "[runnable"),
-			strings.Contains(head, "[syscall"): // a slow disk is no hang
+			strings.Contains(head, "[syscall"): // a slow disk is not a hang
 			busy = append(busy, g)
 		default:
 			stuck = append(stuck, g)
@@ -151,22 +155,24 @@ func blocked(all []string) (stuck, busy []string) {
 	return stuck, nil
 }
 
-// heldOutside reports whether a goroutine waits for a mutex that is held outside its bubble. Only the overlay of
-// gossiptest/locks can tell. The goroutine keeps running then.
+// heldOutside reports whether a goroutine is waiting for a mutex that is held outside its bubble. This can be
+// detected only with the overlay of gossiptest/locks, under which such a goroutine appears to be running.
 func heldOutside(stack string) bool {
 	return strings.Contains(stack, "\ninternal/sync.(*Mutex).awaitOutside(")
 }
 
-// starter returns the stack of the goroutine that has started another one, "" if it has ended.
+// creatorStack returns the stack of the goroutine that started the one with the given stack, or "" if the creator
+// has exited.
 func creatorStack(stack string) string {
 	_, id, _ := strings.Cut(stack, " in goroutine ")
 	id, _, _ = strings.Cut(id, "\n")
 	return goroutines.Stack(id)
 }
 
-// holders returns the stacks of goroutines that may hold the mutex for which another one waits: they wait in
-// the same package on the same host, or are in that package outside any bubble if the mutex is held there.
-// The test belongs to no host, and may wait for any.
+// holders guesses which goroutines hold the mutex that the goroutine with stack stuck is waiting for, and returns
+// their stacks. The candidates are goroutines that are blocked in the same package on the same host, or on any host
+// if stuck belongs to the test itself. If the mutex is held outside the bubble, the candidates are that package's
+// goroutines outside any bubble.
 func holders(stuck string) (list []string) {
 	head, _, _ := strings.Cut(stuck, "\n")
 	_, host, _ := strings.Cut(head, ", synctest bubble ")
@@ -187,12 +193,14 @@ func holders(stuck string) (list []string) {
 	return list
 }
 
-// stacksOf returns the stacks of a host's goroutines after a line break, "" if there are none.
+// stacksOf formats the stacks of a host's goroutines for appending to a failure message. It returns "" if there are
+// none.
 func stacksOf(host string) string {
 	return stacks(func(stack string) bool { return hostOf(stack) == host })
 }
 
-// waitsText says in which functions the goroutines of hosts wait, "" if that is unknown.
+// waitsText returns a report line that lists the functions in which the given hosts' goroutines are blocked, or ""
+// if none are known.
 func waitsText(hosts []int) string {
 	count := map[string]int{}
 	for _, g := range inBubble(goroutines.Bubble(goroutines.Own())) {
@@ -211,8 +219,8 @@ func waitsText(hosts []int) string {
 	return fmt.Sprintf("  the goroutines of %s wait in: %s\n", names(hosts), strings.Join(places, ", "))
 }
 
-// hostOf returns the host in the labels of a goroutine's stack, "" if there is none. Labels are in quotes up
-// to Go 1.26.
+// hostOf returns the host name from the labels in a goroutine's stack, or "" if there is none. It strips the quotes
+// that Go 1.26 prints around labels.
 func hostOf(stack string) string {
 	head, _, _ := strings.Cut(stack, "\n")
 	_, host, _ := strings.Cut(strings.ReplaceAll(head, `"`, ""), "node: ")
@@ -220,28 +228,29 @@ func hostOf(stack string) string {
 	return host
 }
 
-// testStack returns the stack of the test function in the same form.
+// testStack formats the stack of the test function for appending to a failure message.
 func testStack() string {
 	return stacks(func(stack string) bool {
 		return strings.Contains(stack, "created by github.com/grapevine-go/grapevine/internal/sim/simhost.(*World).Run ")
 	})
 }
 
-// stacks returns the stacks that are wanted, of goroutines in the caller's bubble.
+// stacks formats the stacks of the goroutines in the caller's bubble that satisfy wanted, preceded by a colon and a
+// newline. It returns "" if there are none.
 func stacks(wanted func(stack string) bool) string {
 	list := slices.DeleteFunc(inBubble(goroutines.Bubble(goroutines.Own())), func(g string) bool { return !wanted(g) })
 	if len(list) == 0 {
 		return ""
 	}
 	text := ":\n" + strings.Join(list, "\n\n")
-	if strings.Contains(text, "Lock (durable)") { // only with the overlay of gossiptest/locks
+	if strings.Contains(text, "Lock (durable)") { // this state exists only with the overlay of gossiptest/locks
 		text += "\nNobody releases the lock. If it is a sync.RWMutex, a goroutine outside the run may hold it."
 	}
 	return text
 }
 
-// describeLeaks describes the goroutines that are left in a bubble, grouped by their stacks, "" if all of
-// them belong to the packages that may leave some.
+// describeLeaks describes the goroutines that remain in a bubble, grouped by stack. It ignores goroutines of the
+// packages listed in may, and returns "" if no others remain.
 func describeLeaks(bubble string, may []string) string {
 	const shown = 5
 	stacks, count := inBubble(bubble), map[string]int{}
@@ -252,7 +261,7 @@ func describeLeaks(bubble string, may []string) string {
 	libraries := map[string]bool{}
 	for _, g := range stacks {
 		count[goroutines.Functions(g)]++
-		if pkg := goroutines.Package(g); pkg != "" && strings.Contains(g, "@v") { // in the path of a file
+		if pkg := goroutines.Package(g); pkg != "" && strings.Contains(g, "@v") { // "@v" in a file path indicates a dependency in the module cache
 			libraries[fmt.Sprintf("%q", pkg)] = true
 		}
 	}
@@ -277,7 +286,7 @@ func describeLeaks(bubble string, may []string) string {
 	return text
 }
 
-// inBubble returns the stacks of the goroutines in a bubble, except that of synctest itself.
+// inBubble returns the stacks of the goroutines in a bubble, except the one that synctest uses to run it.
 func inBubble(bubble string) (stacks []string) {
 	for _, g := range dump() {
 		if head, _, _ := strings.Cut(g, "\n"); goroutines.Bubble(head) == bubble && !strings.Contains(head, "synctest.Run") {
@@ -287,9 +296,10 @@ func inBubble(bubble string) (stacks []string) {
 	return stacks
 }
 
-// awaitGoroutines lets virtual time pass so that goroutines can end by themselves. It is called inside the
-// bubble, since no time passes after the bubble's function has returned. It stops early if only the two
-// goroutines of synctest.Test are left in the bubble. Others of the process may end or begin meanwhile.
+// awaitGoroutines advances virtual time, for up to about leakTimeout, so that goroutines waiting on timers can
+// exit. It must be called inside the bubble, because time stops once the bubble's function returns. It returns
+// early when only the two goroutines of synctest.Test remain. It counts only the bubble's goroutines, because
+// others in the process may start or exit meanwhile.
 func (r *runner) awaitGoroutines() {
 	bubble := goroutines.Bubble(goroutines.Own())
 	for wait := 10 * time.Millisecond; wait < leakTimeout && len(inBubble(bubble)) > 2; wait += wait / 4 {

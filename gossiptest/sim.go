@@ -15,81 +15,93 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// Sim is one simulated run of a test with hosts and a network in virtual time, created by [Run]. Its methods
-// may be called by the function passed to Run, by functions passed to At, and by the applications.
+// A Sim is one simulated run of a test: a set of hosts and a network, in virtual time. [Run] creates it. Its
+// methods may be called from the function passed to Run, from functions passed to At, and from the applications.
 //
-// Use it in place of the *testing.T: Sim collects failures so that Run can repeat the run with fewer faults.
-// Fatalf and similar methods end the run, and the goroutine that calls them, whichever it is.
+// Report failures through the Sim instead of the *testing.T, so that Run can replay the run with fewer faults.
+// Unlike those of testing.T, the methods Fatal, Fatalf and FailNow may be called from any goroutine. They end both
+// the run and the calling goroutine.
 type Sim struct {
 	world *simhost.World
 	name  string
 	seed  uint64
 	ctx   runContext
 	rand  *rand.Rand
-	// follow is an agreement of a cluster that is checked all the time; nil: none. See findParting.
+	// follow, if not nil, is a convergence condition to evaluate throughout the run. See findDivergence.
 	follow *agreement
 
-	calls sync.Map // numbers of the links of each Call: a request may arrive after its Call has ended
+	// calls is the set of numbers of the links opened by Host.Call, which lets the receiver tell a request from a
+	// message. Numbers are never removed, because a request can arrive after its Call has returned.
+	calls sync.Map
 
 	mu sync.Mutex // guards the following fields
 	evidence
-	override *override      // changes to what the test asks for; nil: none
-	only     []int          // numbers of the operations that the test wants; nil: all
-	named    map[string]int // number of calls of Do with each name
+	override *override      // replaces the test's faults and operations in a replay; otherwise nil
+	only     []int          // operation numbers passed to DoOnly; nil means all operations
+	named    map[string]int // number of calls to Do so far, by operation name
 	skipped  map[operation]bool
-	mayLeak  []string // packages given to AllowLeaks
+	mayLeak  []string // packages passed to AllowLeaks
 	dirs     dirs
-	agreed   time.Duration // when follow last held; -1: never
-	owners   []owner       // of the hosts
+	agreed   time.Duration // last time at which the follow condition held, or -1 if it never has
+	owners   []owner       // the cluster of each host, by host index
 	fatal    bool
 	cleanups []func()
 
-	// Guarded by the World's lock.
+	// The following fields are guarded by the World's lock.
 	rules   frameRules
 	history frameHistory
 }
 
-// evidence is what a run leaves for the report of a failure, and for repeating it.
+// evidence is what a run records in order to report and replay a failure.
 type evidence struct {
 	failures      []failure
 	logs          []message
-	schedule      fault.Schedule  // faults that the test has requested, or that replaced them
-	faultCalls    []time.Duration // times of the calls of Faults
-	unusedFaults  bool            // some of the given faults do not fit this test
-	operations    []performed     // those of Do and History.Do that were not left out
-	requested     int             // number of operations, with those left out
-	contradiction *contradiction  // the first failed Check of a History; nil: none
-	agreement     *agreement      // what the first failed Converged wanted; nil: none has failed
-	unchecked     bool            // SkipCheck was called, or another run of the seed was different
-	usesConns     bool            // Listen or Dial of a Host was called
+	schedule      fault.Schedule  // all faults scheduled in this run
+	faultCalls    []time.Duration // time of each call to Faults
+	unusedFaults  bool            // some faults of the override no longer fit the test
+	operations    []performed     // operations that Do and History.Do performed
+	requested     int             // number of operations requested, including skipped ones
+	contradiction *contradiction  // the first failed History.Check, or nil
+	agreement     *agreement      // the condition of the first failed Converged, or nil
+	unchecked     bool            // SkipCheck was called, or two runs of the seed differed
+	usesConns     bool            // a host has used a net.Conn, net.Listener or net.PacketConn
 }
 
-// override changes what a test asks for when its run is repeated.
+// An override replaces a test's faults and operations when a run is replayed.
 type override struct {
-	Faults fault.Schedule `json:"faults"` // replace those of the test
-	// times of the test's calls of Faults; a fault belongs to the last call before it begins
+	// Faults are scheduled instead of the faults that the test requests.
+	Faults fault.Schedule `json:"faults"`
+	// CallTimes holds the times at which the original run called Sim.Faults. Each fault is attributed to the last
+	// call before the fault begins.
 	CallTimes []time.Duration `json:"asked,omitempty"`
-	Only      []int           `json:"operations,omitzero"` // numbers of the operations to perform; nil: all
-	Without   []operation     `json:"without,omitempty"`   // operations to leave out, in older files
+	// Only lists the numbers of the operations to perform. If it is nil, all operations are performed.
+	Only []int `json:"operations,omitzero"`
+	// Without lists operations to skip. It appears only in failures saved by earlier releases.
+	Without []operation `json:"without,omitempty"`
 }
 
-// NetworkModel describes the network of a Sim. The zero value of a field means its default.
+// NetworkModel describes the latency and loss of a simulated network. A zero field selects its default.
 type NetworkModel struct {
 	Latency     time.Duration // mean one-way latency of a frame; zero means 2ms
 	Spread      sim.Spread    // distribution of latencies around the mean
-	Jitter      float64       // its width, as a fraction of the mean; zero means 0.1, negative none
-	DialLatency time.Duration // additional time until a dialled link is open
+	Jitter      float64       // width of the distribution as a fraction of the mean; zero means 0.1, negative means no jitter
+	DialLatency time.Duration // extra time that it takes to open a link
 	DialTimeout time.Duration // time after which an unanswered dial fails; zero means 1s
 
-	// Distance returns the latency from one host to another, if it is not Latency everywhere. See sim.Zones.
+	// Distance, if not nil, returns the mean latency from one host to another, in place of Latency. See
+	// [sim.Zones].
 	Distance func(from, to int) time.Duration
 
-	Loss         float64 // share of frames that are lost and sent again, four latencies late
-	DatagramLoss float64 // share of frames that are lost for good, which breaks the contract of a link
+	// Loss is the fraction of frames, from 0 to 0.9, that are lost and retransmitted. Each loss delays the frame by
+	// four times the latency.
+	Loss float64
+	// DatagramLoss is the fraction of frames, from 0 to 1, that are lost permanently. This violates the contract of
+	// a transport.Link.
+	DatagramLoss float64
 }
 
-// Network changes the properties of the network from now on. Frames in flight and open links keep
-// their latencies.
+// Network sets the network model from now on. Frames in flight and links that are already open keep their
+// latencies. Network panics if m is invalid.
 func (s *Sim) Network(m NetworkModel) {
 	m.check()
 	s.world.SetModel(m.network())
@@ -113,22 +125,24 @@ func (m NetworkModel) network() simnet.Model {
 // Seed returns the seed of the run.
 func (s *Sim) Seed() uint64 { return s.seed }
 
-// Rand returns the random source of the test, which depends on the seed. Each call returns the same source.
-// It is for the function passed to Run and those passed to At; an application uses [Host.Rand].
+// Rand returns the test's random source, which is derived from the seed. Every call returns the same source. Use it
+// in the function passed to Run and in functions passed to At; applications use [Host.Rand].
 func (s *Sim) Rand() *rand.Rand { return s.rand }
 
-// Now returns the virtual time since the beginning of the run.
+// Now returns the virtual time elapsed since the start of the run.
 func (s *Sim) Now() time.Duration { return s.world.Now() }
 
-// RunFor lets d pass. It returns after everything due up to and including that instant: timers have
-// fired, frames have arrived, and everything they caused is waiting again. RunFor(0) executes what
-// is due now. It may be called on any goroutine of the test. Goroutines that wait for the same
-// instant continue one after the other.
+// RunFor advances virtual time by d. It returns once everything due up to and including that instant has happened:
+// timers have fired, frames have arrived, and all goroutines that they woke are blocked again. RunFor(0) executes
+// whatever is due now.
+//
+// RunFor may be called from any goroutine of the test. Goroutines that wait for the same instant resume one at a
+// time.
 func (s *Sim) RunFor(d time.Duration) { s.world.Sleep(d) }
 
-// At calls f on a new goroutine when the run has lasted d, or at once if that time has passed. f
-// runs before everything else that is due at that instant, except timers of package time. Functions
-// due at the same instant are called in the order of the calls of At.
+// At schedules f to run on a new goroutine at time d since the start of the run, or immediately if that time has
+// passed. f runs before everything else that is due at that instant, except timers of package time. Functions
+// scheduled for the same instant run in the order in which they were passed to At.
 func (s *Sim) At(d time.Duration, f func()) {
 	s.world.After(d-s.Now(), func() {
 		defer s.recoverPanic("a function given to At")
@@ -136,17 +150,17 @@ func (s *Sim) At(d time.Duration, f func()) {
 	})
 }
 
-// MaxSteps sets the number of steps after which a run counts as endless; the default is 5,000,000. The run
-// then stops and fails, and reports its last steps. It also fails after a tenth of these steps if the test
-// itself waits for something other than the time of the run, such as a channel, and reports where.
+// MaxSteps sets the number of steps after which a run is considered endless. The default is 5,000,000. A run that
+// reaches the limit fails and reports its last steps. A run also fails if the test function spends a tenth of the
+// limit blocked on something other than virtual time, such as a channel; the report then shows where it is blocked.
 //
-// Most runs take some thousand steps. Set fewer than the default if the steps of your code are slow:
-// Run repeats an endless run several times before it reports it.
+// Most runs take a few thousand steps. Lower the limit if your code's steps are slow, because Run replays an
+// endless run several times before reporting it.
 func (s *Sim) MaxSteps(n int) { s.world.SetMaxSteps(n) }
 
-// Faults schedules faults at their times, measured from the beginning of the run. They may overlap.
-// It panics if a fault is invalid for the existing hosts, or begins in the past. It may be called
-// on any goroutine of the test.
+// Faults schedules faults, whose times are measured from the start of the run. Faults may overlap. The method
+// panics if a fault begins in the past or is invalid for the hosts that exist so far. It may be called from any
+// goroutine of the test.
 func (s *Sim) Faults(faults ...fault.Fault) {
 	now, hosts := s.Now(), s.world.Len()
 	for i := range faults {
@@ -173,8 +187,9 @@ func (s *Sim) Faults(faults ...fault.Fault) {
 	}
 }
 
-// takeFaults returns the given faults that can happen now. It keeps those that concern future hosts or
-// belong to a later call, before which the test may wait for all faults to end. s.mu is locked.
+// takeFaults removes from the override, and returns, the faults to schedule for the current call to Faults. It
+// leaves the faults that involve hosts not yet created. It also leaves those attributed to a later call, because
+// the test may wait for all scheduled faults to end before making that call. s.mu must be held.
 func (s *Sim) takeFaults(now time.Duration, hosts int) (fit fault.Schedule) {
 	next := time.Duration(math.MaxInt64)
 	if n := len(s.faultCalls) + 1; n < len(s.override.CallTimes) {
@@ -197,8 +212,9 @@ func (s *Sim) takeFaults(now time.Duration, hosts int) (fit fault.Schedule) {
 	return fit
 }
 
-// Chaos schedules faults that are drawn from the seed of the run. They begin from now on, or from c.From if
-// that is later, measured from the beginning of the run. It may be called on any goroutine of the test.
+// Chaos schedules random faults, chosen by the seed of the run. They begin no earlier than now and no earlier than
+// c.From, which is measured from the start of the run. Chaos panics if there are fewer than two hosts. It may be
+// called from any goroutine of the test.
 func (s *Sim) Chaos(c fault.Chaos) {
 	if n := s.world.Len(); n < 2 {
 		panic(fmt.Sprintf("gossiptest: Chaos with %d hosts, want at least 2: call NewCluster first", n))
@@ -210,32 +226,33 @@ func (s *Sim) Chaos(c fault.Chaos) {
 	s.Faults(c.Schedule(s.world.Len(), simnet.Hash(s.seed, saltFaults, n))...)
 }
 
-// Packet is a frame about to be sent from one host to another.
+// A Packet is a frame that one host is about to send to another.
 type Packet struct {
-	From  int    // the sending host
-	To    int    // the receiving host
-	Frame []byte // read-only; valid only during the call
+	From  int    // index of the sending host
+	To    int    // index of the receiving host
+	Frame []byte // read-only, and valid only until the rule returns
 }
 
-// Verdict is the decision of a rule about a [Packet]. The zero Verdict lets the packet pass unchanged.
+// A Verdict is a rule's decision about a [Packet]. The zero Verdict lets the packet pass unchanged.
 type Verdict struct {
-	Drop bool          // lose the packet
-	Late time.Duration // delay the packet, and all later ones on its link, by this much
+	Drop bool          // drop the packet
+	Late time.Duration // delay the packet by this much; later packets on its link wait behind it
 }
 
-// Rule calls f for every frame that is sent from now on, until remove is called. The delays of all
-// rules add up, and a frame is lost if any rule drops it. f is called while the simulation is
-// locked: it must use only the packet and variables of its own.
+// Rule calls f for every frame sent from now until remove is called, so that f can drop or delay individual frames.
+// If there are several rules, their delays add up, and a frame is dropped if any rule drops it. f is called with
+// the simulation locked, so it must use only the packet and its own variables.
 func (s *Sim) Rule(f func(p *Packet) Verdict) (remove func()) {
 	var undo func()
 	s.world.Locked(func() { undo = s.rules.add(f) })
 	return func() { s.world.Locked(undo) }
 }
 
-// frameRules are functions that decide about frames.
+// frameRules is a list of the functions passed to Rule. It holds pointers because functions cannot be compared for
+// removal.
 type frameRules []*func(*Packet) Verdict
 
-// add adds a rule, and returns a function that removes it.
+// add adds a rule and returns a function that removes it.
 func (r *frameRules) add(f func(*Packet) Verdict) (remove func()) {
 	*r = append(*r, &f)
 	return func() { *r = slices.DeleteFunc(*r, func(other *func(*Packet) Verdict) bool { return other == &f }) }

@@ -13,14 +13,15 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// checkInterval is the interval at which a condition is checked if nothing happens, since it may
-// depend on time alone.
+// checkInterval is how often a condition is polled while the simulation is idle. Polling is needed because a
+// condition may depend only on the time.
 const checkInterval = 10 * time.Millisecond
 
-// Eventually returns as soon as f returns nil. It calls f at once, then at the end of each instant
-// at which something happens on the network or at a Host, and at least every 10 ms of the run's
-// time. It does not notice timers of package time. If f still fails after within, Eventually
-// reports a failure with the last error, and returns.
+// Eventually waits until f returns nil. If f still returns an error after the duration within, Eventually reports a
+// failure with that error, labeled with what, and returns.
+//
+// It calls f immediately, after every instant at which something happens on the network or on a Host, and at least
+// every 10 ms of virtual time. Timers of package time do not trigger a call.
 func (s *Sim) Eventually(within time.Duration, what string, f func() error) {
 	err := s.await(within, f)
 	if err != nil {
@@ -28,7 +29,7 @@ func (s *Sim) Eventually(within time.Duration, what string, f func() error) {
 	}
 }
 
-// await calls f until it returns nil, and returns its last error.
+// await polls f until it returns nil or within has elapsed, and returns f's last result.
 func (s *Sim) await(within time.Duration, f func() error) error {
 	begin := s.Now()
 	for {
@@ -41,9 +42,9 @@ func (s *Sim) await(within time.Duration, f func() error) error {
 	}
 }
 
-// Always checks f whenever Eventually would, from now until the function passed to [Run] returns.
-// The first error of f is a failure and ends the run, since later failures would only confuse. f is
-// called on a goroutine of its own, while everything else waits. It must not change anything.
+// Always checks an invariant from now until the function passed to [Run] returns. It calls f at the same instants
+// as [Sim.Eventually]. The first error from f fails the run and ends it, because later failures would only obscure
+// the cause. f runs on its own goroutine while everything else is blocked, and must not modify anything.
 func (s *Sim) Always(what string, f func() error) {
 	s.At(s.Now(), func() {
 		for s.ctx.Err() == nil {
@@ -56,8 +57,8 @@ func (s *Sim) Always(what string, f func() error) {
 	})
 }
 
-// Never is Always for a condition that must not hold. f reports whether it holds, and what to show
-// in that case.
+// Never is like [Sim.Always] for a condition that must not hold. f reports whether the condition holds, and returns
+// a value to show in the failure if it does.
 func (s *Sim) Never(what string, f func() (holds bool, seen any)) {
 	s.Always("never "+what, func() error {
 		if holds, seen := f(); holds {
@@ -67,7 +68,7 @@ func (s *Sim) Never(what string, f func() (holds bool, seen any)) {
 	})
 }
 
-// Quiet waits until all scheduled faults have ended.
+// Quiet advances virtual time until all scheduled faults have ended.
 func (s *Sim) Quiet() {
 	s.mu.Lock()
 	end := s.schedule.End()
@@ -77,22 +78,24 @@ func (s *Sim) Quiet() {
 	}
 }
 
-// Converged waits until all running hosts have the same view, and reports a failure if that takes
-// longer than within, measured from the end of all faults. view extracts the view of a host from
-// its application. cmp.Equal compares the views, with opts or, if there are none, with
-// [InfoOptions]. A cluster without a running host has not converged.
+// Converged waits for all faults to end and then for all running hosts to have equal views. It reports a failure if
+// the views are not equal within the given time after the last fault. A cluster with no running host has not
+// converged.
 //
-// Hosts that all show nothing agree, too. So look at what one of them shows after Converged.
+// The view function extracts the state to compare from a host's application. Views are compared by cmp.Equal with
+// opts, or with [InfoOptions] if opts is empty. Empty views are equal too, so also check the contents of one view
+// after Converged returns.
 //
-// The failure shows which hosts agree, how the others differ, when they parted, and which frames they
-// received around that time. To find this out, [Run] repeats the run and calls view all the time. So view may
-// use the Sim and its Context, but no channel, timer or other context that the test has created before.
+// The failure report shows which hosts agree, how the others differ, when they diverged, and which frames they
+// received around then. To find the time of divergence, [Run] replays the run and calls view throughout. Therefore
+// view may use the Sim and its Context, but must not use a channel, timer or other context created by the test,
+// which would belong to the earlier run.
 func (c *Cluster[A]) Converged(within time.Duration, view func(app A) any, opts ...cmp.Option) {
 	c.ConvergedFor(0, within, view, opts...)
 }
 
-// ConvergedFor is Converged for agreement that lasts: the hosts have to agree all the time for
-// lasting, and to begin with that no later than within after the end of all faults.
+// ConvergedFor is like [Cluster.Converged] but requires the views to stay equal for the duration lasting. That
+// period must begin no later than within after the last fault ends.
 func (c *Cluster[A]) ConvergedFor(lasting, within time.Duration, view func(app A) any, opts ...cmp.Option) {
 	if len(opts) == 0 {
 		opts = []cmp.Option{InfoOptions()}
@@ -129,9 +132,9 @@ func (c *Cluster[A]) ConvergedFor(lasting, within time.Duration, view func(app A
 		c.report(fmt.Sprintf("%s within %v", what, s.Now()-begin), c.groups(view, opts), opts))
 }
 
-// checkAgreement returns an error if the running hosts have different views, or if none is running. Since it
-// may be called thousands of times, it stops at the first difference, and uses cmp only if
-// reflect.DeepEqual finds one.
+// checkAgreement returns an error if the running hosts have different views or no host is running. It may be called
+// thousands of times in a run, so it stops at the first difference and calls the slower cmp.Equal only if
+// reflect.DeepEqual finds a difference.
 func (c *Cluster[A]) checkAgreement(view func(A) any, opts []cmp.Option) error {
 	var first any
 	some := false
@@ -149,19 +152,21 @@ func (c *Cluster[A]) checkAgreement(view func(A) any, opts []cmp.Option) error {
 	if !some {
 		return errNoHosts
 	}
-	_ = cmp.Equal(first, first, opts...) // panics if options are missing, which must not depend on the views
+	// cmp.Equal panics if an option that the view's type needs is missing. Call it here so that the mistake shows
+	// up in every run, and not only when two views differ.
+	_ = cmp.Equal(first, first, opts...)
 	return nil
 }
 
 var errNoHosts = errors.New("no host runs")
 
-// group is a set of hosts with the same view.
+// A group is a set of hosts that have equal views.
 type group struct {
 	hosts []int
 	view  any
 }
 
-// groups returns the groups of running hosts, the largest first.
+// groups groups the running hosts by view, largest group first.
 func (c *Cluster[A]) groups(view func(A) any, opts []cmp.Option) []group {
 	var groups []group
 next:
@@ -182,7 +187,7 @@ next:
 	return groups
 }
 
-// report describes the differences, after a headline.
+// report formats a convergence failure under the heading what, comparing each group with the largest one.
 func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) string {
 	if len(groups) == 0 {
 		return fmt.Sprintf("%s: %v", what, errNoHosts)
@@ -218,7 +223,7 @@ func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) stri
 	return b.String()
 }
 
-// framesText lists frames to a host: the last ones until an instant, and the next ones.
+// framesText formats the last frames sent to a host up to time until, followed by the first frames after that time.
 func (s *Sim) framesText(host int, until time.Duration) string {
 	before, after, n, aside := s.deliveries(host, until)
 	if until < s.Now() {
@@ -256,8 +261,8 @@ type Usage struct {
 	Bytes  uint64 // total size of these frames
 }
 
-// Usage returns what the i-th host of the Sim has sent so far in all its runs, or for -1 what all
-// hosts have sent.
+// Usage returns the total that host i has sent so far, including before its restarts. If i is -1, it returns the
+// total for all hosts.
 func (s *Sim) Usage(i int) (u Usage) {
 	s.world.Locked(func() {
 		for host, sent := range s.history.usage {
@@ -270,8 +275,8 @@ func (s *Sim) Usage(i int) (u Usage) {
 	return u
 }
 
-// Budget reports a failure if all hosts together send more than most while f runs. A zero field of
-// most means no limit.
+// Budget calls f and reports a failure, labeled with what, if all hosts together send more than most while f runs.
+// A zero field in most means no limit.
 func (s *Sim) Budget(what string, most Usage, f func()) {
 	before := s.Usage(-1)
 	f()
@@ -282,19 +287,19 @@ func (s *Sim) Budget(what string, most Usage, f func()) {
 	}
 }
 
-// agreement is what a failed Converged has wanted.
+// An agreement is the condition of a failed call to Converged, kept so that a replay can evaluate it.
 type agreement struct {
-	sim   *Sim // the Sim of the run, which holds may use
-	first int  // first host of the cluster
+	sim   *Sim // the failed run's Sim, which the user's view function may have captured
+	first int  // index of the cluster's first host
 
-	// holds reports whether the hosts of a Cluster agree. The Cluster is that of another run of the
-	// same test.
+	// holds reports whether the hosts of cluster have equal views. The argument is the *Cluster[A] created by the
+	// replay.
 	holds func(cluster any) bool
 }
 
-// findParting repeats a run in which hosts do not agree, and checks all the time whether they do.
-// So it learns when they parted, and can show the frames of that time. It returns o if the run does
-// not fail in the same way: checking may change what a view returns.
+// findDivergence replays a run that failed to converge, evaluating the views throughout, so that the report can
+// show when the hosts diverged and which frames they received then. Calling the view function that often can change
+// the run. If the replay does not fail in the same way, findDivergence returns o unchanged.
 func (r *runner) findDivergence(a attempt, o outcome) outcome {
 	if o.agreement == nil || !r.settings.shrink {
 		return o
@@ -306,7 +311,8 @@ func (r *runner) findDivergence(a attempt, o outcome) outcome {
 	return o
 }
 
-// followAgreement begins to record when the hosts of a cluster agree, if that is wanted.
+// followAgreement starts recording the last time at which the hosts of cluster agree, if findDivergence is
+// replaying the run for that cluster.
 func (s *Sim) followAgreement(first int, cluster any) {
 	if s.follow == nil || s.follow.first != first {
 		return
@@ -324,7 +330,8 @@ func (s *Sim) followAgreement(first int, cluster any) {
 	})
 }
 
-// parting returns when the hosts of the cluster last agreed, and false if that is unknown.
+// lastAgreement returns the last time at which the hosts of a cluster had equal views, and whether that time is
+// known. The cluster is identified by the index of its first host.
 func (s *Sim) lastAgreement(first int) (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

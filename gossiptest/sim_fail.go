@@ -14,34 +14,36 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// The methods that a Sim has in common with *testing.T.
+// This file implements the methods that Sim has in common with *testing.T.
 
-// Context returns a context that ends with the run.
+// Context returns a context that is canceled when the run ends.
 func (s *Sim) Context() context.Context { return &s.ctx }
 
-// runContext is the context of a run. A pointer to that of a Sim remains valid if another run uses the Sim.
+// runContext wraps the context of a run. Sim.Context returns a pointer to it, so that a context captured by a view
+// function refers to the new run when findDivergence reuses the Sim.
 type runContext struct{ context.Context }
 
 // Name returns the name of the test.
 func (s *Sim) Name() string { return s.name }
 
-// Cleanup registers a function to call at the end of the run, before the hosts are stopped. The
-// last one registered is called first. If Fatal or a similar method has ended the run on another
-// goroutine than that of the test, the hosts are down already.
+// Cleanup registers a function to be called at the end of the run, before the hosts are stopped. Functions are
+// called in last added, first called order. If Fatal, Fatalf or FailNow was called from a goroutine other than the
+// test function's, the hosts are already down by then.
 func (s *Sim) Cleanup(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cleanups = append(s.cleanups, f)
 }
 
-// Helper does nothing, since failures of a Sim report the time and not the line.
+// Helper does nothing. It exists for assertion libraries; a Sim reports the virtual time of a failure instead of
+// its source line.
 func (s *Sim) Helper() {}
 
-// Log records a message that is shown if the run fails, or with go test -v. Arguments are formatted as by
-// fmt.Sprintln.
+// Log formats its arguments like fmt.Sprintln and records the text with the current virtual time. The log is
+// printed if the run fails, or with go test -v.
 func (s *Sim) Log(args ...any) { s.recordLog(fmt.Sprintln(args...)) }
 
-// Logf records a message that is shown, with the time of the run, if the run fails, or with go test -v.
+// Logf is like [Sim.Log] but formats its arguments like fmt.Sprintf.
 func (s *Sim) Logf(format string, args ...any) { s.recordLog(fmt.Sprintf(format, args...)) }
 
 func (s *Sim) recordLog(text string) {
@@ -51,7 +53,7 @@ func (s *Sim) recordLog(text string) {
 	s.logs = append(s.logs, line)
 }
 
-// showLogs shows the logs of a run that has passed, if the test is verbose.
+// showLogs prints the log of a run that passed, if go test -v is in effect.
 func (r *runner) showLogs(a attempt, o outcome) {
 	r.t.Helper()
 	if !testing.Verbose() || len(o.logs) == 0 {
@@ -64,53 +66,55 @@ func (r *runner) showLogs(a attempt, o outcome) {
 	r.t.Logf("seed %d passes:%s", a.seed, b.String())
 }
 
-// message is a message that is shown if the run fails.
+// A message is a log line or failure text, with the time and host at which it was recorded.
 type message struct {
 	at   time.Duration
-	step int    // number of steps before
-	host string // name of the host that reported it; "" for the test
+	step int    // number of steps executed before the message was recorded
+	host string // name of the host that recorded it, or "" for the test itself
 	text string
 }
 
 func (l message) String() string { return fmt.Sprintf("%v: %s", l.at, l.text) }
 
-// failure is an error that the test has reported.
+// A failure is an error reported during a run.
 type failure struct {
 	message
-	id string // identifies the failure across runs
+	id string // equal for the same failure in different runs
 }
 
 func (s *Sim) newMessage(text string) message {
 	return message{s.Now(), s.world.Log().Steps(), hostOf(goroutines.Own()), text}
 }
 
-// compareMessages sorts messages between the same two steps by host: timers of package time that
-// are due at the same instant fire in random order.
+// compareMessages orders messages by time and step, and then by host. Ordering by host keeps reports reproducible,
+// because timers of package time that are due at the same instant fire in random order.
 func compareMessages(a, b message) int {
 	return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.step, b.step),
 		cmp.Compare(len(a.host), len(b.host)), cmp.Compare(a.host, b.host))
 }
 
-// Error reports a failure, and continues.
+// Error reports a failure and lets the run continue.
 func (s *Sim) Error(args ...any) {
 	s.recordFailure(withoutNumbers(fmt.Sprintln(args...)), fmt.Sprintln(args...))
 }
 
-// Errorf reports a failure, and continues. When Run looks for the necessary faults, failures with
-// the same format from the same line of the test count as equal.
+// Errorf reports a failure and lets the run continue. When Run shrinks a failed run, it treats two failures as the
+// same if they have the same format string and call stack.
 func (s *Sim) Errorf(format string, args ...any) {
-	pcs := make([]uintptr, 64) // assertion libraries use the same format for all failures
+	// Include the call stack in the ID, because assertion libraries use one format string for all failures.
+	pcs := make([]uintptr, 64)
 	s.recordFailure(fmt.Sprint(format, pcs[:runtime.Callers(2, pcs)]), fmt.Sprintf(format, args...))
 }
 
-// Fail reports a failure, and continues.
+// Fail marks the run as failed and lets it continue.
 func (s *Sim) Fail() {
-	if !s.Failed() { // otherwise the earlier failure says more
+	if !s.Failed() { // an earlier failure is more informative than this one
 		s.Error("Fail was called")
 	}
 }
 
-// recordFailure records a failure. what identifies it across runs, and text is the complete message.
+// recordFailure records a failure with the message text. The what argument identifies the failure, so that
+// shrinking can recognize it in other runs.
 func (s *Sim) recordFailure(what, text string) {
 	line := s.newMessage(text)
 	s.mu.Lock()
@@ -118,38 +122,38 @@ func (s *Sim) recordFailure(what, text string) {
 	s.failures = append(s.failures, failure{line, what})
 }
 
-// numbersAndTimes matches numbers, and times such as 1m30s.
+// numbersAndTimes matches numbers and durations such as 1m30s.
 var numbersAndTimes = regexp.MustCompile(`([0-9]+(\.[0-9]+)?(h|m|s|ms|µs|ns))+\b|[0-9]+(\.[0-9]+)?`)
 
-// withoutNumbers returns the first line of a text without numbers and times, which vary from run to run.
+// withoutNumbers returns the first line of text with numbers and durations removed, because they vary from run to
+// run.
 func withoutNumbers(text string) string { return numbersAndTimes.ReplaceAllString(firstLine(text), "") }
 
-// firstLine returns the first line of a text that is not empty: those of assertion libraries begin with a
-// line break.
+// firstLine returns the first non-empty line of text. Messages from assertion libraries often begin with a newline.
 func firstLine(text string) string {
 	line, _, _ := strings.Cut(strings.TrimLeft(text, "\n"), "\n")
 	return line
 }
 
-// Fatal reports a failure, and ends the run and the calling goroutine.
+// Fatal reports a failure, ends the run and exits the calling goroutine.
 func (s *Sim) Fatal(args ...any) {
 	s.Error(args...)
 	s.abort()
 }
 
-// Fatalf reports a failure, and ends the run and the calling goroutine.
+// Fatalf reports a failure, ends the run and exits the calling goroutine.
 func (s *Sim) Fatalf(format string, args ...any) {
 	s.Errorf(format, args...)
 	s.abort()
 }
 
-// FailNow reports a failure, and ends the run and the calling goroutine.
+// FailNow marks the run as failed, ends it and exits the calling goroutine.
 func (s *Sim) FailNow() {
 	s.Fail()
 	s.abort()
 }
 
-// recoverPanic turns a panic into a failure. It must be deferred.
+// recoverPanic turns a panic into a failure that ends the run. It must be called directly by defer.
 func (s *Sim) recoverPanic(who string) {
 	if v := recover(); v != nil {
 		text := fmt.Sprintf("%s panics: %v", who, v)
@@ -158,7 +162,8 @@ func (s *Sim) recoverPanic(who string) {
 	}
 }
 
-// callers lists the functions that led to a panic, in a reproducible form.
+// callers formats the stack of the current panic without addresses or directories, so that the text is the same in
+// every run.
 func callers() string {
 	pcs := make([]uintptr, 64)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])

@@ -10,19 +10,21 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// Do calls f at once, as an operation of the test: a write, a deletion, a restart, or whatever else
-// the test asks of the hosts. A failure lists the operations by their names, in order.
+// Do calls f immediately and records it as a named operation of the test, such as a write, a deletion or a restart.
+// A failure report lists the operations by name, in order.
 //
 //	s.At(2*time.Second, func() {
 //		s.Do("n0 pays order 1", func() { _ = c.App(0).Pay("1") })
 //	})
 //
-// [Run] reduces operations together with faults: it repeats a failed run without some of them, and
-// then Do does not call f. So use the name for what f does, and state only what must hold whichever
-// operations happen, as [Cluster.Converged] does. Draw random numbers before Do, not in f.
+// When [Run] shrinks a failure, it replays the run with some operations skipped, and for those Do does not call f.
+// Therefore:
 //
-// An operation is known by the order of the calls, so that order must not change from run to run. It does not
-// if functions given to [Sim.At] call Do, or goroutines that wait with [Sim.RunFor] rather than time.Sleep.
+//   - Assert only what must hold no matter which operations are performed, as [Cluster.Converged] does.
+//   - Draw random numbers before calling Do, not inside f, so that skipping f does not change later draws.
+//   - Call Do in the same order in every run, because operations are identified by their position. The order is
+//     stable if Do is called from functions passed to [Sim.At], or from goroutines that wait with [Sim.RunFor]
+//     instead of time.Sleep.
 func (s *Sim) Do(name string, f func()) {
 	s.mu.Lock()
 	s.named[name]++
@@ -31,9 +33,9 @@ func (s *Sim) Do(name string, f func()) {
 	s.perform(func() string { return name }, out, func(int) { f() })
 }
 
-// DoOnly makes [Sim.Do] and [History.Do] leave out all operations from now on but those with these numbers.
-// Numbers count the calls of both since the beginning of the run, from 1. A failure shows the call of DoOnly
-// that repeats it. If the test draws operations from [Sim.Rand], repeat the seed as well, by
+// DoOnly makes [Sim.Do] and [History.Do] skip, from now on, every operation whose number is not listed. Calls to
+// both methods are numbered together, starting at 1 at the start of the run. A failure report includes the DoOnly
+// call that reproduces the failure. If the test chooses operations with [Sim.Rand], also fix the seed by calling
 // t.Setenv("GOSSIPTEST_SEED", "123") before [Run].
 func (s *Sim) DoOnly(numbers ...int) {
 	s.mu.Lock()
@@ -41,8 +43,8 @@ func (s *Sim) DoOnly(numbers ...int) {
 	s.only = append([]int{}, numbers...)
 }
 
-// perform calls f with the number of an operation, unless it is to be left out. describe says what it does,
-// and how it ended.
+// perform assigns the next operation number and calls f with it, unless the operation is skipped because of out,
+// DoOnly or shrinking. A failure report calls describe for the operation's text.
 func (s *Sim) perform(describe func() string, out bool, f func(n int)) {
 	s.mu.Lock()
 	s.requested++
@@ -60,20 +62,24 @@ func (s *Sim) perform(describe func() string, out bool, f func(n int)) {
 	}
 }
 
-// operation identifies a call of Do in older files of saved failures: the N-th one with a name, from 1.
+// operation identifies the N'th call to Do with a given name, starting at 1. Only failures saved by earlier
+// releases identify operations this way.
 type operation struct {
 	Name string `json:"name"`
 	N    int    `json:"n"`
 }
 
-// performed is an operation that was not left out.
+// performed records an operation that was not skipped.
 type performed struct {
-	n        int // in the order of the calls, from 1: names may differ when the run is repeated
+	// n is the operation's position in call order, starting at 1. It identifies the operation, because the name may
+	// differ in a replay.
+	n        int
 	at       time.Duration
 	describe func() string
 }
 
-// numbers returns the numbers of operations; it never returns nil.
+// numbers returns the numbers of the given operations. The result is never nil, because a nil list would select all
+// operations.
 func numbers(operations []performed) []int {
 	list := make([]int, len(operations))
 	for i, p := range operations {
@@ -82,7 +88,8 @@ func numbers(operations []performed) []int {
 	return list
 }
 
-// operationsLiteral returns the operations as Go code, "" if the test performs them all.
+// operationsLiteral formats the DoOnly call that selects the run's operations. It returns "" if no operation was
+// skipped.
 func (o outcome) operationsLiteral() string {
 	if len(o.operations) == o.requested {
 		return ""
@@ -91,18 +98,18 @@ func (o outcome) operationsLiteral() string {
 	return fmt.Sprintf("  the operations as Go, for the beginning of the test:\n    s.DoOnly(%s)\n", list)
 }
 
-// maxListed is the number of operations and faults that a failure lists.
+// maxListed is the maximum number of operations and faults in a report's timeline.
 const maxListed = 40
 
-// timeline lists operations and faults in the order of time. Of many, it lists the latest ones, up to until if
-// that is not zero.
+// timeline formats operations and faults in chronological order. If there are more than maxListed, it shows the
+// last ones, or the last ones up to time until if until is not zero.
 func timeline(operations []performed, faults fault.Schedule, until time.Duration) string {
 	type entry struct {
 		at   time.Duration
 		text string
 	}
 	var all []entry
-	for _, f := range faults { // at the same instant, faults come first
+	for _, f := range faults { // added first so that a fault precedes an operation at the same instant
 		all = append(all, entry{f.At, describeFault(f)})
 	}
 	for _, p := range operations {
@@ -132,7 +139,7 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 	return b.String()
 }
 
-// sentence describes a fault to somebody who does not know the kinds.
+// describeFault describes a fault in a sentence, for readers who do not know the kinds of package fault.
 func describeFault(f fault.Fault) string {
 	who, are, s, es := hostList(f.Nodes), "is", "s", "es"
 	if len(f.Nodes) != 1 {
