@@ -29,13 +29,13 @@ func measure(b *testing.B, name string, bytes int, f func() error) {
 // in one direction, the round trip of a frame, and the life of a link from Dial to Close. It closes neither
 // transport.
 func BenchmarkTransport(b *testing.B, from, to transport.Transport) {
-	pair := func() (dialled, accepted transport.Link, err error) {
+	pair := func() (dialed, accepted transport.Link, err error) {
 		err = concurrently(
-			func() (err error) { dialled, err = from.Dial(b.Context(), to.Addr()); return err },
+			func() (err error) { dialed, err = from.Dial(b.Context(), to.Addr()); return err },
 			func() (err error) { accepted, err = to.Accept(); return err })
-		return dialled, accepted, err
+		return dialed, accepted, err
 	}
-	for _, size := range []int{64, 4 << 10, smallestLimit} {
+	for _, size := range []int{64, 4 << 10, minFrameLimit} {
 		b.Run(fmt.Sprintf("send/bytes=%d", size), func(b *testing.B) {
 			d, a, err := pair()
 			if err != nil {

@@ -72,7 +72,7 @@ func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 			if h.Advance != nil {
 				move = func(d time.Duration) { h.Advance(made, d) }
 			}
-			inner := trial{id: tr.id, family: tr.family, calls: make(chan func())}
+			inner := trial{id: tr.id, members: tr.members, calls: make(chan func())}
 			err = c.try(inner, made, bubbleTimeout, func(d time.Duration) {
 				move(d)
 				synctest.Wait()
@@ -123,11 +123,11 @@ func ClockCases() []ClockCase {
 			"or reset before.", tryAfterFunc},
 		{"longest", "AfterFunc calls f once, as soon as d has passed", tryLongest},
 		{"on-time", "When f is called, Now shows the time it was due, or later.", tryOnTime},
-		{"zero", "A d of zero or less has passed at once.", func(tr *clockTrial) { tr.tryAtOnce(0) }},
+		{"zero", "A d of zero or less has passed at once.", func(tr *clockTrial) { tr.tryNoDelay(0) }},
 		{"negative", "A d of zero or less has passed at once. When f is called, Now shows the time it was due, or later.",
-			func(tr *clockTrial) { tr.tryAtOnce(-1, -time.Hour, math.MinInt64) }},
+			func(tr *clockTrial) { tr.tryNoDelay(-1, -time.Hour, math.MinInt64) }},
 		{"not-inside", "AfterFunc and Reset never call f themselves, so their caller may hold a lock that f takes.",
-			tryNotInside},
+			tryNotSynchronous},
 		{"calls-clock", "f may call all methods of the clock and of its timers, Reset of the timer it belongs to included.",
 			tryCallsClock},
 		{"no-lock", "No lock of the clock is held while f runs", tryNoLock},
@@ -137,7 +137,7 @@ func ClockCases() []ClockCase {
 		{"stop", "true: the timer was pending; its function will not be called.", tryStop},
 		{"stop-idle", "false: the timer was not pending. Its function was called earlier, and may be running still, " +
 			"or the timer was stopped.", tryStopIdle},
-		{"stop-beside", "true: the timer was pending; its function will not be called.", tryStopBeside},
+		{"stop-beside", "true: the timer was pending; its function will not be called.", tryStopRace},
 		{"stop-does-not-wait", "It does not wait for a function that has been called already.", tryStopDoesNotWait},
 		{"reset", "true: the timer was pending; of the earlier call and the new one, only the new one will be made.",
 			tryReset},
@@ -161,12 +161,12 @@ type clockTrial struct {
 // modelTimer is a timer of the tested clock, with what the contract expects of it.
 type modelTimer struct {
 	clock.Timer
-	trial  *clockTrial
-	number int
-	state  string        // "pending", "fired" or "stopped"
-	due    time.Duration // when it fires if it is pending, in the time of the trial
-	begun  time.Time     // what the clock showed when it became pending, plus the duration
-	want   int           // number of calls until now
+	trial   *clockTrial
+	number  int
+	state   string        // "pending", "fired" or "stopped"
+	due     time.Duration // when it fires if it is pending, in the time of the trial
+	dueTime time.Time     // what the clock showed when it became pending, plus the duration
+	want    int           // number of calls until now
 
 	mu    sync.Mutex // guards the following fields
 	calls int
@@ -193,7 +193,7 @@ func (tr *clockTrial) after(d time.Duration, also ...func()) *modelTimer {
 // expect makes the model pending, to fire in d.
 func (t *modelTimer) expect(d time.Duration) {
 	d = max(d, 0)
-	t.state, t.due, t.begun = "pending", t.trial.passed+min(d, math.MaxInt64-t.trial.passed), t.trial.Now().Add(d)
+	t.state, t.due, t.dueTime = "pending", t.trial.passed+min(d, math.MaxInt64-t.trial.passed), t.trial.Now().Add(d)
 }
 
 // stop stops the timer, and checks the result.
@@ -230,8 +230,8 @@ func (tr *clockTrial) check() {
 			tr.fatalf("the function of timer %d, which is %s and was due after %v, was called %d times, want %d: %v have passed",
 				t.number, t.state, t.due, calls, t.want, tr.passed)
 		}
-		if t.state == "fired" && last.Before(t.begun) {
-			tr.fatalf("Now has shown the function of timer %d a time %v before it was due", t.number, t.begun.Sub(last))
+		if t.state == "fired" && last.Before(t.dueTime) {
+			tr.fatalf("Now has shown the function of timer %d a time %v before it was due", t.number, t.dueTime.Sub(last))
 		}
 	}
 }
@@ -269,7 +269,7 @@ func wantResult(call string, got, want bool) error {
 }
 
 // wantCalls checks how often the function of a timer was called. A Stop or Reset that found the timer pending
-// has cancelled the first call. A Reset has scheduled another one: again is 1.
+// has canceled the first call. A Reset has scheduled another one: again is 1.
 func wantCalls(call string, pending bool, calls, again int64) error {
 	want := again
 	if !pending {

@@ -80,7 +80,7 @@ func tryOnTime(tr *clockTrial) {
 }
 
 // tryAtOnce tests durations that pass at once, with timers in all states.
-func (tr *clockTrial) tryAtOnce(durations ...time.Duration) {
+func (tr *clockTrial) tryNoDelay(durations ...time.Duration) {
 	for _, d := range durations {
 		t := tr.after(d)
 		tr.advance(0)
@@ -98,7 +98,7 @@ func (tr *clockTrial) tryAtOnce(durations ...time.Duration) {
 	}
 }
 
-func tryNotInside(tr *clockTrial) {
+func tryNotSynchronous(tr *clockTrial) {
 	var inside atomic.Pointer[string] // goroutine that is in a call of the clock
 	var caught atomic.Bool
 	f := func() {
@@ -274,7 +274,7 @@ func tryStopIdle(tr *clockTrial) {
 }
 
 // tryStopBeside stops and resets timers around the moment at which they are due.
-func tryStopBeside(tr *clockTrial) {
+func tryStopRace(tr *clockTrial) {
 	for i := range 60 {
 		var calls atomic.Int64
 		timer := tr.AfterFunc(time.Millisecond, func() { calls.Add(1) })

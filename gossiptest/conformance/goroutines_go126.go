@@ -8,12 +8,12 @@ import (
 )
 
 // family finds the goroutines of a trial by their label, which stack traces show from Go 1.26 on.
-type family struct{ label string }
+type goroutineSet struct{ label string }
 
-func newFamily(label string) *family { return &family{label} }
+func newGoroutineSet(label string) *goroutineSet { return &goroutineSet{label} }
 
 // among returns the stacks that belong to the trial. It changes stacks.
-func (f *family) among(stacks []string) []string {
+func (f *goroutineSet) filter(stacks []string) []string {
 	return slices.DeleteFunc(stacks, func(stack string) bool {
 		header, _, _ := strings.Cut(stack, "\n")
 		return !strings.Contains(header, f.label)

@@ -103,15 +103,15 @@ func ResolverCases(h ResolverHarness) []ResolverCase {
 		{"silent", "Resolve may block, to ask the network for example, until ctx ends at the latest.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Silent(tr.t) }, tryResolveSilent},
 		{"nobody", "No address and nil: the resolver knows nobody at present. This is no error",
-			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, tryNobody},
+			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, tryNoAddresses},
 		{"failing", "No address and an error: the resolver could not find out.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Failing(tr.t) }, tryResolveFailing},
 		{"of-the-moment", "an answer is of the moment: one that looks things up does so at each call and " +
 			"remembers nothing for longer than it is true.",
-			func(tr *resolverTrial) { tr.r, tr.change = tr.harness.Changing(tr.t) }, tryOfTheMoment},
+			func(tr *resolverTrial) { tr.r, tr.change = tr.harness.Changing(tr.t) }, tryFreshResults},
 		{"one-answers", "A resolver with several sources returns what it has rather than an error as long " +
 			"as one of them answers.",
-			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryOneAnswers},
+			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryPartialFailure},
 	}
 	left := map[string]bool{
 		"silent": h.Silent == nil, "nobody": h.Nobody == nil, "failing": h.Failing == nil,
@@ -230,11 +230,11 @@ func tryResolveConcurrently(ctx context.Context, tr *resolverTrial) {
 
 func tryResolveEnded(ctx context.Context, tr *resolverTrial) {
 	want := tr.want(ctx)
-	cancelled, cancel := context.WithCancel(ctx)
+	canceled, cancel := context.WithCancel(ctx)
 	cancel()
 	past, cancel := context.WithDeadline(ctx, time.Time{})
 	defer cancel()
-	for _, ended := range []context.Context{cancelled, past} {
+	for _, ended := range []context.Context{canceled, past} {
 		addrs, err := tr.r.Resolve(ended)
 		tr.mustAfter("with an ended context", contextErrorOrAddrs(ended, addrs, err, want))
 		tr.mustAfter("after a call with an ended context", wantAddrs(ctx, tr.r, want))
@@ -288,7 +288,7 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 	}
 }
 
-func tryNobody(ctx context.Context, tr *resolverTrial) {
+func tryNoAddresses(ctx context.Context, tr *resolverTrial) {
 	tr.answers(ctx, "no address and nil", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
 }
 
@@ -296,7 +296,7 @@ func tryResolveFailing(ctx context.Context, tr *resolverTrial) {
 	tr.answers(ctx, "no address and an error", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err != nil })
 }
 
-func tryOneAnswers(ctx context.Context, tr *resolverTrial) {
+func tryPartialFailure(ctx context.Context, tr *resolverTrial) {
 	tr.answers(ctx, "addresses and nil, since one of its sources answers",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) > 0 && err == nil })
 }
@@ -310,7 +310,7 @@ func (tr *resolverTrial) answers(ctx context.Context, want string, right func(ad
 	}
 }
 
-func tryOfTheMoment(ctx context.Context, tr *resolverTrial) {
+func tryFreshResults(ctx context.Context, tr *resolverTrial) {
 	for n := range 4 {
 		var want []transport.Addr
 		tr.onTest(ctx, func() { want = tr.change() })

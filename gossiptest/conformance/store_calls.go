@@ -104,11 +104,11 @@ func wantContextError(ctx context.Context, call string, value []byte, err error)
 
 func tryEndedContext(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "key", []byte("old")))
-	cancelled, cancel := context.WithCancel(ctx)
+	canceled, cancel := context.WithCancel(ctx)
 	cancel()
 	past, cancel := context.WithDeadline(ctx, time.Time{})
 	defer cancel()
-	for _, ended := range []context.Context{cancelled, past} {
+	for _, ended := range []context.Context{canceled, past} {
 		for _, key := range []string{"key", "other"} {
 			value, err := tr.s.Get(ended, key)
 			tr.mustAfter("with an ended context",
@@ -307,9 +307,9 @@ func tryTooLong(ctx context.Context, tr *storeTrial) {
 func tryDelete(ctx context.Context, tr *storeTrial) {
 	for i := range 3 {
 		value := fmt.Append(nil, i)
-		tr.must(putValue(ctx, tr.s, "key", value), putValue(ctx, tr.s, "neighbour", value))
+		tr.must(putValue(ctx, tr.s, "key", value), putValue(ctx, tr.s, "neighbor", value))
 		tr.must(deleteKey(ctx, tr.s, "key"))
-		tr.must(wantMissing(ctx, tr.s, "key"), wantValue(ctx, tr.s, "neighbour", value))
+		tr.must(wantMissing(ctx, tr.s, "key"), wantValue(ctx, tr.s, "neighbor", value))
 	}
 }
 

@@ -25,9 +25,9 @@ const defaultTimeout = time.Minute // default time limit of a case
 // more: no function has returned, been called or run. A look at thousands of goroutines stops them
 // for long, so the pause behind it is so many times as long.
 const (
-	stillLooks = 15
-	lookPause  = 200 * time.Millisecond
-	pausePart  = 20
+	stalledSamples = 15
+	sampleInterval = 200 * time.Millisecond
+	sampleBackoff  = 20
 )
 
 // runSuite runs each case as a subtest of t. Before each, it sets timeout, the Timeout of the harness, to an
@@ -60,16 +60,16 @@ func (e *hangError) Error() string { return e.summary + "\n" + e.goroutines }
 // trial is one run of a case. Its goroutines are those started by the case, the harness and the
 // tested implementation.
 type trial struct {
-	id     string      // label of the trial's goroutines
-	family *family     // finds them
-	calls  chan func() // functions to run on the goroutine that called try
-	failed error       // what must was called with; used by the goroutine of the case
+	id      string        // label of the trial's goroutines
+	members *goroutineSet // finds them
+	calls   chan func()   // functions to run on the goroutine that called try
+	failed  error         // what must was called with; used by the goroutine of the case
 }
 
 // newTrial is called by the goroutine that will call try.
 func newTrial() trial {
 	id := fmt.Sprintf("%016x", rand.Uint64())
-	return trial{id: id, family: newFamily(id), calls: make(chan func())}
+	return trial{id: id, members: newGoroutineSet(id), calls: make(chan func())}
 }
 
 // onTest calls f on the goroutine of the test, where the harness may end the test, and waits until f has
@@ -127,22 +127,22 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	timeout = cmp.Or(timeout, defaultTimeout)
 	watchdog := time.NewTimer(timeout)
 	defer watchdog.Stop()
-	look := time.NewTimer(lookPause)
-	defer look.Stop()
+	sample := time.NewTimer(sampleInterval)
+	defer sample.Stop()
 	if goroutines.Bubble(goroutines.Own()) != "" { // in a bubble, time passes at once when nothing happens
-		look.Stop()
+		sample.Stop()
 	}
 	last, still := "", 0
 	for {
 		select {
-		case <-look.C:
+		case <-sample.C:
 			begin := time.Now()
-			if now := tr.places(); now == "" || now != last {
+			if now := tr.blockedStacks(); now == "" || now != last {
 				last, still = now, 0
-			} else if still++; still == stillLooks {
+			} else if still++; still == stalledSamples {
 				return tr.hang(name, rule, "nothing happens any more")
 			}
-			look.Reset(max(lookPause, pausePart*time.Since(begin)))
+			sample.Reset(max(sampleInterval, sampleBackoff*time.Since(begin)))
 		case f := <-tr.calls:
 			f()
 		case err := <-done:
@@ -209,7 +209,7 @@ type trialGoroutines struct{ running, locking, waiting []string }
 // goroutines returns the trial's goroutines except the calling one.
 func (tr *trial) goroutines() trialGoroutines {
 	var g trialGoroutines
-	for _, stack := range tr.family.among(dump()[1:]) {
+	for _, stack := range tr.members.filter(dump()[1:]) {
 		header, _, _ := strings.Cut(stack, "\n")
 		_, state, _ := strings.Cut(header, "[")
 		switch {
@@ -225,7 +225,7 @@ func (tr *trial) goroutines() trialGoroutines {
 }
 
 // places returns where the goroutines of the trial wait, or "" if any of them may go on by itself.
-func (tr *trial) places() string {
+func (tr *trial) blockedStacks() string {
 	g := tr.goroutines()
 	if len(g.running) > 0 {
 		return ""
@@ -260,7 +260,7 @@ func (tr *trial) blockedCalls() []string {
 			}
 			function = function[:max(0, strings.LastIndexByte(function, '('))]
 			if strings.HasPrefix(function, suitePackage) {
-				if callee != "" && !ofRuntime.MatchString(callee) {
+				if callee != "" && !runtimeFunc.MatchString(callee) {
 					calls[callee[strings.LastIndexByte(callee, '/')+1:]] = true
 				}
 				break
@@ -277,7 +277,7 @@ const suitePackage = "github.com/grapevine-go/grapevine/gossiptest/conformance."
 var (
 	lockingState = regexp.MustCompile(`^(semacquire|sync\.Mutex|sync\.RWMutex)`)
 	waitingState = regexp.MustCompile(`^(chan |select|IO wait|sleep|sync\.Cond\.Wait|sync\.WaitGroup\.Wait)`)
-	ofRuntime    = regexp.MustCompile(`^(runtime|sync|time)\.`)
+	runtimeFunc  = regexp.MustCompile(`^(runtime|sync|time)\.`)
 )
 
 // background calls f on a new goroutine. Its error can be received once.

@@ -117,7 +117,7 @@ func TransportCases(h TransportHarness) []TransportCase {
 		{"frame-limit", "An error wrapping ErrFrameTooLarge, and not ErrClosed: frame is larger than the " +
 			"limit. Nothing of it goes out, and the link is as it was before the call.", 2, tryFrameLimit},
 		{"said-limit", "MaxFrame returns the size of the largest frame that the links carry, both ways, in " +
-			"bytes. That is at least 65,536; 0 means that the limit is not known.", 2, trySaidLimit},
+			"bytes. That is at least 65,536; 0 means that the limit is not known.", 2, tryReportedLimit},
 		{"back-pressure", "A link bounds what it holds of frames that the far end has not received: above " +
 			"that bound Send blocks, until the far end receives or the link ends.", 2, tryBackPressure},
 		{"slow-link", "Links are independent, also those between the same two transports: one whose far " +
@@ -142,7 +142,7 @@ func TransportCases(h TransportHarness) []TransportCase {
 		{"closed-transport", "nil and an error wrapping ErrClosed: the transport was closed, before the " +
 			"call or during it, or cannot accept any more, which is final.", 2, tryClosedTransport},
 		{"transport-close-ends-links", "Close closes the transport and every link it has made, as their " +
-			"Close would: those dialled, those accepted, and those that nobody has accepted yet.",
+			"Close would: those dialed, those accepted, and those that nobody has accepted yet.",
 			3, tryTransportCloseEndsLinks},
 		{"many-links", "There may be any number of links between the same two transports.", 2, tryManyLinks},
 		{"goroutines", "When Close has returned, every goroutine that the transport or one of its links " +
@@ -186,8 +186,8 @@ func (tr *transportTrial) addRefusal(err error) error {
 	return fmt.Errorf("%w\n%s", err, *refused)
 }
 
-// pair opens a link from transport i to transport j and returns its ends, the dialled one first.
-func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialled, accepted transport.Link) {
+// pair opens a link from transport i to transport j and returns its ends, the dialed one first.
+func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted transport.Link) {
 	var d, a transport.Link // not the results, which a call that fails late must not change
 	tr.must(concurrently(
 		func() (err error) {
@@ -242,8 +242,8 @@ func sameFrame(what string, got, want []byte) error {
 func sendFrames(l transport.Link, frames ...[]byte) error {
 	for i, f := range frames {
 		err := l.Send(f)
-		if errors.Is(err, transport.ErrFrameTooLarge) && len(f) <= smallestLimit {
-			err = fmt.Errorf("%w (the limit of a transport is at least %d bytes)", err, smallestLimit)
+		if errors.Is(err, transport.ErrFrameTooLarge) && len(f) <= minFrameLimit {
+			err = fmt.Errorf("%w (the limit of a transport is at least %d bytes)", err, minFrameLimit)
 		}
 		if err != nil {
 			return fmt.Errorf("Send of frame %d, %d bytes: %w", i, len(f), err)
@@ -282,10 +282,10 @@ func pass(from, to transport.Link, frames ...[]byte) error {
 }
 
 // exchange sends a frame in each direction, to check that the link is up.
-func exchange(dialled, accepted transport.Link) error {
+func exchange(dialed, accepted transport.Link) error {
 	err := concurrently(
-		func() error { return pass(dialled, accepted, testFrame(1, 100)) },
-		func() error { return pass(accepted, dialled, testFrame(2, 200)) })
+		func() error { return pass(dialed, accepted, testFrame(1, 100)) },
+		func() error { return pass(accepted, dialed, testFrame(2, 200)) })
 	if err != nil {
 		return fmt.Errorf("passing a frame each way: %w", err)
 	}
@@ -306,9 +306,9 @@ func closeAll[C io.Closer](all ...C) error {
 // flood sends frames that nobody receives, until stop is closed or Send returns an error. It fails
 // after 256 MiB, since no link should hold that much.
 func flood(l transport.Link, stop <-chan struct{}) error {
-	f := testFrame(0, floodFrame)
-	for i := range (256 << 20) / floodFrame {
-		if i > 0 && i%(16<<20/floodFrame) == 0 { // the end of the link may need time
+	f := testFrame(0, floodFrameSize)
+	for i := range (256 << 20) / floodFrameSize {
+		if i > 0 && i%(16<<20/floodFrameSize) == 0 { // the end of the link may need time
 			time.Sleep(100 * time.Millisecond)
 		}
 		select {
@@ -324,6 +324,6 @@ func flood(l transport.Link, stop <-chan struct{}) error {
 }
 
 const (
-	smallestLimit = 1 << 16 // every transport must support frames of this size, in bytes
-	floodFrame    = smallestLimit
+	minFrameLimit  = 1 << 16 // every transport must support frames of this size, in bytes
+	floodFrameSize = minFrameLimit
 )

@@ -28,17 +28,17 @@ func tryFrames(ctx context.Context, tr *transportTrial) {
 }
 
 func trySharedFrame(ctx context.Context, tr *transportTrial) {
-	var dialled, accepted []transport.Link
+	var dialed, accepted []transport.Link
 	for _, far := range []int{1, 2, 1} {
 		d, a := tr.pair(ctx, 0, far)
-		dialled, accepted = append(dialled, d), append(accepted, a)
+		dialed, accepted = append(dialed, d), append(accepted, a)
 	}
 	for _, size := range []int{1, 1 << 10, 1 << 16} {
 		want, shared := testFrame(size, size+100), testFrame(size, size+100)
 		var fs []func() error
-		for i := range dialled {
+		for i := range dialed {
 			fs = append(fs,
-				func() error { return sendFrames(dialled[i], shared[:size], shared[:size]) },
+				func() error { return sendFrames(dialed[i], shared[:size], shared[:size]) },
 				func() error { return recvFrames(accepted[i], want[:size], want[:size]) })
 		}
 		tr.mustAfter("with one frame sent on several links", concurrently(fs...))
@@ -128,7 +128,7 @@ func tryFrameLimit(ctx context.Context, tr *transportTrial) {
 }
 
 // trySaidLimit sends frames of the size that the transports say they carry, if they say it.
-func trySaidLimit(ctx context.Context, tr *transportTrial) {
+func tryReportedLimit(ctx context.Context, tr *transportTrial) {
 	const enough = 64 << 20 // more would take too much memory
 	d, a := tr.pair(ctx, 0, 1)
 	for i, t := range tr.ts {
@@ -137,8 +137,8 @@ func trySaidLimit(ctx context.Context, tr *transportTrial) {
 		switch {
 		case said == 0:
 			continue
-		case said < smallestLimit:
-			tr.fatalf("%s, want at least %d", what, smallestLimit)
+		case said < minFrameLimit:
+			tr.fatalf("%s, want at least %d", what, minFrameLimit)
 		case limit > 0 && said != limit:
 			tr.fatalf("%s, but the harness has %d", what, limit)
 		}
@@ -169,7 +169,7 @@ func tryBackPressure(ctx context.Context, tr *transportTrial) {
 					if err != nil || len(f) == len(last) {
 						return err
 					}
-					if err := sameFrame("a frame that had to wait", f, testFrame(0, floodFrame)); err != nil {
+					if err := sameFrame("a frame that had to wait", f, testFrame(0, floodFrameSize)); err != nil {
 						return err
 					}
 				}
@@ -202,7 +202,7 @@ func trySlowLink(ctx context.Context, tr *transportTrial) {
 }
 
 // endNames are the names of the ends that pair returns.
-var endNames = []string{"the dialling end", "the accepting end"}
+var endNames = []string{"the dialing end", "the accepting end"}
 
 // wantEnded checks that all calls on link l, whose end Close or Recv has reported, return ErrClosed.
 func wantEnded(end string, l transport.Link) error {

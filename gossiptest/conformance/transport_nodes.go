@@ -82,7 +82,7 @@ func tryDialContext(ctx context.Context, tr *transportTrial) {
 		go cancel()
 		l, err := from.Dial(dctx, to.Addr())
 		if err == nil {
-			go l.Send([]byte("dialled"))
+			go l.Send([]byte("dialed"))
 		} else if !errors.Is(err, context.Canceled) {
 			tr.fatalf("Dial returned error %v, want one that wraps %v, of its context", err, context.Canceled)
 		}
@@ -140,10 +140,10 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 		})
 	}
 	dctx, cancel := context.WithCancel(ctx)
-	dialling := dial(dctx)
+	dialing := dial(dctx)
 	tr.waitIdle(ctx)
 	cancel()
-	if err := <-dialling; !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
+	if err := <-dialing; !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
 		tr.fatalf("Dial, on the end of its context, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
 	}
 	for range 10 { // other goroutines that watch the same deadline may notice it first
@@ -152,13 +152,13 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, transport.ErrClosed) {
 			tr.fatalf("Dial, on the deadline of its context, returned %v, want an error that wraps context.DeadlineExceeded "+
-				"and not ErrClosed (a dialler may report the deadline a moment before ctx.Err does)", err)
+				"and not ErrClosed (a dialer may report the deadline a moment before ctx.Err does)", err)
 		}
 	}
-	dialling = dial(ctx)
+	dialing = dial(ctx)
 	tr.waitIdle(ctx)
 	tr.must(closeAll(t))
-	tr.must(wantClosed("Dial, on Close of its transport,", <-dialling))
+	tr.must(wantClosed("Dial, on Close of its transport,", <-dialing))
 }
 
 func tryDialNobody(ctx context.Context, tr *transportTrial) {
@@ -214,7 +214,7 @@ func tryTransportCloseEndsLinks(ctx context.Context, tr *transportTrial) {
 		if err != nil {
 			return nil // allowed, since nobody has accepted the link
 		}
-		return wantEnded("the dialling end of a link that was not accepted", l)
+		return wantEnded("the dialing end of a link that was not accepted", l)
 	}))
 	d, a = tr.pair(ctx, 1, 2)
 
@@ -229,7 +229,7 @@ func tryTransportCloseEndsLinks(ctx context.Context, tr *transportTrial) {
 // tryManyLinks opens many links, 50 at a time, uses all of them, closes half, and uses the rest.
 func tryManyLinks(ctx context.Context, tr *transportTrial) {
 	links, batch := cmp.Or(tr.harness.Links, 1000), 50 // more may be refused
-	dialled := make([]transport.Link, links)
+	dialed := make([]transport.Link, links)
 	each := func(from, to, step int, f func(i int) error) error {
 		var fs []func() error
 		for i := from; i < to; i += step {
@@ -245,7 +245,7 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 	ask := func(i int) error {
 		for k := range 5 {
 			f := testFrame(i*5+k, i%100*10+k)
-			if err := errors.Join(sendFrames(dialled[i], f), recvFrames(dialled[i], f)); err != nil {
+			if err := errors.Join(sendFrames(dialed[i], f), recvFrames(dialed[i], f)); err != nil {
 				return err
 			}
 		}
@@ -254,9 +254,9 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 
 	for from := 0; from < links; from += batch {
 		to := min(from+batch, links)
-		dialling := background(func() error {
+		dialing := background(func() error {
 			return each(from, to, 1, func(i int) (err error) {
-				dialled[i], err = tr.ts[0].Dial(ctx, tr.ts[1].Addr())
+				dialed[i], err = tr.ts[0].Dial(ctx, tr.ts[1].Addr())
 				return err
 			})
 		})
@@ -270,10 +270,10 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 			}
 			return nil
 		})
-		tr.must(concurrently(func() error { return <-dialling }, func() error { return <-accepting }))
+		tr.must(concurrently(func() error { return <-dialing }, func() error { return <-accepting }))
 	}
 	tr.must(each(0, links, 1, ask))
-	tr.must(each(0, links, 2, func(i int) error { return closeAll(dialled[i]) }))
+	tr.must(each(0, links, 2, func(i int) error { return closeAll(dialed[i]) }))
 	tr.waitIdle(ctx)
 	tr.mustAfter("with every other link closed", each(1, links, 2, ask))
 }

@@ -35,7 +35,7 @@ type dial struct {
 	to       transport.Addr
 	link     *link         // this end of the link, once the other end exists
 	done     chan struct{} // closed when the dial is answered, or its endpoint closed
-	over     bool
+	finished bool
 	err      error
 }
 
@@ -71,8 +71,8 @@ func (ep *endpoint) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	defer n.mu.Unlock()
 	ep.dials = slices.DeleteFunc(ep.dials, func(other *dial) bool { return other == d })
 	switch {
-	case !d.over:
-		d.over = true
+	case !d.finished:
+		d.finished = true
 		if d.link != nil { // the far end may have accepted it
 			d.link.close(nil)
 			n.run()
@@ -94,19 +94,19 @@ func (ep *endpoint) startDial(ctx context.Context, to transport.Addr) (*dial, er
 		return nil, transport.ErrClosed
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case to.Network() != network:
-		return nil, fmt.Errorf("network %q is not %q", to.Network(), network)
+	case to.Network() != networkName:
+		return nil, fmt.Errorf("network %q is not %q", to.Network(), networkName)
 	}
 	d := &dial{endpoint: ep, to: to, done: make(chan struct{})}
 	ep.dials = append(ep.dials, d)
-	n.post(&parcel{route: pair{ep.addr, to}, sender: ep, dial: d, arrive: func() { n.dialArrived(d) }})
+	n.post(&packet{route: route{ep.addr, to}, sender: ep, dial: d, arrive: func() { n.dialArrived(d) }})
 	n.run()
 	return d, nil
 }
 
 // finish ends the dial, successfully if err is nil. Network.mu is held.
 func (d *dial) finish(err error) {
-	d.over, d.err = true, err
+	d.finished, d.err = true, err
 	close(d.done)
 }
 
@@ -140,7 +140,7 @@ func (ep *endpoint) close(cause error) {
 	}
 	ep.closed = true
 	for _, d := range ep.dials {
-		if !d.over {
+		if !d.finished {
 			d.finish(transport.ErrClosed)
 		}
 	}
@@ -160,16 +160,16 @@ type link struct {
 	far      transport.Addr
 	peer     *link
 
-	inbox   [][]byte // arrived, but not yet received
-	arrived sync.Cond
-	flight  int // frames sent from here that the other end has not received
-	room    sync.Cond
+	inbox    [][]byte // arrived, but not yet received
+	arrived  sync.Cond
+	inFlight int // frames sent from here that the other end has not received
+	writable sync.Cond
 
-	closed  bool      // by this end
-	end     error     // why the other end has ended the link; nil: it has not
-	lost    uint64    // frames up to this serial number are lost, and no longer arrive here
-	transit []*parcel // in flight towards this end, in the order of sending
-	last    time.Time // when the last of them is or was due
+	closed    bool      // by this end
+	remoteErr error     // why the other end has ended the link; nil: it has not
+	lostUpTo  uint64    // frames up to this serial number are lost, and no longer arrive here
+	transit   []*packet // in flight towards this end, in the order of sending
+	lastDue   time.Time // when the last of them is or was due
 }
 
 var _ transport.Link = (*link)(nil)
@@ -177,7 +177,7 @@ var _ transport.Link = (*link)(nil)
 // newLink returns a link's end at ep. The network's mu is held.
 func newLink(ep *endpoint, far transport.Addr) *link {
 	l := &link{endpoint: ep, far: far}
-	l.arrived.L, l.room.L = &ep.network.mu, &ep.network.mu
+	l.arrived.L, l.writable.L = &ep.network.mu, &ep.network.mu
 	ep.links = append(ep.links, l)
 	return l
 }
@@ -190,18 +190,18 @@ func (l *link) Send(frame []byte) error {
 	defer n.mu.Unlock()
 	for {
 		switch {
-		case l.closed || l.end != nil:
+		case l.closed || l.remoteErr != nil:
 			return fmt.Errorf("send to %s from %s: %w", l.far, l.endpoint.addr, l.endError())
 		case len(frame) > n.maxFrame:
 			return fmt.Errorf("send to %s from %s: %w: %d bytes, over %d",
 				l.far, l.endpoint.addr, transport.ErrFrameTooLarge, len(frame), n.maxFrame)
-		case l.flight < maxFlight:
-			l.flight++
+		case l.inFlight < maxFlight:
+			l.inFlight++
 			n.stats.Frames++
 			n.stats.Bytes += uint64(len(frame))
 			serial, far := n.serial+1, l.peer
 			l.post(func() {
-				if serial > far.lost {
+				if serial > far.lostUpTo {
 					far.inbox = append(far.inbox, frame)
 					far.arrived.Signal()
 				}
@@ -209,7 +209,7 @@ func (l *link) Send(frame []byte) error {
 			n.run()
 			return nil
 		}
-		l.room.Wait()
+		l.writable.Wait()
 	}
 }
 
@@ -217,7 +217,7 @@ func (l *link) Recv() ([]byte, error) {
 	n := l.endpoint.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for len(l.inbox) == 0 && l.end == nil && !l.closed {
+	for len(l.inbox) == 0 && l.remoteErr == nil && !l.closed {
 		l.arrived.Wait()
 	}
 	if len(l.inbox) == 0 {
@@ -225,8 +225,8 @@ func (l *link) Recv() ([]byte, error) {
 	}
 	frame := l.inbox[0]
 	l.inbox = slices.Delete(l.inbox, 0, 1)
-	l.peer.flight--
-	l.peer.room.Signal()
+	l.peer.inFlight--
+	l.peer.writable.Signal()
 	return frame, nil
 }
 
@@ -242,7 +242,7 @@ func (l *link) endError() error {
 	if l.closed {
 		return transport.ErrClosed
 	}
-	return fmt.Errorf("%w: %w", transport.ErrClosed, l.end)
+	return fmt.Errorf("%w: %w", transport.ErrClosed, l.remoteErr)
 }
 
 // close closes this end and notifies the other one of the cause; nil means an orderly end.
@@ -257,20 +257,20 @@ func (l *link) close(cause error) {
 	ep.links = slices.DeleteFunc(ep.links, func(other *link) bool { return other == l })
 	far := l.peer
 	l.post(func() {
-		far.end = cmp.Or(cause, io.EOF)
+		far.remoteErr = cmp.Or(cause, io.EOF)
 		far.wake()
 	})
 }
 
 // post sends something to the other end.
 func (l *link) post(arrive func()) {
-	l.endpoint.network.post(&parcel{
-		route: pair{l.endpoint.addr, l.far}, sender: l.endpoint, receiver: l.peer.endpoint, link: l.peer, arrive: arrive,
+	l.endpoint.network.post(&packet{
+		route: route{l.endpoint.addr, l.far}, sender: l.endpoint, receiver: l.peer.endpoint, link: l.peer, arrive: arrive,
 	})
 }
 
 // wake makes blocked calls of Send and Recv notice that the link has ended.
 func (l *link) wake() {
 	l.arrived.Broadcast()
-	l.room.Broadcast()
+	l.writable.Broadcast()
 }

@@ -60,12 +60,12 @@ type Network struct {
 	// methods, which its contract permits.
 	mu        sync.Mutex
 	endpoints map[transport.Addr]*endpoint // the latest endpoint at each address
-	unnamed   int                          // number of generated names
+	lastName  int                          // number of generated names
 	lastID    uint64                       // number of generated node IDs
 	latency   time.Duration
-	links     map[pair]LinkOptions
+	links     map[route]LinkOptions
 	groups    map[transport.Addr][]int // groups of the partition for each address; nil: no partition
-	oneWay    map[pair]bool
+	oneWay    map[route]bool
 	stats     Stats
 	traffic
 }
@@ -90,10 +90,10 @@ type Stats struct {
 }
 
 // pair is a direction between two addresses.
-type pair struct{ from, to transport.Addr }
+type route struct{ from, to transport.Addr }
 
 // network is the network name in the addresses of endpoints.
-const network = "mem"
+const networkName = "mem"
 
 // defaultMaxFrame is the default of Options.MaxFrame.
 const defaultMaxFrame = 4 << 20
@@ -111,8 +111,8 @@ func New(clk clock.Clock, opts *Options) *Network {
 		maxFrame:  cmp.Or(opts.MaxFrame, defaultMaxFrame),
 		endpoints: make(map[transport.Addr]*endpoint),
 		latency:   opts.Latency,
-		links:     make(map[pair]LinkOptions),
-		oneWay:    make(map[pair]bool),
+		links:     make(map[route]LinkOptions),
+		oneWay:    make(map[route]bool),
 	}
 }
 
@@ -125,8 +125,8 @@ func (n *Network) Listen(name string) transport.Transport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for name == "" {
-		n.unnamed++
-		if next := fmt.Sprintf("n%d", n.unnamed); n.endpoints[address(next)] == nil {
+		n.lastName++
+		if next := fmt.Sprintf("n%d", n.lastName); n.endpoints[address(next)] == nil {
 			name = next
 		}
 	}
@@ -140,7 +140,7 @@ func (n *Network) Listen(name string) transport.Transport {
 	return ep
 }
 
-func address(name string) transport.Addr { return transport.MakeAddr(network, name) }
+func address(name string) transport.Addr { return transport.MakeAddr(networkName, name) }
 
 // Resolver returns a resolver that returns the addresses of all endpoints that are not closed,
 // sorted as text. They include silent endpoints, whose state nobody can know, and endpoints on all
@@ -149,7 +149,7 @@ func (n *Network) Resolver() resolver.Resolver { return resolver.Func(n.resolve)
 
 func (n *Network) resolve(ctx context.Context) ([]transport.Addr, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("resolve %s network: %w", network, err)
+		return nil, fmt.Errorf("resolve %s network: %w", networkName, err)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -179,7 +179,7 @@ func (n *Network) SetLink(from, to transport.Addr, opts LinkOptions) {
 	checkLatency("SetLink", opts.Latency)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.links[pair{from, to}] = opts
+	n.links[route{from, to}] = opts
 }
 
 func checkLatency(caller string, d time.Duration) {
@@ -229,7 +229,7 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 func (n *Network) OneWay(from, to transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.oneWay[pair{from, to}] = true
+	n.oneWay[route{from, to}] = true
 }
 
 // Heal ends the partition and all one-way cuts. What they held back is sent now, in the original
@@ -255,7 +255,7 @@ func (n *Network) Crash(addr transport.Addr) {
 		return
 	}
 	for _, l := range ep.links {
-		l.peer.lost = n.serial
+		l.peer.lostUpTo = n.serial
 	}
 	ep.close(errors.New("connection reset"))
 	n.run()
@@ -274,7 +274,7 @@ func (n *Network) Silence(addr transport.Addr) {
 }
 
 // cut reports whether a cut holds back what is sent in a direction. n.mu is held.
-func (n *Network) cut(p pair) bool {
+func (n *Network) cut(p route) bool {
 	if n.oneWay[p] {
 		return true
 	}

@@ -10,17 +10,17 @@ import (
 
 // traffic is everything in flight in a network. Network.mu guards it.
 type traffic struct {
-	serial uint64                // serial number of the last parcel
-	queue  agenda.Queue[*parcel] // on their way
-	held   []*parcel             // held back by a cut or by silence
-	sweep  int                   // length of held at which moot parcels are removed
-	alarm  agenda.Alarm          // for the first parcel of queue
+	serial    uint64                // serial number of the last parcel
+	queue     agenda.Queue[*packet] // on their way
+	held      []*packet             // held back by a cut or by silence
+	compactAt int                   // length of held at which moot parcels are removed
+	alarm     agenda.Alarm          // for the first parcel of queue
 }
 
 // parcel is something in flight: a frame, the end of a link, or half of a dial.
-type parcel struct {
+type packet struct {
 	agenda.Item // due is the time of arrival
-	route       pair
+	route       route
 	sender      *endpoint // nil: the network itself, which answers for an address without endpoint
 	receiver    *endpoint // nil: the one that listens at the address when the parcel arrives
 	link        *link     // the end that receives it; nil: there is no link yet
@@ -29,7 +29,7 @@ type parcel struct {
 }
 
 // post sends p. Network.mu is held, and the caller calls run after the last post.
-func (n *Network) post(p *parcel) {
+func (n *Network) post(p *packet) {
 	n.serial++
 	p.Serial = n.serial
 	if p.link != nil {
@@ -39,7 +39,7 @@ func (n *Network) post(p *parcel) {
 }
 
 // dispatch schedules the arrival of p, or holds it back.
-func (n *Network) dispatch(p *parcel) {
+func (n *Network) dispatch(p *packet) {
 	if n.isBlocked(p) {
 		n.hold(p)
 		return
@@ -50,26 +50,26 @@ func (n *Network) dispatch(p *parcel) {
 	}
 	p.Due = n.clock.Now().Add(latency)
 	if l := p.link; l != nil { // nothing overtakes on a link
-		if p.Due.Before(l.last) {
-			p.Due = l.last
+		if p.Due.Before(l.lastDue) {
+			p.Due = l.lastDue
 		}
-		l.last = p.Due
+		l.lastDue = p.Due
 	}
 	n.queue.Add(p)
 }
 
 // isBlocked reports whether a cut, or silence at either end, stops p.
-func (n *Network) isBlocked(p *parcel) bool {
+func (n *Network) isBlocked(p *packet) bool {
 	receiver := cmp.Or(p.receiver, n.endpoints[p.route.to])
 	return p.sender != nil && p.sender.silent || receiver != nil && receiver.silent || n.cut(p.route)
 }
 
 // hold keeps p until release. It removes parcels that nobody waits for any more before they make up
 // half of held.
-func (n *Network) hold(p *parcel) {
-	if n.held = append(n.held, p); len(n.held) > n.sweep {
-		n.held = slices.DeleteFunc(n.held, (*parcel).moot)
-		n.sweep = 2*len(n.held) + 64
+func (n *Network) hold(p *packet) {
+	if n.held = append(n.held, p); len(n.held) > n.compactAt {
+		n.held = slices.DeleteFunc(n.held, (*packet).obsolete)
+		n.compactAt = 2*len(n.held) + 64
 	}
 }
 
@@ -78,16 +78,16 @@ func (n *Network) run() {
 	for len(n.queue) > 0 {
 		next := n.queue[0]
 		if wait := next.Due.Sub(n.clock.Now()); wait > 0 { // Now advances meanwhile
-			n.alarm.Set(n.clock, next.Due, wait, n.ring)
+			n.alarm.Set(n.clock, next.Due, wait, n.onAlarm)
 			return
 		}
 		n.queue.Remove(next)
 		switch {
-		case next.moot():
+		case next.obsolete():
 		case n.isBlocked(next):
 			n.hold(next)
 		case next.link != nil && next.link.transit[0] != next: // an earlier one was held back
-			next.Due = next.link.last
+			next.Due = next.link.lastDue
 			n.queue.Add(next)
 		default:
 			if next.link != nil {
@@ -99,7 +99,7 @@ func (n *Network) run() {
 }
 
 // ring is called by the alarm.
-func (n *Network) ring() {
+func (n *Network) onAlarm() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.alarm.Fired()
@@ -110,9 +110,9 @@ func (n *Network) ring() {
 func (n *Network) release() {
 	held := n.held
 	n.held = nil
-	slices.SortFunc(held, func(a, b *parcel) int { return cmp.Compare(a.Serial, b.Serial) })
+	slices.SortFunc(held, func(a, b *packet) int { return cmp.Compare(a.Serial, b.Serial) })
 	for _, p := range held {
-		if !p.moot() {
+		if !p.obsolete() {
 			n.dispatch(p)
 		}
 	}
@@ -120,13 +120,13 @@ func (n *Network) release() {
 }
 
 // moot reports whether nobody waits for p any more.
-func (p *parcel) moot() bool {
-	return p.link != nil && p.link.closed || p.dial != nil && p.dial.over
+func (p *packet) obsolete() bool {
+	return p.link != nil && p.link.closed || p.dial != nil && p.dial.finished
 }
 
 // dialArrived answers a dial, and opens a link if an endpoint accepts it.
 func (n *Network) dialArrived(d *dial) {
-	answer := &parcel{route: pair{d.to, d.endpoint.addr}, receiver: d.endpoint, dial: d, arrive: func() { d.finish(nil) }}
+	answer := &packet{route: route{d.to, d.endpoint.addr}, receiver: d.endpoint, dial: d, arrive: func() { d.finish(nil) }}
 	defer n.post(answer)
 	ep := n.endpoints[d.to]
 	if ep == nil || ep.closed || len(ep.backlog) == maxBacklog {
