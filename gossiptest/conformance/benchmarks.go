@@ -12,7 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// measure runs a benchmark that repeats f, which handles bytes each time, or 0 for no throughput.
+// measure runs f repeatedly as a sub-benchmark. The bytes argument is the number of bytes that one call processes,
+// or 0 to report no throughput.
 func measure(b *testing.B, name string, bytes int, f func() error) {
 	b.Run(name, func(b *testing.B) {
 		b.SetBytes(int64(bytes))
@@ -25,9 +26,8 @@ func measure(b *testing.B, name string, bytes int, f func() error) {
 	})
 }
 
-// BenchmarkTransport measures links between two transports that are otherwise unused: frames of several sizes
-// in one direction, the round trip of a frame, and the life of a link from Dial to Close. It closes neither
-// transport.
+// BenchmarkTransport measures links between two otherwise idle transports: one-way throughput for several frame
+// sizes, round-trip time, and the cost of opening and closing a link. It does not close the transports.
 func BenchmarkTransport(b *testing.B, from, to transport.Transport) {
 	pair := func() (dialed, accepted transport.Link, err error) {
 		err = concurrently(
@@ -82,7 +82,7 @@ func BenchmarkTransport(b *testing.B, from, to transport.Transport) {
 	})
 }
 
-// repeat calls f n times, or until it returns an error.
+// repeat calls f n times, stopping at the first error.
 func repeat(n int, f func() error) error {
 	for range n {
 		if err := f(); err != nil {
@@ -92,14 +92,14 @@ func repeat(n int, f func() error) error {
 	return nil
 }
 
-// BenchmarkStore measures the calls of a store with values of several sizes, first sequentially and then from
-// one goroutine for each processor. It leaves some keys in the store.
+// BenchmarkStore measures Put and Get with several value sizes, and then Put, Get and Delete from GOMAXPROCS
+// goroutines in parallel. It leaves some keys in the store.
 func BenchmarkStore(b *testing.B, s storage.Store) {
 	for _, size := range []int{8, 4 << 10} {
 		value := testFrame(0, size)
 		put := func() error { return s.Put(b.Context(), "key", value) }
 		measure(b, fmt.Sprintf("put/bytes=%d", size), size, put)
-		if err := put(); err != nil { // the benchmark of put may have been left out
+		if err := put(); err != nil { // -bench may have filtered out the put benchmark
 			b.Fatal(err)
 		}
 		measure(b, fmt.Sprintf("get/bytes=%d", size), size, func() error { _, err := s.Get(b.Context(), "key"); return err })
@@ -126,13 +126,13 @@ func BenchmarkStore(b *testing.B, s storage.Store) {
 	})
 }
 
-// BenchmarkResolver measures calls of Resolve, which may return errors.
+// BenchmarkResolver measures Resolve. It ignores any errors that Resolve returns.
 func BenchmarkResolver(b *testing.B, r resolver.Resolver) {
 	measure(b, "resolve", 0, func() error { _, _ = r.Resolve(b.Context()); return nil })
 }
 
-// BenchmarkClock measures the calls of a clock, without other timers and next to many. It leaves no timers
-// behind. The clock need not advance meanwhile.
+// BenchmarkClock measures Now, AfterFunc, Stop and Reset. The timer methods are measured both with no other timers
+// and with 1,000 pending. The clock does not need to advance, and no timers are left pending.
 func BenchmarkClock(b *testing.B, c clock.Clock) {
 	measure(b, "now", 0, func() error { c.Now(); return nil })
 	for _, others := range []int{0, 1000} {

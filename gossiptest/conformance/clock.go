@@ -14,31 +14,31 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 )
 
-// ClockHarness describes how to test an implementation of [clock.Clock].
+// ClockHarness tells [TestClock] how to create and advance a [clock.Clock] implementation. Only New is required.
 type ClockHarness struct {
-	// New returns a new clock. It is called on the goroutine of the test, once for each case.
+	// New returns a new clock. It is called once for each case, on the goroutine running the test.
 	New func(t *testing.T) clock.Clock
 
-	// Advance moves c, a clock returned by New, forward by d, which is zero or more. It may return before the
-	// functions that are due have returned. Nil means that the clock follows package time, which passes at
-	// once in each case's bubble.
+	// Advance moves c, a clock returned by New, forward by d, which is never negative. It may return before the
+	// timer functions that became due have returned. Leave Advance nil if the clock follows package time; the cases
+	// then sleep in their synctest bubble, which takes no real time.
 	Advance func(c clock.Clock, d time.Duration)
 
-	// Timeout is the time after which a case counts as hanging, as in [TransportHarness]. Zero means a
-	// minute. It is real time, although the case runs in the virtual time of a bubble.
+	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
+	// It is measured in real time, although the case runs in a synctest bubble.
 	Timeout time.Duration
 }
 
-// ClockCase is a rule of package clock's contract, with a test that checks it.
+// A ClockCase is a test of one rule in the contract of package clock.
 type ClockCase struct {
-	Name string // lower case, with hyphens
-	Rule string // the sentence of the contract, as quoted from a comment of package clock
+	Name string // subtest name, in lowercase with hyphens
+	Rule string // the rule, quoted from the documentation of package clock
 
 	run func(tr *clockTrial)
 }
 
-// TestClock checks an implementation of [clock.Clock], and of its timers, against the contract of package
-// clock. Each of [ClockCases] is a subtest, whose failure quotes the broken rule.
+// TestClock checks a [clock.Clock] implementation and its timers against the contract of package clock. It runs
+// each of [ClockCases] as a subtest, and a failure quotes the violated rule.
 //
 //	func TestContract(t *testing.T) {
 //		conformance.TestClock(t, conformance.ClockHarness{
@@ -47,24 +47,23 @@ type ClockCase struct {
 //		})
 //	}
 //
-// Each case runs in a testing/synctest bubble, where hours pass at once, so TestClock must be called outside
-// any bubble. A case that hangs is abandoned, at once if its goroutines wait for channels, or after the
-// harness's Timeout if one waits for a lock. The stacks of its goroutines are printed. Run the test with
-// -race.
+// Each case runs in its own testing/synctest bubble, so TestClock must be called outside any bubble. A deadlock on
+// channels is reported immediately, and a deadlock on a mutex after the harness's Timeout, in both cases with the
+// stacks of the goroutines. Run the test with -race.
 func TestClock(t *testing.T, h ClockHarness) {
 	runSuite(t, &h.Timeout, ClockCases(), func(c ClockCase) string { return c.Name },
 		func(t *testing.T, c ClockCase) error { return c.Run(t, h) })
 }
 
-// Run runs the case in its own bubble. It returns nil if the clock kept the rule, or an error that describes
-// how it was broken. t is only used by the harness and the bubble, and only the harness can make it fail.
+// Run runs the case in a new testing/synctest bubble. It returns nil if the clock follows the rule, and otherwise
+// an error that describes the violation. Run itself never fails t; only the harness can.
 func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 	t.Helper()
 	tr := newTrial()
-	abandoned := make(chan struct{}) // created outside the bubble
+	abandoned := make(chan struct{}) // never closed; created outside the bubble, so blocking on it is not a deadlock
 	over := make(chan error, 1)
 	go labelGoroutines(context.Background(), tr.id, func() {
-		defer close(over) // also if New ends the test
+		defer close(over) // deferred in case New calls t.Fatal
 		var err error
 		synctest.Test(t, func(t *testing.T) {
 			made := h.New(t)
@@ -82,7 +81,9 @@ func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 			}
 			if err != nil {
 				over <- err
-				<-abandoned // a bubble cannot end while goroutines of the case are left
+				// Block forever. The failed case may have left goroutines behind, and synctest would panic if the
+				// bubble ended with them still blocked.
+				<-abandoned
 			}
 		})
 		over <- err
@@ -98,11 +99,15 @@ func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 	}
 }
 
-// Try runs the case with clk, a new clock that advance moves forward. It returns nil if the clock kept the
-// rule, or an error that describes how it was broken. Use it in your own environment, such as a program or a
-// simulation. advance receives the same durations as ClockHarness.Advance. It must return once the functions
-// that are due have returned or are blocked, at the latest when another goroutine lets them continue. A case
-// that takes longer than timeout, in package time, counts as hanging; zero means a minute.
+// Try is like Run for use without a *testing.T, for example in a program or a simulation. It runs the case with
+// clk, which must be a new clock. It returns nil if the clock follows the rule, and otherwise an error that
+// describes the violation.
+//
+// The advance function moves clk forward by d, which is never negative. It must not return until the timer
+// functions that became due have returned or blocked. If one of them blocks, advance may wait for another goroutine
+// to unblock it.
+//
+// The case is reported as hung if it takes longer than timeout, as measured by package time. Zero means one minute.
 func (c ClockCase) Try(clk clock.Clock, timeout time.Duration, advance func(d time.Duration)) error {
 	return c.try(newTrial(), clk, timeout, advance)
 }
@@ -112,68 +117,74 @@ func (c ClockCase) try(tr trial, clk clock.Clock, timeout time.Duration, advance
 	return ct.trial.try(c.Name, c.Rule, timeout, func() {}, func(context.Context) { c.run(ct) })
 }
 
-// bubbleTimeout is longer than any case takes in the virtual time of a bubble.
+// bubbleTimeout is the timeout for a case in virtual time. No case advances the clock this far, so it expires only
+// on a deadlock.
 const bubbleTimeout = 10 * 365 * 24 * time.Hour
 
-// ClockCases returns the cases.
+// ClockCases returns all cases of the clock suite.
 func ClockCases() []ClockCase {
 	return []ClockCase{
-		{"now", "Of two calls, one after the other, the second never returns an earlier time than the first", tryNow},
-		{"after-func", "AfterFunc calls f once, as soon as d has passed, unless the timer that it returns is stopped " +
-			"or reset before.", tryAfterFunc},
-		{"longest", "AfterFunc calls f once, as soon as d has passed", tryLongest},
-		{"on-time", "When f is called, Now shows the time it was due, or later.", tryOnTime},
-		{"zero", "A d of zero or less has passed at once.", func(tr *clockTrial) { tr.tryNoDelay(0) }},
-		{"negative", "A d of zero or less has passed at once. When f is called, Now shows the time it was due, or later.",
+		{"now", "Time must never go backward from one call to the next", tryNow},
+		{"after-func", "AfterFunc must call f once, as soon as d has elapsed, unless the returned timer is stopped or " +
+			"reset first.", tryAfterFunc},
+		{"longest", "AfterFunc must call f once, as soon as d has elapsed", tryLongest},
+		{"on-time", "When f runs, Now must report the time at which f was due, or a later time.", tryOnTime},
+		{"zero", "If d is zero or negative, f is due immediately.", func(tr *clockTrial) { tr.tryNoDelay(0) }},
+		{"negative", "If d is zero or negative, f is due immediately. When f runs, Now must report the time at which f " +
+			"was due, or a later time.",
 			func(tr *clockTrial) { tr.tryNoDelay(-1, -time.Hour, math.MinInt64) }},
-		{"not-inside", "AfterFunc and Reset never call f themselves, so their caller may hold a lock that f takes.",
+		{"not-inside", "AfterFunc and Reset must never call f directly, because their caller may hold a lock that f " +
+			"acquires.",
 			tryNotSynchronous},
-		{"calls-clock", "f may call all methods of the clock and of its timers, Reset of the timer it belongs to included.",
+		{"calls-clock", "The clock must not hold any of its locks while f runs. This allows f to call any method of " +
+			"the clock or its timers, including Reset on its own timer.",
 			tryCallsClock},
-		{"no-lock", "No lock of the clock is held while f runs", tryNoLock},
-		{"ties", "The order of functions due at one time is the clock's choice too.", tryTies},
-		{"thousand-timers", "It is pending from its making and from each Reset until its function is called or Stop is.",
+		{"no-lock", "The clock must not hold any of its locks while f runs.", tryNoLock},
+		{"ties", "Functions that are due at the same time may run in any order.", tryTies},
+		{"thousand-timers", "A timer is pending from its creation, and from each Reset, until its function is called " +
+			"or the timer is stopped.",
 			tryThousandTimers},
-		{"stop", "true: the timer was pending; its function will not be called.", tryStop},
-		{"stop-idle", "false: the timer was not pending. Its function was called earlier, and may be running still, " +
-			"or the timer was stopped.", tryStopIdle},
-		{"stop-beside", "true: the timer was pending; its function will not be called.", tryStopRace},
-		{"stop-does-not-wait", "It does not wait for a function that has been called already.", tryStopDoesNotWait},
-		{"reset", "true: the timer was pending; of the earlier call and the new one, only the new one will be made.",
+		{"stop", "true: the timer was pending, and its function will not be called.", tryStop},
+		{"stop-idle", "false: the timer was not pending, because it was already stopped or its function has been " +
+			"called.", tryStopIdle},
+		{"stop-beside", "true: the timer was pending, and its function will not be called.", tryStopRace},
+		{"stop-does-not-wait", "Stop cancels the scheduled call. It must not wait for a function that is already " +
+			"running.", tryStopDoesNotWait},
+		{"reset", "true: the timer was pending, and the new call replaces the one that was scheduled.",
 			tryReset},
-		{"reset-idle", "Reset makes the timer pending, for the time d from now, whether it was pending or not; d is as " +
-			"in AfterFunc.", tryResetIdle},
-		{"reset-running", "The earlier call of its function may be running still", tryResetRunning},
-		{"concurrent", "It is safe for concurrent use.", tryConcurrentTimers},
+		{"reset-idle", "Reset schedules the function to run after d, whether or not the timer is pending.", tryResetIdle},
+		{"reset-running", "false: the timer was not pending. An earlier call of its function may still be running.", tryResetRunning},
+		{"concurrent", "A Timer must be safe for concurrent use.", tryConcurrentTimers},
 	}
 }
 
-// clockTrial is one run of a case. It keeps a model of the timers that after has started, and compares the
-// clock with it: each result of Stop and Reset, and after each advance the number of calls.
+// A clockTrial is one execution of a ClockCase. It keeps a model of each timer started by its after method, and
+// checks the clock against the model: the result of every Stop and Reset, and the number of calls after every
+// advance.
 type clockTrial struct {
 	trial
 	clock.Clock
-	move   func(d time.Duration) // moves the clock; must be called by one goroutine at a time
-	passed time.Duration         // sum of all moves
+	move   func(d time.Duration) // advances the clock; must not be called concurrently
+	passed time.Duration         // total time by which advance has moved the clock
 	timers []*modelTimer
 }
 
-// modelTimer is a timer of the tested clock, with what the contract expects of it.
+// A modelTimer pairs a timer of the clock under test with the state that the contract requires it to have.
 type modelTimer struct {
 	clock.Timer
 	trial   *clockTrial
 	number  int
 	state   string        // "pending", "fired" or "stopped"
-	due     time.Duration // when it fires if it is pending, in the time of the trial
-	dueTime time.Time     // what the clock showed when it became pending, plus the duration
-	want    int           // number of calls until now
+	due     time.Duration // the value of trial.passed at which the timer is due
+	dueTime time.Time     // the clock's own time at which the timer is due
+	want    int           // number of calls expected so far
 
 	mu    sync.Mutex // guards the following fields
 	calls int
-	last  time.Time // what the clock showed in the last call
+	last  time.Time // the clock's time during the most recent call
 }
 
-// after starts a timer. Each call of its function also calls those given.
+// after starts a timer and adds it to the model. Whenever the timer fires, it also calls the functions in also.
 func (tr *clockTrial) after(d time.Duration, also ...func()) *modelTimer {
 	t := &modelTimer{trial: tr, number: len(tr.timers) + 1}
 	t.expect(d)
@@ -190,13 +201,13 @@ func (tr *clockTrial) after(d time.Duration, also ...func()) *modelTimer {
 	return t
 }
 
-// expect makes the model pending, to fire in d.
+// expect updates the model to a pending timer that is due after d.
 func (t *modelTimer) expect(d time.Duration) {
 	d = max(d, 0)
 	t.state, t.due, t.dueTime = "pending", t.trial.passed+min(d, math.MaxInt64-t.trial.passed), t.trial.Now().Add(d)
 }
 
-// stop stops the timer, and checks the result.
+// stop calls Stop and checks its result against the model.
 func (t *modelTimer) stop() {
 	t.trial.must(wantResult(fmt.Sprintf("Stop of a timer that is %s", t.state), t.Stop(), t.state == "pending"))
 	if t.state == "pending" {
@@ -204,14 +215,14 @@ func (t *modelTimer) stop() {
 	}
 }
 
-// reset resets the timer, and checks the result.
+// reset calls Reset and checks its result against the model.
 func (t *modelTimer) reset(d time.Duration) {
 	was := t.state
 	t.expect(d)
 	t.trial.must(wantResult(fmt.Sprintf("Reset(%v) of a timer that is %s", d, was), t.Reset(d), was == "pending"))
 }
 
-// advance moves the clock, and checks that exactly the functions that were due have been called.
+// advance moves the clock forward by d and checks that exactly the timers that were due have fired.
 func (tr *clockTrial) advance(d time.Duration) {
 	tr.move(d)
 	tr.passed += d
@@ -236,8 +247,8 @@ func (tr *clockTrial) check() {
 	}
 }
 
-// whileRunning calls f with a timer whose function runs. The function returns when f has, also if the case
-// fails there.
+// whileRunning starts a timer, advances the clock until it fires, and calls f while the timer's function is
+// blocked. It releases that function when f returns or fails the case.
 func (tr *clockTrial) whileRunning(f func(t *modelTimer)) {
 	begun, end, moved := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	var first sync.Once
@@ -268,8 +279,9 @@ func wantResult(call string, got, want bool) error {
 	return nil
 }
 
-// wantCalls checks how often the function of a timer was called. A Stop or Reset that found the timer pending
-// has canceled the first call. A Reset has scheduled another one: again is 1.
+// wantCalls checks the number of times a timer fired against pending, the result of a Stop or Reset. The original
+// call must have happened if and only if pending is false. The again argument is the number of additional calls
+// expected: 1 after Reset and 0 after Stop.
 func wantCalls(call string, pending bool, calls, again int64) error {
 	want := again
 	if !pending {

@@ -58,7 +58,9 @@ func tryAfterFunc(tr *clockTrial) {
 }
 
 func tryLongest(tr *clockTrial) {
-	tr.advance(time.Second) // 292 years from here, some clocks cannot represent the time
+	// Move past the clock's start, so that adding the longest Duration overflows in a clock that counts nanoseconds
+	// in an int64.
+	tr.advance(time.Second)
 	longest, other := tr.after(math.MaxInt64), tr.after(time.Hour)
 	other.reset(math.MaxInt64 - 1)
 	for _, d := range []time.Duration{0, time.Second, 48 * time.Hour} {
@@ -79,27 +81,28 @@ func tryOnTime(tr *clockTrial) {
 	}
 }
 
-// tryAtOnce tests durations that pass at once, with timers in all states.
+// tryNoDelay checks that each duration is due immediately, both for a new timer and when resetting a fired, pending
+// or stopped timer.
 func (tr *clockTrial) tryNoDelay(durations ...time.Duration) {
 	for _, d := range durations {
 		t := tr.after(d)
 		tr.advance(0)
 		tr.advance(time.Second)
-		t.reset(d) // fired
+		t.reset(d) // reset a fired timer
 		tr.advance(0)
 		t.reset(time.Hour)
-		t.reset(d) // pending
+		t.reset(d) // reset a pending timer
 		tr.advance(0)
 		t.reset(time.Hour)
 		t.stop()
-		t.reset(d) // stopped
+		t.reset(d) // reset a stopped timer
 		tr.advance(0)
 		tr.advance(2 * time.Hour)
 	}
 }
 
 func tryNotSynchronous(tr *clockTrial) {
-	var inside atomic.Pointer[string] // goroutine that is in a call of the clock
+	var inside atomic.Pointer[string] // ID of the goroutine that is inside AfterFunc or Reset, or nil
 	var caught atomic.Bool
 	f := func() {
 		if g := inside.Load(); g != nil && *g == goroutines.ID() {
@@ -127,8 +130,8 @@ func tryNotSynchronous(tr *clockTrial) {
 	}
 }
 
-// tryCallsClock makes all calls from within a function, ten times in steps of a second, and ten times in a
-// single step.
+// tryCallsClock calls every clock and timer method from inside a timer function that resets itself each second. It
+// covers ten seconds twice: once in ten advances, and once in a single advance.
 func tryCallsClock(tr *clockTrial) {
 	for _, step := range []time.Duration{time.Second, 10 * time.Second} {
 		idle := tr.after(0)
@@ -184,8 +187,8 @@ func tryNoLock(tr *clockTrial) {
 	tr.advance(2 * time.Hour)
 }
 
-// tryTies has timers due at the same time that were started and reset at different times. One of them stops
-// another.
+// tryTies checks timers that are due at the same time but were started and reset at different times, including a
+// timer that stops another.
 func tryTies(tr *clockTrial) {
 	const timers = 100
 	for i := range timers {
@@ -206,8 +209,8 @@ func tryTies(tr *clockTrial) {
 	tr.stopTied(false)
 }
 
-// stopTied has a function stop a timer that is due at the same time, and was started before or after the
-// function's own timer.
+// stopTied checks a timer function that stops another timer due at the same time. If before is set, the other timer
+// is started first.
 func (tr *clockTrial) stopTied(before bool) {
 	var calls atomic.Int64
 	victim, stopped := make(chan clock.Timer, 1), make(chan bool, 1)
@@ -273,7 +276,8 @@ func tryStopIdle(tr *clockTrial) {
 	fired.stop()
 }
 
-// tryStopBeside stops and resets timers around the moment at which they are due.
+// tryStopRace calls Stop and Reset concurrently with the timer firing, and checks that their results match the
+// number of calls.
 func tryStopRace(tr *clockTrial) {
 	for i := range 60 {
 		var calls atomic.Int64
@@ -311,7 +315,7 @@ func tryStopDoesNotWait(tr *clockTrial) {
 }
 
 func tryReset(tr *clockTrial) {
-	// earlier, at the same time, and later than before
+	// Reset the timer to an earlier, the same and a later time.
 	for _, d := range []time.Duration{time.Second, time.Minute, time.Hour} {
 		t := tr.after(time.Minute)
 		for range 3 {
@@ -326,12 +330,12 @@ func tryReset(tr *clockTrial) {
 func tryResetIdle(tr *clockTrial) {
 	t := tr.after(time.Minute)
 	tr.advance(time.Minute)
-	for range 50 { // no need to drain anything first
+	for range 50 { // Reset must work repeatedly with no Stop in between
 		t.reset(time.Second)
 		tr.advance(time.Second - 1)
 		tr.advance(1)
 	}
-	t = tr.after(time.Minute) // has never fired when it is stopped
+	t = tr.after(time.Minute) // this timer is first stopped before it has ever fired
 	for range 3 {
 		t.reset(time.Minute)
 		t.stop()
@@ -351,11 +355,11 @@ func tryResetRunning(tr *clockTrial) {
 	tr.advance(time.Hour)
 }
 
-// tryConcurrentTimers makes all calls from several goroutines while the clock advances. Each timer belongs to
-// one goroutine, and none is due while it is stopped or reset.
+// tryConcurrentTimers calls every method from several goroutines while the clock advances. Each timer is used by
+// one goroutine and is not due while it is being stopped or reset, so every result is predictable.
 func tryConcurrentTimers(tr *clockTrial) {
 	const workers, rounds = 8, 20
-	type counts struct{ reset, stopped, untouched atomic.Int64 } // calls of the functions of three timers
+	type counts struct{ reset, stopped, untouched atomic.Int64 } // number of calls of each of three timers
 	count := func(n *atomic.Int64) clock.Timer { return tr.AfterFunc(time.Hour, func() { n.Add(1) }) }
 	fs := []func() error{func() error {
 		for range rounds {

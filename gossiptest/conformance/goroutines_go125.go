@@ -10,18 +10,18 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// family finds the goroutines of a trial by who started them, since Go 1.25 prints no labels: in a
-// bubble, all that are new; elsewhere, descendants of the goroutine that runs the trial. It misses
-// those whose parent began and ended between two looks.
+// A goroutineSet identifies the goroutines of a trial by ancestry, because Go 1.25 does not print labels in stack
+// traces. It contains the descendants of the goroutine that runs the trial and, in a synctest bubble, every new
+// goroutine of the bubble. It misses a goroutine whose parent started and exited between two stack dumps.
 type goroutineSet struct {
-	bubble string          // number of the trial's bubble; "" if it is in none
-	before map[string]bool // IDs of the goroutines that are older than the trial
+	bubble string          // number of the trial's bubble, or "" outside a bubble
+	before map[string]bool // IDs of the goroutines that existed before the trial
 
 	mu      sync.Mutex      // guards members
-	members map[string]bool // IDs of the goroutine that runs the trial, and of its descendants
+	members map[string]bool // IDs of the goroutine that runs the trial and its descendants
 }
 
-// newFamily is called by the goroutine that runs the trial.
+// newGoroutineSet must be called on the goroutine that runs the trial.
 func newGoroutineSet(string) *goroutineSet {
 	f := &goroutineSet{bubble: goroutines.Bubble(goroutines.Own()), before: make(map[string]bool), members: make(map[string]bool)}
 	for _, stack := range dump() {
@@ -32,7 +32,7 @@ func newGoroutineSet(string) *goroutineSet {
 	return f
 }
 
-// among returns the stacks that belong to the trial. It changes stacks.
+// filter returns the stacks that belong to the trial. It modifies the stacks slice.
 func (f *goroutineSet) filter(stacks []string) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -40,7 +40,7 @@ func (f *goroutineSet) filter(stacks []string) []string {
 		id, _ := goroutineIDs(stack)
 		return f.before[id]
 	})
-	for n := 0; n != len(f.members); { // children may stand before their parents
+	for n := 0; n != len(f.members); { // repeat, because a child may be listed before its parent
 		n = len(f.members)
 		for _, stack := range stacks {
 			id, parent := goroutineIDs(stack)
@@ -55,7 +55,7 @@ func (f *goroutineSet) filter(stacks []string) []string {
 	})
 }
 
-// parentage returns the IDs of a goroutine and of the one that started it.
+// goroutineIDs returns the IDs of the goroutine with the given stack and of the goroutine that started it.
 func goroutineIDs(stack string) (id, parent string) {
 	id, _, _ = strings.Cut(strings.TrimPrefix(stack, "goroutine "), " ")
 	_, parent, _ = strings.Cut(stack, " in goroutine ")

@@ -12,72 +12,72 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// ResolverHarness describes how to test an implementation of [resolver.Resolver]. Its functions are
-// called on the goroutine of the test, each at most once for each case. They must close what they
-// open by t.Cleanup, and call t.Fatal if they fail.
+// ResolverHarness tells [TestResolver] how to create instances of a [resolver.Resolver] implementation. Only New is
+// required. The functions are called on the goroutine running the test, each at most once per case. They must
+// register a t.Cleanup for everything they open, and call t.Fatal if they fail.
 type ResolverHarness struct {
-	// New returns a resolver whose answer does not change during the case.
+	// New returns a resolver whose result does not change during the case.
 	New func(t *testing.T) resolver.Resolver
 
-	// Want is the answer of New's resolver, as a set. Nil means that its first answer is taken as correct.
+	// Want is the set of addresses that the resolver from New must return. If it is nil, the resolver's first
+	// result is assumed to be correct.
 	Want []transport.Addr
 
-	// Nobody returns a resolver without addresses: its list is empty, or its name has no records.
-	// Nil skips the case nobody.
+	// Nobody returns a resolver that finds no addresses, for example because its list is empty or its DNS name has
+	// no records. If it is nil, the "nobody" case is skipped.
 	Nobody func(t *testing.T) resolver.Resolver
 
-	// Failing returns a resolver that cannot determine the addresses, for example because its file is missing
-	// or its server refuses requests. Nil skips the case failing; use it for a resolver that never fails.
+	// Failing returns a resolver whose lookup fails, for example because its file is missing or its server refuses
+	// requests. If it is nil, the "failing" case is skipped, which is appropriate for a resolver that never fails.
 	Failing func(t *testing.T) resolver.Resolver
 
-	// Silent returns a resolver whose source never answers, so that Resolve continues until its
-	// context ends. For a resolver that queries a server, use a socket that listens but never sends
-	// anything. Nil skips the case silent; use it for a resolver that never waits.
+	// Silent returns a resolver whose source never responds, so that Resolve blocks until its context is done. For
+	// a resolver that queries a server, use a socket that listens but never sends anything. If Silent is nil, the
+	// "silent" case is skipped, which is appropriate for a resolver that never blocks.
 	Silent func(t *testing.T) resolver.Resolver
 
-	// Changing returns a resolver, and a function that changes the data of its source and returns
-	// the new answer, as a set. The function is called several times. Nil skips the case
-	// of-the-moment; use it for a resolver whose answer never changes.
+	// Changing returns a resolver and a function that changes the resolver's source data and returns the new set of
+	// addresses. The function is called several times. If Changing is nil, the "of-the-moment" case, which checks
+	// that results are fresh, is skipped. That is appropriate for a resolver whose result never changes.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
-	// Partly returns a resolver with several sources, one of which returns addresses while another
-	// fails. Nil skips the case one-answers; use it for a resolver with one source.
+	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
+	// nil, the "one-answers" case is skipped, which is appropriate for a resolver with a single source.
 	Partly func(t *testing.T) resolver.Resolver
 
-	// Timeout is the time after which a case counts as hanging, as in [TransportHarness]. Zero
-	// means a minute.
+	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
 	Timeout time.Duration
 }
 
-// ResolverCase is a rule of package resolver's contract, with a test that checks it.
+// A ResolverCase is a test of one rule in the contract of package resolver.
 type ResolverCase struct {
-	Name string // lower case, with hyphens
-	Rule string // the sentence of the contract, as quoted from a comment of package resolver
+	Name string // subtest name, in lowercase with hyphens
+	Rule string // the rule, quoted from the documentation of package resolver
 
-	prepare func(tr *resolverTrial) // sets r; nil: use New
+	prepare func(tr *resolverTrial) // sets tr.r; if prepare is nil, the harness's New is used
 	run     func(ctx context.Context, tr *resolverTrial)
 }
 
-// TestResolver checks an implementation of [resolver.Resolver] against the contract of package
-// resolver. Each of [ResolverCases] is a subtest, whose failure quotes the broken rule.
+// TestResolver checks a [resolver.Resolver] implementation against the contract of package resolver. It runs each
+// of [ResolverCases] as a subtest, and a failure quotes the violated rule.
 //
 //	func TestContract(t *testing.T) {
 //		conformance.TestResolver(t, conformance.ResolverHarness{
 //			New:    func(t *testing.T) resolver.Resolver { return myresolver.New("testdata/peers") },
 //			Want:   []transport.Addr{transport.MakeAddr("tcp", "10.0.0.1:7946")},
-//			Silent: …, // without it, cancellation is not tested
+//			Silent: …, // needed to test cancellation
 //		})
 //	}
 //
-// Run it with -race. For cases that hang see [TestTransport].
+// Run it with -race. The package documentation describes how hangs are reported.
 func TestResolver(t *testing.T, h ResolverHarness) {
 	runSuite(t, &h.Timeout, ResolverCases(h), func(c ResolverCase) string { return c.Name },
 		func(t *testing.T, c ResolverCase) error { return c.Run(t, h) })
 }
 
-// Run runs the case. It returns nil if the resolver kept the rule, or an error that describes how
-// it was broken. t is only used by the harness, and may be nil outside a test if the harness does
-// not need it. In a testing/synctest bubble, a hang is detected at once, without the Timeout.
+// Run runs the case. It returns nil if the resolver follows the rule, and otherwise an error that describes the
+// violation. Run only passes t to the harness, so t may be nil if the harness does not use it. In a
+// testing/synctest bubble, a hang is detected immediately instead of after the Timeout.
 func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error {
 	tr := &resolverTrial{trial: newTrial(), harness: h, t: t}
 	prepare := func() {
@@ -90,27 +90,27 @@ func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error {
 	return tr.try(c.Name, c.Rule, h.Timeout, prepare, func(ctx context.Context) { c.run(ctx, tr) })
 }
 
-// ResolverCases returns the cases that h supports: all except those whose field of h is nil.
+// ResolverCases returns the cases that h supports. It omits the cases that need a field that h leaves nil.
 func ResolverCases(h ResolverHarness) []ResolverCase {
 	cases := []ResolverCase{
-		{"answer", "Resolve returns the addresses at which peers may be found now.", nil, tryAnswer},
-		{"slice", "The slice is the caller's, to keep and to change.", nil, trySlice},
-		{"concurrent", "A Resolver is safe for concurrent use, so several nodes may share one.",
+		{"answer", "Resolve returns the addresses at which peers may currently be found.", nil, tryAnswer},
+		{"slice", "The caller owns the returned slice, and may retain or modify it.", nil, trySlice},
+		{"concurrent", "A Resolver must be safe for concurrent use, because several nodes may share it.",
 			nil, tryResolveConcurrently},
-		{"ended-context", "No address and an error: the resolver could not find out. If ctx ended, the " +
-			"error wraps ctx.Err().", nil, tryResolveEnded},
-		{"context-ends", "If ctx ended, the error wraps ctx.Err().", nil, tryResolveContextEnds},
-		{"silent", "Resolve may block, to ask the network for example, until ctx ends at the latest.",
+		{"ended-context", "No addresses and an error: the lookup failed. If ctx is done, the error must wrap " +
+			"ctx.Err().", nil, tryResolveEnded},
+		{"context-ends", "If ctx is done, the error must wrap ctx.Err().", nil, tryResolveContextEnds},
+		{"silent", "Resolve may block, for example on network I/O, but must return when ctx is done.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Silent(tr.t) }, tryResolveSilent},
-		{"nobody", "No address and nil: the resolver knows nobody at present. This is no error",
+		{"nobody", "No addresses and a nil error: no peers are known at the moment.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, tryNoAddresses},
-		{"failing", "No address and an error: the resolver could not find out.",
+		{"failing", "No addresses and an error: the lookup failed.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Failing(tr.t) }, tryResolveFailing},
-		{"of-the-moment", "an answer is of the moment: one that looks things up does so at each call and " +
-			"remembers nothing for longer than it is true.",
+		{"of-the-moment", "Results must be fresh: a resolver that looks up addresses must do so on every call, or " +
+			"cache them only while they are still valid.",
 			func(tr *resolverTrial) { tr.r, tr.change = tr.harness.Changing(tr.t) }, tryFreshResults},
-		{"one-answers", "A resolver with several sources returns what it has rather than an error as long " +
-			"as one of them answers.",
+		{"one-answers", "A resolver with several sources must return partial results instead of an error as long as at " +
+			"least one source responds.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryPartialFailure},
 	}
 	left := map[string]bool{
@@ -120,7 +120,7 @@ func ResolverCases(h ResolverHarness) []ResolverCase {
 	return slices.DeleteFunc(cases, func(c ResolverCase) bool { return left[c.Name] })
 }
 
-// resolverTrial is one run of a case.
+// A resolverTrial is one execution of a ResolverCase.
 type resolverTrial struct {
 	trial
 	harness ResolverHarness
@@ -129,7 +129,7 @@ type resolverTrial struct {
 	change  func() []transport.Addr // returned by harness.Changing
 }
 
-// want returns the expected answer of r.
+// want returns the addresses that the resolver is expected to return.
 func (tr *resolverTrial) want(ctx context.Context) []transport.Addr {
 	if tr.harness.Want != nil {
 		return tr.harness.Want
@@ -137,7 +137,7 @@ func (tr *resolverTrial) want(ctx context.Context) []transport.Addr {
 	return slices.Clone(tr.resolve(ctx))
 }
 
-// resolve returns the answer of r, which must not be an error.
+// resolve calls Resolve and fails the case if it returns an error.
 func (tr *resolverTrial) resolve(ctx context.Context) []transport.Addr {
 	addrs, err := tr.r.Resolve(ctx)
 	tr.mustAfter("resolve", err)
@@ -152,7 +152,7 @@ func wantAddrs(ctx context.Context, r resolver.Resolver, want []transport.Addr) 
 	return sameAddrs(got, want)
 }
 
-// sameAddrs compares two sets of addresses.
+// sameAddrs returns an error unless got and want contain the same addresses, ignoring order and duplicates.
 func sameAddrs(got, want []transport.Addr) error {
 	for _, addrs := range [][2][]transport.Addr{{got, want}, {want, got}} {
 		for _, a := range addrs[0] {
@@ -172,8 +172,8 @@ func showAddrs(addrs []transport.Addr) string {
 	return fmt.Sprint(list)
 }
 
-// contextErrorOrAddrs checks the result of a Resolve whose context has ended: the error of ctx, or
-// the right answer nevertheless.
+// contextErrorOrAddrs checks the result of a Resolve call whose context is done. The call may either fail with the
+// context's error or succeed with the correct addresses.
 func contextErrorOrAddrs(ctx context.Context, addrs []transport.Addr, err error, want []transport.Addr) error {
 	switch {
 	case err == nil:
@@ -192,7 +192,8 @@ func tryAnswer(ctx context.Context, tr *resolverTrial) {
 	}
 }
 
-// trySlice changes returned slices, and checks that other answers are not affected.
+// trySlice checks that the caller owns the returned slice: modifying it must not affect later results, and later
+// calls must not modify it.
 func trySlice(ctx context.Context, tr *resolverTrial) {
 	want, held := tr.want(ctx), tr.resolve(ctx)
 	as := slices.Clone(held)
@@ -269,7 +270,7 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 	}
 	var ends []context.CancelFunc
 	var asking []<-chan error
-	for range 3 { // concurrently
+	for range 3 { // start three concurrent calls
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		ends = append(ends, cancel)
@@ -280,7 +281,8 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 		end()
 		tr.must(<-asking[i])
 	}
-	for range 10 { // other goroutines that watch the same deadline may notice it first
+	// Repeat to catch a race: a lower layer that watches the same deadline may notice it before ctx does.
+	for range 10 {
 		ctx, cancel := context.WithTimeout(ctx, time.Millisecond)
 		err := check(ctx, context.DeadlineExceeded)
 		cancel()
@@ -301,7 +303,8 @@ func tryPartialFailure(ctx context.Context, tr *resolverTrial) {
 		func(addrs []transport.Addr, err error) bool { return len(addrs) > 0 && err == nil })
 }
 
-// answers checks a few answers of r.
+// answers calls Resolve three times and fails the case unless right accepts each result. The want argument
+// describes an acceptable result.
 func (tr *resolverTrial) answers(ctx context.Context, want string, right func(addrs []transport.Addr, err error) bool) {
 	for range 3 {
 		if addrs, err := tr.r.Resolve(ctx); !right(addrs, err) {

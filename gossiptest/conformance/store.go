@@ -13,54 +13,56 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// StoreHarness describes how to test an implementation of [storage.Store]. Its functions are called on the
-// goroutine of the test. They must close what they open by t.Cleanup, and call t.Fatal if they fail.
+// StoreHarness tells [TestStore] how to create instances of a [storage.Store] implementation. Only Open is
+// required. The functions are called on the goroutine running the test. They must register a t.Cleanup for
+// everything they open, and call t.Fatal if they fail.
 type StoreHarness struct {
-	// Open returns an empty store. If the store uses files, it keeps them in dir, an empty
-	// directory for this case alone. Open is called once for each case.
+	// Open returns an empty store. It is called once for each case. A store that uses files must keep them in dir,
+	// which is a new, empty directory.
 	Open func(t *testing.T, dir string) storage.Store
 
-	// Reopen closes s, which keeps its files in dir, as at the end of a process, and opens it
-	// again. Nil skips the case reopen; use it for a store that does not survive its process.
+	// Reopen closes s cleanly and opens the store in dir again, as a restarted process would. If it is nil, the
+	// "reopen" case is skipped, which is appropriate for a store that is not persistent.
 	Reopen func(t *testing.T, s storage.Store, dir string) storage.Store
 
-	// Crash returns s, which keeps its files in dir, in the state in which a crash of its process
-	// would leave it, or a crash of its machine if the store promises to survive that. It must not
-	// close s, whose calls may be in progress: they will return at some time with any result, and
-	// must not affect the new store. image is an empty directory for the files of the new store. To
-	// simulate a crash of the process, it is enough to copy the files one by one, and to skip those
-	// that disappear meanwhile. A file system that forgets unsynced data finds more errors. Nil
-	// skips the cases crash-after-put, crash-after-delete and crash-during-put.
+	// Crash simulates a crash of s, whose files are in dir. It returns a new store in the state that a process
+	// crash would leave behind, or a machine crash if the store promises to survive one. The new store's files go
+	// in image, an empty directory.
+	//
+	// Crash must not close s. Calls on s may still be in progress; they may return any result at any time, but must
+	// not affect the new store. To simulate a process crash, it is enough to copy the files one by one, skipping
+	// any that disappear meanwhile. A file system that discards unsynced data finds more bugs.
+	//
+	// If Crash is nil, the cases "crash-after-put", "crash-after-delete" and "crash-during-put" are skipped.
 	Crash func(t *testing.T, s storage.Store, dir, image string) storage.Store
 
-	// Second opens the store in dir again, as a second process would while the first has it open.
-	// It returns an error if the store refuses that. Nil skips the case second-process.
+	// Second opens the store in dir while it is already open, as a second process would. It returns an error if the
+	// store refuses. If Second is nil, the "second-process" case is skipped.
 	Second func(t *testing.T, dir string) (storage.Store, error)
 
-	// Waiting returns a store whose calls wait for something that never happens, such as the answer
-	// of a silent server or a lock that is held. Nil skips the case waiting; use it for a store
-	// whose calls never wait.
+	// Waiting returns a store whose calls block on something that never happens, such as a response from an
+	// unresponsive server or the release of a lock. If it is nil, the "waiting" case is skipped, which is
+	// appropriate for a store whose calls never block.
 	Waiting func(t *testing.T, dir string) storage.Store
 
-	// Failing returns a store whose calls all fail, for example because its directory is a file or
-	// its server refuses requests. Nil skips the case failing.
+	// Failing returns a store whose calls all fail, for example because its directory is a file or its server
+	// refuses requests. If it is nil, the "failing" case is skipped.
 	Failing func(t *testing.T, dir string) storage.Store
 
-	// Timeout is the time after which a case counts as hanging, as in [TransportHarness]. Zero
-	// means a minute.
+	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
 	Timeout time.Duration
 }
 
-// StoreCase is a rule of package storage's contract, with a test that checks it.
+// A StoreCase is a test of one rule in the contract of package storage.
 type StoreCase struct {
-	Name string // lower case, with hyphens
-	Rule string // the sentence of the contract, as quoted from a comment of package storage
+	Name string // subtest name, in lowercase with hyphens
+	Rule string // the rule, quoted from the documentation of package storage
 
 	run func(ctx context.Context, tr *storeTrial)
 }
 
-// TestStore checks an implementation of [storage.Store] against the contract of package storage.
-// Each of [StoreCases] is a subtest, whose failure quotes the broken rule.
+// TestStore checks a [storage.Store] implementation against the contract of package storage. It runs each of
+// [StoreCases] as a subtest, and a failure quotes the violated rule.
 //
 //	func TestContract(t *testing.T) {
 //		conformance.TestStore(t, conformance.StoreHarness{
@@ -72,22 +74,25 @@ type StoreCase struct {
 //				t.Cleanup(func() { s.Close() })
 //				return s
 //			},
-//			Reopen: …, // without these two, durability is not tested
+//			Reopen: …, // Reopen and Crash are needed to test durability
 //			Crash:  …,
 //		})
 //	}
 //
-// Run it with -race to find calls that interfere with each other. For cases that hang see [TestTransport].
-// The suite cannot choose the exact moment of a crash, so crash-during-put tries many moments. It writes
-// several hundred values of a few kilobytes.
+// Run it with -race to detect calls that interfere with each other. The package documentation describes how hangs
+// are reported.
+//
+// The suite cannot choose the exact moment of a crash, so the "crash-during-put" case crashes the store many times.
+// It writes several hundred values of a few kilobytes each.
 func TestStore(t *testing.T, h StoreHarness) {
 	runSuite(t, &h.Timeout, StoreCases(h), func(c StoreCase) string { return c.Name },
 		func(t *testing.T, c StoreCase) error { return c.Run(t, h) })
 }
 
-// Run runs the case. It returns nil if the store kept the rule, or an error that describes how it
-// was broken. t is only used by the harness, and may be nil outside a test if the harness does not
-// need it. In a testing/synctest bubble, a hang is detected at once, without the Timeout.
+// Run runs the case. It returns nil if the store follows the rule, and otherwise an error that describes the
+// violation. Run uses t only for temporary directories and to pass it to the harness, so t may be nil if the
+// harness does not use it. In a testing/synctest bubble, a hang is detected immediately instead of after the
+// Timeout.
 func (c StoreCase) Run(t *testing.T, h StoreHarness) error {
 	tr := &storeTrial{trial: newTrial(), harness: h, t: t}
 	if t == nil {
@@ -99,41 +104,38 @@ func (c StoreCase) Run(t *testing.T, h StoreHarness) error {
 	})
 }
 
-// StoreCases returns the cases that h supports: all except those whose field of h is nil.
+// StoreCases returns the cases that h supports. It omits the cases that need a field that h leaves nil.
 func StoreCases(h StoreHarness) []StoreCase {
 	cases := []StoreCase{
-		{"missing", "nil and an error wrapping ErrNotFound: key is not in the store.", tryMissing},
+		{"missing", "A nil value and an error wrapping ErrNotFound: key is not in the store.", tryMissing},
 		{"put", "Put sets the value of key.", tryPut},
-		{"values", "Every sequence of bytes is a value, the empty one included; an empty value is not the " +
-			"same as none.", tryValues},
-		{"keys", "Every string is a key: the empty one, and ones that hold slashes, zero bytes or no valid " +
-			"UTF-8, too.", tryKeys},
-		{"keys-differ", "Keys that differ in any byte, if only in case, are different.", tryKeysDiffer},
-		{"large", "A node needs a few short keys, and values of up to 1 MiB and 8 KiB for the infos that it is to " +
-			"keep", tryLarge},
-		{"too-long", "What is too long for a store, it refuses with an error.", tryTooLong},
-		{"delete", "nil: key is not in the store, durably, as after a Put.", tryDelete},
-		{"delete-missing", "That key is not in the store is no error.", tryDeleteMissing},
-		{"atomic", "Each call is atomic: of a Get beside a Put, the Get returns either the old value or " +
-			"the new one, whole.", tryAtomic},
-		{"sees-put", "A Get that begins after a Put has returned sees its value.", trySeesPut},
-		{"concurrent", "A store is safe for concurrent use.", tryConcurrent},
-		{"given-bytes", "No call changes or keeps the bytes it is given, and the bytes it returns are the " +
-			"caller's, to keep and to change.", tryGivenBytes},
-		{"returned-bytes", "the bytes it returns are the caller's, to keep and to change.", tryReturnedBytes},
-		{"ended-context", "A call whose ctx ended before it does nothing, and its error wraps ctx.Err().",
+		{"values", "A store must accept any bytes as a value, and must distinguish an empty value from a missing key.", tryValues},
+		{"keys", "A store must accept any string as a key, including the empty string and strings with slashes, zero " +
+			"bytes or invalid UTF-8.", tryKeys},
+		{"keys-differ", "Keys that differ in any byte, even only in letter case, must be treated as different keys.", tryKeysDiffer},
+		{"large", "A node needs a few short keys and, to persist entries, values of up to 1 MiB plus 8 KiB.", tryLarge},
+		{"too-long", "A store must reject a key or value that is too long for it with an error.", tryTooLong},
+		{"delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryDelete},
+		{"delete-missing", "Deleting a key that is not in the store must not be an error.", tryDeleteMissing},
+		{"atomic", "Each call must be atomic: a Get that runs concurrently with a Put returns either the complete old " +
+			"value or the complete new value.", tryAtomic},
+		{"sees-put", "A Get that starts after a Put has returned must see the new value.", trySeesPut},
+		{"concurrent", "A store must be safe for concurrent use.", tryConcurrent},
+		{"given-bytes", "Put must not modify or retain the slice that it is given.", tryGivenBytes},
+		{"returned-bytes", "The caller owns the slice that Get returns, and may retain or modify it.", tryReturnedBytes},
+		{"ended-context", "If ctx is already done when a method is called, the method must do nothing and return an " +
+			"error wrapping ctx.Err().",
 			tryEndedContext},
-		{"context-ends", "If ctx cut the call short, the error wraps ctx.Err().", tryContextEnds},
-		{"waiting", "One whose ctx ends during it may be cut short, and is where waiting is all it does; a " +
-			"write to a disk may run to its end and return what came of it.", tryWaiting},
-		{"failing", "nil and an error that does not: it is not known whether key is in the store.",
+		{"context-ends", "If ctx interrupted the call, the error must wrap ctx.Err().", tryContextEnds},
+		{"waiting", "If ctx is canceled during a call, a method that is only waiting must return early", tryWaiting},
+		{"failing", "A nil value and any other error: it is unknown whether key is in the store.",
 			tryFailing},
 		{"reopen", "nil: the value is durable.", tryReopen},
-		{"crash-after-put", "A crash from now on, of the process or of the machine, leaves it in the " +
-			"store, as far as the kind of store survives a crash at all.", tryCrashAfterPut},
-		{"crash-after-delete", "nil: key is not in the store, durably, as after a Put.", tryCrashAfterDelete},
-		{"crash-during-put", "A crash during Put leaves the old value or the new one.", tryCrashDuringPut},
-		{"second-process", "A Get that begins after a Put has returned sees its value.", trySecondProcess},
+		{"crash-after-put", "the value is durable. It must survive a later crash of the process or the machine, if " +
+			"this kind of store survives crashes at all.", tryCrashAfterPut},
+		{"crash-after-delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryCrashAfterDelete},
+		{"crash-during-put", "A crash during Put must leave either the old value or the new value.", tryCrashDuringPut},
+		{"second-process", "A Get that starts after a Put has returned must see the new value.", trySecondProcess},
 	}
 	left := map[string]bool{
 		"waiting": h.Waiting == nil, "failing": h.Failing == nil, "reopen": h.Reopen == nil, "second-process": h.Second == nil,
@@ -142,14 +144,14 @@ func StoreCases(h StoreHarness) []StoreCase {
 	return slices.DeleteFunc(cases, func(c StoreCase) bool { return left[c.Name] })
 }
 
-// storeTrial is one run of a case.
+// A storeTrial is one execution of a StoreCase.
 type storeTrial struct {
 	trial
 	harness StoreHarness
 	t       *testing.T
-	dirs    []string // temporary directories; the last one belongs to s
+	dirs    []string // temporary directories; the last one holds the files of s
 	s       storage.Store
-	err     error // error of creating a directory
+	err     error // set if a temporary directory could not be created
 }
 
 func (tr *storeTrial) open() {
@@ -174,7 +176,7 @@ func (tr *storeTrial) removeDirs() {
 	}
 }
 
-// replace replaces the store by the result of f, which is called on the goroutine of the test.
+// replace calls f on the test's goroutine and makes its result the store under test.
 func (tr *storeTrial) replace(ctx context.Context, f func() storage.Store) {
 	tr.onTest(ctx, func() { tr.s = f() })
 	tr.must(tr.err)

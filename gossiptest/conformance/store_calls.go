@@ -25,8 +25,9 @@ func tryAtomic(ctx context.Context, tr *storeTrial) {
 			if err := putValue(ctx, tr.s, "key", values[i%len(values)]); err != nil {
 				return err
 			}
-			// Without pauses, most stores handle many calls at once. With pauses, readers run in between. In
-			// a bubble, readers continue only while the writers pause.
+			// Vary the interleaving. The first 50 writes run back to back, so that calls overlap. Later writes
+			// yield or sleep, so that readers run between them. In a synctest bubble, the sleeping readers wake
+			// only while the writers sleep too.
 			switch {
 			case i < 50:
 			case i%2 == 0:
@@ -40,7 +41,7 @@ func tryAtomic(ctx context.Context, tr *storeTrial) {
 	read := func() error {
 		for n := 0; n < 1000 && !over.Load(); n++ {
 			if n%10 == 0 {
-				time.Sleep(time.Nanosecond) // lets a writer begin or continue
+				time.Sleep(time.Nanosecond) // let a writer run
 			}
 			if _, err := oneOf(ctx, tr.s, "key", values...); err != nil {
 				return err
@@ -63,8 +64,8 @@ func trySeesPut(ctx context.Context, tr *storeTrial) {
 	tr.must(concurrently(miss, miss, miss))
 }
 
-// tryConcurrent runs goroutines that make all calls, each with its own keys, which the others must not
-// affect.
+// tryConcurrent calls Put, Get and Delete from several goroutines and checks that calls on one key do not affect
+// other keys.
 func tryConcurrent(ctx context.Context, tr *storeTrial) {
 	const writers, rounds = 8, 10
 	key := func(w int) string { return fmt.Sprintf("key/%d", w) }
@@ -93,7 +94,8 @@ func tryConcurrent(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// wantContextError checks the result of a call whose context has ended: no value, and the error of ctx.
+// wantContextError checks the result of a call whose context is done. The call must return no value and an error
+// wrapping ctx.Err().
 func wantContextError(ctx context.Context, call string, value []byte, err error) error {
 	if value != nil || !errors.Is(err, ctx.Err()) || errors.Is(err, storage.ErrNotFound) {
 		return fmt.Errorf("%s returned %s and error %v, want nil and one that wraps %v, of its context, and not ErrNotFound",
@@ -121,11 +123,11 @@ func tryEndedContext(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// tryContextEnds ends contexts during calls. A call may succeed or fail then, but it must take effect
-// completely or not at all.
+// tryContextEnds cancels contexts while calls are in progress. Such a call may succeed or fail, but it must take
+// effect completely or not at all.
 func tryContextEnds(ctx context.Context, tr *storeTrial) {
-	// during calls f with a context that ends meanwhile, and returns its error if that is the error of the
-	// context.
+	// during calls f with a context that is canceled concurrently, and returns f's error. Any error other than the
+	// context's fails the case.
 	during := func(call string, f func(ctx context.Context) ([]byte, error)) error {
 		ends, cancel := context.WithCancel(ctx)
 		go cancel()
@@ -189,7 +191,8 @@ func tryWaiting(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// tryFailing checks that all calls of a failing store return errors.
+// tryFailing checks that every call on a failing store returns an error, and that Get does not report the failure
+// as a missing key.
 func tryFailing(ctx context.Context, tr *storeTrial) {
 	tr.replace(ctx, func() storage.Store { return tr.harness.Failing(tr.t, tr.newDir()) })
 	for range 2 {
@@ -206,7 +209,8 @@ func tryFailing(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// storeKeys contains keys of all kinds, many of them similar to each other.
+// storeKeys lists keys that a store might reject or confuse with each other, for example if it uses keys as file
+// names.
 var storeKeys = []string{
 	"key", "Key", "KEY", "key ", " key", "key.", "key.tmp", "key~", "key\n", "key\x00", "key\x00key", "ke", "k",
 	"", ".", "..", "/", "//", "a/b", "a/b/", "/a/b", "a", "b", "../../a", "a/../b", `a\b`, "C:", "CON", "con", "-rf",
@@ -252,7 +256,8 @@ func tryKeys(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// tryKeysDiffer puts a different value under every key, and then deletes the keys one by one.
+// tryKeysDiffer stores a different value under each key and then deletes the keys one by one, checking that no two
+// keys collide.
 func tryKeysDiffer(ctx context.Context, tr *storeTrial) {
 	value := func(i int) []byte { return fmt.Appendf(nil, "of %q", storeKeys[i]) }
 	for i, key := range storeKeys {
@@ -268,7 +273,7 @@ func tryKeysDiffer(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// tryLarge puts values of the size that gossip.Config.KeepInfos needs.
+// tryLarge stores values of the maximum size that a node writes by default when gossip.Config.KeepInfos is set.
 func tryLarge(ctx context.Context, tr *storeTrial) {
 	for i := range 2 {
 		value := testFrame(i, 1<<20+8<<10)
@@ -277,8 +282,8 @@ func tryLarge(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// tryTooLong puts values and keys that may be too long. The store may accept or refuse them, but must keep
-// all other entries.
+// tryTooLong stores very long keys and values. The store may accept or reject them, but must not corrupt any other
+// entry.
 func tryTooLong(ctx context.Context, tr *storeTrial) {
 	huge := testFrame(3, 4<<20)
 	tr.must(putValue(ctx, tr.s, "key", []byte("old")))
@@ -326,7 +331,7 @@ func tryDeleteMissing(ctx context.Context, tr *storeTrial) {
 
 func tryGivenBytes(ctx context.Context, tr *storeTrial) {
 	want, given := testFrame(1, 200), testFrame(1, 200)
-	for range 2 { // the second Put sets the same value again
+	for range 2 { // the second Put stores an unchanged value
 		tr.must(putValue(ctx, tr.s, "key", given[:100]))
 		tr.must(sameFrame("after a Put, the value that it was given", given[:100], want[:100]))
 		tr.must(sameFrame("after a Put, the memory up to behind the value that it was given", given, want))
@@ -351,7 +356,7 @@ func tryReturnedBytes(ctx context.Context, tr *storeTrial) {
 	tr.mustAfter("after the bytes returned by an earlier Get were changed", wantValue(ctx, tr.s, "two", two))
 }
 
-// oneOf returns the value of key, and an error unless it is one of wants.
+// oneOf gets the value of key and returns it, with an error if it is not one of wants.
 func oneOf(ctx context.Context, s storage.Store, key string, wants ...[]byte) ([]byte, error) {
 	got, err := getValue(ctx, s, key)
 	if err == nil && !slices.ContainsFunc(wants, func(want []byte) bool { return bytes.Equal(got, want) }) {

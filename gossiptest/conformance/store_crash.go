@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// fill puts new values under some keys and replaces others. It deletes one key.
+// fill writes values that depend on round. It also deletes one key, and deletes and recreates another.
 func (tr *storeTrial) fill(ctx context.Context, round int) {
 	for i, key := range storeKeys {
 		tr.must(putValue(ctx, tr.s, key, fmt.Appendf(nil, "%d of %d", round, i)))
@@ -25,7 +25,7 @@ func (tr *storeTrial) fill(ctx context.Context, round int) {
 		putValue(ctx, tr.s, "deleted before", fmt.Append(nil, round)))
 }
 
-// checkFilled checks the values left by fill.
+// checkFilled checks that the store holds what fill wrote in the given round. The what argument prefixes any error.
 func (tr *storeTrial) checkFilled(ctx context.Context, what string, round int) {
 	for i, key := range storeKeys {
 		tr.mustAfter(what, wantValue(ctx, tr.s, key, fmt.Appendf(nil, "%d of %d", round, i)))
@@ -40,7 +40,7 @@ func (tr *storeTrial) checkFilled(ctx context.Context, what string, round int) {
 func tryReopen(ctx context.Context, tr *storeTrial) {
 	for round := range 3 {
 		tr.fill(ctx, round)
-		for range 2 { // first as written, then as reopened
+		for range 2 { // the second time, reopen a store that has had no writes since it was opened
 			tr.reopen(ctx)
 			tr.checkFilled(ctx, "after the store was opened again", round)
 		}
@@ -55,7 +55,7 @@ func tryCrashAfterPut(ctx context.Context, tr *storeTrial) {
 			tr.checkFilled(ctx, "after a crash", round)
 		}
 		value := fmt.Append(nil, round)
-		tr.must(putValue(ctx, tr.s, "last", value)) // no later write can complete it
+		tr.must(putValue(ctx, tr.s, "last", value)) // the final write, so no later write can flush it to disk
 		tr.crash(ctx)
 		tr.mustAfter("after a crash", wantValue(ctx, tr.s, "last", value))
 	}
@@ -71,7 +71,8 @@ func tryCrashAfterDelete(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// tryCrashDuringPut crashes at various moments during a series of numbered Puts.
+// tryCrashDuringPut crashes the store at various moments during a series of Puts of numbered values. The surviving
+// value must be intact, and no older than the last Put that had returned.
 func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 	value := func(n int64) []byte {
 		return append(fmt.Appendf(nil, "%d:", n), testFrame(int(n), 2000+int(n)*37%6000)...)
@@ -79,7 +80,7 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "key", value(0)))
 	var n int64
 	for moment := range 24 {
-		var begun, over atomic.Int64 // numbers of the latest Put that has begun, and that has returned
+		var begun, over atomic.Int64 // numbers of the last Put that started and the last Put that returned
 		begun.Store(n)
 		over.Store(n)
 		s := tr.s
@@ -93,7 +94,7 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 					close(first)
 				}
 				if err := s.Put(writing, "key", value(i)); err != nil {
-					return nil // because of the crash
+					return nil // expected after the crash
 				}
 				over.Store(i)
 			}
@@ -121,8 +122,8 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// trySecondProcess opens the store a second time. If the store allows that, both instances must see the same
-// values.
+// trySecondProcess opens the store a second time. If the store refuses, the first instance must keep working. If it
+// does not, both instances must see the same values.
 func trySecondProcess(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "key", []byte("first")), putValue(ctx, tr.s, "gone", nil))
 	var second storage.Store

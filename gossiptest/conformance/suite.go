@@ -19,30 +19,31 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-const defaultTimeout = time.Minute // default time limit of a case
+const defaultTimeout = time.Minute // default time limit for a case
 
-// A case hangs if its goroutines have stood still for so many looks in a row, which take 3 s or
-// more: no function has returned, been called or run. A look at thousands of goroutines stops them
-// for long, so the pause behind it is so many times as long.
+// A case is considered hung when stalledSamples consecutive samples of its goroutines' stacks are identical, which
+// takes at least 3 s. Sampling stops the world, and is slow if there are thousands of goroutines, so the interval
+// between samples is at least sampleBackoff times the duration of the last sample.
 const (
 	stalledSamples = 15
 	sampleInterval = 200 * time.Millisecond
 	sampleBackoff  = 20
 )
 
-// runSuite runs each case as a subtest of t. Before each, it sets timeout, the Timeout of the harness, to an
-// equal share of the test's remaining time, at most to its first value, so that every case can be reported
-// even if all hang.
+// runSuite runs each case as a subtest of t. The timeout argument points to the harness's Timeout field. Before
+// each case, runSuite lowers it to an equal share of the time left until the test's deadline, so that every case is
+// reported even if all of them hang.
 func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(C) string, run func(*testing.T, C) error) {
 	most := *timeout
 	for i, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
 			if deadline, ok := t.Deadline(); ok {
-				share := time.Until(deadline) / time.Duration(len(cases)-i+1) // one more share for the rest of the test
+				share := time.Until(deadline) / time.Duration(len(cases)-i+1) // keep one share for the rest of the test
 				*timeout = min(cmp.Or(most, defaultTimeout), share.Truncate(time.Millisecond))
 			}
 			err := run(t, c)
-			if hang := (*hangError)(nil); errors.As(err, &hang) { // printed at once, since the cleanup may never end
+			// Print a hang immediately. If the test's cleanup hangs too, go test never prints the error.
+			if hang := (*hangError)(nil); errors.As(err, &hang) {
 				fmt.Fprintf(os.Stderr, "%s: %s\n", t.Name(), hang.summary)
 			}
 			if err != nil {
@@ -52,28 +53,28 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(
 	}
 }
 
-// hangError is the error of a case that hangs.
+// A hangError reports a case that did not finish.
 type hangError struct{ summary, goroutines string }
 
 func (e *hangError) Error() string { return e.summary + "\n" + e.goroutines }
 
-// trial is one run of a case. Its goroutines are those started by the case, the harness and the
-// tested implementation.
+// A trial is one execution of a case. Its goroutines are all those started by the case, the harness and the
+// implementation under test.
 type trial struct {
-	id      string        // label of the trial's goroutines
-	members *goroutineSet // finds them
+	id      string        // profiler label of the trial's goroutines
+	members *goroutineSet // selects the trial's goroutines from a stack dump
 	calls   chan func()   // functions to run on the goroutine that called try
-	failed  error         // what must was called with; used by the goroutine of the case
+	failed  error         // set by must; accessed only by the case's goroutine
 }
 
-// newTrial is called by the goroutine that will call try.
+// newTrial returns a new trial. It must be called on the goroutine that will call try.
 func newTrial() trial {
 	id := fmt.Sprintf("%016x", rand.Uint64())
 	return trial{id: id, members: newGoroutineSet(id), calls: make(chan func())}
 }
 
-// onTest calls f on the goroutine of the test, where the harness may end the test, and waits until f has
-// returned.
+// onTest runs f on the test's goroutine and waits for it to return. Harness functions must run there because they
+// may call t.Fatal.
 func (tr *trial) onTest(ctx context.Context, f func()) {
 	called := make(chan struct{})
 	select {
@@ -88,8 +89,8 @@ func (tr *trial) onTest(ctx context.Context, f func()) {
 	}
 }
 
-// must ends the case with these errors, as T.Fatal ends a test, unless all are nil. Only the goroutine on
-// which try has called the case may call it; others return their errors to it.
+// must fails the case and exits its goroutine, like t.Fatal, if any of errs is not nil. It may be called only on
+// the goroutine on which try runs the case. Other goroutines must return their errors to that one.
 func (tr *trial) must(errs ...error) {
 	if err := errors.Join(errs...); err != nil {
 		tr.failed = err
@@ -97,8 +98,7 @@ func (tr *trial) must(errs ...error) {
 	}
 }
 
-// mustAfter is must for a check that was made after something had happened, or beside it, which the error
-// names.
+// mustAfter is like must but prefixes the error with what, a description of the circumstances of the check.
 func (tr *trial) mustAfter(what string, errs ...error) {
 	if err := errors.Join(errs...); err != nil {
 		tr.must(fmt.Errorf("%s: %w", what, err))
@@ -107,9 +107,9 @@ func (tr *trial) mustAfter(what string, errs ...error) {
 
 func (tr *trial) fatalf(format string, args ...any) { tr.must(fmt.Errorf(format, args...)) }
 
-// try calls prepare, and then f, the case, on a new goroutine. If the case fails, try returns its error with
-// the broken rule. If f does not return within timeout, or nothing happens any more, try returns a hangError;
-// a timeout of zero means a minute.
+// try calls prepare and then runs the case f on a new goroutine. If the case fails, try returns its error with the
+// violated rule appended. If the case stalls or does not return within timeout, try returns a *hangError. A zero
+// timeout means defaultTimeout.
 func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f func(ctx context.Context)) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -129,7 +129,9 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	defer watchdog.Stop()
 	sample := time.NewTimer(sampleInterval)
 	defer sample.Stop()
-	if goroutines.Bubble(goroutines.Own()) != "" { // in a bubble, time passes at once when nothing happens
+	// A synctest bubble needs no sampling: when all its goroutines are blocked, the watchdog timer fires
+	// immediately.
+	if goroutines.Bubble(goroutines.Own()) != "" {
 		sample.Stop()
 	}
 	last, still := "", 0
@@ -156,7 +158,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	}
 }
 
-// hang returns the error of a hanging case, with the stacks of its goroutines.
+// hang returns the error for a hung case, including the stacks of its goroutines.
 func (tr *trial) hang(name, rule, why string) *hangError {
 	summary := fmt.Sprintf("%s: hangs: %s\nrule: %s", name, why, rule)
 	if calls := tr.blockedCalls(); len(calls) > 0 {
@@ -165,7 +167,7 @@ func (tr *trial) hang(name, rule, why string) *hangError {
 	return &hangError{summary: summary, goroutines: tr.dump()}
 }
 
-// labelGoroutines calls f with a profiler label, which all goroutines started from there inherit.
+// labelGoroutines calls f with a profiler label that every goroutine started by f inherits.
 func labelGoroutines(ctx context.Context, id string, f func()) {
 	pprof.Do(ctx, pprof.Labels("gossiptest", id), func(context.Context) { f() })
 }
@@ -179,9 +181,9 @@ func dump() []string {
 	return goroutines.All()
 }
 
-// waitIdle waits until all other goroutines of the trial are waiting: for example, a Send that will block has
-// blocked. With real sockets it may return slightly early, since data in the kernel has no goroutine. So
-// cases use it only to make a situation likely, never to decide whether a rule was broken.
+// waitIdle waits until all of the trial's other goroutines are blocked, so that, for example, a Send that is going
+// to block has done so. With real sockets it can return slightly early, because data may still be in the kernel.
+// Cases therefore use it only to make a situation likely, and never to decide whether a rule was violated.
 func (tr *trial) waitIdle(ctx context.Context) {
 	for ctx.Err() == nil {
 		if g := tr.goroutines(); len(g.running) == 0 {
@@ -191,8 +193,8 @@ func (tr *trial) waitIdle(ctx context.Context) {
 	}
 }
 
-// waitingGoroutines returns the stacks of the trial's other goroutines that are waiting, once none is running
-// any more. Goroutines waiting for a lock count as running, since the holder will release it.
+// waitingGoroutines waits until none of the trial's other goroutines is running, and returns the stacks of those
+// that are blocked. A goroutine that waits for a lock counts as running, because the holder will release the lock.
 func (tr *trial) waitingGoroutines(ctx context.Context) []string {
 	for ctx.Err() == nil {
 		if g := tr.goroutines(); len(g.running)+len(g.locking) == 0 {
@@ -203,10 +205,10 @@ func (tr *trial) waitingGoroutines(ctx context.Context) []string {
 	return nil
 }
 
-// trialGoroutines contains the stacks of a trial's goroutines by state.
+// trialGoroutines holds the stacks of a trial's goroutines, grouped by state.
 type trialGoroutines struct{ running, locking, waiting []string }
 
-// goroutines returns the trial's goroutines except the calling one.
+// goroutines returns the stacks of the trial's goroutines, except the caller's.
 func (tr *trial) goroutines() trialGoroutines {
 	var g trialGoroutines
 	for _, stack := range tr.members.filter(dump()[1:]) {
@@ -224,7 +226,8 @@ func (tr *trial) goroutines() trialGoroutines {
 	return g
 }
 
-// places returns where the goroutines of the trial wait, or "" if any of them may go on by itself.
+// blockedStacks returns a snapshot of the trial's stacks for detecting a stall. It returns "" if any goroutine is
+// running or sleeping, because the trial can then still make progress.
 func (tr *trial) blockedStacks() string {
 	g := tr.goroutines()
 	if len(g.running) > 0 {
@@ -247,7 +250,8 @@ func (tr *trial) dump() string {
 	return strings.Join(append(append(g.waiting, g.locking...), g.running...), "\n\n")
 }
 
-// blockedCalls returns the functions that the case has called and that have not returned, sorted.
+// blockedCalls returns the sorted names of the functions under test that the case has called and that have not
+// returned.
 func (tr *trial) blockedCalls() []string {
 	g := tr.goroutines()
 	calls := make(map[string]bool)
@@ -256,7 +260,7 @@ func (tr *trial) blockedCalls() []string {
 		for line := range strings.Lines(stack) {
 			function, isCall := strings.CutSuffix(strings.TrimSpace(line), ")")
 			if !isCall || strings.HasPrefix(line, "\t") {
-				continue // a header, a file, or where the goroutine was created
+				continue // skip the header, file positions and the "created by" line
 			}
 			function = function[:max(0, strings.LastIndexByte(function, '('))]
 			if strings.HasPrefix(function, suitePackage) {
@@ -271,7 +275,7 @@ func (tr *trial) blockedCalls() []string {
 	return slices.Sorted(maps.Keys(calls))
 }
 
-// suitePackage begins the names of the functions of this package.
+// suitePackage is the prefix of this package's function names in a stack trace.
 const suitePackage = "github.com/grapevine-go/grapevine/gossiptest/conformance."
 
 var (
@@ -280,17 +284,17 @@ var (
 	runtimeFunc  = regexp.MustCompile(`^(runtime|sync|time)\.`)
 )
 
-// background calls f on a new goroutine. Its error can be received once.
+// background calls f on a new goroutine and returns a channel that delivers its result once.
 func background(f func() error) <-chan error {
 	c := make(chan error, 1)
 	go func() { c <- f() }()
 	return c
 }
 
-// concurrently calls the functions concurrently. It returns nil once all have returned nil, or the
-// first error immediately, without waiting for the others.
+// concurrently runs each function on its own goroutine. It returns the first error without waiting for the other
+// functions, or nil once all of them have succeeded.
 func concurrently(fs ...func() error) error {
-	c := make(chan error, len(fs)) // an error of each function
+	c := make(chan error, len(fs)) // buffered so that no goroutine blocks after an early return
 	for _, f := range fs {
 		go func() { c <- f() }()
 	}

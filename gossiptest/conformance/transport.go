@@ -14,46 +14,47 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TransportHarness describes how to test an implementation of [transport.Transport].
+// TransportHarness tells [TestTransport] how to create instances of a [transport.Transport] implementation. Only
+// New is required.
 type TransportHarness struct {
-	// New returns n new transports that can dial each other, each with a different address. It is
-	// called on the goroutine of the test, once for each case. It must close what it opens by
-	// t.Cleanup; the case may have closed the transports before. The goroutines that New starts
-	// count as the transports' own: they must end when the transports are closed.
+	// New returns n new transports that have distinct addresses and can dial each other. It is called once for each
+	// case, on the goroutine running the test. It must register a t.Cleanup for everything it opens; the case may
+	// already have closed the transports by then. Goroutines that New starts count as belonging to the transports,
+	// so they must exit when the transports are closed.
 	New func(t *testing.T, n int) []transport.Transport
 
-	// MaxFrame is the maximum size of a frame in bytes. Zero skips the case frame-limit.
+	// MaxFrame is the transport's maximum frame size in bytes. If it is zero, the frame-limit case is skipped.
 	MaxFrame int
 
-	// Silent is an address where nobody answers, so that a Dial continues until its context ends.
-	// The zero Addr skips the case dial-silent, which finds many errors of Dial. For a transport
-	// with a handshake, use the address of a socket that listens but never sends anything. If Dial
-	// returns as soon as the connection is open, give the transport an option for the function that
-	// connects, and set it to one that waits for its context.
+	// Silent is an address that never responds, so that dialing it blocks until the context is done. If it is the
+	// zero Addr, the dial-silent case is skipped. That case finds many bugs in Dial, so set Silent if you can.
+	//
+	// If the transport performs a handshake, use the address of a socket that listens but never sends anything. If
+	// Dial returns as soon as the connection is open, give the transport an option for its dial function, and set
+	// that option to a function that waits for its context.
 	Silent transport.Addr
 
-	// Links is the number of links that the case many-links opens between two transports at the same time.
-	// Zero means 1,000. Use fewer if each link needs a resource that is scarce on the test machine.
+	// Links is the number of simultaneous links that the many-links case opens between two transports. Zero means
+	// 1,000. Use fewer if each link needs a resource that is scarce on the test machine.
 	Links int
 
-	// Timeout is the time after which a case counts as hanging. Zero means a minute. It only turns
-	// a hang into a failure that shows where it is, so it may be generous: no case waits for it.
-	// TestTransport reduces it to the case's share of the test's remaining time (go test -timeout),
-	// so that every case is reported even if all hang.
+	// Timeout is the time after which a case is reported as hung. Zero means one minute. It can be generous,
+	// because a passing case never waits for it. TestTransport lowers it to the case's share of the time left by go
+	// test -timeout, so that every case is reported even if all of them hang.
 	Timeout time.Duration
 }
 
-// TransportCase is a rule of package transport's contract, with a test that checks it.
+// A TransportCase is a test of one rule in the contract of package transport.
 type TransportCase struct {
-	Name string // lower case, with hyphens
-	Rule string // the sentence of the contract, as quoted from a comment of package transport
+	Name string // subtest name, in lowercase with hyphens
+	Rule string // the rule, quoted from the documentation of package transport
 
-	nodes int // number of transports
+	nodes int // number of transports that the case needs
 	run   func(ctx context.Context, tr *transportTrial)
 }
 
-// TestTransport checks an implementation of [transport.Transport], and of its links, against the contract of
-// package transport. Each of [TransportCases] is a subtest, whose failure quotes the broken rule.
+// TestTransport checks a [transport.Transport] implementation and its links against the contract of package
+// transport. It runs each of [TransportCases] as a subtest, and a failure quotes the violated rule.
 //
 //	func TestContract(t *testing.T) {
 //		conformance.TestTransport(t, conformance.TransportHarness{
@@ -70,28 +71,22 @@ type TransportCase struct {
 //				return ts
 //			},
 //			MaxFrame: mytransport.DefaultMaxFrame,
-//			Silent:   silent, // see TransportHarness: without it, a case is skipped
+//			Silent:   silent, // optional; see TransportHarness
 //		})
 //	}
 //
-// Run it with -race to find links that write into a frame. No case of any suite sleeps, or depends on the
-// speed of the plug-in or the machine. A case that hangs is abandoned once nothing has happened for a few
-// seconds, at the latest after the harness's Timeout. Then the stacks of its goroutines are printed, which
-// show the calls that do not return. If Close hangs as well, so does the test, and go test shows no log. The
-// rule is then printed to standard error.
-//
-// To identify the transport's goroutines, the cases give theirs a label (package runtime/pprof), and set
-// tracebacklabels=1 in the GODEBUG variable of the process. They miss goroutines whose labels the transport
-// replaces.
+// Run it with -race to detect links that modify a frame. The package documentation describes how hangs are
+// reported.
 func TestTransport(t *testing.T, h TransportHarness) {
 	runSuite(t, &h.Timeout, TransportCases(h), func(c TransportCase) string { return c.Name },
 		func(t *testing.T, c TransportCase) error { return c.Run(t, h) })
 }
 
-// Run runs the case. It returns nil if the transport kept the rule, or an error that describes how it was
-// broken. t is only used by the harness, which alone can make it fail. It may be nil if the harness does not
-// need it. Most tests should use TestTransport. Use Run for single cases, or to run each case in a
-// testing/synctest bubble, where a hang is detected at once, without the Timeout.
+// Run runs the case. It returns nil if the transport follows the rule, and otherwise an error that describes the
+// violation. Run only passes t to the harness, so t may be nil if the harness does not use it.
+//
+// Most tests should call [TestTransport] instead. Use Run to select individual cases, or to run each case in a
+// testing/synctest bubble, where a hang is detected immediately.
 func (c TransportCase) Run(t *testing.T, h TransportHarness) error {
 	tr := &transportTrial{trial: newTrial(), harness: h}
 	err := tr.try(c.Name, c.Rule, h.Timeout,
@@ -103,65 +98,64 @@ func (c TransportCase) Run(t *testing.T, h TransportHarness) error {
 	return tr.addRefusal(err)
 }
 
-// TransportCases returns the cases that h supports: all except those whose field of h is zero.
+// TransportCases returns the cases that h supports. It omits the cases that need a field that h leaves unset.
 func TransportCases(h TransportHarness) []TransportCase {
 	cases := []TransportCase{
-		{"frames", "It arrives as one frame, with the bytes it was sent with, once, and behind all frames " +
-			"that were sent before it in the same direction.", 2, tryFrames},
-		{"shared-frame", "From the call on, nobody changes the bytes of frame: neither the caller nor the " +
-			"link, nor whoever receives them.", 3, trySharedFrame},
-		{"reused-frame", "Copier is a Link that keeps nothing of a frame once Send has returned nil.",
+		{"frames", "Each frame must arrive intact, as a single frame, exactly once, and in the order in which it was " +
+			"sent.", 2, tryFrames},
+		{"shared-frame", "Once Send is called, frame is immutable: the caller, the link and the receiver must not " +
+			"modify it.", 3, trySharedFrame},
+		{"reused-frame", "A Copier must not retain any part of a frame after Send returns nil.",
 			2, tryReusedFrame},
-		{"held-frame", "It stays as it is until the next Recv on this link is called, even if the link " +
-			"ends meanwhile; after that the link may use the memory again.", 2, tryHeldFrame},
-		{"frame-limit", "An error wrapping ErrFrameTooLarge, and not ErrClosed: frame is larger than the " +
-			"limit. Nothing of it goes out, and the link is as it was before the call.", 2, tryFrameLimit},
-		{"said-limit", "MaxFrame returns the size of the largest frame that the links carry, both ways, in " +
-			"bytes. That is at least 65,536; 0 means that the limit is not known.", 2, tryReportedLimit},
-		{"back-pressure", "A link bounds what it holds of frames that the far end has not received: above " +
-			"that bound Send blocks, until the far end receives or the link ends.", 2, tryBackPressure},
-		{"slow-link", "Links are independent, also those between the same two transports: one whose far " +
-			"end does not read delays no other.", 2, trySlowLink},
-		{"close-unblocks-recv", "Recv waits for the next frame. Close, at either end or of either " +
-			"transport, unblocks it.", 2, tryCloseRecv},
-		{"close-unblocks-send", "Close, at either end or of either transport, unblocks it.", 2, tryCloseSend},
-		{"closed-link", "At an end where Close has returned, Send sends nothing and Recv returns no frame: " +
-			"both return ErrClosed at once.", 2, tryClosedLink},
-		{"close-any-time", "Peer and Close may be called at any time and from any number of goroutines.",
+		{"held-frame", "The frame must stay valid until the next call to Recv on this link, even if the link closes in " +
+			"the meantime.", 2, tryHeldFrame},
+		{"frame-limit", "An error wrapping ErrFrameTooLarge but not ErrClosed: the frame exceeds the size limit. No " +
+			"part of it is sent, and the link remains usable.", 2, tryFrameLimit},
+		{"said-limit", "MaxFrame returns the size in bytes of the largest frame that a link can carry in either " +
+			"direction. The result must be at least 65,536, or 0 if the limit is unknown.", 2, tryReportedLimit},
+		{"back-pressure", "A link must limit how much data it buffers for a peer that is not receiving. At that limit, " +
+			"Send must block until the peer receives or the link closes.", 2, tryBackPressure},
+		{"slow-link", "Links must be independent: a link whose peer stops reading must not delay any other link, even " +
+			"between the same two transports.", 2, trySlowLink},
+		{"close-unblocks-recv", "Closing either side of the link, or either transport, must unblock Recv.", 2, tryCloseRecv},
+		{"close-unblocks-send", "Closing either side of the link, or either transport, must unblock Send.", 2, tryCloseSend},
+		{"closed-link", "After Close returns, Send and Recv on that side must return ErrClosed immediately, without " +
+			"transferring a frame.", 2, tryClosedLink},
+		{"close-any-time", "Peer and Close must be safe to call at any time from multiple goroutines.",
 			2, tryCloseAnyTime},
-		{"addresses", "It is not the zero Addr, does not block, and returns the same at any time, after " +
-			"Close too.", 3, tryAddresses},
-		{"dial-context", "nil and an error wrapping ctx.Err(): ctx ended, before the call or during it. A " +
-			"link that the far end may have accepted meanwhile ends.", 2, tryDialContext},
-		{"link-outlives-context", "Ctx limits the call and nothing else: once Dial has returned, the end " +
-			"of ctx does not touch the link.", 2, tryLinkOutlivesContext},
-		{"dial-silent", "Where nobody answers, Dial blocks until ctx ends or the transport is closed, so " +
-			"give it a deadline; a transport may have a limit of its own as well.", 1, tryDialSilent},
-		{"dial-nobody", "nil and an error wrapping neither: nobody is there, the far end refuses, or to is " +
-			"no address that this transport can dial, the zero Addr for example.", 2, tryDialNobody},
-		{"closed-transport", "nil and an error wrapping ErrClosed: the transport was closed, before the " +
-			"call or during it, or cannot accept any more, which is final.", 2, tryClosedTransport},
-		{"transport-close-ends-links", "Close closes the transport and every link it has made, as their " +
-			"Close would: those dialed, those accepted, and those that nobody has accepted yet.",
+		{"addresses", "Addr must not block, must not return the zero Addr, and must always return the same value, even " +
+			"after Close.", 3, tryAddresses},
+		{"dial-context", "An error wrapping ctx.Err(): ctx was done before or during the call. If the peer has already " +
+			"accepted the link, the link must be closed.", 2, tryDialContext},
+		{"link-outlives-context", "The context applies only to the call: canceling ctx after Dial returns must not " +
+			"affect the link.", 2, tryLinkOutlivesContext},
+		{"dial-silent", "If the peer does not respond, Dial blocks until ctx is done or the transport is closed.", 1, tryDialSilent},
+		{"dial-nobody", "An error wrapping neither ctx.Err() nor ErrClosed: the peer is unreachable or refused the " +
+			"link, or the transport cannot dial the address, such as the zero Addr.", 2, tryDialNobody},
+		{"closed-transport", "A nil link and an error wrapping ErrClosed: the transport was closed before or during " +
+			"the call, or is permanently unable to accept links.", 2, tryClosedTransport},
+		{"transport-close-ends-links", "Close closes the transport and all of its links: dialed links, accepted links, " +
+			"and links that are still waiting to be accepted.",
 			3, tryTransportCloseEndsLinks},
-		{"many-links", "There may be any number of links between the same two transports.", 2, tryManyLinks},
-		{"goroutines", "When Close has returned, every goroutine that the transport or one of its links " +
-			"started has ended or is about to: none waits for anything any more.", 3, tryGoroutines},
+		{"many-links", "Two transports must support any number of links between them.", 2, tryManyLinks},
+		{"goroutines", "When Close returns, every goroutine that the transport or its links started must have exited " +
+			"or be about to exit; none may still be blocked.", 3, tryGoroutines},
 	}
 	return slices.DeleteFunc(cases, func(c TransportCase) bool {
 		return c.Name == "frame-limit" && h.MaxFrame == 0 || c.Name == "dial-silent" && h.Silent.IsZero()
 	})
 }
 
-// transportTrial is one run of a case.
+// A transportTrial is one execution of a TransportCase.
 type transportTrial struct {
 	trial
 	harness TransportHarness
 	ts      []transport.Transport
-	refused atomic.Pointer[string] // the first connection that a transport refused; nil: none
+	refused atomic.Pointer[string] // describes the first connection that a transport refused, if any
 }
 
-// watchRefusals notes the first connection that a transport refuses, if the transports report that.
+// watchRefusals records the first connection that any of the transports refuses, if they implement
+// transport.Refuser.
 func (tr *transportTrial) watchRefusals() {
 	for i, t := range tr.ts {
 		if r, ok := t.(transport.Refuser); ok {
@@ -173,7 +167,8 @@ func (tr *transportTrial) watchRefusals() {
 	}
 }
 
-// addRefusal adds that connection to the error of a case, since it may be the cause.
+// addRefusal appends the first refused connection to a case's error, because the refusal may be the cause of the
+// failure.
 func (tr *transportTrial) addRefusal(err error) error {
 	refused := tr.refused.Load()
 	if err == nil || refused == nil {
@@ -186,9 +181,9 @@ func (tr *transportTrial) addRefusal(err error) error {
 	return fmt.Errorf("%w\n%s", err, *refused)
 }
 
-// pair opens a link from transport i to transport j and returns its ends, the dialed one first.
+// pair opens a link from transport i to transport j and returns both of its ends.
 func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted transport.Link) {
-	var d, a transport.Link // not the results, which a call that fails late must not change
+	var d, a transport.Link // separate from the results, which a goroutine must not write after the case has failed
 	tr.must(concurrently(
 		func() (err error) {
 			if d, err = tr.ts[i].Dial(ctx, tr.ts[j].Addr()); err != nil {
@@ -205,13 +200,14 @@ func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted 
 	return d, a
 }
 
-// direction is one direction of a link, with the end that sends and the one that receives.
+// A direction is one direction of a link: the sending end and the receiving end.
 type direction struct{ from, to transport.Link }
 
-// bothWays returns both directions of a link, that from its first end on first.
+// bothWays returns the two directions of the link whose ends are d and a, starting with the one from d to a.
 func bothWays(d, a transport.Link) []direction { return []direction{{d, a}, {a, d}} }
 
-// wantClosed returns nil if err wraps ErrClosed, as it must after the link or transport was closed.
+// wantClosed returns an error unless err wraps transport.ErrClosed. The call argument names the call that returned
+// err.
 func wantClosed(call string, err error) error {
 	if errors.Is(err, transport.ErrClosed) {
 		return nil
@@ -219,7 +215,7 @@ func wantClosed(call string, err error) error {
 	return fmt.Errorf("%s returned error %v, want one that wraps ErrClosed", call, err)
 }
 
-// testFrame returns a frame of n bytes. Its contents depend on number.
+// testFrame returns a frame of n bytes whose contents depend on number.
 func testFrame(number, n int) []byte {
 	f := make([]byte, n)
 	for i := range f {
@@ -252,7 +248,7 @@ func sendFrames(l transport.Link, frames ...[]byte) error {
 	return nil
 }
 
-// recvFrame receives a frame. The error of Recv is wrapped with the number and the size expected.
+// recvFrame receives a frame. It uses number and size only to describe the expected frame in an error.
 func recvFrame(l transport.Link, number, size int) ([]byte, error) {
 	f, err := l.Recv()
 	if err != nil {
@@ -274,14 +270,14 @@ func recvFrames(l transport.Link, want ...[]byte) error {
 	return nil
 }
 
-// pass sends frames on a link while they are received at its other end.
+// pass sends frames on one end of a link and concurrently checks that they arrive at the other end.
 func pass(from, to transport.Link, frames ...[]byte) error {
 	return concurrently(
 		func() error { return sendFrames(from, frames...) },
 		func() error { return recvFrames(to, frames...) })
 }
 
-// exchange sends a frame in each direction, to check that the link is up.
+// exchange checks that a link is open by sending a frame in each direction.
 func exchange(dialed, accepted transport.Link) error {
 	err := concurrently(
 		func() error { return pass(dialed, accepted, testFrame(1, 100)) },
@@ -292,7 +288,7 @@ func exchange(dialed, accepted transport.Link) error {
 	return nil
 }
 
-// closeAll closes links or transports, and returns the errors of Close.
+// closeAll closes links or transports and returns their joined errors.
 func closeAll[C io.Closer](all ...C) error {
 	var errs []error
 	for _, c := range all {
@@ -303,12 +299,13 @@ func closeAll[C io.Closer](all ...C) error {
 	return errors.Join(errs...)
 }
 
-// flood sends frames that nobody receives, until stop is closed or Send returns an error. It fails
-// after 256 MiB, since no link should hold that much.
+// flood sends frames that the peer does not receive, until stop is closed or Send fails. It returns an error after
+// 256 MiB, because a link must block long before it has buffered that much.
 func flood(l transport.Link, stop <-chan struct{}) error {
 	f := testFrame(0, floodFrameSize)
 	for i := range (256 << 20) / floodFrameSize {
-		if i > 0 && i%(16<<20/floodFrameSize) == 0 { // the end of the link may need time
+		// Pause after every 16 MiB, in case the link has been closed and this end has not learned of it yet.
+		if i > 0 && i%(16<<20/floodFrameSize) == 0 {
 			time.Sleep(100 * time.Millisecond)
 		}
 		select {
@@ -324,6 +321,6 @@ func flood(l transport.Link, stop <-chan struct{}) error {
 }
 
 const (
-	minFrameLimit  = 1 << 16 // every transport must support frames of this size, in bytes
+	minFrameLimit  = 1 << 16 // frame size in bytes that every transport must support
 	floodFrameSize = minFrameLimit
 )

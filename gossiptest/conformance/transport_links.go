@@ -47,7 +47,8 @@ func trySharedFrame(ctx context.Context, tr *transportTrial) {
 	}
 }
 
-// tryReusedFrame sends frames from the same memory, where that is allowed, to a receiver that is late.
+// tryReusedFrame checks that a link that implements transport.Copier does not retain frames. It sends many frames
+// from one buffer while the receiver is not yet reading.
 func tryReusedFrame(ctx context.Context, tr *transportTrial) {
 	d, a := tr.pair(ctx, 0, 1)
 	for _, size := range []int{1, 1 << 10, 1 << 16, min(tr.harness.MaxFrame, 1<<20)} {
@@ -70,7 +71,7 @@ func tryReusedFrame(ctx context.Context, tr *transportTrial) {
 				}
 				return nil
 			})
-			tr.waitIdle(ctx) // by now the frames have travelled as far as they can without a Recv
+			tr.waitIdle(ctx) // let the frames get as far as they can without a Recv
 			tr.mustAfter("the link is a Copier, but with frames from the same memory", concurrently(
 				func() error { return <-sent },
 				func() error { return recvFrames(ends.to, want...) },
@@ -79,7 +80,8 @@ func tryReusedFrame(ctx context.Context, tr *transportTrial) {
 	}
 }
 
-// tryHeldFrame checks that the frame received last does not change, whatever else happens on the link.
+// tryHeldFrame checks that the frame returned by the last Recv stays intact while more frames arrive, while the
+// same end sends, and after Close.
 func tryHeldFrame(ctx context.Context, tr *transportTrial) {
 	for _, size := range []int{100, 1 << 16} {
 		for k := range 2 {
@@ -96,7 +98,7 @@ func tryHeldFrame(ctx context.Context, tr *transportTrial) {
 			))
 			tr.must(sameFrame("the frame received", held, frames[0]))
 			sent := background(func() error { return sendFrames(from, frames[1:]...) })
-			tr.waitIdle(ctx) // by now the other frames have travelled as far as they can without a Recv
+			tr.waitIdle(ctx) // let the other frames get as far as they can without a Recv
 			tr.must(sameFrame("with others behind it, the frame received", held, frames[0]))
 			tr.must(pass(to, from, frames[1]))
 			tr.must(sameFrame("after a Send at the same end, the frame received", held, frames[0]))
@@ -127,9 +129,9 @@ func tryFrameLimit(ctx context.Context, tr *transportTrial) {
 	tr.must(exchange(d, a))
 }
 
-// trySaidLimit sends frames of the size that the transports say they carry, if they say it.
+// tryReportedLimit checks that a transport that reports a maximum frame size can carry a frame of that size.
 func tryReportedLimit(ctx context.Context, tr *transportTrial) {
-	const enough = 64 << 20 // more would take too much memory
+	const enough = 64 << 20 // a larger test frame would use too much memory
 	d, a := tr.pair(ctx, 0, 1)
 	for i, t := range tr.ts {
 		said, limit := transport.MaxFrame(t), tr.harness.MaxFrame
@@ -201,10 +203,11 @@ func trySlowLink(ctx context.Context, tr *transportTrial) {
 	tr.must(exchange(d, a))
 }
 
-// endNames are the names of the ends that pair returns.
+// endNames names the two results of pair in error messages.
 var endNames = []string{"the dialing end", "the accepting end"}
 
-// wantEnded checks that all calls on link l, whose end Close or Recv has reported, return ErrClosed.
+// wantEnded checks that Recv and Send on a closed link keep returning ErrClosed. The end argument names the link's
+// end in errors.
 func wantEnded(end string, l transport.Link) error {
 	for range 2 {
 		f, err := l.Recv()
@@ -259,7 +262,7 @@ func tryClosedLink(ctx context.Context, tr *transportTrial) {
 		near, far := ends.from, ends.to
 		sent := background(func() error { return sendFrames(far, testFrame(0, 9), testFrame(1, 9), testFrame(2, 9)) })
 		tr.must(recvFrames(near, testFrame(0, 9)))
-		tr.waitIdle(ctx) // by now the other frames are waiting to be received
+		tr.waitIdle(ctx) // let the other frames queue up at the receiver
 		tr.must(closeAll(near))
 		tr.must(wantEnded("the end that was closed", near))
 		if err := <-sent; !errors.Is(err, transport.ErrClosed) {
@@ -272,7 +275,7 @@ func tryClosedLink(ctx context.Context, tr *transportTrial) {
 	}
 }
 
-// tryCloseAnyTime makes all other calls while Send and Recv are busy at both ends.
+// tryCloseAnyTime calls Peer and Close concurrently while Send and Recv are running at both ends of a link.
 func tryCloseAnyTime(ctx context.Context, tr *transportTrial) {
 	d, a := tr.pair(ctx, 0, 1)
 	var busy sync.WaitGroup // done once frames have arrived at both ends
@@ -303,8 +306,8 @@ func sendNumbers(l transport.Link) error {
 	}
 }
 
-// recvNumbers receives the frames of sendNumbers until Recv returns an error. It calls first after a few
-// frames.
+// recvNumbers receives and checks the frames of sendNumbers until Recv fails. It calls first once, after a few
+// frames have arrived.
 func recvNumbers(l transport.Link, first func()) error {
 	for n := uint64(0); ; n++ {
 		f, err := l.Recv()

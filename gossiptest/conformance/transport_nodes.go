@@ -51,9 +51,9 @@ func tryAddresses(ctx context.Context, tr *transportTrial) {
 	}
 }
 
-// tryDialContext dials with contexts that have ended, or that end during the call, and checks the links that
-// the other end accepts: each of them must either have been returned by Dial, and carry a frame, or have
-// ended.
+// tryDialContext dials with contexts that are canceled before or during the call. It then checks that a canceled
+// Dial leaves no half-open link: every link that the peer accepted must either carry a frame, because Dial returned
+// it, or be closed.
 func tryDialContext(ctx context.Context, tr *transportTrial) {
 	from, to := tr.ts[0], tr.ts[1]
 	var mu sync.Mutex // guards accepted
@@ -104,7 +104,7 @@ func tryDialContext(ctx context.Context, tr *transportTrial) {
 	}
 }
 
-// dialEnded dials with a context that has ended with the given error.
+// dialEnded checks that Dial fails with an error wrapping want when ctx is already done.
 func (tr *transportTrial) dialEnded(ctx context.Context, want error) {
 	if l, err := tr.ts[0].Dial(ctx, tr.ts[1].Addr()); err == nil {
 		tr.fatalf("Dial with an ended context returned a link with %v", l.Peer())
@@ -146,7 +146,8 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 	if err := <-dialing; !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
 		tr.fatalf("Dial, on the end of its context, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
 	}
-	for range 10 { // other goroutines that watch the same deadline may notice it first
+	// Repeat to catch a race: a lower layer that watches the same deadline may notice it before ctx does.
+	for range 10 {
 		dctx, cancel := context.WithTimeout(ctx, time.Millisecond)
 		err := <-dial(dctx)
 		cancel()
@@ -212,7 +213,7 @@ func tryTransportCloseEndsLinks(ctx context.Context, tr *transportTrial) {
 	ended = append(ended, background(func() error {
 		l, err := tr.ts[1].Dial(ctx, tr.ts[0].Addr())
 		if err != nil {
-			return nil // allowed, since nobody has accepted the link
+			return nil // Dial may fail, because the link was never accepted
 		}
 		return wantEnded("the dialing end of a link that was not accepted", l)
 	}))
@@ -226,9 +227,9 @@ func tryTransportCloseEndsLinks(ctx context.Context, tr *transportTrial) {
 	tr.mustAfter("between transports that nobody closed", exchange(d, a))
 }
 
-// tryManyLinks opens many links, 50 at a time, uses all of them, closes half, and uses the rest.
+// tryManyLinks opens many links in batches, uses all of them, closes half, and checks that the rest still work.
 func tryManyLinks(ctx context.Context, tr *transportTrial) {
-	links, batch := cmp.Or(tr.harness.Links, 1000), 50 // more may be refused
+	links, batch := cmp.Or(tr.harness.Links, 1000), 50 // a larger batch could overflow the accept backlog
 	dialed := make([]transport.Link, links)
 	each := func(from, to, step int, f func(i int) error) error {
 		var fs []func() error
@@ -278,7 +279,7 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 	tr.mustAfter("with every other link closed", each(1, links, 2, ask))
 }
 
-// echo sends back every frame until the link ends.
+// echo sends every received frame back until the link closes.
 func echo(l transport.Link) {
 	for {
 		f, err := l.Recv()
@@ -288,7 +289,7 @@ func echo(l transport.Link) {
 	}
 }
 
-// tryGoroutines closes transports during calls of all kinds, and checks that no goroutines are left.
+// tryGoroutines closes the transports while Send, Recv and Accept are blocked, and checks that no goroutines leak.
 func tryGoroutines(ctx context.Context, tr *transportTrial) {
 	var calls []<-chan error
 	for i := range tr.ts {

@@ -12,16 +12,16 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// maxBacklog is the number of links waiting for Accept with which an endpoint refuses more.
+// maxBacklog is the number of links that may wait for Accept. Further dials are refused.
 const maxBacklog = 1024
 
-// endpoint is a transport of a Network. The network's mu guards everything except addr.
+// An endpoint implements transport.Transport on a Network. Network.mu guards its mutable fields.
 type endpoint struct {
 	network  *Network
 	addr     transport.Addr
-	links    []*link // not closed at this end, in the order of opening
-	dials    []*dial // in progress
-	backlog  []*link // not accepted yet, in order
+	links    []*link // links that this side has not closed, in the order in which they were opened
+	dials    []*dial // dials in progress
+	backlog  []*link // links waiting for Accept, oldest first
 	incoming sync.Cond
 	closed   bool
 	silent   bool
@@ -29,12 +29,12 @@ type endpoint struct {
 
 var _ transport.FrameLimiter = (*endpoint)(nil)
 
-// dial is a Dial in progress.
+// A dial is a call to Dial that is in progress.
 type dial struct {
 	endpoint *endpoint
 	to       transport.Addr
-	link     *link         // this end of the link, once the other end exists
-	done     chan struct{} // closed when the dial is answered, or its endpoint closed
+	link     *link         // the dialer's end of the link; nil until the request reaches the peer
+	done     chan struct{} // closed when the response arrives or the dialing endpoint is closed
 	finished bool
 	err      error
 }
@@ -73,7 +73,7 @@ func (ep *endpoint) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	switch {
 	case !d.finished:
 		d.finished = true
-		if d.link != nil { // the far end may have accepted it
+		if d.link != nil { // the peer may already have accepted the link, so notify it
 			d.link.close(nil)
 			n.run()
 		}
@@ -104,7 +104,7 @@ func (ep *endpoint) startDial(ctx context.Context, to transport.Addr) (*dial, er
 	return d, nil
 }
 
-// finish ends the dial, successfully if err is nil. Network.mu is held.
+// finish completes the dial with the result err. Network.mu must be held.
 func (d *dial) finish(err error) {
 	d.finished, d.err = true, err
 	close(d.done)
@@ -132,8 +132,8 @@ func (ep *endpoint) Close() error {
 	return nil
 }
 
-// close closes the endpoint's dials and links, and notifies the other ends of the cause. Network.mu
-// is held, and the caller calls Network.run.
+// close fails the endpoint's dials and closes its links, passing cause to their other ends. The caller must hold
+// Network.mu and call Network.run afterward.
 func (ep *endpoint) close(cause error) {
 	if ep.closed {
 		return
@@ -144,37 +144,38 @@ func (ep *endpoint) close(cause error) {
 			d.finish(transport.ErrClosed)
 		}
 	}
-	for _, l := range slices.Clone(ep.links) { // close removes l from ep.links
+	for _, l := range slices.Clone(ep.links) { // cloned because l.close removes l from ep.links
 		l.close(cause)
 	}
 	ep.backlog = nil
 	ep.incoming.Broadcast()
 }
 
-// maxFlight is the number of unreceived frames in one direction of a link with which Send blocks.
+// maxFlight is the number of frames that may be sent but not yet received in one direction of a link before Send
+// blocks.
 const maxFlight = 64
 
-// link is one end of a link. Network.mu guards everything except endpoint and far.
+// A link is one end of a connection and implements transport.Link. Network.mu guards its mutable fields.
 type link struct {
-	endpoint *endpoint // the endpoint at this end
+	endpoint *endpoint // the endpoint that owns this end
 	far      transport.Addr
 	peer     *link
 
-	inbox    [][]byte // arrived, but not yet received
+	inbox    [][]byte // frames that have arrived but have not been returned by Recv
 	arrived  sync.Cond
-	inFlight int // frames sent from here that the other end has not received
+	inFlight int // number of frames sent from this end that the other end has not received
 	writable sync.Cond
 
-	closed    bool      // by this end
-	remoteErr error     // why the other end has ended the link; nil: it has not
-	lostUpTo  uint64    // frames up to this serial number are lost, and no longer arrive here
-	transit   []*packet // in flight towards this end, in the order of sending
-	lastDue   time.Time // when the last of them is or was due
+	closed    bool      // this end has been closed
+	remoteErr error     // why the other end closed the link; nil until that notification arrives
+	lostUpTo  uint64    // frames with a serial number up to this one are dropped, because their sender crashed
+	transit   []*packet // packets in flight to this end, in the order in which they were sent
+	lastDue   time.Time // latest arrival time scheduled for a packet to this end
 }
 
 var _ transport.Link = (*link)(nil)
 
-// newLink returns a link's end at ep. The network's mu is held.
+// newLink creates the end of a link that belongs to ep. Network.mu must be held.
 func newLink(ep *endpoint, far transport.Addr) *link {
 	l := &link{endpoint: ep, far: far}
 	l.arrived.L, l.writable.L = &ep.network.mu, &ep.network.mu
@@ -245,8 +246,8 @@ func (l *link) endError() error {
 	return fmt.Errorf("%w: %w", transport.ErrClosed, l.remoteErr)
 }
 
-// close closes this end and notifies the other one of the cause; nil means an orderly end.
-// Network.mu is held, and the caller calls Network.run.
+// close closes this end and sends cause to the other end. A nil cause means an orderly close. The caller must hold
+// Network.mu and call Network.run afterward.
 func (l *link) close(cause error) {
 	if l.closed {
 		return
@@ -262,14 +263,14 @@ func (l *link) close(cause error) {
 	})
 }
 
-// post sends something to the other end.
+// post sends a packet to the other end of the link. The network calls arrive when the packet is delivered.
 func (l *link) post(arrive func()) {
 	l.endpoint.network.post(&packet{
 		route: route{l.endpoint.addr, l.far}, sender: l.endpoint, receiver: l.peer.endpoint, link: l.peer, arrive: arrive,
 	})
 }
 
-// wake makes blocked calls of Send and Recv notice that the link has ended.
+// wake wakes blocked calls to Send and Recv so that they notice that the link is closed.
 func (l *link) wake() {
 	l.arrived.Broadcast()
 	l.writable.Broadcast()

@@ -14,92 +14,85 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Network is an in-memory network. [Network.Listen] creates transports that can reach each other
-// over it. The other methods set its speed and make it fail.
+// Network is an in-memory network. [Network.Listen] creates endpoints, which are transports that can dial each
+// other. The other methods control latency and inject faults. A Network is safe for concurrent use. It does not
+// need to be closed, but its endpoints do.
+//
+// An endpoint's address has the network name "mem" and the endpoint's name, as in transport.MakeAddr("mem", "n1").
 //
 // # Links
 //
-// A link never loses, changes or reorders frames while it is up. Frames are not copied: Recv returns the
-// slice that was passed to Send, which nobody may change. A link holds at most 64 frames in each direction,
-// in flight or not yet received; then Send blocks. [Options] limits the size of a frame.
+// An open link never loses, modifies or reorders frames. Frames are not copied: Recv returns the slice that was
+// passed to Send, so neither side may modify it. Send blocks while 64 frames in the same direction have not been
+// received. [Options] sets the maximum frame size.
 //
-// Everything takes the latency from sender to receiver: frames, the end of a link, and each half of
-// a dial. So a link is accepted after one latency, and Dial returns after two. The end of a link
-// travels after the frames sent before it, and the other end receives those first.
-//
-// Latencies pass on the clock passed to New: a manual [Clock], or clock.System() in a
-// testing/synctest bubble. Without latency everything arrives at once, and the network uses no
-// timer. It never starts a goroutine.
+// The one-way latency applies to everything that crosses the network: frames, close notifications, and both the
+// request and the response of a dial. A link is therefore accepted after one latency, and Dial returns after two.
+// When one end closes a link, the other end first receives the frames that were sent before the close. With zero
+// latency, delivery is immediate and the network uses no timers.
 //
 // # Faults
 //
-// A cut between two addresses, made by [Network.Partition] or [Network.OneWay], holds back everything that
-// would cross it, including what is already in flight: links are reliable, and retransmit. After
-// [Network.Heal] everything arrives in order, one latency later. So a link survives a cut of any length
-// unless somebody closes it. A Dial across a cut blocks until the cut is healed, the context ends, or the
-// transport is closed. Cuts apply to addresses, and so also to endpoints that listen there later.
+// [Network.Partition] and [Network.OneWay] cut the path between addresses. A cut holds back everything that would
+// cross it, including what is already in flight, and drops nothing. After [Network.Heal], the held traffic arrives
+// in order, one latency later. A link therefore survives a cut of any length unless one end closes it. A Dial
+// across a cut blocks until the cut heals, its context is done or its transport is closed. Cuts apply to addresses,
+// so they also affect endpoints that listen there later.
 //
-// [Network.Crash] and [Network.Silence] apply to the current endpoint at an address, and to its links.
+// [Network.Crash] and [Network.Silence] affect only the current endpoint at an address, and its links.
 //
-// # Order
+// # Determinism
 //
-// The network does nothing in random order. What is due at the same time arrives in the order in
-// which it was sent, and what affects several links affects them in the order in which they were
-// opened. The order of concurrent goroutines is outside its control.
-//
-// # Usage
-//
-// The address of an endpoint belongs to the network "mem" and contains the endpoint's name:
-// transport.MakeAddr("mem", "n1"). A Network need not be closed, but its endpoints must be. It is
-// safe for concurrent use.
+// Traffic that is due at the same time arrives in the order in which it was sent. An event that affects several
+// links affects them in the order in which they were opened. The network does not control how the caller's
+// goroutines are scheduled.
 type Network struct {
 	clock    clock.Clock
 	maxFrame int
 
-	// mu guards the following fields, endpoints and links. It is held during calls of clock's
-	// methods, which its contract permits.
+	// mu guards the following fields and all endpoints and links. It is held while calling the clock, which is safe
+	// because a clock never runs a timer function synchronously.
 	mu        sync.Mutex
-	endpoints map[transport.Addr]*endpoint // the latest endpoint at each address
-	lastName  int                          // number of generated names
-	lastID    uint64                       // number of generated node IDs
+	endpoints map[transport.Addr]*endpoint // the most recent endpoint at each address
+	lastName  int                          // number in the last name that Listen generated
+	lastID    uint64                       // last result of NextID
 	latency   time.Duration
 	links     map[route]LinkOptions
-	groups    map[transport.Addr][]int // groups of the partition for each address; nil: no partition
+	groups    map[transport.Addr][]int // partition groups that each address is in; nil if there is no partition
 	oneWay    map[route]bool
 	stats     Stats
 	traffic
 }
 
-// Options configure a network. The zero value gives a network without latency.
+// Options configures a [Network]. The zero value gives a network with no latency.
 type Options struct {
-	Latency  time.Duration // see SetLatency; New panics if it is negative
-	MaxFrame int           // maximum size of a frame in bytes; zero means 4 MiB; must not be negative
+	Latency  time.Duration // initial one-way latency; see [Network.SetLatency]
+	MaxFrame int           // maximum frame size in bytes; zero means 4 MiB
 }
 
-// LinkOptions configure one direction of the links between two addresses.
+// LinkOptions configures one direction of the links between two addresses.
 type LinkOptions struct {
-	Latency time.Duration // one-way latency; SetLink panics if it is negative
+	Latency time.Duration // one-way latency; must not be negative
 }
 
-// Stats are totals of a network. They only grow.
+// Stats holds the cumulative counters of a [Network].
 type Stats struct {
-	Dials  uint64 // calls of Dial, successful or not
-	Links  uint64 // links opened: dials that found an endpoint
+	Dials  uint64 // calls to Dial, successful or not
+	Links  uint64 // links opened, one for each dial that reached an endpoint
 	Frames uint64 // frames accepted by Send
-	Bytes  uint64 // size of these frames
+	Bytes  uint64 // total size of the frames accepted by Send
 }
 
-// pair is a direction between two addresses.
+// A route is one direction of the path between two addresses.
 type route struct{ from, to transport.Addr }
 
-// network is the network name in the addresses of endpoints.
+// networkName is the network name in the addresses of endpoints.
 const networkName = "mem"
 
-// defaultMaxFrame is the default of Options.MaxFrame.
 const defaultMaxFrame = 4 << 20
 
-// New returns a network without endpoints. Latencies pass on clk; nil means clock.System().
-// Nil opts mean the zero Options.
+// New returns a network with no endpoints. It measures latencies on clk, or on the system clock if clk is nil. If
+// opts is nil, New uses the zero Options. It panics if an option is negative.
 func New(clk clock.Clock, opts *Options) *Network {
 	opts = cmp.Or(opts, &Options{})
 	if opts.MaxFrame < 0 {
@@ -116,11 +109,11 @@ func New(clk clock.Clock, opts *Options) *Network {
 	}
 }
 
-// Listen returns a transport whose address has the given name. An empty name means the first unused
-// one of "n1", "n2", … The caller must close the transport.
+// Listen creates an endpoint with the given name and returns its transport, which the caller must close. If name is
+// empty, Listen uses the next unused name of "n1", "n2" and so on.
 //
-// After an endpoint was closed or has crashed, another one may listen under its name, like a
-// restarted process. Listen panics if the name belongs to an endpoint that is not closed.
+// Once an endpoint has been closed or has crashed, its name can be reused, as by a restarted process. Listen panics
+// if the name belongs to an endpoint that is still open.
 func (n *Network) Listen(name string) transport.Transport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -136,15 +129,14 @@ func (n *Network) Listen(name string) transport.Transport {
 	}
 	ep := newEndpoint(n, addr)
 	n.endpoints[addr] = ep
-	n.release() // dials to a silent predecessor may proceed
+	n.release() // dials held because the previous endpoint was silenced can now proceed
 	return ep
 }
 
 func address(name string) transport.Addr { return transport.MakeAddr(networkName, name) }
 
-// Resolver returns a resolver that returns the addresses of all endpoints that are not closed,
-// sorted as text. They include silent endpoints, whose state nobody can know, and endpoints on all
-// sides of a partition.
+// Resolver returns a resolver that lists the addresses of all open endpoints, sorted as strings. The list includes
+// silenced endpoints and endpoints on every side of a partition.
 func (n *Network) Resolver() resolver.Resolver { return resolver.Func(n.resolve) }
 
 func (n *Network) resolve(ctx context.Context) ([]transport.Addr, error) {
@@ -163,9 +155,9 @@ func (n *Network) resolve(ctx context.Context) ([]transport.Addr, error) {
 	return addrs, nil
 }
 
-// SetLatency sets the one-way latency of everything sent from now on, except where SetLink sets
-// another. It panics if d is negative. What was sent earlier arrives at its original time, and
-// nothing overtakes it on its link.
+// SetLatency sets the one-way latency of everything sent from now on, except on paths configured by
+// [Network.SetLink]. Frames in flight keep their arrival times, and later frames on the same link never overtake
+// them. SetLatency panics if d is negative.
 func (n *Network) SetLatency(d time.Duration) {
 	checkLatency("SetLatency", d)
 	n.mu.Lock()
@@ -173,8 +165,8 @@ func (n *Network) SetLatency(d time.Duration) {
 	n.latency = d
 }
 
-// SetLink configures the direction from one address to another for everything sent from now on, whichever
-// side dialled. The other direction does not change. SetLink panics if opts.Latency is negative.
+// SetLink configures the path from one address to another for everything sent from now on, no matter which side
+// dialed. It does not affect the opposite direction. SetLink panics if opts.Latency is negative.
 func (n *Network) SetLink(from, to transport.Addr, opts LinkOptions) {
 	checkLatency("SetLink", opts.Latency)
 	n.mu.Lock()
@@ -200,18 +192,18 @@ func (n *Network) NextID() uint64 {
 	return n.lastID
 }
 
-// Stats returns the totals so far.
+// Stats returns a snapshot of the network's counters.
 func (n *Network) Stats() Stats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.stats
 }
 
-// Partition splits the network: two addresses can reach each other only if they are in the same group. All
-// addresses in no group form another one. An address in several groups can reach the members of all of them.
+// Partition splits the network so that two addresses can reach each other only if they share a group. Addresses
+// that are in no group together form one more group. An address may be in several groups.
 //
-// A partition replaces an earlier one, and keeps one-way cuts. What was held back and can now get through is
-// delivered, as by Heal. Partition without groups ends the partition, but not the one-way cuts.
+// Partition replaces any earlier partition, so calling it with no groups removes the partition. It does not affect
+// one-way cuts. Held traffic that can now get through is delivered, as after [Network.Heal].
 func (n *Network) Partition(groups ...[]transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -224,16 +216,16 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 	n.release()
 }
 
-// OneWay cuts the direction from one address to another, but not the other direction. It adds to earlier cuts
-// and to a partition. A dial in either direction blocks, since its answer has to come back.
+// OneWay cuts the path from one address to another, but not the opposite direction. The cut is in addition to any
+// earlier cuts and partition. Dials block in both directions, because a dial needs a round trip.
 func (n *Network) OneWay(from, to transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.oneWay[route{from, to}] = true
 }
 
-// Heal ends the partition and all one-way cuts. What they held back is sent now, in the original
-// order. Heal does not affect endpoints silenced by Silence.
+// Heal removes the partition and all one-way cuts, and sends the traffic that they held back in its original order.
+// It does not undo [Network.Silence].
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -242,11 +234,12 @@ func (n *Network) Heal() {
 	n.release()
 }
 
-// Crash closes the endpoint at addr as the crash of a process does whose machine keeps running. All its
-// methods, and those of its links, return transport.ErrClosed, and dials to it are refused until another
-// endpoint listens there. What it had sent and had not arrived is lost. The other ends of its links are
-// notified one latency later: once they have received what had arrived, Recv returns an error that says
-// "connection reset". Crash does nothing if there is no endpoint at addr, or it is closed.
+// Crash simulates a crash of the process that owns the endpoint at addr, on a machine that keeps running. The
+// endpoint and its links are closed, so their methods return transport.ErrClosed, and dials to addr are refused
+// until another endpoint listens there. Frames from the endpoint that are still in flight are lost.
+//
+// The other end of each link learns of the crash one latency later. Its Recv returns the frames that had already
+// arrived, and then a "connection reset" error. Crash does nothing if there is no open endpoint at addr.
 func (n *Network) Crash(addr transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -261,10 +254,12 @@ func (n *Network) Crash(addr transport.Addr) {
 	n.run()
 }
 
-// Silence cuts off the endpoint at addr as the failure of its machine or network card does: from now on
-// nothing reaches it and nothing leaves it, but no link ends. Nobody is notified, and dials to it block until
-// their context ends. Heal does not undo this. If the owner closes the endpoint, nobody learns of that, but
-// another endpoint may then listen at addr. Silence does nothing if there is no endpoint at addr.
+// Silence turns the endpoint at addr into a black hole, as if its machine had lost power. Nothing reaches or leaves
+// the endpoint from now on, but its links stay open and no peer is notified. Dials to it block until their context
+// is done.
+//
+// Heal does not undo Silence. If the endpoint is later closed, its peers are not notified either, but a new
+// endpoint may then listen at addr. Silence does nothing if there is no endpoint at addr.
 func (n *Network) Silence(addr transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -273,7 +268,7 @@ func (n *Network) Silence(addr transport.Addr) {
 	}
 }
 
-// cut reports whether a cut holds back what is sent in a direction. n.mu is held.
+// cut reports whether a partition or a one-way cut blocks route p. n.mu must be held.
 func (n *Network) cut(p route) bool {
 	if n.oneWay[p] {
 		return true

@@ -8,27 +8,27 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/agenda"
 )
 
-// traffic is everything in flight in a network. Network.mu guards it.
+// traffic holds the packets in flight on a Network. Network.mu guards it.
 type traffic struct {
-	serial    uint64                // serial number of the last parcel
-	queue     agenda.Queue[*packet] // on their way
-	held      []*packet             // held back by a cut or by silence
-	compactAt int                   // length of held at which moot parcels are removed
-	alarm     agenda.Alarm          // for the first parcel of queue
+	serial    uint64                // serial number of the last packet sent
+	queue     agenda.Queue[*packet] // packets scheduled for delivery, by arrival time
+	held      []*packet             // packets blocked by a cut or a silenced endpoint
+	compactAt int                   // length of held above which obsolete packets are removed
+	alarm     agenda.Alarm          // fires when the first packet in queue is due
 }
 
-// parcel is something in flight: a frame, the end of a link, or half of a dial.
+// A packet is a unit of traffic: a frame, a close notification, or the request or response of a dial.
 type packet struct {
-	agenda.Item // due is the time of arrival
+	agenda.Item // Due is the arrival time
 	route       route
-	sender      *endpoint // nil: the network itself, which answers for an address without endpoint
-	receiver    *endpoint // nil: the one that listens at the address when the parcel arrives
-	link        *link     // the end that receives it; nil: there is no link yet
-	dial        *dial     // for halves of a dial
+	sender      *endpoint // nil for a refused dial, which the network answers itself
+	receiver    *endpoint // nil for a dial request, which goes to whichever endpoint is listening when it arrives
+	link        *link     // the receiving end of the link; nil for a dial request or refusal
+	dial        *dial     // the dial that this packet is a request or response for, if any
 	arrive      func()
 }
 
-// post sends p. Network.mu is held, and the caller calls run after the last post.
+// post sends p. The caller must hold Network.mu and call run after its last post.
 func (n *Network) post(p *packet) {
 	n.serial++
 	p.Serial = n.serial
@@ -38,7 +38,7 @@ func (n *Network) post(p *packet) {
 	n.dispatch(p)
 }
 
-// dispatch schedules the arrival of p, or holds it back.
+// dispatch schedules the delivery of p, or holds p back if its route is blocked.
 func (n *Network) dispatch(p *packet) {
 	if n.isBlocked(p) {
 		n.hold(p)
@@ -49,7 +49,7 @@ func (n *Network) dispatch(p *packet) {
 		latency = opts.Latency
 	}
 	p.Due = n.clock.Now().Add(latency)
-	if l := p.link; l != nil { // nothing overtakes on a link
+	if l := p.link; l != nil { // keep the link in order even if the latency has decreased
 		if p.Due.Before(l.lastDue) {
 			p.Due = l.lastDue
 		}
@@ -58,14 +58,14 @@ func (n *Network) dispatch(p *packet) {
 	n.queue.Add(p)
 }
 
-// isBlocked reports whether a cut, or silence at either end, stops p.
+// isBlocked reports whether p is blocked by a cut or by a silenced endpoint at either end.
 func (n *Network) isBlocked(p *packet) bool {
 	receiver := cmp.Or(p.receiver, n.endpoints[p.route.to])
 	return p.sender != nil && p.sender.silent || receiver != nil && receiver.silent || n.cut(p.route)
 }
 
-// hold keeps p until release. It removes parcels that nobody waits for any more before they make up
-// half of held.
+// hold stores p until the next call to release. Whenever the list has doubled in size, hold removes obsolete
+// packets, so that canceled dials and closed links do not accumulate during a long partition.
 func (n *Network) hold(p *packet) {
 	if n.held = append(n.held, p); len(n.held) > n.compactAt {
 		n.held = slices.DeleteFunc(n.held, (*packet).obsolete)
@@ -73,11 +73,11 @@ func (n *Network) hold(p *packet) {
 	}
 }
 
-// run delivers everything that is due, and sets the alarm for the rest.
+// run delivers all packets that are due and sets the alarm for the next one.
 func (n *Network) run() {
 	for len(n.queue) > 0 {
 		next := n.queue[0]
-		if wait := next.Due.Sub(n.clock.Now()); wait > 0 { // Now advances meanwhile
+		if wait := next.Due.Sub(n.clock.Now()); wait > 0 { // read the clock each time, because a real clock advances during the loop
 			n.alarm.Set(n.clock, next.Due, wait, n.onAlarm)
 			return
 		}
@@ -86,7 +86,8 @@ func (n *Network) run() {
 		case next.obsolete():
 		case n.isBlocked(next):
 			n.hold(next)
-		case next.link != nil && next.link.transit[0] != next: // an earlier one was held back
+		// An earlier packet on this link was held back and is now due later. Requeue this one after it.
+		case next.link != nil && next.link.transit[0] != next:
 			next.Due = next.link.lastDue
 			n.queue.Add(next)
 		default:
@@ -98,7 +99,7 @@ func (n *Network) run() {
 	}
 }
 
-// ring is called by the alarm.
+// onAlarm runs when the alarm fires.
 func (n *Network) onAlarm() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -106,7 +107,8 @@ func (n *Network) onAlarm() {
 	n.run()
 }
 
-// release dispatches all parcels that were held back again.
+// release dispatches the held packets again, in the order in which they were sent. Packets that are still blocked
+// go back to the held list.
 func (n *Network) release() {
 	held := n.held
 	n.held = nil
@@ -119,12 +121,13 @@ func (n *Network) release() {
 	n.run()
 }
 
-// moot reports whether nobody waits for p any more.
+// obsolete reports whether p can be discarded because its receiving link is closed or its dial has finished.
 func (p *packet) obsolete() bool {
 	return p.link != nil && p.link.closed || p.dial != nil && p.dial.finished
 }
 
-// dialArrived answers a dial, and opens a link if an endpoint accepts it.
+// dialArrived handles a dial request that has reached its destination. It opens a link if an endpoint there can
+// accept one, and sends the response.
 func (n *Network) dialArrived(d *dial) {
 	answer := &packet{route: route{d.to, d.endpoint.addr}, receiver: d.endpoint, dial: d, arrive: func() { d.finish(nil) }}
 	defer n.post(answer)
