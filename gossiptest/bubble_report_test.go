@@ -58,11 +58,11 @@ func TestBubbleFailure(t *testing.T) {
 	want := regexp.MustCompile(`^seed \d+ \(run 1 of 1\), which may behave differently the next time
   at 3s: wrong
   log: 0s: of interest
-  the hosts at the end:
+  final state of the hosts:
     n0: up, run 1, 0 connections; idle
     n1: up, run 2, 0 connections; idle
     n2: down, after run 1
-  it fails without any fault
+  it fails with no faults
   replay: GOSSIPTEST_SEED=\d+ go test -run '\^TestBubbleFailure\$' .
 $`)
 	if !want.MatchString(text) {
@@ -85,7 +85,7 @@ func TestBubbleReportsLeaks(t *testing.T) {
 	}
 	for name, text := range map[string]string{"Bubble": failingBubble(t, body), "Run": failing(t, body)} {
 		for _, part := range []string{
-			`goroutines are left after the end of the run: 6\n`,
+			`goroutines leaked by the run: 6\n`,
 			`\n +6 of them:\n +goroutine \d+ \[chan receive \(durable\)[^\n]*` + inTrace(`"?node"?: "?n[01]\.1`),
 			`gossiptest\.leaking\(`,
 		} {

@@ -68,7 +68,7 @@ func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 // if d is negative.
 func (c *Clock) Advance(d time.Duration) {
 	if d < 0 {
-		panic(fmt.Sprintf("gossiptest: Advance(%v): a clock does not go back", d))
+		panic(fmt.Sprintf("gossiptest: Advance(%v): negative duration", d))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,7 +110,7 @@ func (c *Clock) Next() (time.Time, bool) {
 func (c *Clock) moveTo(until time.Time) {
 	if c.moving {
 		panic("gossiptest: Advance or AdvanceToNext called while the clock is moving: " +
-			"functions that it calls must not move it, and only one goroutine at a time may")
+			"timer functions must not advance the clock, and only one goroutine at a time may do so")
 	}
 	c.moving = true
 	defer func() { c.moving = false }() // deferred in case a function panics or calls runtime.Goexit
@@ -127,7 +127,7 @@ func (c *Clock) moveTo(until time.Time) {
 			immediate++
 		}
 		if immediate > maxImmediate {
-			panic(fmt.Sprintf("gossiptest: %d functions armed at %v with no delay, and called: does one arm itself again?",
+			panic(fmt.Sprintf("gossiptest: %d timers with no delay fired at %v: is one resetting itself in a loop?",
 				maxImmediate, c.now))
 		}
 		c.call(t.f)

@@ -28,7 +28,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// This is the code that docs/testing.md shows.
+// This file contains the code shown in docs/testing.md.
 
 // Orders knows which orders are paid, on every server.
 type Orders struct {
@@ -76,7 +76,7 @@ func TestOrders(t *testing.T) {
 		s.Chaos(fault.Chaos{Count: 12, Within: 20 * time.Second})
 		for i := range 10 {
 			s.At(time.Duration(i)*2*time.Second, func() {
-				_ = c.App(i % 5).Pay(fmt.Sprint(i)) // fails where the host is down
+				_ = c.App(i % 5).Pay(fmt.Sprint(i)) // fails if the host is down
 			})
 		}
 		s.RunFor(30 * time.Second)
@@ -181,6 +181,17 @@ func TestNames(t *testing.T) {
 	})
 }
 
+func TestTwoNodes(t *testing.T) {
+	a := gossiptest.NewNode(t, nil)
+	b := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network})
+	if err := a.AddInfo("order/1", []byte("paid"), 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.WaitFor(t.Context(), "order/1", nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestFragments has what docs/testing.md shows of smaller things.
 func TestFragments(t *testing.T) {
 	n := memnet.New(nil, nil)
@@ -188,8 +199,8 @@ func TestFragments(t *testing.T) {
 
 	w := gossiptest.NewWeather(&gossiptest.WeatherOptions{Seed: 7})
 	a, b := gossiptest.Wrap(listen(t), w), gossiptest.Wrap(listen(t), w)
-	w.Network(gossiptest.NetworkModel{Latency: 20 * time.Millisecond})   // on top of what there is
-	heal := w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}}) // or w.Faults and w.Chaos, at their times
+	w.Network(gossiptest.NetworkModel{Latency: 20 * time.Millisecond})   // added to the real latency
+	heal := w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}}) // or schedule faults with w.Faults and w.Chaos
 
 	heal()
 	if err := errors.Join(a.Close(), b.Close()); err != nil {
@@ -226,7 +237,7 @@ func mocks(t *testing.T) {
 
 func configForDays(h *gossiptest.Host) gossip.Config {
 	cfg := h.Config()
-	cfg.Interval = 0 // 200 ms, as in production
+	cfg.Interval = 0 // use the production default, 200 ms
 	cfg.Timers = gossip.Timers{Ping: time.Minute, Sentinel: time.Hour, ClusterID: time.Hour}
 	return cfg
 }

@@ -110,9 +110,9 @@ func (c *contradiction) text(all int) string {
 		return ""
 	}
 	var b strings.Builder
-	headline := "the fewest that do"
+	headline := "minimal set of contradictory operations"
 	if len(few) == 1 {
-		headline = "no order of the operations before it allows this answer"
+		headline = "no ordering of the earlier operations allows this answer"
 	}
 	fmt.Fprintf(&b, "  %s:\n", headline)
 	for _, o := range few {

@@ -50,7 +50,7 @@ func TestHistoryShowsContradiction(t *testing.T) {
 		h.Check(latest)
 	})
 	for _, part := range []string{
-		"(2 of 40 operations and 1 of 2 faults are left, ",
+		"(2 of 40 operations and 1 of 2 faults kept, ",
 		"client 0: write ", ", done at ", "client 1: read, answer ",
 		"at 20s: the answers to the clients contradict each other\n  the operations as Go",
 	} {
@@ -71,7 +71,7 @@ func TestFirstContradiction(t *testing.T) {
 		}
 		h.Check(latest)
 	})
-	if want := "contradict each other\n  the fewest that do:\n    client 0: write a, done at 0s\n    client 1: read, answer \"\" at 0s\n"; !strings.Contains(text, want) {
+	if want := "contradict each other\n  minimal set of contradictory operations:\n    client 0: write a, done at 0s\n    client 1: read, answer \"\" at 0s\n"; !strings.Contains(text, want) {
 		t.Errorf("no %q in\n%s", want, text)
 	}
 }
@@ -109,7 +109,7 @@ func TestContradictionIsTriedFirst(t *testing.T) {
 		h.Do(1, "read", func() (any, error) { return old, nil })
 		h.Check(latest)
 	})
-	if !strings.Contains(text, "(2 of 101 are left") || runs > 10 {
+	if !strings.Contains(text, "(2 of 101 kept") || runs > 10 {
 		t.Errorf("after %d runs:\n%s", runs, text)
 	}
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
@@ -135,7 +135,7 @@ func TestManyOperations(t *testing.T) {
 		}
 		h.Check(latest)
 	})
-	for _, part := range []string{"    11 earlier ones, and then\n", "\n    51s  client 0: read, answer a at 51s\n    and 49 later ones\n"} {
+	for _, part := range []string{"    (11 earlier events omitted)\n", "\n    51s  client 0: read, answer a at 51s\n    (49 later events omitted)\n"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}

@@ -181,7 +181,7 @@ func (c *Cluster[A]) Ask(i int, f func(app A) (answer any, err error)) (answer a
 	h := c.Host(i)
 	answer, err = f(c.App(i))
 	if !c.Up(i) || c.Host(i) != h {
-		return nil, fmt.Errorf("%v has ended before it answered", h)
+		return nil, fmt.Errorf("%v went down before it responded", h)
 	}
 	return answer, err
 }
@@ -291,7 +291,7 @@ func (c *Cluster[A]) start(i int) {
 		s.world.After(0, func() { close(made) }) // runs as the next step, once the application has blocked
 		err := app.Run(r.Context())
 		if r.Context().Err() == nil {
-			text := fmt.Sprintf("%v: Run: %v", h, cmp.Or(err, errors.New("it returned before its context ended")))
+			text := fmt.Sprintf("%v: Run: %v", h, cmp.Or(err, errors.New("returned before its context was canceled")))
 			s.recordFailure(withoutNumbers(text), text)
 		}
 		return err

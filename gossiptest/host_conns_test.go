@@ -94,7 +94,7 @@ func TestHTTPInRun(t *testing.T) {
 			s.Errorf("the visitor is lost")
 		}
 	})
-	for _, part := range []string{"the visitor is lost", "(1 of 7 are left", "crash at 10.000000001s for 10ms nodes 1"} {
+	for _, part := range []string{"the visitor is lost", "(1 of 7 kept", "crash at 10.000000001s for 10ms nodes 1"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}
@@ -282,7 +282,7 @@ func TestHungRunShowsItsStack(t *testing.T) {
 		NewCluster(s, 2, func(h *Host) reader { return reader{h} })
 		s.RunFor(5 * time.Second)
 	})
-	if !strings.Contains(text, "does not return within") || tracesNameHosts && !strings.Contains(text, "reader.Run") {
+	if !strings.Contains(text, "did not return within") || tracesNameHosts && !strings.Contains(text, "reader.Run") {
 		t.Errorf("the failure does not show where the host waits:\n%s", text)
 	}
 }

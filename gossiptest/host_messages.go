@@ -27,7 +27,7 @@ import (
 // A host that uses Send or [Host.Receive] must not also use [Host.Transport].
 func (h *Host) Send(to int, message []byte) {
 	if n := h.sim.world.Len(); to < 0 || to >= n {
-		h.sim.Fatalf("%v sends to host %d, and there are %d", h, to, n)
+		h.sim.Fatalf("%v sent a message to host %d, but there are only %d hosts", h, to, n)
 	}
 	h.checkSize(to, message)
 	h.mu.Lock()
@@ -48,7 +48,7 @@ func (h *Host) Send(to int, message []byte) {
 // checkSize fails and ends the run if message is too large for a link.
 func (h *Host) checkSize(to int, message []byte) {
 	if n := len(message); n > maxSimFrame {
-		h.sim.Fatalf("%v sends %d bytes to %s, and a message may have %d", h, n, simhost.Name(to), maxSimFrame)
+		h.sim.Fatalf("%v sent %d bytes to %s, but the maximum message size is %d", h, n, simhost.Name(to), maxSimFrame)
 	}
 }
 

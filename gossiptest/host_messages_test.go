@@ -120,9 +120,9 @@ func TestBroadcast(t *testing.T) {
 func TestInvalidMessages(t *testing.T) {
 	large := make([]byte, maxSimFrame+1)
 	for want, body := range map[string]func(c *Cluster[*listener]){
-		"n0 sends to host 2, and there are 2\n":                          func(c *Cluster[*listener]) { c.Host(0).Send(2, nil) },
-		"n0 sends 4194305 bytes to n1, and a message may have 4194304\n": func(c *Cluster[*listener]) { c.Host(0).Send(1, large) },
-		"n1 sends 4194305 bytes to n0, and a message may have 4194304\n": func(c *Cluster[*listener]) {
+		"n0 sent a message to host 2, but there are only 2 hosts\n":              func(c *Cluster[*listener]) { c.Host(0).Send(2, nil) },
+		"n0 sent 4194305 bytes to n1, but the maximum message size is 4194304\n": func(c *Cluster[*listener]) { c.Host(0).Send(1, large) },
+		"n1 sent 4194305 bytes to n0, but the maximum message size is 4194304\n": func(c *Cluster[*listener]) {
 			go c.Host(1).Serve(c.sim.Context(), func(int, []byte) []byte { return large })
 			_, _ = c.Host(0).Call(c.sim.Context(), 1, nil)
 		},

@@ -89,7 +89,7 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 	select {
 	case <-g.Connected():
 	case <-ended: // the cleanup reports the error
-		t.Fatalf("gossiptest: node %d ended before it was connected", cfg.NodeID)
+		t.Fatalf("gossiptest: node %d stopped before it was connected", cfg.NodeID)
 	}
 	return n
 }

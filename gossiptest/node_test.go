@@ -70,8 +70,8 @@ func TestNewNodeThatEnds(t *testing.T) {
 		}()
 		<-done
 	})
-	if len(s.said) != 2 || !strings.Contains(s.said[0], "node 1 ended") || !strings.Contains(s.said[1], "accept") {
-		t.Errorf("NewNode of a node that cannot run reported %q, want that it ended, and why", s.said)
+	if len(s.said) != 2 || !strings.Contains(s.said[0], "node 1 stopped") || !strings.Contains(s.said[1], "accept") {
+		t.Errorf("NewNode of a node that cannot run reported %q, want a message that it stopped and the reason", s.said)
 	}
 }
 

@@ -54,7 +54,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			}
 			first.unchecked, first.differs = true, differs
 		default:
-			text := fmt.Sprintf("seed %d gives two different runs: %s\n", a.seed, differs)
+			text := fmt.Sprintf("seed %d produced two different runs: %s\n", a.seed, differs)
 			if both := append(first.failures, second.failures...); len(both) > 0 {
 				text += "failures in one or both runs:\n" + failuresText(both)
 			}
@@ -83,19 +83,19 @@ func difference(first, second outcome) string {
 	if first.failed() == second.failed() {
 		return ""
 	}
-	return "all steps are equal, but only one of the runs fails"
+	return "all steps are identical, but only one of the runs failed"
 }
 
 // determinismRules is the advice printed when two runs with the same seed differ.
-const determinismRules = `For runs to be reproducible, the code must keep six rules:
-  - it takes time from package time or the Host's Clock, and randomness from the Host's Rand;
-  - the iteration order of maps does not affect what it sends: sort the keys;
-  - goroutines share data only through locks or channels, and do not depend on which of them comes first (try -race);
-  - only one case of a select is ready at a time: the runtime chooses at random if several are, as after a pause or a slow call;
-  - no goroutine holds a mutex while it waits for something else;
-  - at the end, goroutines stop one after another, the gossip node last: those that share a context wake in any order.
+const determinismRules = `For runs to be reproducible, the code must follow six rules:
+  - take the time from package time or Host.Clock, and randomness from Host.Rand;
+  - do not let map iteration order affect what is sent (sort the keys);
+  - share data only through locks or channels, and do not depend on which goroutine runs first (try -race);
+  - have only one case of a select ready at a time (after a pause or a slow call several may be, and the runtime picks one at random);
+  - do not hold a mutex while waiting for something else;
+  - shut components down one after another, the gossip node last (goroutines that share a context wake in any order).
 If you cannot change the code, change the check:
-  - Sim.DescribeFrames compares descriptions of frames, which can leave out random IDs and sort entries, instead of their bytes;
+  - Sim.DescribeFrames compares your descriptions of frames instead of their bytes, so you can omit random IDs and sort entries;
   - Sim.SkipCheck turns the check off.`
 
 // report shrinks a failed run, saves it, and fails the test with the full report.
@@ -112,11 +112,11 @@ func (r *runner) report(a attempt, i int, first outcome) {
 	b.WriteString(r.describe(d))
 	fmt.Fprintf(&b, "  replay: GOSSIPTEST_SEED=%d go test %s-run '%s' .\n", a.seed, tags(), pattern(r.name))
 	if path := r.pathFor(d.o); r.save(path, a, d) {
-		fmt.Fprintf(&b, "  kept, and tried first from now on: %s\n", path)
+		fmt.Fprintf(&b, "  saved, and replayed first from now on: %s\n", path)
 	}
 	b.WriteString(r.diagramText(d.o))
 	if first.differs != "" {
-		fmt.Fprintf(&b, "The seed also gives two different runs: %s\n%s", first.differs, determinismRules)
+		fmt.Fprintf(&b, "The seed also produced two different runs: %s\n%s", first.differs, determinismRules)
 	}
 	r.fail(b.String())
 }
@@ -135,7 +135,7 @@ func (r *runner) describe(d shrinkResult) string {
 		after = fmt.Sprintf("  %s\n%s", d.headline, d.list())
 	}
 	if r.bubbleMode && o.state != "" {
-		after = "  the hosts at the end:\n" + indent(strings.TrimRight(o.state, "\n"), "    ") + after
+		after = "  final state of the hosts:\n" + indent(strings.TrimRight(o.state, "\n"), "    ") + after
 	}
 	return before + o.text() + after + o.operationsLiteral() + d.literals(o.requested > 0)
 }
@@ -168,7 +168,7 @@ func writesText(writes []simhost.Write) string {
 	last = last[:min(shown, len(last))]
 	slices.SortStableFunc(last, func(v, w simhost.Write) int { return cmp.Compare(v.At, w.At) })
 	var b strings.Builder
-	fmt.Fprintf(&b, "  the latest write of each host to each key, %d of %d:\n", len(last), len(writes))
+	fmt.Fprintf(&b, "  last write by each host to each key (%d of %d shown):\n", len(last), len(writes))
 	for _, w := range last {
 		value := "is deleted"
 		if !w.Deleted {
@@ -183,7 +183,7 @@ func failuresText(failures []failure) string {
 	var b strings.Builder
 	for k, f := range failures {
 		if k == 5 {
-			fmt.Fprintf(&b, "  and %d failures more\n", len(failures)-k)
+			fmt.Fprintf(&b, "  and %d more failures\n", len(failures)-k)
 			break
 		}
 		b.WriteString(indent(strings.TrimRight(fmt.Sprintf("at %v: %s", f.at, f.text), "\n"), "  "))
@@ -234,7 +234,7 @@ func (g override) call(f fault.Fault) (n int) {
 // diagram was written.
 func (r *runner) diagramText(o outcome) string {
 	if path := r.writeDiagram(o); path != "" {
-		return fmt.Sprintf("  the last frames: %s (go test -artifacts keeps it)\n", path)
+		return fmt.Sprintf("  diagram of the last frames: %s (kept by go test -artifacts)\n", path)
 	}
 	return ""
 }

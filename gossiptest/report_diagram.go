@@ -125,14 +125,14 @@ text { fill: #222 }
 		what, _, _ = strings.Cut(o.failures[0].text, "\n")
 	}
 	p.text("title", left, 24, what)
-	p.text("small", left, 44, fmt.Sprintf("the last frames of the run, from %v to %v; hover for what is in them", p.from.Round(time.Microsecond), p.to.Round(time.Microsecond)))
+	p.text("small", left, 44, fmt.Sprintf("the last frames of the run, from %v to %v; hover to see their contents", p.from.Round(time.Microsecond), p.to.Round(time.Microsecond)))
 	y := float64(p.height() - 14)
 	for i, entry := range []struct{ class, text string }{{"recv", "received"}, {"lost", "lost"}} {
 		x := float64(left + i*130)
 		p.line(entry.class, x, y-4, x+30, y-4)
 		p.text("small", x+38, y, entry.text)
 	}
-	for i, entry := range []struct{ class, text string }{{"down", "down"}, {"cut", "cut off"}, {"other", "another fault"}} {
+	for i, entry := range []struct{ class, text string }{{"down", "down"}, {"cut", "partitioned"}, {"other", "other fault"}} {
 		x := float64(left + 280 + i*130)
 		fmt.Fprintf(&p.b, `<rect class="%s" x="%.1f" y="%.1f" width="30" height="12"/>`+"\n", entry.class, x, y-10)
 		p.text("small", x+38, y, entry.text)

@@ -165,13 +165,13 @@ func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.Fram
 	for _, p := range frames {
 		if h.isGossip(p) {
 			if isRoutine(p) {
-				aside = ", those without infos aside"
+				aside = ", omitting frames without entries"
 				continue
 			}
 		} else if !p.Stream {
 			what := p.Fate + " " + h.content(p)
 			if seen[what] {
-				aside = ", repeated ones aside"
+				aside = ", omitting duplicates"
 				continue
 			}
 			seen[what] = true
@@ -262,7 +262,7 @@ func gossipContent(f *wire.Frame, size int) string {
 		keys = append(keys, f.Infos[i].Key())
 	}
 	if n := len(f.Infos) - shown; n > 0 {
-		keys = append(keys, fmt.Sprintf("%d more infos", n))
+		keys = append(keys, fmt.Sprintf("%d more entries", n))
 	}
 	parts := f.Summary()
 	if f.Hello != nil { // the hello comes first
@@ -311,7 +311,7 @@ func (s *Sim) AllowLeaks(packages ...string) {
 // "" if all descriptions match.
 func (h *frameHistory) diff(other *frameHistory) string {
 	if h.describeFunc == nil || other.describeFunc == nil {
-		return "only one of them has called DescribeFrames"
+		return "only one of the runs called DescribeFrames"
 	}
 	for i := range max(len(h.described), len(other.described)) {
 		a, b := "missing", "missing"

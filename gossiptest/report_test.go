@@ -59,7 +59,7 @@ func TestReportSkipsRoutineFrames(t *testing.T) {
 		s.RunFor(20 * time.Second)
 		c.Converged(time.Second, func(m member) any { return m.GetNodeID() == 2 })
 	})
-	if !regexp.MustCompile(`the last 6 of \d+ frames to n1, those without infos aside:\n`).MatchString(text) || strings.Contains(text, "  ping\n") || strings.Contains(text, "-> n1  sentinel") {
+	if !regexp.MustCompile(`the last 6 of \d+ frames to n1, omitting frames without entries:\n`).MatchString(text) || strings.Contains(text, "  ping\n") || strings.Contains(text, "-> n1  sentinel") {
 		t.Errorf("routine frames are not skipped:\n%s", text)
 	}
 }
@@ -90,7 +90,7 @@ func TestConvergedWithoutHosts(t *testing.T) {
 		},
 		"at all": func(s *Sim) { NewCluster(s, 0, newIdle).Converged(time.Second, view) },
 	} {
-		if text, want := failing(t, body), "at 1s: not converged within 1s: no host runs\n"; !strings.Contains(text, want) {
+		if text, want := failing(t, body), "at 1s: not converged within 1s: no host is running\n"; !strings.Contains(text, want) {
 			t.Errorf("without hosts %s, no %q in\n%s", name, want, text)
 		}
 	}
@@ -147,7 +147,7 @@ func TestOnlySecondRunFails(t *testing.T) {
 				s.Errorf("data lost")
 			}
 		},
-		"goroutines are left after the end of the run: 1\n": func(_ *Sim, second bool) {
+		"goroutines leaked by the run: 1\n": func(_ *Sim, second bool) {
 			if second {
 				go leaking(make(chan struct{}))
 			}

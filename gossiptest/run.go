@@ -135,7 +135,7 @@ func Run(t *testing.T, body func(s *Sim)) {
 func RunSeeds(t *testing.T, n int, body func(s *Sim)) {
 	t.Helper()
 	if n < 1 {
-		panic(fmt.Sprintf("gossiptest: RunSeeds with %d seeds", n))
+		panic(fmt.Sprintf("gossiptest: RunSeeds called with %d seeds, want at least 1", n))
 	}
 	r := newRunner(t, readSettings(t, n), body)
 	r.dir = filepath.Join("testdata", "gossiptest")
@@ -178,8 +178,8 @@ func (r *runner) runSeeds() {
 		case !r.trySeed(attempt{seed: seed, explore: explore}, i):
 			return
 		case !failed && r.t.Failed():
-			r.t.Logf("gossiptest: seed %d (run %d of %d) has failed through the *testing.T. Use Errorf and similar methods of the Sim, so that Run can "+
-				"find out which faults are necessary", seed, i+1, r.settings.runs)
+			r.t.Logf("gossiptest: seed %d (run %d of %d) failed through the *testing.T. Report failures with Sim.Errorf and similar methods, "+
+				"so that Run can find the faults that cause them", seed, i+1, r.settings.runs)
 			return
 		}
 	}
@@ -314,7 +314,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	}
 	if err == nil && !s.fatal {
 		s.world.End(hostStopTimeout, func(host int) {
-			s.Errorf("%s: Run does not return within %v after the end of its context%s",
+			s.Errorf("%s: Run did not return within %v after its context was canceled%s",
 				simhost.Name(host), hostStopTimeout, stacksOf(simhost.Name(host)))
 		})
 	}
@@ -341,7 +341,7 @@ func (s *Sim) runCleanups() {
 	s.cleanups = s.cleanups[:n-1]
 	s.mu.Unlock()
 	defer s.runCleanups() // deferred so that the remaining cleanups run even if f calls runtime.Goexit
-	defer s.recoverPanic("a function given to Cleanup")
+	defer s.recoverPanic("a function passed to Cleanup")
 	f()
 }
 
@@ -350,10 +350,10 @@ func (s *Sim) runCleanups() {
 func (r *runner) stopAll(s *Sim) {
 	hung, body := s.world.Abandon(hostStopTimeout)
 	for _, host := range hung {
-		s.Errorf("%s: Run does not return within %v after a crash%s", simhost.Name(host), hostStopTimeout, stacksOf(simhost.Name(host)))
+		s.Errorf("%s: Run did not return within %v after a crash%s", simhost.Name(host), hostStopTimeout, stacksOf(simhost.Name(host)))
 	}
 	if body {
-		s.Errorf("the test function does not return within %v after the end of the run%s", hostStopTimeout, testStack())
+		s.Errorf("the test function did not return within %v after the run ended%s", hostStopTimeout, testStack())
 	}
 	r.leaked = r.leaked || len(hung) > 0 || body
 }

@@ -153,8 +153,8 @@ func TestAsk(t *testing.T) {
 		}{
 			{"nothing happens", func() {}, ""},
 			{"another host crashes", func() { c.Crash(0) }, ""},
-			{"it restarts", func() { c.Crash(1); c.Start(1) }, "n1 has ended before it answered"},
-			{"it is stopped", func() { _ = c.Stop(1) }, "n1 has ended before it answered"},
+			{"it restarts", func() { c.Crash(1); c.Start(1) }, "n1 went down before it responded"},
+			{"it is stopped", func() { _ = c.Stop(1) }, "n1 went down before it responded"},
 			{"it is down", func() {}, "n1 is down"},
 		} {
 			answer, err := c.Ask(1, func(appFunc) (any, error) {

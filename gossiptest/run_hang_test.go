@@ -47,7 +47,7 @@ func TestHangNamesHolder(t *testing.T) {
 	if code != 2 {
 		t.Fatalf("the process ends with %d:\n%s", code, text)
 	}
-	waits, holds, ok := strings.Cut(text, "These goroutines are waiting, and may hold the mutex:")
+	waits, holds, ok := strings.Cut(text, "These goroutines are blocked and may hold the mutex:")
 	if !ok || strings.Count(waits, "\ngoroutine ") != 1 || !strings.Contains(waits, "sync.Mutex.Lock") || !strings.Contains(waits, "Do not hold a mutex while") {
 		t.Errorf("want one waiting goroutine and the rule:\n%s", waits)
 	}
@@ -84,7 +84,7 @@ func TestHangOfTestNamesHolder(t *testing.T) {
 		return
 	}
 	text, _ := gossiptest.Again(t, child+"=1")
-	_, holds, ok := strings.Cut(text, "These goroutines are waiting, and may hold the mutex:")
+	_, holds, ok := strings.Cut(text, "These goroutines are blocked and may hold the mutex:")
 	if !ok || !strings.Contains(holds, "(*holder).Run") {
 		t.Errorf("want the holder:\n%s", text)
 	}
@@ -110,7 +110,7 @@ func TestHangNamesStarter(t *testing.T) {
 		return
 	}
 	text, _ := gossiptest.Again(t, child+"=1")
-	_, starter, ok := strings.Cut(text, "This goroutine has started it:\n\ngoroutine ")
+	_, starter, ok := strings.Cut(text, "It was started by this goroutine:\n\ngoroutine ")
 	if !ok || !strings.Contains(starter, "gossiptest.(*Sim).RunFor(") || !strings.Contains(text, "in a package variable") || !strings.Contains(text, "gossiptest/locks") {
 		t.Errorf("want the starter and the overlay:\n%s", text)
 	}
@@ -166,9 +166,9 @@ func TestConvergedNamesWaits(t *testing.T) {
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *stuck { return &stuck{h} })
 		c.Converged(time.Second, func(a *stuck) any { return a.h.Index() == 1 })
 	})
-	want := "  the goroutines of n1 wait in: gossiptest_test.(*stuck).await (2)\n"
+	want := "  the goroutines of n1 are blocked in: gossiptest_test.(*stuck).await (2)\n"
 	if !gossiptest.TracesNameHosts {
-		want = "n1: - is what they show"
+		want = "diff for n1 ("
 	}
 	if !strings.Contains(text, want) {
 		t.Errorf("no %q in\n%s", want, text)

@@ -27,7 +27,7 @@ func TestLeakedGoroutinesAreReported(t *testing.T) {
 		NewCluster(s, 1, leaky)
 		s.RunFor(time.Second)
 	})
-	for _, part := range []string{"n0: Run: the cause", "goroutines are left after the end of the run: 1\n", "TestLeakedGoroutinesAreReported.func", "replay: GOSSIPTEST_SEED="} {
+	for _, part := range []string{"n0: Run: the cause", "goroutines leaked by the run: 1\n", "TestLeakedGoroutinesAreReported.func", "replay: GOSSIPTEST_SEED="} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}
@@ -97,7 +97,7 @@ func TestFailedWithoutSim(t *testing.T) {
 		return
 	}
 	text, code := again(t, child+"=1", "GOSSIPTEST_CHECK=none")
-	if code != 1 || strings.Count(text, "by itself") != 1 || !strings.Contains(text, "(run 1 of 10) has failed through the *testing.T") {
+	if code != 1 || strings.Count(text, "by itself") != 1 || !strings.Contains(text, "(run 1 of 10) failed through the *testing.T") {
 		t.Errorf("the process ends with %d:\n%s", code, text)
 	}
 }

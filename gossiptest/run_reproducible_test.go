@@ -94,7 +94,7 @@ func TestSameFailure(t *testing.T) {
 			t.Errorf("docs/testing.md shows this line, which is not printed: %s", line)
 		}
 	}
-	for _, part := range []string{"not converged within 10s", "the fewest faults with which it fails (1 of 12 are left", "s.Faults(fault.Fault{", "replay: GOSSIPTEST_SEED=", "kept, and tried first from now on: testdata"} {
+	for _, part := range []string{"not converged within 10s", "minimal faults that reproduce the failure (1 of 12 kept", "s.Faults(fault.Fault{", "replay: GOSSIPTEST_SEED=", "saved, and replayed first from now on: testdata"} {
 		if !strings.Contains(first, part) {
 			t.Errorf("no %q in\n%s", part, first)
 		}

@@ -59,7 +59,7 @@ func TestIrreproducibleRunIsReported(t *testing.T) {
 			if counted.Add(1)%2 == 0 {
 				s.Errorf("every other time")
 			}
-		}, "all steps are equal, but only one of the runs fails\nfailures in one or both runs:\n  at 1s: every other time"},
+		}, "all steps are identical, but only one of the runs failed\nfailures in one or both runs:\n  at 1s: every other time"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			text := failing(t, func(s *Sim) {
@@ -68,7 +68,7 @@ func TestIrreproducibleRunIsReported(t *testing.T) {
 				tt.body(s, c.App(0))
 				s.RunFor(time.Second)
 			})
-			for _, part := range []string{"gives two different runs: ", tt.want, determinismRules} {
+			for _, part := range []string{"produced two different runs: ", tt.want, determinismRules} {
 				if !strings.Contains(text, part) {
 					t.Errorf("no %q in\n%s", part, text)
 				}
@@ -208,7 +208,7 @@ func TestPanicIsFailure(t *testing.T) {
 		want string
 	}{
 		"the test":       {func(s *Sim) { s.RunFor(time.Second); _ = os.Args[len(os.Args)] }, "at 1s: the test panics: runtime error: index out of range"},
-		"a function, at": {func(s *Sim) { s.At(time.Second, func() { panic("lost") }); s.RunFor(time.Hour) }, "at 1s: a function given to At panics: lost\n"},
+		"a function, at": {func(s *Sim) { s.At(time.Second, func() { panic("lost") }); s.RunFor(time.Hour) }, "at 1s: a function passed to At panics: lost\n"},
 		"an app": {func(s *Sim) {
 			NewCluster(s, 2, func(*Host) appFunc { return func(context.Context) error { panic("lost") } })
 			s.RunFor(time.Hour)

@@ -85,12 +85,12 @@ func (r *runner) replaySaved() bool {
 		}
 		o.unchecked = o.unchecked || k.Varies
 		if !o.failed() {
-			what := "passes: delete it"
+			what := "passes now: delete it"
 			switch {
 			case o.unusedFaults:
 				what = "contains faults that no longer fit this test: delete it"
 			case o.mayVary():
-				what = fmt.Sprintf("passes %d times: delete it if the bug is fixed", savedReplays)
+				what = fmt.Sprintf("passed %d replays: delete it if the bug is fixed", savedReplays)
 			}
 			r.t.Logf("gossiptest: %s %s", path, what)
 			continue
@@ -98,7 +98,7 @@ func (r *runner) replaySaved() bool {
 		still, d := "still fails", shrinkResult{override: k.override, o: o}
 		switch {
 		case !o.failedWith(k.Failure):
-			still = fmt.Sprintf("fails differently than when it was saved, with %q", k.Failure)
+			still = fmt.Sprintf("fails differently now (the saved failure was %q)", k.Failure)
 		case k.Tried != nil && r.settings.shrink:
 			d = r.shrink(a, o, k.Tried)
 			r.save(path, a, d)

@@ -60,7 +60,7 @@ func readSettings(t *testing.T, runs int) settings {
 			d, err = time.Duration(min(n, 1))*shrinkLimit, nil
 		}
 		if err != nil || d < 0 {
-			t.Fatalf("gossiptest: GOSSIPTEST_SHRINK: %q, want a time such as 10m, or 0", text)
+			t.Fatalf("gossiptest: GOSSIPTEST_SHRINK: %q, want a duration such as 10m, or 0", text)
 		}
 		e.shrink, e.shrinkFor = d > 0, d
 	}

@@ -62,8 +62,8 @@ func (r *runner) shrink(a attempt, first outcome, tried []uint64) shrinkResult {
 	}
 	faults, keep := d.search()
 	if !d.improved && !d.timedOut && !d.try(faults, keep) {
-		return shrinkResult{d.best, first, "all " + what + `, since a run that repeats them from a list fails differently, or not at all. That may be because
-  the test or the code depends on something besides the seed (GOSSIPTEST_CHECK=all looks for it), or the test looks at the faults:`, nil}
+		return shrinkResult{d.best, first, "all " + what + ` (not shrunk, because replaying them from a list fails differently or passes).
+  Either the run depends on something other than the seed (try GOSSIPTEST_CHECK=all), or the test inspects its faults:`, nil}
 	}
 	left := shrinkResult{d.best, d.bestOutcome, d.headline(what, len(faults), len(keep)), nil}
 	if d.timedOut {
@@ -154,17 +154,17 @@ func (g override) id() uint64 {
 // argument is the result of inputKinds.
 func (d *shrinker) headline(what string, faults, operations int) string {
 	allFaults, allOperations := len(d.first.schedule), len(d.first.operations)
-	how := "the fewest " + what + " with which it fails"
+	how := "minimal " + what + " that reproduce the failure"
 	switch {
 	case d.timedOut:
-		how = what + " with which it fails, maybe not the fewest: GOSSIPTEST_SHRINK=10m gives the search more time"
+		how = what + " that reproduce the failure; shrinking timed out, so set GOSSIPTEST_SHRINK=10m to find fewer"
 	case faults+operations == 0:
 		if allOperations == 0 {
-			return "it fails without any fault"
+			return "it fails with no faults"
 		}
-		return "it fails without any of the " + what + ". If that is no bug, check only what holds whichever of them happen"
+		return "it fails without any of the " + what + ". If that is not a bug, assert only what must hold no matter which of them happen"
 	case faults == 0 && allFaults > 0:
-		how = "it fails without any fault, after these operations"
+		how = "it fails with no faults after these operations"
 	}
 	left := fmt.Sprintf("%d of %d", faults, allFaults)
 	switch {
@@ -173,5 +173,5 @@ func (d *shrinker) headline(what string, faults, operations int) string {
 	case allOperations > 0:
 		left = fmt.Sprintf("%d of %d operations and %s faults", operations, allOperations, left)
 	}
-	return fmt.Sprintf("%s (%s are left, %d replays in %v):", how, left, d.replays, time.Since(d.begin).Round(time.Millisecond))
+	return fmt.Sprintf("%s (%s kept, %d replays in %v):", how, left, d.replays, time.Since(d.begin).Round(time.Millisecond))
 }

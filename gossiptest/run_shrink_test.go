@@ -31,7 +31,7 @@ func TestReducedFailureIsTheSame(t *testing.T) {
 		s.RunFor(5 * time.Second)
 		s.Errorf("the bug: run %d", c.Host(1).Run())
 	})
-	for _, part := range []string{"at 7.5s: the bug: run 2\n", "(1 of 2 are left", "crash at 2s for 1s nodes 1\n"} {
+	for _, part := range []string{"at 7.5s: the bug: run 2\n", "(1 of 2 kept", "crash at 2s for 1s nodes 1\n"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}
@@ -74,7 +74,7 @@ func TestReducedFailureOfOneFormat(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if text := failing(t, body); !strings.Contains(text, "got 2, want 1\n") || !strings.Contains(text, "(1 of 2 are left") {
+			if text := failing(t, body); !strings.Contains(text, "got 2, want 1\n") || !strings.Contains(text, "(1 of 2 kept") {
 				t.Errorf("the failure is\n%s", text)
 			}
 		})
@@ -109,7 +109,7 @@ func TestLeakIsReduced(t *testing.T) {
 			go func() { <-make(chan bool) }()
 		}
 	})
-	for _, part := range []string{"goroutines are left after the end of the run: 1\n", "the fewest faults with which it fails (1 of 2 are left", "\n  kept, and "} {
+	for _, part := range []string{"goroutines leaked by the run: 1\n", "minimal faults that reproduce the failure (1 of 2 kept", "\n  saved, and "} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}
@@ -136,7 +136,7 @@ func TestReductionGoesOn(t *testing.T) {
 					s.Errorf("the bug")
 				}
 			}
-			for i, want := range []string{"operations and faults", "(0 of 3 operations and 1 of 2 faults are left", "  with these faults:\n"} {
+			for i, want := range []string{"operations and faults", "(0 of 3 operations and 1 of 2 faults kept", "  with these faults:\n"} {
 				if r.runAll(); !strings.Contains(text, want) {
 					t.Errorf("run %d: no %q in\n%s", i, want, text)
 				}
@@ -209,7 +209,7 @@ func TestReducedInPhases(t *testing.T) {
 	}
 	var texts []string
 	fail(&texts)
-	if len(texts) != 1 || !strings.Contains(texts[0], "(1 of 3 are left") || !strings.Contains(texts[0], "crash at 30s for 10ms nodes 2\n  as Go, in place of call 2 of Faults or Chaos:\n") {
+	if len(texts) != 1 || !strings.Contains(texts[0], "(1 of 3 kept") || !strings.Contains(texts[0], "crash at 30s for 10ms nodes 2\n  as Go, in place of call 2 of Faults or Chaos:\n") {
 		t.Fatalf("the failure is %q", texts)
 	}
 	fail(&texts)
@@ -270,7 +270,7 @@ func TestFailureListsLatestWrites(t *testing.T) {
 		s.RunFor(20 * time.Second)
 		s.Errorf("wrong")
 	})
-	want := strings.ReplaceAll(`  the latest write of each host to each key, 3 of 3:
+	want := strings.ReplaceAll(`  last write by each host to each key (3 of 3 shown):
       3000.000ms  n2  order/1 = '2'
       5000.000ms  n0  order/1 = '4'
      10000.000ms  n1  order/1 is deleted
@@ -321,7 +321,7 @@ func TestRunReturnsEarly(t *testing.T) {
 		})
 		s.RunFor(time.Second)
 	})
-	if !strings.Contains(text, "at 0s: n1: Run: it returned before its context ended\n") {
+	if !strings.Contains(text, "at 0s: n1: Run: returned before its context was canceled\n") {
 		t.Errorf("the failure is\n%s", text)
 	}
 }

@@ -45,16 +45,16 @@ func TestFailureExplainsItself(t *testing.T) {
 		`^seed \d+ \(run 1 of 10\), \d+ steps, trace [0-9a-f]{16}\n`,
 		`not converged within 10s: 2 different states on 5 hosts`,
 		`n0 n1 n4 agree\n`,
-		`n2 n3: - is what they show, \+ is n2\n`,
+		`diff for n2 n3 \(-n\d \+n2\):\n`,
 		`- \t"order/6": "paid",\n`,
 		`all hosts last agreed at 11\.99s\n`,
-		`the last 6 of \d+ frames to n2 until then, repeated ones aside, and the next 3:\n`,
+		`the last 6 of \d+ frames to n2 until then, omitting duplicates, and the next 3:\n`,
 		`ms  recv  n\d -> n2  "order/9=paid"\n`,
-		`the fewest faults with which it fails \(1 of 12 are left, \d+ replays in `,
+		`minimal faults that reproduce the failure \(1 of 12 kept, \d+ replays in `,
 		`\n    oneway at 11.84s for 2.48s nodes 2,3 to 0,1,4\n`,
 		`s\.Faults\(fault\.Fault\{Kind: fault\.OneWay, At: 11840\*time\.Millisecond, For: 2480\*time\.Millisecond, Nodes: \[\]int\{2, 3\}, To: \[\]int\{0, 1, 4\}\}\)`,
 		`replay: GOSSIPTEST_SEED=\d+ go test -run '\^TestOfUser\$' \.`,
-		`kept, and tried first from now on: .*TestOfUser-[0-9a-f]{16}\.json\n`,
+		`saved, and replayed first from now on: .*TestOfUser-[0-9a-f]{16}\.json\n`,
 	} {
 		if !regexp.MustCompile(part).MatchString(text) {
 			t.Errorf("no %s in\n%s", part, text)
@@ -118,9 +118,9 @@ func TestSavedFailureThatChanged(t *testing.T) {
 			body: func(s *Sim) { s.Errorf("%s", begin+bug) }, fail: func(s string) { text = s },
 		}
 		for _, tt := range []struct{ bug, want string }{
-			{"3 orders lost\norder/7", "kept, and tried first"},
+			{"3 orders lost\norder/7", "saved, and replayed first"},
 			{"12 orders lost\norder/1", " still fails: seed "},
-			{"no orders", ` fails differently than when it was saved, with "3 orders lost": seed `},
+			{"no orders", ` fails differently now (the saved failure was "3 orders lost"): seed `},
 		} {
 			bug = tt.bug
 			if r.runAll(); !strings.Contains(text, tt.want) {
@@ -186,9 +186,9 @@ func TestFailureTexts(t *testing.T) {
 		"a cleanup that panics": {func(s *Sim) {
 			s.Cleanup(func() { s.Errorf("two") })
 			s.Cleanup(func() { panic("one") })
-		}, "at 0s: a function given to Cleanup panics: one\n"},
+		}, "at 0s: a function passed to Cleanup panics: one\n"},
 		"log":       {func(s *Sim) { s.Logf("seen"); s.Fail() }, "log: 0s: seen\n"},
-		"no faults": {func(s *Sim) { NewCluster(s, 2, newMember); s.Chaos(fault.Chaos{}); s.RunFor(time.Second); s.Fail() }, "it fails without any fault\n"},
+		"no faults": {func(s *Sim) { NewCluster(s, 2, newMember); s.Chaos(fault.Chaos{}); s.RunFor(time.Second); s.Fail() }, "it fails with no faults\n"},
 		"always": {func(s *Sim) {
 			n := 0
 			s.Always("less than 5", func() error { n++; return when(n >= 5) })
@@ -197,10 +197,10 @@ func TestFailureTexts(t *testing.T) {
 		"never": {func(s *Sim) {
 			s.Never("later than 50ms", func() (bool, any) { return s.Now() > 50*time.Millisecond, s.Now() })
 			s.RunFor(time.Second)
-		}, "never later than 50ms: it is so: 60ms"},
+		}, "never later than 50ms: but it happened: 60ms"},
 		"eventually": {func(s *Sim) {
 			s.Eventually(time.Second, "true", func() error { return fmt.Errorf("at %v", s.Now()) })
-		}, "at 1s: true: not within 1s: at 1s"},
+		}, "at 1s: true: not satisfied within 1s: at 1s"},
 		"budget": {func(s *Sim) {
 			c := NewCluster(s, 3, newMember)
 			s.RunFor(time.Second)

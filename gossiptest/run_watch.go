@@ -67,11 +67,11 @@ func (s *Sim) earlierFailures() string {
 	if len(s.failures) == 0 {
 		return ""
 	}
-	return "\nThe run failed before it hung. A panic leaves mutexes locked, except those that a defer unlocks.\n" + failuresText(s.failures)
+	return "\nThe run failed before it hung. A panic leaves a mutex locked unless the Unlock is deferred.\n" + failuresText(s.failures)
 }
 
 // overlayAdvice is the workaround for a hang in code that the user cannot change.
-const overlayAdvice = "let time pass: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
+const overlayAdvice = "use the overlay that lets time pass anyway: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
 
 // describeHang explains why a run is making no progress and what to do about it. It returns "" if the run may still
 // continue. If late is set, goroutines that are still running are reported as a hang too.
@@ -88,20 +88,20 @@ func describeHang(late bool) string {
 			return text
 		}
 		if !strings.Contains(stuck[0], " [sync.") {
-			text += "\n\nIt waits for something outside the bubble: a socket, a process, or a channel created before the run. Create it during the run, or use a fake. " +
-				"If a library keeps this goroutine for the whole process, as metrics do, have it start the goroutine before the run.\n"
+			text += "\n\nIt may be waiting for a socket, a process, or a channel created before the run. Create that resource during the run, or use a fake. " +
+				"If a library keeps this goroutine for the whole process, as metrics libraries do, make it start the goroutine before the run.\n"
 			if strings.Contains(stuck[0], " [select") {
 				text += "If a library keeps the channel in a package variable, as etcd's client does, " + overlayAdvice
 			}
 			if starter := creatorStack(stuck[0]); starter != "" {
-				text += "This goroutine has started it:\n\n" + starter + "\n"
+				text += "It was started by this goroutine:\n\n" + starter + "\n"
 			}
 			return text
 		}
-		text += "\n\nDo not hold a mutex while waiting for something else: virtual time stands still as long as a goroutine waits for the mutex.\n" +
+		text += "\n\nDo not hold a mutex while waiting for something else: virtual time cannot advance while a goroutine is waiting for the mutex.\n" +
 			"If you cannot change the code, " + overlayAdvice
 		if holders := holders(stuck[0]); len(holders) > 0 {
-			text += "These goroutines are waiting, and may hold the mutex:\n\n" + strings.Join(holders, "\n\n") + "\n"
+			text += "These goroutines are blocked and may hold the mutex:\n\n" + strings.Join(holders, "\n\n") + "\n"
 		}
 		return text
 	case late && len(busy) > 0:
@@ -216,7 +216,7 @@ func waitsText(hosts []int) string {
 	for _, name := range slices.Sorted(maps.Keys(count)) {
 		places = append(places, fmt.Sprintf("%s (%d)", name, count[name]))
 	}
-	return fmt.Sprintf("  the goroutines of %s wait in: %s\n", names(hosts), strings.Join(places, ", "))
+	return fmt.Sprintf("  the goroutines of %s are blocked in: %s\n", names(hosts), strings.Join(places, ", "))
 }
 
 // hostOf returns the host name from the labels in a goroutine's stack, or "" if there is none. It strips the quotes
@@ -244,7 +244,7 @@ func stacks(wanted func(stack string) bool) string {
 	}
 	text := ":\n" + strings.Join(list, "\n\n")
 	if strings.Contains(text, "Lock (durable)") { // this state exists only with the overlay of gossiptest/locks
-		text += "\nNobody releases the lock. If it is a sync.RWMutex, a goroutine outside the run may hold it."
+		text += "\nThe lock is never released. If it is a sync.RWMutex, a goroutine outside the run may hold it."
 	}
 	return text
 }
@@ -265,7 +265,7 @@ func describeLeaks(bubble string, may []string) string {
 			libraries[fmt.Sprintf("%q", pkg)] = true
 		}
 	}
-	text := fmt.Sprintf("goroutines are left after the end of the run: %d", len(stacks))
+	text := fmt.Sprintf("goroutines leaked by the run: %d", len(stacks))
 	places := 0
 	for _, g := range stacks {
 		place := goroutines.Functions(g)
@@ -277,10 +277,10 @@ func describeLeaks(bubble string, may []string) string {
 		}
 	}
 	if places > shown {
-		text += fmt.Sprintf("\nand %d places more", places-shown)
+		text += fmt.Sprintf("\nand %d more stacks", places-shown)
 	}
 	if len(libraries) > 0 {
-		text += fmt.Sprintf("\n\nIf a library leaves them although you have closed all that it gave you, call Sim.AllowLeaks(%s).",
+		text += fmt.Sprintf("\n\nIf a library leaks them even though you closed everything it returned, call Sim.AllowLeaks(%s).",
 			strings.Join(slices.Sorted(maps.Keys(libraries)), ", "))
 	}
 	return text

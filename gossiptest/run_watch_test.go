@@ -64,7 +64,7 @@ func TestHangOnOutsideChannelEndsProcess(t *testing.T) {
 		return
 	}
 	text, code := again(t, hangs+"=1")
-	for _, part := range []string{" after 0 steps. A goroutine is blocked by something outside the bubble", "It waits for something outside the bubble: ", "start the goroutine before the run"} {
+	for _, part := range []string{" after 0 steps. A goroutine is blocked by something outside the bubble", "It may be waiting for a socket, ", "start the goroutine before the run"} {
 		if code != 2 || !strings.Contains(text, part) {
 			t.Errorf("the process ends with %d; no %q in\n%s", code, part, text)
 		}

@@ -145,7 +145,7 @@ func (s *Sim) RunFor(d time.Duration) { s.world.Sleep(d) }
 // scheduled for the same instant run in the order in which they were passed to At.
 func (s *Sim) At(d time.Duration, f func()) {
 	s.world.After(d-s.Now(), func() {
-		defer s.recoverPanic("a function given to At")
+		defer s.recoverPanic("a function passed to At")
 		f()
 	})
 }

@@ -25,7 +25,7 @@ const checkInterval = 10 * time.Millisecond
 func (s *Sim) Eventually(within time.Duration, what string, f func() error) {
 	err := s.await(within, f)
 	if err != nil {
-		s.recordFailure(what, fmt.Sprintf("%s: not within %v: %v", what, within, err))
+		s.recordFailure(what, fmt.Sprintf("%s: not satisfied within %v: %v", what, within, err))
 	}
 }
 
@@ -62,7 +62,7 @@ func (s *Sim) Always(what string, f func() error) {
 func (s *Sim) Never(what string, f func() (holds bool, seen any)) {
 	s.Always("never "+what, func() error {
 		if holds, seen := f(); holds {
-			return fmt.Errorf("it is so: %v", seen)
+			return fmt.Errorf("but it happened: %v", seen)
 		}
 		return nil
 	})
@@ -158,7 +158,7 @@ func (c *Cluster[A]) checkAgreement(view func(A) any, opts []cmp.Option) error {
 	return nil
 }
 
-var errNoHosts = errors.New("no host runs")
+var errNoHosts = errors.New("no host is running")
 
 // A group is a set of hosts that have equal views.
 type group struct {
@@ -202,7 +202,7 @@ func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) stri
 	lastAgreed, known := c.sim.lastAgreement(c.first)
 	for _, g := range groups[1:] {
 		first := simhost.Name(g.hosts[0])
-		fmt.Fprintf(&b, "  %s: - is what they show, + is %s\n", names(g.hosts), first)
+		fmt.Fprintf(&b, "  diff for %s (-%s +%s):\n", names(g.hosts), simhost.Name(groups[0].hosts[0]), first)
 		diff := strings.ReplaceAll(cmp.Diff(groups[0].view, g.view, opts...), "\u00a0", " ")
 		b.WriteString(indent(strings.TrimRight(diff, "\n"), "      "))
 		if !known {
@@ -283,7 +283,7 @@ func (s *Sim) Budget(what string, most Usage, f func()) {
 	after := s.Usage(-1)
 	frames, bytes := after.Frames-before.Frames, after.Bytes-before.Bytes
 	if most.Frames > 0 && frames > most.Frames || most.Bytes > 0 && bytes > most.Bytes {
-		s.Errorf("%s: %d frames with %d bytes were sent, want at most %d and %d", what, frames, bytes, most.Frames, most.Bytes)
+		s.Errorf("%s: sent %d frames and %d bytes, want at most %d and %d", what, frames, bytes, most.Frames, most.Bytes)
 	}
 }
 

@@ -95,7 +95,7 @@ func (o outcome) operationsLiteral() string {
 		return ""
 	}
 	list := strings.Trim(strings.ReplaceAll(fmt.Sprint(numbers(o.operations)), " ", ", "), "[]")
-	return fmt.Sprintf("  the operations as Go, for the beginning of the test:\n    s.DoOnly(%s)\n", list)
+	return fmt.Sprintf("  the operations as Go, for the start of the test:\n    s.DoOnly(%s)\n", list)
 }
 
 // maxListed is the maximum number of operations and faults in a report's timeline.
@@ -123,7 +123,7 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 		all, later = before, len(all)-len(before)
 	}
 	if more := len(all) - maxListed; more > 0 {
-		fmt.Fprintf(&b, "    %d earlier ones, and then\n", more)
+		fmt.Fprintf(&b, "    (%d earlier events omitted)\n", more)
 		all = all[more:]
 	}
 	width := 0
@@ -134,7 +134,7 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 		fmt.Fprintf(&b, "    %*v  %s\n", width, e.at, e.text)
 	}
 	if later > 0 {
-		fmt.Fprintf(&b, "    and %d later ones\n", later)
+		fmt.Fprintf(&b, "    (%d later events omitted)\n", later)
 	}
 	return b.String()
 }
@@ -148,26 +148,26 @@ func describeFault(f fault.Fault) string {
 	until := fmt.Sprintf(" until %v", f.End())
 	switch f.Kind {
 	case fault.Partition:
-		return fmt.Sprintf("%s %s cut off from the other hosts%s", who, are, until)
+		return fmt.Sprintf("%s %s partitioned from the other hosts%s", who, are, until)
 	case fault.OneWay:
 		return fmt.Sprintf("nothing that %s send%s reaches %s%s", who, s, hostList(f.To), until)
 	case fault.Flap:
-		return fmt.Sprintf("%s %s cut off from the other hosts for %v, connected for %v, and so on,%s",
+		return fmt.Sprintf("%s %s partitioned from the other hosts for %v, connected for %v, and so on,%s",
 			who, are, f.Every, f.Every, until)
 	case fault.Slow:
-		return fmt.Sprintf("frames from and to %s take %v times as long%s", who, f.Amount, until)
+		return fmt.Sprintf("frames to and from %s take %v times as long%s", who, f.Amount, until)
 	case fault.Crash:
-		return fmt.Sprintf("%s crash%s, and restart%s at %v", who, es, s, f.End())
+		return fmt.Sprintf("%s crash%s and restart%s at %v", who, es, s, f.End())
 	case fault.Wipe:
-		return fmt.Sprintf("%s crash%s, and restart%s at %v with an empty store", who, es, s, f.End())
+		return fmt.Sprintf("%s crash%s and restart%s at %v with an empty store", who, es, s, f.End())
 	case fault.Restart:
-		return fmt.Sprintf("%s crash%s, and restart%s at once", who, es, s)
+		return fmt.Sprintf("%s crash%s and restart%s immediately", who, es, s)
 	case fault.Silence:
-		return fmt.Sprintf("%s crash%s unnoticed by the others, and restart%s at %v", who, es, s, f.End())
+		return fmt.Sprintf("%s crash%s silently and restart%s at %v", who, es, s, f.End())
 	case fault.Pause:
 		return fmt.Sprintf("%s freeze%s%s, except for timers of package time", who, s, until)
 	case fault.Overload:
-		return fmt.Sprintf("%s %s busy: each event there takes %v%s",
+		return fmt.Sprintf("%s %s overloaded: each event takes %v%s",
 			who, are, time.Duration(f.Amount*float64(time.Second)), until)
 	}
 	return f.String()

@@ -34,7 +34,7 @@ func TestOperationsAreReduced(t *testing.T) {
 	if len(texts) != 1 {
 		t.Fatalf("the failures are %q", texts)
 	}
-	for _, line := range []string{"(2 of 20 operations and 1 of 2 faults are left, ", "\n     1s  add 1\n     2s  n1 crashes, and restarts at 2.01s\n    13s  add 3\n  at 20s: the bug\n", "\n  the faults as Go, in place of Faults or Chaos:\n"} {
+	for _, line := range []string{"(2 of 20 operations and 1 of 2 faults kept, ", "\n     1s  add 1\n     2s  n1 crashes and restarts at 2.01s\n    13s  add 3\n  at 20s: the bug\n", "\n  the faults as Go, in place of Faults or Chaos:\n"} {
 		if !strings.Contains(texts[0], line) {
 			t.Errorf("no %q in\n%s", line, texts[0])
 		}
@@ -49,8 +49,8 @@ func TestOperationsAreReduced(t *testing.T) {
 // and that a failure says if they do not matter either.
 func TestOperationsWithoutFaults(t *testing.T) {
 	for need, want := range map[int]string{
-		2: "it fails without any fault, after these operations (2 of 9 are left, ",
-		0: "it fails without any of the operations and faults. If that is no bug,",
+		2: "it fails with no faults after these operations (2 of 9 kept, ",
+		0: "it fails without any of the operations and faults. If that is not a bug,",
 	} {
 		text := failing(t, func(s *Sim) {
 			NewCluster(s, 2, newIdle)
@@ -79,7 +79,7 @@ func TestFaultsAreReducedAgain(t *testing.T) {
 			s.Errorf("the bug")
 		}
 	})
-	if want := "(0 of 1 operations and 1 of 2 faults are left"; !strings.Contains(text, want) {
+	if want := "(0 of 1 operations and 1 of 2 faults kept"; !strings.Contains(text, want) {
 		t.Errorf("no %q in\n%s", want, text)
 	}
 }
@@ -102,7 +102,7 @@ func TestOperationsAreKnownByOrder(t *testing.T) {
 		}
 	}
 	text := failing(t, body(func(*Sim) {}))
-	for _, part := range []string{"(2 of 9 are left, ", " adds 3\n", " adds 7\n", "the bug: 10001000\n", "\n    s.DoOnly(4, 8)\n"} {
+	for _, part := range []string{"(2 of 9 kept, ", " adds 3\n", " adds 7\n", "the bug: 10001000\n", "\n    s.DoOnly(4, 8)\n"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}
@@ -160,7 +160,7 @@ func TestIrreducible(t *testing.T) {
 			s.Errorf("the bug")
 		}
 	})
-	if !strings.Contains(text, "all faults, since a run that repeats them from a list fails differently, or not at all. That may be because\n") {
+	if !strings.Contains(text, "all faults (not shrunk, because replaying them from a list fails differently or passes).\n") {
 		t.Errorf("the failure is\n%s", text)
 	}
 }
@@ -171,15 +171,15 @@ func TestSentences(t *testing.T) {
 		f    fault.Fault
 		want string
 	}{
-		{fault.Fault{Kind: fault.Partition, Nodes: []int{0, 1, 3}}, "n0, n1 and n3 are cut off from the other hosts until 3s"},
+		{fault.Fault{Kind: fault.Partition, Nodes: []int{0, 1, 3}}, "n0, n1 and n3 are partitioned from the other hosts until 3s"},
 		{fault.Fault{Kind: fault.OneWay, Nodes: []int{0}, To: []int{1, 2}}, "nothing that n0 sends reaches n1 and n2 until 3s"},
-		{fault.Fault{Kind: fault.Flap, Nodes: []int{0}, Every: time.Second}, "n0 is cut off from the other hosts for 1s, connected for 1s, and so on, until 3s"},
-		{fault.Fault{Kind: fault.Slow, Nodes: []int{0}, Amount: 5}, "frames from and to n0 take 5 times as long until 3s"},
-		{fault.Fault{Kind: fault.Crash, Nodes: []int{0, 1}}, "n0 and n1 crash, and restart at 3s"},
-		{fault.Fault{Kind: fault.Wipe, Nodes: []int{0}}, "n0 crashes, and restarts at 3s with an empty store"},
-		{fault.Fault{Kind: fault.Silence, Nodes: []int{0}}, "n0 crashes unnoticed by the others, and restarts at 3s"},
+		{fault.Fault{Kind: fault.Flap, Nodes: []int{0}, Every: time.Second}, "n0 is partitioned from the other hosts for 1s, connected for 1s, and so on, until 3s"},
+		{fault.Fault{Kind: fault.Slow, Nodes: []int{0}, Amount: 5}, "frames to and from n0 take 5 times as long until 3s"},
+		{fault.Fault{Kind: fault.Crash, Nodes: []int{0, 1}}, "n0 and n1 crash and restart at 3s"},
+		{fault.Fault{Kind: fault.Wipe, Nodes: []int{0}}, "n0 crashes and restarts at 3s with an empty store"},
+		{fault.Fault{Kind: fault.Silence, Nodes: []int{0}}, "n0 crashes silently and restarts at 3s"},
 		{fault.Fault{Kind: fault.Pause, Nodes: []int{0}}, "n0 freezes until 3s, except for timers of package time"},
-		{fault.Fault{Kind: fault.Overload, Nodes: []int{0}, Amount: 0.002}, "n0 is busy: each event there takes 2ms until 3s"},
+		{fault.Fault{Kind: fault.Overload, Nodes: []int{0}, Amount: 0.002}, "n0 is overloaded: each event takes 2ms until 3s"},
 		{fault.Fault{Kind: fault.Loss, Amount: 0.1}, "loss at 1s for 2s amount 0.1"},
 	} {
 		tt.f.At, tt.f.For = time.Second, 2*time.Second
@@ -187,7 +187,7 @@ func TestSentences(t *testing.T) {
 			t.Errorf("%v: %q, want %q", tt.f, got, tt.want)
 		}
 	}
-	if got := describeFault(fault.Fault{Kind: fault.Restart, Nodes: []int{0}}); got != "n0 crashes, and restarts at once" {
+	if got := describeFault(fault.Fault{Kind: fault.Restart, Nodes: []int{0}}); got != "n0 crashes and restarts immediately" {
 		t.Errorf("a restart: %q", got)
 	}
 }
@@ -259,7 +259,7 @@ func TestCodeThatDoesNotRepeat(t *testing.T) {
 	}
 	text := failing(t, body(func(*Sim) {}))
 	for _, part := range []string{
-		"gives two different runs", "\n  from byte 0 on, the first run has  \"", "\n  and the second run has \"",
+		"produced two different runs", "\n  from byte 0 on, the first run has  \"", "\n  and the second run has \"",
 		"Sim.DescribeFrames compares", "Sim.SkipCheck",
 	} {
 		if !strings.Contains(text, part) {
@@ -275,7 +275,7 @@ func TestCodeThatDoesNotRepeat(t *testing.T) {
 		}
 	}
 	text = failing(t, body(func(s *Sim) { s.DescribeFrames(func(f []byte) string { return string(f[:4]) }) }))
-	if !strings.Contains(text, "gives two different runs: frame 1 was 1.00") {
+	if !strings.Contains(text, "produced two different runs: frame 1 was 1.00") {
 		t.Errorf("with a description that differs:\n%s", text)
 	}
 }
@@ -298,8 +298,8 @@ func TestFailureBeforeDifference(t *testing.T) {
 	r.runAll()
 	rest := text
 	for _, part := range []string{
-		"which may behave differently the next time\n", "at 5s: the bug\n", "(1 of 2 are left, ", "replay: ",
-		"gives two different runs: step ",
+		"which may behave differently the next time\n", "at 5s: the bug\n", "(1 of 2 kept, ", "replay: ",
+		"produced two different runs: step ",
 		"\n  from byte 17 on, the first run has  \"g, then run 1\"\n  and the second run has \"g, then run 2\"\n", determinismRules,
 	} {
 		_, after, ok := strings.Cut(rest, part)

@@ -43,10 +43,10 @@ func TestHistoricalBug(t *testing.T) {
 		`--- FAIL: TestFlagsConverge`,
 		`seed \d+ \(run \d+ of 100\), \d+ steps, trace [0-9a-f]{16}\n`,
 		`not converged within 10s: \d different states on 5 hosts\n`,
-		`n\d( n\d)*: - is what they show, \+ is n\d\n`, // The hosts that disagree.
+		`diff for n\d( n\d)* \(-n\d \+n\d\):\n`,        // The hosts that disagree.
 		`\n *-.*(feature\d+|Dark).*{On: true, .*},?\n`, // The missing flag.
 		`the last \d of \d+ frames to n\d`,
-		`the fewest faults with which it fails \([12] of 12 are left, \d+ replays in `,
+		`minimal faults that reproduce the failure \([12] of 12 kept, \d+ replays in `,
 		`\n +(crash|silence|restart) at \S+( for \S+)? nodes \d`,
 		`as Go:\n +s\.Faults\(\s*fault\.Fault\{Kind: fault\.`,
 		`replay: GOSSIPTEST_SEED=\d+ go test -tags historicalbug -run '\^TestFlagsConverge\$' \.\n`,

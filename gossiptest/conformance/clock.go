@@ -77,7 +77,7 @@ func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 				synctest.Wait()
 			})
 			if hang := (*hangError)(nil); errors.As(err, &hang) {
-				hang.summary = fmt.Sprintf("%s: hangs: its goroutines wait for each other\nrule: %s", c.Name, c.Rule)
+				hang.summary = fmt.Sprintf("%s: hangs: its goroutines are deadlocked\nrule: %s", c.Name, c.Rule)
 			}
 			if err != nil {
 				over <- err
@@ -95,7 +95,7 @@ func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 	case err := <-over:
 		return err
 	case <-watchdog.C:
-		return tr.hang(c.Name, c.Rule, fmt.Sprintf("not over after %v", timeout))
+		return tr.hang(c.Name, c.Rule, fmt.Sprintf("not finished after %v", timeout))
 	}
 }
 
@@ -238,11 +238,11 @@ func (tr *clockTrial) check() {
 		calls, last := t.calls, t.last
 		t.mu.Unlock()
 		if calls != t.want {
-			tr.fatalf("the function of timer %d, which is %s and was due after %v, was called %d times, want %d: %v have passed",
+			tr.fatalf("the function of timer %d, which is %s and was due after %v, was called %d times, want %d after advancing the clock by %v",
 				t.number, t.state, t.due, calls, t.want, tr.passed)
 		}
 		if t.state == "fired" && last.Before(t.dueTime) {
-			tr.fatalf("Now has shown the function of timer %d a time %v before it was due", t.number, t.dueTime.Sub(last))
+			tr.fatalf("in the function of timer %d, Now returned a time %v before the timer was due", t.number, t.dueTime.Sub(last))
 		}
 	}
 }

@@ -41,7 +41,7 @@ func tryNow(tr *clockTrial) {
 		before := tr.Now()
 		tr.move(d)
 		if passed := tr.Now().Sub(before); passed < d {
-			tr.fatalf("Now shows that %v passed, when %v did", passed, d)
+			tr.fatalf("Now advanced by %v, want at least %v", passed, d)
 		}
 		tr.must(concurrently(often, often))
 	}
@@ -115,7 +115,7 @@ func tryNotSynchronous(tr *clockTrial) {
 		g()
 		inside.Store(nil)
 		if caught.Load() {
-			tr.fatalf("%s has called the function itself", name)
+			tr.fatalf("%s called the timer function synchronously", name)
 		}
 		tr.move(0)
 	}
@@ -166,7 +166,7 @@ func tryCallsClock(tr *clockTrial) {
 		tr.must(wantResult("Stop of a timer that its function has reset", own.Stop(), true))
 		tr.advance(time.Hour)
 		if calls.Load() != 10 || fresh.Load() != 10 {
-			tr.fatalf("a function was called %d times, and those of timers that it made %d times, want 10 each, also after Stop",
+			tr.fatalf("a function was called %d times, and the timers that it created fired %d times, want 10 each, even after Stop",
 				calls.Load(), fresh.Load())
 		}
 	}
@@ -375,10 +375,10 @@ func tryConcurrentTimers(tr *clockTrial) {
 				count(&own[i].untouched)
 				tr.Now()
 				if err := errors.Join(
-					wantResult("beside others, Reset of a pending timer", timer.Reset(2*time.Hour), true),
-					wantResult("beside others, Stop of a pending timer", timer.Stop(), true),
-					wantResult("beside others, Reset of a stopped timer", timer.Reset(time.Hour), false),
-					wantResult("beside others, Stop of a pending timer", other.Stop(), true),
+					wantResult("during concurrent calls, Reset of a pending timer", timer.Reset(2*time.Hour), true),
+					wantResult("during concurrent calls, Stop of a pending timer", timer.Stop(), true),
+					wantResult("during concurrent calls, Reset of a stopped timer", timer.Reset(time.Hour), false),
+					wantResult("during concurrent calls, Stop of a pending timer", other.Stop(), true),
 				); err != nil {
 					return err
 				}
@@ -391,8 +391,8 @@ func tryConcurrentTimers(tr *clockTrial) {
 	for i := range calls {
 		reset, stopped, untouched := calls[i].reset.Load(), calls[i].stopped.Load(), calls[i].untouched.Load()
 		if reset != 1 || stopped != 0 || untouched != 1 {
-			tr.fatalf("the functions of three timers made beside others, the second of them stopped, "+
-				"were called %d, %d and %d times, want 1, 0 and 1", reset, stopped, untouched)
+			tr.fatalf("during concurrent calls, a reset, a stopped and an untouched timer "+
+				"fired %d, %d and %d times, want 1, 0 and 1", reset, stopped, untouched)
 		}
 	}
 }

@@ -207,6 +207,6 @@ func ExampleClockCase_Try() {
 	}
 	// Output:
 	// <nil>
-	// now: Now shows that 0s passed, when 1ns did
-	// rule: Of two calls, one after the other, the second never returns an earlier time than the first
+	// now: Now advanced by 0s, want at least 1ns
+	// rule: Time must never go backward from one call to the next
 }

@@ -18,7 +18,7 @@ func TestHangIsNoticedSoon(t *testing.T) {
 		}}
 	})
 	err := conformance.TransportCases(h)[0].Run(t, h)
-	if err == nil || !strings.Contains(err.Error(), "frames: hangs: nothing happens any more") {
-		t.Errorf("the case returns %v, want that nothing happens any more", err)
+	if err == nil || !strings.Contains(err.Error(), "frames: hangs: no goroutine is making progress") {
+		t.Errorf("the case returns %v, want that no goroutine is making progress", err)
 	}
 }

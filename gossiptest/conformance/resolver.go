@@ -179,7 +179,7 @@ func contextErrorOrAddrs(ctx context.Context, addrs []transport.Addr, err error,
 	case err == nil:
 		return sameAddrs(addrs, want)
 	case len(addrs) > 0 || !errors.Is(err, ctx.Err()):
-		return fmt.Errorf("the resolver returned %s and error %v, want no address and one that wraps %v, of its context",
+		return fmt.Errorf("the resolver returned %s and error %v, want no addresses and an error that wraps %v",
 			showAddrs(addrs), err, ctx.Err())
 	}
 	return nil
@@ -226,7 +226,7 @@ func tryResolveConcurrently(ctx context.Context, tr *resolverTrial) {
 		}
 		return nil
 	}
-	tr.mustAfter("beside others", concurrently(ask, ask, ask, ask, ask, ask, ask, ask))
+	tr.mustAfter("during concurrent calls", concurrently(ask, ask, ask, ask, ask, ask, ask, ask))
 }
 
 func tryResolveEnded(ctx context.Context, tr *resolverTrial) {
@@ -237,8 +237,8 @@ func tryResolveEnded(ctx context.Context, tr *resolverTrial) {
 	defer cancel()
 	for _, ended := range []context.Context{canceled, past} {
 		addrs, err := tr.r.Resolve(ended)
-		tr.mustAfter("with an ended context", contextErrorOrAddrs(ended, addrs, err, want))
-		tr.mustAfter("after a call with an ended context", wantAddrs(ctx, tr.r, want))
+		tr.mustAfter("with a done context", contextErrorOrAddrs(ended, addrs, err, want))
+		tr.mustAfter("after a call with a done context", wantAddrs(ctx, tr.r, want))
 	}
 }
 
@@ -250,8 +250,8 @@ func tryResolveContextEnds(ctx context.Context, tr *resolverTrial) {
 		others := background(func() error { return wantAddrs(ctx, tr.r, want) })
 		addrs, err := tr.r.Resolve(ends)
 		cancel()
-		tr.mustAfter("with a context that ended meanwhile", contextErrorOrAddrs(ends, addrs, err, want))
-		tr.mustAfter("beside a call whose context ended", <-others)
+		tr.mustAfter("with a context canceled during the call", contextErrorOrAddrs(ends, addrs, err, want))
+		tr.mustAfter("while another call was canceled", <-others)
 	}
 }
 
@@ -259,11 +259,11 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 	check := func(ctx context.Context, want error) error {
 		addrs, err := tr.r.Resolve(ctx)
 		if ctx.Err() == nil && !errors.Is(err, want) {
-			return fmt.Errorf("the resolver returned %s and error %v before its context ended, although its source never answers",
+			return fmt.Errorf("the resolver returned %s and error %v before its context was done, although its source never responds",
 				showAddrs(addrs), err)
 		}
 		if len(addrs) > 0 || !errors.Is(err, want) {
-			return fmt.Errorf("the resolver, on the end of its context, returned %s and error %v, want no address and one that wraps %v",
+			return fmt.Errorf("the resolver, when its context was done, returned %s and error %v, want no addresses and an error that wraps %v",
 				showAddrs(addrs), err, want)
 		}
 		return nil
@@ -291,15 +291,15 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 }
 
 func tryNoAddresses(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, "no address and nil", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
+	tr.answers(ctx, "no addresses and a nil error", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
 }
 
 func tryResolveFailing(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, "no address and an error", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err != nil })
+	tr.answers(ctx, "no addresses and an error", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err != nil })
 }
 
 func tryPartialFailure(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, "addresses and nil, since one of its sources answers",
+	tr.answers(ctx, "addresses and a nil error, because one of its sources responds",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) > 0 && err == nil })
 }
 

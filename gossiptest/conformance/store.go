@@ -237,7 +237,7 @@ func sameValue(key string, got, want []byte) error {
 func wantMissing(ctx context.Context, s storage.Store, key string) error {
 	value, err := s.Get(ctx, key)
 	if value != nil || !errors.Is(err, storage.ErrNotFound) {
-		return fmt.Errorf("a Get of %s, which is not there, returned %s and error %v, want nil and one that wraps ErrNotFound",
+		return fmt.Errorf("a Get of missing %s returned %s and error %v, want nil and an error that wraps ErrNotFound",
 			showKey(key), showValue(value), err)
 	}
 	return nil

@@ -88,7 +88,7 @@ func tryConcurrent(ctx context.Context, tr *storeTrial) {
 			return nil
 		})
 	}
-	tr.mustAfter("beside calls for other keys", concurrently(fs...))
+	tr.mustAfter("during concurrent calls for other keys", concurrently(fs...))
 	for w := range writers {
 		tr.mustAfter("after calls for other keys", wantValue(ctx, tr.s, key(w), testFrame(w*rounds+rounds-1, 100+w)))
 	}
@@ -98,7 +98,7 @@ func tryConcurrent(ctx context.Context, tr *storeTrial) {
 // wrapping ctx.Err().
 func wantContextError(ctx context.Context, call string, value []byte, err error) error {
 	if value != nil || !errors.Is(err, ctx.Err()) || errors.Is(err, storage.ErrNotFound) {
-		return fmt.Errorf("%s returned %s and error %v, want nil and one that wraps %v, of its context, and not ErrNotFound",
+		return fmt.Errorf("%s returned %s and error %v, want nil and an error that wraps %v and not ErrNotFound",
 			call, showValue(value), err, ctx.Err())
 	}
 	return nil
@@ -113,12 +113,12 @@ func tryEndedContext(ctx context.Context, tr *storeTrial) {
 	for _, ended := range []context.Context{canceled, past} {
 		for _, key := range []string{"key", "other"} {
 			value, err := tr.s.Get(ended, key)
-			tr.mustAfter("with an ended context",
+			tr.mustAfter("with a done context",
 				wantContextError(ended, "Get of "+showKey(key), value, err),
 				wantContextError(ended, "Put of "+showKey(key), nil, tr.s.Put(ended, key, []byte("new"))),
 				wantContextError(ended, "Delete of "+showKey(key), nil, tr.s.Delete(ended, key)))
 		}
-		tr.mustAfter("after calls with an ended context",
+		tr.mustAfter("after calls with a done context",
 			wantValue(ctx, tr.s, "key", []byte("old")), wantMissing(ctx, tr.s, "other"))
 	}
 }
@@ -133,7 +133,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		go cancel()
 		value, err := f(ends)
 		if cancel(); err != nil {
-			tr.must(wantContextError(ends, call+", on the end of its context,", value, err))
+			tr.must(wantContextError(ends, call+", when its context was done,", value, err))
 		}
 		return err
 	}
@@ -146,7 +146,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 			possible = possible[1:]
 		}
 		old, err = oneOf(ctx, tr.s, "key", possible...)
-		tr.mustAfter("after a Put whose context ended", err)
+		tr.mustAfter("after a Put that was canceled", err)
 
 		var got []byte
 		if during("Get", func(ctx context.Context) (_ []byte, err error) {
@@ -159,9 +159,9 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		tr.must(putValue(ctx, tr.s, "passing", value))
 		err = during("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
 		if missing := wantMissing(ctx, tr.s, "passing"); missing != nil && err == nil {
-			tr.mustAfter("after a Delete whose context ended", missing)
+			tr.mustAfter("after a Delete that was canceled", missing)
 		} else if missing != nil {
-			tr.mustAfter("after a Delete whose context ended", wantValue(ctx, tr.s, "passing", value))
+			tr.mustAfter("after a Delete that was canceled", wantValue(ctx, tr.s, "passing", value))
 		}
 	}
 }
@@ -181,9 +181,9 @@ func tryWaiting(ctx context.Context, tr *storeTrial) {
 		calling := background(func() error {
 			value, err := c.call(ends)
 			if ends.Err() == nil {
-				return fmt.Errorf("%s returned error %v without waiting, although the harness says that it waits", c.name, err)
+				return fmt.Errorf("%s returned error %v without blocking, although the store came from StoreHarness.Waiting", c.name, err)
 			}
-			return wantContextError(ends, c.name+", on the end of its context,", value, err)
+			return wantContextError(ends, c.name+", when its context was done,", value, err)
 		})
 		tr.waitIdle(ctx)
 		cancel()
@@ -198,7 +198,7 @@ func tryFailing(ctx context.Context, tr *storeTrial) {
 	for range 2 {
 		value, err := tr.s.Get(ctx, "key")
 		if err == nil || value != nil || errors.Is(err, storage.ErrNotFound) {
-			tr.fatalf("a Get returned %s and error %v, want nil and one that does not wrap ErrNotFound", showValue(value), err)
+			tr.fatalf("a Get returned %s and error %v, want nil and an error that does not wrap ErrNotFound", showValue(value), err)
 		}
 		if tr.s.Put(ctx, "key", []byte("value")) == nil {
 			tr.fatalf("a Put returned nil, want an error")
@@ -305,7 +305,7 @@ func tryTooLong(ctx context.Context, tr *storeTrial) {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(taken)) {
-		tr.mustAfter("beside long keys", wantValue(ctx, tr.s, key, taken[key]))
+		tr.mustAfter("after storing long keys", wantValue(ctx, tr.s, key, taken[key]))
 	}
 }
 
@@ -333,8 +333,8 @@ func tryGivenBytes(ctx context.Context, tr *storeTrial) {
 	want, given := testFrame(1, 200), testFrame(1, 200)
 	for range 2 { // the second Put stores an unchanged value
 		tr.must(putValue(ctx, tr.s, "key", given[:100]))
-		tr.must(sameFrame("after a Put, the value that it was given", given[:100], want[:100]))
-		tr.must(sameFrame("after a Put, the memory up to behind the value that it was given", given, want))
+		tr.must(sameFrame("after a Put, its value argument", given[:100], want[:100]))
+		tr.must(sameFrame("after a Put, its value argument including the spare capacity", given, want))
 	}
 	clear(given)
 	tr.mustAfter("after the bytes passed to Put were changed", wantValue(ctx, tr.s, "key", want[:100]))

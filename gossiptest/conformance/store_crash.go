@@ -113,11 +113,11 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 		got, err := getValue(ctx, tr.s, "key")
 		tr.mustAfter("after a crash during Put", err)
 		if _, err := fmt.Sscanf(string(got), "%d:", &n); err != nil || !bytes.Equal(got, value(n)) {
-			tr.fatalf("after a crash during Put, Get returned %s, which is no value that was put", showValue(got))
+			tr.fatalf("after a crash during Put, Get returned %s, which is not a value that was passed to Put", showValue(got))
 		}
 		if n < oldest || n > newest {
 			tr.fatalf("after a crash during Put, Get returned value %d, though the Put of value %d had returned before the "+
-				"crash, and that of %d was the last to begin", n, oldest, newest)
+				"crash and the last Put to start was of value %d", n, oldest, newest)
 		}
 	}
 }

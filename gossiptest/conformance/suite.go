@@ -117,7 +117,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	labelGoroutines(ctx, tr.id, func() {
 		prepare()
 		go func() {
-			end := errors.New("a call has ended the goroutine that made it")
+			end := errors.New("a call under test exited its goroutine with runtime.Goexit")
 			defer func() { done <- cmp.Or(tr.failed, end) }()
 			f(ctx)
 			end = nil
@@ -142,7 +142,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			if now := tr.blockedStacks(); now == "" || now != last {
 				last, still = now, 0
 			} else if still++; still == stalledSamples {
-				return tr.hang(name, rule, "nothing happens any more")
+				return tr.hang(name, rule, "no goroutine is making progress")
 			}
 			sample.Reset(max(sampleInterval, sampleBackoff*time.Since(begin)))
 		case f := <-tr.calls:
@@ -153,7 +153,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			}
 			return err
 		case <-watchdog.C:
-			return tr.hang(name, rule, fmt.Sprintf("not over after %v", timeout))
+			return tr.hang(name, rule, fmt.Sprintf("not finished after %v", timeout))
 		}
 	}
 }

@@ -232,14 +232,14 @@ func sameFrame(what string, got, want []byte) error {
 	for i < len(got) && i < len(want) && got[i] == want[i] {
 		i++
 	}
-	return fmt.Errorf("%s has %d bytes, want %d, and is different from byte %d on", what, len(got), len(want), i)
+	return fmt.Errorf("%s has %d bytes, want %d; the first difference is at byte %d", what, len(got), len(want), i)
 }
 
 func sendFrames(l transport.Link, frames ...[]byte) error {
 	for i, f := range frames {
 		err := l.Send(f)
 		if errors.Is(err, transport.ErrFrameTooLarge) && len(f) <= minFrameLimit {
-			err = fmt.Errorf("%w (the limit of a transport is at least %d bytes)", err, minFrameLimit)
+			err = fmt.Errorf("%w (every transport must support frames of %d bytes)", err, minFrameLimit)
 		}
 		if err != nil {
 			return fmt.Errorf("Send of frame %d, %d bytes: %w", i, len(f), err)
@@ -283,7 +283,7 @@ func exchange(dialed, accepted transport.Link) error {
 		func() error { return pass(dialed, accepted, testFrame(1, 100)) },
 		func() error { return pass(accepted, dialed, testFrame(2, 200)) })
 	if err != nil {
-		return fmt.Errorf("passing a frame each way: %w", err)
+		return fmt.Errorf("sending a frame in each direction: %w", err)
 	}
 	return nil
 }
@@ -317,7 +317,7 @@ func flood(l transport.Link, stop <-chan struct{}) error {
 			return err
 		}
 	}
-	return errors.New("Send accepted 256 MiB without blocking, although nobody received")
+	return errors.New("Send accepted 256 MiB without blocking, although the peer did not call Recv")
 }
 
 const (

@@ -43,7 +43,7 @@ func trySharedFrame(ctx context.Context, tr *transportTrial) {
 		}
 		tr.mustAfter("with one frame sent on several links", concurrently(fs...))
 		tr.must(sameFrame("after Send, the frame", shared[:size], want[:size]))
-		tr.must(sameFrame("after Send, the memory behind the frame", shared[size:], want[size:]))
+		tr.must(sameFrame("after Send, the spare capacity of the frame", shared[size:], want[size:]))
 	}
 }
 
@@ -72,7 +72,7 @@ func tryReusedFrame(ctx context.Context, tr *transportTrial) {
 				return nil
 			})
 			tr.waitIdle(ctx) // let the frames get as far as they can without a Recv
-			tr.mustAfter("the link is a Copier, but with frames from the same memory", concurrently(
+			tr.mustAfter("sending frames from one buffer on a link that is a Copier", concurrently(
 				func() error { return <-sent },
 				func() error { return recvFrames(ends.to, want...) },
 			))
@@ -99,7 +99,7 @@ func tryHeldFrame(ctx context.Context, tr *transportTrial) {
 			tr.must(sameFrame("the frame received", held, frames[0]))
 			sent := background(func() error { return sendFrames(from, frames[1:]...) })
 			tr.waitIdle(ctx) // let the other frames get as far as they can without a Recv
-			tr.must(sameFrame("with others behind it, the frame received", held, frames[0]))
+			tr.must(sameFrame("after more frames arrived, the frame received", held, frames[0]))
 			tr.must(pass(to, from, frames[1]))
 			tr.must(sameFrame("after a Send at the same end, the frame received", held, frames[0]))
 
@@ -142,7 +142,7 @@ func tryReportedLimit(ctx context.Context, tr *transportTrial) {
 		case said < minFrameLimit:
 			tr.fatalf("%s, want at least %d", what, minFrameLimit)
 		case limit > 0 && said != limit:
-			tr.fatalf("%s, but the harness has %d", what, limit)
+			tr.fatalf("%s, but the harness's MaxFrame is %d", what, limit)
 		}
 		for _, ends := range bothWays(d, a) {
 			tr.mustAfter(what, pass(ends.from, ends.to, testFrame(i, min(said, enough))))
@@ -171,7 +171,7 @@ func tryBackPressure(ctx context.Context, tr *transportTrial) {
 					if err != nil || len(f) == len(last) {
 						return err
 					}
-					if err := sameFrame("a frame that had to wait", f, testFrame(0, floodFrameSize)); err != nil {
+					if err := sameFrame("a frame delayed by back pressure", f, testFrame(0, floodFrameSize)); err != nil {
 						return err
 					}
 				}
@@ -190,9 +190,9 @@ func trySlowLink(ctx context.Context, tr *transportTrial) {
 		floods = append(floods, background(func() error { return flood(l, stop) }))
 	}
 	tr.waitIdle(ctx)
-	tr.mustAfter("beside a link that nobody receives from", exchange(d, a))
+	tr.mustAfter("while another link is stalled", exchange(d, a))
 	d, a = tr.pair(ctx, 1, 0)
-	tr.mustAfter("on a link made beside one that nobody receives from", exchange(d, a))
+	tr.mustAfter("on a link opened while another link is stalled", exchange(d, a))
 	close(stop)
 	tr.must(closeAll(slow, slowEnd))
 	for _, f := range floods {
@@ -212,7 +212,7 @@ func wantEnded(end string, l transport.Link) error {
 	for range 2 {
 		f, err := l.Recv()
 		if err == nil {
-			return fmt.Errorf("Recv at %s, where the link has ended, returned a frame of %d bytes", end, len(f))
+			return fmt.Errorf("Recv at %s, after the link was closed, returned a frame of %d bytes", end, len(f))
 		}
 		if err := wantClosed("Recv at "+end, err); err != nil {
 			return err
@@ -293,7 +293,7 @@ func tryCloseAnyTime(ctx context.Context, tr *transportTrial) {
 			func() error { return wantClosed("Recv", recvNumbers(l, busy.Done)) })
 	}
 	tr.must(concurrently(calls...))
-	tr.mustAfter("called once more", closeAll(d, a))
+	tr.mustAfter("on a repeated call", closeAll(d, a))
 	tr.must(wantEnded(endNames[0], d), wantEnded(endNames[1], a))
 }
 

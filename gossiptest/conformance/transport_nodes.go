@@ -19,10 +19,10 @@ func tryAddresses(ctx context.Context, tr *transportTrial) {
 	for i, t := range tr.ts {
 		addr := t.Addr()
 		if addr.IsZero() || slices.Contains(addrs, addr) {
-			tr.fatalf("transport %d has address %q of network %q, want one of its own", i, addr, addr.Network())
+			tr.fatalf("transport %d has address %q of network %q, want a unique address", i, addr, addr.Network())
 		}
 		if ip, err := netip.ParseAddrPort(addr.String()); err == nil && ip.Addr().Unmap().IsUnspecified() {
-			tr.fatalf("transport %d has address %q: that is where it listens, and leads other machines to themselves", i, addr)
+			tr.fatalf("transport %d has address %q, a wildcard listen address that other machines cannot dial", i, addr)
 		}
 		addrs = append(addrs, addr)
 	}
@@ -84,14 +84,14 @@ func tryDialContext(ctx context.Context, tr *transportTrial) {
 		if err == nil {
 			go l.Send([]byte("dialed"))
 		} else if !errors.Is(err, context.Canceled) {
-			tr.fatalf("Dial returned error %v, want one that wraps %v, of its context", err, context.Canceled)
+			tr.fatalf("Dial returned error %v, want one that wraps %v", err, context.Canceled)
 		}
 	}
 
 	tr.waitIdle(ctx)
 	select {
 	case err := <-accepting:
-		tr.fatalf("Accept, though nobody closed the transport: %w", err)
+		tr.fatalf("Accept failed although the transport was not closed: %w", err)
 	default:
 	}
 	mu.Lock()
@@ -99,7 +99,7 @@ func tryDialContext(ctx context.Context, tr *transportTrial) {
 	mu.Unlock()
 	for _, l := range links {
 		if _, err := l.Recv(); err != nil {
-			tr.must(wantClosed("Recv at the far end of a Dial that was cut short", err))
+			tr.must(wantClosed("Recv at the accepting end of a canceled Dial", err))
 		}
 	}
 }
@@ -107,9 +107,9 @@ func tryDialContext(ctx context.Context, tr *transportTrial) {
 // dialEnded checks that Dial fails with an error wrapping want when ctx is already done.
 func (tr *transportTrial) dialEnded(ctx context.Context, want error) {
 	if l, err := tr.ts[0].Dial(ctx, tr.ts[1].Addr()); err == nil {
-		tr.fatalf("Dial with an ended context returned a link with %v", l.Peer())
+		tr.fatalf("Dial with a done context returned a link with %v", l.Peer())
 	} else if !errors.Is(err, want) || errors.Is(err, transport.ErrClosed) {
-		tr.fatalf("Dial with an ended context returned error %v, want one that wraps %v and not ErrClosed", err, want)
+		tr.fatalf("Dial with a done context returned error %v, want one that wraps %v and not ErrClosed", err, want)
 	}
 }
 
@@ -121,11 +121,11 @@ func tryLinkOutlivesContext(ctx context.Context, tr *transportTrial) {
 	tr.waitIdle(ctx)
 	cancel()
 	tr.waitIdle(ctx)
-	tr.mustAfter("after the end of Dial's context", concurrently(
+	tr.mustAfter("after Dial's context was canceled", concurrently(
 		func() error { return sendFrames(a, []byte("early")) },
 		func() error { return <-receiving },
 	))
-	tr.mustAfter("after the end of Dial's context", exchange(d, a))
+	tr.mustAfter("after Dial's context was canceled", exchange(d, a))
 }
 
 func tryDialSilent(ctx context.Context, tr *transportTrial) {
@@ -144,7 +144,7 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 	tr.waitIdle(ctx)
 	cancel()
 	if err := <-dialing; !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
-		tr.fatalf("Dial, on the end of its context, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
+		tr.fatalf("Dial, when its context was done, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
 	}
 	// Repeat to catch a race: a lower layer that watches the same deadline may notice it before ctx does.
 	for range 10 {
@@ -152,14 +152,14 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 		err := <-dial(dctx)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, transport.ErrClosed) {
-			tr.fatalf("Dial, on the deadline of its context, returned %v, want an error that wraps context.DeadlineExceeded "+
+			tr.fatalf("Dial, when its deadline passed, returned %v, want an error that wraps context.DeadlineExceeded "+
 				"and not ErrClosed (a dialer may report the deadline a moment before ctx.Err does)", err)
 		}
 	}
 	dialing = dial(ctx)
 	tr.waitIdle(ctx)
 	tr.must(closeAll(t))
-	tr.must(wantClosed("Dial, on Close of its transport,", <-dialing))
+	tr.must(wantClosed("Dial, when its transport was closed,", <-dialing))
 }
 
 func tryDialNobody(ctx context.Context, tr *transportTrial) {
@@ -188,13 +188,13 @@ func tryClosedTransport(ctx context.Context, tr *transportTrial) {
 	tr.waitIdle(ctx)
 	closing := func() error { return closeAll(t) }
 	tr.must(concurrently(closing, closing, closing))
-	tr.must(wantClosed("Accept, on Close of its transport,", <-accepting))
+	tr.must(wantClosed("Accept, when its transport was closed,", <-accepting))
 	for range 2 {
 		_, err := t.Accept()
 		tr.must(wantClosed("Accept of a closed transport", err))
 		_, err = t.Dial(ctx, other)
 		tr.must(wantClosed("Dial of a closed transport", err))
-		tr.mustAfter("called once more", closeAll(t))
+		tr.mustAfter("on a repeated call", closeAll(t))
 	}
 }
 
@@ -224,7 +224,7 @@ func tryTransportCloseEndsLinks(ctx context.Context, tr *transportTrial) {
 	for _, e := range ended {
 		tr.mustAfter("after Close of the transport", <-e)
 	}
-	tr.mustAfter("between transports that nobody closed", exchange(d, a))
+	tr.mustAfter("between two transports that are still open", exchange(d, a))
 }
 
 // tryManyLinks opens many links in batches, uses all of them, closes half, and checks that the rest still work.
@@ -308,9 +308,9 @@ func tryGoroutines(ctx context.Context, tr *transportTrial) {
 	}
 	tr.must(concurrently(closing...))
 	for _, c := range calls {
-		tr.must(wantClosed("a call, on Close of its transport,", <-c))
+		tr.must(wantClosed("a call, when its transport was closed,", <-c))
 	}
 	if left := tr.waitingGoroutines(ctx); len(left) > 0 {
-		tr.fatalf("after Close of all transports, %d goroutines still wait:\n%s", len(left), strings.Join(left, "\n\n"))
+		tr.fatalf("after Close of all transports, %d goroutines are still blocked:\n%s", len(left), strings.Join(left, "\n\n"))
 	}
 }
