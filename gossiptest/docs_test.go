@@ -244,6 +244,9 @@ func configForDays(h *gossiptest.Host) gossip.Config {
 
 // TestHours cuts a node off for three hours. With Host.Config as it is, that takes a million steps.
 func TestHours(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates five hours")
+	}
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {
 			g, err := gossip.New(configForDays(h))

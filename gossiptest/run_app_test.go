@@ -131,7 +131,7 @@ func (m member) infos() map[string]string {
 }
 
 func TestGossipConverges(t *testing.T) {
-	Run(t, func(s *Sim) {
+	RunSeeds(t, scaled(defaultRuns, 2), func(s *Sim) {
 		c := NewCluster(s, 5, newMember)
 		s.Chaos(fault.Chaos{Count: 12})
 		for i := range 10 {

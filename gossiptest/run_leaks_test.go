@@ -60,7 +60,7 @@ func TestLeakedGoroutinesAreReported(t *testing.T) {
 // TestRunMayEndAtAnyInstant checks that a run may end at any instant, even while nodes start
 // goroutines.
 func TestRunMayEndAtAnyInstant(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range uint64(scaled(60, 10)) {
 		r := &runner{t: t, name: t.Name(), hangTimeout: defaultHangTimeout, body: func(s *Sim) {
 			heard := [3]bool{}
 			NewCluster(s, 3, func(h *Host) appFunc {

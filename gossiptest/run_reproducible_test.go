@@ -48,6 +48,9 @@ func TestOrdersConverge(t *testing.T) {
 // processor, two, and the race detector. docs/testing.md shows this text, including the number of
 // replays. The race detector is only used with GRAPEVINE_FULL=1, since its build takes long.
 func TestSameFailure(t *testing.T) {
+	if testing.Short() {
+		t.Skip("shrinks a failure in two child processes")
+	}
 	if os.Getenv(fails25) != "" {
 		return
 	}

@@ -185,6 +185,9 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 		}, []string{"the run does not end: 1001 steps\n", `: enter "add `, "\n    Sim.MaxSteps sets the limit: "}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if testing.Short() && tt.name == "endless events at one instant" {
+				t.Skip("runs until the limit on events at one instant")
+			}
 			text := failing(t, tt.body)
 			for _, part := range tt.want {
 				if !strings.Contains(text, part) {

@@ -108,7 +108,7 @@ func (t flow) resent() bool {
 func TestFaultsOfTheNetwork(t *testing.T) {
 	for _, tt := range networkFaults {
 		t.Run(tt.Kind.String(), func(t *testing.T) {
-			attempts(t, 3, func(s *Sim) {
+			attempts(t, scaled(3, 1), func(s *Sim) {
 				s.Network(NetworkModel{Latency: streamLatency, Jitter: -1})
 				log := newStreams()
 				NewCluster(s, 3, func(h *Host) *streamer { return &streamer{h: h, size: 100, log: log} })
@@ -138,7 +138,7 @@ func TestFaultsOfTheNetwork(t *testing.T) {
 // TestNodesOnBusyHosts checks that gossip nodes pass infos on while their processors are busy, that they
 // suspect nobody for being slow, and that such runs are reproducible.
 func TestNodesOnBusyHosts(t *testing.T) {
-	Run(t, func(s *Sim) {
+	RunSeeds(t, scaled(defaultRuns, 2), func(s *Sim) {
 		c := NewCluster(s, 5, func(h *Host) *gossip.Gossip {
 			g, err := gossip.New(h.Config())
 			if err != nil {

@@ -181,3 +181,11 @@ func TestReplacedFaultsWaitForHosts(t *testing.T) {
 		})
 	}
 }
+
+// scaled returns the size of a workload: full normally, or short with go test -short.
+func scaled(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}

@@ -76,7 +76,7 @@ func TestHostClock(t *testing.T) {
 	t.Setenv("GOSSIPTEST_CHECK", "none") // some cases make concurrent calls
 	for _, c := range conformance.ClockCases() {
 		t.Run(c.Name, func(t *testing.T) {
-			gossiptest.Run(t, func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, scaled(10, 1), func(s *gossiptest.Sim) {
 				hosts := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) idle { return idle{} })
 				clk := hosts.Host(0).Clock()
 				if err := c.Try(clk, 200*365*24*time.Hour, s.RunFor); err != nil {

@@ -10,6 +10,9 @@ import (
 
 // TestHangIsNoticedSoon runs a case that hangs outside a bubble, with the default time limit.
 func TestHangIsNoticedSoon(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits 3 s in real time")
+	}
 	t.Parallel()
 	h := baseHarness(func(n *baseNet, b *baseTransport) transport.Transport {
 		return brokenTransport{baseTransport: b, accept: func() (transport.Link, error) {

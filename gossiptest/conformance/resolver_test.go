@@ -142,7 +142,7 @@ func TestHostResolver(t *testing.T) {
 	t.Setenv("GOSSIPTEST_CHECK", "none") // calls race with the ends of their contexts
 	for _, c := range conformance.ResolverCases(conformance.ResolverHarness{}) {
 		t.Run(c.Name, func(t *testing.T) {
-			gossiptest.Run(t, func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, scaled(10, 1), func(s *gossiptest.Sim) {
 				hosts := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) idle { return idle{} })
 				if err := c.Run(nil, conformance.ResolverHarness{
 					New:  func(*testing.T) resolver.Resolver { return hosts.Host(1).Resolver() },

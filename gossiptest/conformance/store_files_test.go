@@ -103,6 +103,9 @@ func (s *fileStore) Delete(ctx context.Context, key string) error {
 }
 
 func TestFileStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the disk")
+	}
 	conformance.TestStore(t, conformance.StoreHarness{
 		Open:   func(_ *testing.T, dir string) storage.Store { return &fileStore{dir: dir} },
 		Reopen: func(_ *testing.T, _ storage.Store, dir string) storage.Store { return &fileStore{dir: dir} },

@@ -121,7 +121,7 @@ func TestHostStore(t *testing.T) {
 	t.Setenv("GOSSIPTEST_CHECK", "none") // some cases make calls during the end of their contexts, or during crashes
 	for _, c := range conformance.StoreCases(conformance.StoreHarness{Crash: baseStores(nil).Crash}) {
 		t.Run(c.Name, func(t *testing.T) {
-			gossiptest.Run(t, func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, scaled(10, 1), func(s *gossiptest.Sim) {
 				hosts := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) idle { return idle{} })
 				h := conformance.StoreHarness{
 					Open: func(*testing.T, string) storage.Store { return hosts.Host(0).Store() },

@@ -76,3 +76,11 @@ func testRules[C any](t *testing.T, file string, cases []C, of func(C) (name, ru
 		}
 	}
 }
+
+// scaled returns the size of a workload: full normally, or short with go test -short.
+func scaled(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}

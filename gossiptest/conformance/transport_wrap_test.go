@@ -32,6 +32,7 @@ func memnetHarness() conformance.TransportHarness {
 			return transports[:nodes]
 		},
 		MaxFrame: 4 << 20,
+		Links:    scaled(1000, 50),
 		Silent:   transport.MakeAddr("mem", silent),
 	}
 }

@@ -30,6 +30,7 @@ func harness(latency time.Duration) conformance.TransportHarness {
 			return transports[:nodes]
 		},
 		MaxFrame: 4 << 20,
+		Links:    scaled(1000, 50),
 		Silent:   transport.MakeAddr("mem", silent),
 	}
 }

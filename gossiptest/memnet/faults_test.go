@@ -346,7 +346,7 @@ func TestSilence(t *testing.T) {
 // TestNetworkChaos sends on many links and reopens them under random faults. Each link must deliver
 // its frames from the first one without gaps, and after Heal all endpoints must be reachable.
 func TestNetworkChaos(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(scaled(6, 1)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { chaos(t, rand.New(rand.NewPCG(seed, 1))) })
 		})

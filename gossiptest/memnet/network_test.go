@@ -392,3 +392,11 @@ func BenchmarkNetwork(b *testing.B) {
 		}
 	}
 }
+
+// scaled returns the size of a workload: full normally, or short with go test -short.
+func scaled(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
