@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// listening is an application whose listener the test can use.
+// listening is an application that exposes its listener to the test.
 type listening struct {
 	*gossiptest.Host
 	net.Listener
@@ -26,7 +26,7 @@ func (l listening) Run(ctx context.Context) error {
 	return l.Listener.Close()
 }
 
-// plain is a connection to n1, which listens, over a network with a latency of 10 ms.
+// plain is a connection to the listening host n1, over a network with a latency of 10 ms.
 type plain struct {
 	*gossiptest.Sim
 	hosts     *gossiptest.Cluster[listening]
@@ -66,7 +66,7 @@ func TestConcurrentAccepts(t *testing.T) {
 			}
 			p.Cleanup(func() { c.Close() })
 		}
-		for range n / 2 { // they wait for connections
+		for range n / 2 { // these Accepts block until a connection arrives
 			go accept()
 		}
 		p.RunFor(time.Second)
@@ -74,7 +74,7 @@ func TestConcurrentAccepts(t *testing.T) {
 			dial()
 		}
 		p.RunFor(time.Second)
-		for range n / 2 { // they find a connection there, for which one of them comes too late
+		for range n / 2 { // these Accepts compete for connections that are already waiting
 			go accept()
 		}
 		p.RunFor(time.Second)
@@ -113,7 +113,7 @@ func (p *plain) write(c net.Conn, text string) {
 	}
 }
 
-// read expects some text after the given time.
+// read checks that reading from c yields want and takes the given virtual time.
 func (p *plain) read(c net.Conn, want string, takes time.Duration) {
 	begin := p.Now()
 	got := make([]byte, len(want))
@@ -123,7 +123,7 @@ func (p *plain) read(c net.Conn, want string, takes time.Duration) {
 	}
 }
 
-// readEnd reads the end of a connection.
+// readEnd checks that reading from c fails with want after the given virtual time.
 func (p *plain) readEnd(c net.Conn, want error, takes time.Duration) {
 	begin := p.Now()
 	n, err := c.Read(make([]byte, 1))
@@ -134,7 +134,7 @@ func (p *plain) readEnd(c net.Conn, want error, takes time.Duration) {
 
 const ms = time.Millisecond
 
-func TestConnBehaviour(t *testing.T) {
+func TestConnBehavior(t *testing.T) {
 	for name, f := range map[string]func(t *testing.T, p *plain){
 		"latency": func(t *testing.T, p *plain) {
 			p.write(p.near, "hello")
@@ -196,7 +196,7 @@ func TestConnBehaviour(t *testing.T) {
 			}
 			p.near.SetWriteDeadline(time.Time{})
 			p.At(p.Now(), func() { p.write(p.near, string(make([]byte, total-window))) })
-			p.read(p.far, string(make([]byte, total)), 30*ms) // three windows more
+			p.read(p.far, string(make([]byte, total)), 30*ms) // the rest needs three more flow-control windows
 		},
 		"bandwidth": func(t *testing.T, p *plain) {
 			p.Faults(fault.Fault{Kind: fault.Bandwidth, At: p.Now(), For: time.Hour, Nodes: []int{0}, Amount: 10})
@@ -210,7 +210,7 @@ func TestConnBehaviour(t *testing.T) {
 			p.write(p.far, "a")
 			p.read(p.near, "a", 10*ms)
 			p.write(p.near, "lost")
-			p.readEnd(p.far, syscall.ECONNRESET, 5*time.Second) // 10 ms after the cut
+			p.readEnd(p.far, syscall.ECONNRESET, 5*time.Second) // 10 ms after the partition ends
 		},
 		"a cut of what is on its way": func(t *testing.T, p *plain) {
 			p.Faults(fault.Fault{Kind: fault.Partition, At: p.Now() + 5*ms, For: 15 * ms, Nodes: []int{0}})
@@ -228,7 +228,7 @@ func TestConnBehaviour(t *testing.T) {
 			p.write(p.near, "b")
 			remove()
 			p.write(p.near, "c")
-			p.read(p.far, "bc", 50*ms) // b was sent again
+			p.read(p.far, "bc", 50*ms) // b was retransmitted
 		},
 		"a connection that is broken": func(t *testing.T, p *plain) {
 			other, others := p.connect()
@@ -284,7 +284,7 @@ func TestConnBehaviour(t *testing.T) {
 			}
 			p.readEnd(c, io.EOF, 20*ms)
 			c.Close()
-			p.hosts.Host(0).Listen() // once more
+			p.hosts.Host(0).Listen() // listen a second time
 		},
 	} {
 		t.Run(name, func(t *testing.T) { overConns(t, f) })

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// shouter is a service over plain connections that returns each line in capitals.
+// shouter is a line-based service that echoes each line in upper case.
 type shouter struct{ net.Listener }
 
 func (s shouter) Run(ctx context.Context) error {
@@ -31,7 +31,7 @@ func (s shouter) Run(ctx context.Context) error {
 	}
 }
 
-// TestShouter shows a test of such a service. A call takes two latencies of virtual time.
+// TestShouter is an example of testing a net.Conn service. Each request takes one round trip of virtual time.
 func TestShouter(t *testing.T) {
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		s.Network(gossiptest.NetworkModel{Latency: time.Second, Jitter: -1})

@@ -20,10 +20,10 @@ func failingBubble(t *testing.T, body func(*Sim)) (text string) {
 	return text
 }
 
-// idler is an application that does nothing, and has a description.
+// idler is an application that does nothing and implements fmt.Stringer.
 type idler struct {
 	*Host
-	leak chan struct{} // if not nil, two of its goroutines wait for it, even after Run has returned
+	leak chan struct{} // if not nil, two goroutines block on it even after Run returns
 }
 
 func (i idler) String() string { return "idle" }
@@ -33,7 +33,7 @@ func (i idler) Run(ctx context.Context) error {
 		for range 3 {
 			go leaking(i.leak)
 		}
-		go func() { // ends by itself
+		go func() { // this goroutine exits without help
 			<-ctx.Done()
 			time.Sleep(time.Second)
 		}()

@@ -26,7 +26,7 @@ func overGRPC(h *gossiptest.Host) *gossip.Gossip {
 	return g
 }
 
-// contents returns the node's infos under "order/".
+// contents returns the node's entries under "order/".
 func contents(g *gossip.Gossip) any {
 	all := map[string]string{}
 	for k, v := range g.Infos("order/") {
@@ -47,7 +47,7 @@ func TestBubbleOverGRPC(t *testing.T) {
 		c := gossiptest.NewCluster(s, 5, overGRPC)
 		order(s, c, 0, 0)
 		c.Converged(5*time.Second, contents)
-		s.RunFor(5 * time.Second) // until all nodes have links of their own, not only to the seeds
+		s.RunFor(5 * time.Second) // let the nodes open links to peers other than the seeds
 
 		s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: 20 * time.Second, Nodes: []int{3, 4}})
 		s.RunFor(5 * time.Second)
@@ -84,7 +84,7 @@ func TestBubbleOverGRPC(t *testing.T) {
 	})
 }
 
-// TestGRPCInRun checks that Run takes code over connections whose runs differ, as those of gRPC do.
+// TestGRPCInRun checks that Run tolerates nondeterminism in code that uses connections, as gRPC does.
 func TestGRPCInRun(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, overGRPC)

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// Session is an example of code that takes a clock and works in the functions passed to it.
+// Session is an example of code that takes a clock and does its work in timer functions.
 type Session struct {
 	timeout clock.Timer
 	ended   bool
@@ -22,7 +22,7 @@ func NewSession(c clock.Clock, idle time.Duration) *Session {
 
 func (s *Session) Use(idle time.Duration) { s.timeout.Reset(idle) }
 
-// A clock moves only on request, and Advance returns once all functions due until then have returned.
+// The clock moves only when told to, and Advance returns after all functions that became due have returned.
 func ExampleClock() {
 	c := gossiptest.NewClock(time.Time{})
 	session := NewSession(c, time.Hour)

@@ -55,7 +55,7 @@ func TestClockOrder(t *testing.T) {
 	first := j.clock.AfterFunc(time.Second, j.note("first"))
 	j.clock.AfterFunc(time.Second, j.note("second"))
 	j.clock.AfterFunc(time.Second, j.note("third"))
-	first.Reset(time.Second) // to the end of those due at one time
+	first.Reset(time.Second) // Reset moves it after the other timers due at that time
 	j.clock.AfterFunc(time.Millisecond, j.note("early"))
 	j.clock.Advance(time.Second)
 	j.expect(t, "early@1ms", "second@1s", "third@1s", "first@1s")
@@ -68,7 +68,7 @@ func TestClockOrder(t *testing.T) {
 	j.expect(t, "late@2s")
 }
 
-func TestClockAtOnce(t *testing.T) {
+func TestClockZeroDelay(t *testing.T) {
 	for _, d := range []time.Duration{0, -time.Hour} {
 		j := newJournal()
 		j.clock.AfterFunc(d, func() {
@@ -76,7 +76,7 @@ func TestClockAtOnce(t *testing.T) {
 			j.clock.AfterFunc(d, j.note("third"))
 		})
 		j.clock.AfterFunc(d, j.note("second"))
-		j.expect(t) // AfterFunc calls nothing
+		j.expect(t) // AfterFunc must not call the function synchronously
 		if next, ok := j.clock.Next(); !ok || !next.Equal(j.start) {
 			t.Errorf("AfterFunc(%v): Next() = %v, %v, want %v, true", d, next, ok, j.start)
 		}
@@ -201,7 +201,7 @@ func TestClockMisuse(t *testing.T) {
 	}
 }
 
-// TestClockGoexit ends the goroutine in a function, as t.Fatal does.
+// TestClockGoexit calls runtime.Goexit in a timer function, as t.Fatal does.
 func TestClockGoexit(t *testing.T) {
 	j := newJournal()
 	j.clock.AfterFunc(time.Second, runtime.Goexit)
@@ -251,6 +251,6 @@ func BenchmarkClock(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		c.Advance(time.Second) // calls each of them once
+		c.Advance(time.Second) // fires each timer once
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// An info as held by its writer, and by another node.
+// The same entry compares equal on the node that wrote it and on a node that received it.
 func ExampleInfoOptions() {
 	here := gossip.Info{Value: []byte("paid"), TTL: time.Minute, NodeID: 3}
 	there := here

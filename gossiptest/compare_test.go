@@ -63,8 +63,8 @@ func TestInfoOptionsEquality(t *testing.T) {
 	}
 }
 
-// TestConvergedIgnoresLocalFields checks that hosts have converged if their infos differ only in
-// fields that depend on the host, unless options compare these.
+// TestConvergedIgnoresLocalFields checks that, by default, Converged ignores the fields of an entry that differ
+// from host to host, and that explicit options override this.
 func TestConvergedIgnoresLocalFields(t *testing.T) {
 	body := func(opts ...cmp.Option) func(s *Sim) {
 		return func(s *Sim) {

@@ -30,7 +30,7 @@ import (
 
 // This file contains the code shown in docs/testing.md.
 
-// Orders knows which orders are paid, on every server.
+// Orders replicates the set of paid orders to every server.
 type Orders struct {
 	g *gossip.Gossip
 
@@ -107,13 +107,12 @@ func TestOrdersOverGRPC(t *testing.T) {
 		s.Faults(fault.Fault{Kind: fault.Partition, At: 5 * time.Second, For: 20 * time.Second, Nodes: []int{3, 4}})
 		s.At(10*time.Second, func() { _ = c.App(1).Pay("1") })
 		s.RunFor(20 * time.Second)
-		s.Break(0, 1) // what is connected there ends, as if a router had forgotten it
+		s.Break(0, 1) // reset the connections, as if a NAT had lost its state
 		c.Converged(10*time.Second, func(o *Orders) any { return o.Paid() })
 	})
 }
 
-// Names is a set of names that only grows. Each server asks the others for theirs, and knows nothing of
-// gossiptest.
+// Names is a grow-only set of names. Each server polls the others for theirs. It does not depend on gossiptest.
 type Names struct {
 	listener net.Listener
 	client   *http.Client
@@ -192,7 +191,7 @@ func TestTwoNodes(t *testing.T) {
 	}
 }
 
-// TestFragments has what docs/testing.md shows of smaller things.
+// TestFragments runs the short snippets of docs/testing.md.
 func TestFragments(t *testing.T) {
 	n := memnet.New(nil, nil)
 	listen := func(*testing.T) transport.Transport { return n.Listen("") }
@@ -242,7 +241,8 @@ func configForDays(h *gossiptest.Host) gossip.Config {
 	return cfg
 }
 
-// TestHours cuts a node off for three hours. With Host.Config as it is, that takes a million steps.
+// TestHours partitions a node for three hours. With the default timers of Host.Config, that would take a million
+// steps.
 func TestHours(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates five hours")

@@ -11,8 +11,8 @@ func RunWithShortHangTimeout(t *testing.T, body func(*Sim)) {
 	r.runAll()
 }
 
-// Again runs a test in a separate process with variables set, and returns its output.
+// Again reruns the current test in a child process with the given environment variables, and returns its output.
 var Again = again
 
-// TracesNameHosts says that stack traces show the host.
+// TracesNameHosts reports whether stack traces show the host label.
 var TracesNameHosts = tracesNameHosts

@@ -24,14 +24,14 @@ func latest(operations []Operation) bool {
 	return true
 }
 
-// TestHistoryShowsContradiction checks that a stale read is reduced to the operations and the fault
-// that it needs, and that the failure shows their answers.
+// TestHistoryShowsContradiction checks that a stale read is shrunk to the operations and the fault that cause it,
+// and that the report shows their results.
 func TestHistoryShowsContradiction(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 3, newIdle)
 		s.Faults(crashOf(0, 1100*time.Millisecond), crashOf(1, 3300*time.Millisecond))
 		h := NewHistory(s)
-		values := [2]string{} // the second is the copy that is stale once n1 has crashed
+		values := [2]string{} // the second value is the replica that goes stale when n1 crashes
 		for i := range 20 {
 			s.At(time.Duration(i)*time.Second, func() {
 				h.Do(0, fmt.Sprint("write ", i), func() (any, error) {
@@ -76,7 +76,8 @@ func TestFirstContradiction(t *testing.T) {
 	}
 }
 
-// TestFirstContradictionOfSeveral checks that the first answer counts, not the first call, where calls overlap.
+// TestFirstContradictionOfSeveral checks that, among overlapping calls, the report blames the first bad response
+// and not the first call.
 func TestFirstContradictionOfSeveral(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	text := Failure(t, 1, func(s *Sim) {
@@ -96,8 +97,8 @@ func TestFirstContradictionOfSeveral(t *testing.T) {
 	}
 }
 
-// TestContradictionIsTriedFirst checks that the search for necessary operations begins with those that
-// contradict each other, which saves most replays, and that an answer that is never possible stands alone.
+// TestContradictionIsTriedFirst checks that shrinking starts with the contradictory operations, which saves most
+// replays, and that a response that can never be valid is reported alone.
 func TestContradictionIsTriedFirst(t *testing.T) {
 	runs := 0
 	text := failing(t, func(s *Sim) {
@@ -124,7 +125,7 @@ func TestContradictionIsTriedFirst(t *testing.T) {
 	}
 }
 
-// TestManyOperations checks that a failure lists those up to the contradiction, if there are many.
+// TestManyOperations checks that a long timeline is cut to the operations that lead up to the contradiction.
 func TestManyOperations(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	text := Failure(t, 1, func(s *Sim) {
@@ -142,8 +143,8 @@ func TestManyOperations(t *testing.T) {
 	}
 }
 
-// TestUnknownOutcomes checks what a History records of operations that return an error, or have not
-// returned yet, and that events of one instant are in order.
+// TestUnknownOutcomes checks how a History records operations that failed or have not returned, and that
+// simultaneous events get increasing times.
 func TestUnknownOutcomes(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		h, lost := NewHistory(s), errors.New("lost")

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// TestCall checks the answer of a call, and how calls fail. Each host answers with its name.
+// TestCall checks successful and failing calls. Each host responds with its name.
 func TestCall(t *testing.T) {
 	type result struct {
 		answer string
@@ -56,7 +56,7 @@ func TestCall(t *testing.T) {
 	})
 }
 
-// TestCallEndsInFlight checks that a request does not arrive as a message if its Call has ended meanwhile.
+// TestCallEndsInFlight checks that the request of a canceled Call is not delivered to Receive as a message.
 func TestCallEndsInFlight(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		s.Network(NetworkModel{Latency: 10 * time.Millisecond, Jitter: -1})

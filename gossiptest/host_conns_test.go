@@ -22,8 +22,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// counter is an HTTP service, written without the kit, that counts its visitors and asks the others for
-// theirs.
+// counter is an HTTP service that records its visitors and polls the other servers for theirs. It does not depend
+// on gossiptest.
 type counter struct {
 	listener net.Listener
 	client   *http.Client
@@ -80,8 +80,7 @@ func (c *counter) Run(ctx context.Context) error {
 	return nil
 }
 
-// TestHTTPInRun checks that Run reduces the failure of a service with connections to the fault that causes
-// it.
+// TestHTTPInRun checks that Run shrinks the failure of an HTTP service to the fault that causes it.
 func TestHTTPInRun(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 3, newCounter)
@@ -101,7 +100,7 @@ func TestHTTPInRun(t *testing.T) {
 	}
 }
 
-// TestGlobalRandomness checks that a seed repeats what libraries draw from global sources, even if the test
+// TestGlobalRandomness checks that a seed reproduces the values of the global random sources, even if the test
 // changes GODEBUG.
 func TestGlobalRandomness(t *testing.T) {
 	var drawn []string
@@ -118,8 +117,8 @@ func TestGlobalRandomness(t *testing.T) {
 	}
 }
 
-// TestAcceptAfterCrash checks that Accept fails only once the application has closed its listener or ended,
-// since some servers end the process if it fails earlier.
+// TestAcceptAfterCrash checks that, after a crash, Accept fails only once the application has closed its listener
+// or returned. Some servers exit the process if Accept fails unexpectedly.
 func TestAcceptAfterCrash(t *testing.T) {
 	for _, closes := range []bool{true, false} {
 		var accepted, ended time.Duration
@@ -153,8 +152,8 @@ func TestAcceptAfterCrash(t *testing.T) {
 	}
 }
 
-// TestMessagesBesideConns checks that a host can use connections and messages at once.
-func TestMessagesBesideConns(t *testing.T) {
+// TestMessagesWithConns checks that a host can use connections and messages together.
+func TestMessagesWithConns(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		got := make(chan string, 2)
 		c := NewCluster(s, 2, func(h *Host) appFunc {
@@ -192,7 +191,7 @@ func TestMessagesBesideConns(t *testing.T) {
 	})
 }
 
-// TestLateTimers checks that a library may leave goroutines for minutes.
+// TestLateTimers checks that goroutines that exit minutes after the run are not reported as leaks.
 func TestLateTimers(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		NewCluster(s, 1, func(*Host) appFunc {
@@ -221,8 +220,8 @@ func TestLogsOfPassingRuns(t *testing.T) {
 	}
 }
 
-// TestPoolsAreEmptied checks that a run with connections does not get channels that an earlier one has left
-// in a sync.Pool, as HTTP/2 does: it could not use them.
+// TestPoolsAreEmptied checks that a run with connections does not get channels that an earlier run left in a
+// sync.Pool, as HTTP/2 does. Such a channel belongs to another bubble and cannot be used.
 func TestPoolsAreEmptied(t *testing.T) {
 	var pool sync.Pool
 	attempts(t, 3, func(s *Sim) {
@@ -258,8 +257,8 @@ func (r reader) Run(ctx context.Context) error {
 	return nil
 }
 
-// TestSilenceEndsRead has a host fall silent while another one reads from it. That learns of it as by the
-// keep-alive of TCP: soon after the host is back, or after some minutes.
+// TestSilenceEndsRead silences a host while another host reads from it. As with TCP keepalives, the read fails soon
+// after the host restarts, or otherwise after several minutes.
 func TestSilenceEndsRead(t *testing.T) {
 	for silent, want := range map[time.Duration]time.Duration{2 * time.Second: 20 * time.Second, time.Hour: 3 * time.Minute} {
 		Run(t, func(s *Sim) {
@@ -276,7 +275,8 @@ func TestSilenceEndsRead(t *testing.T) {
 	}
 }
 
-// TestHungRunShowsItsStack checks that a host that does not stop, since it reads, shows where.
+// TestHungRunShowsItsStack checks that the report shows the stack of a host that does not stop because it is
+// blocked in a read.
 func TestHungRunShowsItsStack(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		NewCluster(s, 2, func(h *Host) reader { return reader{h} })

@@ -10,8 +10,7 @@ import (
 	"testing"
 )
 
-// TestDirKeepsModes checks that a crash keeps the modes of files and folders, and links, but leaves out
-// pipes.
+// TestDirKeepsModes checks that a crash preserves file modes, directory modes and symbolic links, but drops pipes.
 func TestDirKeepsModes(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		c := NewCluster(s, 1, newIdle)

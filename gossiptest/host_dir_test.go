@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// TestDir checks that the folder of a host has what was written before a crash or a stop, and nothing that
-// was written after a crash, that fault.Wipe empties it, and that it is deleted in the end.
+// TestDir checks that a host's directory keeps what was written before a crash or a stop but not what was written
+// after a crash, that fault.Wipe empties it, and that it is deleted after the run.
 func TestDir(t *testing.T) {
 	var found, paths []string
 	attempts(t, 1, func(s *Sim) {

@@ -25,7 +25,7 @@ func (l *listener) Run(ctx context.Context) error {
 		l.mu.Lock()
 		l.got = append(l.got, fmt.Sprintf("%s from n%d", message, from))
 		l.mu.Unlock()
-		clear(message) // it belongs to the receiver
+		clear(message) // the receiver may modify the message
 	}
 	return nil
 }
@@ -36,8 +36,7 @@ func (l *listener) received() string {
 	return strings.Join(l.got, ", ")
 }
 
-// TestMessages checks what faults do to messages. Host 0 sends host 1 a message each second, from 1
-// to 6.
+// TestMessages checks how faults affect messages. Host 0 sends the numbers 1 to 6 to host 1, one per second.
 func TestMessages(t *testing.T) {
 	at := func(k fault.Kind, amount float64, nodes ...int) fault.Fault {
 		return fault.Fault{Kind: k, At: 2500 * time.Millisecond, For: 2 * time.Second, Nodes: nodes, Amount: amount}
@@ -49,7 +48,7 @@ func TestMessages(t *testing.T) {
 	}{
 		{"no fault", nil, "1 2 3 4 5 6"},
 		{"the receiver is cut off", []fault.Fault{at(fault.Partition, 0, 1)}, "1 2 5 6"},
-		{"the receiver is down", []fault.Fault{at(fault.Crash, 0, 1)}, "5 6"}, // with the memory of its first run
+		{"the receiver is down", []fault.Fault{at(fault.Crash, 0, 1)}, "5 6"}, // the restart loses the messages received before the crash
 		{"the receiver is silent", []fault.Fault{at(fault.Silence, 0, 1)}, "6"},
 		{"the sender restarts", []fault.Fault{{Kind: fault.Restart, At: 2500 * time.Millisecond, Nodes: []int{0}}}, "1 2 3 4 5 6"},
 		{"the receiver is paused", []fault.Fault{at(fault.Pause, 0, 1)}, "1 2 3 4 5 6"},
@@ -80,8 +79,8 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// TestMessagesAfterCut checks that a message arrives that is sent after a cut, even if an earlier
-// one still waits for an answer. The earlier one is lost, and a failure shows it.
+// TestMessagesAfterCut checks that a message sent after a partition ends is delivered, even if the dial for an
+// earlier message is still pending. The earlier message is lost, and the failure report shows that.
 func TestMessagesAfterCut(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 2, newListener)

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// echo sends each datagram back to where it came from.
+// echo sends each datagram back to its sender.
 type echo struct{ net.PacketConn }
 
 func (e echo) Run(ctx context.Context) error {
@@ -31,7 +31,7 @@ func (e echo) Run(ctx context.Context) error {
 	}
 }
 
-// quiet has a connection for datagrams that the test uses.
+// quiet is an application that exposes its datagram socket to the test.
 type quiet struct{ net.PacketConn }
 
 func (q quiet) Run(ctx context.Context) error {
@@ -39,7 +39,7 @@ func (q quiet) Run(ctx context.Context) error {
 	return nil
 }
 
-// TestListenPacket checks that datagrams go to and fro between IP addresses, and what the errors are.
+// TestListenPacket checks a datagram round trip between two IP addresses, and the socket's errors.
 func TestListenPacket(t *testing.T) {
 	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
 		gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) echo { return echo{h.ListenPacket()} })

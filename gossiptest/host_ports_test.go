@@ -58,8 +58,8 @@ func TestPorts(t *testing.T) {
 	})
 }
 
-// TestPortClosedByDialer checks that a connection reaches its port even if its dialer has closed it
-// meanwhile, and that one to a port without a listener ends.
+// TestPortClosedByDialer checks that a connection reaches its port even if the dialer has already closed it, and
+// that a connection to a port with no listener is closed.
 func TestPortClosedByDialer(t *testing.T) {
 	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) listening { return listening{h, h.ListenPort(80)} })

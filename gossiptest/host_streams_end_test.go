@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestStreamOutlivesHost checks that a connection delivers all that was written before its host ended.
+// TestStreamOutlivesHost checks that a connection delivers everything written before its host stopped.
 func TestStreamOutlivesHost(t *testing.T) {
 	const size = 200_000
 	for name, end := range map[string]func(c *Cluster[appFunc], write func()){

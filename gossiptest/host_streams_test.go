@@ -10,11 +10,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// streamer is an application that sends a numbered frame to each other host every 10 ms, and
-// records what it receives. It reopens links that have ended.
+// streamer is an application that sends a numbered frame to every other host every 10 ms, and records what it
+// receives. It redials links that close.
 type streamer struct {
 	h    *Host
-	size int // of a frame, in bytes
+	size int // frame size in bytes
 	log  *streams
 }
 
@@ -23,7 +23,7 @@ type streams struct {
 	mu   sync.Mutex
 	sent map[way][]sending
 	got  []arrival               // in order
-	down map[way][]time.Duration // when links that were dialled have ended
+	down map[way][]time.Duration // times at which dialed links closed
 }
 
 type way struct{ from, to int }
@@ -31,7 +31,7 @@ type way struct{ from, to int }
 // sending is a sent frame with its number in that direction.
 type sending struct {
 	at   time.Duration
-	took time.Duration // Send
+	took time.Duration // how long Send took
 }
 
 type arrival struct {
@@ -102,7 +102,7 @@ func (a *streamer) stream(ctx context.Context, w way) {
 		}
 		over := make(chan struct{})
 		go func() {
-			_, _ = l.Recv() // nothing arrives except the end
+			_, _ = l.Recv() // returns only when the link closes
 			close(over)
 		}()
 		tick := time.NewTicker(streamTick)
@@ -135,20 +135,20 @@ func (a *streamer) stream(ctx context.Context, w way) {
 	}
 }
 
-// flow is the fate of the frames sent in one direction during some time.
+// A flow summarizes what happened to the frames sent in one direction during a period.
 type flow struct {
 	sent, got   int
-	twice       int             // arrived more than once
-	behind      int             // arrived after a frame that was sent later
-	delays      []time.Duration // of first copies, in the order of sending
-	late        int             // number of these that took more than one latency
+	twice       int             // frames that arrived more than once
+	behind      int             // frames that arrived out of order
+	delays      []time.Duration // delay of each frame's first copy, in sending order
+	late        int             // frames that took longer than the one-way latency
 	took        time.Duration   // longest Send
-	down        int             // links that ended meanwhile
+	down        int             // links that closed during the period
 	first, last time.Duration   // times of the first and last arrival
-	whole, none int             // number of periods of 50 ms in which all frames were late, or none
+	whole, none int             // 50 ms windows in which all frames were late, and in which none was
 }
 
-// over returns the fate of the frames sent between two times.
+// over summarizes the frames sent between two times.
 func (s *streams) over(w way, from, to time.Duration) (t flow) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -214,7 +214,7 @@ func (s *streams) over(w way, from, to time.Duration) (t flow) {
 	return t
 }
 
-// clean reports whether all frames arrived at once and in order.
+// clean reports whether all frames arrived on time and in order.
 func (t flow) clean() bool {
 	return t.got == t.sent && t.sent > 0 && t.twice+t.behind+t.late+t.down == 0 && t.took == 0 && slices.Max(t.delays) == streamLatency
 }

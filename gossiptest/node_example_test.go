@@ -6,7 +6,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// A test of a service that uses gossip needs one line for a node.
+// One line starts a gossip node for a test.
 func ExampleNewNode() {
 	_ = func(t *testing.T) {
 		g := gossiptest.NewNode(t, nil)

@@ -9,9 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
 
-// TestStopWhileTheClockStands checks that nodes stop quickly while the clock stands still, although
-// their peers cannot answer.
-func TestStopWhileTheClockStands(t *testing.T) {
+// TestStopWithFrozenClock checks that nodes stop promptly while the clock is not advancing, even though their peers
+// cannot respond.
+func TestStopWithFrozenClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := gossiptest.NewClock(time.Time{})
 		opts := &gossiptest.NodeOptions{Network: memnet.New(clk, nil)}

@@ -26,7 +26,8 @@ func TestNewNode(t *testing.T) {
 	}
 }
 
-// TestNewNodeHasSeed: with a random seed, a test that looks at what a node has drawn would pass by luck.
+// TestNewNodeHasSeed checks that nodes get a fixed seed. With a random seed, a test that depends on a node's random
+// choices would be flaky.
 func TestNewNodeHasSeed(t *testing.T) {
 	var seeds []uint64
 	for range 2 {
@@ -55,16 +56,16 @@ func (s *spy) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// TestNewNodeThatEnds has Run fail before the node is connected.
-func TestNewNodeThatEnds(t *testing.T) {
+// TestNewNodeFailsEarly checks NewNode's report when Run fails before the node is connected.
+func TestNewNodeFailsEarly(t *testing.T) {
 	var s spy
 	t.Run("node", func(t *testing.T) {
 		s.TB = t
 		done := make(chan struct{})
-		go func() { // since Fatalf ends the goroutine
+		go func() { // on its own goroutine, because Fatalf calls runtime.Goexit
 			defer close(done)
 			gossiptest.NewNode(&s, &gossiptest.NodeOptions{Configure: func(cfg *gossip.Config) {
-				cfg.KeepSentinel = false // otherwise it would be connected at once
+				cfg.KeepSentinel = false // otherwise the node would count as connected immediately
 				cfg.Transport.Close()
 			}})
 		}()
@@ -138,8 +139,8 @@ func TestNodeInABubble(t *testing.T) {
 	})
 }
 
-// TestConcurrentStops has two goroutines stop a node that takes some time. In a bubble, time passes
-// for both.
+// TestConcurrentStops stops a slow node from two goroutines in a bubble, and checks that virtual time can advance
+// while both wait.
 func TestConcurrentStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gossiptest.NewNode(t, nil)

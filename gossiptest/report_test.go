@@ -16,7 +16,7 @@ func TestNumberOfSeeds(t *testing.T) {
 	for _, c := range []struct {
 		env  string
 		n    int
-		want int // runs: the first seed is run twice
+		want int // number of runs; the first seed runs twice
 	}{{"", 3, 4}, {"", 1, 2}, {"5", 3, 6}} {
 		t.Setenv("GOSSIPTEST_RUNS", c.env)
 		if c.env == "" {
@@ -36,8 +36,8 @@ func TestNumberOfSeeds(t *testing.T) {
 	RunSeeds(t, 0, func(*Sim) {})
 }
 
-// TestInvalidNumberOfSeeds checks that an invalid number of seeds is an error, and does not mean
-// that there is nothing to do.
+// TestInvalidNumberOfSeeds checks that an invalid number of seeds is an error instead of a test that passes without
+// running.
 func TestInvalidNumberOfSeeds(t *testing.T) {
 	const child = "GOSSIPTEST_CHILD"
 	if os.Getenv(child) != "" {

@@ -16,8 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// orders is a service with its own protocol: a node passes what it learns to two others, several
-// times. It never requests what it has missed, which is the bug.
+// orders is a service with its own rumor-spreading protocol: a node forwards what it learns to two other nodes,
+// several times. Its deliberate bug is that it never requests what it missed.
 type orders struct {
 	tr   transport.Transport
 	clk  clock.Clock
@@ -142,14 +142,14 @@ func TestGossipConverges(t *testing.T) {
 	})
 }
 
-// TestAsk checks that only a host that is up all the time answers.
+// TestAsk checks that Ask succeeds only if the host is up for the whole call.
 func TestAsk(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		c := NewCluster(s, 2, newIdle)
 		for _, test := range []struct {
 			name      string
 			meanwhile func()
-			want      string // in the error; "": there is an answer
+			want      string // substring of the error, or "" if Ask succeeds
 		}{
 			{"nothing happens", func() {}, ""},
 			{"another host crashes", func() { c.Crash(0) }, ""},

@@ -15,8 +15,8 @@ func benchmarkRun(b *testing.B, body func(*Sim)) {
 	steps, ran, procs := 0, false, runtime.GOMAXPROCS(0)
 	defer runtime.GOMAXPROCS(procs)
 	ok := testing.RunTests(all, []testing.InternalTest{{Name: b.Name(), F: func(t *testing.T) {
-		// with -count and -cpu, RunTests calls it as many times, and the benchmark is run again
-		// besides
+		// With -count or -cpu, RunTests calls this function repeatedly, and the benchmark itself is also rerun.
+		// Measure only once.
 		if ran || runtime.GOMAXPROCS(0) != procs {
 			return
 		}

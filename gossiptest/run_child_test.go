@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// childTimeout limits a test in a separate process. Each takes less than a second if it works and the
-// machine is not busy.
+// childTimeout is the timeout flag for tests in a child process. On an idle machine, each passes in less than a
+// second.
 const childTimeout = "-test.timeout=1m"
 
-// tracesNameHosts says that stack traces show labels, with the host and the seed: from Go 1.26 on.
+// tracesNameHosts reports whether stack traces show the host and seed labels, as they do from Go 1.26 on.
 var tracesNameHosts = !strings.HasPrefix(runtime.Version(), "go1.25")
 
-// inTrace returns a part of a label to look for in a trace, "" where traces show none.
+// inTrace returns label if stack traces show labels, and otherwise "", which matches any trace.
 func inTrace(label string) string {
 	if !tracesNameHosts {
 		return ""
@@ -23,8 +23,8 @@ func inTrace(label string) string {
 	return label
 }
 
-// again runs a test in a separate process with variables set, and returns its output and exit code.
-// The process ends after childTimeout, even if this one has ended.
+// again reruns the current test in a child process with the given environment variables, and returns its output and
+// exit code. The child exits after childTimeout even if the parent is gone.
 func again(t *testing.T, variables ...string) (text string, code int) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", childTimeout)

@@ -71,8 +71,8 @@ func (h *holder) Run(ctx context.Context) error {
 	return nil
 }
 
-// TestHangOfTestNamesHolder checks that the report names the holder of a mutex also if the test waits for it,
-// which belongs to no host.
+// TestHangOfTestNamesHolder checks that the report also names the holder of a mutex when the waiter is the test
+// function, which belongs to no host.
 func TestHangOfTestNamesHolder(t *testing.T) {
 	const child = "GOSSIPTEST_HANGS_IN_TEST"
 	if os.Getenv(child) != "" {
@@ -90,12 +90,12 @@ func TestHangOfTestNamesHolder(t *testing.T) {
 	}
 }
 
-// signal belongs to no run, as those that libraries keep in package variables.
+// signal is created outside any run, like a channel that a library keeps in a package variable.
 var signal = make(chan struct{})
 
-// TestHangNamesStarter checks that the report of a goroutine that waits for a channel from outside names who
-// has started it, and the overlay.
-func TestHangNamesStarter(t *testing.T) {
+// TestHangNamesCreator checks that, for a goroutine blocked on a channel from outside the bubble, the report shows
+// the goroutine's creator and suggests the overlay.
+func TestHangNamesCreator(t *testing.T) {
 	const child = "GOSSIPTEST_HANGS_OUTSIDE"
 	if os.Getenv(child) != "" {
 		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {
@@ -160,7 +160,7 @@ func (s *stuck) Run(ctx context.Context) error {
 	return nil
 }
 
-// TestConvergedNamesWaits checks that the failure says where the goroutines of the host that differs wait.
+// TestConvergedNamesWaits checks that the report shows where the goroutines of the diverging host are blocked.
 func TestConvergedNamesWaits(t *testing.T) {
 	text := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *stuck { return &stuck{h} })

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestAllowLeaks checks that the failure names the package of a library that leaves goroutines, and that the
-// test passes once it allows them.
+// TestAllowLeaks checks that the report names the package that leaks goroutines, and that the test passes once that
+// package is allowed.
 func TestAllowLeaks(t *testing.T) {
 	const library = "google.golang.org/grpc/internal/grpcsync"
 	for _, allowed := range [][]string{nil, {"example.org/other", library}} {

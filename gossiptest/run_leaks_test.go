@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// TestLeakedGoroutinesAreReported checks that leaked goroutines are reported in addition to other
-// failures, and that goroutines get time to end by themselves.
+// TestLeakedGoroutinesAreReported checks that leaks are reported in addition to other failures, and that goroutines
+// are first given time to exit.
 func TestLeakedGoroutinesAreReported(t *testing.T) {
 	cause := errors.New("the cause")
 	leaky := func(*Host) appFunc {
@@ -117,8 +117,8 @@ func TestBaseSelectsSeeds(t *testing.T) {
 	}
 }
 
-// TestGoroutinesOutsideEnd checks that goroutines of a run have time to end by themselves, even if goroutines
-// outside the run end meanwhile.
+// TestGoroutinesOutsideEnd checks that a run's goroutines are given time to exit even if unrelated goroutines exit
+// during that time.
 func TestGoroutinesOutsideEnd(t *testing.T) {
 	stop := make(chan bool)
 	var outside sync.WaitGroup

@@ -17,12 +17,12 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// fails25 is set in processes in which TestOrdersConverge must run, and fail.
-const fails25 = "GOSSIPTEST_ORDERS"
+// ordersEnv is the environment variable that enables TestOrdersConverge, which is meant to fail.
+const ordersEnv = "GOSSIPTEST_ORDERS"
 
 // TestOrdersConverge is a user's test, in 25 lines, of a service that has a bug.
 func TestOrdersConverge(t *testing.T) {
-	if os.Getenv(fails25) == "" {
+	if os.Getenv(ordersEnv) == "" {
 		return // only for TestSameFailure
 	}
 	Run(t, func(s *Sim) {
@@ -44,14 +44,14 @@ func TestOrdersConverge(t *testing.T) {
 	})
 }
 
-// TestSameFailure checks that a failure has the same text, except for real times, with one
-// processor, two, and the race detector. docs/testing.md shows this text, including the number of
-// replays. The race detector is only used with GRAPEVINE_FULL=1, since its build takes long.
+// TestSameFailure checks that a failure report is identical, except for wall times, with one CPU, with two, and
+// under the race detector. It also checks the copy of the report in docs/testing.md. The race detector is used only
+// with GRAPEVINE_FULL=1, because that build is slow.
 func TestSameFailure(t *testing.T) {
 	if testing.Short() {
 		t.Skip("shrinks a failure in two child processes")
 	}
-	if os.Getenv(fails25) != "" {
+	if os.Getenv(ordersEnv) != "" {
 		return
 	}
 	plain, err := os.Executable()
@@ -71,7 +71,7 @@ func TestSameFailure(t *testing.T) {
 	for i, c := range children {
 		cmd := exec.Command(c.binary, "-test.run=^TestOrdersConverge$")
 		cmd.Dir = t.TempDir() // for saved failures
-		cmd.Env = append(os.Environ(), fails25+"=1", "GOMAXPROCS="+c.procs, "GOSSIPTEST_SHRINK=10m")
+		cmd.Env = append(os.Environ(), ordersEnv+"=1", "GOMAXPROCS="+c.procs, "GOSSIPTEST_SHRINK=10m")
 		out, err := cmd.Output()
 		if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 1 {
 			t.Fatalf("child %d: %v, want exit status 1:\n%s", i+1, err, out)

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// realNow returns the real time, which bubbles hide.
+// realNow returns the real time, even inside a bubble.
 func realNow() int64 {
 	var tv syscall.Timeval
 	if err := syscall.Gettimeofday(&tv); err != nil {
@@ -24,7 +24,7 @@ func realNow() int64 {
 	return tv.Nano()
 }
 
-var counted atomic.Int64 // in all runs
+var counted atomic.Int64 // shared by all runs
 
 // TestIrreproducibleRunIsReported checks that the report shows the first step that differs and the
 // rules for reproducible code.
@@ -37,7 +37,7 @@ func TestIrreproducibleRunIsReported(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		body func(s *Sim, m member)
-		want string // the step
+		want string // description of the step that differs
 	}{
 		{"order of a map", func(s *Sim, m member) {
 			keys := map[int]bool{}
@@ -80,12 +80,12 @@ func TestIrreproducibleRunIsReported(t *testing.T) {
 	}
 }
 
-// Which runs are made twice.
+// TestWhichRunsAreRepeated checks which runs are executed twice for the determinism check.
 func TestWhichRunsAreRepeated(t *testing.T) {
 	for _, tt := range []struct {
 		check string
 		fails int // number of the failing run, from 1
-		want  int // runs
+		want  int // total number of runs
 	}{
 		{"", 0, 4 + 1},
 		{"", 3, 1 + 1 + 1 + 1 + 1},
@@ -110,8 +110,8 @@ func TestWhichRunsAreRepeated(t *testing.T) {
 	}
 }
 
-// TestEndlessRunsAndMisuseAreReported checks that concurrent calls forbidden by the contract of
-// transports are reported, and runs that do not end.
+// TestEndlessRunsAndMisuseAreReported checks the reports for concurrent calls that the transport contract forbids,
+// and for runs that never finish.
 func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 	linked := func(f func(l transport.Link)) func(s *Sim) {
 		return func(s *Sim) {
@@ -232,7 +232,7 @@ func TestPanicIsFailure(t *testing.T) {
 	}
 }
 
-// TestPanicAfterCrash checks that a panic of a crashed application is no failure.
+// TestPanicAfterCrash checks that a panic in an application whose host has crashed is ignored.
 func TestPanicAfterCrash(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		c := NewCluster(s, 1, func(h *Host) appFunc {

@@ -18,9 +18,9 @@ func crashOf(host int, at time.Duration) fault.Fault {
 	return fault.Fault{Kind: fault.Crash, At: at, For: time.Second, Nodes: []int{host}}
 }
 
-// TestReducedFailureIsTheSame checks that the reduced faults cause the original failure. A fault is
-// necessary if the test fails differently without it.
-func TestReducedFailureIsTheSame(t *testing.T) {
+// TestShrinkKeepsFailure checks that the remaining faults cause the original failure. A fault must be kept if the
+// test fails differently without it.
+func TestShrinkKeepsFailure(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 3, newIdle)
 		s.Faults(crashOf(1, 2*time.Second), crashOf(2, 4*time.Second))
@@ -38,9 +38,9 @@ func TestReducedFailureIsTheSame(t *testing.T) {
 	}
 }
 
-// TestReducedFailureOfOneFormat checks that failures with the same format are told apart, if they
-// come from an assertion library or an application's Run.
-func TestReducedFailureOfOneFormat(t *testing.T) {
+// TestShrinkDistinguishesFailures checks that failures with the same format string are told apart when they come
+// from an assertion library or an application's Run.
+func TestShrinkDistinguishesFailures(t *testing.T) {
 	for name, body := range map[string]func(*Sim){
 		"library": func(s *Sim) {
 			equal := func(got, want int) {
@@ -100,8 +100,8 @@ func TestSameText(t *testing.T) {
 	}
 }
 
-// TestLeakIsReduced checks that goroutines that are left do not end the search for necessary faults.
-func TestLeakIsReduced(t *testing.T) {
+// TestShrinkLeak checks that leaked goroutines do not prevent shrinking.
+func TestShrinkLeak(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 2, newIdle)
 		s.Faults(crashOf(0, time.Second), crashOf(1, 2*time.Second))
@@ -116,9 +116,9 @@ func TestLeakIsReduced(t *testing.T) {
 	}
 }
 
-// TestReductionGoesOn checks that a search that had no time, or was turned off, goes on when the saved failure
-// is tried again, and that it is not repeated once it is complete.
-func TestReductionGoesOn(t *testing.T) {
+// TestShrinkResumes checks that shrinking that timed out or was disabled resumes when the saved failure is
+// replayed, and is not repeated once it has finished.
+func TestShrinkResumes(t *testing.T) {
 	for name, first := range map[string]settings{
 		"no time":    {runs: 1, save: true, shrink: true, shrinkFor: 1},
 		"turned off": {runs: 1, save: true},
@@ -146,8 +146,8 @@ func TestReductionGoesOn(t *testing.T) {
 	}
 }
 
-// TestEndOfSearch checks that a search ends before go test ends the process.
-func TestEndOfSearch(t *testing.T) {
+// TestShrinkDeadline checks that shrinking stops before go test times out.
+func TestShrinkDeadline(t *testing.T) {
 	begin := time.Unix(0, 0)
 	for _, c := range []struct{ limit, deadline, want time.Duration }{
 		{time.Minute, 0, time.Minute},
@@ -164,8 +164,8 @@ func TestEndOfSearch(t *testing.T) {
 	}
 }
 
-// TestReductionRepeatsNothing checks that a search does not try again what it has tried before.
-func TestReductionRepeatsNothing(t *testing.T) {
+// TestShrinkRepeatsNothing checks that shrinking does not replay a candidate that it has already ruled out.
+func TestShrinkRepeatsNothing(t *testing.T) {
 	runs := 0
 	r := &runner{t: t, name: "TestOfUser", settings: settings{shrink: true}, hangTimeout: defaultHangTimeout, body: func(s *Sim) {
 		runs++
@@ -186,9 +186,9 @@ func TestReductionRepeatsNothing(t *testing.T) {
 	}
 }
 
-// TestReducedInPhases checks that faults of several calls are reduced like those of one, if the
-// test waits between the calls for all faults to end. The saved failure must occur again.
-func TestReducedInPhases(t *testing.T) {
+// TestShrinkInPhases checks shrinking when the test calls Faults several times and waits for all faults to end in
+// between. The saved failure must also reproduce.
+func TestShrinkInPhases(t *testing.T) {
 	dir := t.TempDir()
 	fail := func(texts *[]string) {
 		r := &runner{t: t, name: "TestPhases", settings: settings{runs: 1, shrink: true, save: true}, dir: dir, hangTimeout: defaultHangTimeout, fail: func(s string) { *texts = append(*texts, s) }}
@@ -218,9 +218,8 @@ func TestReducedInPhases(t *testing.T) {
 	}
 }
 
-// TestMessagesOfOneInstantAreSorted checks that messages of several hosts at one instant, when
-// timers of package time are due on all of them, are sorted by host. Later messages of the test
-// stay after them.
+// TestMessagesOfOneInstantAreSorted checks that messages logged by several hosts at one instant, from timers of
+// package time, are sorted by host, and that later messages from the test come after them.
 func TestMessagesOfOneInstantAreSorted(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 11, func(h *Host) appFunc {
@@ -240,7 +239,7 @@ func TestMessagesOfOneInstantAreSorted(t *testing.T) {
 	})
 	var failures, logs strings.Builder
 	for i := range 11 {
-		if i < 5 { // that many are shown
+		if i < 5 { // a report shows only five failures
 			fmt.Fprintf(&failures, "  at 1s: n%d fails\n", i)
 		}
 		fmt.Fprintf(&logs, "  log: 1s: n%d wakes\n", i)
@@ -307,8 +306,8 @@ func TestUpNeedsApplication(t *testing.T) {
 	})
 }
 
-// TestRunReturnsEarly checks that an application that returns before its context ends is a failure,
-// since the remaining hosts might appear to agree.
+// TestRunReturnsEarly checks that an application that returns before its context is canceled fails the run.
+// Otherwise the remaining hosts might appear to have converged.
 func TestRunReturnsEarly(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		NewCluster(s, 2, func(h *Host) appFunc {

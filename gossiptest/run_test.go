@@ -108,8 +108,8 @@ func TestSavedFailureIsReplayedFirst(t *testing.T) {
 	}
 }
 
-// TestSavedFailureThatChanged checks that the report says if a saved failure has become a different
-// one. Texts of assertion libraries begin with a line break.
+// TestSavedFailureThatChanged checks that the report says so when a saved failure now fails differently. It
+// includes messages that begin with a newline, as those of assertion libraries do.
 func TestSavedFailureThatChanged(t *testing.T) {
 	for _, begin := range []string{"", "\n"} {
 		var text, bug string
@@ -130,7 +130,8 @@ func TestSavedFailureThatChanged(t *testing.T) {
 	}
 }
 
-// TestSavedFailureElsewhere checks that a saved failure is the same in another folder, and in an older file.
+// TestSavedFailureElsewhere checks that a saved failure still matches when the test is in another directory, and
+// when the file was saved by an earlier release.
 func TestSavedFailureElsewhere(t *testing.T) {
 	o := outcome{evidence: evidence{failures: []failure{{message: message{text: "\n\tError Trace:\t/ci/shop/orders_test.go:12\n"}}}}}
 	for line, want := range map[string]bool{

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// hangs is set in the process that must hang.
+// hangs is the environment variable that marks the child process that is meant to hang.
 const hangs = "GOSSIPTEST_HANGS"
 
 // TestHangOnMutexEndsProcess checks that a mutex that is never released ends the process within the
@@ -54,7 +54,7 @@ func TestHangOnOutsideChannelEndsProcess(t *testing.T) {
 		outside, runs := make(chan bool), 0
 		RunWithShortHangTimeout(t, func(s *Sim) {
 			if runs++; runs == 1 {
-				go time.Sleep(2 * settleTime) // Run waits for it, and takes no step
+				go time.Sleep(2 * settleTime) // Run waits for this goroutine without executing any steps
 				return
 			}
 			var wg sync.WaitGroup
@@ -71,26 +71,26 @@ func TestHangOnOutsideChannelEndsProcess(t *testing.T) {
 	}
 }
 
-// TestWaitsForNothing checks that a test that waits for something that never happens fails with its
-// stack while its hosts continue.
-func TestWaitsForNothing(t *testing.T) {
+// TestWaitsForever checks that a test function that blocks forever while its hosts keep running fails with its
+// stack.
+func TestWaitsForever(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		NewCluster(s, 2, newMember)
 		s.MaxSteps(20_000)
-		s.Always("all is well", func() error { return nil }) // does not count as waiting
+		s.Always("all is well", func() error { return nil }) // Always must not count as the test waiting for virtual time
 		never := make(chan bool)
 		<-never
 	})
-	for _, part := range []string{": the test waits without RunFor or a similar call, and nothing has woken it in 2000 steps, a tenth of MaxSteps\n", "TestWaitsForNothing.func", "run_watch_test.go:"} {
+	for _, part := range []string{": the test waits without RunFor or a similar call, and nothing has woken it in 2000 steps, a tenth of MaxSteps\n", "TestWaitsForever.func", "run_watch_test.go:"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}
 	}
 }
 
-// TestWaitsForLong checks that a test may use time.Sleep, or wait for a goroutine that waits by the
-// Sim, as long as it likes, with or without an Always.
-func TestWaitsForLong(t *testing.T) {
+// TestLongWaitIsNoHang checks that a test may wait arbitrarily long in time.Sleep, or for a goroutine that is in
+// RunFor, with or without an Always.
+func TestLongWaitIsNoHang(t *testing.T) {
 	attempts(t, 2, func(s *Sim) {
 		NewCluster(s, 2, newMember)
 		s.MaxSteps(20_000)

@@ -16,7 +16,7 @@ func TestConditionsSeeEveryInstant(t *testing.T) {
 		state := 0
 		for i := range 4 {
 			s.At(time.Second+time.Duration(i)*time.Microsecond, func() { state = i + 1 })
-			s.At(time.Second+time.Duration(i)*time.Microsecond, func() { state *= 10 }) // the state in between is invisible
+			s.At(time.Second+time.Duration(i)*time.Microsecond, func() { state *= 10 }) // conditions never see the intermediate state
 		}
 		var seen []string
 		note := func(who string) func() error {
@@ -68,9 +68,9 @@ func TestConditionsDoNotTriggerThemselves(t *testing.T) {
 	})
 }
 
-// TestEventuallyAsksAtBothEnds checks that Eventually evaluates its condition at once, and again at
-// the end of its time.
-func TestEventuallyAsksAtBothEnds(t *testing.T) {
+// TestEventuallyChecksFirstAndLast checks that Eventually evaluates its condition immediately and again at its
+// deadline.
+func TestEventuallyChecksFirstAndLast(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		var at []time.Duration
 		s.Eventually(25*time.Millisecond, "the end", func() error {
@@ -115,8 +115,8 @@ func TestAlwaysIgnoresShutdown(t *testing.T) {
 	})
 }
 
-// TestViewUsesSim checks that a view may use the Sim and its context, also when Run repeats the run to find
-// out when the hosts parted.
+// TestViewUsesSim checks that a view function may use the Sim and its context, even when Run replays the run to
+// find when the hosts diverged.
 func TestViewUsesSim(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		early := s.Context()

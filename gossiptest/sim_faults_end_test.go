@@ -28,8 +28,8 @@ func writer(h *Host) appFunc {
 	}
 }
 
-// TestHostsStopDespitePause checks that hosts stop at the end of a test during a pause, and before
-// a scheduled one.
+// TestHostsStopDespitePause checks that hosts stop at the end of a run even if a pause is in effect or is
+// scheduled.
 func TestHostsStopDespitePause(t *testing.T) {
 	Run(t, func(s *Sim) {
 		NewCluster(s, 3, writer)
@@ -105,8 +105,8 @@ func TestFaultsDoNotRestartStoppedHosts(t *testing.T) {
 	}
 }
 
-// TestSilenceOfHostThatIsDown checks that a host that is down refuses dials, and that a silent one
-// ignores them, even if it was down before or stays down for longer.
+// TestSilenceOfHostThatIsDown checks that a host that is down refuses dials and that a silenced host ignores them,
+// even if it was down before the silence or stays down after it.
 func TestSilenceOfHostThatIsDown(t *testing.T) {
 	down := func(k fault.Kind, from, to time.Duration) fault.Fault {
 		return fault.Fault{Kind: k, At: from * time.Second, For: (to - from) * time.Second, Nodes: []int{1}}

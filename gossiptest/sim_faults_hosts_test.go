@@ -12,11 +12,11 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// lifeFaults stop n1, to which n0 has a link.
+// lifeFaults lists the faults that stop a host. They are applied to n1, to which n0 has a link.
 var lifeFaults = []struct {
 	kind fault.Kind
 	down bool // n1 is down during the fault
-	told bool // n0 is notified at once that the link has ended
+	told bool // n0 learns immediately that the link has closed
 	kept bool // stored values survive
 }{
 	{kind: fault.Crash, down: true, told: true, kept: true},
@@ -80,8 +80,8 @@ func TestFaultsOfHosts(t *testing.T) {
 var clockFaults = []struct {
 	kind   fault.Kind
 	amount float64
-	ahead  time.Duration // lead of the clock at 3s
-	second time.Duration // duration of a timer of one second
+	ahead  time.Duration // how far the clock is ahead at 3s
+	second time.Duration // how long a one-second timer takes
 }{
 	{kind: fault.Clock, amount: 0.5, ahead: 500 * time.Millisecond, second: time.Second},
 	{kind: fault.Drift, amount: 0.25, ahead: 250 * time.Millisecond, second: 800 * time.Millisecond},
@@ -106,7 +106,7 @@ func TestFaultsOfClocks(t *testing.T) {
 				for _, at := range []struct{ now, ahead, second time.Duration }{
 					{now: 500 * time.Millisecond, second: time.Second},
 					{now: 3 * time.Second, ahead: tt.ahead, second: tt.second}, // the timer ends before the fault does
-					{now: 6 * time.Second, second: time.Second},                // the clock stood still until it was right
+					{now: 6 * time.Second, second: time.Second},                // the clock stood still until true time caught up
 				} {
 					s.RunFor(at.now - s.Now())
 					if a, b := ahead(0), ahead(1); a != at.ahead || b != 0 {
@@ -132,10 +132,11 @@ func (l lookup) String() string {
 	return fmt.Sprintf("at %v, after %v: %d hosts, %v", l.at, l.took, l.hosts, l.err)
 }
 
-// resolverFaults are faults of resolvers, which should return three hosts, and five after 3 s.
+// resolverFaults lists the resolver faults. Without a fault, the resolver returns three hosts at first and five
+// after 3 s.
 var resolverFaults = []struct {
 	fault.Fault
-	seen func(l lookup) bool // condition during the fault; nil: the normal answer
+	seen func(l lookup) bool // what a lookup must look like during the fault; nil means a normal result
 }{
 	{fault.Fault{Kind: fault.ResolverEmpty}, func(l lookup) bool { return l.err == nil && l.hosts == 0 && l.took == 0 }},
 	{fault.Fault{Kind: fault.ResolverStale}, func(l lookup) bool { return l.err == nil && l.hosts == 3 && l.took == 0 }},

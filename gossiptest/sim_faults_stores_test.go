@@ -45,7 +45,7 @@ var storeFaults = []struct {
 		kinds: []fault.Kind{fault.StoreTorn, fault.StoreSlow}, amount: 0.5,
 		script: `10 put a oldold; 21 look a; 23 begin a newnew; 27 crash; 31 get a new slow; 38 begin b xx; 42 crash; 45 get b none`,
 	},
-	{ // each of two concurrent writes of a value may be torn, but not one that was cancelled
+	{ // each of two concurrent writes may be torn, but a canceled write may not
 		kinds: []fault.Kind{fault.StoreTorn, fault.StoreSlow}, amount: 0.5,
 		script: `10 put a oldold; 21 begin a oneone; 23 begin a twotwo; 27 crash; 28 cut b bbbb; 30 crash; 41 get a two; 42 get b none`,
 	},
@@ -99,7 +99,7 @@ func storeStep(s *Sim, c *Cluster[appFunc], words []string, slow float64) {
 	case "begin":
 		go store.Put(ctx, words[2], []byte(words[3])) // may never return
 		return
-	case "cut": // after a tenth of a second
+	case "cut": // cancel the call after 100 ms
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 			defer cancel()

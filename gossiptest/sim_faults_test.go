@@ -16,10 +16,10 @@ const (
 	faultEnd = faultAt + faultFor
 )
 
-// networkFaults are faults that affect what applications receive over links. They concern n0.
+// networkFaults lists the faults that affect links. Each is applied to n0.
 var networkFaults = []struct {
 	fault.Fault
-	seen func(out, in, other flow) bool // during the fault: from n0 to n1, back, and from n1 to n2
+	seen func(out, in, other flow) bool // checks the flows during the fault: n0 to n1, n1 to n0, and n1 to n2
 }{
 	{
 		Fault: fault.Fault{Kind: fault.Partition, Nodes: []int{0}},
@@ -62,13 +62,13 @@ var networkFaults = []struct {
 	},
 	{
 		Fault: fault.Fault{Kind: fault.Pause, Nodes: []int{0}},
-		seen: func(out, in, other flow) bool { // everything due or received waits for the end
+		seen: func(out, in, other flow) bool { // timers and incoming frames wait until the pause ends
 			return out.took >= faultFor-2*streamTick && in.got == in.sent && in.first == faultEnd && in.last < faultEnd+streamLatency && other.clean()
 		},
 	},
 	{
 		Fault: fault.Fault{Kind: fault.Overload, Nodes: []int{0}, Amount: 0.002},
-		seen: func(out, in, other flow) bool { // nothing is lost, but all takes longer
+		seen: func(out, in, other flow) bool { // nothing is lost, but everything is slower
 			late := func(t flow) bool { return t.got == t.sent && t.late == t.sent && t.behind+t.twice+t.down == 0 }
 			return late(out) && late(in) && out.took >= 2*time.Millisecond && other.clean()
 		},
@@ -135,8 +135,8 @@ func TestFaultsOfTheNetwork(t *testing.T) {
 	}
 }
 
-// TestNodesOnBusyHosts checks that gossip nodes pass infos on while their processors are busy, that they
-// suspect nobody for being slow, and that such runs are reproducible.
+// TestNodesOnBusyHosts checks that overloaded gossip nodes still propagate entries, that they do not suspect each
+// other for being slow, and that such runs are reproducible.
 func TestNodesOnBusyHosts(t *testing.T) {
 	RunSeeds(t, scaled(defaultRuns, 2), func(s *Sim) {
 		c := NewCluster(s, 5, func(h *Host) *gossip.Gossip {

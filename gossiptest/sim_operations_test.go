@@ -12,9 +12,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// TestOperationsAreReduced checks that a failure shows only the operations and faults that it
-// needs, in the order of time, and that a saved failure repeats them.
-func TestOperationsAreReduced(t *testing.T) {
+// TestShrinkOperations checks that a report shows only the operations and faults that cause the failure, in
+// chronological order, and that the saved failure replays them.
+func TestShrinkOperations(t *testing.T) {
 	dir := t.TempDir()
 	var texts []string
 	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, shrink: true, save: true}, dir: dir, hangTimeout: defaultHangTimeout, fail: func(s string) { texts = append(texts, s) }}
@@ -45,8 +45,8 @@ func TestOperationsAreReduced(t *testing.T) {
 	}
 }
 
-// TestOperationsWithoutFaults checks that operations are reduced if they fail without any fault,
-// and that a failure says if they do not matter either.
+// TestOperationsWithoutFaults checks that operations are shrunk when the failure needs no faults, and that the
+// report says so when it needs no operations either.
 func TestOperationsWithoutFaults(t *testing.T) {
 	for need, want := range map[int]string{
 		2: "it fails with no faults after these operations (2 of 9 kept, ",
@@ -69,8 +69,9 @@ func TestOperationsWithoutFaults(t *testing.T) {
 	}
 }
 
-// TestFaultsAreReducedAgain checks that a fault is left out if only an operation made it necessary.
-func TestFaultsAreReducedAgain(t *testing.T) {
+// TestShrinkFaultsAgain checks that a fault is removed if it was needed only because of an operation that has been
+// removed.
+func TestShrinkFaultsAgain(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c, careful := NewCluster(s, 2, newIdle), false
 		s.Faults(crashOf(0, time.Second), crashOf(1, 2*time.Second))
@@ -84,8 +85,8 @@ func TestFaultsAreReducedAgain(t *testing.T) {
 	}
 }
 
-// TestOperationsAreKnownByOrder checks that operations are reduced if their names differ from run to run, and
-// that the Go code of the failure repeats it.
+// TestOperationsAreKnownByOrder checks that operations can be shrunk even if their names vary between runs, and
+// that the Go code in the report reproduces the failure.
 func TestOperationsAreKnownByOrder(t *testing.T) {
 	runs := 0
 	body := func(begin func(s *Sim)) func(s *Sim) {
@@ -115,7 +116,8 @@ func TestOperationsAreKnownByOrder(t *testing.T) {
 	}
 }
 
-// TestSavedNames checks that a failure saved with the names of the operations to leave out can be repeated.
+// TestSavedNames checks that a failure saved in the old format, which lists skipped operations by name, can be
+// replayed.
 func TestSavedNames(t *testing.T) {
 	dir := t.TempDir()
 	old := `{"test": "TestOld", "seed": 7, "explore": true, "failure": "", "faults": null, "without": [{"name": "add", "n": 2}]}`
@@ -135,8 +137,8 @@ func TestSavedNames(t *testing.T) {
 	}
 }
 
-// TestSavedFailureOfCodeThatDoesNotRepeat checks that such a failure is tried several times.
-func TestSavedFailureOfCodeThatDoesNotRepeat(t *testing.T) {
+// TestSavedNondeterministicFailure checks that a saved failure of nondeterministic code is replayed several times.
+func TestSavedNondeterministicFailure(t *testing.T) {
 	text, runs := "", 0
 	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, save: true}, dir: t.TempDir(), hangTimeout: defaultHangTimeout, fail: func(s string) { text = s }, body: func(s *Sim) {
 		s.SkipCheck()
@@ -150,9 +152,8 @@ func TestSavedFailureOfCodeThatDoesNotRepeat(t *testing.T) {
 	}
 }
 
-// TestIrreducible checks that a failure says why no fault was left out, if the test itself looks at
-// the faults.
-func TestIrreducible(t *testing.T) {
+// TestUnshrinkable checks that the report explains why no fault was removed when the test inspects its own faults.
+func TestUnshrinkable(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		NewCluster(s, 2, newIdle)
 		s.Faults(crashOf(1, 2*time.Second))
@@ -165,8 +166,8 @@ func TestIrreducible(t *testing.T) {
 	}
 }
 
-// TestSentences checks how faults are described among operations.
-func TestSentences(t *testing.T) {
+// TestDescribeFault checks the sentences that describe faults in a report's timeline.
+func TestDescribeFault(t *testing.T) {
 	for _, tt := range []struct {
 		f    fault.Fault
 		want string
@@ -192,7 +193,7 @@ func TestSentences(t *testing.T) {
 	}
 }
 
-// TestRand checks that the random source of a test goes on, and depends on the seed alone.
+// TestRand checks that successive calls to Sim.Rand continue one sequence, which depends only on the seed.
 func TestRand(t *testing.T) {
 	seen := map[uint64]uint64{}
 	text := failing(t, func(s *Sim) {
@@ -215,12 +216,12 @@ func TestRand(t *testing.T) {
 	}
 }
 
-// TestConvergedFor checks that agreement has to last.
+// TestConvergedFor checks that the hosts must stay converged for the whole period.
 func TestConvergedFor(t *testing.T) {
 	body := func(until time.Duration) func(s *Sim) {
 		return func(s *Sim) {
 			c := NewCluster(s, 2, func(h *Host) idler { return idler{Host: h} })
-			view := func(a idler) any { // n1 differs in each fourth second until the given time
+			view := func(a idler) any { // n1 differs during every fourth second until the given time
 				return a.Index() == 1 && s.Now() < until && s.Now()/time.Second%4 == 3
 			}
 			c.ConvergedFor(5*time.Second, 10*time.Second, view)
@@ -245,9 +246,9 @@ func TestFailure(t *testing.T) {
 	}
 }
 
-// TestCodeThatDoesNotRepeat checks how a test can allow for code that sends something else in each
-// run, and that the message says so.
-func TestCodeThatDoesNotRepeat(t *testing.T) {
+// TestNondeterministicCode checks the ways to accommodate code that sends different bytes in each run, and that the
+// report suggests them.
+func TestNondeterministicCode(t *testing.T) {
 	body := func(allow func(s *Sim)) func(s *Sim) {
 		return func(s *Sim) {
 			c := NewCluster(s, 2, newIdle)
@@ -280,8 +281,8 @@ func TestCodeThatDoesNotRepeat(t *testing.T) {
 	}
 }
 
-// TestFailureBeforeDifference checks that a failure of code that does not repeat itself is reduced and comes
-// first, with both versions of the frame that differs behind it. The saved failure is tried several times.
+// TestFailureBeforeDifference checks that a failure of nondeterministic code is shrunk and reported first, followed
+// by both versions of the frame that differs. The saved failure is replayed several times.
 func TestFailureBeforeDifference(t *testing.T) {
 	text, runs := "", 0
 	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, shrink: true, save: true}, dir: t.TempDir(), hangTimeout: defaultHangTimeout, fail: func(s string) { text = s }}

@@ -80,8 +80,8 @@ func TestRunForIncludesItsEnd(t *testing.T) {
 	})
 }
 
-// TestConcurrentStopsOfHost checks that several goroutines may stop a host at once. Each gets the
-// error, and they continue one after the other.
+// TestConcurrentStopsOfHost checks that several goroutines may stop a host concurrently. Each gets Run's error, and
+// they resume one at a time.
 func TestConcurrentStopsOfHost(t *testing.T) {
 	over := errors.New("over")
 	Run(t, func(s *Sim) {
@@ -155,7 +155,7 @@ func TestReplacedFaultsWaitForHosts(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		faults fault.Schedule
-		runs   [2]int // of the two hosts
+		runs   [2]int // expected number of starts of each host
 		unfit  bool
 	}{
 		{"all", fault.Schedule{crash(0, 2*time.Second), crash(1, 5*time.Second)}, [2]int{2, 2}, false},

@@ -204,7 +204,7 @@ var brokenClocks = []brokenClockKind{
 			}}
 		}),
 	},
-	{caughtBy: "calls-clock", how: "takes a timer for fired when its function has returned", clock: stopsBehind},
+	{caughtBy: "calls-clock", how: "takes a timer for fired when its function has returned", clock: stopsAfterFunc},
 	{caughtBy: "calls-clock", how: "holds its lock", clock: locked},
 	{caughtBy: "no-lock", how: "holds its lock", clock: locked},
 	{
@@ -250,9 +250,9 @@ var brokenClocks = []brokenClockKind{
 	},
 }
 
-// stopsBehind is a clock that stops a timer after its function has returned, even if the function
-// has reset it.
-func stopsBehind(c *gossiptest.Clock) clock.Clock {
+// stopsAfterFunc is a broken clock that stops a timer after its function returns, even if the function has reset
+// it.
+func stopsAfterFunc(c *gossiptest.Clock) clock.Clock {
 	return brokenClock{Clock: c, afterFunc: func(d time.Duration, f func()) clock.Timer {
 		var t clock.Timer
 		t = c.AfterFunc(d, func() {

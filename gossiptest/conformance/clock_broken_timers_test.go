@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// timers is a clock with broken timers. f is the function of the timer.
+// timers returns a clock whose timers are wrapped by br. The argument f is the timer's function.
 func timers(br func(c *gossiptest.Clock, t clock.Timer, f func(), s *state) clock.Timer) breakClock {
 	return func(c *gossiptest.Clock) clock.Clock {
 		return brokenClock{Clock: c, afterFunc: func(d time.Duration, f func()) clock.Timer {
@@ -30,7 +30,7 @@ type state struct {
 	running int
 	calls   int
 	done    chan struct{} // closed when the first call has returned
-	closed  bool          // done is
+	closed  bool          // done has been closed
 	stopped bool
 }
 
@@ -214,7 +214,7 @@ var brokenTimers = []brokenClockKind{
 			}}
 		}),
 	},
-	{caughtBy: "reset-running", how: "forgets it when the function has returned", clock: stopsBehind},
+	{caughtBy: "reset-running", how: "forgets it when the function has returned", clock: stopsAfterFunc},
 	{
 		caughtBy: "concurrent", how: "one AfterFunc at a time",
 		clock: func(c *gossiptest.Clock) clock.Clock {

@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 )
 
-// manualClocks returns the harness of this package's own clock, broken by br unless that is nil.
+// manualClocks returns a harness for gossiptest.Clock, wrapped by br unless br is nil.
 func manualClocks(br func(c *gossiptest.Clock) clock.Clock) conformance.ClockHarness {
 	return conformance.ClockHarness{
 		New: func(*testing.T) clock.Clock {
@@ -44,10 +44,9 @@ func TestClockContract(t *testing.T) {
 	}
 }
 
-// TestClockContractOfMock checks which rules a Mock of benbjohnson/clock breaks: a negative
-// duration sets it back for a moment, as documented at clock.Wrap. The other limits documented
-// there are no rules, or have no effect in a bubble, with one exception: a Stop or Reset during an
-// Add may come too late without reporting it, depending on timing.
+// TestClockContractOfMock checks which rules the Mock of benbjohnson/clock violates: a negative duration briefly
+// sets it back, as clock.Wrap documents. The other limitations listed there are not rules or do not show in a
+// bubble, with one timing-dependent exception: a Stop or Reset during Add may be too late and still return true.
 func TestClockContractOfMock(t *testing.T) {
 	var mock *bclock.Mock
 	h := conformance.ClockHarness{
@@ -87,7 +86,7 @@ func TestHostClock(t *testing.T) {
 	}
 }
 
-// TestClockTry runs the cases outside a test, with a clock that is advanced by hand.
+// TestClockTry runs the cases without a *testing.T, on a manual clock.
 func TestClockTry(t *testing.T) {
 	for _, c := range conformance.ClockCases() {
 		clk := gossiptest.NewClock(time.Time{})
@@ -97,7 +96,8 @@ func TestClockTry(t *testing.T) {
 	}
 }
 
-// TestClockCaseReleasesFunctions checks that cases that fail while a function runs let it return.
+// TestClockCaseReleasesFunctions checks that a case that fails while a timer function is blocked unblocks that
+// function.
 func TestClockCaseReleasesFunctions(t *testing.T) {
 	for _, c := range conformance.ClockCases() {
 		if !slices.Contains([]string{"no-lock", "stop-does-not-wait", "reset-running"}, c.Name) {
@@ -105,7 +105,7 @@ func TestClockCaseReleasesFunctions(t *testing.T) {
 		}
 		var moving atomic.Int64 // number of calls of Advance that have not returned
 		manual := gossiptest.NewClock(time.Time{})
-		// The clock takes all timers for pending while it moves.
+		// This clock wrongly reports every timer as pending while it is advancing.
 		clk := brokenClock{Clock: manual, afterFunc: func(d time.Duration, f func()) clock.Timer {
 			t := manual.AfterFunc(d, f)
 			return brokenTimer{
@@ -168,7 +168,7 @@ func TestClockHangsOnLock(t *testing.T) {
 		err := c.Run(t, h)
 		bound.Stop()
 		release()
-		for _, want := range []string{"calls-clock: hangs: not over after 100ms", "sync.Mutex.Lock", "tryCallsClock", "\nrule: f may call"} {
+		for _, want := range []string{"calls-clock: hangs: not finished after 100ms", "sync.Mutex.Lock", "tryCallsClock", "\nrule: The clock must not hold"} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("no %q in: %v", want, err)
 			}
@@ -194,7 +194,7 @@ func TestClockRules(t *testing.T) {
 	testRules(t, "../../clock/clock.go", conformance.ClockCases(), func(c conformance.ClockCase) (name, rule string) { return c.Name, c.Rule })
 }
 
-// A clock that is always wrong, and one that is advanced by hand.
+// This example runs one case on a correct manual clock and on a clock whose time never changes.
 func ExampleClockCase_Try() {
 	for _, c := range conformance.ClockCases() {
 		if c.Name != "now" {

@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestHangIsNoticedSoon runs a case that hangs outside a bubble, with the default time limit.
-func TestHangIsNoticedSoon(t *testing.T) {
+// TestStallIsDetectedBeforeTimeout runs a case that hangs outside a bubble, with the default time limit.
+func TestStallIsDetectedBeforeTimeout(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits 3 s in real time")
 	}
@@ -22,6 +22,6 @@ func TestHangIsNoticedSoon(t *testing.T) {
 	})
 	err := conformance.TransportCases(h)[0].Run(t, h)
 	if err == nil || !strings.Contains(err.Error(), "frames: hangs: no goroutine is making progress") {
-		t.Errorf("the case returns %v, want that no goroutine is making progress", err)
+		t.Errorf("the case returns %v, want a report that no goroutine is making progress", err)
 	}
 }

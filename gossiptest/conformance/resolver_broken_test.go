@@ -105,7 +105,7 @@ var brokenResolvers = []brokenResolverKind{
 			return func(ctx context.Context) ([]transport.Addr, error) {
 				mu.Lock()
 				if asking++; asking == 1 {
-					all = ctx // of the first caller
+					all = ctx // use the first caller's context for everyone
 				}
 				shared := all
 				mu.Unlock()

@@ -20,9 +20,9 @@ var errNoAnswer = errors.New("no answer")
 
 // directory is the data source of a baseResolver.
 type directory struct {
-	wait   bool // it never answers
+	wait   bool // lookups block forever
 	fails  bool
-	others []*directory // asked as well
+	others []*directory // additional sources
 
 	mu    sync.Mutex // guards addrs
 	addrs []transport.Addr
@@ -34,7 +34,7 @@ func (d *directory) look() []transport.Addr {
 	return d.addrs
 }
 
-// answer implements the simplest resolver that keeps the whole contract.
+// answer implements the simplest resolver that satisfies the whole contract.
 func (d *directory) answer(ctx context.Context) ([]transport.Addr, error) {
 	if d.wait {
 		<-ctx.Done()
@@ -96,9 +96,9 @@ func baseResolvers(br breakResolver) conformance.ResolverHarness {
 	}
 }
 
-func TestResolverSound(t *testing.T) { conformance.TestResolver(t, baseResolvers(nil)) }
+func TestCorrectResolverPasses(t *testing.T) { conformance.TestResolver(t, baseResolvers(nil)) }
 
-// TestResolvers checks the resolvers of package resolver and of this package.
+// TestResolvers checks the resolvers of packages resolver and memnet.
 func TestResolvers(t *testing.T) {
 	a, b := transport.MakeAddr("tcp", "a:1"), transport.MakeAddr("unix", "/b")
 	parsed := func(spec string) func(t *testing.T) resolver.Resolver {
@@ -212,7 +212,7 @@ func TestResolverFirstAnswer(t *testing.T) {
 	}
 }
 
-// A resolver that does not report its failure.
+// This resolver hides its failures, so the "failing" case rejects it.
 func ExampleResolverCase_Run() {
 	h := conformance.ResolverHarness{
 		New: func(*testing.T) resolver.Resolver { return resolver.Static() },
@@ -226,6 +226,6 @@ func ExampleResolverCase_Run() {
 		}
 	}
 	// Output:
-	// failing: the resolver returned [] and error <nil>, want no address and an error
-	// rule: No address and an error: the resolver could not find out.
+	// failing: the resolver returned [] and error <nil>, want no addresses and an error
+	// rule: No addresses and an error: the lookup failed.
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// baseDisk contains what remains of an in-memory store when its process ends.
+// baseDisk holds the data of an in-memory store that survives a simulated restart.
 type baseDisk struct {
 	over chan struct{} // closed at the end of the test, to release hanging calls
 
@@ -48,7 +48,7 @@ func (d *baseDisk) image() *baseDisk {
 	return &baseDisk{over: d.over, values: maps.Clone(d.values)}
 }
 
-// baseStore is the simplest store that keeps the whole contract. Broken stores are based on it.
+// baseStore is the simplest store that satisfies the whole contract. The broken stores are built on it.
 type baseStore struct{ disk *baseDisk }
 
 var _ storage.Store = baseStore{}
@@ -135,7 +135,7 @@ func withStore(s baseStore, wait func(context.Context) error) brokenStore {
 
 // baseStores returns the harness of the base store, broken by br unless that is nil.
 func baseStores(br breakStore) conformance.StoreHarness {
-	var disk *baseDisk // of the case
+	var disk *baseDisk // the disk of the current case
 	open := func(d *baseDisk) storage.Store {
 		if br != nil {
 			return br(d)

@@ -20,7 +20,7 @@ import (
 type fileStore struct {
 	dir string
 
-	mu sync.RWMutex // held for writing while files are
+	mu sync.RWMutex // write-locked while files are being written
 }
 
 var _ storage.Store = (*fileStore)(nil)

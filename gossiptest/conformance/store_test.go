@@ -15,9 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-func TestStoreSound(t *testing.T) { conformance.TestStore(t, baseStores(nil)) }
+func TestCorrectStorePasses(t *testing.T) { conformance.TestStore(t, baseStores(nil)) }
 
-func TestStoreSoundInBubble(t *testing.T) {
+func TestCorrectStorePassesInBubble(t *testing.T) {
 	h := baseStores(nil)
 	for _, c := range conformance.StoreCases(h) {
 		t.Run(c.Name, func(t *testing.T) {
@@ -30,7 +30,7 @@ func TestStoreSoundInBubble(t *testing.T) {
 	}
 }
 
-// TestStoreWithoutTest runs the cases outside a test.
+// TestStoreWithoutTest runs the cases with a nil *testing.T.
 func TestStoreWithoutTest(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	h := baseStores(nil)
@@ -97,7 +97,7 @@ func TestStoreHang(t *testing.T) {
 		})
 		h.Timeout = time.Hour
 		err := conformance.StoreCases(h)[0].Run(t, h)
-		for _, want := range []string{"missing: hangs: not over after 1h0m0s", "brokenStore.Get", "\nrule: nil and an error"} {
+		for _, want := range []string{"missing: hangs: not finished after 1h0m0s", "brokenStore.Get", "\nrule: A nil value and an error"} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("no %q in: %v", want, err)
 			}
@@ -118,7 +118,7 @@ func TestStoreErrorIsWrapped(t *testing.T) {
 
 // TestHostStore checks the store of a simulated host, which crashes with the host.
 func TestHostStore(t *testing.T) {
-	t.Setenv("GOSSIPTEST_CHECK", "none") // some cases make calls during the end of their contexts, or during crashes
+	t.Setenv("GOSSIPTEST_CHECK", "none") // some cases race calls with cancellation or crashes
 	for _, c := range conformance.StoreCases(conformance.StoreHarness{Crash: baseStores(nil).Crash}) {
 		t.Run(c.Name, func(t *testing.T) {
 			gossiptest.RunSeeds(t, scaled(10, 1), func(s *gossiptest.Sim) {
@@ -147,7 +147,7 @@ func (idle) Run(ctx context.Context) error {
 	return nil
 }
 
-// The cases for a store that does not survive its process, and for one that does.
+// A harness with more fields set supports more cases.
 func ExampleStoreCases() {
 	memory := conformance.StoreHarness{Open: func(*testing.T, string) storage.Store { return &storage.Memory{} }}
 	fmt.Println(len(conformance.StoreCases(memory)), "cases")
@@ -166,5 +166,5 @@ func ExampleStoreCases() {
 	}
 	// Output:
 	// 16 cases
-	// crash-during-put: A crash during Put leaves the old value or the new one.
+	// crash-during-put: A crash during Put must leave either the old value or the new value.
 }

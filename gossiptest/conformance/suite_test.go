@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// testBroken runs broken implementations, each with the case that must find the error. Every case
-// must find one. name returns the name of a case, and splits the name of an implementation into
-// that case and its error.
+// testBroken runs each broken implementation with the case that is supposed to catch it, and checks that every case
+// catches at least one. The function name returns a case's name. The function of returns the name of the case that
+// must catch an implementation, and a description of its bug.
 func testBroken[C, B any](t *testing.T, cases []C, name func(C) string, broken []B, of func(B) (caughtBy, how string), run func(t *testing.T, c C, b B) error) {
 	tried := map[string]bool{}
 	for _, b := range broken {
@@ -27,7 +27,7 @@ func testBroken[C, B any](t *testing.T, cases []C, name func(C) string, broken [
 			if err == nil {
 				t.Fatal("not caught")
 			}
-			first, _, _ := strings.Cut(err.Error(), "\n\n") // the rest are goroutines
+			first, _, _ := strings.Cut(err.Error(), "\n\n") // drop the goroutine stacks
 			if !strings.HasPrefix(first, caughtBy+": ") || !strings.Contains(err.Error(), "\nrule: ") {
 				t.Errorf("caught, but the error does not begin with the name of the case, or has no rule: %s", first)
 			}
@@ -41,8 +41,8 @@ func testBroken[C, B any](t *testing.T, cases []C, name func(C) string, broken [
 	}
 }
 
-// inBubble calls f in a bubble, where a hang costs no real time, and lets goroutines that are left
-// end within an hour.
+// inBubble calls f in a synctest bubble, where a hang takes no real time, and then gives leftover goroutines a
+// virtual hour to exit.
 func inBubble(t *testing.T, f func(t *testing.T) error) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		err = f(t)
@@ -51,7 +51,8 @@ func inBubble(t *testing.T, f func(t *testing.T) error) (err error) {
 	return err
 }
 
-// testRules checks that the cases quote comments in file, and that their names are unique.
+// testRules checks that each case's rule is quoted verbatim from the comments in file, and that the names of the
+// cases are unique.
 func testRules[C any](t *testing.T, file string, cases []C, of func(C) (name, rule string)) {
 	t.Helper()
 	source, err := os.ReadFile(file)

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// baseNet is the simplest transport that keeps the whole contract. Its links are pairs of channels.
-// Broken transports are based on it.
+// baseNet is a network of the simplest transports that satisfy the whole contract. Each link is a pair of channels.
+// The broken transports are built on it.
 type baseNet struct {
 	over chan struct{} // closed at the end of the test, to release hanging calls
 
@@ -20,7 +20,7 @@ type baseNet struct {
 	nodes map[transport.Addr]*baseTransport
 }
 
-const baseLimit = 1 << 17 // bytes of a frame
+const baseLimit = 1 << 17 // maximum frame size in bytes
 
 var baseSilent = transport.MakeAddr("base", "silent")
 
@@ -130,7 +130,7 @@ func (b *baseTransport) Accept() (transport.Link, error) {
 	return nil, fmt.Errorf("accept at %s: %w", b.addr, transport.ErrClosed)
 }
 
-// own makes l end with its transport.
+// own registers l so that closing the transport closes it.
 func (b *baseTransport) own(l *baseLink) (transport.Link, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -158,7 +158,7 @@ type baseLink struct {
 	local   transport.Addr
 	peer    transport.Addr
 	in, out chan []byte
-	close   func() // of both ends
+	close   func() // closes both ends
 	closed  chan struct{}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// limited says that it carries frames of so many bytes.
+// limited is a transport that reports an arbitrary MaxFrame.
 type limited struct {
 	transport.Transport
 	most int
@@ -326,7 +326,7 @@ var brokenNodes = []broken{
 	},
 }
 
-// disown makes the newest link of b survive it.
+// disown makes b forget its newest link, so that closing b leaves the link open.
 func (b *baseTransport) disown() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -109,7 +109,7 @@ var brokenTransports = slices.Concat(brokenLinks, brokenNodes)
 type broken struct {
 	caughtBy, how string
 	link          breakLink      // breaks every link
-	transport     breakTransport // breaks every transport; nil if link is not
+	transport     breakTransport // breaks every transport; set either this field or link
 }
 
 func (b broken) harness() conformance.TransportHarness {

@@ -16,9 +16,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-func TestTransportSound(t *testing.T) { conformance.TestTransport(t, baseHarness(nil)) }
+func TestCorrectTransportPasses(t *testing.T) { conformance.TestTransport(t, baseHarness(nil)) }
 
-func TestTransportSoundInBubble(t *testing.T) {
+func TestCorrectTransportPassesInBubble(t *testing.T) {
 	h := baseHarness(nil)
 	for _, c := range conformance.TransportCases(h) {
 		t.Run(c.Name, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestTransportHang(t *testing.T) {
 		if err == nil || time.Since(start) != time.Hour {
 			t.Fatalf("after %v: %v, want an error after an hour", time.Since(start), err)
 		}
-		for _, want := range []string{"frames: hangs: not over after 1h0m0s", "brokenTransport.Accept", "\nrule: It arrives"} {
+		for _, want := range []string{"frames: hangs: not finished after 1h0m0s", "brokenTransport.Accept", "\nrule: Each frame must arrive"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("no %q in: %v", want, err)
 			}
@@ -125,8 +125,8 @@ func TestTransportHangInCleanUp(t *testing.T) {
 	}
 	stdin.Close()
 	got := strings.Join(lines, "\n")
-	if want := "/frames: frames: hangs: not over after 1ns\nrule: It arrives as one frame"; !strings.Contains(got, want) {
-		t.Errorf("while the clean-up hangs, standard error has %q, want %q in it", got, want)
+	if want := "/frames: frames: hangs: not finished after 1ns\nrule: Each frame must arrive intact"; !strings.Contains(got, want) {
+		t.Errorf("while the cleanup hangs, standard error has %q, want %q in it", got, want)
 	}
 	if err := cmd.Wait(); err == nil {
 		t.Error("a transport that hangs passes")
@@ -150,7 +150,7 @@ func ExampleTransportCases() {
 		}
 	}
 	// Output:
-	// close-unblocks-recv: Recv waits for the next frame. Close, at either end or of either transport, unblocks it.
-	// close-unblocks-send: Close, at either end or of either transport, unblocks it.
-	// close-any-time: Peer and Close may be called at any time and from any number of goroutines.
+	// close-unblocks-recv: Closing either side of the link, or either transport, must unblock Recv.
+	// close-unblocks-send: Closing either side of the link, or either transport, must unblock Send.
+	// close-any-time: Peer and Close must be safe to call at any time from multiple goroutines.
 }

@@ -57,7 +57,7 @@ func passAll(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{
 
 func TestWrapKeepsTheContract(t *testing.T) {
 	delayed := memnetHarness()
-	delayed.MaxFrame = 0 // delayed frames are checked too late
+	delayed.MaxFrame = 0 // Wrap detects an oversized delayed frame only after Send has returned
 	for _, c := range []struct {
 		name    string
 		harness conformance.TransportHarness

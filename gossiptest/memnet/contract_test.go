@@ -37,8 +37,8 @@ func harness(latency time.Duration) conformance.TransportHarness {
 
 func TestNetworkContract(t *testing.T) { conformance.TestTransport(t, harness(0)) }
 
-// TestNetworkContractWithLatency runs each case in a bubble, where latencies pass at once and hangs
-// are detected.
+// TestNetworkContractWithLatency runs each case in a bubble, where latency takes no real time and hangs are
+// detected immediately.
 func TestNetworkContractWithLatency(t *testing.T) {
 	h := harness(time.Second)
 	h.Timeout = 24 * time.Hour

@@ -67,14 +67,14 @@ func TestNetworkDial(t *testing.T) {
 	})
 }
 
-// TestNetworkDialEnds cancels dials when the other end already has a link.
+// TestNetworkDialEnds cancels dials after the peer already has its end of the link.
 func TestNetworkDialEnds(t *testing.T) {
 	const latency = time.Second
 	tests := []struct {
 		name  string
 		end   func(n *memnet.Network, a, b transport.Transport, cancel func())
-		want  error  // of Dial; nil: a link
-		cause string // of the end of the link at the other side
+		want  error  // Dial's error, or nil if it succeeds
+		cause string // why the link closes at the peer
 	}{
 		{
 			name: "context", want: context.Canceled, cause: "EOF",

@@ -112,8 +112,8 @@ func TestPartitionGroups(t *testing.T) {
 	}
 }
 
-// TestHealDeliversInOrder checks that frames, the end of a link and dials wait for Heal, and then
-// arrive in order.
+// TestHealDeliversInOrder checks that frames, close notifications and dials are held until Heal and then arrive in
+// order.
 func TestHealDeliversInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const latency = 10 * time.Millisecond
@@ -198,9 +198,9 @@ func TestHeldFrameIsNotOvertaken(t *testing.T) {
 	})
 }
 
-// TestCancelledDialAcrossPartition checks that a cancelled dial leaves no link at the other end,
-// which cannot be notified.
-func TestCancelledDialAcrossPartition(t *testing.T) {
+// TestCanceledDialAcrossPartition checks that a canceled dial leaves no link at the peer, even though the peer
+// cannot be notified.
+func TestCanceledDialAcrossPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New(nil, nil)
 		a, b := n.Listen("a"), n.Listen("b")
@@ -286,7 +286,7 @@ func TestCrash(t *testing.T) {
 
 		again := n.Listen("a")
 		defer again.Close()
-		if err := a.Close(); err != nil { // of the one that crashed
+		if err := a.Close(); err != nil { // closing a crashed endpoint is allowed
 			t.Errorf("Close after a crash = %v", err)
 		}
 		near, far = connect(t, b, again)
