@@ -40,6 +40,9 @@ func buggy(s *Sim) {
 // TestFailureExplainsItself checks that a failure has all its parts, and is the same every time
 // except for real times.
 func TestFailureExplainsItself(t *testing.T) {
+	if testing.Short() {
+		t.Skip("shrinks a failure with 12 faults twice")
+	}
 	text := failing(t, buggy)
 	for _, part := range []string{
 		`^seed \d+ \(run 1 of 10\), \d+ steps, trace [0-9a-f]{16}\n`,

@@ -68,6 +68,7 @@ func baseHarness(wrap func(*baseNet, *baseTransport) transport.Transport) confor
 		},
 		MaxFrame: baseLimit,
 		Silent:   baseSilent,
+		Links:    scaled(1000, 50),
 	}
 }
 

@@ -73,6 +73,9 @@ func TestWrapKeepsTheContract(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if testing.Short() && c.name != "loss" {
+				t.Skip("with -short, only the harshest conditions are tested")
+			}
 			h := wrapAll(c.harness, c.prepare)
 			h.Timeout = 24 * time.Hour
 			for _, tc := range conformance.TransportCases(h) {
