@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -44,7 +46,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		return 0 // the program that has received the request knows who asks
 	}
 	refusal := wire.NotMember // if NodeID panics
-	if err := guard(func() error {
+	if err := tasks.Guard(func() error {
 		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
 		return nil
 	}); err != nil {
@@ -58,5 +60,5 @@ func (g *Gossip) barsSelf(key string) bool {
 }
 
 func (g *Gossip) isBarred(id uint64) bool {
-	return isLive(g.records.get(barKey(NodeID(id))), g.now().Mono)
+	return readindex.IsLive(g.records.Get(barKey(NodeID(id))), g.now().Mono)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -17,7 +18,7 @@ func record(key string, wall int64) *core.Record {
 
 // callbackQueue returns the queue of a callback that has got these infos when it was registered.
 func callbackQueue(replay ...*core.Record) *watch {
-	w := newCallback(&Gossip{inbox: newInbox()}, pattern{}, "", func(*core.Record) {})
+	w := newCallback(&Gossip{inbox: newInbox()}, keymatch.Pattern{}, "", func(*core.Record) {})
 	w.addReplay(newReplay(replay, 1))
 	return w
 }
@@ -80,7 +81,7 @@ func TestCallbackQueueIsBoundedByLiveKeys(t *testing.T) {
 }
 
 func TestQueuedRecordsCoveredByReplayAreDropped(t *testing.T) {
-	w := newCallback(&Gossip{inbox: newInbox()}, pattern{}, "", func(*core.Record) {})
+	w := newCallback(&Gossip{inbox: newInbox()}, keymatch.Pattern{}, "", func(*core.Record) {})
 	for _, c := range []core.Change{changeOf(core.Added, "a", 1), changeOf(core.Updated, "b", 2),
 		changeOf(core.Updated, "c", 2), changeOf(core.Added, "d", 1), changeOf(core.Deleted, "d", 2)} {
 		w.push(c)

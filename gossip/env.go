@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // jobs starts what runs beside the loop, and brings the results back to it. It belongs to the loop.
@@ -21,10 +22,9 @@ type jobs struct {
 // spawn starts a goroutine that Run waits for. Only the loop calls spawn, so in each repetition of a
 // simulated run, the n-th goroutine of a name is the same one.
 func (j *jobs) spawn(name string, f func()) {
-	h := &j.g.goroutines
-	h.begin(name)
+	j.g.goroutines.Add(name)
 	run := func() {
-		defer h.end(name)
+		defer j.g.goroutines.Done(name)
 		f()
 	}
 	if j.g.sched == nil {
@@ -39,9 +39,9 @@ func (j *jobs) spawn(name string, f func()) {
 // and so does the end of the goroutine. Once the loop has ended, nobody calls done.
 func (j *jobs) beside(name string, work func() error, done func(error)) {
 	j.spawn(name, func() {
-		err := errExited
+		err := tasks.ErrGoexit
 		defer func() { j.g.inbox.call(func() { done(err) }) }()
-		err = guard(work)
+		err = tasks.Guard(work)
 	})
 }
 
@@ -52,8 +52,8 @@ func (j *jobs) runLast(name string, work func(context.Context) error) (failed *e
 	ctx, cancel := j.g.withTimeout(context.WithoutCancel(j.ctx), j.g.cfg.Timers.Shutdown*9/10)
 	j.spawn(name, func() {
 		defer cancel()
-		*failed = errExited
-		*failed = guard(func() error { return work(ctx) })
+		*failed = tasks.ErrGoexit
+		*failed = tasks.Guard(func() error { return work(ctx) })
 	})
 	return failed
 }
@@ -200,7 +200,7 @@ func (l *eventLog) startSink(s *eventSink) {
 		for s.next < len(s.batch) {
 			call := s.batch[s.next]
 			s.next++
-			if err := guard(func() error { call(); return nil }); err != nil {
+			if err := tasks.Guard(func() error { call(); return nil }); err != nil {
 				l.g.stats.eventsDropped.Add(1)
 			}
 		}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -46,7 +48,7 @@ var (
 
 	// ErrOtherStore says that the infos in the Store are those of another node or cluster, or were
 	// written by a newer program in a format that this one cannot read.
-	ErrOtherStore = errors.New("gossip: store of somebody else")
+	ErrOtherStore = infodb.ErrOtherStore
 
 	// ErrBadKey says that a key is empty, too long, or not UTF-8.
 	ErrBadKey = errors.New("gossip: bad key")
@@ -171,10 +173,10 @@ var (
 
 // reasonText returns the text of err in one line of at most maxReason bytes.
 func reasonText(err error) string {
-	var panicked *panicError
+	var panicked *tasks.PanicError
 	text := err.Error()
 	if errors.As(err, &panicked) {
-		text = fmt.Sprintf("panic: %v", panicked.value) // without the stack
+		text = fmt.Sprintf("panic: %v", panicked.Value) // without the stack
 	}
 	text = strings.Join(strings.Fields(text), " ")
 	if len(text) > maxReason {

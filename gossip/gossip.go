@@ -11,7 +11,9 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -25,7 +27,7 @@ type Gossip struct {
 	times      simhook.Times     // time source of the simulated scheduler; nil: Config.Clock
 	tracer     simhook.Tracer    // records inputs and outputs of the core; nil: nobody does
 	inbox      *inbox
-	goroutines goroutines
+	goroutines tasks.Group
 	stats      counters
 
 	created   time.Time    // by Config.Clock; core.Now.Mono counts from here
@@ -37,7 +39,7 @@ type Gossip struct {
 	// What readers see.
 	commands   commands
 	stamps     stamps
-	records    *records
+	records    *readindex.Index
 	snapshot   atomic.Pointer[snapshot]
 	nodeID     atomic.Uint64
 	joinedAt   atomic.Int64                // core.Now.Mono at which the node had joined; math.MaxInt64: not yet
@@ -96,22 +98,21 @@ func New(cfg Config) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{
-		cfg:        cfg,
-		addr:       cfg.Transport.Addr(),
-		limits:     newFrameLimits(&cfg),
-		sched:      simhook.Of(cfg.Clock),
-		inbox:      newInbox(),
-		goroutines: goroutines{running: make(map[string]int)},
-		created:    cfg.Clock.Now(),
-		commands:   commands{overlay: make(map[string]pendingWrite)},
-		records:    new(records),
-		updating:   make(chan struct{}, 1),
-		connected:  make(chan struct{}),
-		restored:   make(chan struct{}),
-		caughtUp:   make(chan struct{}),
-		counted:    make(chan struct{}),
-		stopped:    make(chan struct{}),
-		done:       make(chan struct{}),
+		cfg:       cfg,
+		addr:      cfg.Transport.Addr(),
+		limits:    newFrameLimits(&cfg),
+		sched:     simhook.Of(cfg.Clock),
+		inbox:     newInbox(),
+		created:   cfg.Clock.Now(),
+		commands:  commands{overlay: make(map[string]pendingWrite)},
+		records:   new(readindex.Index),
+		updating:  make(chan struct{}, 1),
+		connected: make(chan struct{}),
+		restored:  make(chan struct{}),
+		caughtUp:  make(chan struct{}),
+		counted:   make(chan struct{}),
+		stopped:   make(chan struct{}),
+		done:      make(chan struct{}),
 	}
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -55,7 +56,7 @@ func (i *identity) lost(rival wire.Addr) {
 		i.fail("stay in the network", err)
 	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > settlingPings*int64(g.cfg.Timers.Ping):
 		i.runLast("put a new node ID into the store", func(ctx context.Context) error {
-			if guard(func() error { return g.putNodeID(ctx, id) }) != nil {
+			if tasks.Guard(func() error { return g.putNodeID(ctx, id) }) != nil {
 				g.stats.storeErrors.Add(1) // the next start finds the other process, too
 			}
 			return nil

@@ -16,6 +16,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 type infoJSON struct {
@@ -154,7 +156,7 @@ func (g *Gossip) decodedJSON(key string, info Info) json.RawMessage {
 	}
 	info.Value = slices.Clone(info.Value) // raw_bytes stays as it is, whatever a codec does
 	var text []byte
-	err := guard(func() error { // a codec, or a MarshalJSON, may panic
+	err := tasks.Guard(func() error { // a codec, or a MarshalJSON, may panic
 		v, err := decode(key, info)
 		if err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -70,7 +71,7 @@ func (k *link) release() {
 }
 
 // closeLink closes conn. It ignores the error: the link has ended as far as this node can tell.
-func closeLink(conn transport.Link) { _ = guard(conn.Close) }
+func closeLink(conn transport.Link) { _ = tasks.Guard(conn.Close) }
 
 // admissionError says more about why the peer of k is refused.
 func (k *link) admissionError(reason error, id NodeID) error {

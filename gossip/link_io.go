@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -23,7 +24,7 @@ func (g *Gossip) accept() error {
 	for {
 		var conn transport.Link
 		var from transport.Addr
-		err := guard(func() (err error) {
+		err := tasks.Guard(func() (err error) {
 			if conn, err = g.cfg.Transport.Accept(); err == nil {
 				from = conn.Peer().Addr
 			}
@@ -101,13 +102,13 @@ func (g *Gossip) read(k *link) {
 		}
 		g.inbox.put(message{kind: core.InDown, link: k, body: ended})
 	}()
-	if ended = guard(func() error { k.names = transport.Names(k.conn); return nil }); ended != nil {
+	if ended = tasks.Guard(func() error { k.names = transport.Names(k.conn); return nil }); ended != nil {
 		return
 	}
 	for bad := false; ; {
 		var raw []byte
-		ended = errExited
-		if ended = guard(func() (err error) {
+		ended = tasks.ErrGoexit
+		if ended = tasks.Guard(func() (err error) {
 			raw, err = k.conn.Recv()
 			return err
 		}); ended != nil {
@@ -163,7 +164,7 @@ func (g *Gossip) write(k *link) {
 
 // sendFrame sends one frame, and tells the loop when it was sent.
 func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
-	err = errExited
+	err = tasks.ErrGoexit
 	defer func() {
 		switch {
 		case err == nil:
@@ -181,7 +182,7 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 				peer: k.peer(), err: err})
 		}
 	}()
-	return guard(func() error { return k.conn.Send(frame) })
+	return tasks.Guard(func() error { return k.conn.Send(frame) })
 }
 
 // frames recycles the memory of received frames.

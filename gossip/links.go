@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -163,7 +164,7 @@ func (d *dials) dial(to core.Dial) {
 	addr := d.resolvers.named(to.Addr)
 	d.spawn("dial "+k.addr.String(), func() {
 		var conn transport.Link
-		err := errExited
+		err := tasks.ErrGoexit
 		defer func() {
 			if err != nil {
 				g.inbox.call(func() {
@@ -174,7 +175,7 @@ func (d *dials) dial(to core.Dial) {
 				closeLink(conn)
 			}
 		}()
-		err = guard(func() (err error) {
+		err = tasks.Guard(func() (err error) {
 			if conn, err = g.cfg.Transport.Dial(ctx, addr); err == nil && conn == nil {
 				err = errors.New("neither a link nor an error")
 			}

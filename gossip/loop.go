@@ -256,14 +256,14 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 		}
 		switch c.Kind {
 		case core.Deleted:
-			g.records.remove(rec.Key())
+			g.records.Remove(rec.Key())
 			continue
 		case core.Expired:
-			g.records.remove(rec.Key())
+			g.records.Remove(rec.Key())
 			g.stats.infosExpired.Add(1)
 			continue
 		}
-		g.records.set(rec)
+		g.records.Set(rec)
 		if c.Kind == core.Moved {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -24,8 +25,8 @@ func (g *Gossip) isAlive(id NodeID) bool {
 // liveIncarnation returns the incarnation of a node as long as that has neither left nor failed, else 0.
 // until is the Mono from which it counts as failed, math.MaxInt64 if nobody suspects it.
 func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
-	rec := g.records.get(MakeNodeIDKey(id))
-	if !isLive(rec, now.Mono) {
+	rec := g.records.Get(MakeNodeIDKey(id))
+	if !readindex.IsLive(rec, now.Mono) {
 		return 0, math.MaxInt64
 	}
 	at, isSuspected := g.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp.Wall))
@@ -271,8 +272,8 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 	now := m.g.now().Mono
 	at := make(map[wire.Addr][]NodeID)
 	for id := range m.described {
-		rec := m.g.records.get(MakeNodeIDKey(id))
-		if !isLive(rec, now) || NodeID(rec.Node) != id || !m.g.isAlive(id) {
+		rec := m.g.records.Get(MakeNodeIDKey(id))
+		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.g.isAlive(id) {
 			continue
 		}
 		d := syskeys.DecodeDescriptor([]byte(rec.Value()))

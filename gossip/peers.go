@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -181,7 +182,7 @@ func (p *storedPeers) previous(failing bool) []wire.Addr {
 		p.readAt = now
 		var peers []wire.Addr
 		p.beside("read peers from the store", func() error {
-			return readStore(p.ctx, p.g.cfg.Store, peersKey, func(value []byte) (err error) {
+			return infodb.ReadValue(p.ctx, p.g.cfg.Store, peersKey, func(value []byte) (err error) {
 				if peers, err = decodePeers(value); err != nil {
 					err = fmt.Errorf("%w: %w", storage.ErrDamaged, err)
 				}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -104,28 +105,13 @@ func (w *storeWriter) ended(err error) {
 	w.schedule(w.retry)
 }
 
-// readStore has decode take what s has under key, if there is anything. The error names the key.
-func readStore(ctx context.Context, s storage.Store, key string, decode func([]byte) error) error {
-	value, err := s.Get(ctx, key)
-	if errors.Is(err, storage.ErrNotFound) {
-		return nil
-	}
-	if err == nil {
-		err = decode(value)
-	}
-	if err != nil {
-		return fmt.Errorf("read %q from the store: %w", key, err)
-	}
-	return nil
-}
-
 // incarnationKey is the key in the Store for the incarnation, a decimal number.
 const incarnationKey = "gossip.incarnation"
 
 // readNumber returns the number that the Store has under key, 0 if there is none. A value that is no
 // number, or that the Store says is damaged, counts as none: only the log has the error.
 func (g *Gossip) readNumber(ctx context.Context, key string) (n uint64, err error) {
-	err = readStore(ctx, g.cfg.Store, key, func(value []byte) error {
+	err = infodb.ReadValue(ctx, g.cfg.Store, key, func(value []byte) error {
 		if n, err = strconv.ParseUint(string(value), 10, 64); err != nil || n == 0 {
 			return fmt.Errorf("%w: it is %.40q, which is no number above 0", storage.ErrDamaged, value)
 		}

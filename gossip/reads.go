@@ -12,6 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
 // GetInfo returns a copy of the value under key. The error wraps ErrNotFound if there is none, or
@@ -24,8 +26,8 @@ func (g *Gossip) GetInfo(key string) ([]byte, error) {
 		}
 		return []byte(w.value), nil
 	}
-	rec := g.records.get(key)
-	if !isLive(rec, g.now().Mono) {
+	rec := g.records.Get(key)
+	if !readindex.IsLive(rec, g.now().Mono) {
 		return nil, notFound(key)
 	}
 	return []byte(rec.Value()), nil
@@ -51,8 +53,8 @@ func (g *Gossip) look(key string, now core.Now) (h held, ok bool) {
 	if w, ok := g.commands.pendingUnder(key); ok {
 		return held{write: w}, !w.deleted
 	}
-	rec := g.records.get(key)
-	return held{rec: rec}, isLive(rec, now.Mono)
+	rec := g.records.Get(key)
+	return held{rec: rec}, readindex.IsLive(rec, now.Mono)
 }
 
 func (g *Gossip) infoOf(h held, now core.Now) Info {
@@ -101,7 +103,7 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 			writes := g.commands.pendingMatching(func(key string) bool {
 				return key > after && strings.HasPrefix(key, prefix)
 			})
-			recs, last := g.records.next(now.Mono, prefix, after)
+			recs, last := g.records.Page(now.Mono, prefix, after)
 			if after, more = last, last != ""; more {
 				maps.DeleteFunc(writes, func(key string, _ pendingWrite) bool { return key > last })
 			}
@@ -118,9 +120,9 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 // in key order.
 func (g *Gossip) lookAll(prefix string, now core.Now) iter.Seq2[string, held] {
 	return func(yield func(string, held) bool) {
-		wanted := pattern{form: prefixed, text: prefix}
-		writes := g.commands.pendingMatching(wanted.match) // first: they move to the records
-		merged(g.records.pick(now.Mono, &wanted), writes)(yield)
+		wanted := keymatch.Prefix(prefix)
+		writes := g.commands.pendingMatching(wanted.Match) // first: they move to the records
+		merged(g.records.Match(now.Mono, &wanted), writes)(yield)
 	}
 }
 
@@ -193,10 +195,24 @@ func (g *Gossip) writerOf(r *core.Record) NodeID {
 func (g *Gossip) MaxHops() uint32 {
 	var hops uint32
 	now := g.now().Mono
-	g.records.each(func(rec *core.Record) {
-		if isLive(rec, now) {
+	g.records.Each(func(rec *core.Record) {
+		if readindex.IsLive(rec, now) {
 			hops = max(hops, rec.Hops)
 		}
 	})
 	return hops
+}
+
+// isOwn reports whether the application wrote rec in this run: neither a link nor the Store brought it.
+func isOwn(rec *core.Record) bool { return rec.From == 0 }
+
+// ageWritten returns how old rec was when its origin wrote it: 0, unless it has a version of the
+// application, or an earlier life of the origin has written it before. Until then at least, such an
+// info keeps older ones out. One that does so for longer than it has existed does it for the sake
+// of an info that it has replaced, and does not say how old it was.
+func ageWritten(rec *core.Record) int64 {
+	if rec.Keep > rec.Taken-rec.Born {
+		return 0
+	}
+	return rec.Keep
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -60,7 +61,7 @@ func publishInt(a *atomic.Int64, n int64) {
 
 // next returns the stamp for a write of key that replaces everything the node knows of, or 0 if the core
 // has to choose it. commands.mu is held.
-func (s *stamps) next(q *commands, recs *records, key string, wall int64) int64 {
+func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64) int64 {
 	last := s.newest.Load()
 	if len(q.overlay) > 0 { // otherwise the core has caught up, and may have corrected its clock backwards
 		last = max(last, s.queued)
@@ -70,7 +71,7 @@ func (s *stamps) next(q *commands, recs *records, key string, wall int64) int64 
 	if w, ok := q.overlay[key]; ok {
 		replaced = max(replaced, w.stamp.UnixNano())
 	}
-	if rec := recs.get(key); rec != nil {
+	if rec := recs.Get(key); rec != nil {
 		replaced = max(replaced, rec.Stamp.Wall)
 	}
 	if replaced == math.MaxInt64 {

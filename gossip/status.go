@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
 // Status is the state of a node.
@@ -81,7 +82,7 @@ func (g *Gossip) Status() Status {
 	status := Status{
 		NodeID: g.GetNodeID(), ClusterID: s.cluster, Incarnation: s.incarnation, Started: s.started,
 		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.unreachableMembers(),
-		Infos: int(g.records.live.Load()), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
+		Infos: g.records.Len(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
 		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 	}
 	for i, k := range s.links {
@@ -99,7 +100,7 @@ func (g *Gossip) Status() Status {
 	}
 	if s.running {
 		status.CaughtUp = s.caughtUp
-		expired := s.sentinel && !isLive(g.records.get(KeySentinel), g.now().Mono)
+		expired := s.sentinel && !readindex.IsLive(g.records.Get(KeySentinel), g.now().Mono)
 		status.Partitioned = expired || !s.hasLink() && s.hasOthers
 		status.Ready = s.incarnation != 0 && !status.Partitioned && !g.commands.left.Load()
 	}

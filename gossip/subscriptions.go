@@ -5,13 +5,15 @@ import (
 	"math"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // subscriptions passes changes to callbacks and watches, and runs the workers of callbacks. It belongs to the
 // loop.
 type subscriptions struct {
 	*env
-	index    index[*watch]
+	index    keymatch.Index[*watch]
 	matched  []*watch // reused by notify
 	notified []*watch // callbacks with new events in this step
 	watches  int      // how many index has that are no callbacks
@@ -26,7 +28,7 @@ func (s *subscriptions) add(w *watch) {
 	s.g.watches.Store(w, nil)
 	w.ended = func() { s.workerEnded(w) }
 	for i := range w.patterns {
-		s.index.add(&w.patterns[i], w)
+		s.index.Add(&w.patterns[i], w)
 	}
 	if w.callback == nil {
 		s.watches++
@@ -43,7 +45,7 @@ func (s *subscriptions) add(w *watch) {
 		}
 		var known []*core.Record
 		for i := range w.patterns {
-			known = append(known, s.g.records.pick(now, &w.patterns[i])...)
+			known = append(known, s.g.records.Match(now, &w.patterns[i])...)
 		}
 		replay = newReplay(known, began)
 		return nil
@@ -64,7 +66,7 @@ func (s *subscriptions) remove(w *watch) {
 		return
 	}
 	for i := range w.patterns {
-		s.index.remove(&w.patterns[i], w)
+		s.index.Remove(&w.patterns[i], w)
 	}
 	if w.callback == nil {
 		s.watches--
@@ -79,7 +81,7 @@ func (s *subscriptions) notify(c core.Change) {
 		(c.Kind == core.Refreshed || c.Kind == core.Moved) && s.watches == 0:
 		return
 	}
-	s.matched = s.index.match(c.Record.Key(), s.matched[:0])
+	s.matched = s.index.Match(c.Record.Key(), s.matched[:0])
 	for _, w := range s.matched {
 		switch {
 		case w.forSystem: // see systemConfig
@@ -132,7 +134,7 @@ func (g *Gossip) runCallback(w *watch) {
 		}
 		w.isCalling = true
 		g.stats.callbacks.Add(1)
-		err := guard(func() error { w.callback(n.rec); return nil })
+		err := tasks.Guard(func() error { w.callback(n.rec); return nil })
 		w.isCalling = false
 		if err != nil {
 			g.stats.callbackPanics.Add(1)
@@ -147,7 +149,7 @@ func (s *subscriptions) workerEnded(w *watch) {
 		w.isCalling = false
 		s.g.stats.callbackPanics.Add(1)
 		s.report(logEvent{level: slog.LevelError, text: "callback panicked",
-			key: w.taken.rec.Key(), err: errExited})
+			key: w.taken.rec.Key(), err: tasks.ErrGoexit})
 	}
 	s.startWorker(w)
 }
@@ -167,7 +169,7 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 		return
 	}
 	g.system.Store(rec)
-	for _, w := range s.index.exact[KeySystemConfig] {
+	for _, w := range s.index.Match(KeySystemConfig, nil) {
 		if w.forSystem {
 			w.push(core.Change{Kind: core.Updated, Record: rec})
 			s.notified = append(s.notified, w)
@@ -178,6 +180,6 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 // await has c, a Sync, wait for callbacks and watches. It reports whether there are any to wait for.
 func (s *subscriptions) await(c *command) (pending bool) {
 	call := &syncCall{c: c, calls: s.calls}
-	s.index.each(func(w *watch) { w.await(call) })
+	s.index.Each(func(w *watch) { w.await(call) })
 	return call.remaining > 0
 }

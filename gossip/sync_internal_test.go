@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
 // TestAbandonedSyncIsFreed: calls of Sync whose contexts have ended leave nothing behind at a
@@ -13,7 +15,7 @@ func TestAbandonedSyncIsFreed(t *testing.T) {
 	r := callbackQueue(record("k", 1))
 	var e Event
 	r.pop(&e) // the callback has begun
-	l.subscriptions.index.add(&r.patterns[0], r)
+	l.subscriptions.index.Add(&r.patterns[0], r)
 	for n := range uint64(3) {
 		c := &command{Command: core.Command{N: n, Op: core.OpSync}, until: untilCallbacksReturn, reply: make(chan response, 1)}
 		l.calls[n] = c
@@ -51,17 +53,17 @@ func TestAbandonedSyncBeforeRemovedEvent(t *testing.T) {
 // TestUnregisteredSystemConfigCallbackIsFreed checks that the loop forgets an unregistered
 // callback.
 func TestUnregisteredSystemConfigCallbackIsFreed(t *testing.T) {
-	g := &Gossip{inbox: newInbox(), records: new(records), goroutines: goroutines{running: make(map[string]int)}}
+	g := &Gossip{inbox: newInbox(), records: new(readindex.Index)}
 	l := newLoop(t.Context(), g, new(core.Config))
-	r := newCallback(g, pattern{form: exact, text: KeySystemConfig}, "", func(*core.Record) {})
+	r := newCallback(g, keymatch.Exact(KeySystemConfig), "", func(*core.Record) {})
 	r.forSystem = true
 	l.subscriptions.add(r)
-	g.goroutines.wait(nil)
+	g.goroutines.Wait(nil)
 	r.release()
 	for _, m := range l.g.inbox.close() {
 		l.handle(m)
 	}
-	if n := len(l.subscriptions.index.match(KeySystemConfig, nil)); n != 0 {
+	if n := len(l.subscriptions.index.Match(KeySystemConfig, nil)); n != 0 {
 		t.Errorf("%d callbacks are registered, want none", n)
 	}
 }

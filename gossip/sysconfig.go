@@ -5,6 +5,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 )
 
 // SystemConfig is the configuration of the whole system: values by key, which its Lookup finds. It
@@ -47,7 +48,7 @@ func (g *Gossip) RegisterSystemConfigCallback(f func(*SystemConfig)) (unregister
 	if f == nil {
 		return nil, fmt.Errorf("%s: %w: no function", what, ErrConfig)
 	}
-	p := pattern{form: exact, text: KeySystemConfig}
+	p := keymatch.Exact(KeySystemConfig)
 	w := newCallback(g, p, "system config callback", func(rec *core.Record) {
 		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // it has decoded before
 		f(cfg)

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // KeyOptions configures [NewKey]. nil is the zero value.
@@ -164,7 +167,7 @@ func (k Key[T]) decode(key string, info Info) (T, error) {
 	var v T
 	err := k.fits(len(info.Value))
 	if err == nil {
-		err = guard(func() (err error) { // a peer's value must not end this program
+		err = tasks.Guard(func() (err error) { // a peer's value must not end this program
 			v, err = k.codec.Decode(info.Value)
 			return err
 		})
@@ -316,29 +319,30 @@ type KeyEvent[T any] struct {
 // Watch watches k alone, as [Gossip.Watch] does. A value that does not decode is an event with Err set, and
 // does not end the iteration. WatchOptions.Prefix has no effect. The error may also wrap ErrBadKey.
 func (k Key[T]) Watch(ctx context.Context, g *Gossip, opts *WatchOptions) (iter.Seq[KeyEvent[T]], error) {
-	return k.watch(ctx, g, pattern{form: exact, text: k.name}, opts)
+	return k.watch(ctx, g, keymatch.Exact(k.name), opts)
 }
 
 // WatchFamily is like Watch for all keys that [Key.For] makes of k. It does not include k itself.
 func (k Key[T]) WatchFamily(
 	ctx context.Context, g *Gossip, opts *WatchOptions,
 ) (iter.Seq[KeyEvent[T]], error) {
-	return k.watch(ctx, g, pattern{form: prefixed, text: k.name + separator}, opts)
+	return k.watch(ctx, g, keymatch.Prefix(k.name+separator), opts)
 }
 
 func (k Key[T]) watch(
-	ctx context.Context, g *Gossip, p pattern, options *WatchOptions,
+	ctx context.Context, g *Gossip, p keymatch.Pattern, options *WatchOptions,
 ) (iter.Seq[KeyEvent[T]], error) {
+	text, _ := p.LiteralPrefix()
 	opts, err := options.check()
 	if err == nil {
 		err = k.check(g)
 	}
 	var w *watch
 	if err == nil {
-		w, err = g.watchPattern(p, p.text, opts)
+		w, err = g.watchPattern(p, text, opts)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("watch %s: %w", quoted(p.text), err)
+		return nil, fmt.Errorf("watch %s: %w", quoted(text), err)
 	}
 	events := iterate(ctx, w, w.tryNext)
 	return func(yield func(KeyEvent[T]) bool) {

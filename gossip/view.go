@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -134,7 +135,7 @@ func (v *View[T]) decode(key string, h held) (value T, ok bool) {
 func (v *View[T]) sweep() {
 	kept := int64(0)
 	for key, d := range v.decoded.Range {
-		if v.g.records.get(key.(string)) == d.(*decoded[T]).rec {
+		if v.g.records.Get(key.(string)) == d.(*decoded[T]).rec {
 			kept++
 		} else {
 			v.decoded.Delete(key)
@@ -240,7 +241,7 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 	w := newWatch(v.g, prefixes[0], WatchOptions{Mark: true, Redundant: v.opts.SkipGone})
 	w.ofWriters = v.opts.SkipGone
 	for _, prefix := range prefixes {
-		w.patterns = append(w.patterns, pattern{form: prefixed, text: prefix})
+		w.patterns = append(w.patterns, keymatch.Prefix(prefix))
 	}
 	if err := v.g.register(w, prefixes[0]); err != nil {
 		return nil, fmt.Errorf("changes of %s: %w", quoted(v.key.name), err)

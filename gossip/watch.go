@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 )
 
 // watch is a call of Watch or RegisterCallback.
 type watch struct {
 	watchQueue
-	patterns       []pattern // it gets the keys that one of them matches
-	name           string    // of its goroutines
+	patterns       []keymatch.Pattern // it gets the keys that one of them matches
+	name           string             // of its goroutines
 	isUnregistered atomic.Bool
 	ofWriters      bool // it also gets what has only another writer: a stored info that the network has, too
 
@@ -77,9 +78,9 @@ func (g *Gossip) watch(text string, options *WatchOptions) (*watch, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := pattern{form: prefixed, text: text}
+	p := keymatch.Prefix(text)
 	if !opts.Prefix {
-		if p, err = parsePattern(text); err != nil {
+		if p, err = keymatch.Parse(text); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 		}
 	}
@@ -87,7 +88,7 @@ func (g *Gossip) watch(text string, options *WatchOptions) (*watch, error) {
 }
 
 // watchPattern registers a watch for the keys that p matches.
-func (g *Gossip) watchPattern(p pattern, text string, opts WatchOptions) (*watch, error) {
+func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions) (*watch, error) {
 	w := newWatch(g, text, opts, p)
 	if err := g.register(w, text); err != nil {
 		return nil, err
@@ -96,7 +97,7 @@ func (g *Gossip) watchPattern(p pattern, text string, opts WatchOptions) (*watch
 }
 
 // newWatch returns a watch that is not registered yet.
-func newWatch(g *Gossip, text string, opts WatchOptions, p ...pattern) *watch {
+func newWatch(g *Gossip, text string, opts WatchOptions, p ...keymatch.Pattern) *watch {
 	return &watch{patterns: p, name: "watch " + quoted(text),
 		watchQueue: watchQueue{g: g, opts: opts, wake: make(chan struct{}, 1)}}
 }
@@ -187,7 +188,7 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 	if info, ok := g.info(key); ok && predicate(info) {
 		return info, nil
 	}
-	w, err := g.watchPattern(pattern{form: exact, text: key}, key, WatchOptions{Redundant: true})
+	w, err := g.watchPattern(keymatch.Exact(key), key, WatchOptions{Redundant: true})
 	if err != nil {
 		return fail(err)
 	}
@@ -261,7 +262,7 @@ func (g *Gossip) registerCallback(pattern string, method func(*core.Record)) (un
 	if method == nil {
 		return nil, fmt.Errorf("register callback %s: %w: no method", quoted(pattern), ErrConfig)
 	}
-	p, err := parsePattern(pattern)
+	p, err := keymatch.Parse(pattern)
 	if err != nil {
 		return nil, fmt.Errorf("register callback: %w: %w", ErrConfig, err)
 	}
@@ -272,7 +273,7 @@ func (g *Gossip) registerCallback(pattern string, method func(*core.Record)) (un
 	return w.release, nil
 }
 
-func newCallback(g *Gossip, p pattern, name string, method func(*core.Record)) *watch {
+func newCallback(g *Gossip, p keymatch.Pattern, name string, method func(*core.Record)) *watch {
 	w := newWatch(g, "", WatchOptions{Sync: true}, p)
 	w.name, w.callback = name, method
 	return w

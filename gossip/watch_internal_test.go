@@ -16,6 +16,8 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
 // takeAll takes all queued events out of w.
@@ -77,7 +79,7 @@ func TestWatchMergesReplayWithChanges(t *testing.T) {
 	} {
 		for _, every := range []bool{false, true} {
 			g := &Gossip{inbox: newInbox()}
-			w := newWatch(g, "", WatchOptions{Every: every, Buffer: 8}, pattern{})
+			w := newWatch(g, "", WatchOptions{Every: every, Buffer: 8}, keymatch.Pattern{})
 			for _, c := range tt.before {
 				w.push(c)
 			}
@@ -103,7 +105,7 @@ func TestWatchMergesReplayWithChanges(t *testing.T) {
 // TestWatchSkipsKeyThatCameAndWent makes a key change, disappear, come back and disappear while the
 // consumer is busy.
 func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
-	w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{}, pattern{})
+	w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{}, keymatch.Pattern{})
 	w.push(core.Change{Kind: core.Updated, Record: record("a", 2)})
 	w.push(core.Change{Kind: core.Deleted, Record: record("a", 3)})
 	w.push(core.Change{Kind: core.Added, Record: record("a", 4)})
@@ -118,7 +120,7 @@ func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
 // find it, and that is deleted later, causes no event for a busy consumer.
 func TestWatchSkipsKeyDeletedAfterReplay(t *testing.T) {
 	for _, kind := range []core.ChangeKind{core.Added, core.Updated, core.Refreshed} {
-		w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{Redundant: true}, pattern{})
+		w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{Redundant: true}, keymatch.Pattern{})
 		w.push(core.Change{Kind: kind, Record: record("a", 1)})
 		w.addReplay(newReplay(nil, 1))
 		w.push(core.Change{Kind: core.Deleted, Record: record("a", 2)})
@@ -164,22 +166,21 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 	} {
 		for i := range 8 {
 			opts, quick := WatchOptions{Buffer: 8, Redundant: i&1 != 0, Every: i&2 != 0}, i&4 != 0
-			g := &Gossip{inbox: newInbox(), records: new(records),
-				goroutines: goroutines{running: make(map[string]int)}}
+			g := &Gossip{inbox: newInbox(), records: new(readindex.Index)}
 			l := newLoop(t.Context(), g, new(core.Config))
-			w := newWatch(g, "", opts, pattern{form: prefixed})
+			w := newWatch(g, "", opts, keymatch.Prefix(""))
 			if tt.known != nil {
-				g.records.set(tt.known)
+				g.records.Set(tt.known)
 			}
 			for _, c := range tt.step { // in the order of publish
 				if c.Kind == core.Deleted || c.Kind == core.Expired {
-					g.records.remove(c.Record.Key())
+					g.records.Remove(c.Record.Key())
 				} else {
-					g.records.set(c.Record)
+					g.records.Set(c.Record)
 				}
 			}
 			l.subscriptions.add(w) // reads the replay
-			if hung := g.goroutines.wait(nil); hung != "" {
+			if hung := g.goroutines.Wait(nil); hung != "" {
 				t.Fatal(hung)
 			}
 			got := takeAll(w)
@@ -208,11 +209,11 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 
 // TestReleasedWatchIsFreed checks what the loop keeps of a released watch.
 func TestReleasedWatchIsFreed(t *testing.T) {
-	l := newLoop(t.Context(), &Gossip{inbox: newInbox(), records: new(records), goroutines: goroutines{running: make(map[string]int)}},
+	l := newLoop(t.Context(), &Gossip{inbox: newInbox(), records: new(readindex.Index)},
 		new(core.Config))
-	w := newWatch(l.g, "", WatchOptions{}, pattern{form: prefixed})
+	w := newWatch(l.g, "", WatchOptions{}, keymatch.Prefix(""))
 	l.subscriptions.add(w)
-	l.g.goroutines.wait(nil)
+	l.g.goroutines.Wait(nil)
 	w.enqueue(queuedEvent{rec: record("k", 0)})
 	w.release()
 	w.release()
@@ -220,10 +221,10 @@ func TestReleasedWatchIsFreed(t *testing.T) {
 	for _, m := range l.g.inbox.close() {
 		l.handle(m)
 	}
-	if s := &l.subscriptions; s.watches != 0 || len(s.index.match("k", nil)) != 0 || w.live.first() != nil ||
+	if s := &l.subscriptions; s.watches != 0 || len(s.index.Match("k", nil)) != 0 || w.live.first() != nil ||
 		w.replay.first() != nil {
 		t.Errorf("after release, there are %d watches and %d registrations, and %v is queued",
-			l.subscriptions.watches, len(l.subscriptions.index.match("k", nil)), w.live.first())
+			l.subscriptions.watches, len(l.subscriptions.index.Match("k", nil)), w.live.first())
 	}
 }
 
@@ -271,7 +272,7 @@ func TestEndedWatchIsReleasedOnce(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g := &Gossip{inbox: newInbox(), cfg: Config{Clock: clock.System()},
 				stopped: make(chan struct{})}
-			w := newWatch(g, "", WatchOptions{}, pattern{form: prefixed})
+			w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
 			w.addReplay(newReplay([]*core.Record{record("a", 1)}, 1))
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -297,7 +298,7 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 		{name: "Goexit", body: func() bool { runtime.Goexit(); return false }},
 	} {
 		g := &Gossip{inbox: newInbox(), cfg: Config{Clock: clock.System()}}
-		w := newWatch(g, "", WatchOptions{}, pattern{form: prefixed})
+		w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
 		w.addReplay(newReplay([]*core.Record{record("a", 1), record("b", 1)}, 1))
 		ctx, cancel := context.WithCancel(t.Context())
 		loop := iterate(ctx, w, w.tryNext)
@@ -330,7 +331,7 @@ func TestWatchSkipOwnDuringReplay(t *testing.T) {
 		{every: true, want: "replay added a1 "},
 	} {
 		w := newWatch(&Gossip{inbox: newInbox()}, "",
-			WatchOptions{SkipOwn: true, Every: tt.every, Buffer: 8}, pattern{})
+			WatchOptions{SkipOwn: true, Every: tt.every, Buffer: 8}, keymatch.Pattern{})
 		old, own := record("a", 1), record("a", 2)
 		old.From = 7
 		w.push(core.Change{Kind: core.Updated, Record: own})
@@ -349,7 +350,7 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 		isCallback := seed%3 == 0
 		w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{Every: seed%3 == 1, Buffer: 10_000})
 		if isCallback {
-			w = newCallback(w.g, pattern{}, "", func(*core.Record) {})
+			w = newCallback(w.g, keymatch.Pattern{}, "", func(*core.Record) {})
 		}
 		is, known := map[string]*core.Record{}, map[string]*core.Record{}
 		take := func(most int) {
@@ -419,6 +420,21 @@ func TestQueueKeepsNoFormerInfos(t *testing.T) {
 	for key := range q.byKey {
 		if unsafe.StringData(key) != unsafe.StringData(q.find(key).rec.Key()) {
 			t.Errorf("the index has %s of an info that was replaced", key)
+		}
+	}
+}
+
+// TestRecordsFreeDeletedInfos: the records for readers keep nothing of a deleted or expired info.
+func TestRecordsFreeDeletedInfos(t *testing.T) {
+	l := newLoop(t.Context(), &Gossip{records: new(readindex.Index)}, new(core.Config))
+	for _, kind := range []core.ChangeKind{core.Deleted, core.Expired} {
+		l.publishChanges([]core.Change{{Kind: core.Added, Record: record("k", 1)}}, core.Now{})
+		if l.g.records.Get("k") == nil {
+			t.Error("the record of an added info is missing")
+		}
+		l.publishChanges([]core.Change{{Kind: kind, Record: record("k", 2)}}, core.Now{})
+		if l.g.records.Get("k") != nil {
+			t.Errorf("the record is still there after a change of kind %d", kind)
 		}
 	}
 }

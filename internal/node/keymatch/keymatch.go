@@ -1,4 +1,8 @@
-package gossip
+// Package keymatch matches keys against the patterns of watches and callbacks.
+//
+// A pattern is a regular expression, but most patterns are just a literal key or key prefix. The package
+// recognizes those cases, so that the event loop can dispatch a change without running any regular expression.
+package keymatch
 
 import (
 	"regexp"
@@ -18,27 +22,33 @@ const (
 	containing             // the key contains text
 )
 
-// pattern matches the keys that a regular expression matches, as regexp.MatchString does.
-type pattern struct {
+// Pattern matches the keys that a regular expression matches, as regexp.MatchString does.
+type Pattern struct {
 	form form
 	text string
 	expr *regexp.Regexp // nil unless form is expression
 }
 
-// parsePattern returns the pattern for a regular expression, in the cheapest form that matches the same keys.
-func parsePattern(expr string) (pattern, error) {
+// Exact returns the pattern that matches only key.
+func Exact(key string) Pattern { return Pattern{form: exact, text: key} }
+
+// Prefix returns the pattern that matches the keys that begin with prefix.
+func Prefix(prefix string) Pattern { return Pattern{form: prefixed, text: prefix} }
+
+// Parse returns the pattern for a regular expression, in the cheapest form that matches the same keys.
+func Parse(expr string) (Pattern, error) {
 	tree, err := syntax.Parse(expr, syntax.Perl)
 	if err != nil {
-		return pattern{}, err
+		return Pattern{}, err
 	}
 	if p, ok := literal(tree); ok {
 		return p, nil
 	}
 	re, err := regexp.Compile(expr)
 	if err != nil {
-		return pattern{}, err
+		return Pattern{}, err
 	}
-	p := pattern{form: expression, expr: re}
+	p := Pattern{form: expression, expr: re}
 	if parts := flatten(tree, nil); len(parts) > 1 && parts[0].Op == syntax.OpBeginText &&
 		parts[1].Op == syntax.OpLiteral && parts[1].Flags&syntax.FoldCase == 0 {
 		p.text = string(parts[1].Rune)
@@ -46,15 +56,15 @@ func parsePattern(expr string) (pattern, error) {
 	return p, nil
 }
 
-// beginning returns a text with which all keys that match begin.
-func (p *pattern) beginning() string {
+// LiteralPrefix returns a string that begins every matching key, and whether it is the only matching key.
+func (p *Pattern) LiteralPrefix() (prefix string, complete bool) {
 	if p.form == suffixed || p.form == containing {
-		return ""
+		return "", false
 	}
-	return p.text
+	return p.text, p.form == exact
 }
 
-func (p *pattern) match(key string) bool {
+func (p *Pattern) Match(key string) bool {
 	switch p.form {
 	case exact:
 		return key == p.text
@@ -74,7 +84,7 @@ func (p *pattern) match(key string) bool {
 // MatchString looks for a match anywhere, so an end without an anchor is open. An end is also open
 // if the expression matches any text there, such as "(?s:.*)" before an anchor. At an open end,
 // ".*" changes nothing, since it can match "".
-func literal(tree *syntax.Regexp) (pattern, bool) {
+func literal(tree *syntax.Regexp) (Pattern, bool) {
 	parts := flatten(tree, nil)
 	begin := len(parts) > 0 && parts[0].Op == syntax.OpBeginText
 	if begin {
@@ -93,11 +103,11 @@ func literal(tree *syntax.Regexp) (pattern, bool) {
 	var text strings.Builder
 	for _, p := range parts {
 		if p.Op != syntax.OpLiteral || p.Flags&syntax.FoldCase != 0 {
-			return pattern{}, false
+			return Pattern{}, false
 		}
 		text.WriteString(string(p.Rune))
 	}
-	p := pattern{form: containing, text: text.String()}
+	p := Pattern{form: containing, text: text.String()}
 	switch {
 	case begin && end:
 		p.form = exact
@@ -131,8 +141,8 @@ func matchesAnything(re *syntax.Regexp, open bool) bool {
 	return op == syntax.OpAnyChar || open && op == syntax.OpAnyCharNotNL
 }
 
-// index finds the values whose pattern matches a key, without testing each.
-type index[T comparable] struct {
+// Index finds the values whose pattern matches a key, without testing each.
+type Index[T comparable] struct {
 	exact    map[string][]T
 	prefixed map[string][]T
 	lengths  []int          // of the texts in prefixed, each once
@@ -140,12 +150,12 @@ type index[T comparable] struct {
 }
 
 type patternOf[T any] struct {
-	pattern *pattern
+	pattern *Pattern
 	value   T
 }
 
-// match appends the values whose pattern matches key to found.
-func (x *index[T]) match(key string, found []T) []T {
+// Match appends the values whose pattern matches key to found.
+func (x *Index[T]) Match(key string, found []T) []T {
 	found = append(found, x.exact[key]...)
 	for _, n := range x.lengths {
 		if n <= len(key) {
@@ -153,14 +163,14 @@ func (x *index[T]) match(key string, found []T) []T {
 		}
 	}
 	for _, o := range x.others {
-		if o.pattern.match(key) {
+		if o.pattern.Match(key) {
 			found = append(found, o.value)
 		}
 	}
 	return found
 }
 
-func (x *index[T]) each(f func(T)) {
+func (x *Index[T]) Each(f func(T)) {
 	for _, byText := range []map[string][]T{x.exact, x.prefixed} {
 		for _, values := range byText {
 			for _, v := range values {
@@ -173,7 +183,7 @@ func (x *index[T]) each(f func(T)) {
 	}
 }
 
-func (x *index[T]) add(p *pattern, v T) {
+func (x *Index[T]) Add(p *Pattern, v T) {
 	if x.exact == nil {
 		x.exact, x.prefixed = make(map[string][]T), make(map[string][]T)
 	}
@@ -190,7 +200,7 @@ func (x *index[T]) add(p *pattern, v T) {
 	}
 }
 
-func (x *index[T]) remove(p *pattern, v T) {
+func (x *Index[T]) Remove(p *Pattern, v T) {
 	from := x.exact
 	switch p.form {
 	case exact:

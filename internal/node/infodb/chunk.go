@@ -1,21 +1,20 @@
-package gossip
+package infodb
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
-
-// A chunk has stored infos. infostore.go says how chunks make up what a node keeps.
 
 const (
 	infosVersion = 1 // of chunks and their index
 	chunkHeader  = "grapevine infos %d %d\n"
-	chunkSize    = 1 << 20 // bytes of a chunk, unless a single info is larger
+	ChunkSize    = 1 << 20                 // bytes of a chunk, unless a single info is larger
+	maxRunTime   = 100 * 365 * 24 * 3600e9 // bounds chunkMeta.ran: 100 years in nanoseconds
 )
 
 // ageAt returns the age at the time wall of an info that had the given age at the time at, both in
@@ -111,7 +110,7 @@ func (s *newestInfos) decode(value []byte, now core.Now) error {
 	from := &chunkTimes{at: at}
 	if p := s.frame.Ping; p != nil {
 		m := chunkMeta{seq: p.ID, ran: int64(p.Digest), collected: p.Wall}
-		if m.ping() != *p || m.ran < 0 || m.ran > int64(neverAfter) {
+		if m.ping() != *p || m.ran < 0 || m.ran > maxRunTime {
 			return errors.New("its sequence number or running time is damaged")
 		}
 		from.chunkMeta = m
@@ -159,12 +158,12 @@ func (s *newestInfos) add(rec *core.Record, from *chunkTimes) {
 func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (chunk []byte, n int) {
 	size := len(chunkHeader) + 20 + 48 // with the time and meta
 	for ; n < len(recs); n++ {
-		if size += wire.InfoSize(&recs[n].Body); n > 0 && size > chunkSize {
+		if size += wire.InfoSize(&recs[n].Body); n > 0 && size > ChunkSize {
 			break
 		}
 	}
 	if n < len(recs) {
-		size = max(size, chunkSize) // the next chunk needs the buffer, too
+		size = max(size, ChunkSize) // the next chunk needs the buffer, too
 	}
 	if cap(b) < size {
 		b = make([]byte, 0, size)
@@ -181,36 +180,14 @@ func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (c
 // toStore returns the info of a record as a chunk has it.
 func toStore(rec *core.Record) wire.Body {
 	b := rec.Body
+	_, isDescriptor := syskeys.ParseNode(b.Key(), syskeys.DescriptorPrefix)
 	switch {
 	case rec.IsStored(): // its writer is not known any more, and a chunk needs one: 1 stands for any
 		b.Node, b.Seq, b.Again = 1, 1, false
-	case isDescriptor(b.Key()) && b.State == wire.Live:
+	case isDescriptor && b.State == wire.Live:
 		b.TTL, b.Keep = 1, 0 // releases that know no missing nodes take it for one that has expired
 	default:
 		return b
 	}
 	return b.Encoded()
-}
-
-// age adds to the age of rec, which is not live, the time since its chunk was written. It reports whether
-// the writer of the chunk still remembered rec.
-func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool {
-	switch {
-	case rec.State == wire.Expired && (rec.TTL == 0 || rec.Stamp.Logical > 0):
-		return false // the writer dropped this info because its peers did not have it: not a deletion
-	case c.count == 0: // the first two releases: a tombstone has a lifetime, which runs on the wall clock
-		age := ageAt(now.Wall, from.at, now.Mono-rec.Born)
-		return rec.State != wire.Tombstone || rec.TTL == 0 || age < rec.TTL
-	}
-	rec.Born -= c.ran - from.uptime
-	return rec.RememberedUntil(now.Mono, c.tombstoneTTL) > now.Mono
-}
-
-// isLaterInLegacy reports whether rec, from a legacy chunk, replaces old, from a chunk before it.
-func isLaterInLegacy(old, rec *core.Record, oldFrom, from *chunkTimes) bool {
-	if from.at > oldFrom.at { // not left behind by a crash, so rec is what the node held last
-		return true
-	}
-	// Of two equal records, take the later state: the info may have expired since the older chunk.
-	return cmp.Or(core.Compare(old, rec), cmp.Compare(old.State, rec.State)) <= 0
 }

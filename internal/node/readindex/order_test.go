@@ -1,4 +1,4 @@
-package gossip
+package readindex
 
 import (
 	"fmt"
@@ -8,17 +8,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 )
 
 // keysOf returns the keys that pick finds for a regular expression.
-func keysOf(t *testing.T, r *records, expr string) []string {
+func keysOf(t *testing.T, r *Index, expr string) []string {
 	t.Helper()
-	p, err := parsePattern(expr)
+	p, err := keymatch.Parse(expr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var keys []string
-	for _, rec := range r.pick(0, &p) {
+	for _, rec := range r.Match(0, &p) {
 		keys = append(keys, rec.Key())
 	}
 	return keys
@@ -27,15 +29,15 @@ func keysOf(t *testing.T, r *records, expr string) []string {
 // TestRecordsAreFoundByPrefix has keys come and go, many or few between two reads, and reads in order.
 func TestRecordsAreFoundByPrefix(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 8))
-	r, there := new(records), map[string]bool{}
+	r, there := new(Index), map[string]bool{}
 	for round := range 40 {
 		for range 1 << rng.IntN(12) {
 			key := fmt.Sprint(rng.IntN(30), ":", rng.IntN(1000))
 			if rng.IntN(5) < 1+round/8%4 { // first more come than go, later it is the other way round
-				r.remove(key)
+				r.Remove(key)
 				delete(there, key)
 			} else {
-				r.set(record(key, 1))
+				r.Set(record(key, 1))
 				there[key] = true
 			}
 		}
@@ -43,13 +45,13 @@ func TestRecordsAreFoundByPrefix(t *testing.T) {
 		for _, expr := range []string{
 			"", fmt.Sprintf("^%d:", n), fmt.Sprintf("^%d:1.*5$", n), fmt.Sprintf("^%d:7$", n), "7$",
 		} {
-			p, err := parsePattern(expr)
+			p, err := keymatch.Parse(expr)
 			if err != nil {
 				t.Fatal(err)
 			}
 			var want []string
 			for _, key := range slices.Sorted(maps.Keys(there)) {
-				if p.match(key) {
+				if p.Match(key) {
 					want = append(want, key)
 				}
 			}
@@ -70,14 +72,14 @@ func TestRecordsAreFoundByPrefix(t *testing.T) {
 
 // TestOrderCostsNothingUnread checks that the loop keeps no order where far more keys change than are read.
 func TestOrderCostsNothingUnread(t *testing.T) {
-	r := new(records)
-	r.set(record("k", 1))
+	r := new(Index)
+	r.Set(record("k", 1))
 	if got := keysOf(t, r, "^k"); len(got) != 1 {
 		t.Fatalf("%d keys, want 1", len(got))
 	}
 	for i := range 10 * maxNoted {
-		r.set(record(fmt.Sprint(i), 1))
-		r.remove(fmt.Sprint(i))
+		r.Set(record(fmt.Sprint(i), 1))
+		r.Remove(fmt.Sprint(i))
 	}
 	if r.order.isKept.Load() || r.order.changes != nil || r.order.runs != nil {
 		t.Error("after many changes and no read, the records are still kept in order")
@@ -89,10 +91,10 @@ func TestOrderCostsNothingUnread(t *testing.T) {
 
 // TestReadInOrderWhileKeysChange has readers find all keys that stay, each once, while others come and go.
 func TestReadInOrderWhileKeysChange(t *testing.T) {
-	r := new(records)
+	r := new(Index)
 	const stay = 50
 	for i := range stay {
-		r.set(record(fmt.Sprintf("a:%02d", i), 1))
+		r.Set(record(fmt.Sprintf("a:%02d", i), 1))
 	}
 	var readers sync.WaitGroup
 	stop := make(chan struct{})
@@ -120,13 +122,13 @@ func TestReadInOrderWhileKeysChange(t *testing.T) {
 	for i := range 100_000 {
 		key := fmt.Sprintf("a:%03dx", i%997)
 		if i%3 == 2 {
-			r.remove(key)
+			r.Remove(key)
 		} else {
-			r.set(record(key, int64(i)))
+			r.Set(record(key, int64(i)))
 		}
 		if i%50 == 0 { // a key that goes has another place when it comes back
-			r.remove(key)
-			r.set(record(key, int64(i)))
+			r.Remove(key)
+			r.Set(record(key, int64(i)))
 		}
 	}
 	close(stop)
@@ -135,29 +137,29 @@ func TestReadInOrderWhileKeysChange(t *testing.T) {
 
 func BenchmarkOrder(b *testing.B) {
 	for _, n := range []int{10_000, 1_000_000} {
-		recs := new(records)
+		recs := new(Index)
 		perm := rand.New(rand.NewPCG(1, 2)).Perm(n)
 		for _, i := range perm {
-			recs.set(record(fmt.Sprintf("order:%07d", i), 1))
+			recs.Set(record(fmt.Sprintf("order:%07d", i), 1))
 		}
 		b.Run(fmt.Sprint("first read of ", n), func(b *testing.B) {
 			for b.Loop() {
 				recs.order.isKept.Store(false)
-				recs.order.read(&recs.recordMap, "none", "", 1)
+				recs.order.read(recs, "none", "", 1)
 			}
 		})
-		p := pattern{form: prefixed, text: "order:000512"}
+		p := keymatch.Prefix("order:000512")
 		b.Run(fmt.Sprint("ten matches among ", n), func(b *testing.B) {
 			for b.Loop() {
-				if len(recs.pick(0, &p)) != 10 {
+				if len(recs.Match(0, &p)) != 10 {
 					b.Fatal("wrong")
 				}
 			}
 		})
 		b.Run(fmt.Sprint("ten matches after a change among ", n), func(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
-				recs.set(record(fmt.Sprintf("order:%07d", i*7919%n+n), 1))
-				if len(recs.pick(0, &p)) != 10 {
+				recs.Set(record(fmt.Sprintf("order:%07d", i*7919%n+n), 1))
+				if len(recs.Match(0, &p)) != 10 {
 					b.Fatal("wrong")
 				}
 			}

@@ -1,10 +1,12 @@
-package gossip
+package infodb
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -41,4 +43,27 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 		c.count = count
 	}
 	return c.ran
+}
+
+// age adds to the age of rec, which is not live, the time since its chunk was written. It reports whether
+// the writer of the chunk still remembered rec.
+func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool {
+	switch {
+	case rec.State == wire.Expired && (rec.TTL == 0 || rec.Stamp.Logical > 0):
+		return false // the writer dropped this info because its peers did not have it: not a deletion
+	case c.count == 0: // the first two releases: a tombstone has a lifetime, which runs on the wall clock
+		age := ageAt(now.Wall, from.at, now.Mono-rec.Born)
+		return rec.State != wire.Tombstone || rec.TTL == 0 || age < rec.TTL
+	}
+	rec.Born -= c.ran - from.uptime
+	return rec.RememberedUntil(now.Mono, c.tombstoneTTL) > now.Mono
+}
+
+// isLaterInLegacy reports whether rec, from a legacy chunk, replaces old, from a chunk before it.
+func isLaterInLegacy(old, rec *core.Record, oldFrom, from *chunkTimes) bool {
+	if from.at > oldFrom.at { // not left behind by a crash, so rec is what the node held last
+		return true
+	}
+	// Of two equal records, take the later state: the info may have expired since the older chunk.
+	return cmp.Or(core.Compare(old, rec), cmp.Compare(old.State, rec.State)) <= 0
 }

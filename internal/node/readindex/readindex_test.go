@@ -1,4 +1,4 @@
-package gossip
+package readindex
 
 import (
 	"fmt"
@@ -7,28 +7,29 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 func TestRecordsBehaveLikeMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
-	r, want := new(records), map[string]*core.Record{}
+	r, want := new(Index), map[string]*core.Record{}
 	for range 100_000 {
 		key := fmt.Sprint(rng.IntN(1 + rng.IntN(5000)))
 		if rng.IntN(3) == 0 {
-			r.remove(key)
+			r.Remove(key)
 			delete(want, key)
 		} else {
 			rec := record(key, rng.Int64())
-			r.set(rec)
+			r.Set(rec)
 			want[key] = rec
 		}
 		key = fmt.Sprint(rng.IntN(5000))
-		if got := r.get(key); got != want[key] {
+		if got := r.Get(key); got != want[key] {
 			t.Fatalf("get(%q) = %v, want %v", key, got, want[key])
 		}
 	}
 	n := 0
-	r.each(func(rec *core.Record) {
+	r.Each(func(rec *core.Record) {
 		n++
 		if want[rec.Key()] != rec {
 			t.Errorf("each yields %q, which was removed", rec.Key())
@@ -37,7 +38,7 @@ func TestRecordsBehaveLikeMap(t *testing.T) {
 	if n != len(want) {
 		t.Errorf("each yields %d records, want %d", n, len(want))
 	}
-	if r.get("") != nil {
+	if r.Get("") != nil {
 		t.Error("each yields a record without a key")
 	}
 	slots := 0
@@ -50,8 +51,8 @@ func TestRecordsBehaveLikeMap(t *testing.T) {
 }
 
 func TestRecordsFindKeyWhileTableGrows(t *testing.T) {
-	r := new(records)
-	r.set(record("here", 0))
+	r := new(Index)
+	r.Set(record("here", 0))
 	var readers sync.WaitGroup
 	stop := make(chan struct{})
 	for range 4 {
@@ -62,13 +63,13 @@ func TestRecordsFindKeyWhileTableGrows(t *testing.T) {
 					return
 				default:
 				}
-				rec := r.get("here")
+				rec := r.Get("here")
 				if rec == nil || rec.Stamp.Wall < last {
 					t.Errorf("get = %v after %d", rec, last)
 					return
 				}
 				last = rec.Stamp.Wall
-				if rec := r.get("never"); rec != nil {
+				if rec := r.Get("never"); rec != nil {
 					t.Errorf("get of an unknown key = %v", rec)
 					return
 				}
@@ -76,27 +77,16 @@ func TestRecordsFindKeyWhileTableGrows(t *testing.T) {
 		})
 	}
 	for i := range int64(50_000) {
-		r.set(record("here", i))
-		r.set(record(fmt.Sprint(i), i))
+		r.Set(record("here", i))
+		r.Set(record(fmt.Sprint(i), i))
 		if i >= 100 {
-			r.remove(fmt.Sprint(i - 100))
+			r.Remove(fmt.Sprint(i - 100))
 		}
 	}
 	close(stop)
 	readers.Wait()
 }
 
-// TestRecordsFreeDeletedInfos: the records for readers keep nothing of a deleted or expired info.
-func TestRecordsFreeDeletedInfos(t *testing.T) {
-	l := newLoop(t.Context(), &Gossip{records: new(records)}, new(core.Config))
-	for _, kind := range []core.ChangeKind{core.Deleted, core.Expired} {
-		l.publishChanges([]core.Change{{Kind: core.Added, Record: record("k", 1)}}, core.Now{})
-		if l.g.records.get("k") == nil {
-			t.Error("the record of an added info is missing")
-		}
-		l.publishChanges([]core.Change{{Kind: kind, Record: record("k", 2)}}, core.Now{})
-		if l.g.records.get("k") != nil {
-			t.Errorf("the record is still there after a change of kind %d", kind)
-		}
-	}
+func record(key string, wall int64) *core.Record {
+	return &core.Record{Body: wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}}.With(key, "")}
 }

@@ -1,4 +1,4 @@
-package gossip
+package keymatch
 
 import (
 	"fmt"
@@ -11,6 +11,9 @@ import (
 
 // These tests check how patterns are matched. From outside, only the result is visible, not its
 // cost.
+
+// prefixPattern returns the same expression as gossip.MakePrefixPattern.
+func prefixPattern(prefix string) string { return "^" + regexp.QuoteMeta(prefix+":") + "(?s:.*)$" }
 
 func TestPatternForms(t *testing.T) {
 	for _, tt := range []struct {
@@ -31,7 +34,7 @@ func TestPatternForms(t *testing.T) {
 		{pattern: "abc$", form: suffixed, text: "abc"},
 		{pattern: "^abc$", form: exact, text: "abc"},
 		{pattern: "^(a)(?:b)c$", form: exact, text: "abc"},
-		{pattern: MakePrefixPattern("a.c"), form: prefixed, text: "a.c:"},
+		{pattern: prefixPattern("a.c"), form: prefixed, text: "a.c:"},
 		{pattern: "^abc.*$", form: expression, text: "abc"},
 		{pattern: "(?i)abc", form: expression},
 		{pattern: "^(?i)abc", form: expression},
@@ -40,12 +43,12 @@ func TestPatternForms(t *testing.T) {
 		{pattern: "a|b", form: expression},
 		{pattern: "ab?", form: expression},
 	} {
-		p, err := parsePattern(tt.pattern)
+		p, err := Parse(tt.pattern)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if p.form != tt.form || p.text != tt.text {
-			t.Errorf("parsePattern(%q) = form %d of %q, want form %d of %q", tt.pattern, p.form,
+			t.Errorf("Parse(%q) = form %d of %q, want form %d of %q", tt.pattern, p.form,
 				p.text, tt.form, tt.text)
 		}
 	}
@@ -69,13 +72,13 @@ func TestPatternMatchesAsRegexpDoes(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		p, err := parsePattern(expr)
+		p, err := Parse(expr)
 		if err != nil {
-			t.Fatalf("parsePattern(%q): %v", expr, err)
+			t.Fatalf("Parse(%q): %v", expr, err)
 		}
 		for range 10 {
 			key := some(letters, 6)
-			if got, want := p.match(key), re.MatchString(key); got != want {
+			if got, want := p.Match(key), re.MatchString(key); got != want {
 				t.Fatalf("pattern %q, of form %d and text %q, matches %q: %v, want %v", expr,
 					p.form, p.text, key, got, want)
 			}
@@ -94,28 +97,28 @@ func TestIndexFindsWhatMatches(t *testing.T) {
 	}
 	frames := []string{"^%s$", "^%s", "%s$", "%s", "^%s|b$"}
 	for range 200 {
-		var x index[*pattern]
-		var all []*pattern
+		var x Index[*Pattern]
+		var all []*Pattern
 		for range rng.IntN(30) {
 			if len(all) > 0 && rng.IntN(3) == 0 {
 				i := rng.IntN(len(all))
-				x.remove(all[i], all[i])
+				x.Remove(all[i], all[i])
 				all = slices.Delete(all, i, i+1)
 				continue
 			}
-			p, err := parsePattern(fmt.Sprintf(frames[rng.IntN(len(frames))], word(4)))
+			p, err := Parse(fmt.Sprintf(frames[rng.IntN(len(frames))], word(4)))
 			if err != nil {
 				t.Fatal(err)
 			}
 			all = append(all, &p)
-			x.add(&p, &p)
+			x.Add(&p, &p)
 		}
 		for range 20 {
 			key := word(6)
-			got := x.match(key, nil)
+			got := x.Match(key, nil)
 			n := 0
 			for _, p := range all {
-				if !p.match(key) {
+				if !p.Match(key) {
 					continue
 				}
 				n++
@@ -133,19 +136,19 @@ func TestIndexFindsWhatMatches(t *testing.T) {
 func BenchmarkIndexMatch(b *testing.B) {
 	for _, n := range []int{1, 100, 10_000} {
 		b.Run(fmt.Sprintf("prefixes=%d", n), func(b *testing.B) {
-			var x index[*pattern]
+			var x Index[*Pattern]
 			for i := range n {
-				p, err := parsePattern(MakePrefixPattern(fmt.Sprint("prefix", i)))
+				p, err := Parse(prefixPattern(fmt.Sprint("prefix", i)))
 				if err != nil {
 					b.Fatal(err)
 				}
-				x.add(&p, &p)
+				x.Add(&p, &p)
 			}
-			key := MakeKey(fmt.Sprint("prefix", n/2), "some", "key")
-			var found []*pattern
+			key := fmt.Sprint("prefix", n/2, ":some:key")
+			var found []*Pattern
 			b.ReportAllocs()
 			for b.Loop() {
-				found = x.match(key, found[:0])
+				found = x.Match(key, found[:0])
 			}
 			if len(found) != 1 {
 				b.Errorf("%d registrations match, want 1", len(found))
@@ -157,16 +160,16 @@ func BenchmarkIndexMatch(b *testing.B) {
 // TestIndexMatchDoesNotAllocate looks up a key among a hundred prefixes. BenchmarkIndexMatch
 // measures the time.
 func TestIndexMatchDoesNotAllocate(t *testing.T) {
-	var x index[*pattern]
+	var x Index[*Pattern]
 	for i := range 100 {
-		p, err := parsePattern(MakePrefixPattern(fmt.Sprint("prefix", i)))
+		p, err := Parse(prefixPattern(fmt.Sprint("prefix", i)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		x.add(&p, &p)
+		x.Add(&p, &p)
 	}
-	found := make([]*pattern, 0, 4)
-	allocs := testing.AllocsPerRun(100, func() { found = x.match("prefix50:some:key", found[:0]) })
+	found := make([]*Pattern, 0, 4)
+	allocs := testing.AllocsPerRun(100, func() { found = x.Match("prefix50:some:key", found[:0]) })
 	if allocs != 0 || len(found) != 1 {
 		t.Errorf("match found %d of 100 prefixes with %v allocations, want 1 and none", len(found),
 			allocs)
