@@ -12,12 +12,8 @@ const maxAttempts = 64
 
 // attempts has the last attempt for each address. It belongs to the loop.
 type attempts struct {
-	*env
+	*loop
 	all []attempt // the newest at the end
-
-	// isolatedSince is the Mono since which the node has no link, though its resolvers name others or have
-	// not answered; 0: it is not isolated.
-	isolatedSince int64
 }
 
 type attempt struct {
@@ -33,7 +29,7 @@ func (a *attempts) find(addr transport.Addr) int {
 // begin records that addr is being dialled. An earlier result for addr stays until there is a
 // new one, unless it is older than the loss of the last link.
 func (a *attempts) begin(addr transport.Addr) {
-	if i := a.find(addr); i < 0 || a.all[i].at < a.isolatedSince {
+	if i := a.find(addr); i < 0 || a.all[i].at < a.isolation.since {
 		a.record(addr, errNoAnswerYet)
 	}
 }
@@ -45,8 +41,8 @@ func (a *attempts) record(addr transport.Addr, err error) {
 		a.all = slices.Delete(a.all, 0, 1)
 	}
 	a.all = append(a.all, attempt{addr, a.g.lastInput.Load(), err})
-	if a.isolatedSince != 0 {
-		a.publish()
+	if a.isolation.since != 0 {
+		a.publishStatus()
 	}
 }
 

@@ -21,7 +21,7 @@ const settlingPings = 10
 
 // identity has what a node has to know to change its ID. It belongs to the loop.
 type identity struct {
-	*env
+	*loop
 	instance   uint64 // tells this process from all others
 	linkedAt   int64  // Mono of the first link; 0: there was none
 	descriptor string // the last one that the node has published

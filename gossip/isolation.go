@@ -12,10 +12,9 @@ import (
 // isolation is a period in which the node has no link, though its resolvers name others or have not
 // answered. It belongs to the loop.
 type isolation struct {
-	*env
-	attempts  *attempts
-	resolvers *resolvers
+	*loop
 
+	since          int64         // Mono at which the period began; 0: the node is not isolated
 	pause          time.Duration // until the next warning
 	warned         bool
 	selfOnlyLogged bool // the log says that the resolvers lead to this node only
@@ -26,12 +25,12 @@ type isolation struct {
 const maxLoggedAttempts = 8
 
 func (s *isolation) update() {
-	linked, since := s.state.hasLink(), &s.attempts.isolatedSince
+	linked := s.state.hasLink()
 	isolated := s.state.running && !linked && s.resolvers.mayHaveOthers()
 	switch {
-	case isolated == (*since != 0):
+	case isolated == (s.since != 0):
 	case isolated:
-		*since, s.pause = s.g.now().Mono, firstWarning
+		s.since, s.pause = s.g.now().Mono, firstWarning
 		s.warned, s.selfOnlyLogged = false, false
 		if s.g.cfg.Logger != nil {
 			s.alarm = s.after(s.pause, s.warn)
@@ -45,12 +44,12 @@ func (s *isolation) update() {
 			}
 			s.report(logEvent{level: slog.LevelInfo, text: text, unlimited: true, args: s.duration()})
 		}
-		*since = 0
+		s.since = 0
 	}
 }
 
 func (s *isolation) duration() []any {
-	return []any{"after", time.Duration(s.g.now().Mono - s.attempts.isolatedSince).Round(time.Millisecond)}
+	return []any{"after", time.Duration(s.g.now().Mono - s.since).Round(time.Millisecond)}
 }
 
 // warn logs why the node has no link. If its resolvers lead to this node only, it may well
@@ -84,7 +83,7 @@ func (s *isolation) warn() {
 // failures lists why the node has had no link since it was isolated, the most telling reasons first. Of equal
 // ones, those of Resolvers come first, then those of addresses, the newest first.
 func (s *isolation) failures() (all []Attempt) {
-	since := s.attempts.isolatedSince
+	since := s.since
 	if since == 0 {
 		return nil
 	}

@@ -10,9 +10,8 @@ import (
 
 // joining finds out when the node has joined its network. It belongs to the loop.
 type joining struct {
-	*env
-	isolation *isolation
-	waiting   []*command // calls of WaitJoined
+	*loop
+	waiting []*command // calls of WaitJoined
 }
 
 // check ends the calls of WaitCaughtUp once the node has caught up, and those of WaitJoined once it has also
@@ -21,7 +20,7 @@ func (j *joining) check() {
 	if !j.state.caughtUp && j.state.incarnation != 0 && j.core.Restored() && j.core.CaughtUp() {
 		j.state.caughtUp = true
 		j.linksChanged()
-		j.publish()
+		j.publishStatus()
 		close(j.g.caughtUp) // after publish: Status shows it before a caller returns
 	}
 	if len(j.waiting) == 0 {

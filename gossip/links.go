@@ -17,10 +17,9 @@ import (
 
 // links has the open links. It belongs to the loop.
 type links struct {
-	*env
-	attempts *attempts
-	open     map[core.LinkID]*link
-	lastID   core.LinkID
+	*loop
+	open   map[core.LinkID]*link
+	lastID core.LinkID
 }
 
 func (l *links) serve(k *link) {
@@ -124,12 +123,9 @@ func (l *links) barred(rec *core.Record) {
 
 // dials opens links to other nodes. It belongs to the loop.
 type dials struct {
-	*env
-	attempts  *attempts
-	links     *links
-	resolvers *resolvers
-	open      int   // Dials that have not returned
-	err       error // cause of the DialFailed event of this step
+	*loop
+	open int   // Dials that have not returned
+	err  error // cause of the DialFailed event of this step
 }
 
 type dialing struct {

@@ -23,6 +23,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -37,7 +38,13 @@ import (
 // loop joins the parts of a running node. It handles the messages of the inbox one by one. A step
 // never blocks, and calls no code outside this module except Clock and Timer.
 type loop struct {
-	env           // the parts point to it, and to each other: a loop must not be copied
+	eventLog            // starts goroutines and alarms, too
+	core     *core.Core // nil until the Store is read
+	state    snapshot   // the loop owns it; publishStatus shows readers a copy
+	calls    unanswered
+	fatal    error // ends the loop
+
+	// The parts point back to the loop, so a loop must not be copied.
 	attempts      attempts
 	links         links
 	dials         dials
@@ -53,7 +60,6 @@ type loop struct {
 	suspects      suspects
 	reachability  reachability
 	warnings      warnings
-	events        coreEvents
 
 	batchTakenAt int64 // Mono at which the loop took the last batch
 	batchSince   int64 // earliest Mono at which a message of that batch can have entered the inbox
@@ -69,31 +75,24 @@ type loop struct {
 
 // newLoop returns a loop whose goroutines end with ctx. cfg is the configuration of its core.
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
-	l := new(loop)
-	e := &l.env
-	e.jobs = jobs{g: g, ctx: ctx, spawned: make(map[string]uint64)}
-	e.logger.name, e.observer.name = "Logger", "Observer"
-	e.calls, e.state.cluster, e.step, e.publish = make(unanswered), g.cfg.ClusterID, l.step, l.publishStatus
-	l.attempts = attempts{env: e}
-	l.links = links{env: e, attempts: &l.attempts, open: make(map[core.LinkID]*link)}
-	l.peers = newStoredPeers(e)
-	l.resolvers = resolvers{env: e, attempts: &l.attempts, peers: l.peers,
-		all: newResolverStates(g.cfg.Resolvers)}
-	l.peers.resend = l.resolvers.resend
-	l.dials = dials{env: e, attempts: &l.attempts, links: &l.links, resolvers: &l.resolvers}
-	l.isolation = isolation{env: e, attempts: &l.attempts, resolvers: &l.resolvers}
-	l.lives = newLives(e)
-	l.infos = newStoredInfos(e, l.lives, cfg)
-	l.identity = identity{env: e, instance: cfg.Instance}
-	l.joining = joining{env: e, isolation: &l.isolation}
-	l.subscriptions = subscriptions{env: e}
-	l.addresses = memberAddresses{env: e, described: make(map[NodeID]struct{})}
-	l.suspects = suspects{env: e, attempts: &l.attempts, all: make(map[NodeID]suspect)}
-	l.reachability = reachability{env: e, checking: make(map[NodeID]bool)}
-	l.warnings = warnings{env: e}
-	l.events = coreEvents{env: e, attempts: &l.attempts, links: &l.links, dials: &l.dials,
-		resolvers: &l.resolvers, infos: l.infos, identity: &l.identity, suspects: &l.suspects,
-		reachability: &l.reachability, warnings: &l.warnings}
+	l := &loop{calls: make(unanswered), state: snapshot{cluster: g.cfg.ClusterID}}
+	l.jobs = jobs{g: g, ctx: ctx, spawned: make(map[string]uint64)}
+	l.logger.name, l.observer.name = "Logger", "Observer"
+	l.attempts = attempts{loop: l}
+	l.links = links{loop: l, open: make(map[core.LinkID]*link)}
+	l.dials = dials{loop: l}
+	l.resolvers = resolvers{loop: l, all: newResolverStates(g.cfg.Resolvers)}
+	l.isolation = isolation{loop: l}
+	l.lives = newLives(l)
+	l.peers = newStoredPeers(l)
+	l.infos = newStoredInfos(l, cfg)
+	l.identity = identity{loop: l, instance: cfg.Instance}
+	l.joining = joining{loop: l}
+	l.subscriptions = subscriptions{loop: l}
+	l.addresses = memberAddresses{loop: l, described: make(map[NodeID]struct{})}
+	l.suspects = suspects{loop: l, all: make(map[NodeID]suspect)}
+	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
+	l.warnings = warnings{loop: l}
 	return l
 }
 
@@ -203,7 +202,7 @@ func (l *loop) step(in core.Input) {
 		l.warnings.checkRoom()
 	}
 	for _, e := range out.Events {
-		l.events.handle(e)
+		l.handleEvent(e)
 	}
 	if n := l.core.Grafts(); n != l.g.stats.grafts.Load() {
 		l.g.stats.grafts.Store(n)
@@ -345,7 +344,7 @@ func (l *loop) answer(r core.Reply) {
 		l.g.stats.infosRefused.Add(1)
 		c.bulk.refused(fmt.Errorf("add info %s: %w", quoted(c.Key), err))
 	case err != nil:
-		l.events.commandRefused(c, err)
+		l.commandRefused(c, err)
 	}
 }
 
@@ -408,3 +407,20 @@ func (l *loop) deadline() {
 		l.step(core.Input{Kind: core.InDeadline})
 	}
 }
+
+// fail ends the loop with an error.
+func (l *loop) fail(what string, err error) {
+	if l.fatal == nil {
+		l.fatal = &runError{what, err}
+		l.report(logEvent{level: slog.LevelError, text: "node stops", err: l.fatal})
+	}
+}
+
+// runError says what the node could no longer do.
+type runError struct {
+	what string
+	err  error
+}
+
+func (e *runError) Error() string { return "gossip: " + e.what + ": " + e.err.Error() }
+func (e *runError) Unwrap() error { return e.err }

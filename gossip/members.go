@@ -79,7 +79,7 @@ const reachDelay, recheckDelay = 10 * time.Second, time.Minute
 
 // reachability finds live members that cannot be dialled at their address. It belongs to the loop.
 type reachability struct {
-	*env
+	*loop
 	checking map[NodeID]bool // members that dial will dial
 }
 
@@ -144,9 +144,8 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 // suspects has the log tell what becomes of members that this node suspects of having failed. It belongs to
 // the loop.
 type suspects struct {
-	*env
-	attempts *attempts
-	all      map[NodeID]suspect
+	*loop
+	all map[NodeID]suspect
 }
 
 type suspect struct {
@@ -197,7 +196,7 @@ func (s *suspects) note(id NodeID, c core.Change) {
 // memberAddresses knows the addresses that live members advertise, and finds members with the same one.
 // Others can reach at most one of them there. It belongs to the loop.
 type memberAddresses struct {
-	*env
+	*loop
 	described map[NodeID]struct{} // those with a live descriptor
 	scheduled bool                // the check is due
 

@@ -54,7 +54,6 @@ const (
 // else, those of the last run stand in. It belongs to the loop.
 type storedPeers struct {
 	storeWriter
-	resend func() // passes the result of previous to the core
 
 	linked  []wire.Addr // addresses of the linked peers, sorted
 	writing []wire.Addr // addresses of the last write
@@ -69,9 +68,9 @@ type storedPeers struct {
 	offered    bool        // the core has got these
 }
 
-func newStoredPeers(e *env) *storedPeers {
+func newStoredPeers(l *loop) *storedPeers {
 	p := new(storedPeers)
-	p.storeWriter = storeWriter{env: e, name: "put peers into the store", turn: make(chan struct{}, 1),
+	p.storeWriter = storeWriter{loop: l, name: "put peers into the store", turn: make(chan struct{}, 1),
 		failure:  logEvent{level: slog.LevelWarn, text: "addresses of peers not stored"},
 		minRetry: peersWritePause, maxRetry: peersWritePause,
 		prepare: p.write, written: p.noteWritten,
@@ -157,7 +156,7 @@ func (p *storedPeers) writeLast(members []wire.Addr) {
 func (p *storedPeers) forget() {
 	p.lastRun, p.forgotten = nil, true
 	if p.offered {
-		p.resend()
+		p.resolvers.resend()
 	}
 }
 
@@ -172,7 +171,7 @@ func (p *storedPeers) previous(failing bool) []wire.Addr {
 	if p.readAt == 0 && !failing {
 		if p.aloneSince == 0 {
 			p.aloneSince = now
-			p.after(peersReadDelay, p.resend)
+			p.after(peersReadDelay, p.resolvers.resend)
 		}
 		if now-p.aloneSince < int64(peersReadDelay) {
 			return nil
@@ -209,7 +208,7 @@ func (p *storedPeers) read(peers []wire.Addr, failed error) {
 		p.lastRun = peers
 		p.report(logEvent{level: slog.LevelInfo, args: []any{"peers", len(peers)},
 			text: "resolvers name nobody else: peers of the last run are tried"})
-		p.resend()
+		p.resolvers.resend()
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 // storeWriter writes one kind of data to the Store: one write at a time, and again after a pause if that
 // fails. It belongs to the loop.
 type storeWriter struct {
-	*env
+	*loop
 	name     string        // of its goroutines
 	failure  logEvent      // of a write that fails
 	minRetry time.Duration // pause after the first failure; pauses double
@@ -86,7 +86,7 @@ func (w *storeWriter) ended(err error) {
 	failedBefore := w.err != nil
 	w.err = err
 	if err != nil || failedBefore {
-		w.publish()
+		w.publishStatus()
 	}
 	if err == nil {
 		w.retry = 0
@@ -143,66 +143,66 @@ type lives struct {
 	stored  life
 }
 
-func newLives(e *env) *lives {
-	l := new(lives)
-	l.storeWriter = storeWriter{env: e, name: "put into the store", turn: make(chan struct{}, 1),
+func newLives(l *loop) *lives {
+	s := new(lives)
+	s.storeWriter = storeWriter{loop: l, name: "put into the store", turn: make(chan struct{}, 1),
 		failure:  logEvent{level: slog.LevelError, text: "store failed: not linked before it works"},
 		minRetry: 100 * time.Millisecond, maxRetry: 10 * time.Second,
-		prepare: l.write, written: l.noteWritten,
+		prepare: s.write, written: s.noteWritten,
 	}
-	return l
+	return s
 }
 
 // persist writes incarnation n to the Store, and the ID of the node if it is kept there.
-func (l *lives) persist(n uint64) {
-	l.latest = life{incarnation: n}
-	if l.g.cfg.KeepNodeID {
-		l.latest.node = l.g.GetNodeID()
+func (s *lives) persist(n uint64) {
+	s.latest = life{incarnation: n}
+	if s.g.cfg.KeepNodeID {
+		s.latest.node = s.g.GetNodeID()
 	}
-	if l.g.cfg.Store == nil {
-		l.g.inbox.call(func() { l.persisted(n) })
+	if s.g.cfg.Store == nil {
+		s.g.inbox.call(func() { s.persisted(n) })
 	} else {
-		l.schedule(0)
+		s.schedule(0)
 	}
 }
 
-func (l *lives) write() func(context.Context) error {
-	is, was := l.latest, l.stored
-	l.writing = is
+func (s *lives) write() func(context.Context) error {
+	is, was := s.latest, s.stored
+	s.writing = is
 	return func(ctx context.Context) error {
 		if is.node != was.node {
-			if err := l.g.putNodeID(ctx, is.node); err != nil {
+			if err := s.g.putNodeID(ctx, is.node); err != nil {
 				return err
 			}
 		}
-		return l.g.putNumber(ctx, incarnationKey, is.incarnation)
+		return s.g.putNumber(ctx, incarnationKey, is.incarnation)
 	}
 }
 
 // writeLast writes the ID of the node as it stops, if the Store does not have it yet: the application may
 // have used the ID. A node that ends since another process has the same ID does not keep it.
-func (l *lives) writeLast() {
-	if l.latest.node != l.stored.node && !errors.Is(l.fatal, ErrDuplicateNodeID) {
-		l.failure.text = "the store lacks the ID of the node: the next start has another one"
-		l.last(l.write())
+func (s *lives) writeLast() {
+	if s.latest.node != s.stored.node && !errors.Is(s.fatal, ErrDuplicateNodeID) {
+		s.failure.text = "the store lacks the ID of the node: the next start has another one"
+		s.last(s.write())
 	}
 }
 
-func (l *lives) noteWritten(failed error) {
+func (s *lives) noteWritten(failed error) {
 	if failed != nil {
 		return
 	}
-	if l.stored = l.writing; l.stored != l.latest {
-		l.schedule(0)
+	if s.stored = s.writing; s.stored != s.latest {
+		s.schedule(0)
 		return
 	}
-	l.persisted(l.stored.incarnation)
+	s.persisted(s.stored.incarnation)
 }
 
-func (l *lives) persisted(n uint64) {
-	l.state.incarnation = n
-	l.publish()
-	l.step(core.Input{Kind: core.InPersisted, Incarnation: n})
+func (s *lives) persisted(n uint64) {
+	s.state.incarnation = n
+	s.publishStatus()
+	s.step(core.Input{Kind: core.InPersisted, Incarnation: n})
 }
 
 func (g *Gossip) putNodeID(ctx context.Context, id NodeID) error {

@@ -127,10 +127,8 @@ const resolveTime = 15 * time.Second
 // first has named somebody, or after Timers.Dial. It gets a later answer as soon as that comes. So a
 // slow resolver is heard, but delays nobody.
 type resolvers struct {
-	*env
-	attempts *attempts
-	peers    *storedPeers
-	all      []*resolverState
+	*loop
+	all []*resolverState
 
 	round     uint64 // number of the last round
 	active    bool   // it has not ended
@@ -236,7 +234,7 @@ func (r *resolvers) sendResolved() {
 	if r.mayHaveOthers() {
 		others = othersNamed(r.all, own)
 	}
-	r.publish()
+	r.publishStatus()
 	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Others: others})
 }
 
@@ -255,7 +253,7 @@ func (r *resolvers) endRound() {
 // namesToDial returns the names that the resolvers could not look up. If the node has had no link
 // for a while, it adds the names of the addresses that have led nowhere.
 func (r *resolvers) namesToDial() (names []wire.Addr) {
-	since := r.attempts.isolatedSince
+	since := r.isolation.since
 	isolated := since != 0 && r.g.now().Mono-since >= int64(firstWarning)
 	for _, s := range r.all {
 		names = append(names, s.unresolved...)
@@ -331,5 +329,5 @@ func (r *resolvers) replace(sources []resolver.Resolver) {
 		r.endRound()
 		r.resolve()
 	}
-	r.publish()
+	r.publishStatus()
 }

@@ -12,7 +12,7 @@ import (
 // subscriptions passes changes to callbacks and watches, and runs the workers of callbacks. It belongs to the
 // loop.
 type subscriptions struct {
-	*env
+	*loop
 	index    keymatch.Index[*watch]
 	matched  []*watch // reused by notify
 	notified []*watch // callbacks with new events in this step
