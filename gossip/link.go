@@ -2,8 +2,11 @@ package gossip
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -79,4 +82,110 @@ func (k *link) admissionError(reason error, id NodeID) error {
 		return fmt.Errorf("%w: the transport has authenticated nobody", reason)
 	}
 	return fmt.Errorf("%w: node %d is authenticated as %s", reason, id, quoted(strings.Join(k.names, ", ")))
+}
+
+// links has the open links. It belongs to the loop.
+type links struct {
+	*loop
+	open   map[core.LinkID]*link
+	lastID core.LinkID
+}
+
+func (l *links) serve(k *link) {
+	l.lastID++
+	k.id = l.lastID
+	l.open[k.id] = k
+	l.spawn("read from "+k.addr.String(), func() { l.g.read(k) })
+	l.spawn("write to "+k.addr.String(), func() { l.g.write(k) })
+}
+
+// send passes a frame to the writer. The writer has no other: the core waits for InSent.
+func (l *links) send(s core.Send) {
+	if k := l.open[s.Link]; k != nil && !k.closing {
+		if k.sending {
+			panic("gossip: the core sends a second frame before the first has gone")
+		}
+		k.sending = true
+		k.out <- s.Frame
+	}
+}
+
+func (l *links) sent(k *link) {
+	k.sending = false
+	if l.open[k.id] == k {
+		l.step(core.Input{Kind: core.InSent, Link: k.id})
+	}
+}
+
+// close ends a link. If a frame is being sent, the link ends after it, or after a ping period.
+func (l *links) close(id core.LinkID) {
+	k := l.open[id]
+	if k == nil || k.closing {
+		return
+	}
+	k.closing = true
+	close(k.out)
+	if k.sending {
+		k.stopTimer = l.after(l.g.cfg.Timers.Ping, func() { l.closeNow(k) }).stop
+	}
+}
+
+// closeNow closes the connection of a link. Close may block.
+func (l *links) closeNow(k *link) {
+	l.spawn("close link to "+k.addr.String(), func() { closeLink(k.conn) })
+}
+
+func (l *links) ended(k *link, err error) {
+	k.endErr = err
+	if k.dialed && !k.reported {
+		if k.closing {
+			err = errNoHello
+		}
+		l.attempts.record(k.addr, err)
+	}
+	l.step(core.Input{Kind: core.InDown, Link: k.id})
+	delete(l.open, k.id)
+	k.release()
+}
+
+func (l *links) closeAll() {
+	for _, id := range slices.Sorted(maps.Keys(l.open)) {
+		l.open[id].release()
+		l.closeNow(l.open[id])
+	}
+}
+
+// traffic returns the counters of the links in state, nil for callers.
+func (l *links) traffic() []*traffic {
+	counts := make([]*traffic, len(l.state.links))
+	for i, k := range l.state.links {
+		if open := l.open[k.Link]; open != nil {
+			counts[i] = &open.traffic
+		}
+	}
+	return counts
+}
+
+// isResponse reports whether s answers a request, which came through Gossip or over a link.
+func (l *links) isResponse(s core.Send) bool {
+	k := l.open[s.Link]
+	return k != nil && k.isCaller
+}
+
+// barGrace is how long the links of a barred node stay up, so that it learns why.
+const barGrace = time.Second
+
+// barred handles a new info under KeyBarredPrefix.
+func (l *links) barred(rec *core.Record) {
+	if l.g.barsSelf(rec.Key()) {
+		l.fail("stay in the network", fmt.Errorf("%w: %s", ErrBarred, quoted(rec.Value())))
+		return
+	}
+	l.after(barGrace, func() {
+		for _, k := range l.core.Links() {
+			if k.Node != 0 && l.g.isBarred(k.Node) {
+				l.step(core.Input{Kind: core.InBadFrame, Link: k.Link, Reason: wire.Barred})
+			}
+		}
+	})
 }

@@ -56,16 +56,16 @@ func TestLogNamesSource(t *testing.T) {
 		stopIn(t, stop)
 		for text, file := range map[string]string{
 			"node starts":       "run.go",
-			"link up":           "core_events.go",
-			"callback panicked": "subscriptions.go",
-			"resolver failed":   "resolve.go", // once a minute, so most wait for the end of a pause
-			"transport closed":  "run.go",     // after the loop has ended
+			"link up":           "log_core_events.go",
+			"callback panicked": "watch_dispatch.go",
+			"resolver failed":   "join_resolve.go", // once a minute, so most wait for the end of a pause
+			"transport closed":  "run.go",          // after the loop has ended
 		} {
 			if got := log.files[text]; len(got) != 1 || got[file] == 0 {
 				t.Errorf("%q arises in %v, want %s", text, got, file)
 			}
 		}
-		if n := log.files["resolver failed"]["resolve.go"]; n < 4 {
+		if n := log.files["resolver failed"]["join_resolve.go"]; n < 4 {
 			t.Errorf("the log has %d failures of the resolver, want at least 4", n)
 		}
 	})

@@ -1,20 +1,25 @@
-// Files
+// Guide to the source files
 //
-// Each file uses only those that come before it here. A part of the loop calls back by env.step and env.publish.
+// The public API. It runs on the goroutines of the application:
+//   - gossip.go, config.go, run.go: the Gossip type, its configuration, and starting and stopping it.
+//   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
+//   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
+//   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
+//   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
+//   - exchange.go: request/response gossip for callers that have no link.
+//   - status.go, stats.go, observer.go, infos_json.go: monitoring.
 //
-//   - Values: keys.go, pattern.go, info.go, records.go, goroutines.go, stats.go, errors.go, names.go,
-//     observer.go, admission.go, config.go, link.go, log_event.go, and inbox.go, which has what others ask of
-//     the loop. stamps.go assigns the stamps of writes.
-//   - A node as others see it, gossip.go. It hands calls to the loop (enqueue.go, writes.go, put.go,
-//     exchange.go, barred.go), reads what the loop has published (reads.go, descriptors.go), and waits for it
-//     (waits.go). link_io.go has the goroutines of links.
-//   - The parts of the loop, which share env.go: persist.go, peers.go, attempts.go, resolve.go, links.go,
-//     infochunk_legacy.go, infochunk.go, infostore.go, refusals.go, stored_infos.go, restore.go,
-//     isolation.go, joining.go, members.go, identity.go, core_events.go.
-//   - Changes for the application: event.go, watch_queue.go, watch.go, sysconfig.go, typed.go, view.go,
-//     subscriptions.go.
-//   - For operators: infos_json.go, status.go.
-//   - loop.go joins the parts, and run.go runs the loop.
+// The event loop. One goroutine drives the protocol core (internal/core) and performs its outputs:
+//   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
+//     to it, and loop_jobs.go runs its background work and timers.
+//   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
+//   - join.go, join_resolve.go: finding the cluster, and explaining why the node has no link.
+//   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
+//   - store.go, store_infos.go, store_peers.go, store_restore.go: what is persisted, and when.
+//   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
+//   - log.go, log_core_events.go: delivering events to the Logger and the Observer.
+//
+// The data structures that do not depend on the loop are in the packages under internal/node.
 
 package gossip
 

@@ -3,11 +3,67 @@ package gossip
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
 )
+
+// joining finds out when the node has joined its network. It belongs to the loop.
+type joining struct {
+	*loop
+	waiting []*command // calls of WaitJoined
+}
+
+// check ends the calls of WaitCaughtUp once the node has caught up, and those of WaitJoined once it has also
+// joined others, or nobody answers.
+func (j *joining) check() {
+	if !j.state.caughtUp && j.state.incarnation != 0 && j.core.Restored() && j.core.CaughtUp() {
+		j.state.caughtUp = true
+		j.linksChanged()
+		j.publishStatus()
+		close(j.g.caughtUp) // after publish: Status shows it before a caller returns
+	}
+	if len(j.waiting) == 0 {
+		return
+	}
+	var r response
+	switch {
+	case j.state.caughtUp && j.state.hasLink():
+		r.peers = 1
+	case !j.core.Alone() || !j.core.Restored():
+		return
+	default:
+		r.err = j.refusedByOthers()
+	}
+	j.calls.end(j.waiting, r)
+	j.waiting = nil
+}
+
+// linksChanged sets the end of joining: a ping period after the node has a link and has caught up.
+// All that the peers hold has arrived by then. For these infos, Info.Known is their Age.
+func (j *joining) linksChanged() {
+	g := j.g
+	if j.state.caughtUp && j.state.hasLink() && g.joinedAt.Load() == math.MaxInt64 {
+		g.joinedAt.Store(g.lastInput.Load() + int64(g.cfg.Timers.Ping))
+	}
+}
+
+// refusedByOthers returns why somebody refuses this node, which has no link, or nil if nobody does.
+func (j *joining) refusedByOthers() error {
+	for _, a := range j.isolation.failures() {
+		for _, reason := range []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion} {
+			if errors.Is(a.Err, reason) {
+				return fmt.Errorf("%v and this node refuse each other: %w", a.Addr, a.Err)
+			}
+		}
+	}
+	return nil
+}
 
 // isolation is a period in which the node has no link, though its resolvers name others or have not
 // answered. It belongs to the loop.
@@ -20,6 +76,13 @@ type isolation struct {
 	selfOnlyLogged bool // the log says that the resolvers lead to this node only
 	alarm          *alarm
 }
+
+// A node without a link logs that after firstWarning. It repeats the warning at intervals that
+// double, up to lastWarning.
+const (
+	firstWarning = 5 * time.Second
+	lastWarning  = 5 * time.Minute
+)
 
 // maxLoggedAttempts is how many failed attempts one log line names.
 const maxLoggedAttempts = 8
@@ -119,4 +182,50 @@ func silence(err error) int {
 		return 1
 	}
 	return 0
+}
+
+// maxAttempts is how many addresses a node remembers the last attempt for.
+const maxAttempts = 64
+
+// attempts has the last attempt for each address. It belongs to the loop.
+type attempts struct {
+	*loop
+	all []attempt // the newest at the end
+}
+
+type attempt struct {
+	addr transport.Addr
+	at   int64 // Mono
+	err  error
+}
+
+func (a *attempts) find(addr transport.Addr) int {
+	return slices.IndexFunc(a.all, func(x attempt) bool { return x.addr == addr })
+}
+
+// begin records that addr is being dialled. An earlier result for addr stays until there is a
+// new one, unless it is older than the loss of the last link.
+func (a *attempts) begin(addr transport.Addr) {
+	if i := a.find(addr); i < 0 || a.all[i].at < a.isolation.since {
+		a.record(addr, errNoAnswerYet)
+	}
+}
+
+func (a *attempts) record(addr transport.Addr, err error) {
+	if i := a.find(addr); i >= 0 {
+		a.all = slices.Delete(a.all, i, i+1)
+	} else if len(a.all) == maxAttempts {
+		a.all = slices.Delete(a.all, 0, 1)
+	}
+	a.all = append(a.all, attempt{addr, a.g.lastInput.Load(), err})
+	if a.isolation.since != 0 {
+		a.publishStatus()
+	}
+}
+
+func (a *attempts) last(addr transport.Addr) error {
+	if i := a.find(addr); i >= 0 {
+		return a.all[i].err
+	}
+	return nil
 }

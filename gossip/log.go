@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -69,6 +70,118 @@ func tell[T any](f func(T), about T) {
 	if f != nil {
 		f(about)
 	}
+}
+
+// maxQueuedEvents is how many events may wait for the Logger or the Observer. Further ones are
+// dropped and counted.
+const maxQueuedEvents = 1024
+
+// eventLog passes events to the Logger and the Observer. It belongs to the loop.
+type eventLog struct {
+	jobs
+	logger   eventSink
+	observer eventSink
+	limiter  logLimiter // of events for the Logger
+	armed    bool       // an alarm is set for the end of its first pause
+}
+
+// eventSink calls the Logger or the Observer. A goroutine makes the calls of one batch and then ends. batch
+// and next belong to the goroutine while it runs.
+type eventSink struct {
+	name  string
+	queue []func()
+	batch []func()
+	next  int // index in batch
+	busy  bool
+}
+
+func (l *eventLog) report(e logEvent) {
+	e.locate(l.g.cfg.Logger)
+	l.queueEvent(e)
+	l.startSinks()
+}
+
+// queueEvent queues e for the Logger and the Observer.
+func (l *eventLog) queueEvent(e logEvent) {
+	e.locate(l.g.cfg.Logger)
+	cfg, now := &l.g.cfg, l.g.now().Mono
+	if cfg.Logger != nil && l.limiter.allow(now, &e) {
+		l.queueCall(&l.logger, func() { e.log(cfg.Logger) })
+	}
+	if cfg.Observer != nil && e.observe != nil {
+		l.queueCall(&l.observer, func() { e.observe(cfg.Observer) })
+	}
+	l.arm(now)
+}
+
+func (l *eventLog) queueCall(s *eventSink, call func()) {
+	if len(s.queue) == maxQueuedEvents {
+		l.g.stats.eventsDropped.Add(1)
+		return
+	}
+	s.queue = append(s.queue, call)
+}
+
+// arm sets an alarm for the end of the first pause of the limiter.
+func (l *eventLog) arm(now int64) {
+	if l.armed || len(l.limiter) == 0 {
+		return
+	}
+	l.armed = true
+	l.after(time.Duration(l.limiter.nextAt()-now), func() {
+		l.armed = false
+		now := l.g.now().Mono
+		for _, e := range l.limiter.endPauses(now, false) {
+			l.queueEvent(e)
+		}
+		l.startSinks()
+		l.arm(now)
+	})
+}
+
+// startSinks starts the worker of each sink that has events queued, and reports whether any runs.
+func (l *eventLog) startSinks() (busy bool) {
+	l.startSink(&l.logger)
+	l.startSink(&l.observer)
+	return l.logger.busy || l.observer.busy
+}
+
+// startSink starts a goroutine that delivers the queued events, unless one runs. An event handler can end the
+// goroutine before the end of a batch: the next one goes on.
+func (l *eventLog) startSink(s *eventSink) {
+	if s.busy {
+		return
+	}
+	if s.next == len(s.batch) {
+		s.batch, s.queue, s.next = s.queue, nil, 0
+	}
+	if len(s.batch) == 0 {
+		return
+	}
+	s.busy = true
+	l.beside(s.name, func() error {
+		for s.next < len(s.batch) {
+			call := s.batch[s.next]
+			s.next++
+			if err := tasks.Guard(func() error { call(); return nil }); err != nil {
+				l.g.stats.eventsDropped.Add(1)
+			}
+		}
+		return nil
+	}, func(error) {
+		s.busy = false
+		l.startSink(s)
+	})
+}
+
+// flush starts the delivery of the events that are left once the loop and its goroutines have ended. It
+// reports whether there are any.
+func (l *eventLog) flush() (more bool) {
+	for _, e := range l.limiter.endPauses(l.g.now().Mono, true) {
+		l.queueEvent(e)
+	}
+	l.logger.busy, l.observer.busy = false, false
+	return l.startSinks()
 }
 
 // logLimiter limits how often the Logger gets the same kind of event. The first three events of a
