@@ -42,7 +42,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if g.isBarred(f.NodeID) {
 		return wire.Barred
 	}
-	if _, here := k.conn.(*call); here {
+	if _, isLocal := k.conn.(*call); isLocal {
 		return 0 // the program that has received the request knows who asks
 	}
 	refusal := wire.NotMember // if NodeID panics

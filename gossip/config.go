@@ -171,7 +171,7 @@ const (
 	frameOverhead = core.FrameOverhead
 	minFrame      = 64 << 10    // bytes of a frame that every Transport carries
 	frameItems    = 1 << 16     // maximum entries in each repeated field of a frame
-	neverAfter    = 100 * years // a longer TTL means for ever
+	maxFiniteTTL  = 100 * years // a longer TTL means for ever
 	defaultDial   = 5 * time.Second
 	day           = 24 * time.Hour
 	years         = 365 * day
@@ -180,16 +180,16 @@ const (
 // complete returns c with its defaults filled in, and an error that reports all problems of c.
 func (c Config) complete() (Config, error) {
 	var bad problems
-	if bad.when(c.Transport == nil, "no Transport"); c.Transport != nil {
+	if bad.addIf(c.Transport == nil, "no Transport"); c.Transport != nil {
 		a := c.Transport.Addr()
-		bad.when(a.String() == "" || len(a.Network()) > wire.MaxText || len(a.String()) > wire.MaxText,
+		bad.addIf(a.String() == "" || len(a.Network()) > wire.MaxText || len(a.String()) > wire.MaxText,
 			"Transport has address %q, which is empty or over %d bytes", a, wire.MaxText)
-		bad.when(!utf8.ValidString(a.Network()) || !utf8.ValidString(a.String()),
+		bad.addIf(!utf8.ValidString(a.Network()) || !utf8.ValidString(a.String()),
 			"Transport has address %q of network %q, which is not UTF-8", a, a.Network())
 	}
 	c.Resolvers = slices.Clone(c.Resolvers)
 	for i, r := range c.Resolvers {
-		bad.when(r == nil, "Resolvers[%d] is nil", i)
+		bad.addIf(r == nil, "Resolvers[%d] is nil", i)
 	}
 	if c.Clock == nil {
 		c.Clock = clock.System()
@@ -197,12 +197,12 @@ func (c Config) complete() (Config, error) {
 	c.Admission.Names = slices.Clone(c.Admission.Names)
 	for _, p := range c.Admission.Names {
 		_, err := path.Match(p, "")
-		bad.when(err != nil, "Admission.Names: %s: %w", quoted(p), err)
+		bad.addIf(err != nil, "Admission.Names: %s: %w", quoted(p), err)
 	}
 	c.KeepInfos = slices.Clone(c.KeepInfos)
-	bad.when(len(c.KeepInfos) > 0 && c.Store == nil, "KeepInfos without a Store")
-	bad.when(c.KeepNodeID && c.Store == nil, "KeepNodeID without a Store")
-	bad.when(c.KeepNodeID && c.Admission.NodeID != nil,
+	bad.addIf(len(c.KeepInfos) > 0 && c.Store == nil, "KeepInfos without a Store")
+	bad.addIf(c.KeepNodeID && c.Store == nil, "KeepNodeID without a Store")
+	bad.addIf(c.KeepNodeID && c.Admission.NodeID != nil,
 		"KeepNodeID with Admission.NodeID: no name says which ID the Store has made")
 	if c.Observer != nil {
 		observer := *c.Observer
@@ -211,10 +211,10 @@ func (c Config) complete() (Config, error) {
 	if c.Seed == 0 {
 		c.Seed = rand.Uint64()
 	}
-	bad.fillTime("Interval", &c.Interval, 200*time.Millisecond, time.Microsecond, day)
+	bad.fillDuration("Interval", &c.Interval, 200*time.Millisecond, time.Microsecond, day)
 	bad.fill("MaxPeers", &c.MaxPeers, MaxPeers)
 	bad.fill("Parents", &c.Parents, 1)
-	bad.when(c.Parents > 2, "Parents is %d, want 1 or 2", c.Parents)
+	bad.addIf(c.Parents > 2, "Parents is %d, want 1 or 2", c.Parents)
 
 	l := &c.Limits
 	bad.fill("Limits.Key", &l.Key, 1<<10)
@@ -226,42 +226,42 @@ func (c Config) complete() (Config, error) {
 	bad.fill("Limits.Commands", &l.Commands, 1<<16)
 	bad.fill("Limits.CommandBytes", &l.CommandBytes, 64<<20)
 	info := l.Key + l.Value
-	bad.when(l.Frame < info+frameOverhead, "Limits.Frame of %d bytes does not hold the largest info: "+
+	bad.addIf(l.Frame < info+frameOverhead, "Limits.Frame of %d bytes does not hold the largest info: "+
 		"with Key %d and Value %d, it takes %d", l.Frame, l.Key, l.Value, info+frameOverhead)
-	bad.when(l.CommandBytes < info, "Limits.CommandBytes of %d does not hold the largest info: "+
+	bad.addIf(l.CommandBytes < info, "Limits.CommandBytes of %d does not hold the largest info: "+
 		"with Key %d and Value %d, it takes %d", l.CommandBytes, l.Key, l.Value, info)
 
 	t := &c.Timers
-	bad.fillTime("Timers.Ping", &t.Ping, time.Second, time.Millisecond, day)
-	bad.fillTime("Timers.Advert", &t.Advert, 20*time.Millisecond, time.Microsecond, time.Minute)
-	bad.fillTime("Timers.Graft", &t.Graft, 10*time.Millisecond, time.Microsecond, time.Minute)
-	bad.fillTime("Timers.Pace", &t.Pace, 10*time.Millisecond, time.Microsecond, time.Minute)
-	bad.fillTime("Timers.Resolve", &t.Resolve, min(5*c.Interval, day), time.Microsecond, day)
-	bad.when(t.MaxTTL != 0 && t.TombstoneTTL != 0 && t.MaxTTL != t.TombstoneTTL,
+	bad.fillDuration("Timers.Ping", &t.Ping, time.Second, time.Millisecond, day)
+	bad.fillDuration("Timers.Advert", &t.Advert, 20*time.Millisecond, time.Microsecond, time.Minute)
+	bad.fillDuration("Timers.Graft", &t.Graft, 10*time.Millisecond, time.Microsecond, time.Minute)
+	bad.fillDuration("Timers.Pace", &t.Pace, 10*time.Millisecond, time.Microsecond, time.Minute)
+	bad.fillDuration("Timers.Resolve", &t.Resolve, min(5*c.Interval, day), time.Microsecond, day)
+	bad.addIf(t.MaxTTL != 0 && t.TombstoneTTL != 0 && t.MaxTTL != t.TombstoneTTL,
 		"Timers.TombstoneTTL is %v, and Timers.MaxTTL, its former name, is %v", t.TombstoneTTL, t.MaxTTL)
-	bad.when(t.MaxTTL < 0, "Timers.MaxTTL, the former name of TombstoneTTL, is %v", t.MaxTTL)
-	bad.fillTime("Timers.TombstoneTTL", &t.TombstoneTTL, cmp.Or(t.MaxTTL, DefaultTombstoneTTL),
+	bad.addIf(t.MaxTTL < 0, "Timers.MaxTTL, the former name of TombstoneTTL, is %v", t.MaxTTL)
+	bad.fillDuration("Timers.TombstoneTTL", &t.TombstoneTTL, cmp.Or(t.MaxTTL, DefaultTombstoneTTL),
 		time.Microsecond, 10*years)
 	t.MaxTTL = t.TombstoneTTL
-	bad.fillTime("Timers.MaxSkew", &t.MaxSkew, 500*time.Millisecond, time.Microsecond, 10*years)
-	bad.fillTime("Timers.Sentinel", &t.Sentinel, 10*time.Second, time.Millisecond, 10*years)
-	bad.fillTime("Timers.ClusterID", &t.ClusterID, 2*time.Minute, time.Millisecond, 10*years)
-	bad.fillTime("Timers.Dial", &t.Dial, defaultDial, time.Microsecond, 10*years)
-	bad.fillTime("Timers.Shutdown", &t.Shutdown, 5*time.Second, time.Microsecond, 10*years)
+	bad.fillDuration("Timers.MaxSkew", &t.MaxSkew, 500*time.Millisecond, time.Microsecond, 10*years)
+	bad.fillDuration("Timers.Sentinel", &t.Sentinel, 10*time.Second, time.Millisecond, 10*years)
+	bad.fillDuration("Timers.ClusterID", &t.ClusterID, 2*time.Minute, time.Millisecond, 10*years)
+	bad.fillDuration("Timers.Dial", &t.Dial, defaultDial, time.Microsecond, 10*years)
+	bad.fillDuration("Timers.Shutdown", &t.Shutdown, 5*time.Second, time.Microsecond, 10*years)
 
-	bad.when(c.KeepSentinel && c.ClusterID == "", "KeepSentinel without a ClusterID")
-	bad.when(c.KeepSentinel && c.ClusterID == core.DefaultSentinel,
+	bad.addIf(c.KeepSentinel && c.ClusterID == "", "KeepSentinel without a ClusterID")
+	bad.addIf(c.KeepSentinel && c.ClusterID == core.DefaultSentinel,
 		"KeepSentinel with ClusterID %q, which is what a sentinel says that nobody chose to keep", c.ClusterID)
-	bad.when(!utf8.ValidString(c.ClusterID), "ClusterID %q is not UTF-8", c.ClusterID)
+	bad.addIf(!utf8.ValidString(c.ClusterID), "ClusterID %q is not UTF-8", c.ClusterID)
 	if c.Name != "" {
 		problem := nameProblem(c.Name)
-		bad.when(problem != "", "Name %s %s", quoted(c.Name), problem)
+		bad.addIf(problem != "", "Name %s %s", quoted(c.Name), problem)
 		if c.NodeID == 0 && !c.KeepNodeID {
 			c.NodeID = MakeNodeID(c.Name)
 		}
 	}
 	limit := min(wire.MaxText, l.Value)
-	bad.when(len(c.ClusterID) > limit, "ClusterID of %d bytes, over %d", len(c.ClusterID), limit)
+	bad.addIf(len(c.ClusterID) > limit, "ClusterID of %d bytes, over %d", len(c.ClusterID), limit)
 	if len(bad) > 0 {
 		return c, fmt.Errorf("%w: %w", ErrConfig, errors.Join(bad...))
 	}
@@ -271,20 +271,20 @@ func (c Config) complete() (Config, error) {
 // problems are those of a Config.
 type problems []error
 
-func (p *problems) when(is bool, format string, args ...any) {
-	if is {
+func (p *problems) addIf(failed bool, format string, args ...any) {
+	if failed {
 		*p = append(*p, fmt.Errorf(format, args...))
 	}
 }
 
-// fillTime sets a zero field to its default. It raises any other to least, so that a node does not spend all
-// its time on it, or lowers it to most, so that multiples and sums do not overflow.
-func (p *problems) fillTime(name string, field *time.Duration, value, least, most time.Duration) {
-	p.when(*field < 0, "negative %s: %v", name, *field)
+// fillDuration sets a zero field to its default. It raises any other to lower, so that a node does not spend all
+// its time on it, or lowers it to upper, so that multiples and sums do not overflow.
+func (p *problems) fillDuration(name string, field *time.Duration, value, lower, upper time.Duration) {
+	p.addIf(*field < 0, "negative %s: %v", name, *field)
 	if *field == 0 {
 		*field = value
 	}
-	*field = min(max(*field, least), most)
+	*field = min(max(*field, lower), upper)
 }
 
 // maxNumber bounds every other number of a Config, so that small multiples and sums do not overflow.
@@ -292,8 +292,8 @@ const maxNumber = 1 << 60
 
 // fill sets a zero field to its default.
 func (p *problems) fill(name string, field *int, value int) {
-	p.when(*field < 0, "negative %s: %v", name, *field)
-	p.when(int64(*field) > maxNumber, "%s is too large: %v", name, *field)
+	p.addIf(*field < 0, "negative %s: %v", name, *field)
+	p.addIf(int64(*field) > maxNumber, "%s is too large: %v", name, *field)
 	if *field == 0 {
 		*field = value
 	}
@@ -316,8 +316,8 @@ func newFrameLimits(cfg *Config) frameLimits {
 	own := cfg.Limits
 	l := frameLimits{frame: own.Frame,
 		peers: wire.Limits{Frame: own.Frame, Key: own.Key, Value: own.Value, Items: frameItems}}
-	if carried := transport.MaxFrame(cfg.Transport); carried > 0 {
-		l.frame = min(own.Frame, max(carried, minFrame))
+	if maxFrame := transport.MaxFrame(cfg.Transport); maxFrame > 0 {
+		l.frame = min(own.Frame, max(maxFrame, minFrame))
 	}
 	l.info = min(own.Key+own.Value, l.frame-frameOverhead)
 	return l

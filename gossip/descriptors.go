@@ -22,8 +22,8 @@ import (
 // The Name in the descriptor of another node may be any text: CheckName says whether to show it.
 type NodeDescriptor = gossippb.NodeDescriptor
 
-// describedAddr returns the address in a descriptor.
-func describedAddr(d *NodeDescriptor) wire.Addr {
+// descriptorAddr returns the address in a descriptor.
+func descriptorAddr(d *NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}
 }
 
@@ -48,10 +48,10 @@ func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 	if desc == nil {
 		return fmt.Errorf("set descriptor: %w: it is nil", ErrConfig)
 	}
-	waits, err := g.describeLater(desc)
+	waits, err := g.deferDescriptor(desc)
 	if err == nil && !waits {
 		var c *command
-		if c, err = g.describe(desc); err == nil {
+		if c, err = g.descriptorCommand(desc); err == nil {
 			err = g.enqueue(c)
 		}
 	}
@@ -62,9 +62,9 @@ func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 	return nil
 }
 
-// describeLater keeps desc for describeSelf if Run has yet to read the ID of this node. It reports
+// deferDescriptor keeps desc for publishDescriptor if Run has yet to read the ID of this node. It reports
 // whether it has done so.
-func (g *Gossip) describeLater(desc *NodeDescriptor) (waits bool, err error) {
+func (g *Gossip) deferDescriptor(desc *NodeDescriptor) (waits bool, err error) {
 	if !g.cfg.KeepNodeID || g.GetNodeID() != 0 || desc.NodeId != 0 {
 		return false, nil
 	}
@@ -74,14 +74,14 @@ func (g *Gossip) describeLater(desc *NodeDescriptor) (waits bool, err error) {
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	checked := proto.Clone(desc).(*NodeDescriptor)
 	checked.NodeId = math.MaxUint64 // no ID takes more bytes
-	if _, err := g.describe(checked); err != nil {
+	if _, err := g.descriptorCommand(checked); err != nil {
 		return false, err
 	}
-	g.firstDescriptor.Store(desc)
-	return g.GetNodeID() == 0, nil // else describeSelf may have run before
+	g.deferredDescriptor.Store(desc)
+	return g.GetNodeID() == 0, nil // else publishDescriptor may have run before
 }
 
-func (g *Gossip) describe(desc *NodeDescriptor) (*command, error) {
+func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	desc = g.completeDescriptor(desc)
 	if desc.GetNodeId() == 0 {
 		return nil, fmt.Errorf("%w: no node ID: set Config.Name or Config.NodeID, or NodeId here", ErrConfig)
@@ -99,7 +99,7 @@ func (g *Gossip) describe(desc *NodeDescriptor) (*command, error) {
 			return nil, err
 		}
 	}
-	if field, text := badText(desc); field != "" {
+	if field, text := invalidUTF8Field(desc); field != "" {
 		return nil, fmt.Errorf("%w: %s %s is not UTF-8: encode it, or write it under a key of its own",
 			ErrConfig, field, quoted(text))
 	}
@@ -116,10 +116,10 @@ func (g *Gossip) describe(desc *NodeDescriptor) (*command, error) {
 	}}, nil
 }
 
-// badText returns the first field of desc that is not UTF-8, such as "attrs.attrs[1]", and its text.
-func badText(desc *NodeDescriptor) (field, text string) {
+// invalidUTF8Field returns the first field of desc that is not UTF-8, such as "attrs.attrs[1]", and its text.
+func invalidUTF8Field(desc *NodeDescriptor) (field, text string) {
 	_ = protorange.Range(desc.ProtoReflect(), func(p protopath.Values) error {
-		if s, is := p.Index(-1).Value.Interface().(string); is && !utf8.ValidString(s) {
+		if s, ok := p.Index(-1).Value.Interface().(string); ok && !utf8.ValidString(s) {
 			field, text = strings.TrimPrefix(p.Path[1:].String(), "."), s
 			return protorange.Terminate
 		}
@@ -143,13 +143,13 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	return desc
 }
 
-// describeSelf publishes the descriptor that has waited for the ID of this node, or one with its ID,
+// publishDescriptor publishes the descriptor that has waited for the ID of this node, or one with its ID,
 // address and name, if it has an ID and the application has set no descriptor.
-func (g *Gossip) describeSelf() error {
+func (g *Gossip) publishDescriptor() error {
 	if g.GetNodeID() == 0 {
 		return nil
 	}
-	c, err := g.describe(cmp.Or(g.firstDescriptor.Load(), new(NodeDescriptor)))
+	c, err := g.descriptorCommand(cmp.Or(g.deferredDescriptor.Load(), new(NodeDescriptor)))
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
 	if desc.GetAddress().GetAddress() == "" {
 		return nil, fmt.Errorf("address of node %d: its descriptor has none: %w", id, ErrNotFound)
 	}
-	return fromWire(describedAddr(desc)), nil
+	return fromWire(descriptorAddr(desc)), nil
 }
 
 // NodeName returns the name in the descriptor of a node. It is "" if the node has none, or is not
@@ -192,18 +192,18 @@ func (g *Gossip) NodeName(id NodeID) string {
 	if id == g.GetNodeID() && g.cfg.Name != "" {
 		return g.cfg.Name
 	}
-	switch h, ok := g.look(MakeNodeIDKey(id), g.now()); {
+	switch h, ok := g.lookup(MakeNodeIDKey(id), g.now()); {
 	case ok && h.rec == nil && h.write.node == id:
-		return nameIn(h.write.value)
+		return descriptorName(h.write.value)
 	case ok && h.rec != nil && NodeID(h.rec.Node) == id:
-		return nameIn(h.rec.Value())
+		return descriptorName(h.rec.Value())
 	}
 	return ""
 }
 
-// nameIn returns the checked name in an encoded descriptor. It decodes no other field, and skips only so
+// descriptorName returns the checked name in an encoded descriptor. It decodes no other field, and skips only so
 // many: lists call NodeName for each info, and a peer chooses how large its descriptor is.
-func nameIn(descriptor string) (name string) {
+func descriptorName(descriptor string) (name string) {
 	const nameField, maxFields = 18, 64
 	b := []byte(descriptor)
 	for i := 0; i < maxFields && len(b) > 0; i++ {
@@ -218,7 +218,7 @@ func nameIn(descriptor string) (name string) {
 		}
 		b = b[size:]
 	}
-	return checkedName(name)
+	return sanitizeName(name)
 }
 
 // nameList is a list of names for the log. As text, each is in quotes.

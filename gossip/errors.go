@@ -144,14 +144,14 @@ const maxReason = 500
 
 // Reasons for which there is no link. The Transport and the Resolvers have others.
 var (
-	errNoAnswerYet = errors.New("no answer yet")
-	errNoHello     = errors.New("it accepts the link and does not answer")
-	errSelf        = errors.New("same node: the address leads back to this one")
-	errNoRoom      = errors.New("no room")
+	errNoResponseYet = errors.New("no answer yet")
+	errNoHello       = errors.New("it accepts the link and does not answer")
+	errSelf          = errors.New("same node: the address leads back to this one")
+	errAtCapacity    = errors.New("no room")
 
 	// routineRefusals are those that usually need no attention.
 	routineRefusals = map[wire.Refusal]error{
-		wire.Busy:          errNoRoom,
+		wire.Busy:          errAtCapacity,
 		wire.Self:          errSelf,
 		wire.DuplicateLink: errors.New("linked already"),
 		wire.DuplicateNode: errors.New("a newer start of that node ID is known"),
@@ -161,8 +161,8 @@ var (
 
 	errReplaced = errors.New("a newer link to the same peer takes its place")
 
-	// endingErrors say why this node has ended a link by itself.
-	endingErrors = [...]error{
+	// closeReasons say why this node has ended a link by itself.
+	closeReasons = [...]error{
 		core.Lost:     errReplaced,
 		core.Silent:   errors.New("nothing came from the peer for three ping periods"),
 		core.Spare:    errors.New("one of the two nodes has enough links without it"),
@@ -188,14 +188,14 @@ func reasonText(err error) string {
 // unreachable reports whether a dial failed because nobody answers. Other errors, such as an
 // expired certificate or a lack of file descriptors, may have their cause in this node.
 func unreachable(err error) bool {
-	return errors.Is(err, errNoAnswerYet) || errors.Is(err, syscall.ECONNREFUSED) ||
+	return errors.Is(err, errNoResponseYet) || errors.Is(err, syscall.ECONNREFUSED) ||
 		errors.Is(err, syscall.EHOSTUNREACH) || timedOut(err)
 }
 
 // timedOut reports whether err says that a time limit has passed.
 func timedOut(err error) bool {
-	var late interface{ Timeout() bool }
-	return errors.As(err, &late) && late.Timeout()
+	var timeout interface{ Timeout() bool }
+	return errors.As(err, &timeout) && timeout.Timeout()
 }
 
 // wrongAddress reports whether a dial failed because the address of the peer leads nowhere, or because the

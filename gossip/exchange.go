@@ -56,7 +56,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		request = protowire.AppendTag(request, maxSeq, protowire.VarintType)
 		request = protowire.AppendVarint(request, ^uint64(0))
 	}
-	c := &call{request: request, response: make(chan []byte, 1), ended: make(chan struct{})}
+	c := &call{request: request, response: make(chan []byte, 1), closed: make(chan struct{})}
 	if g.accepted.Add(1) > int64(g.cfg.maxOpenLinks()) {
 		g.accepted.Add(-1)
 		g.stats.acceptsDropped.Add(1)
@@ -69,13 +69,13 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		}
 	})
 	select {
-	case <-c.ended:
+	case <-c.closed:
 	case <-ctx.Done():
 		_ = c.Close()
 	}
 	select {
 	case response := <-c.response:
-		return answered(response)
+		return decodeResponse(response)
 	default:
 	}
 	switch {
@@ -92,8 +92,8 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	return nil, ErrMisbehaved
 }
 
-// answered returns the response in b, or the error for its refusal.
-func answered(b []byte) (*gossippb.Response, error) {
+// decodeResponse returns the response in b, or the error for its refusal.
+func decodeResponse(b []byte) (*gossippb.Response, error) {
 	resp := new(gossippb.Response)
 	if err := resp.UnmarshalVT(b); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ type call struct {
 	request  []byte // used by the goroutine in Recv only, as is taken
 	taken    bool
 	response chan []byte
-	ended    chan struct{}
+	closed   chan struct{}
 	once     sync.Once
 }
 
@@ -132,14 +132,14 @@ func (c *call) Recv() ([]byte, error) {
 		c.taken = true
 		return c.request, nil
 	}
-	<-c.ended
+	<-c.closed
 	return nil, transport.ErrClosed
 }
 
 // Send delivers the response and ends the link.
 func (c *call) Send(frame []byte) error {
 	select {
-	case <-c.ended:
+	case <-c.closed:
 		return transport.ErrClosed
 	case c.response <- frame:
 		return c.Close()
@@ -153,6 +153,6 @@ func (c *call) Peer() transport.Peer {
 
 // Close ends the link.
 func (c *call) Close() error {
-	c.once.Do(func() { close(c.ended) })
+	c.once.Do(func() { close(c.closed) })
 	return nil
 }

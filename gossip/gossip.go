@@ -48,23 +48,23 @@ type Gossip struct {
 	system     atomic.Pointer[core.Record] // the last system config that decodes; nil: none so far
 	missing    []*gossippb.NodeDescriptor  // of nodes that have not come back since the last run
 
-	failsAt     sync.Map // by key of a live suspicion: the core.Now.Mono from which its node counts as failed
-	unreachable sync.Map // by NodeID: an Attempt for each member that does not answer at its address
-	watches     sync.Map // the active callbacks and watches: a *watch each
-	shown       sync.Map // by key: the decodeFunc of ShowAsJSON
+	failsAt      sync.Map // by key of a live suspicion: the core.Now.Mono from which its node counts as failed
+	unreachable  sync.Map // by NodeID: an Attempt for each member that does not answer at its address
+	watches      sync.Map // the active callbacks and watches: a *watch each
+	jsonDecoders sync.Map // by key: the decodeFunc of ShowAsJSON
 
 	updating chan struct{} // has room for one: the Update of a View that is under way
 
-	// firstDescriptor waits until Run has read the ID of this node; nil: none does.
-	firstDescriptor atomic.Pointer[gossippb.NodeDescriptor]
+	// deferredDescriptor waits until Run has read the ID of this node; nil: none does.
+	deferredDescriptor atomic.Pointer[gossippb.NodeDescriptor]
 
 	// Each is closed once this is so:
-	connected chan struct{} // KeyClusterID was seen
-	restored  chan struct{} // the node holds what its Store has
-	caughtUp  chan struct{} // the node has caught up
-	counted   chan struct{} // missing is complete
-	stopped   chan struct{} // stopping is true
-	done      chan struct{} // Run has ended
+	connected    chan struct{} // KeyClusterID was seen
+	restored     chan struct{} // the node holds what its Store has
+	caughtUp     chan struct{} // the node has caught up
+	missingKnown chan struct{} // missing is complete
+	stopped      chan struct{} // stopping is true
+	done         chan struct{} // Run has ended
 }
 
 // snapshot is the state that the loop publishes for readers. They do not change it. The loop publishes one
@@ -98,21 +98,21 @@ func New(cfg Config) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{
-		cfg:       cfg,
-		addr:      cfg.Transport.Addr(),
-		limits:    newFrameLimits(&cfg),
-		sched:     simhook.Of(cfg.Clock),
-		inbox:     newInbox(),
-		created:   cfg.Clock.Now(),
-		commands:  commands{overlay: make(map[string]pendingWrite)},
-		records:   new(readindex.Index),
-		updating:  make(chan struct{}, 1),
-		connected: make(chan struct{}),
-		restored:  make(chan struct{}),
-		caughtUp:  make(chan struct{}),
-		counted:   make(chan struct{}),
-		stopped:   make(chan struct{}),
-		done:      make(chan struct{}),
+		cfg:          cfg,
+		addr:         cfg.Transport.Addr(),
+		limits:       newFrameLimits(&cfg),
+		sched:        simhook.Of(cfg.Clock),
+		inbox:        newInbox(),
+		created:      cfg.Clock.Now(),
+		commands:     commands{overlay: make(map[string]pendingWrite)},
+		records:      new(readindex.Index),
+		updating:     make(chan struct{}, 1),
+		connected:    make(chan struct{}),
+		restored:     make(chan struct{}),
+		caughtUp:     make(chan struct{}),
+		missingKnown: make(chan struct{}),
+		stopped:      make(chan struct{}),
+		done:         make(chan struct{}),
 	}
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)

@@ -14,10 +14,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// settlingPings is for how many ping periods after its first link a node takes another ID if a
+// renameWindowPings is for how many ping periods after its first link a node takes another ID if a
 // process that has run for longer has the same one. Later, the application may have told others
 // which ID the node has, so the node ends. A process hears of the other one within five seconds.
-const settlingPings = 10
+const renameWindowPings = 10
 
 // identity has what a node has to know to change its ID. It belongs to the loop.
 type identity struct {
@@ -27,12 +27,12 @@ type identity struct {
 	descriptor string // the last one that the node has published
 
 	// The last process that this node has heard of and that uses its ID.
-	rivalAddr wire.Addr
-	rivalName string
+	duplicateAddr wire.Addr
+	duplicateName string
 }
 
-// take gives the node the ID that the Store has. For a Store without one, that is first, or a new one.
-func (i *identity) take(stored, first NodeID) {
+// adopt gives the node the ID that the Store has. For a Store without one, that is first, or a new one.
+func (i *identity) adopt(stored, first NodeID) {
 	id := cmp.Or(stored, first, i.newID())
 	i.g.nodeID.Store(uint64(id))
 	if stored == 0 {
@@ -46,16 +46,16 @@ func (i *identity) newID() NodeID {
 	return NodeID(max(1, wire.Hash(i.instance, uint64(i.g.GetNodeID()))>>12))
 }
 
-// lost handles that the process at rival keeps the ID of this node. A node that has just joined
+// handleDuplicate handles that the process at winner keeps the ID of this node. A node that has just joined
 // goes on with a new ID, if its Store keeps that. Any other node ends, and has a new ID after that.
-func (i *identity) lost(rival wire.Addr) {
-	g, id, err := i.g, i.newID(), i.duplicateError(rival)
+func (i *identity) handleDuplicate(winner wire.Addr) {
+	g, id, err := i.g, i.newID(), i.duplicateError(winner)
 	switch {
 	case i.fatal != nil: // a barred node gets no new ID
 	case !g.cfg.KeepNodeID:
 		i.fail("stay in the network", err)
-	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > settlingPings*int64(g.cfg.Timers.Ping):
-		i.runLast("put a new node ID into the store", func(ctx context.Context) error {
+	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > renameWindowPings*int64(g.cfg.Timers.Ping):
+		i.runAtShutdown("put a new node ID into the store", func(ctx context.Context) error {
 			if tasks.Guard(func() error { return g.putNodeID(ctx, id) }) != nil {
 				g.stats.storeErrors.Add(1) // the next start finds the other process, too
 			}
@@ -67,14 +67,14 @@ func (i *identity) lost(rival wire.Addr) {
 			text: "another process keeps the ID of this node, which takes a new one"})
 		g.nodeID.Store(uint64(id))
 		c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}
-		i.readdress(&c)
+		i.applyNodeID(&c)
 		c.Op = core.OpRename
 		i.step(core.Input{Kind: core.InCommand, Command: &c})
 	}
 }
 
-// readdress has c, which publishes a descriptor, do so for the ID that the node has now.
-func (i *identity) readdress(c *core.Command) {
+// applyNodeID has c, which publishes a descriptor, do so for the ID that the node has now.
+func (i *identity) applyNodeID(c *core.Command) {
 	id := i.g.GetNodeID()
 	if c.Value == "" { // the node has not described itself
 		c.Node = uint64(id)
@@ -95,35 +95,35 @@ func (i *identity) readdress(c *core.Command) {
 	i.descriptor = c.Value
 }
 
-// hello notes that the Hello in f has the ID of this node, if it has.
-func (i *identity) hello(k *link, f *wire.Frame) {
+// noteHello notes that the Hello in f has the ID of this node, if it has.
+func (i *identity) noteHello(k *link, f *wire.Frame) {
 	if f.NodeID == 0 || f.NodeID != uint64(i.g.GetNodeID()) {
 		return
 	}
-	i.rivalAddr, i.rivalName = f.Addr, k.name
+	i.duplicateAddr, i.duplicateName = f.Addr, k.name
 	if k.dialed && (f.Addr.Address == "" || f.Addr == toWire(i.g.addr)) {
-		i.rivalAddr = toWire(k.addr) // the core names this address, too
+		i.duplicateAddr = toWire(k.addr) // the core names this address, too
 	}
 }
 
-// described notes the name in a descriptor that another process with the ID of this node has written.
-func (i *identity) described(rec *core.Record) {
+// noteDescriptor notes the name in a descriptor that another process with the ID of this node has written.
+func (i *identity) noteDescriptor(rec *core.Record) {
 	id := i.g.GetNodeID()
 	if rec.From == 0 || NodeID(rec.Node) != id || rec.Key() != MakeNodeIDKey(id) {
 		return
 	}
 	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
 	if d.GetAddress().GetAddress() != "" { // a deleted descriptor has none
-		i.rivalAddr, i.rivalName = describedAddr(d), checkedName(d.GetName())
+		i.duplicateAddr, i.duplicateName = descriptorAddr(d), sanitizeName(d.GetName())
 	}
 }
 
 // nameOf returns the name of the process at addr that uses the ID of this node, if it is known.
 func (i *identity) nameOf(addr wire.Addr) string {
-	if i.rivalAddr != addr {
+	if i.duplicateAddr != addr {
 		return ""
 	}
-	return i.rivalName
+	return i.duplicateName
 }
 
 // duplicateError returns why this node ends: the process at addr keeps its ID.

@@ -88,7 +88,7 @@ func TestInboxClose(t *testing.T) {
 
 func TestInboxFreesLargeBatches(t *testing.T) {
 	b := newInbox()
-	for range 10 * maxKeptBatch {
+	for range 10 * maxReusedBatch {
 		b.put(message{})
 	}
 	b.take()

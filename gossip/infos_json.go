@@ -121,7 +121,7 @@ func (k Key[T]) ShowAsJSON(g *Gossip) error {
 	if err := k.check(g); err != nil {
 		return fmt.Errorf("show %s as JSON: %w", quoted(k.name), err)
 	}
-	g.shown.Store(k.name, decodeFunc(func(key string, info Info) (any, error) { return k.decode(key, info) }))
+	g.jsonDecoders.Store(k.name, decodeFunc(func(key string, info Info) (any, error) { return k.decode(key, info) }))
 	return nil
 }
 
@@ -131,7 +131,7 @@ type decodeFunc func(key string, info Info) (any, error)
 // It may return nil.
 func (g *Gossip) decoder(key string) decodeFunc {
 	for {
-		if decode, ok := g.shown.Load(key); ok {
+		if decode, ok := g.jsonDecoders.Load(key); ok {
 			return decode.(decodeFunc)
 		}
 		end := strings.LastIndex(key, separator)

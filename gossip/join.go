@@ -40,7 +40,7 @@ func (j *joining) check() {
 	default:
 		r.err = j.refusedByOthers()
 	}
-	j.calls.end(j.waiting, r)
+	j.calls.replyAll(j.waiting, r)
 	j.waiting = nil
 }
 
@@ -71,10 +71,10 @@ type isolation struct {
 	*loop
 
 	since          int64         // Mono at which the period began; 0: the node is not isolated
-	pause          time.Duration // until the next warning
+	backoff        time.Duration // until the next warning
 	warned         bool
 	selfOnlyLogged bool // the log says that the resolvers lead to this node only
-	alarm          *alarm
+	warnTimer      *loopTimer
 }
 
 // A node without a link logs that after firstWarning. It repeats the warning at intervals that
@@ -93,13 +93,13 @@ func (s *isolation) update() {
 	switch {
 	case isolated == (s.since != 0):
 	case isolated:
-		s.since, s.pause = s.g.now().Mono, firstWarning
+		s.since, s.backoff = s.g.now().Mono, firstWarning
 		s.warned, s.selfOnlyLogged = false, false
 		if s.g.cfg.Logger != nil {
-			s.alarm = s.after(s.pause, s.warn)
+			s.warnTimer = s.after(s.backoff, s.warn)
 		}
 	default:
-		s.alarm.stop()
+		s.warnTimer.stop()
 		if s.warned && s.state.running {
 			text := "linked to a peer after all"
 			if !linked {
@@ -139,8 +139,8 @@ func (s *isolation) warn() {
 		}
 		s.report(e)
 	}
-	s.pause = min(2*s.pause, lastWarning)
-	s.alarm = s.after(s.pause, s.warn)
+	s.backoff = min(2*s.backoff, lastWarning)
+	s.warnTimer = s.after(s.backoff, s.warn)
 }
 
 // failures lists why the node has had no link since it was isolated, the most telling reasons first. Of equal
@@ -158,9 +158,9 @@ func (s *isolation) failures() (all []Attempt) {
 	for _, r := range s.resolvers.all {
 		switch {
 		case r.lastErr != nil:
-			add(Attempt{Resolver: r.name}, r.answeredAt, r.lastErr)
-		case !r.answered:
-			add(Attempt{Resolver: r.name}, since, errNoAnswerYet)
+			add(Attempt{Resolver: r.name}, r.returnedAt, r.lastErr)
+		case !r.succeeded:
+			add(Attempt{Resolver: r.name}, since, errNoResponseYet)
 		}
 	}
 	for _, a := range slices.Backward(s.attempts.all) {
@@ -168,13 +168,13 @@ func (s *isolation) failures() (all []Attempt) {
 			add(Attempt{Addr: a.addr}, a.at, a.err)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b Attempt) int { return cmp.Compare(silence(a.Err), silence(b.Err)) })
+	slices.SortStableFunc(all, func(a, b Attempt) int { return cmp.Compare(failureRank(a.Err), failureRank(b.Err)) })
 	return all
 }
 
-// silence returns how little err says about why there is no link: 0 if it has a reason, 1 if nobody answers,
+// failureRank returns how little err says about why there is no link: 0 if it has a reason, 1 if nobody answers,
 // 2 if the address is that of this node.
-func silence(err error) int {
+func failureRank(err error) int {
 	switch {
 	case errors.Is(err, errSelf):
 		return 2
@@ -207,7 +207,7 @@ func (a *attempts) find(addr transport.Addr) int {
 // new one, unless it is older than the loss of the last link.
 func (a *attempts) begin(addr transport.Addr) {
 	if i := a.find(addr); i < 0 || a.all[i].at < a.isolation.since {
-		a.record(addr, errNoAnswerYet)
+		a.record(addr, errNoResponseYet)
 	}
 }
 

@@ -17,15 +17,15 @@ import (
 
 // resolverState is a Resolver with its last answer. It belongs to the loop.
 type resolverState struct {
-	resolver    resolver.Resolver
-	name        string
-	answered    bool                 // it has answered without an error
-	addrs       []wire.Addr          // of its last answer without an error
-	serverNames map[wire.Addr]string // server names in that answer
-	unresolved  []wire.Addr          // names that it could not look up; nil once it has answered
-	dialerKnows bool                 // a node has answered at one of these names
-	lastErr     error                // error of its last answer
-	answeredAt  int64                // Mono of its last answer
+	resolver       resolver.Resolver
+	name           string
+	succeeded      bool                 // it has answered without an error
+	addrs          []wire.Addr          // of its last answer without an error
+	serverNames    map[wire.Addr]string // server names in that answer
+	unresolved     []wire.Addr          // names that it could not look up; nil once it has answered
+	dialerResolves bool                 // a node has answered at one of these names
+	lastErr        error                // error of its last answer
+	returnedAt     int64                // Mono of its last answer
 
 	round    uint64 // number of the round in which it was called last
 	calledAt int64  // Mono of that call
@@ -46,27 +46,27 @@ func toWires(addrs []transport.Addr) (all []wire.Addr) {
 	return all
 }
 
-// answer takes the answer of a call that has ended, now. It reports whether s has other names that it could
+// update takes the answer of a call that has ended, now. It reports whether s has other names that it could
 // not look up.
-func (s *resolverState) answer(addrs []transport.Addr, err error, now int64) (moreNames bool) {
-	s.answeredAt = now
+func (s *resolverState) update(addrs []transport.Addr, err error, now int64) (moreNames bool) {
+	s.returnedAt = now
 	// Names that s could not look up are its answer if the Dialer knows them, until a name server does. So s
 	// does not count as failing.
 	failed := new(resolver.LookupError)
-	if s.dialerKnows && errors.As(err, &failed) {
+	if s.dialerResolves && errors.As(err, &failed) {
 		addrs, err = failed.Addrs, nil
 	} else if err == nil {
-		s.dialerKnows = false
+		s.dialerResolves = false
 	}
 	if s.lastErr = err; err != nil {
-		if s.answered || !errors.As(err, &failed) {
+		if s.succeeded || !errors.As(err, &failed) {
 			return false
 		}
 		was := s.unresolved
 		s.unresolved = toWires(failed.Addrs)
 		return !slices.Equal(s.unresolved, was)
 	}
-	s.answered, s.addrs, s.unresolved, s.serverNames = true, toWires(addrs), nil, make(map[wire.Addr]string)
+	s.succeeded, s.addrs, s.unresolved, s.serverNames = true, toWires(addrs), nil, make(map[wire.Addr]string)
 	for _, a := range addrs {
 		if a.ServerName() != "" {
 			s.serverNames[toWire(a)] = a.ServerName()
@@ -75,9 +75,9 @@ func (s *resolverState) answer(addrs []transport.Addr, err error, now int64) (mo
 	return false
 }
 
-// namesNobody reports whether a name server has said that the name has no address, as DNS does for a service
+// nameNotFound reports whether a name server has said that the name has no address, as DNS does for a service
 // without instances.
-func (s *resolverState) namesNobody() bool {
+func (s *resolverState) nameNotFound() bool {
 	missing := new(net.DNSError)
 	return errors.As(s.lastErr, &missing) && missing.IsNotFound
 }
@@ -98,11 +98,11 @@ func (s *resolverState) lookedUp() (names []wire.Addr) {
 	return slices.Compact(names)
 }
 
-// othersNamed returns whether resolvers name nodes other than own.
-func othersNamed(all []*resolverState, own wire.Addr) core.Others {
+// othersResolved returns whether resolvers name nodes other than own.
+func othersResolved(all []*resolverState, own wire.Addr) core.Others {
 	named, complete := false, true
 	for _, s := range all {
-		if !s.answered && !s.namesNobody() {
+		if !s.succeeded && !s.nameNotFound() {
 			return core.SomeOthers
 		}
 		named = named || s.hasOthers(own)
@@ -117,9 +117,9 @@ func othersNamed(all []*resolverState, own wire.Addr) core.Others {
 	return core.AllOthers
 }
 
-// resolveTime is how long a call of a Resolver may take, unless Timers.Dial is set. Many systems wait 5 s for a
+// resolveTimeout is how long a call of a Resolver may take, unless Timers.Dial is set. Many systems wait 5 s for a
 // name server before they ask the next one, and an HTTP server has 10 s.
-const resolveTime = 15 * time.Second
+const resolveTimeout = 15 * time.Second
 
 // resolvers asks the Resolvers for other nodes, in rounds. It belongs to the loop.
 //
@@ -130,11 +130,11 @@ type resolvers struct {
 	*loop
 	all []*resolverState
 
-	round     uint64 // number of the last round
-	active    bool   // it has not ended
-	timeout   *alarm // ends it
-	shortened bool   // a resolver has named somebody, so the round ends after an Interval
-	pending   int    // resolvers that have not answered
+	round     uint64     // number of the last round
+	active    bool       // it has not ended
+	timeout   *loopTimer // ends it
+	shortened bool       // a resolver has named somebody, so the round ends after an Interval
+	pending   int        // resolvers that have not answered
 }
 
 // resolve starts a round. It leaves out resolvers that are still busy with an earlier one.
@@ -160,36 +160,36 @@ func (r *resolvers) resolve() {
 	r.timeout = r.after(r.g.cfg.Timers.Dial, r.sendResolved)
 }
 
-func (r *resolvers) timeLimit() time.Duration {
+func (r *resolvers) callTimeout() time.Duration {
 	if d := r.g.cfg.Timers.Dial; d != defaultDial { // the program has chosen it, also for its Resolvers
 		return d
 	}
-	return resolveTime
+	return resolveTimeout
 }
 
 func (r *resolvers) call(s *resolverState) {
-	ctx, cancel := r.g.withTimeout(r.ctx, r.timeLimit())
+	ctx, cancel := r.g.withTimeout(r.ctx, r.callTimeout())
 	r.pending++
 	s.cancel, s.round, s.calledAt = cancel, r.round, r.g.lastInput.Load()
 	var addrs []transport.Addr
-	r.beside(s.name, func() (err error) {
+	r.background(s.name, func() (err error) {
 		defer cancel()
 		addrs, err = s.resolver.Resolve(ctx)
 		return err
 	}, func(err error) {
 		s.cancel = nil
 		if slices.Contains(r.all, s) { // else it was replaced meanwhile
-			r.answered(s, addrs, err)
+			r.handleResult(s, addrs, err)
 		}
 	})
 }
 
-func (r *resolvers) answered(s *resolverState, addrs []transport.Addr, err error) {
-	now, timeout := r.g.now().Mono, r.timeLimit()
+func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err error) {
+	now, timeout := r.g.now().Mono, r.callTimeout()
 	if err != nil && time.Duration(now-s.calledAt) >= timeout {
 		err = fmt.Errorf("no answer in %v: %w", timeout, err)
 	}
-	moreNames := s.answer(addrs, err, now)
+	moreNames := s.update(addrs, err, now)
 	if s.lastErr != nil {
 		r.g.stats.resolverErrors.Add(1)
 		r.report(logEvent{level: slog.LevelWarn, text: "resolver failed", variant: s.name,
@@ -232,7 +232,7 @@ func (r *resolvers) sendResolved() {
 	addrs = slices.Concat(addrs, r.namesToDial())
 	others := core.NoOthers
 	if r.mayHaveOthers() {
-		others = othersNamed(r.all, own)
+		others = othersResolved(r.all, own)
 	}
 	r.publishStatus()
 	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Others: others})
@@ -264,16 +264,16 @@ func (r *resolvers) namesToDial() (names []wire.Addr) {
 	return names
 }
 
-// noteDialerKnows notes that somebody has answered at a.
-func (r *resolvers) noteDialerKnows(a wire.Addr) {
+// noteDialerResolves notes that somebody has answered at a.
+func (r *resolvers) noteDialerResolves(a wire.Addr) {
 	for _, s := range r.all {
-		s.dialerKnows = s.dialerKnows || slices.Contains(s.unresolved, a)
+		s.dialerResolves = s.dialerResolves || slices.Contains(s.unresolved, a)
 	}
 }
 
-// named returns address a with the server name that a resolver gave for it, if any. The core does not know
+// withServerName returns address a with the server name that a resolver gave for it, if any. The core does not know
 // server names.
-func (r *resolvers) named(a wire.Addr) transport.Addr {
+func (r *resolvers) withServerName(a wire.Addr) transport.Addr {
 	for _, s := range r.all {
 		if name := s.serverNames[a]; name != "" {
 			return fromWire(a).WithServerName(name)
@@ -286,7 +286,7 @@ func (r *resolvers) named(a wire.Addr) transport.Addr {
 // name any more. Another node may have the address now.
 func (r *resolvers) forgetName(a wire.Addr) {
 	for _, s := range r.all {
-		if s.namesNobody() {
+		if s.nameNotFound() {
 			delete(s.serverNames, a)
 		}
 	}
@@ -295,7 +295,7 @@ func (r *resolvers) forgetName(a wire.Addr) {
 // mayHaveOthers reports whether the resolvers name nodes other than this one, or one has not answered yet.
 func (r *resolvers) mayHaveOthers() bool {
 	own := toWire(r.g.addr)
-	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.answered || s.hasOthers(own) })
+	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.succeeded || s.hasOthers(own) })
 }
 
 func (r *resolvers) anyFailed() bool {

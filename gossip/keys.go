@@ -86,12 +86,12 @@ func quoted(key string) string {
 	return fmt.Sprintf("%q", key)
 }
 
-func beginsWith(key string, prefixes []string) bool {
+func hasAnyPrefix(key string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(key, p) })
 }
 
-// describedNode returns the node whose descriptor is under key; ok is false if that is none.
-func describedNode(key string) (id NodeID, ok bool) {
+// descriptorNode returns the node whose descriptor is under key; ok is false if that is none.
+func descriptorNode(key string) (id NodeID, ok bool) {
 	node, ok := syskeys.ParseNode(key, KeyNodeIDPrefix+separator)
 	return NodeID(node), ok
 }
@@ -100,6 +100,6 @@ func isDescriptor(key string) bool {
 	if !strings.HasPrefix(key, KeyNodeIDPrefix+separator) { // saves a call for the keys of programs
 		return false
 	}
-	_, ok := describedNode(key)
+	_, ok := descriptorNode(key)
 	return ok
 }

@@ -41,7 +41,7 @@ type link struct {
 	isCaller  bool        // the peer has made a request, and gets one response
 	sending   bool
 	closing   bool // out is closed
-	endErr    error
+	closeErr  error
 	badFrame  error       // error of a frame that did not decode
 	refusal   error       // why one end refused or ended it
 	reported  bool        // the core has reported an event of this link
@@ -135,8 +135,8 @@ func (l *links) closeNow(k *link) {
 	l.spawn("close link to "+k.addr.String(), func() { closeLink(k.conn) })
 }
 
-func (l *links) ended(k *link, err error) {
-	k.endErr = err
+func (l *links) closed(k *link, err error) {
+	k.closeErr = err
 	if k.dialed && !k.reported {
 		if k.closing {
 			err = errNoHello

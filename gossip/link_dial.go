@@ -22,7 +22,7 @@ type dials struct {
 type dialing struct {
 	id       core.DialID
 	addr     transport.Addr
-	end      func() // ends the context of the Dial, and its alarm
+	release  func() // ends the context of the Dial, and its alarm
 	reported bool   // the core knows the result
 }
 
@@ -39,23 +39,23 @@ func (d *dials) dial(to core.Dial) {
 	}
 	d.open++
 	ctx, cancel := context.WithCancel(d.ctx)
-	late := d.after(g.cfg.Timers.Dial, func() {
+	timeout := d.after(g.cfg.Timers.Dial, func() {
 		cancel()
 		d.failed(k, fmt.Errorf("no answer in %v", g.cfg.Timers.Dial))
 	})
-	k.end = func() {
+	k.release = func() {
 		d.open--
 		cancel()
-		late.stop()
+		timeout.stop()
 	}
-	addr := d.resolvers.named(to.Addr)
+	addr := d.resolvers.withServerName(to.Addr)
 	d.spawn("dial "+k.addr.String(), func() {
 		var conn transport.Link
 		err := tasks.ErrGoexit
 		defer func() {
 			if err != nil {
 				g.inbox.call(func() {
-					k.end()
+					k.release()
 					d.failed(k, err)
 				})
 			} else if !g.inbox.put(message{kind: inLinked, link: newLink(conn, k.addr, true), body: k}) {
@@ -73,12 +73,12 @@ func (d *dials) dial(to core.Dial) {
 
 // linked passes a link to the core that a Dial has opened, or closes the link if the Dial has taken too long.
 func (d *dials) linked(k *dialing, link *link) {
-	k.end()
+	k.release()
 	if k.reported {
 		d.links.closeNow(link)
 		return
 	}
-	d.resolvers.noteDialerKnows(toWire(k.addr))
+	d.resolvers.noteDialerResolves(toWire(k.addr))
 	d.links.serve(link)
 	d.step(core.Input{Kind: core.InDialed, Dial: k.id, Link: link.id})
 }

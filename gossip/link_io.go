@@ -19,8 +19,8 @@ import (
 // one that the core has not admitted. So strangers who say nothing, or stay after a refusal, do not
 // keep a peer out. accept returns the error of the Transport.
 func (g *Gossip) accept() error {
-	type place = *atomic.Pointer[link]
-	var open []place // the oldest first
+	type slot = *atomic.Pointer[link]
+	var open []slot // the oldest first
 	for {
 		var conn transport.Link
 		var from transport.Addr
@@ -34,11 +34,11 @@ func (g *Gossip) accept() error {
 			return err
 		}
 		g.stats.accepts.Add(1)
-		open = slices.DeleteFunc(open, func(p place) bool { return p.Load() == nil })
-		if n, most := g.accepted.Add(1), int64(g.cfg.maxOpenLinks()); n > most {
+		open = slices.DeleteFunc(open, func(p slot) bool { return p.Load() == nil })
+		if n, limit := g.accepted.Add(1), int64(g.cfg.maxOpenLinks()); n > limit {
 			g.stats.acceptsDropped.Add(1)
-			i := slices.IndexFunc(open, func(p place) bool { return !g.isAdmitted(p.Load()) })
-			if i < 0 || n > 2*most { // the loop is behind with links that have been closed
+			i := slices.IndexFunc(open, func(p slot) bool { return !g.isAdmitted(p.Load()) })
+			if i < 0 || n > 2*limit { // the loop is behind with links that have been closed
 				g.accepted.Add(-1)
 				closeLink(conn)
 				continue
@@ -83,35 +83,35 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 		g.stats.refused.add(refusal)
 	}
 	g.report(logEvent{level: slog.LevelWarn, text: "link refused", peer: err.Peer, err: err,
-		observe: func(o *Observer) { tell(o.Refused, err) }})
+		observe: func(o *Observer) { callIfSet(o.Refused, err) }})
 }
 
 // read puts the frames of a link into the inbox, and at the end the message that the link has
 // ended. No other goroutine sends that.
 func (g *Gossip) read(k *link) {
-	var ended error
+	var readErr error
 	defer func() {
 		k.open.Store(nil)
 		closeLink(k.conn)
 		if !k.dialed {
 			g.accepted.Add(-1)
 		}
-		if !errors.Is(ended, transport.ErrClosed) {
+		if !errors.Is(readErr, transport.ErrClosed) {
 			g.report(logEvent{level: slog.LevelError, text: "transport broke its contract",
-				peer: k.peer(), err: ended})
+				peer: k.peer(), err: readErr})
 		}
-		g.inbox.put(message{kind: core.InDown, link: k, body: ended})
+		g.inbox.put(message{kind: core.InDown, link: k, body: readErr})
 	}()
-	if ended = tasks.Guard(func() error { k.names = transport.Names(k.conn); return nil }); ended != nil {
+	if readErr = tasks.Guard(func() error { k.names = transport.Names(k.conn); return nil }); readErr != nil {
 		return
 	}
 	for bad := false; ; {
 		var raw []byte
-		ended = tasks.ErrGoexit
-		if ended = tasks.Guard(func() (err error) {
+		readErr = tasks.ErrGoexit
+		if readErr = tasks.Guard(func() (err error) {
 			raw, err = k.conn.Recv()
 			return err
-		}); ended != nil {
+		}); readErr != nil {
 			return
 		}
 		g.stats.framesReceived.Add(1)
@@ -188,13 +188,13 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 // frames recycles the memory of received frames.
 var frames = sync.Pool{New: func() any { return new(wire.Frame) }}
 
-// maxKeptInfos limits the frames that are recycled: one with more infos is left to the garbage collector.
-const maxKeptInfos = 1024
+// maxReusedInfos limits the frames that are recycled: one with more infos is left to the garbage collector.
+const maxReusedInfos = 1024
 
-// reuse recycles a frame that the core has processed. It leaves out frames with a Hello or an
+// recycle recycles a frame that the core has processed. It leaves out frames with a Hello or an
 // exchange, since the core may keep parts of these, and all frames while a tracer may look at them.
-func (g *Gossip) reuse(f *wire.Frame) {
-	if f.Hello == nil && f.Exchange == nil && len(f.Infos) <= maxKeptInfos && g.tracer == nil {
+func (g *Gossip) recycle(f *wire.Frame) {
+	if f.Hello == nil && f.Exchange == nil && len(f.Infos) <= maxReusedInfos && g.tracer == nil {
 		f.Clear()
 		frames.Put(f)
 	}

@@ -65,8 +65,8 @@ func (e *logEvent) log(logger *slog.Logger) {
 	_ = logger.Handler().Handle(ctx, record) // as slog.Logger does
 }
 
-// tell calls a function of an Observer, if it is set.
-func tell[T any](f func(T), about T) {
+// callIfSet calls a function of an Observer, if it is set.
+func callIfSet[T any](f func(T), about T) {
 	if f != nil {
 		f(about)
 	}
@@ -131,7 +131,7 @@ func (l *eventLog) arm(now int64) {
 	l.after(time.Duration(l.limiter.nextAt()-now), func() {
 		l.armed = false
 		now := l.g.now().Mono
-		for _, e := range l.limiter.endPauses(now, false) {
+		for _, e := range l.limiter.expire(now, false) {
 			l.queueEvent(e)
 		}
 		l.startSinks()
@@ -159,7 +159,7 @@ func (l *eventLog) startSink(s *eventSink) {
 		return
 	}
 	s.busy = true
-	l.beside(s.name, func() error {
+	l.background(s.name, func() error {
 		for s.next < len(s.batch) {
 			call := s.batch[s.next]
 			s.next++
@@ -177,7 +177,7 @@ func (l *eventLog) startSink(s *eventSink) {
 // flush starts the delivery of the events that are left once the loop and its goroutines have ended. It
 // reports whether there are any.
 func (l *eventLog) flush() (more bool) {
-	for _, e := range l.limiter.endPauses(l.g.now().Mono, true) {
+	for _, e := range l.limiter.expire(l.g.now().Mono, true) {
 		l.queueEvent(e)
 	}
 	l.logger.busy, l.observer.busy = false, false
@@ -187,14 +187,14 @@ func (l *eventLog) flush() (more bool) {
 // logLimiter limits how often the Logger gets the same kind of event. The first three events of a
 // kind in a minute pass at once. Then the limiter passes one event at the end of each pause: the
 // last one, with the number of omitted events as "omitted" and its age as "ago". Pauses double up
-// to maxPause. So every omitted event is counted.
+// to maxLogBackoff. So every omitted event is counted.
 type logLimiter []*limitedEvents
 
 const (
-	burst          = 3
+	logBurst       = 3
 	maxKeysPerText = 256 // further events of one text share a key
-	minPause       = time.Minute
-	maxPause       = 10 * time.Minute
+	minLogBackoff  = time.Minute
+	maxLogBackoff  = 10 * time.Minute
 )
 
 // limitKey identifies a kind of event. It leaves out the port of an address, since each dial comes
@@ -209,7 +209,7 @@ type limitedEvents struct {
 	limitKey
 	count    int
 	until    int64 // Mono of the end of the pause
-	pause    time.Duration
+	backoff  time.Duration
 	omitted  int      // events since the last one that was logged
 	latest   logEvent // the last of these
 	latestAt int64    // Mono of latest
@@ -246,11 +246,11 @@ func (m *logLimiter) allow(now int64, e *logEvent) bool {
 		i = slices.IndexFunc(*m, find)
 	}
 	if i < 0 {
-		*m = append(*m, &limitedEvents{limitKey: k, count: 1, until: now + int64(minPause), pause: minPause})
+		*m = append(*m, &limitedEvents{limitKey: k, count: 1, until: now + int64(minLogBackoff), backoff: minLogBackoff})
 		return true
 	}
 	x := (*m)[i]
-	if x.count++; x.count <= burst {
+	if x.count++; x.count <= logBurst {
 		return true
 	}
 	x.omitted++
@@ -263,9 +263,9 @@ func (m logLimiter) nextAt() int64 {
 	return slices.MinFunc(m, func(a, b *limitedEvents) int { return cmp.Compare(a.until, b.until) }).until
 }
 
-// endPauses returns the last omitted event of each kind whose pause is over, or of all kinds if the node
+// expire returns the last omitted event of each kind whose pause is over, or of all kinds if the node
 // stops. It forgets kinds without any.
-func (m *logLimiter) endPauses(now int64, stops bool) (events []logEvent) {
+func (m *logLimiter) expire(now int64, stops bool) (events []logEvent) {
 	*m = slices.DeleteFunc(*m, func(x *limitedEvents) bool {
 		if now < x.until && !stops {
 			return false
@@ -280,9 +280,9 @@ func (m *logLimiter) endPauses(now int64, stops bool) (events []logEvent) {
 		e.observe = nil // the Observer got it at once
 		events = append(events, e)
 		x.omitted, x.latest = 0, logEvent{}
-		x.count = burst
-		x.pause = min(2*x.pause, maxPause)
-		x.until = now + int64(x.pause)
+		x.count = logBurst
+		x.backoff = min(2*x.backoff, maxLogBackoff)
+		x.until = now + int64(x.backoff)
 		return false
 	})
 	return events

@@ -32,9 +32,9 @@ func (l *loop) handleEvent(e core.Event) {
 	switch e.Kind {
 	case core.LinkUp:
 		l.report(logEvent{level: slog.LevelInfo, text: "link up", peer: peer,
-			observe: func(o *Observer) { tell(o.LinkUp, peer) }})
+			observe: func(o *Observer) { callIfSet(o.LinkUp, peer) }})
 		if peer.Dialed {
-			l.g.reached(peer.NodeID)
+			l.g.markReachable(peer.NodeID)
 		}
 		if k != nil {
 			l.warnings.compareLimits(peer, k.limits)
@@ -50,7 +50,7 @@ func (l *loop) handleEvent(e core.Event) {
 		if wrongAddress(l.dials.err) {
 			l.resolvers.forgetName(e.Addr)
 		}
-		l.reachability.check(peer, l.resolvers.named(e.Addr))
+		l.reachability.check(peer, l.resolvers.withServerName(e.Addr))
 	case core.PeerRefused:
 		stats.refused.add(e.Refusal)
 		l.linkRefused(k, peer, e, false)
@@ -67,7 +67,7 @@ func (l *loop) handleEvent(e core.Event) {
 		stats.redirectedUs.Add(1)
 		l.report(logEvent{level: slog.LevelDebug, text: "redirected by peer", peer: peer})
 		if k != nil {
-			l.attempts.record(k.addr, errNoRoom)
+			l.attempts.record(k.addr, errAtCapacity)
 		}
 	case core.ClusterAdopted:
 		l.state.cluster = e.Text
@@ -129,9 +129,9 @@ func (l *loop) handleEvent(e core.Event) {
 // linkDown reports the end of an admitted link. The cause is what one end told the other, the
 // error of the transport, or else the decision of this node.
 func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
-	err := endingErrors[e.Ending]
+	err := closeReasons[e.Ending]
 	if k != nil {
-		err = cmp.Or(k.refusal, k.endErr, err)
+		err = cmp.Or(k.refusal, k.closeErr, err)
 		if k.dialed {
 			l.attempts.record(k.addr, err)
 		}
@@ -141,7 +141,7 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 		level = slog.LevelWarn
 	}
 	l.report(logEvent{level: level, text: "link down", peer: peer, err: err,
-		observe: func(o *Observer) { tell(o.LinkDown, peer) }})
+		observe: func(o *Observer) { callIfSet(o.LinkDown, peer) }})
 }
 
 // refusal reports that one end refused or ended a link, and told the other why.
@@ -171,7 +171,7 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	}
 	if reason != nil {
 		err := &RefusedError{Peer: peer, Reason: reason, ByPeer: byPeer}
-		event.err, event.observe = err, func(o *Observer) { tell(o.Refused, err) }
+		event.err, event.observe = err, func(o *Observer) { callIfSet(o.Refused, err) }
 	} else {
 		event.level, event.args = slog.LevelDebug, []any{"why", routine.Error()}
 		if !byPeer && (e.Refusal == wire.Busy && e.Reason == wire.Join || e.Refusal == wire.DuplicateNode) {
@@ -212,32 +212,32 @@ type warnings struct {
 // Shares of Limits.Infos, in percent: at the first one the log warns, and below the second one it may warn
 // again.
 const (
-	nearlyFull = 80
-	roomAgain  = 70
+	nearlyFull     = 80
+	warnAgainBelow = 70
 )
 
-// checkRoom has the log say what fills the room once there is little left.
-func (w *warnings) checkRoom() {
+// checkCapacity has the log say what fills the room once there is little left.
+func (w *warnings) checkCapacity() {
 	infos, limit := int64(w.g.records.Len()), int64(w.g.cfg.Limits.Infos)
 	switch {
-	case infos*100 < limit*roomAgain:
+	case infos*100 < limit*warnAgainBelow:
 		w.isFull = false
 	case infos*100 >= limit*nearlyFull && !w.isFull:
 		w.isFull = true
 		w.report(logEvent{level: slog.LevelWarn, text: "Limits.Infos is nearly reached",
-			args: []any{"infos", infos, "limit", limit, "writers", w.g.mostInfos()}})
+			args: []any{"infos", infos, "limit", limit, "writers", w.g.topWriters()}})
 	}
 }
 
-// mostInfos names the nodes that have written the most infos, and how many.
-func (g *Gossip) mostInfos() string {
+// topWriters names the nodes that have written the most infos, and how many.
+func (g *Gossip) topWriters() string {
 	written := make(map[NodeID]int)
 	g.records.Each(func(rec *core.Record) { written[NodeID(rec.Node)]++ })
-	most := slices.SortedFunc(maps.Keys(written), func(a, b NodeID) int {
+	ranked := slices.SortedFunc(maps.Keys(written), func(a, b NodeID) int {
 		return cmp.Or(written[b]-written[a], cmp.Compare(a, b))
 	})
 	var names []string
-	for _, id := range most[:min(len(most), 3)] {
+	for _, id := range ranked[:min(len(ranked), 3)] {
 		names = append(names, fmt.Sprintf("%v: %d", Peer{NodeID: id, Name: g.peerName(nil, id)}, written[id]))
 	}
 	return strings.Join(names, ", ")
@@ -263,16 +263,16 @@ const maxLimitedPeers = 1024
 // compareLimits logs that a peer refuses what this node may write, once for each peer. theirs is what the
 // Hello of the peer says; released nodes say nothing.
 func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
-	own, most := &w.g.cfg.Limits, w.g.limits.info
-	what, here, there := "Limits.Value", min(own.Value, most), theirs.Value
-	if there == 0 || there >= here {
-		what, here, there = "Limits.Key", min(own.Key, most), theirs.Key
+	own, maxInfo := &w.g.cfg.Limits, w.g.limits.info
+	what, ownLimit, peerLimit := "Limits.Value", min(own.Value, maxInfo), theirs.Value
+	if peerLimit == 0 || peerLimit >= ownLimit {
+		what, ownLimit, peerLimit = "Limits.Key", min(own.Key, maxInfo), theirs.Key
 	}
-	if there == 0 || there >= here {
-		what, here, there = "Limits.Frame", most+frameOverhead, theirs.Frame
+	if peerLimit == 0 || peerLimit >= ownLimit {
+		what, ownLimit, peerLimit = "Limits.Frame", maxInfo+frameOverhead, theirs.Frame
 	}
 	switch {
-	case there == 0 || there >= here:
+	case peerLimit == 0 || peerLimit >= ownLimit:
 		delete(w.limitedPeers, peer.NodeID)
 		return
 	case w.limitedPeers[peer.NodeID] == theirs:
@@ -282,6 +282,6 @@ func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
 	}
 	w.limitedPeers[peer.NodeID] = theirs
 	w.report(logEvent{level: slog.LevelWarn, unlimited: true, peer: peer,
-		args: []any{"what", what, "own", here, "peer", there},
+		args: []any{"what", what, "own", ownLimit, "peer", peerLimit},
 		text: "peer takes smaller infos than this node may write: give all nodes the same limits"})
 }

@@ -46,7 +46,7 @@ type loop struct {
 	eventLog            // starts goroutines and alarms, too
 	core     *core.Core // nil until the Store is read
 	state    snapshot   // the loop owns it; publishStatus shows readers a copy
-	calls    unanswered
+	calls    pendingCalls
 	fatal    error // ends the loop
 
 	// The parts point back to the loop, so a loop must not be copied.
@@ -55,7 +55,7 @@ type loop struct {
 	dials         dials
 	resolvers     resolvers
 	isolation     isolation
-	lives         *lives
+	incarnation   *storedIncarnation
 	peers         *storedPeers
 	infos         *storedInfos
 	identity      identity
@@ -80,7 +80,7 @@ type loop struct {
 
 // newLoop returns a loop whose goroutines end with ctx. cfg is the configuration of its core.
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
-	l := &loop{calls: make(unanswered), state: snapshot{cluster: g.cfg.ClusterID}}
+	l := &loop{calls: make(pendingCalls), state: snapshot{cluster: g.cfg.ClusterID}}
 	l.jobs = jobs{g: g, ctx: ctx, spawned: make(map[string]uint64)}
 	l.logger.name, l.observer.name = "Logger", "Observer"
 	l.attempts = attempts{loop: l}
@@ -88,13 +88,13 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.dials = dials{loop: l}
 	l.resolvers = resolvers{loop: l, all: newResolverStates(g.cfg.Resolvers)}
 	l.isolation = isolation{loop: l}
-	l.lives = newLives(l)
+	l.incarnation = newStoredIncarnation(l)
 	l.peers = newStoredPeers(l)
 	l.infos = newStoredInfos(l, cfg)
 	l.identity = identity{loop: l, instance: cfg.Instance}
 	l.joining = joining{loop: l}
 	l.subscriptions = subscriptions{loop: l}
-	l.addresses = memberAddresses{loop: l, described: make(map[NodeID]struct{})}
+	l.addresses = memberAddresses{loop: l, members: make(map[NodeID]struct{})}
 	l.suspects = suspects{loop: l, all: make(map[NodeID]suspect)}
 	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
 	l.warnings = warnings{loop: l}
@@ -107,12 +107,12 @@ func (l *loop) handle(m message) {
 		<-m.link.credit
 		f := m.body.(*wire.Frame)
 		if f.Hello != nil {
-			m.link.name, m.link.limits = checkedName(f.Hello.Name), f.Hello.Limits
-			l.identity.hello(m.link, f)
+			m.link.name, m.link.limits = sanitizeName(f.Hello.Name), f.Hello.Limits
+			l.identity.noteHello(m.link, f)
 		}
 		m.link.isCaller = f.Exchange != nil
 		l.step(core.Input{Kind: core.InFrame, Link: m.link.id, Frame: f, Reason: m.reason})
-		l.g.reuse(f)
+		l.g.recycle(f)
 	case core.InBadFrame:
 		<-m.link.credit
 		m.link.badFrame = m.body.(error)
@@ -121,7 +121,7 @@ func (l *loop) handle(m message) {
 		l.links.sent(m.link)
 	case core.InDown:
 		err, _ := m.body.(error)
-		l.links.ended(m.link, err)
+		l.links.closed(m.link, err)
 	case core.InDeadline:
 		l.deadline()
 	case inLinked:
@@ -151,7 +151,7 @@ func (l *loop) handleCommand(c *command) {
 	}
 	if c.Op == core.OpDescriptor && l.g.cfg.KeepNodeID {
 		l.g.commands.endWrite(c, false) // under its key: that of the former ID, if the node has a new one
-		l.identity.readdress(&c.Command)
+		l.identity.applyNodeID(&c.Command)
 	}
 	if c.Op == core.OpLeave {
 		l.peers.leave(l.addresses.sorted())
@@ -177,10 +177,10 @@ func (l *loop) step(in core.Input) {
 		l.g.tracer.Step(now, &in, out)
 	}
 	l.g.stamps.publish(&l.g.commands, l.core, out.Changes, now.Wall)
-	publishInt(&l.g.deletions, int64(l.core.Deletions()))
-	publishInt(&l.g.tombstones, int64(l.core.Tombstones()))
+	storeIfChanged(&l.g.deletions, int64(l.core.Deletions()))
+	storeIfChanged(&l.g.tombstones, int64(l.core.Tombstones()))
 	if out.Persist != 0 {
-		l.lives.persist(out.Persist)
+		l.incarnation.persist(out.Persist)
 	}
 	// Send frames first, and publish changes to readers after that: each hop delays the network. But
 	// publish before sending a response to Gossip, since its caller may read its own write at once.
@@ -204,7 +204,7 @@ func (l *loop) step(in core.Input) {
 		l.publishChanges(out.Changes, now)
 	}
 	if len(out.Changes) > 0 {
-		l.warnings.checkRoom()
+		l.warnings.checkCapacity()
 	}
 	for _, e := range out.Events {
 		l.handleEvent(e)
@@ -225,10 +225,10 @@ func (l *loop) step(in core.Input) {
 		l.arm(out.Next, now.Mono)
 	}
 	for _, r := range out.Replies {
-		l.answer(r)
+		l.complete(r)
 	}
 	if out.Fatal != 0 {
-		l.identity.lost(out.Rival)
+		l.identity.handleDuplicate(out.Rival)
 	}
 }
 
@@ -249,7 +249,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 			}
 			continue
 		case core.Unchanged:
-			l.identity.described(rec)
+			l.identity.noteDescriptor(rec)
 			continue
 		}
 		if c.Kind != core.Moved && isDescriptor(rec.Key()) {
@@ -275,7 +275,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 			g.stats.infosTaken.Add(1)
 			if rec.Taken > g.joinedAt.Load() {
 				age := max(0, rec.Taken-rec.Born, now.Wall+int64(l.state.clockOffset)-rec.Stamp.Wall)
-				g.stats.addDelay(age - ageWritten(rec))
+				g.stats.addDelay(age - ageAtWrite(rec))
 			}
 		}
 		if strings.HasPrefix(rec.Key(), KeyBarredPrefix+separator) {
@@ -303,11 +303,11 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 
 // descriptorChanged tells the parts that know the members of a change of a descriptor.
 func (l *loop) descriptorChanged(c core.Change) {
-	id, _ := describedNode(c.Record.Key())
+	id, _ := descriptorNode(c.Record.Key())
 	l.addresses.note(id, c.Kind)
-	l.identity.described(c.Record)
+	l.identity.noteDescriptor(c.Record)
 	if c.Kind != core.Refreshed { // its address may have changed
-		l.g.reached(NodeID(c.Record.Node))
+		l.g.markReachable(NodeID(c.Record.Node))
 	}
 	l.suspects.note(id, c)
 }
@@ -316,14 +316,14 @@ func (l *loop) publishStatus() {
 	l.isolation.update()
 	s := l.state
 	s.hasOthers, s.traffic, s.attempts = l.resolvers.mayHaveOthers(), l.links.traffic(), l.isolation.failures()
-	s.storeError = cmp.Or(l.infos.err, l.lives.err, l.peers.err)
+	s.storeError = cmp.Or(l.infos.err, l.incarnation.err, l.peers.err)
 	l.g.snapshot.Store(&s)
 }
 
-// answer ends a command. Its result is published already.
-func (l *loop) answer(r core.Reply) {
+// complete ends a command. Its result is published already.
+func (l *loop) complete(r core.Reply) {
 	c := l.calls[r.N]
-	if c == nil || l.waitsOn(c) {
+	if c == nil || l.deferReply(c) {
 		return
 	}
 	delete(l.calls, r.N)
@@ -334,7 +334,7 @@ func (l *loop) answer(r core.Reply) {
 	}
 	l.g.commands.endWrite(c, c.Op == core.OpLeave && err == nil)
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
-		l.infos.noteVerdict(c, err)
+		l.infos.noteResult(c, err)
 	}
 	if c.until == untilStored { // a write was refused, or there is nothing to store
 		err = l.infos.refusals.report()
@@ -353,13 +353,13 @@ func (l *loop) answer(r core.Reply) {
 	}
 }
 
-// waitsOn reports whether the caller of c still waits for something. Whatever that is answers c later.
-func (l *loop) waitsOn(c *command) bool {
-	if c.until == untilItsTurn {
+// deferReply reports whether the caller of c still waits for something. Whatever that is answers c later.
+func (l *loop) deferReply(c *command) bool {
+	if c.until == untilProcessed {
 		return false
 	}
 	maps.DeleteFunc(l.calls, func(_ uint64, old *command) bool {
-		return old.until != untilItsTurn && old.abandoned.Load()
+		return old.until != untilProcessed && old.abandoned.Load()
 	})
 	switch c.until {
 	case untilStored:

@@ -17,7 +17,7 @@ import (
 // command is a call of the application that the loop has to process.
 type command struct {
 	core.Command
-	until     awaited             // OpSync, OpCatchUp: what the caller waits for
+	until     waitKind            // OpSync, OpCatchUp: what the caller waits for
 	fallback  bool                // OpDescriptor: apply only if the application has set none
 	abandoned atomic.Bool         // nobody reads reply any more
 	resolvers []resolver.Resolver // OpResolvers
@@ -25,15 +25,15 @@ type command struct {
 	bulk      *bulk               // the call of AddInfos that it belongs to; nil: none
 }
 
-// awaited is what the caller of an OpSync or OpCatchUp waits for, beside its turn.
-type awaited uint8
+// waitKind is what the caller of an OpSync or OpCatchUp waits for, beside its turn.
+type waitKind uint8
 
 const (
-	untilItsTurn         awaited = iota // nothing else
-	untilCallbacksReturn                // see Sync
-	untilStored                         // see WaitStored
-	untilWritten                        // likewise, but refusals of other writes do not matter
-	untilJoined                         // see WaitJoined
+	untilProcessed       waitKind = iota // nothing else
+	untilCallbacksReturn                 // see Sync
+	untilStored                          // see WaitStored
+	untilWritten                         // likewise, but refusals of other writes do not matter
+	untilJoined                          // see WaitJoined
 )
 
 type response struct {
@@ -158,11 +158,11 @@ func (b *bulk) err() error {
 	return nil
 }
 
-// unanswered has the commands that the loop has not answered, by Command.N.
-type unanswered map[uint64]*command
+// pendingCalls has the commands that the loop has not answered, by Command.N.
+type pendingCalls map[uint64]*command
 
-// end answers calls, for each of which somebody waits.
-func (m unanswered) end(all []*command, r response) {
+// replyAll answers calls, for each of which somebody waits.
+func (m pendingCalls) replyAll(all []*command, r response) {
 	for _, c := range all {
 		delete(m, c.N)
 		c.reply <- r
@@ -177,14 +177,14 @@ func withoutAbandoned(all []*command) []*command {
 // syncCall is a Sync that the core has answered and that still waits for callbacks and watches.
 type syncCall struct {
 	c         *command
-	calls     unanswered
+	calls     pendingCalls
 	remaining int // callbacks and watches that have not finished
 }
 
 // finish ends the wait for one of them. After the last one, it answers the Sync.
 func (s *syncCall) finish() {
 	if s.remaining--; s.remaining == 0 {
-		s.calls.end([]*command{s.c}, response{})
+		s.calls.replyAll([]*command{s.c}, response{})
 	}
 }
 
@@ -268,7 +268,7 @@ func (g *Gossip) dropCommand(c *command) {
 }
 
 // request has the loop perform op, and waits for the reply or the end of ctx.
-func (g *Gossip) request(ctx context.Context, op core.Op, until awaited) (r response) {
+func (g *Gossip) request(ctx context.Context, op core.Op, until waitKind) (r response) {
 	c := &command{Command: core.Command{Op: op}, until: until, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
 		return response{err: err}

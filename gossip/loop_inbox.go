@@ -44,8 +44,8 @@ type inbox struct {
 	closed bool
 }
 
-// maxKeptBatch is the largest capacity of a batch whose memory is reused.
-const maxKeptBatch = 128
+// maxReusedBatch is the largest capacity of a batch whose memory is reused.
+const maxReusedBatch = 128
 
 // maxCallsPerBatch is how many calls of the application a batch has at most.
 const maxCallsPerBatch = 64
@@ -90,7 +90,7 @@ func (b *inbox) take() []message {
 	clear(b.spare) // frees what the messages of the batch before refer to
 	b.queue = b.spare[:0]
 	b.spare = nil
-	if cap(batch) <= maxKeptBatch {
+	if cap(batch) <= maxReusedBatch {
 		b.spare = batch
 	}
 	return batch

@@ -14,7 +14,7 @@ type jobs struct {
 	g       *Gossip
 	ctx     context.Context   // of the goroutines; ends when the node stops
 	spawned map[string]uint64 // goroutines started, by name
-	alarms  []*alarm
+	timers  []*loopTimer
 }
 
 // spawn starts a goroutine that Run waits for. Only the loop calls spawn, so in each repetition of a
@@ -33,9 +33,9 @@ func (j *jobs) spawn(name string, f func()) {
 	j.g.sched.Go(name, j.spawned[name], run)
 }
 
-// beside runs work on a goroutine, and has the loop call done with the result. A panic counts as an error,
+// background runs work on a goroutine, and has the loop call done with the result. A panic counts as an error,
 // and so does the end of the goroutine. Once the loop has ended, nobody calls done.
-func (j *jobs) beside(name string, work func() error, done func(error)) {
+func (j *jobs) background(name string, work func() error, done func(error)) {
 	j.spawn(name, func() {
 		err := tasks.ErrGoexit
 		defer func() { j.g.inbox.call(func() { done(err) }) }()
@@ -43,9 +43,9 @@ func (j *jobs) beside(name string, work func() error, done func(error)) {
 	})
 }
 
-// runLast runs work as the node stops, for as long as Timers.Shutdown allows. failed has the error once the
+// runAtShutdown runs work as the node stops, for as long as Timers.Shutdown allows. failed has the error once the
 // goroutine has ended.
-func (j *jobs) runLast(name string, work func(context.Context) error) (failed *error) {
+func (j *jobs) runAtShutdown(name string, work func(context.Context) error) (failed *error) {
 	failed = new(error)
 	ctx, cancel := j.g.withTimeout(context.WithoutCancel(j.ctx), j.g.cfg.Timers.Shutdown*9/10)
 	j.spawn(name, func() {
@@ -66,15 +66,15 @@ func (g *Gossip) withTimeout(ctx context.Context, d time.Duration) (context.Cont
 	}
 }
 
-// alarm is a function that the loop calls later.
-type alarm struct {
+// loopTimer is a function that the loop calls later.
+type loopTimer struct {
 	jobs  *jobs
 	timer clock.Timer
 }
 
 // after has the loop call f in d, unless the alarm is stopped before.
-func (j *jobs) after(d time.Duration, f func()) *alarm {
-	a := &alarm{jobs: j}
+func (j *jobs) after(d time.Duration, f func()) *loopTimer {
+	a := &loopTimer{jobs: j}
 	a.timer = j.g.cfg.Clock.AfterFunc(d, func() {
 		j.g.inbox.call(func() {
 			if a.stop() {
@@ -82,27 +82,27 @@ func (j *jobs) after(d time.Duration, f func()) *alarm {
 			}
 		})
 	})
-	j.alarms = append(j.alarms, a)
+	j.timers = append(j.timers, a)
 	return a
 }
 
 // stop cancels a, which may be nil. It reports whether a was still pending.
-func (a *alarm) stop() bool {
+func (a *loopTimer) stop() bool {
 	if a == nil {
 		return false
 	}
-	i := slices.Index(a.jobs.alarms, a)
+	i := slices.Index(a.jobs.timers, a)
 	if i < 0 {
 		return false
 	}
-	a.jobs.alarms = slices.Delete(a.jobs.alarms, i, i+1)
+	a.jobs.timers = slices.Delete(a.jobs.timers, i, i+1)
 	a.timer.Stop()
 	return true
 }
 
-func (j *jobs) stopAlarms() {
-	for _, a := range j.alarms {
+func (j *jobs) stopTimers() {
+	for _, a := range j.timers {
 		a.timer.Stop()
 	}
-	j.alarms = nil
+	j.timers = nil
 }

@@ -52,8 +52,8 @@ func (s *stamps) noteAhead(key string, stamp wire.Stamp) {
 	}
 }
 
-// publishInt stores n in a, which only the loop writes. It avoids the cost of a store if nothing changes.
-func publishInt(a *atomic.Int64, n int64) {
+// storeIfChanged stores n in a, which only the loop writes. It avoids the cost of a store if nothing changes.
+func storeIfChanged(a *atomic.Int64, n int64) {
 	if a.Load() != n {
 		a.Store(n)
 	}
@@ -85,8 +85,8 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 	newest, correction := c.NewestStamp()
 	fell := newest < s.newest.Load() || correction < s.correction.Load() || s.wall-wall > clockStep
 	s.wall = wall
-	publishInt(&s.newest, newest)
-	publishInt(&s.correction, correction)
+	storeIfChanged(&s.newest, newest)
+	storeIfChanged(&s.correction, correction)
 	note := func(rec *core.Record) {
 		if rec.State != wire.Live && s.isAhead(rec.Stamp, wall) {
 			q.mu.Lock()

@@ -43,20 +43,20 @@ func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, u
 // as that of another part of the network, gives it no more time: package members has the same rule.
 func (g *Gossip) suspicionChanged(c core.Change) {
 	rec := c.Record
-	time, ok := syskeys.RefutationTimeout(rec.Value())
+	timeout, ok := syskeys.RefutationTimeout(rec.Value())
 	switch {
 	case rec.State != wire.Live:
 		g.failsAt.Delete(rec.Key())
 	case !ok:
 	case rec.Taken > g.joinedAt.Load():
-		g.failsAt.LoadOrStore(rec.Key(), rec.Taken+time)
+		g.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
 	default: // it came while this node joined
-		g.failsAt.LoadOrStore(rec.Key(), rec.Born+time)
+		g.failsAt.LoadOrStore(rec.Key(), rec.Born+timeout)
 	}
 }
 
-// reached notes that a node answers, or has another address.
-func (g *Gossip) reached(id NodeID) { g.unreachable.Delete(id) }
+// markReachable notes that a node answers, or has another address.
+func (g *Gossip) markReachable(id NodeID) { g.unreachable.Delete(id) }
 
 // unreachableMembers lists the live members that cannot be dialled, by ID.
 func (g *Gossip) unreachableMembers() (all []Attempt) {
@@ -104,30 +104,30 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 	g := r.g
 	advertises := r.advertises(peer)
 	if !advertises {
-		g.reached(peer.NodeID)
+		g.markReachable(peer.NodeID)
 	}
-	if _, still := g.unreachable.Load(peer.NodeID); still != listed || !advertises { // linked, moved or gone
+	if _, stillListed := g.unreachable.Load(peer.NodeID); stillListed != listed || !advertises { // linked, moved or gone
 		delete(r.checking, peer.NodeID)
 		return
 	}
 	ctx, cancel := g.withTimeout(r.ctx, g.cfg.Timers.Dial)
-	late := false
-	r.beside("dial "+peer.Addr.String(), func() error {
+	expired := false
+	r.background("dial "+peer.Addr.String(), func() error {
 		defer cancel()
 		conn, err := g.cfg.Transport.Dial(ctx, to)
 		if err == nil {
 			closeLink(conn)
 		}
-		late = err != nil && ctx.Err() != nil
+		expired = err != nil && ctx.Err() != nil
 		return err
 	}, func(err error) {
 		text := "live member does not answer at the address that it advertises"
 		switch {
-		case !r.advertises(peer), !late && !wrongAddress(err) && !unreachable(err):
-			g.reached(peer.NodeID) // it has moved, or answers, or the error says nothing of it
+		case !r.advertises(peer), !expired && !wrongAddress(err) && !unreachable(err):
+			g.markReachable(peer.NodeID) // it has moved, or answers, or the error says nothing of it
 			delete(r.checking, peer.NodeID)
 			return
-		case late:
+		case expired:
 			err = fmt.Errorf("no answer in %v", g.cfg.Timers.Dial)
 		case wrongAddress(err):
 			text = "live member cannot be dialled at the address that it advertises"
@@ -149,8 +149,8 @@ type suspects struct {
 }
 
 type suspect struct {
-	peer  Peer
-	alarm *alarm // due when the member counts as failed
+	peer      Peer
+	failTimer *loopTimer // due when the member counts as failed
 }
 
 // add logs that this node suspects a member. If the member does not refute that in time, add logs that the
@@ -165,7 +165,7 @@ func (s *suspects) add(peer Peer) {
 	if s.g.cfg.Logger == nil {
 		return
 	}
-	s.all[peer.NodeID].alarm.stop()
+	s.all[peer.NodeID].failTimer.stop()
 	now := s.g.now()
 	_, until := s.g.liveIncarnation(peer.NodeID, now)
 	s.all[peer.NodeID] = suspect{peer, s.after(time.Duration(until-now.Mono), func() {
@@ -179,7 +179,7 @@ func (s *suspects) note(id NodeID, c core.Change) {
 	if !isSuspect {
 		return
 	}
-	old.alarm.stop()
+	old.failTimer.stop()
 	delete(s.all, id)
 	e := logEvent{level: slog.LevelInfo, text: "member recovered", peer: old.peer, unlimited: true}
 	switch {
@@ -197,7 +197,7 @@ func (s *suspects) note(id NodeID, c core.Change) {
 // Others can reach at most one of them there. It belongs to the loop.
 type memberAddresses struct {
 	*loop
-	described map[NodeID]struct{} // those with a live descriptor
+	members   map[NodeID]struct{} // those with a live descriptor
 	scheduled bool                // the check is due
 
 	// shared has the addresses that were shared at the last check. The value says whether that was logged.
@@ -215,10 +215,10 @@ const maxLoggedNodes = 8
 // note notes a change of the descriptor of a node.
 func (m *memberAddresses) note(id NodeID, kind core.ChangeKind) {
 	if kind == core.Deleted || kind == core.Expired {
-		delete(m.described, id)
+		delete(m.members, id)
 		return
 	}
-	m.described[id] = struct{}{}
+	m.members[id] = struct{}{}
 	if kind != core.Refreshed && m.g.cfg.Logger != nil {
 		m.schedule()
 	}
@@ -234,27 +234,27 @@ func (m *memberAddresses) schedule() {
 // check logs each address that was also shared at the last check, once.
 func (m *memberAddresses) check() {
 	m.scheduled = false
-	at, was := m.all(), m.shared
+	byAddr, previous := m.all(), m.shared
 	m.shared = map[wire.Addr]bool{}
 	var shared []wire.Addr
-	for addr, ids := range at {
-		said, again := was[addr]
+	for addr, ids := range byAddr {
+		warned, wasShared := previous[addr]
 		if len(ids) < 2 {
-			if said { // a suspect that answers may share it again
+			if warned { // a suspect that answers may share it again
 				m.shared[addr] = true
 			}
 			continue
 		}
-		m.shared[addr] = again
-		if !again {
+		m.shared[addr] = wasShared
+		if !wasShared {
 			m.schedule()
-		} else if !said {
+		} else if !warned {
 			shared = append(shared, addr)
 		}
 	}
 	slices.SortFunc(shared, compareAddrs)
 	for _, addr := range shared {
-		ids := at[addr]
+		ids := byAddr[addr]
 		slices.Sort(ids)
 		logged := ids[:min(len(ids), maxLoggedNodes)]
 		args := []any{"addr", addr.Address, "nodes", logged}
@@ -269,18 +269,18 @@ func (m *memberAddresses) check() {
 // all returns the addresses that live members advertise, with the IDs of these.
 func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 	now := m.g.now().Mono
-	at := make(map[wire.Addr][]NodeID)
-	for id := range m.described {
+	byAddr := make(map[wire.Addr][]NodeID)
+	for id := range m.members {
 		rec := m.g.records.Get(MakeNodeIDKey(id))
 		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.g.isAlive(id) {
 			continue
 		}
 		d := syskeys.DecodeDescriptor([]byte(rec.Value()))
-		if addr := describedAddr(d); addr.Address != "" && d.GetNodeId() == rec.Node {
-			at[addr] = append(at[addr], id)
+		if addr := descriptorAddr(d); addr.Address != "" && d.GetNodeId() == rec.Node {
+			byAddr[addr] = append(byAddr[addr], id)
 		}
 	}
-	return at
+	return byAddr
 }
 
 // sorted returns the addresses of all members.

@@ -44,8 +44,8 @@ func nameProblem(name string) string {
 	return ""
 }
 
-// checkedName returns the name that a peer gave, or "" if it cannot be one.
-func checkedName(name string) string {
+// sanitizeName returns the name that a peer gave, or "" if it cannot be one.
+func sanitizeName(name string) string {
 	if name == "" || nameProblem(name) != "" {
 		return ""
 	}

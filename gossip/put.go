@@ -68,7 +68,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 	switch {
 	case opts.Replicas < 0:
 		return fmt.Errorf("%w: negative Replicas %d", ErrConfig, opts.Replicas)
-	case opts.Stored && (!beginsWith(key, g.cfg.KeepInfos) || syskeys.IsReserved(key)):
+	case opts.Stored && (!hasAnyPrefix(key, g.cfg.KeepInfos) || syskeys.IsReserved(key)):
 		return fmt.Errorf("%w: Stored is set, but KeepInfos does not cover the key", ErrConfig)
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -80,7 +80,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		return g.submitVersion(c, opts.Version)
 	}
 	for err = submit(); errors.Is(err, ErrLimit); err = submit() { // the queue of calls is full
-		if err := g.awaitTurn(ctx); err != nil {
+		if err := g.awaitProcessed(ctx); err != nil {
 			return err
 		}
 	}

@@ -35,29 +35,29 @@ func (g *Gossip) GetInfo(key string) ([]byte, error) {
 
 func (g *Gossip) info(key string) (Info, bool) {
 	now := g.now()
-	h, ok := g.look(key, now)
+	h, ok := g.lookup(key, now)
 	if !ok {
 		return Info{}, false
 	}
 	return g.infoOf(h, now), true
 }
 
-// held is a live info as readers see it: a write that the loop has not published yet, or else a record.
-type held struct {
+// visibleInfo is a live info as readers see it: a write that the loop has not published yet, or else a record.
+type visibleInfo struct {
 	rec   *core.Record // nil: write counts
 	write pendingWrite
 }
 
-// look finds the live info under key: a write that is still pending, or else the published record.
-func (g *Gossip) look(key string, now core.Now) (h held, ok bool) {
+// lookup finds the live info under key: a write that is still pending, or else the published record.
+func (g *Gossip) lookup(key string, now core.Now) (h visibleInfo, ok bool) {
 	if w, ok := g.commands.pendingUnder(key); ok {
-		return held{write: w}, !w.deleted
+		return visibleInfo{write: w}, !w.deleted
 	}
 	rec := g.records.Get(key)
-	return held{rec: rec}, readindex.IsLive(rec, now.Mono)
+	return visibleInfo{rec: rec}, readindex.IsLive(rec, now.Mono)
 }
 
-func (g *Gossip) infoOf(h held, now core.Now) Info {
+func (g *Gossip) infoOf(h visibleInfo, now core.Now) Info {
 	if h.rec == nil {
 		return h.write.info()
 	}
@@ -84,7 +84,7 @@ func (g *Gossip) GetInfoProto(key string, msg proto.Message) error {
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	return func(yield func(string, Info) bool) {
 		now := g.now()
-		for key, h := range g.lookAll(prefix, now) {
+		for key, h := range g.lookupPrefix(prefix, now) {
 			if !yield(key, g.infoOf(h, now)) {
 				return
 			}
@@ -116,10 +116,10 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 	}
 }
 
-// lookAll finds all live infos whose keys begin with prefix, as look does for one, and yields them
+// lookupPrefix finds all live infos whose keys begin with prefix, as look does for one, and yields them
 // in key order.
-func (g *Gossip) lookAll(prefix string, now core.Now) iter.Seq2[string, held] {
-	return func(yield func(string, held) bool) {
+func (g *Gossip) lookupPrefix(prefix string, now core.Now) iter.Seq2[string, visibleInfo] {
+	return func(yield func(string, visibleInfo) bool) {
 		wanted := keymatch.Prefix(prefix)
 		writes := g.commands.pendingMatching(wanted.Match) // first: they move to the records
 		merged(g.records.Match(now.Mono, &wanted), writes)(yield)
@@ -127,12 +127,12 @@ func (g *Gossip) lookAll(prefix string, now core.Now) iter.Seq2[string, held] {
 }
 
 // merged yields records, which are sorted by key, and pending writes in their places.
-func merged(recs []*core.Record, writes map[string]pendingWrite) iter.Seq2[string, held] {
-	return func(yield func(string, held) bool) {
+func merged(recs []*core.Record, writes map[string]pendingWrite) iter.Seq2[string, visibleInfo] {
+	return func(yield func(string, visibleInfo) bool) {
 		keys := slices.Sorted(maps.Keys(writes))
 		for len(recs) > 0 || len(keys) > 0 {
 			var key string
-			var h held
+			var h visibleInfo
 			if len(keys) == 0 || len(recs) > 0 && recs[0].Key() < keys[0] {
 				key, h.rec = recs[0].Key(), recs[0]
 				recs = recs[1:]
@@ -206,11 +206,11 @@ func (g *Gossip) MaxHops() uint32 {
 // isOwn reports whether the application wrote rec in this run: neither a link nor the Store brought it.
 func isOwn(rec *core.Record) bool { return rec.From == 0 }
 
-// ageWritten returns how old rec was when its origin wrote it: 0, unless it has a version of the
+// ageAtWrite returns how old rec was when its origin wrote it: 0, unless it has a version of the
 // application, or an earlier life of the origin has written it before. Until then at least, such an
 // info keeps older ones out. One that does so for longer than it has existed does it for the sake
 // of an info that it has replaced, and does not say how old it was.
-func ageWritten(rec *core.Record) int64 {
+func ageAtWrite(rec *core.Record) int64 {
 	if rec.Keep > rec.Taken-rec.Born {
 		return 0
 	}

@@ -153,7 +153,7 @@ type Explanation struct {
 // deleted it, and when. Like GetInfo, Explain never blocks.
 func (g *Gossip) Explain(key string) (Explanation, error) {
 	now := g.now()
-	h, ok := g.look(key, now)
+	h, ok := g.lookup(key, now)
 	if !ok {
 		return Explanation{}, fmt.Errorf("explain %s: %w", quoted(key), ErrNotFound)
 	}
@@ -170,7 +170,7 @@ func (g *Gossip) Explain(key string) (Explanation, error) {
 		Logical:     rec.Stamp.Logical,
 		Peer:        g.linkPeer(rec.From),
 		Taken:       time.Unix(0, now.Wall).Add(time.Duration(rec.Taken - now.Mono)),
-		Delay:       time.Duration(rec.Taken - rec.Born - ageWritten(rec)),
+		Delay:       time.Duration(rec.Taken - rec.Born - ageAtWrite(rec)),
 	}, nil
 }
 

@@ -18,20 +18,20 @@ import (
 // fails. It belongs to the loop.
 type storeWriter struct {
 	*loop
-	name     string        // of its goroutines
-	failure  logEvent      // of a write that fails
-	minRetry time.Duration // pause after the first failure; pauses double
-	maxRetry time.Duration
+	name       string        // of its goroutines
+	failure    logEvent      // of a write that fails
+	minBackoff time.Duration // pause after the first failure; pauses double
+	maxBackoff time.Duration
 
 	prepare func() func(context.Context) error // returns what writes the changes; nil: there are none
 	written func(error)                        // gets the result
 
-	busy  bool          // a write is under way, or due
-	due   *alarm        // begins it; nil: it is under way
-	retry time.Duration // pause after the last failure; 0: the last write has not failed
-	err   error         // why the last write has failed; nil: it has not
-	turn  chan struct{} // holds a token while somebody writes
-	lost  *error        // result of last; nil: it was not called
+	busy     bool          // a write is under way, or due
+	due      *loopTimer    // begins it; nil: it is under way
+	backoff  time.Duration // pause after the last failure; 0: the last write has not failed
+	err      error         // why the last write has failed; nil: it has not
+	lock     chan struct{} // holds a token while somebody writes
+	finalErr *error        // result of last; nil: it was not called
 }
 
 // schedule has changes written after a pause, unless that is due already.
@@ -50,38 +50,38 @@ func (w *storeWriter) begin() {
 	w.due = nil
 	write := w.prepare()
 	if w.busy = write != nil; w.busy {
-		w.beside(w.name, func() error { return w.inTurn(w.ctx, write) }, w.ended)
+		w.background(w.name, func() error { return w.serialize(w.ctx, write) }, w.finish)
 	}
 }
 
-// last writes as the node stops, after the write under way.
-func (w *storeWriter) last(write func(context.Context) error) {
-	w.lost = w.runLast(w.name, func(ctx context.Context) error { return w.inTurn(ctx, write) })
+// startFinal writes as the node stops, after the write under way.
+func (w *storeWriter) startFinal(write func(context.Context) error) {
+	w.finalErr = w.runAtShutdown(w.name, func(ctx context.Context) error { return w.serialize(ctx, write) })
 }
 
-// reportLost returns why last has failed, if it has, and tells the log. Its goroutine has ended.
-func (w *storeWriter) reportLost() error {
-	if w.lost == nil || *w.lost == nil {
+// reportFinal returns why last has failed, if it has, and tells the log. Its goroutine has ended.
+func (w *storeWriter) reportFinal() error {
+	if w.finalErr == nil || *w.finalErr == nil {
 		return nil
 	}
 	w.g.stats.storeErrors.Add(1)
 	e := w.failure
-	e.err = *w.lost
+	e.err = *w.finalErr
 	w.queueEvent(e)
 	return e.err
 }
 
-func (w *storeWriter) inTurn(ctx context.Context, write func(context.Context) error) error {
+func (w *storeWriter) serialize(ctx context.Context, write func(context.Context) error) error {
 	select {
-	case w.turn <- struct{}{}:
-		defer func() { <-w.turn }()
+	case w.lock <- struct{}{}:
+		defer func() { <-w.lock }()
 		return write(ctx)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (w *storeWriter) ended(err error) {
+func (w *storeWriter) finish(err error) {
 	w.busy = false
 	failedBefore := w.err != nil
 	w.err = err
@@ -89,20 +89,20 @@ func (w *storeWriter) ended(err error) {
 		w.publishStatus()
 	}
 	if err == nil {
-		w.retry = 0
+		w.backoff = 0
 		if failedBefore && w.g.snapshot.Load().storeError == nil {
 			w.report(logEvent{level: slog.LevelInfo, text: "the store works again"})
 		}
 		w.written(nil)
 		return
 	}
-	w.retry = min(max(2*w.retry, w.minRetry), w.maxRetry)
+	w.backoff = min(max(2*w.backoff, w.minBackoff), w.maxBackoff)
 	w.g.stats.storeErrors.Add(1)
 	e := w.failure
-	e.err, e.args = err, []any{"retry", w.retry}
+	e.err, e.args = err, []any{"retry", w.backoff}
 	w.report(e)
 	w.written(err)
-	w.schedule(w.retry)
+	w.schedule(w.backoff)
 }
 
 // incarnationKey is the key in the Store for the incarnation, a decimal number.
@@ -128,34 +128,34 @@ func (g *Gossip) putNumber(ctx context.Context, key string, n uint64) error {
 	return g.cfg.Store.Put(ctx, key, strconv.AppendUint(nil, n, 10))
 }
 
-// life is what the Store has to know before a node sends anything.
-type life struct {
+// incarnationRecord is what the Store has to know before a node sends anything.
+type incarnationRecord struct {
 	incarnation uint64
 	node        NodeID // 0: the Store does not keep the ID
 }
 
-// lives writes the life of the node to the Store. If several are waiting, only the latest is
+// storedIncarnation writes the life of the node to the Store. If several are waiting, only the latest is
 // written. It belongs to the loop.
-type lives struct {
+type storedIncarnation struct {
 	storeWriter
-	latest  life
-	writing life
-	stored  life
+	latest  incarnationRecord
+	writing incarnationRecord
+	stored  incarnationRecord
 }
 
-func newLives(l *loop) *lives {
-	s := new(lives)
-	s.storeWriter = storeWriter{loop: l, name: "put into the store", turn: make(chan struct{}, 1),
-		failure:  logEvent{level: slog.LevelError, text: "store failed: not linked before it works"},
-		minRetry: 100 * time.Millisecond, maxRetry: 10 * time.Second,
+func newStoredIncarnation(l *loop) *storedIncarnation {
+	s := new(storedIncarnation)
+	s.storeWriter = storeWriter{loop: l, name: "put into the store", lock: make(chan struct{}, 1),
+		failure:    logEvent{level: slog.LevelError, text: "store failed: not linked before it works"},
+		minBackoff: 100 * time.Millisecond, maxBackoff: 10 * time.Second,
 		prepare: s.write, written: s.noteWritten,
 	}
 	return s
 }
 
 // persist writes incarnation n to the Store, and the ID of the node if it is kept there.
-func (s *lives) persist(n uint64) {
-	s.latest = life{incarnation: n}
+func (s *storedIncarnation) persist(n uint64) {
+	s.latest = incarnationRecord{incarnation: n}
 	if s.g.cfg.KeepNodeID {
 		s.latest.node = s.g.GetNodeID()
 	}
@@ -166,29 +166,29 @@ func (s *lives) persist(n uint64) {
 	}
 }
 
-func (s *lives) write() func(context.Context) error {
-	is, was := s.latest, s.stored
-	s.writing = is
+func (s *storedIncarnation) write() func(context.Context) error {
+	latest, stored := s.latest, s.stored
+	s.writing = latest
 	return func(ctx context.Context) error {
-		if is.node != was.node {
-			if err := s.g.putNodeID(ctx, is.node); err != nil {
+		if latest.node != stored.node {
+			if err := s.g.putNodeID(ctx, latest.node); err != nil {
 				return err
 			}
 		}
-		return s.g.putNumber(ctx, incarnationKey, is.incarnation)
+		return s.g.putNumber(ctx, incarnationKey, latest.incarnation)
 	}
 }
 
-// writeLast writes the ID of the node as it stops, if the Store does not have it yet: the application may
+// writeFinal writes the ID of the node as it stops, if the Store does not have it yet: the application may
 // have used the ID. A node that ends since another process has the same ID does not keep it.
-func (s *lives) writeLast() {
+func (s *storedIncarnation) writeFinal() {
 	if s.latest.node != s.stored.node && !errors.Is(s.fatal, ErrDuplicateNodeID) {
 		s.failure.text = "the store lacks the ID of the node: the next start has another one"
-		s.last(s.write())
+		s.startFinal(s.write())
 	}
 }
 
-func (s *lives) noteWritten(failed error) {
+func (s *storedIncarnation) noteWritten(failed error) {
 	if failed != nil {
 		return
 	}
@@ -199,7 +199,7 @@ func (s *lives) noteWritten(failed error) {
 	s.persisted(s.stored.incarnation)
 }
 
-func (s *lives) persisted(n uint64) {
+func (s *storedIncarnation) persisted(n uint64) {
 	s.state.incarnation = n
 	s.publishStatus()
 	s.step(core.Input{Kind: core.InPersisted, Incarnation: n})

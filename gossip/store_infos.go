@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	// infosPause is the time from a change of a stored info to the write that has it.
-	infosPause = time.Second
+	// infosWriteDelay is the time from a change of a stored info to the write that has it.
+	infosWriteDelay = time.Second
 
 	// maxChanges is how many changes wait for a write before those go that newer ones have replaced.
 	maxChanges = 1 << 16
 
-	// checkpoints is how often per Timers.TombstoneTTL an idle node records its running time.
-	checkpoints = 48
+	// checkpointsPerTTL is how often per Timers.TombstoneTTL an idle node records its running time.
+	checkpointsPerTTL = 48
 
 	// slackBytes is by how much the Store may exceed its bound before it is compacted: see isBloated.
 	slackBytes = 1 << 10
@@ -36,113 +36,113 @@ type storedInfos struct {
 	storeWriter
 	store *infodb.DB // nil: there are no KeepInfos
 
-	changed       []*core.Record // that wait for the next write
-	shortenAbove  int            // how many changes may wait before shorten looks at them; 0: maxChanges
-	writing       []*core.Record // of the write that is under way
-	refusals      refusedWrites
-	buried        int        // bytes of the kept deletions and expired records; an upper bound
-	buriedCounted int        // buried, when it was last exact
-	isDue         bool       // the next write is a checkpoint: it writes a chunk even without changes
-	live          int        // bytes of the infos that readers see, as far as the Store has them
-	all           bool       // the next write has all infos
-	allNow        bool       // so has the one that is under way, and the next one if it fails
-	partial       bool       // the node lacks some infos of the last run: their chunks have to stay
-	setAt         int64      // wall time less monotonic time, as all infos in the Store have it
-	waiting       []*command // calls of WaitStored that the next write ends
-	covered       []*command // those that the one under way ends
+	changed          []*core.Record // that wait for the next write
+	coalesceAbove    int            // how many changes may wait before shorten looks at them; 0: maxChanges
+	writing          []*core.Record // of the write that is under way
+	refusals         refusedWrites
+	deadBytes        int        // bytes of the kept deletions and expired records; an upper bound
+	deadBytesCounted int        // buried, when it was last exact
+	checkpointDue    bool       // the next write is a checkpoint: it writes a chunk even without changes
+	liveBytes        int        // bytes of the infos that readers see, as far as the Store has them
+	rewrite          bool       // the next write has all infos
+	rewriting        bool       // so has the one that is under way, and the next one if it fails
+	partial          bool       // the node lacks some infos of the last run: their chunks have to stay
+	wallOffset       int64      // wall time less monotonic time, as all infos in the Store have it
+	waiting          []*command // calls of WaitStored that the next write ends
+	waitingInFlight  []*command // those that the one under way ends
 
-	// former has the keys that the Store had at the start, and that KeepInfos does not name any more. Without
+	// formerKeys has the keys that the Store had at the start, and that KeepInfos does not name any more. Without
 	// their deletions, the Store would bring these infos back. Nobody changes it after the start.
-	former map[string]bool
+	formerKeys map[string]bool
 
 	// missing has the descriptors of nodes that the last run knew, and that this one has not heard of, by
 	// key.
-	missing map[string]*core.Record
-	awaited bool // missingAfter has begun
+	missing         map[string]*core.Record
+	awaitingMissing bool // missingAfter has begun
 }
 
 func newStoredInfos(l *loop, cfg *core.Config) *storedInfos {
-	g, k := l.g, &storedInfos{storeWriter: storeWriter{loop: l}}
+	g, s := l.g, &storedInfos{storeWriter: storeWriter{loop: l}}
 	if len(g.cfg.KeepInfos) == 0 {
-		return k
+		return s
 	}
-	k.storeWriter = storeWriter{loop: l, name: "put infos into the store", turn: make(chan struct{}, 1),
-		failure:  logEvent{level: slog.LevelError, text: "infos not stored"},
-		minRetry: infosPause, maxRetry: time.Minute,
-		prepare: func() func(context.Context) error { return k.write(false) }, written: k.noteWritten,
+	s.storeWriter = storeWriter{loop: l, name: "put infos into the store", lock: make(chan struct{}, 1),
+		failure:    logEvent{level: slog.LevelError, text: "infos not stored"},
+		minBackoff: infosWriteDelay, maxBackoff: time.Minute,
+		prepare: func() func(context.Context) error { return s.write(false) }, written: s.noteWritten,
 	}
-	k.store = infodb.New(g.cfg.Store, infodb.Owner{Node: uint64(g.GetNodeID()), Name: g.cfg.Name, Cluster: g.cfg.ClusterID}, cfg.Timers)
-	return k
+	s.store = infodb.New(g.cfg.Store, infodb.Owner{Node: uint64(g.GetNodeID()), Name: g.cfg.Name, Cluster: g.cfg.ClusterID}, cfg.Timers)
+	return s
 }
 
-// writeAll has the next write store everything anew, unless the chunks of before have to stay.
-func (k *storedInfos) writeAll() {
-	if k.all = !k.partial; k.all {
-		k.schedule(infosPause)
+// scheduleRewrite has the next write store everything anew, unless the chunks of before have to stay.
+func (s *storedInfos) scheduleRewrite() {
+	if s.rewrite = !s.partial; s.rewrite {
+		s.schedule(infosWriteDelay)
 	}
 }
 
-// keeps reports whether the info under key is written to the Store as soon as it changes: one that survives
+// persists reports whether the info under key is written to the Store as soon as it changes: one that survives
 // a restart, or the descriptor of a node, see storedInfos.missing.
-func (k *storedInfos) keeps(key string) bool {
-	return isDescriptor(key) || (beginsWith(key, k.g.cfg.KeepInfos) || k.former[key]) && !syskeys.IsReserved(key)
+func (s *storedInfos) persists(key string) bool {
+	return isDescriptor(key) || (hasAnyPrefix(key, s.g.cfg.KeepInfos) || s.formerKeys[key]) && !syskeys.IsReserved(key)
 }
 
 // note notes a change of what stands under a key.
-func (k *storedInfos) note(c core.Change) {
+func (s *storedInfos) note(c core.Change) {
 	rec := c.Record
 	switch {
-	case k.store == nil, c.Kind == core.Unchanged:
+	case s.store == nil, c.Kind == core.Unchanged:
 		return
-	case !k.keeps(rec.Key()):
+	case !s.persists(rec.Key()):
 		return
-	case k.g.barsSelf(rec.Key()):
+	case s.g.barsSelf(rec.Key()):
 		return // a node that is let in again must not bar itself
 	}
 	if c.Kind != core.Added {
-		if old := k.g.records.Get(rec.Key()); old != nil {
-			k.live -= wire.InfoSize(&old.Body)
+		if old := s.g.records.Get(rec.Key()); old != nil {
+			s.liveBytes -= wire.InfoSize(&old.Body)
 		}
 	}
 	if rec.State == wire.Live {
-		k.live += wire.InfoSize(&rec.Body)
+		s.liveBytes += wire.InfoSize(&rec.Body)
 	} else {
-		k.buried += wire.InfoSize(&rec.Body)
+		s.deadBytes += wire.InfoSize(&rec.Body)
 	}
-	missed := k.missing[rec.Key()]
-	delete(k.missing, rec.Key())
+	missed := s.missing[rec.Key()]
+	delete(s.missing, rec.Key())
 	switch {
 	case c.Redundant, rec.IsStored() && c.Kind == core.Expired,
 		missed != nil && rec.State == wire.Live && missed.Value() == rec.Value():
 		return // the Store has it
 	case rec.State == wire.Live && isDescriptor(rec.Key()) &&
-		(c.Kind == core.Refreshed || rec.Node == uint64(k.g.GetNodeID())):
+		(c.Kind == core.Refreshed || rec.Node == uint64(s.g.GetNodeID())):
 		return // nodes write theirs again and again, and the next run has one of its own
 	}
-	k.changed = append(k.changed, rec)
-	k.shorten()
-	k.schedule(infosPause)
+	s.changed = append(s.changed, rec)
+	s.coalesce()
+	s.schedule(infosWriteDelay)
 }
 
-// shorten drops changes that newer ones have replaced, and forgotten deletions, once there are many. So they
+// coalesce drops changes that newer ones have replaced, and forgotten deletions, once there are many. So they
 // are at most twice as many as the stored keys, however long the Store fails. The Store may still have the
 // infos that a dropped deletion has ended, so the next write replaces all that is there.
-func (k *storedInfos) shorten() {
-	if len(k.changed) <= max(k.shortenAbove, maxChanges) {
+func (s *storedInfos) coalesce() {
+	if len(s.changed) <= max(s.coalesceAbove, maxChanges) {
 		return
 	}
-	k.changed = lastOfKeys(k.changed)
-	if !k.partial {
-		k.all = true
-		k.changed = slices.DeleteFunc(k.changed, func(rec *core.Record) bool {
-			return rec.State != wire.Live && k.core.Record(rec.Key()) == nil
+	s.changed = lastPerKey(s.changed)
+	if !s.partial {
+		s.rewrite = true
+		s.changed = slices.DeleteFunc(s.changed, func(rec *core.Record) bool {
+			return rec.State != wire.Live && s.core.Record(rec.Key()) == nil
 		})
 	}
-	k.shortenAbove = 2 * len(k.changed)
+	s.coalesceAbove = 2 * len(s.changed)
 }
 
-// lastOfKeys removes the records from recs that later ones replace.
-func lastOfKeys(recs []*core.Record) []*core.Record {
+// lastPerKey removes the records from recs that later ones replace.
+func lastPerKey(recs []*core.Record) []*core.Record {
 	last := make(map[string]*core.Record, len(recs))
 	for _, rec := range recs {
 		last[rec.Key()] = rec
@@ -150,58 +150,58 @@ func lastOfKeys(recs []*core.Record) []*core.Record {
 	return slices.DeleteFunc(recs, func(rec *core.Record) bool { return last[rec.Key()] != rec })
 }
 
-// noteVerdict notes whether the core has accepted c, a write of the application.
-func (k *storedInfos) noteVerdict(c *command, err error) {
+// noteResult notes whether the core has accepted c, a write of the application.
+func (s *storedInfos) noteResult(c *command, err error) {
 	switch {
-	case k.store == nil || !k.keeps(c.Key):
+	case s.store == nil || !s.persists(c.Key):
 	case err == nil:
-		k.refusals.accept(c.Key)
+		s.refusals.accept(c.Key)
 	default:
-		k.refusals.refuse(c.Key, err, c.bulk != nil || c.reply != nil && !c.abandoned.Load())
+		s.refusals.refuse(c.Key, err, c.bulk != nil || c.reply != nil && !c.abandoned.Load())
 	}
 }
 
 // checkpoint schedules the periodic writes that record the running time, by which stored deletions age, and
 // that compact the Store once deletions are collected.
-func (k *storedInfos) checkpoint() {
-	if k.store == nil {
+func (s *storedInfos) checkpoint() {
+	if s.store == nil {
 		return
 	}
-	k.after(max(k.g.cfg.Timers.TombstoneTTL/checkpoints, infosPause), func() {
-		k.isDue = true
-		k.schedule(infosPause)
-		k.checkpoint()
+	s.after(max(s.g.cfg.Timers.TombstoneTTL/checkpointsPerTTL, infosWriteDelay), func() {
+		s.checkpointDue = true
+		s.schedule(infosWriteDelay)
+		s.checkpoint()
 	})
 }
 
-// graves returns the deletions and expired records that the Store has to keep, and recounts their bytes.
-func (k *storedInfos) graves() (recs []*core.Record) {
-	k.buried = 0
-	for rec := range k.core.Graves() {
-		if k.keeps(rec.Key()) && !k.g.barsSelf(rec.Key()) {
+// deadRecords returns the deletions and expired records that the Store has to keep, and recounts their bytes.
+func (s *storedInfos) deadRecords() (recs []*core.Record) {
+	s.deadBytes = 0
+	for rec := range s.core.Graves() {
+		if s.persists(rec.Key()) && !s.g.barsSelf(rec.Key()) {
 			recs = append(recs, rec)
-			k.buried += wire.InfoSize(&rec.Body)
+			s.deadBytes += wire.InfoSize(&rec.Body)
 		}
 	}
-	k.buriedCounted = k.buried
+	s.deadBytesCounted = s.deadBytes
 	return recs
 }
 
 // isBloated reports whether the Store takes more than twice the room that the kept data needs. Checkpoints
 // are rare, so they can afford to compact earlier, at a quarter more.
-func (k *storedInfos) isBloated() bool {
-	if k.isDue || k.buried > 2*k.buriedCounted+infodb.ChunkSize { // the core collects them without telling
-		k.graves()
+func (s *storedInfos) isBloated() bool {
+	if s.checkpointDue || s.deadBytes > 2*s.deadBytesCounted+infodb.ChunkSize { // the core collects them without telling
+		s.deadRecords()
 	}
-	needed := k.live + k.buried
-	for _, rec := range k.missing {
+	needed := s.liveBytes + s.deadBytes
+	for _, rec := range s.missing {
 		needed += wire.InfoSize(&rec.Body)
 	}
 	spare := needed
-	if k.isDue {
+	if s.checkpointDue {
 		spare /= 4
 	}
-	return k.store.Size() > needed+spare+slackBytes
+	return s.store.Size() > needed+spare+slackBytes
 }
 
 // errStoreLost reports that somebody has emptied the Store. The node then writes all infos anew.
@@ -209,53 +209,53 @@ var errStoreLost = errors.New("the store has lost what was in it")
 
 // write returns what writes the changes. last says that the node stops: that then writes all if the Store has
 // lost it.
-func (k *storedInfos) write(last bool) func(context.Context) error {
-	k.covered, k.waiting = append(k.covered, k.waiting...), nil
-	g, all, collected := k.g, k.all, k.core.Collected()
-	k.writing, k.changed = k.changed, nil
-	k.all, k.allNow = false, all
+func (s *storedInfos) write(final bool) func(context.Context) error {
+	s.waitingInFlight, s.waiting = append(s.waitingInFlight, s.waiting...), nil
+	g, rewrite, collected := s.g, s.rewrite, s.core.Collected()
+	s.writing, s.changed = s.changed, nil
+	s.rewrite, s.rewriting = false, rewrite
 	// Write all also to save room, unless that may cost the changes: as the node stops, or after a failure.
-	all = all || !last && k.err == nil && !k.partial && k.isBloated()
-	isDue := k.isDue || last && k.buried > 0
-	k.isDue = false
-	if all {
+	rewrite = rewrite || !final && s.err == nil && !s.partial && s.isBloated()
+	isDue := s.checkpointDue || final && s.deadBytes > 0
+	s.checkpointDue = false
+	if rewrite {
 		now := g.now()
-		k.setAt = now.Wall - now.Mono
+		s.wallOffset = now.Wall - now.Mono
 	}
 	var recs, others []*core.Record // what has changed, and what allStored needs
-	if !all {
-		recs = slices.Clone(k.writing)
+	if !rewrite {
+		recs = slices.Clone(s.writing)
 	}
-	if all || last {
-		others = slices.AppendSeq(k.graves(), maps.Values(k.missing))
+	if rewrite || final {
+		others = slices.AppendSeq(s.deadRecords(), maps.Values(s.missing))
 	}
-	previous, _ := k.store.Previous()
-	cluster := cmp.Or(previous.Cluster, k.state.cluster) // the next start has to see that of a wrong Store
+	previous, _ := s.store.Previous()
+	cluster := cmp.Or(previous.Cluster, s.state.cluster) // the next start has to see that of a wrong Store
 	return func(ctx context.Context) error {
-		if !all && k.store.IsLost(ctx) {
-			if !last {
+		if !rewrite && s.store.IsLost(ctx) {
+			if !final {
 				return errStoreLost
 			}
-			all = true
+			rewrite = true
 		}
 		now := g.now()
-		if all {
-			recs = k.allStored(others)
-		} else if recs = lastOfKeys(recs); len(recs) == 0 && !isDue {
+		if rewrite {
+			recs = s.allStored(others)
+		} else if recs = lastPerKey(recs); len(recs) == 0 && !isDue {
 			return nil
 		}
-		return k.store.Write(ctx, now, cluster, collected, recs, all)
+		return s.store.Write(ctx, now, cluster, collected, recs, rewrite)
 	}
 }
 
 // allStored returns the record of each key in the Store: the one that readers see, or else the one in others.
-func (k *storedInfos) allStored(others []*core.Record) []*core.Record {
+func (s *storedInfos) allStored(others []*core.Record) []*core.Record {
 	newest := make(map[string]*core.Record)
 	for _, rec := range others {
 		newest[rec.Key()] = rec
 	}
-	k.g.records.Each(func(rec *core.Record) { // these are at least as recent as others
-		if k.keeps(rec.Key()) {
+	s.g.records.Each(func(rec *core.Record) { // these are at least as recent as others
+		if s.persists(rec.Key()) {
 			newest[rec.Key()] = rec
 		}
 	})
@@ -265,61 +265,61 @@ func (k *storedInfos) allStored(others []*core.Record) []*core.Record {
 
 // noteTime has all infos written anew after the clock was set: the Store says at which time they had
 // which age.
-func (k *storedInfos) noteTime(now core.Now) {
-	setAt := now.Wall - now.Mono
-	if k.store != nil && max(setAt-k.setAt, k.setAt-setAt) > clockStep {
-		k.setAt = setAt
-		k.writeAll()
+func (s *storedInfos) noteTime(now core.Now) {
+	offset := now.Wall - now.Mono
+	if s.store != nil && max(offset-s.wallOffset, s.wallOffset-offset) > clockStep {
+		s.wallOffset = offset
+		s.scheduleRewrite()
 	}
 }
 
-func (k *storedInfos) noteWritten(failed error) {
+func (s *storedInfos) noteWritten(failed error) {
 	if failed != nil {
-		k.changed, k.writing = append(k.writing, k.changed...), nil
-		k.all = k.all || k.allNow
-		k.shorten()
+		s.changed, s.writing = append(s.writing, s.changed...), nil
+		s.rewrite = s.rewrite || s.rewriting
+		s.coalesce()
 		if errors.Is(failed, errStoreLost) {
-			k.all, k.partial = true, false
-			k.lives.stored = life{}
-			k.lives.persist(k.lives.latest.incarnation)
+			s.rewrite, s.partial = true, false
+			s.incarnation.stored = incarnationRecord{}
+			s.incarnation.persist(s.incarnation.latest.incarnation)
 		}
 		if errors.Is(failed, infodb.ErrChunkLost) {
-			k.writeAll()
+			s.scheduleRewrite()
 		}
 		return
 	}
-	k.writing, k.allNow = nil, false
-	k.calls.end(k.covered, response{})
-	k.covered = nil
+	s.writing, s.rewriting = nil, false
+	s.calls.replyAll(s.waitingInFlight, response{})
+	s.waitingInFlight = nil
 	switch {
-	case len(k.changed) == 0 && !k.all: // what the others wait for is stored, too
-		k.calls.end(k.waiting, response{})
-		k.waiting = nil
-	case len(k.waiting) > 0:
-		k.schedule(0)
+	case len(s.changed) == 0 && !s.rewrite: // what the others wait for is stored, too
+		s.calls.replyAll(s.waiting, response{})
+		s.waiting = nil
+	case len(s.waiting) > 0:
+		s.schedule(0)
 	default:
-		k.schedule(infosPause)
+		s.schedule(infosWriteDelay)
 	}
 }
 
-// writeLast writes what has changed since the last write, as the node stops.
-func (k *storedInfos) writeLast() {
-	if k.store != nil && k.core != nil {
-		k.changed, k.all = append(k.writing, k.changed...), k.all || k.allNow // the write under way may fail
-		k.last(k.write(true))
+// writeFinal writes what has changed since the last write, as the node stops.
+func (s *storedInfos) writeFinal() {
+	if s.store != nil && s.core != nil {
+		s.changed, s.rewrite = append(s.writing, s.changed...), s.rewrite || s.rewriting // the write under way may fail
+		s.startFinal(s.write(true))
 	}
 }
 
 // await has c, a WaitStored, wait for the next write, which begins at once if none is under way. It reports
 // whether there is anything to write.
-func (k *storedInfos) await(c *command) (pending bool) {
-	if len(k.changed)+len(k.writing) == 0 {
+func (s *storedInfos) await(c *command) (pending bool) {
+	if len(s.changed)+len(s.writing) == 0 {
 		return false
 	}
-	k.waiting = append(withoutAbandoned(k.waiting), c)
-	k.covered = withoutAbandoned(k.covered)
-	if k.due.stop() {
-		k.begin()
+	s.waiting = append(withoutAbandoned(s.waiting), c)
+	s.waitingInFlight = withoutAbandoned(s.waitingInFlight)
+	if s.due.stop() {
+		s.begin()
 	}
 	return true
 }
@@ -335,8 +335,8 @@ type refusedWrites struct {
 const maxRefused = 1 << 10
 
 // refuse records a refusal. told says that the caller of the write gets err itself.
-func (r *refusedWrites) refuse(key string, err error, told bool) {
-	r.reported = told && (r.reported || len(r.byKey) == 0)
+func (r *refusedWrites) refuse(key string, err error, returned bool) {
+	r.reported = returned && (r.reported || len(r.byKey) == 0)
 	if r.byKey == nil {
 		r.byKey = make(map[string]error)
 	}

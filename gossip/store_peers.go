@@ -37,17 +37,17 @@ const (
 	// firstPeersWrite is the time from the first link to the first write. It gives other links time to form.
 	firstPeersWrite = 5 * time.Second
 
-	// peersWritePause is the time between two writes.
-	peersWritePause = time.Minute
+	// peersWriteInterval is the time between two writes.
+	peersWriteInterval = time.Minute
 
 	// peersReadDelay is how long the node waits for its resolvers to name others before it reads
 	// the stored peers. The first node of a network needs none.
 	peersReadDelay = time.Second
 
-	// peersTrial is how long the node tries stored peers while its resolvers answer and name nobody
+	// storedPeersWindow is how long the node tries stored peers while its resolvers answer and name nobody
 	// else, and at most how long after its first link. If all nodes have restarted, that link may lead
 	// to a part of the network only.
-	peersTrial = time.Minute
+	storedPeersWindow = time.Minute
 )
 
 // storedPeers keeps the addresses of linked peers in the Store. If resolvers fail or name nobody
@@ -61,7 +61,7 @@ type storedPeers struct {
 	members []wire.Addr // addresses of all members at that time
 
 	linkedOnce bool        // this run has had a link
-	forgotten  bool        // that was peersTrial ago: lastRun is no longer needed
+	forgotten  bool        // that was storedPeersWindow ago: lastRun is no longer needed
 	aloneSince int64       // Mono of the first answers that named nobody else; 0: none
 	readAt     int64       // Mono of reading the Store; 0: not yet
 	lastRun    []wire.Addr // peers of the last run
@@ -70,9 +70,9 @@ type storedPeers struct {
 
 func newStoredPeers(l *loop) *storedPeers {
 	p := new(storedPeers)
-	p.storeWriter = storeWriter{loop: l, name: "put peers into the store", turn: make(chan struct{}, 1),
-		failure:  logEvent{level: slog.LevelWarn, text: "addresses of peers not stored"},
-		minRetry: peersWritePause, maxRetry: peersWritePause,
+	p.storeWriter = storeWriter{loop: l, name: "put peers into the store", lock: make(chan struct{}, 1),
+		failure:    logEvent{level: slog.LevelWarn, text: "addresses of peers not stored"},
+		minBackoff: peersWriteInterval, maxBackoff: peersWriteInterval,
 		prepare: p.write, written: p.noteWritten,
 	}
 	return p
@@ -99,7 +99,7 @@ func (p *storedPeers) linksChanged() {
 	p.linked = linked[:min(len(linked), maxStoredPeers)]
 	if !p.linkedOnce {
 		p.linkedOnce = true
-		p.after(peersTrial, p.forget)
+		p.after(storedPeersWindow, p.forget)
 	}
 	if !slices.Equal(p.linked, p.writing) {
 		p.schedule(firstPeersWrite)
@@ -119,7 +119,7 @@ func (p *storedPeers) noteWritten(failed error) {
 	if failed != nil {
 		p.writing = nil
 	}
-	p.schedule(peersWritePause)
+	p.schedule(peersWriteInterval)
 }
 
 func (p *storedPeers) put(addrs []wire.Addr) func(context.Context) error {
@@ -134,9 +134,9 @@ func (p *storedPeers) leave(members []wire.Addr) {
 	}
 }
 
-// writeLast writes the addresses of the linked peers as the node stops, and those of other live
+// writeFinal writes the addresses of the linked peers as the node stops, and those of other live
 // members if there is room.
-func (p *storedPeers) writeLast(members []wire.Addr) {
+func (p *storedPeers) writeFinal(members []wire.Addr) {
 	if len(p.linked) == 0 {
 		return
 	}
@@ -149,7 +149,7 @@ func (p *storedPeers) writeLast(members []wire.Addr) {
 			addrs = append(addrs, a)
 		}
 	}
-	p.last(p.put(addrs))
+	p.startFinal(p.put(addrs))
 }
 
 // forget has the core forget the peers of the last run that no resolver names.
@@ -180,7 +180,7 @@ func (p *storedPeers) previous(failing bool) []wire.Addr {
 	if p.readAt == 0 {
 		p.readAt = now
 		var peers []wire.Addr
-		p.beside("read peers from the store", func() error {
+		p.background("read peers from the store", func() error {
 			return infodb.ReadValue(p.ctx, p.g.cfg.Store, peersKey, func(value []byte) (err error) {
 				if peers, err = decodePeers(value); err != nil {
 					err = fmt.Errorf("%w: %w", storage.ErrDamaged, err)
@@ -189,7 +189,7 @@ func (p *storedPeers) previous(failing bool) []wire.Addr {
 			})
 		}, func(err error) { p.read(peers, err) })
 	}
-	if !failing && now-p.readAt > int64(peersTrial) {
+	if !failing && now-p.readAt > int64(storedPeersWindow) {
 		return nil
 	}
 	p.offered = p.offered || len(p.lastRun) > 0

@@ -15,9 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// storePatience is for how long Start waits for the Store, and after how long the log says that the node
+// slowStoreTimeout is for how long Start waits for the Store, and after how long the log says that the node
 // waits for it.
-const storePatience = 5 * time.Second
+const slowStoreTimeout = 5 * time.Second
 
 // lastRun is what the Store has of the last run of the node.
 type lastRun struct {
@@ -30,8 +30,8 @@ type lastRun struct {
 	hadInfos bool         // the Store had an index of infos
 }
 
-func (k *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *lastRun, err error) {
-	g, store := k.g, k.store
+func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *lastRun, err error) {
+	g, store := s.g, s.store
 	r = new(lastRun)
 	if r.incarnation, err = g.readNumber(ctx, incarnationKey); err != nil {
 		return nil, err
@@ -73,49 +73,49 @@ func (k *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 }
 
 // restore prepares what the Store has for the core, which has these limits.
-func (k *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
-	if k.store == nil {
+func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
+	if s.store == nil {
 		return nil
 	}
-	now := k.g.now()
-	k.setAt, k.missing = now.Wall-now.Mono, r.members
-	delete(r.members, MakeNodeIDKey(k.g.GetNodeID()))
-	r.infos = slices.DeleteFunc(r.infos, func(rec *core.Record) bool { return k.g.barsSelf(rec.Key()) })
+	now := s.g.now()
+	s.wallOffset, s.missing = now.Wall-now.Mono, r.members
+	delete(r.members, MakeNodeIDKey(s.g.GetNodeID()))
+	r.infos = slices.DeleteFunc(r.infos, func(rec *core.Record) bool { return s.g.barsSelf(rec.Key()) })
 	live := 0 // deletions take no room in the core
-	k.former = make(map[string]bool)
+	s.formerKeys = make(map[string]bool)
 	for _, rec := range r.infos {
-		if !k.keeps(rec.Key()) {
-			k.former[rec.Key()] = true
+		if !s.persists(rec.Key()) {
+			s.formerKeys[rec.Key()] = true
 		}
 		if readindex.IsLive(rec, now.Mono) {
 			live++
 		}
 	}
-	k.partial = r.Incomplete || live >= limits.Infos+limits.Spare
+	s.partial = r.Incomplete || live >= limits.Infos+limits.Spare
 	if len(r.infos) > 0 {
-		k.report(logEvent{level: slog.LevelInfo, text: "stored infos read", args: []any{"infos", len(r.infos)}})
+		s.report(logEvent{level: slog.LevelInfo, text: "stored infos read", args: []any{"infos", len(r.infos)}})
 	}
 	for _, err := range r.Damaged {
-		k.g.stats.storeErrors.Add(1)
-		k.report(logEvent{level: slog.LevelError, text: "stored infos ignored", err: err})
+		s.g.stats.storeErrors.Add(1)
+		s.report(logEvent{level: slog.LevelError, text: "stored infos ignored", err: err})
 	}
-	at, retention := r.WrittenAt, core.Retention(int64(k.g.cfg.Timers.TombstoneTTL))
+	at, retention := r.WrittenAt, core.Retention(int64(s.g.cfg.Timers.TombstoneTTL))
 	if live > 0 && at >= core.FirstTime && now.Wall-at > retention {
-		k.g.stats.retentionExceeded.Add(1)
-		k.report(logEvent{level: slog.LevelWarn, args: []any{"for", time.Duration(now.Wall - at)},
+		s.g.stats.retentionExceeded.Add(1)
+		s.report(logEvent{level: slog.LevelWarn, args: []any{"for", time.Duration(now.Wall - at)},
 			text: "deleted infos may come back: this node was down for longer than deletions are retained"})
 	}
 	if len(r.Damaged) > 0 || r.HasLegacy { // the next start does without these chunks
-		k.writeAll()
+		s.scheduleRewrite()
 	}
 	return r.infos
 }
 
 // checkCluster ends a node that has adopted a cluster, if its Store has infos of another one.
-func (k *storedInfos) checkCluster() {
-	if k.store != nil {
-		if err := k.store.CheckCluster(k.state.cluster); err != nil {
-			k.fail("restore infos", err)
+func (s *storedInfos) checkCluster() {
+	if s.store != nil {
+		if err := s.store.CheckCluster(s.state.cluster); err != nil {
+			s.fail("restore infos", err)
 		}
 	}
 }
@@ -131,38 +131,38 @@ const (
 )
 
 // awaitMissing gives the nodes of the last run time to come back, once this one is where they would be.
-func (k *storedInfos) awaitMissing() {
-	if k.awaited || !k.core.Restored() || !k.core.CaughtUp() && !k.core.Alone() {
+func (s *storedInfos) awaitMissing() {
+	if s.awaitingMissing || !s.core.Restored() || !s.core.CaughtUp() && !s.core.Alone() {
 		return
 	}
-	k.awaited = true
-	if len(k.missing) == 0 {
-		close(k.g.counted)
+	s.awaitingMissing = true
+	if len(s.missing) == 0 {
+		close(s.g.missingKnown)
 	} else {
-		k.after(missingAfter, k.countMissing)
+		s.after(missingAfter, s.countMissing)
 	}
 }
 
 // countMissing answers the calls of WaitMissing.
-func (k *storedInfos) countMissing() {
+func (s *storedInfos) countMissing() {
 	var names []string
-	for _, key := range slices.Sorted(maps.Keys(k.missing)) {
-		d := syskeys.DecodeDescriptor([]byte(k.missing[key].Value()))
+	for _, key := range slices.Sorted(maps.Keys(s.missing)) {
+		d := syskeys.DecodeDescriptor([]byte(s.missing[key].Value()))
 		if d == nil || MakeNodeIDKey(NodeID(d.GetNodeId())) != key {
-			delete(k.missing, key) // the Store is damaged, or somebody else has written it
+			delete(s.missing, key) // the Store is damaged, or somebody else has written it
 			continue
 		}
-		k.g.missing = append(k.g.missing, d)
+		s.g.missing = append(s.g.missing, d)
 		names = append(names, Peer{NodeID: NodeID(d.GetNodeId()), Name: d.GetName()}.String())
 	}
-	close(k.g.counted)
+	close(s.g.missingKnown)
 	if len(names) == 0 {
 		return
 	}
-	k.report(logEvent{level: slog.LevelWarn, text: "nodes have not come back since this one stopped",
+	s.report(logEvent{level: slog.LevelWarn, text: "nodes have not come back since this one stopped",
 		args: []any{"count", len(names), "nodes", names[:min(len(names), 10)]}})
-	k.after(missingFor, func() {
-		clear(k.missing)
-		k.writeAll()
+	s.after(missingFor, func() {
+		clear(s.missing)
+		s.scheduleRewrite()
 	})
 }

@@ -19,7 +19,7 @@ func TestAbandonedSyncIsFreed(t *testing.T) {
 	for n := range uint64(3) {
 		c := &command{Command: core.Command{N: n, Op: core.OpSync}, until: untilCallbacksReturn, reply: make(chan response, 1)}
 		l.calls[n] = c
-		if !l.waitsOn(c) {
+		if !l.deferReply(c) {
 			t.Error("waitsOn does not wait for a busy callback")
 		}
 		if len(l.calls) != 1 || len(r.syncs) != 1 {
@@ -56,7 +56,7 @@ func TestUnregisteredSystemConfigCallbackIsFreed(t *testing.T) {
 	g := &Gossip{inbox: newInbox(), records: new(readindex.Index)}
 	l := newLoop(t.Context(), g, new(core.Config))
 	r := newCallback(g, keymatch.Exact(KeySystemConfig), "", func(*core.Record) {})
-	r.forSystem = true
+	r.isSystemConfig = true
 	l.subscriptions.add(r)
 	g.goroutines.Wait(nil)
 	r.release()

@@ -53,7 +53,7 @@ func (g *Gossip) RegisterSystemConfigCallback(f func(*SystemConfig)) (unregister
 		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // it has decoded before
 		f(cfg)
 	})
-	w.forSystem = true
+	w.isSystemConfig = true
 	if err := g.register(w, KeySystemConfig); err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}

@@ -80,7 +80,7 @@ func (k Key[T]) check(g *Gossip) error {
 	return g.checkInfo(k.name, 0)
 }
 
-func (k Key[T]) fits(size int) error {
+func (k Key[T]) checkSize(size int) error {
 	if k.opts.MaxSize > 0 && size > k.opts.MaxSize {
 		return fmt.Errorf("%w: %d bytes, over %d", ErrTooLarge, size, k.opts.MaxSize)
 	}
@@ -118,7 +118,7 @@ func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 	}
 	val, err := k.codec.Encode(v)
 	if err == nil {
-		err = k.fits(len(val))
+		err = k.checkSize(len(val))
 	}
 	if err != nil {
 		return nil, &EncodeError{k.name, g.GetNodeID(), err}
@@ -165,7 +165,7 @@ func (k Key[T]) WaitFor(ctx context.Context, g *Gossip, predicate func(T) bool) 
 // decode returns the value in info, which was found under key.
 func (k Key[T]) decode(key string, info Info) (T, error) {
 	var v T
-	err := k.fits(len(info.Value))
+	err := k.checkSize(len(info.Value))
 	if err == nil {
 		err = tasks.Guard(func() (err error) { // a peer's value must not end this program
 			v, err = k.codec.Decode(info.Value)
@@ -209,11 +209,11 @@ func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, 
 			continue
 		}
 		v.Info.Value = val
-		if err := g.addTo(ctx, b, member.name, v.Info); err != nil {
+		if err := g.addToBulk(ctx, b, member.name, v.Info); err != nil {
 			return err
 		}
 	}
-	return g.finish(ctx, b)
+	return g.finishBulk(ctx, b)
 }
 
 // Codec encodes and decodes values. Any number of goroutines may call both functions at the same

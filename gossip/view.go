@@ -72,8 +72,8 @@ func (k Key[T]) View(g *Gossip, opts *ViewOptions[T]) (*View[T], error) {
 func (v *View[T]) Get(suffix string) (value T, ok bool) {
 	now := v.g.now()
 	key := v.key.For(suffix).name
-	h, ok := v.g.look(key, now)
-	if !ok || !v.shows(h, now) {
+	h, ok := v.g.lookup(key, now)
+	if !ok || !v.includes(h, now) {
 		return value, false
 	}
 	return v.decode(key, h)
@@ -84,8 +84,8 @@ func (v *View[T]) Get(suffix string) (value T, ok bool) {
 func (v *View[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		now := v.g.now()
-		for key, h := range v.g.lookAll(v.key.name+separator, now) {
-			if !v.shows(h, now) {
+		for key, h := range v.g.lookupPrefix(v.key.name+separator, now) {
+			if !v.includes(h, now) {
 				continue
 			}
 			value, ok := v.decode(key, h)
@@ -97,35 +97,35 @@ func (v *View[T]) All() iter.Seq2[string, T] {
 	}
 }
 
-// shows reports whether v has h.
-func (v *View[T]) shows(h held, now core.Now) bool {
+// includes reports whether v has h.
+func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
 	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() { // this node has what is stored
 		return true
 	}
-	is, _ := v.g.liveIncarnation(NodeID(h.rec.Node), now)
-	return is != 0 && is <= h.rec.Incarnation
+	incarnation, _ := v.g.liveIncarnation(NodeID(h.rec.Node), now)
+	return incarnation != 0 && incarnation <= h.rec.Incarnation
 }
 
 // decode returns the value of h, which is under key.
-func (v *View[T]) decode(key string, h held) (value T, ok bool) {
+func (v *View[T]) decode(key string, h visibleInfo) (value T, ok bool) {
 	if h.rec == nil {
 		value, err := v.key.decode(key, h.write.info())
 		return value, err == nil
 	}
 	d, _ := v.decoded.Load(key)
-	old, there := d.(*decoded[T])
-	if there && old.rec == h.rec {
+	old, cached := d.(*decoded[T])
+	if cached && old.rec == h.rec {
 		return old.value, !old.bad
 	}
 	next := &decoded[T]{rec: h.rec}
-	if there && old.rec.Value() == h.rec.Value() { // it was refreshed
+	if cached && old.rec.Value() == h.rec.Value() { // it was refreshed
 		next.value, next.bad = old.value, old.bad
 	} else {
 		var err error
 		next.value, err = v.key.decode(key, v.g.makeInfo(h.rec, v.g.now()))
 		next.bad = err != nil
 	}
-	if _, there := v.decoded.Swap(h.rec.Key(), next); !there && v.size.Add(1) > v.sweepAt.Load() {
+	if _, cached := v.decoded.Swap(h.rec.Key(), next); !cached && v.size.Add(1) > v.sweepAt.Load() {
 		v.sweep()
 	}
 	return next.value, !next.bad
@@ -164,8 +164,8 @@ func (v *View[T]) Update(
 	for {
 		var old T
 		now := v.g.now()
-		before, isThere := v.g.look(key.name, now)
-		found := isThere && v.shows(before, now)
+		before, exists := v.g.lookup(key.name, now)
+		found := exists && v.includes(before, now)
 		if found {
 			var err error
 			if old, err = key.decode(key.name, v.g.infoOf(before, now)); err != nil {
@@ -183,7 +183,7 @@ func (v *View[T]) Update(
 }
 
 // replace writes value, unless key has something else by now than before. It reports whether it has.
-func (v *View[T]) replace(ctx context.Context, key Key[T], before held, value T) (done bool, err error) {
+func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, value T) (done bool, err error) {
 	val, err := key.encode(v.g, value)
 	if err != nil {
 		return false, err
@@ -200,7 +200,7 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before held, value T)
 	if ctx.Err() != nil {
 		return false, fmt.Errorf("update %s: %w", quoted(key.name), context.Cause(ctx))
 	}
-	if now, _ := v.g.look(key.name, v.g.now()); now != before {
+	if now, _ := v.g.lookup(key.name, v.g.now()); now != before {
 		return false, nil
 	}
 	if err := v.g.AddInfos(ctx, maps.All(map[string]Info{key.name: info})); err != nil {
@@ -209,7 +209,7 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before held, value T)
 	if info.Stamp.IsZero() {
 		return true, nil
 	}
-	if is, ok := v.g.info(key.name); ok && is.Stamp.Equal(info.Stamp) && bytes.Equal(is.Value, val) {
+	if current, ok := v.g.info(key.name); ok && current.Stamp.Equal(info.Stamp) && bytes.Equal(current.Value, val) {
 		return true, nil
 	}
 	if err = v.g.checkAge(info.Stamp, info.TTL); err == nil {
@@ -239,7 +239,7 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 	// An entry or a descriptor that is written again with the same bytes may belong to another life of its
 	// node, or end a suspicion.
 	w := newWatch(v.g, prefixes[0], WatchOptions{Mark: true, Redundant: v.opts.SkipGone})
-	w.ofWriters = v.opts.SkipGone
+	w.wantsOriginChanges = v.opts.SkipGone
 	for _, prefix := range prefixes {
 		w.patterns = append(w.patterns, keymatch.Prefix(prefix))
 	}
@@ -247,20 +247,20 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 		return nil, fmt.Errorf("changes of %s: %w", quoted(v.key.name), err)
 	}
 	c := &viewChanges[T]{view: v, watch: w,
-		changed: make(map[string]struct{}), hidden: make(map[string]struct{}),
+		changed: make(map[string]struct{}), excluded: make(map[string]struct{}),
 		incarnations: make(map[NodeID]uint64), suspected: make(map[NodeID]struct{})}
 	return iterate(ctx, w, c.next), nil
 }
 
 // viewChanges collects the changes of a View for one consumer.
 type viewChanges[T any] struct {
-	view    *View[T]
-	watch   *watch              // of the family and, with ViewOptions.SkipGone, of descriptors and suspicions
-	changed map[string]struct{} // suffixes
-	hidden  map[string]struct{} // changed entries that the View left out when next last returned them
-	begun   bool                // the consumer has had the first batch
+	view     *View[T]
+	watch    *watch              // of the family and, with ViewOptions.SkipGone, of descriptors and suspicions
+	changed  map[string]struct{} // suffixes
+	excluded map[string]struct{} // changed entries that the View left out when next last returned them
+	begun    bool                // the consumer has had the first batch
 
-	incarnations map[NodeID]uint64   // of each live node, as of the last lookAtOwners
+	incarnations map[NodeID]uint64   // of each live node, as of the last checkOwners
 	suspected    map[NodeID]struct{} // nodes that may count as failed soon
 	stopTimer    func() bool         // for the first of them; nil: there is none. It may go off after the end
 }
@@ -270,18 +270,18 @@ func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 	batch, _ := c.watch.tryBatch()
 	for _, e := range batch {
 		if suffix, ok := c.view.key.Suffix(e.Key); ok {
-			if _, was := c.hidden[suffix]; e.Kind != Refreshed || was != c.hides(suffix) {
+			if _, wasExcluded := c.excluded[suffix]; e.Kind != Refreshed || wasExcluded != c.excludes(suffix) {
 				c.changed[suffix] = struct{}{}
 			}
 		}
-		if id, ok := describedNode(e.Key); ok {
+		if id, ok := descriptorNode(e.Key); ok {
 			c.suspected[id] = struct{}{}
 		} else if id, _, ok := syskeys.ParseSuspicion(e.Key); ok {
 			c.suspected[NodeID(id)] = struct{}{}
 		}
 	}
 	if c.view.opts.SkipGone {
-		c.lookAtOwners()
+		c.checkOwners()
 	}
 	if !c.watch.isMarked || c.begun && len(c.changed) == 0 {
 		return nil, false
@@ -289,42 +289,42 @@ func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 	c.begun = true
 	suffixes = slices.Sorted(maps.Keys(c.changed))
 	for _, suffix := range suffixes {
-		delete(c.hidden, suffix)
-		if c.hides(suffix) {
-			c.hidden[suffix] = struct{}{}
+		delete(c.excluded, suffix)
+		if c.excludes(suffix) {
+			c.excluded[suffix] = struct{}{}
 		}
 	}
 	clear(c.changed)
 	return suffixes, true
 }
 
-// hides reports whether the View leaves out the info under suffix.
-func (c *viewChanges[T]) hides(suffix string) bool {
+// excludes reports whether the View leaves out the info under suffix.
+func (c *viewChanges[T]) excludes(suffix string) bool {
 	now := c.view.g.now()
-	h, ok := c.view.g.look(c.view.key.For(suffix).name, now)
-	return ok && !c.view.shows(h, now)
+	h, ok := c.view.g.lookup(c.view.key.For(suffix).name, now)
+	return ok && !c.view.includes(h, now)
 }
 
-// lookAtOwners adds the entries of all nodes that have failed, left or started since its last call
+// checkOwners adds the entries of all nodes that have failed, left or started since its last call
 // to changed.
-func (c *viewChanges[T]) lookAtOwners() {
+func (c *viewChanges[T]) checkOwners() {
 	g := c.view.g
-	now, next, moved := g.now(), int64(math.MaxInt64), map[NodeID]bool{}
+	now, next, changedOwners := g.now(), int64(math.MaxInt64), map[NodeID]bool{}
 	for id := range c.suspected {
-		is, until := g.liveIncarnation(id, now)
-		if c.incarnations[id] != is {
-			moved[id] = true
+		incarnation, until := g.liveIncarnation(id, now)
+		if c.incarnations[id] != incarnation {
+			changedOwners[id] = true
 		}
-		if c.incarnations[id] = is; is == 0 {
+		if c.incarnations[id] = incarnation; incarnation == 0 {
 			delete(c.incarnations, id)
 		}
 		if next = min(next, until); until == math.MaxInt64 {
 			delete(c.suspected, id)
 		}
 	}
-	if len(moved) > 0 {
-		for key, h := range g.lookAll(c.view.key.name+separator, now) {
-			if h.rec != nil && moved[g.writerOf(h.rec)] {
+	if len(changedOwners) > 0 {
+		for key, h := range g.lookupPrefix(c.view.key.name+separator, now) {
+			if h.rec != nil && changedOwners[g.writerOf(h.rec)] {
 				suffix, _ := c.view.key.Suffix(key)
 				c.changed[suffix] = struct{}{}
 			}

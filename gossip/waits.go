@@ -109,7 +109,7 @@ func (g *Gossip) WaitStored(ctx context.Context) error {
 }
 
 // awaitStore waits until the changes so far are in the Store.
-func (g *Gossip) awaitStore(ctx context.Context, until awaited) error {
+func (g *Gossip) awaitStore(ctx context.Context, until waitKind) error {
 	err := g.request(ctx, core.OpSync, until).err
 	if why := g.snapshot.Load().storeError; err != nil && why != nil {
 		return fmt.Errorf("%w: %w", err, why)
@@ -125,7 +125,7 @@ func (g *Gossip) awaitStore(ctx context.Context, until awaited) error {
 // WaitMissing also waits for Run. The error wraps context.Cause(ctx) if ctx ends first, or ErrStopped if Run
 // does, or has.
 func (g *Gossip) WaitMissing(ctx context.Context) ([]*NodeDescriptor, error) {
-	if err := g.waitUntil(ctx, g.counted, "missing nodes are known"); err != nil {
+	if err := g.waitUntil(ctx, g.missingKnown, "missing nodes are known"); err != nil {
 		return nil, err
 	}
 	return g.missing, nil
@@ -174,7 +174,7 @@ func isClosed(c <-chan struct{}) bool {
 // Run has ended, or ErrLimit as that of AddInfo does. A node that has left already, or has no ID,
 // has no peers to wait for: Leave returns 0 and nil.
 func (g *Gossip) Leave(ctx context.Context) (peers int, err error) {
-	r := g.request(ctx, core.OpLeave, untilItsTurn)
+	r := g.request(ctx, core.OpLeave, untilProcessed)
 	if r.err != nil {
 		return 0, fmt.Errorf("leave: %w", r.err)
 	}

@@ -16,16 +16,16 @@ import (
 // watch is a call of Watch or RegisterCallback.
 type watch struct {
 	watchQueue
-	patterns       []keymatch.Pattern // it gets the keys that one of them matches
-	name           string             // of its goroutines
-	isUnregistered atomic.Bool
-	ofWriters      bool // it also gets what has only another writer: a stored info that the network has, too
+	patterns           []keymatch.Pattern // it gets the keys that one of them matches
+	name               string             // of its goroutines
+	isUnregistered     atomic.Bool
+	wantsOriginChanges bool // it also gets what has only another writer: a stored info that the network has, too
 
 	// A callback has a worker, which calls it as long as there are events.
-	forSystem bool   // it gets system configs: also the last one if that has ended
-	isBusy    bool   // a worker runs; belongs to the loop
-	isCalling bool   // a call has begun and not returned; belongs to the worker
-	ended     func() // the loop calls it after each worker
+	isSystemConfig bool   // it gets system configs: also the last one if that has ended
+	isBusy         bool   // a worker runs; belongs to the loop
+	isCalling      bool   // a call has begun and not returned; belongs to the worker
+	onWorkerExit   func() // the loop calls it after each worker
 }
 
 // Watch yields the changes of all infos whose key matches pattern: first the infos that are known,

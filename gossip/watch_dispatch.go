@@ -26,7 +26,7 @@ func (s *subscriptions) add(w *watch) {
 		return
 	}
 	s.g.watches.Store(w, nil)
-	w.ended = func() { s.workerEnded(w) }
+	w.onWorkerExit = func() { s.workerExited(w) }
 	for i := range w.patterns {
 		s.index.Add(&w.patterns[i], w)
 	}
@@ -38,7 +38,7 @@ func (s *subscriptions) add(w *watch) {
 	// the goroutine can have read, and addReplay can drop duplicates.
 	var replay eventQueue
 	began := s.g.lastInput.Load()
-	s.beside(w.name, func() error {
+	s.background(w.name, func() error {
 		now := int64(math.MinInt64) // includes infos whose TTL has ended: the loop will queue Expired
 		if w.callback != nil {
 			now = s.g.now().Mono
@@ -50,7 +50,7 @@ func (s *subscriptions) add(w *watch) {
 		replay = newReplay(known, began)
 		return nil
 	}, func(error) {
-		if w.forSystem {
+		if w.isSystemConfig {
 			replay = eventQueue{}
 			if rec := s.g.system.Load(); rec != nil { // also if it has ended
 				replay = newReplay([]*core.Record{rec}, began)
@@ -71,7 +71,7 @@ func (s *subscriptions) remove(w *watch) {
 	if w.callback == nil {
 		s.watches--
 	}
-	w.endSyncs(nil)
+	w.finishSyncs(nil)
 }
 
 // notify queues a published change for the callbacks and watches whose pattern matches.
@@ -84,9 +84,9 @@ func (s *subscriptions) notify(c core.Change) {
 	s.matched = s.index.Match(c.Record.Key(), s.matched[:0])
 	for _, w := range s.matched {
 		switch {
-		case w.forSystem: // see systemConfig
+		case w.isSystemConfig: // see systemConfig
 		case c.Kind == core.Moved:
-			if w.ofWriters {
+			if w.wantsOriginChanges {
 				w.push(core.Change{Kind: core.Refreshed, Record: c.Record})
 			}
 		case w.callback == nil:
@@ -120,7 +120,7 @@ func (s *subscriptions) startWorker(w *watch) {
 	}
 	w.isBusy = true
 	s.spawn(w.name, func() {
-		defer s.g.inbox.call(w.ended)
+		defer s.g.inbox.call(w.onWorkerExit)
 		s.g.runCallback(w)
 	})
 }
@@ -143,13 +143,13 @@ func (g *Gossip) runCallback(w *watch) {
 	}
 }
 
-// workerEnded starts the next worker, if there is work. A call that ended its goroutine counts as a panic.
-func (s *subscriptions) workerEnded(w *watch) {
+// workerExited starts the next worker, if there is work. A call that ended its goroutine counts as a panic.
+func (s *subscriptions) workerExited(w *watch) {
 	if w.isBusy = false; w.isCalling {
 		w.isCalling = false
 		s.g.stats.callbackPanics.Add(1)
 		s.report(logEvent{level: slog.LevelError, text: "callback panicked",
-			key: w.taken.rec.Key(), err: tasks.ErrGoexit})
+			key: w.current.rec.Key(), err: tasks.ErrGoexit})
 	}
 	s.startWorker(w)
 }
@@ -170,7 +170,7 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 	}
 	g.system.Store(rec)
 	for _, w := range s.index.Match(KeySystemConfig, nil) {
-		if w.forSystem {
+		if w.isSystemConfig {
 			w.push(core.Change{Kind: core.Updated, Record: rec})
 			s.notified = append(s.notified, w)
 		}

@@ -356,7 +356,7 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 		take := func(most int) {
 			var e Event
 			for ; most > 0; most-- {
-				w.comeBack()
+				w.acknowledge()
 				n, ok := w.pop(&e)
 				if !ok {
 					return

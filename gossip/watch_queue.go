@@ -19,9 +19,9 @@ type watchQueue struct {
 
 	mu         sync.Mutex  // guards what follows
 	isMarked   bool        // the consumer knows that the replay is over; changed by the consumer only
-	isAway     bool        // the consumer has an event, and has not come for the next
-	taken      queuedEvent // that event
-	marks      []*syncCall // Syncs that wait until the consumer has dealt with the last batch
+	isHandling bool        // the consumer has an event, and has not come for the next
+	current    queuedEvent // that event
+	barriers   []*syncCall // Syncs that wait until the consumer has dealt with the last batch
 	isReleased bool
 	ready      bool // replay is complete
 	replay     eventQueue
@@ -37,13 +37,13 @@ func (w *watchQueue) signal() {
 	}
 }
 
-// comeBack notes that the consumer has dealt with what it had. w.mu is held.
-func (w *watchQueue) comeBack() {
-	w.isAway, w.taken = false, queuedEvent{}
-	for _, s := range w.marks {
-		w.passed(s)
+// acknowledge notes that the consumer has dealt with what it had. w.mu is held.
+func (w *watchQueue) acknowledge() {
+	w.isHandling, w.current = false, queuedEvent{}
+	for _, s := range w.barriers {
+		w.syncReached(s)
 	}
-	w.marks = nil
+	w.barriers = nil
 }
 
 // pop removes the next event. It sets e.Dropped to the number of events dropped before it. w.mu is held.
@@ -55,7 +55,7 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 		q := &w.replay
 		next := q.first()
 		if next == nil && w.opts.Mark && !w.isMarked {
-			w.isMarked, w.isAway = true, true
+			w.isMarked, w.isHandling = true, true
 			return queuedEvent{kind: Replayed}, true
 		}
 		if next == nil {
@@ -68,12 +68,12 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 		n = *next
 		q.remove(next)
 		switch {
-		case n.sync != nil && w.isAway: // it waits for the events of this batch
-			w.marks = append(w.marks, n.sync)
+		case n.sync != nil && w.isHandling: // it waits for the events of this batch
+			w.barriers = append(w.barriers, n.sync)
 		case n.sync != nil:
-			w.passed(n.sync)
+			w.syncReached(n.sync)
 		case !w.skips(&n):
-			w.isAway, w.taken = true, n
+			w.isHandling, w.current = true, n
 			if !n.replay {
 				e.Dropped, w.dropped = w.dropped, 0
 			}
@@ -86,7 +86,7 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 func (w *watchQueue) skips(n *queuedEvent) bool { return w.opts.SkipOwn && isOwn(n.rec) }
 
 // isPending reports whether the consumer has not dealt with all that is queued. w.mu is held.
-func (w *watchQueue) isPending() bool { return w.isAway || w.replay.size+w.live.size > 0 }
+func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.live.size > 0 }
 
 // await has s wait until the consumer has dealt with all that is queued, if there is anything.
 func (w *watchQueue) await(s *syncCall) {
@@ -107,11 +107,11 @@ func (w *watchQueue) await(s *syncCall) {
 	s.remaining++
 }
 
-// passed tells the loop that the consumer has dealt with what a Sync waits for.
-func (w *watchQueue) passed(s *syncCall) { w.g.inbox.call(func() { w.endSyncs(s) }) }
+// syncReached tells the loop that the consumer has dealt with what a Sync waits for.
+func (w *watchQueue) syncReached(s *syncCall) { w.g.inbox.call(func() { w.finishSyncs(s) }) }
 
-// endSyncs ends the wait of s, or of all Syncs if s is nil.
-func (w *watchQueue) endSyncs(s *syncCall) {
+// finishSyncs ends the wait of s, or of all Syncs if s is nil.
+func (w *watchQueue) finishSyncs(s *syncCall) {
 	w.syncs = slices.DeleteFunc(w.syncs, func(other *syncCall) bool {
 		if s != nil && s != other {
 			return false
@@ -124,7 +124,7 @@ func (w *watchQueue) endSyncs(s *syncCall) {
 // push queues a change for the consumer.
 func (w *watchQueue) push(c core.Change) {
 	n := queuedEvent{rec: c.Record, kind: eventKinds[c.Kind], at: w.g.lastInput.Load(),
-		consumerHas: c.Kind != core.Added && w.callback == nil}
+		consumerHasKey: c.Kind != core.Added && w.callback == nil}
 	w.mu.Lock()
 	if !w.isReleased {
 		w.enqueue(n)
@@ -142,7 +142,7 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 			return
 		}
 		w.live.push(n)
-		for w.live.size-w.live.marks > w.opts.Buffer {
+		for w.live.size-w.live.barriers > w.opts.Buffer {
 			w.live.remove(w.live.oldest())
 			w.dropped++
 			w.g.stats.watchDropped.Add(1)
@@ -170,11 +170,11 @@ func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	}
 	q.update(p, n.rec)
 	switch {
-	case n.kind.gone() && !p.consumerHas && w.ready:
+	case n.kind.gone() && !p.consumerHasKey && w.ready:
 		q.remove(p)
 	case n.kind.gone(): // until w is ready, the replay may find an older info of the key
 		p.kind = n.kind
-	case !p.consumerHas:
+	case !p.consumerHasKey:
 		p.kind = Added
 	case n.kind != Refreshed || p.kind != Refreshed:
 		p.kind = Updated
@@ -212,7 +212,7 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 		case t == nil && n.kind.gone():
 			w.live.remove(n)
 		case t == nil:
-			n.kind, n.consumerHas = Added, false
+			n.kind, n.consumerHasKey = Added, false
 			added[n.rec.Key()] = w.opts.Every
 		case !n.isNewer(t.rec):
 			w.live.remove(n)
@@ -232,7 +232,7 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 func (w *watchQueue) take(e *Event) (n queuedEvent, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.comeBack()
+	w.acknowledge()
 	return w.pop(e)
 }
 
@@ -248,7 +248,7 @@ func (w *watchQueue) tryNext() (e Event, ok bool) {
 func (w *watchQueue) tryBatch() (batch []Event, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.comeBack(); ; {
+	for w.acknowledge(); ; {
 		var e Event
 		n, ok := w.pop(&e)
 		if !ok || n.kind == Replayed {
@@ -280,8 +280,8 @@ func (w *watchQueue) waitingSince() int64 {
 	if !w.ready {
 		return 0
 	}
-	if w.callback != nil && w.isAway {
-		return w.taken.at
+	if w.callback != nil && w.isHandling {
+		return w.current.at
 	}
 	if next := cmp.Or(w.replay.oldest(), w.live.oldest()); next != nil {
 		return next.at
@@ -291,12 +291,12 @@ func (w *watchQueue) waitingSince() int64 {
 
 // queuedEvent is an event that the consumer of a watch has not taken, or a mark for a Sync.
 type queuedEvent struct {
-	rec         *core.Record // nil: this is a mark, or was removed
-	sync        *syncCall    // of a mark: it waits until the consumer has come that far
-	at          int64        // Mono at which it was queued
-	kind        EventKind
-	consumerHas bool // the consumer knows an earlier info of the key, and not of its end
-	replay      bool
+	rec            *core.Record // nil: this is a mark, or was removed
+	sync           *syncCall    // of a mark: it waits until the consumer has come that far
+	at             int64        // Mono at which it was queued
+	kind           EventKind
+	consumerHasKey bool // the consumer knows an earlier info of the key, and not of its end
+	replay         bool
 }
 
 // isNewer reports whether e is about a later state of its key than rec.
@@ -307,17 +307,17 @@ func (e *queuedEvent) isNewer(rec *core.Record) bool {
 
 // eventQueue has events in the order of delivery.
 type eventQueue struct {
-	events  []queuedEvent
-	next    int            // index of the first one that may be there still
-	size    int            // how many there are
-	marks   int            // how many of these are marks
-	byKey   map[string]int // index in events by key, for events[:scanned]; nil: not needed so far
-	scanned int
+	events   []queuedEvent
+	next     int            // index of the first one that may be there still
+	size     int            // how many there are
+	barriers int            // how many of these are marks
+	byKey    map[string]int // index in events by key, for events[:scanned]; nil: not needed so far
+	scanned  int
 }
 
 const (
 	maxLinearSearch = 16 // longest queue that find searches without a map
-	maxKeptEvents   = 64 // largest capacity of an empty queue whose memory is used again
+	maxReusedEvents = 64 // largest capacity of an empty queue whose memory is used again
 )
 
 func (q *eventQueue) push(e queuedEvent) {
@@ -326,12 +326,12 @@ func (q *eventQueue) push(e queuedEvent) {
 		kept := slices.DeleteFunc(q.events[q.next:], isGone)
 		n := copy(q.events, kept)
 		clear(q.events[n:])
-		*q = eventQueue{events: q.events[:n], size: q.size, marks: q.marks}
+		*q = eventQueue{events: q.events[:n], size: q.size, barriers: q.barriers}
 	}
 	q.events = append(q.events, e)
 	q.size++
 	if e.sync != nil {
-		q.marks++
+		q.barriers++
 	}
 }
 
@@ -393,14 +393,14 @@ func (q *eventQueue) update(e *queuedEvent, rec *core.Record) {
 // remove removes e, which is in the queue.
 func (q *eventQueue) remove(e *queuedEvent) {
 	if e.sync != nil {
-		q.marks--
+		q.barriers--
 	} else {
 		delete(q.byKey, e.rec.Key())
 	}
 	*e = queuedEvent{}
 	if q.size--; q.size == 0 {
 		events := q.events
-		if *q = (eventQueue{}); cap(events) <= maxKeptEvents {
+		if *q = (eventQueue{}); cap(events) <= maxReusedEvents {
 			q.events = events[:0]
 		}
 	}

@@ -92,20 +92,20 @@ func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 func (g *Gossip) AddInfos(ctx context.Context, infos iter.Seq2[string, Info]) error {
 	b := new(bulk)
 	for key, info := range infos {
-		if err := g.addTo(ctx, b, key, info); err != nil {
+		if err := g.addToBulk(ctx, b, key, info); err != nil {
 			return err
 		}
 	}
-	return g.finish(ctx, b)
+	return g.finishBulk(ctx, b)
 }
 
-// addTo queues the write of an info of b, once there is room. It returns an error if there is no use
+// addToBulk queues the write of an info of b, once there is room. It returns an error if there is no use
 // in further writes.
-func (g *Gossip) addTo(ctx context.Context, b *bulk, key string, info Info) error {
+func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) error {
 	b.size++
 	err := g.addOne(b, key, info)
 	for errors.Is(err, ErrLimit) {
-		if err = g.awaitTurn(ctx); err == nil {
+		if err = g.awaitProcessed(ctx); err == nil {
 			err = g.addOne(b, key, info)
 		}
 	}
@@ -119,9 +119,9 @@ func (g *Gossip) addTo(ctx context.Context, b *bulk, key string, info Info) erro
 	return nil
 }
 
-// finish waits until the node has processed b.
-func (g *Gossip) finish(ctx context.Context, b *bulk) error {
-	if err := g.awaitTurn(ctx); err != nil {
+// finishBulk waits until the node has processed b.
+func (g *Gossip) finishBulk(ctx context.Context, b *bulk) error {
+	if err := g.awaitProcessed(ctx); err != nil {
 		return fmt.Errorf("add infos, all %d queued: %w", b.size, err)
 	}
 	return b.err()
@@ -136,8 +136,8 @@ func (g *Gossip) addOne(b *bulk, key string, info Info) error {
 	return g.addVersion(c, info.Stamp)
 }
 
-func (g *Gossip) awaitTurn(ctx context.Context) error {
-	return g.request(ctx, core.OpSync, untilItsTurn).err
+func (g *Gossip) awaitProcessed(ctx context.Context) error {
+	return g.request(ctx, core.OpSync, untilProcessed).err
 }
 
 // AddInfo writes val under key and spreads it through the network. It replaces the value under key,
@@ -204,7 +204,7 @@ func (g *Gossip) submit(c *command) error {
 	if c.TTL < 0 {
 		return fmt.Errorf("%w: negative ttl %v", ErrConfig, time.Duration(c.TTL))
 	}
-	if c.TTL > int64(neverAfter) {
+	if c.TTL > int64(maxFiniteTTL) {
 		c.TTL = 0
 	}
 	id := g.cfg.ClusterID

@@ -30,13 +30,13 @@ func ageAt(wall, at, age int64) int64 {
 // chunkMeta says where a chunk stands in the history of the Store. It is encoded as the ping of the chunk's
 // frame, which released nodes ignore. Their own chunks have none: these are called legacy chunks.
 type chunkMeta struct {
-	// seq orders the chunks. Their keys do not, because a crash in joinTail leaves older chunks behind the
+	// seq orders the chunks. Their keys do not, because a crash in mergeTail leaves older chunks behind the
 	// joined one.
 	seq uint64
 
-	// ran is for how long nodes have run with the Store, in nanoseconds. Deletions age by it and not by the
+	// runTime is for how long nodes have run with the Store, in nanoseconds. Deletions age by it and not by the
 	// wall clock, so that neither a long shutdown nor a wrong clock collects them.
-	ran int64
+	runTime int64
 
 	collected int64 // see core.Core.Collected
 }
@@ -44,13 +44,13 @@ type chunkMeta struct {
 // ping returns the encoding of m. It includes a checksum, because a damaged seq would let the chunk override
 // all later ones.
 func (m chunkMeta) ping() wire.Ping {
-	sum := uint32(wire.Hash(m.seq, uint64(m.ran), uint64(m.collected)))
-	return wire.Ping{ID: m.seq, Digest: uint64(m.ran), Wall: m.collected, HopsBehind: uint64(sum)}
+	sum := uint32(wire.Hash(m.seq, uint64(m.runTime), uint64(m.collected)))
+	return wire.Ping{ID: m.seq, Digest: uint64(m.runTime), Wall: m.collected, HopsBehind: uint64(sum)}
 }
 
-// newestInfos has the newest record of each key of some chunks: decode adds a chunk, and all returns the
+// chunkMerger has the newest record of each key of some chunks: decode adds a chunk, and all returns the
 // records.
-type newestInfos struct {
+type chunkMerger struct {
 	infos  []*core.Record
 	from   []*chunkTimes  // the chunk of each record
 	byHash map[uint64]int // index in infos, by the hash of the key, or by the next number that is free
@@ -69,20 +69,20 @@ type chunkTimes struct {
 	uptime    int64 // legacyClock.ran at that time
 }
 
-func newNewestInfos(tombstoneTTL, ping int64) *newestInfos {
-	return &newestInfos{byHash: make(map[uint64]int), legacy: legacyClock{tombstoneTTL: tombstoneTTL, ping: ping}}
+func newChunkMerger(tombstoneTTL, ping int64) *chunkMerger {
+	return &chunkMerger{byHash: make(map[uint64]int), legacy: legacyClock{tombstoneTTL: tombstoneTTL, ping: ping}}
 }
 
-// all returns the records, with the ages that deletions have when the Store has run for the time ran. It is
+// records returns the records, with the ages that deletions have when the Store has run for the time ran. It is
 // called once.
-func (s *newestInfos) all(now core.Now, ran int64) []*core.Record {
-	kept := s.infos[:0]
-	for i, rec := range s.infos {
-		if from := s.from[i]; rec.State != wire.Live {
-			if from.seq == 0 && !s.legacy.age(rec, from, now) {
+func (cm *chunkMerger) records(now core.Now, runTime int64) []*core.Record {
+	kept := cm.infos[:0]
+	for i, rec := range cm.infos {
+		if from := cm.from[i]; rec.State != wire.Live {
+			if from.seq == 0 && !cm.legacy.age(rec, from, now) {
 				continue
 			}
-			rec.Born -= ran - from.ran
+			rec.Born -= runTime - from.runTime
 		}
 		kept = append(kept, rec)
 	}
@@ -90,7 +90,7 @@ func (s *newestInfos) all(now core.Now, ran int64) []*core.Record {
 }
 
 // decode adds the infos of a chunk. now is the current time.
-func (s *newestInfos) decode(value []byte, now core.Now) error {
+func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	header, frame, _ := bytes.Cut(value, []byte("\n"))
 	var version int
 	var at int64
@@ -100,57 +100,57 @@ func (s *newestInfos) decode(value []byte, now core.Now) error {
 	if version != infosVersion {
 		return fmt.Errorf("%w: format %d, and this program reads format %d", ErrOtherStore, version, infosVersion)
 	}
-	s.frame.Clear()
+	cm.frame.Clear()
 	// Earlier releases wrote a descriptor twice if its node had left and returned within a second.
 	limits := wire.Limits{Frame: len(frame), Key: len(frame), Value: len(frame), Twice: true}
-	if err := s.frame.Decode(frame, limits); err != nil {
-		s.frame = wire.Frame{}
+	if err := cm.frame.Decode(frame, limits); err != nil {
+		cm.frame = wire.Frame{}
 		return err
 	}
 	from := &chunkTimes{at: at}
-	if p := s.frame.Ping; p != nil {
-		m := chunkMeta{seq: p.ID, ran: int64(p.Digest), collected: p.Wall}
-		if m.ping() != *p || m.ran < 0 || m.ran > maxRunTime {
+	if p := cm.frame.Ping; p != nil {
+		m := chunkMeta{seq: p.ID, runTime: int64(p.Digest), collected: p.Wall}
+		if m.ping() != *p || m.runTime < 0 || m.runTime > maxRunTime {
 			return errors.New("its sequence number or running time is damaged")
 		}
 		from.chunkMeta = m
 	} else {
-		from.uptime = s.legacy.advance(s.frame.Infos)
+		from.uptime = cm.legacy.advance(cm.frame.Infos)
 	}
-	s.latest = chunkMeta{max(s.latest.seq, from.seq), max(s.latest.ran, from.ran), max(s.latest.collected, from.collected)}
-	s.lastAt, s.isLegacy = at, from.seq == 0
-	for i := range s.frame.Infos {
-		info := &s.frame.Infos[i]
+	cm.latest = chunkMeta{max(cm.latest.seq, from.seq), max(cm.latest.runTime, from.runTime), max(cm.latest.collected, from.collected)}
+	cm.lastAt, cm.isLegacy = at, from.seq == 0
+	for i := range cm.frame.Infos {
+		info := &cm.frame.Infos[i]
 		age := info.Age // all adds the time since
 		if info.State == wire.Live {
 			age = ageAt(now.Wall, at, age)
 		}
-		s.add(&core.Record{Body: info.Body, Incarnation: info.Incarnation, Born: now.Mono - age}, from)
+		cm.add(&core.Record{Body: info.Body, Incarnation: info.Incarnation, Born: now.Mono - age}, from)
 	}
 	return nil
 }
 
 // add adds a record unless one of its key was stored later. A map by key would read every key again as it
 // grows, and have the garbage collector follow them.
-func (s *newestInfos) add(rec *core.Record, from *chunkTimes) {
+func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 	hash := rec.KeyHash()
-	n, isThere := s.byHash[hash]
-	for isThere && s.infos[n].Key() != rec.Key() {
+	n, found := cm.byHash[hash]
+	for found && cm.infos[n].Key() != rec.Key() {
 		hash++
-		n, isThere = s.byHash[hash]
+		n, found = cm.byHash[hash]
 	}
-	if !isThere {
-		s.byHash[hash] = len(s.infos)
-		s.infos, s.from = append(s.infos, rec), append(s.from, from)
+	if !found {
+		cm.byHash[hash] = len(cm.infos)
+		cm.infos, cm.from = append(cm.infos, rec), append(cm.from, from)
 		return
 	}
 	// The record that the node held last stands, even if its stamp is lower: it may have overridden a deletion.
-	isLater := from.seq >= s.from[n].seq
-	if from.seq == 0 { // joinTail leaves legacy chunks alone, so those behind a newer chunk follow a downgrade
-		isLater = isLaterInLegacy(s.infos[n], rec, s.from[n], from)
+	isLater := from.seq >= cm.from[n].seq
+	if from.seq == 0 { // mergeTail leaves legacy chunks alone, so those behind a newer chunk follow a downgrade
+		isLater = isLaterInLegacy(cm.infos[n], rec, cm.from[n], from)
 	}
 	if isLater {
-		s.infos[n], s.from[n] = rec, from
+		cm.infos[n], cm.from[n] = rec, from
 	}
 }
 

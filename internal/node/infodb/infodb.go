@@ -32,12 +32,12 @@ import (
 const (
 	infosKey    = "gossip.infos"
 	infosCopy   = infosKey + ".copy"
-	infosPlace  = infosKey + ".place"
-	placeStep   = 1 << 12       // by which the number under infosPlace grows
+	infosHint   = infosKey + ".place"
+	hintStep    = 1 << 12       // by which the number under infosHint grows
 	tailSize    = ChunkSize / 2 // most bytes of a tail, unless it is a single chunk
 	tailChunks  = 64            // most chunks of a tail
 	spareChunks = 8             // that an index counts before they are written
-	mostChunks  = 1 << 16       // numbers among which the first chunk is looked for if both indices are damaged
+	maxSearch   = 1 << 16       // numbers among which the first chunk is looked for if both indices are damaged
 )
 
 // ErrOtherStore is gossip.ErrOtherStore.
@@ -77,17 +77,17 @@ type DB struct {
 	meta   chunkMeta // of the last chunk
 	metaAt int64     // Mono at which meta.ran held
 
-	lost error // of open, if both indices are damaged, and no chunk is there or one is damaged, too
+	recoveryErr error // of open, if both indices are damaged, and no chunk is there or one is damaged, too
 
-	bad map[uint64]bool // chunks that read could not read: they stay where they are
-	end uint64          // number behind the last chunk that may be there, also after a write that failed
+	unreadable map[uint64]bool // chunks that read could not read: they stay where they are
+	end        uint64          // number behind the last chunk that may be there, also after a write that failed
 
 	chunks atomic.Pointer[chunks] // set after open; nobody changes what it points to
 }
 
 // New returns a DB that persists the entries of owner in store. It does no I/O.
 func New(store storage.Store, owner Owner, timers core.Timers) *DB {
-	return &DB{store: store, owner: owner, timers: timers, bad: make(map[uint64]bool)}
+	return &DB{store: store, owner: owner, timers: timers, unreadable: make(map[uint64]bool)}
 }
 
 // Previous returns the owner that Open found in the store. ok is false if the store held no index.
@@ -175,20 +175,20 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 	}
 	index := infoIndex{Version: infosVersion, Owner: db.owner}
 	from := uint64(1)
-	err := ReadValue(ctx, db.store, infosPlace, func(value []byte) error {
-		place, err := strconv.ParseUint(string(value), 10, 64)
+	err := ReadValue(ctx, db.store, infosHint, func(value []byte) error {
+		hint, err := strconv.ParseUint(string(value), 10, 64)
 		if err != nil {
 			return storage.ErrDamaged
 		}
-		if place > placeStep { // a crash may have come before the chunks there counted
-			from = place - placeStep
+		if hint > hintStep { // a crash may have come before the chunks there counted
+			from = hint - hintStep
 		}
 		return nil
 	})
 	if err != nil && !errors.Is(err, storage.ErrDamaged) { // else look from the beginning
 		return infoIndex{}, err
 	}
-	for n, last := from, from+mostChunks; n <= last; n++ {
+	for n, last := from, from+maxSearch; n <= last; n++ {
 		_, err := db.store.Get(ctx, chunkKey(n))
 		switch {
 		case errors.Is(err, storage.ErrNotFound):
@@ -196,7 +196,7 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 		case err != nil && !errors.Is(err, storage.ErrDamaged):
 			return infoIndex{}, fmt.Errorf("read %q from the store: %w", chunkKey(n), err)
 		case err != nil: // read may not find the chunk any more: a Store may move damaged values away
-			db.lost = cmp.Or(db.lost, fmt.Errorf("read %q from the store: %w", chunkKey(n), err))
+			db.recoveryErr = cmp.Or(db.recoveryErr, fmt.Errorf("read %q from the store: %w", chunkKey(n), err))
 		}
 		if index.First == 0 {
 			index.First = n
@@ -204,7 +204,7 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 		index.Next, last = n+1, n+1+spareChunks
 	}
 	if index.Next == 0 {
-		db.lost = fmt.Errorf("%w: both indices of the infos, and no infos are found", storage.ErrDamaged)
+		db.recoveryErr = fmt.Errorf("%w: both indices of the infos, and no infos are found", storage.ErrDamaged)
 		return infoIndex{}, db.store.Delete(ctx, infosKey)
 	}
 	return index, db.putIndex(ctx, &index)
@@ -234,11 +234,11 @@ func (db *DB) readIndex(ctx context.Context, key string) (index infoIndex, err e
 	return index, nil
 }
 
-// nextMeta returns the meta of the next chunk. It leaves the number before it free for joinTail. The numbers
+// nextMeta returns the meta of the next chunk. It leaves the number before it free for mergeTail. The numbers
 // follow the wall clock, so that they also exceed those of chunks that could not be read at the start.
 func (db *DB) nextMeta(now core.Now, collected int64) chunkMeta {
 	db.meta = chunkMeta{seq: max(db.meta.seq, uint64(max(now.Wall, 0))) + 2, collected: collected,
-		ran: min(db.meta.ran+now.Mono-db.metaAt, maxRunTime)}
+		runTime: min(db.meta.runTime+now.Mono-db.metaAt, maxRunTime)}
 	db.metaAt = now.Mono
 	return db.meta
 }
@@ -262,13 +262,13 @@ type Contents struct {
 func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	index := db.chunks.Load().index
 	c := chunks{index: index, next: index.First, tail: index.First}
-	newest := newNewestInfos(db.timers.TombstoneTTL, db.timers.Ping)
-	if db.lost != nil {
-		found.Damaged = append(found.Damaged, db.lost)
+	newest := newChunkMerger(db.timers.TombstoneTTL, db.timers.Ping)
+	if db.recoveryErr != nil {
+		found.Damaged = append(found.Damaged, db.recoveryErr)
 	}
 	failed := func(err error) {
 		found.Damaged = append(found.Damaged, fmt.Errorf("read %q from the store: %w", chunkKey(c.next), err))
-		db.bad[c.next] = true
+		db.unreadable[c.next] = true
 		c.next++
 		c.endTail()
 	}
@@ -294,7 +294,7 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 		}
 	}
 	db.meta, db.metaAt = newest.latest, now.Mono
-	found.Records, found.Collected, found.WrittenAt = newest.all(now, db.meta.ran), db.meta.collected, newest.lastAt
+	found.Records, found.Collected, found.WrittenAt = newest.records(now, db.meta.runTime), db.meta.collected, newest.lastAt
 	db.end = c.next
 	db.chunks.Store(&c)
 	// Delete what a crash has left when all was written anew, or before the index counted it.
@@ -342,11 +342,11 @@ func (db *DB) putIndex(ctx context.Context, index *infoIndex) error {
 // recs are everything that the node keeps: write then deletes the older chunks. An error that wraps
 // ErrChunkLost says that older infos have to be written again. Nobody calls write while it runs.
 func (db *DB) Write(
-	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, all bool,
+	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool,
 ) error {
 	c := *db.chunks.Load()
 	stored, first, size := c.index, c.next, c.size
-	if all {
+	if rewrite {
 		c.endTail()
 	}
 	var value []byte
@@ -354,8 +354,8 @@ func (db *DB) Write(
 	for n := 0; len(recs) > 0 || value == nil; recs = recs[n:] { // a chunk without records still tells the time
 		value, n = appendChunk(value[:0], now, db.nextMeta(now, collected), recs) // Put does not keep it
 		n := c.next - c.tail
-		if isFull := n >= tailChunks || c.bytes+len(value) > tailSize; isFull && n > 1 && !all {
-			if err := db.joinTail(ctx, now, &c); err != nil {
+		if isFull := n >= tailChunks || c.bytes+len(value) > tailSize; isFull && n > 1 && !rewrite {
+			if err := db.mergeTail(ctx, now, &c); err != nil {
 				lost = err
 			}
 		}
@@ -368,15 +368,15 @@ func (db *DB) Write(
 	uncounted := c
 	uncounted.endTail()
 	c.index.Node, c.index.Name, c.index.Cluster = db.owner.Node, db.owner.Name, cluster
-	if all {
+	if rewrite {
 		c.index.First = first
 		c.size -= size
 	}
 	if c.next > c.index.Next {
 		c.index.Next = c.next + spareChunks
 	}
-	if place := c.index.First &^ (placeStep - 1); place > stored.First {
-		if err := db.store.Put(ctx, infosPlace, strconv.AppendUint(nil, place, 10)); err != nil {
+	if hint := c.index.First &^ (hintStep - 1); hint > stored.First {
+		if err := db.store.Put(ctx, infosHint, strconv.AppendUint(nil, hint, 10)); err != nil {
 			return err
 		}
 	}
@@ -388,11 +388,11 @@ func (db *DB) Write(
 	}
 	db.chunks.Store(&c)
 	db.truncate(ctx, c.next)
-	if !all {
+	if !rewrite {
 		return lost
 	}
 	for old := stored.First; old < first; old++ {
-		if !db.bad[old] && db.store.Delete(ctx, chunkKey(old)) != nil {
+		if !db.unreadable[old] && db.store.Delete(ctx, chunkKey(old)) != nil {
 			return nil // the next start deletes the rest
 		}
 	}
@@ -402,17 +402,17 @@ func (db *DB) Write(
 // ErrChunkLost says that a chunk that was there cannot be read. The node still has its infos.
 var ErrChunkLost = errors.New("the store has lost infos")
 
-// joinTail writes the chunks of the tail as one, in the place of the first of them, and deletes the others,
+// mergeTail writes the chunks of the tail as one, in the place of the first of them, and deletes the others,
 // beginning with the last. So there is never a gap, and each info is in one of the chunks whenever it is
 // cut short.
-func (db *DB) joinTail(ctx context.Context, now core.Now, c *chunks) error {
+func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	first, next, size := c.tail, c.next, c.bytes
 	c.endTail() // if joining fails, the chunks stay as they are
 	defer func() {
 		left := *c
 		db.chunks.Store(&left)
 	}()
-	newest := newNewestInfos(db.timers.TombstoneTTL, db.timers.Ping)
+	newest := newChunkMerger(db.timers.TombstoneTTL, db.timers.Ping)
 	for n := first; n < next; n++ {
 		value, err := db.store.Get(ctx, chunkKey(n))
 		if err == nil {
@@ -424,7 +424,7 @@ func (db *DB) joinTail(ctx context.Context, now core.Now, c *chunks) error {
 	}
 	meta := db.meta
 	meta.seq-- // between the tail and the chunk that write has ready
-	infos := newest.all(now, meta.ran)
+	infos := newest.records(now, meta.runTime)
 	value, n := appendChunk(nil, now, meta, infos)
 	if n < len(infos) || db.store.Put(ctx, chunkKey(first), value) != nil {
 		return nil

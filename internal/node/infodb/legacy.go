@@ -21,7 +21,7 @@ const legacyUptimeKey = "network-uptime"
 type legacyClock struct {
 	tombstoneTTL, ping int64  // of Timers
 	count              uint64 // the highest value of legacyUptimeKey so far; 0: none
-	ran                int64  // nanoseconds since the first chunk that has the key
+	runTime            int64  // nanoseconds since the first chunk that has the key
 }
 
 // advance takes the infos of the next legacy chunk, and returns the running time at which it was written.
@@ -38,11 +38,11 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 		}
 		if c.count != 0 {
 			more := int64(min(count-c.count, countsPerTTL))
-			c.ran = min(c.ran+more*max(c.tombstoneTTL/countsPerTTL, c.ping), math.MaxInt64/4)
+			c.runTime = min(c.runTime+more*max(c.tombstoneTTL/countsPerTTL, c.ping), math.MaxInt64/4)
 		}
 		c.count = count
 	}
-	return c.ran
+	return c.runTime
 }
 
 // age adds to the age of rec, which is not live, the time since its chunk was written. It reports whether
@@ -55,7 +55,7 @@ func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool
 		age := ageAt(now.Wall, from.at, now.Mono-rec.Born)
 		return rec.State != wire.Tombstone || rec.TTL == 0 || age < rec.TTL
 	}
-	rec.Born -= c.ran - from.uptime
+	rec.Born -= c.runTime - from.uptime
 	return rec.RememberedUntil(now.Mono, c.tombstoneTTL) > now.Mono
 }
 

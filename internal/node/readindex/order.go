@@ -14,7 +14,7 @@ import (
 // appends each new or removed key to changes. The next reader sorts these changes into runs. If too many
 // changes pile up between two reads, the loop drops the order, and the next reader sorts all keys.
 type order struct {
-	isKept atomic.Bool // the loop notes changes
+	maintained atomic.Bool // the loop notes changes
 
 	mu      sync.Mutex // guards changes; held for a moment only, also by the loop
 	changes []string   // keys that have come or gone since the last read
@@ -26,25 +26,25 @@ type order struct {
 // note appends a new or removed key to changes. live is the number of live keys. If changes are over a
 // quarter of these, note drops the order, since sorting all keys costs less than sorting in so many.
 func (o *order) note(key string, live int64) {
-	if !o.isKept.Load() {
+	if !o.maintained.Load() {
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.changes = append(o.changes, strings.Clone(key)); int64(len(o.changes)) > live/4+maxNoted {
+	if o.changes = append(o.changes, strings.Clone(key)); int64(len(o.changes)) > live/4+minPending {
 		o.changes = nil
-		o.isKept.Store(false)
+		o.maintained.Store(false)
 		o.free()
 	}
 }
 
-// maxNoted is how many changes are noted at least.
-const maxNoted = 1000
+// minPending is how many changes are noted at least.
+const minPending = 1000
 
 // free drops the runs of an order that is not kept. A reader that holds sorting just now calls free
 // when it is done. The caller holds mu.
 func (o *order) free() {
-	if !o.isKept.Load() && o.sorting.TryLock() {
+	if !o.maintained.Load() && o.sorting.TryLock() {
 		o.runs = nil
 		o.sorting.Unlock()
 	}
@@ -56,8 +56,8 @@ func (o *order) read(x *Index, prefix, after string, limit int) []string {
 	begin := max(prefix, after)
 	var found []string
 	for _, run := range o.runsFrom(x, begin, prefix, limit) {
-		j, isThere := slices.BinarySearch(run, begin)
-		if isThere && begin == after {
+		j, exists := slices.BinarySearch(run, begin)
+		if exists && begin == after {
 			j++
 		}
 		for _, key := range run[j:] {
@@ -81,11 +81,11 @@ func (o *order) runsFrom(x *Index, begin, prefix string, limit int) []run {
 	o.sorting.Lock()
 	defer o.sorting.Unlock()
 	o.mu.Lock()
-	wasKept, changes := o.isKept.Swap(true), o.changes
+	wasMaintained, changes := o.maintained.Swap(true), o.changes
 	o.changes = nil
 	o.mu.Unlock()
-	if wasKept {
-		o.sortIn(changes, x)
+	if wasMaintained {
+		o.merge(changes, x)
 	} else {
 		var keys []string
 		x.Each(func(rec *core.Record) { keys = append(keys, rec.Key()) })
@@ -101,8 +101,8 @@ func (o *order) runsFrom(x *Index, begin, prefix string, limit int) []run {
 	return slices.Clone(o.runs[first : first+1+min(n, limit)])
 }
 
-// sortIn adds the changed keys that r has to the runs, and removes the others. It sorts changes.
-func (o *order) sortIn(changes []string, x *Index) {
+// merge adds the changed keys that r has to the runs, and removes the others. It sorts changes.
+func (o *order) merge(changes []string, x *Index) {
 	slices.Sort(changes)
 	changes = slices.Compact(changes)
 	for len(changes) > 0 {

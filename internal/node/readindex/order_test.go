@@ -77,14 +77,14 @@ func TestOrderCostsNothingUnread(t *testing.T) {
 	if got := keysOf(t, r, "^k"); len(got) != 1 {
 		t.Fatalf("%d keys, want 1", len(got))
 	}
-	for i := range 10 * maxNoted {
+	for i := range 10 * minPending {
 		r.Set(record(fmt.Sprint(i), 1))
 		r.Remove(fmt.Sprint(i))
 	}
-	if r.order.isKept.Load() || r.order.changes != nil || r.order.runs != nil {
+	if r.order.maintained.Load() || r.order.changes != nil || r.order.runs != nil {
 		t.Error("after many changes and no read, the records are still kept in order")
 	}
-	if got := keysOf(t, r, "^k"); len(got) != 1 || !r.order.isKept.Load() {
+	if got := keysOf(t, r, "^k"); len(got) != 1 || !r.order.maintained.Load() {
 		t.Errorf("%d keys, want 1, and the order kept from now on", len(got))
 	}
 }
@@ -144,7 +144,7 @@ func BenchmarkOrder(b *testing.B) {
 		}
 		b.Run(fmt.Sprint("first read of ", n), func(b *testing.B) {
 			for b.Loop() {
-				recs.order.isKept.Store(false)
+				recs.order.maintained.Store(false)
 				recs.order.read(recs, "none", "", 1)
 			}
 		})

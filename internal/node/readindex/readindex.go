@@ -46,9 +46,9 @@ type slot struct {
 	hash uint32
 }
 
-// removed marks the slot of a removed record, so that searches go on behind it. Its key is empty,
+// removedSlot marks the slot of a removed record, so that searches go on behind it. Its key is empty,
 // which no info has.
-var removed = new(core.Record)
+var removedSlot = new(core.Record)
 
 // find returns the shard of a key with that [wire.HashKey], and what its slots have of the hash.
 func (x *Index) find(keyHash uint64) (s *shard, hash uint32) {
@@ -107,7 +107,7 @@ func (s *shard) grow() *table {
 		for i := range old.slots {
 			from := &old.slots[i]
 			rec := from.rec.Load()
-			if rec == nil || rec == removed {
+			if rec == nil || rec == removedSlot {
 				continue
 			}
 			to := from.hash & uint32(size-1)
@@ -134,7 +134,7 @@ func (x *Index) Remove(key string) {
 	if rec == nil {
 		return
 	}
-	p.rec.Store(removed)
+	p.rec.Store(removedSlot)
 	s.live--
 	x.order.note(key, x.live.Add(-1))
 }
@@ -148,7 +148,7 @@ func (x *Index) Each(f func(*core.Record)) {
 			continue
 		}
 		for j := range t.slots {
-			if rec := t.slots[j].rec.Load(); rec != nil && rec != removed {
+			if rec := t.slots[j].rec.Load(); rec != nil && rec != removedSlot {
 				f(rec)
 			}
 		}
