@@ -122,11 +122,11 @@ func TestOnlyMembersGetIn(t *testing.T) {
 				{name: "another name", certs: []tls.Certificate{authority.Issue(t, named("printer"))},
 					want: gossip.ErrNotMember, text: "not a member"},
 				{name: "the ID of another node", certs: []tls.Certificate{authority.Issue(t, named("node-3"))},
-					want: gossip.ErrWrongNodeID, text: "node ID of another member"},
+					want: gossip.ErrWrongNodeID, text: "node ID does not match"},
 				{name: "another cluster", cluster: "staging", certs: []tls.Certificate{authority.Issue(t, named("node-2"))},
-					want: gossip.ErrOtherCluster, text: "other cluster"},
+					want: gossip.ErrOtherCluster, text: "cluster ID mismatch"},
 				{name: "barred", id: 9, certs: []tls.Certificate{authority.Issue(t, named("node-9"))},
-					want: gossip.ErrBarred, text: "barred"},
+					want: gossip.ErrBarred, text: "node is banned"},
 			} {
 				t.Run(tt.name, func(t *testing.T) {
 					member, atMember, addr := node(1, "prod", []tls.Certificate{authority.Issue(t, named("node-1"))})

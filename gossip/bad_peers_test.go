@@ -336,10 +336,10 @@ func TestOtherClusterIDIsRefused(t *testing.T) {
 		if got := a.Stats().InfosRefused; got != 1 {
 			t.Errorf("Stats count %d refused infos, want 1", got)
 		}
-		if want := []string{"cluster-id: gossip: other cluster"}; !slices.Equal(o.infos, want) {
+		if want := []string{"cluster-id: gossip: cluster ID mismatch"}; !slices.Equal(o.infos, want) {
 			t.Errorf("the Observer got %q, want %q", o.infos, want)
 		}
-		if !strings.Contains(log.String(), "info refused") {
+		if !strings.Contains(log.String(), "entry from peer refused") {
 			t.Errorf("not logged:\n%s", &log)
 		}
 		unharmed()

@@ -25,7 +25,7 @@ func barKey(id NodeID) string { return MakeKey(KeyBarredPrefix, fmt.Sprint(uint6
 // The error wraps ErrConfig for ID 0, or is as that of AddInfo. Like AddInfo, Bar never blocks.
 func (g *Gossip) Bar(id NodeID, why string) error {
 	if id == 0 {
-		return fmt.Errorf("bar node 0: %w: no node has this ID", ErrConfig)
+		return fmt.Errorf("bar node: %w: 0 is not a valid node ID", ErrConfig)
 	}
 	return g.AddInfo(barKey(id), []byte(why), 0)
 }

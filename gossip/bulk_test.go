@@ -74,7 +74,7 @@ func TestAddInfosNamesWhatIsRefused(t *testing.T) {
 		pass(time.Second)
 		free := cfg.Limits.Infos - countInfos(g, "")
 		err := g.AddInfos(t.Context(), numbered(50))
-		if want := fmt.Sprintf("%d of 50 infos not added", 50-free); !errors.Is(err, gossip.ErrLimit) ||
+		if want := fmt.Sprintf("%d of 50 entries were refused", 50-free); !errors.Is(err, gossip.ErrLimit) ||
 			!strings.Contains(fmt.Sprint(err), want) || !strings.Contains(fmt.Sprint(err), `"k:`) {
 			t.Errorf("AddInfos over Limits.Infos = %v, want ErrLimit, a key and %q", err, want)
 		}
@@ -141,7 +141,7 @@ func TestSetAllTakesWhatAllYields(t *testing.T) {
 		err := load.SetAll(t.Context(), g, maps.All(map[string]gossip.KeyInfo[float64]{
 			"a": {Value: 0.5, Info: gossip.Info{TTL: time.Hour}}, "b": {Value: math.Inf(1)}, "c": {Value: 0.7},
 		}))
-		if bad := new(gossip.EncodeError); !errors.As(err, &bad) || !strings.Contains(err.Error(), "1 of 3 infos") {
+		if bad := new(gossip.EncodeError); !errors.As(err, &bad) || !strings.Contains(err.Error(), "1 of 3 entries") {
 			t.Errorf("SetAll = %v, want an EncodeError for one of three", err)
 		}
 		mustAdd(t, g, "load:d", "of a newer program")

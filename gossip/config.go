@@ -183,9 +183,9 @@ func (c Config) complete() (Config, error) {
 	if bad.addIf(c.Transport == nil, "no Transport"); c.Transport != nil {
 		a := c.Transport.Addr()
 		bad.addIf(a.String() == "" || len(a.Network()) > wire.MaxText || len(a.String()) > wire.MaxText,
-			"Transport has address %q, which is empty or over %d bytes", a, wire.MaxText)
+			"Transport address %q is empty or longer than %d bytes", a, wire.MaxText)
 		bad.addIf(!utf8.ValidString(a.Network()) || !utf8.ValidString(a.String()),
-			"Transport has address %q of network %q, which is not UTF-8", a, a.Network())
+			"Transport address %q or its network %q is not UTF-8", a, a.Network())
 	}
 	c.Resolvers = slices.Clone(c.Resolvers)
 	for i, r := range c.Resolvers {
@@ -203,7 +203,7 @@ func (c Config) complete() (Config, error) {
 	bad.addIf(len(c.KeepInfos) > 0 && c.Store == nil, "KeepInfos without a Store")
 	bad.addIf(c.KeepNodeID && c.Store == nil, "KeepNodeID without a Store")
 	bad.addIf(c.KeepNodeID && c.Admission.NodeID != nil,
-		"KeepNodeID with Admission.NodeID: no name says which ID the Store has made")
+		"KeepNodeID cannot be combined with Admission.NodeID, because a generated ID cannot be derived from a name")
 	if c.Observer != nil {
 		observer := *c.Observer
 		c.Observer = &observer
@@ -226,10 +226,10 @@ func (c Config) complete() (Config, error) {
 	bad.fill("Limits.Commands", &l.Commands, 1<<16)
 	bad.fill("Limits.CommandBytes", &l.CommandBytes, 64<<20)
 	info := l.Key + l.Value
-	bad.addIf(l.Frame < info+frameOverhead, "Limits.Frame of %d bytes does not hold the largest info: "+
-		"with Key %d and Value %d, it takes %d", l.Frame, l.Key, l.Value, info+frameOverhead)
-	bad.addIf(l.CommandBytes < info, "Limits.CommandBytes of %d does not hold the largest info: "+
-		"with Key %d and Value %d, it takes %d", l.CommandBytes, l.Key, l.Value, info)
+	bad.addIf(l.Frame < info+frameOverhead, "Limits.Frame (%d bytes) is too small for the largest entry: "+
+		"Key %d and Value %d require %d", l.Frame, l.Key, l.Value, info+frameOverhead)
+	bad.addIf(l.CommandBytes < info, "Limits.CommandBytes (%d bytes) is too small for the largest entry: "+
+		"Key %d and Value %d require %d", l.CommandBytes, l.Key, l.Value, info)
 
 	t := &c.Timers
 	bad.fillDuration("Timers.Ping", &t.Ping, time.Second, time.Millisecond, day)
@@ -238,8 +238,8 @@ func (c Config) complete() (Config, error) {
 	bad.fillDuration("Timers.Pace", &t.Pace, 10*time.Millisecond, time.Microsecond, time.Minute)
 	bad.fillDuration("Timers.Resolve", &t.Resolve, min(5*c.Interval, day), time.Microsecond, day)
 	bad.addIf(t.MaxTTL != 0 && t.TombstoneTTL != 0 && t.MaxTTL != t.TombstoneTTL,
-		"Timers.TombstoneTTL is %v, and Timers.MaxTTL, its former name, is %v", t.TombstoneTTL, t.MaxTTL)
-	bad.addIf(t.MaxTTL < 0, "Timers.MaxTTL, the former name of TombstoneTTL, is %v", t.MaxTTL)
+		"Timers.TombstoneTTL (%v) differs from its deprecated alias Timers.MaxTTL (%v)", t.TombstoneTTL, t.MaxTTL)
+	bad.addIf(t.MaxTTL < 0, "negative Timers.MaxTTL (deprecated alias of TombstoneTTL): %v", t.MaxTTL)
 	bad.fillDuration("Timers.TombstoneTTL", &t.TombstoneTTL, cmp.Or(t.MaxTTL, DefaultTombstoneTTL),
 		time.Microsecond, 10*years)
 	t.MaxTTL = t.TombstoneTTL
@@ -251,7 +251,7 @@ func (c Config) complete() (Config, error) {
 
 	bad.addIf(c.KeepSentinel && c.ClusterID == "", "KeepSentinel without a ClusterID")
 	bad.addIf(c.KeepSentinel && c.ClusterID == core.DefaultSentinel,
-		"KeepSentinel with ClusterID %q, which is what a sentinel says that nobody chose to keep", c.ClusterID)
+		"KeepSentinel cannot be used with ClusterID %q, which is reserved for the default sentinel", c.ClusterID)
 	bad.addIf(!utf8.ValidString(c.ClusterID), "ClusterID %q is not UTF-8", c.ClusterID)
 	if c.Name != "" {
 		problem := nameProblem(c.Name)
@@ -261,7 +261,7 @@ func (c Config) complete() (Config, error) {
 		}
 	}
 	limit := min(wire.MaxText, l.Value)
-	bad.addIf(len(c.ClusterID) > limit, "ClusterID of %d bytes, over %d", len(c.ClusterID), limit)
+	bad.addIf(len(c.ClusterID) > limit, "ClusterID has %d bytes, but the limit is %d", len(c.ClusterID), limit)
 	if len(bad) > 0 {
 		return c, fmt.Errorf("%w: %w", ErrConfig, errors.Join(bad...))
 	}
@@ -331,7 +331,7 @@ func (l *frameLimits) decode(f *wire.Frame, raw []byte) error {
 	for i := range f.Infos {
 		info := &f.Infos[i]
 		if size := len(info.Key()) + len(info.Value()); size > l.info {
-			return fmt.Errorf("%w: an info of %d bytes, over %d", wire.ErrTooLarge, size, l.info)
+			return fmt.Errorf("%w: entry has %d bytes, but the limit is %d", wire.ErrTooLarge, size, l.info)
 		}
 	}
 	return nil

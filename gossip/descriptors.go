@@ -46,7 +46,7 @@ func descriptorAddr(d *NodeDescriptor) wire.Addr {
 // AddInfo, SetNodeDescriptor never blocks.
 func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 	if desc == nil {
-		return fmt.Errorf("set descriptor: %w: it is nil", ErrConfig)
+		return fmt.Errorf("set descriptor: %w: nil descriptor", ErrConfig)
 	}
 	waits, err := g.deferDescriptor(desc)
 	if err == nil && !waits {
@@ -84,7 +84,7 @@ func (g *Gossip) deferDescriptor(desc *NodeDescriptor) (waits bool, err error) {
 func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	desc = g.completeDescriptor(desc)
 	if desc.GetNodeId() == 0 {
-		return nil, fmt.Errorf("%w: no node ID: set Config.Name or Config.NodeID, or NodeId here", ErrConfig)
+		return nil, fmt.Errorf("%w: no node ID: set Config.Name or Config.NodeID, or NodeId in the descriptor", ErrConfig)
 	}
 	if desc.GetAddress().GetAddress() == "" {
 		return nil, fmt.Errorf("%w: no address", ErrConfig)
@@ -92,7 +92,7 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	switch own := g.cfg.Name; {
 	case desc.GetName() == "":
 	case own != "" && desc.GetName() != own:
-		return nil, fmt.Errorf("%w: name %s, but Config.Name is %q", ErrConfig,
+		return nil, fmt.Errorf("%w: name %s differs from Config.Name %q", ErrConfig,
 			quoted(desc.GetName()), own)
 	default:
 		if err := CheckName(desc.GetName()); err != nil {
@@ -100,7 +100,7 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 		}
 	}
 	if field, text := invalidUTF8Field(desc); field != "" {
-		return nil, fmt.Errorf("%w: %s %s is not UTF-8: encode it, or write it under a key of its own",
+		return nil, fmt.Errorf("%w: %s %s is not UTF-8: encode it or store it under a separate key",
 			ErrConfig, field, quoted(text))
 	}
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(desc)
@@ -174,10 +174,10 @@ func (g *Gossip) GetNodeDescriptor(id NodeID) (*NodeDescriptor, error) {
 func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
 	desc, err := g.GetNodeDescriptor(id)
 	if err != nil {
-		return nil, fmt.Errorf("address of node %d: %w", id, err)
+		return nil, err
 	}
 	if desc.GetAddress().GetAddress() == "" {
-		return nil, fmt.Errorf("address of node %d: its descriptor has none: %w", id, ErrNotFound)
+		return nil, fmt.Errorf("address of node %d: %w in its descriptor", id, ErrNotFound)
 	}
 	return fromWire(descriptorAddr(desc)), nil
 }

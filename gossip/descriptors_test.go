@@ -135,7 +135,7 @@ func TestDescriptorOfAttributes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := g.SetNodeDescriptor(nil); !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "it is nil") {
+		if err := g.SetNodeDescriptor(nil); !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "nil descriptor") {
 			t.Errorf("SetNodeDescriptor(nil) = %v, want ErrConfig", err)
 		}
 		b := start(t, config(net, 2))

@@ -98,7 +98,7 @@ func TestStopDoesNotWaitLongForPeers(t *testing.T) {
 				t.Errorf("with Timers.Shutdown %v, stop took %v, want %v", tt.shutdown, took,
 					tt.want)
 			}
-			got := log.of("node stops before its peers have all that it holds", slog.LevelWarn)
+			got := log.of("node is stopping before its peers confirmed its last writes", slog.LevelWarn)
 			if len(got) != 1 {
 				t.Errorf("%d warnings that the peers lack infos, want one: %v", len(got),
 					log.of("", slog.LevelWarn))

@@ -103,7 +103,7 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 				if !first.up {
 					t.Fatalf("the first node has ended with %v", first.err)
 				}
-				const text = "another process tried to use the ID of this node, which keeps it"
+				const text = "duplicate node ID: another process tried to use it; this node keeps the ID"
 				warnings := first.log.of(text, slog.LevelWarn)
 				if len(warnings) != i+1 ||
 					!strings.Contains(fmt.Sprint(warnings[i].attrs), second.addr) {

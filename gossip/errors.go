@@ -28,13 +28,13 @@ var (
 	ErrStopped = errors.New("gossip: stopped")
 
 	// ErrAlreadyRun is the error of a second Run: a Gossip runs once.
-	ErrAlreadyRun = errors.New("gossip: already run")
+	ErrAlreadyRun = errors.New("gossip: Run was already called")
 
 	// ErrNoNodeID says that the node cannot publish, because it has no ID yet.
 	ErrNoNodeID = errors.New("gossip: no node ID")
 
 	// ErrNodeIDSet says that the node already has another ID.
-	ErrNodeIDSet = errors.New("gossip: node ID is set")
+	ErrNodeIDSet = errors.New("gossip: node ID is already set")
 
 	// ErrDuplicateNodeID ends Run if another node runs with the same ID and has had it for longer.
 	// The error has the address of that node, and the names of both if they have any.
@@ -64,7 +64,7 @@ var (
 	ErrTooFewPeers = errors.New("gossip: too few peers")
 
 	// ErrOtherCluster says that a peer, or a value under KeyClusterID, belongs to another cluster.
-	ErrOtherCluster = errors.New("gossip: other cluster")
+	ErrOtherCluster = errors.New("gossip: cluster ID mismatch")
 
 	// ErrVersion says that a peer and this node have no version of the protocol in common.
 	ErrVersion = errors.New("gossip: no common protocol version")
@@ -83,10 +83,10 @@ var (
 	ErrNotMember = fmt.Errorf("%w: not a member", ErrUnauthorized)
 
 	// ErrWrongNodeID says that this name belongs to another node ID: see Admission.NodeID.
-	ErrWrongNodeID = fmt.Errorf("%w: node ID of another member", ErrUnauthorized)
+	ErrWrongNodeID = fmt.Errorf("%w: node ID does not match the authenticated name", ErrUnauthorized)
 
 	// ErrBarred ends Run if an operator has barred the node: see Gossip.Bar.
-	ErrBarred = fmt.Errorf("%w: barred", ErrUnauthorized)
+	ErrBarred = fmt.Errorf("%w: node is banned", ErrUnauthorized)
 )
 
 // refusalErrors has the errors for those refusals that need attention.
@@ -111,7 +111,7 @@ var problemErrors = map[core.Problem]error{
 	core.TooFewPeers:  ErrTooFewPeers,
 }
 
-var errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may come back: "+
+var errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may reappear; "+
 	"raise Limits.Tombstones, or Limits.Origins if that is reached", ErrLimit)
 
 // Attempt says why one address, or one Resolver, has not led to a link.
@@ -144,30 +144,30 @@ const maxReason = 500
 
 // Reasons for which there is no link. The Transport and the Resolvers have others.
 var (
-	errNoResponseYet = errors.New("no answer yet")
-	errNoHello       = errors.New("it accepts the link and does not answer")
-	errSelf          = errors.New("same node: the address leads back to this one")
-	errAtCapacity    = errors.New("no room")
+	errNoResponseYet = errors.New("no response yet")
+	errNoHello       = errors.New("the peer accepted the connection but sent no handshake")
+	errSelf          = errors.New("the address belongs to this node")
+	errAtCapacity    = errors.New("at capacity")
 
 	// routineRefusals are those that usually need no attention.
 	routineRefusals = map[wire.Refusal]error{
 		wire.Busy:          errAtCapacity,
 		wire.Self:          errSelf,
-		wire.DuplicateLink: errors.New("linked already"),
-		wire.DuplicateNode: errors.New("a newer start of that node ID is known"),
+		wire.DuplicateLink: errors.New("already linked"),
+		wire.DuplicateNode: errors.New("a newer incarnation of that node ID is known"),
 		wire.Leaving:       errors.New("leaving"),
 	}
 	errUnknown = errors.New("unknown") // of any other refusal
 
-	errReplaced = errors.New("a newer link to the same peer takes its place")
+	errReplaced = errors.New("replaced by a newer link to the same peer")
 
 	// closeReasons say why this node has ended a link by itself.
 	closeReasons = [...]error{
 		core.Lost:     errReplaced,
-		core.Silent:   errors.New("nothing came from the peer for three ping periods"),
-		core.Spare:    errors.New("one of the two nodes has enough links without it"),
+		core.Silent:   errors.New("ping timeout: nothing received for three ping intervals"),
+		core.Spare:    errors.New("surplus link: one of the two nodes has enough other links"),
 		core.Replaced: errReplaced,
-		core.Renamed:  errors.New("this node takes a new ID"),
+		core.Renamed:  errors.New("this node is switching to a new ID"),
 	}
 )
 

@@ -35,7 +35,7 @@ func (g *Gossip) Gossip(ctx context.Context, req *gossippb.Request) (*gossippb.R
 	resp, err := g.exchange(ctx, req)
 	g.gate("gossip")
 	if err != nil {
-		return nil, fmt.Errorf("gossip with node %d: %w", req.GetNodeId(), err)
+		return nil, fmt.Errorf("request from node %d: %w", req.GetNodeId(), err)
 	}
 	return resp, nil
 }
@@ -46,7 +46,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	}
 	request, err := req.MarshalVT()
 	if req.GetHello() != nil {
-		err = errors.New("a request with a Hello is for a link")
+		err = errors.New("the request contains a Hello, which is only valid on a link")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrMisbehaved, err)
@@ -60,7 +60,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	if g.accepted.Add(1) > int64(g.cfg.maxOpenLinks()) {
 		g.accepted.Add(-1)
 		g.stats.acceptsDropped.Add(1)
-		return nil, fmt.Errorf("%w: the node has %d links", ErrLimit, g.cfg.maxOpenLinks())
+		return nil, fmt.Errorf("%w: the node already has %d inbound links", ErrLimit, g.cfg.maxOpenLinks())
 	}
 	g.post("gossip", "", "", func() {
 		if !g.inbox.put(message{kind: inLinked, link: newLink(c, c.Peer().Addr, false)}) {
@@ -106,7 +106,7 @@ func decodeResponse(b []byte) (*gossippb.Response, error) {
 	case wire.Busy:
 		return nil, ErrLimit
 	case wire.Leaving:
-		return nil, fmt.Errorf("%w: the node has left the network", ErrStopped)
+		return nil, fmt.Errorf("%w: the node has left the cluster", ErrStopped)
 	case wire.DuplicateNode:
 		return nil, ErrDuplicateNodeID
 	default:

@@ -194,9 +194,9 @@ func TestKeySetReturnsEncodeError(t *testing.T) {
 		want error
 		text string
 	}{
-		{key: gossip.NewKey("f", broken, nil), want: boom, text: `encode "f:1" of node 7: boom`},
+		{key: gossip.NewKey("f", broken, nil), want: boom, text: `encode "f:1" on node 7: boom`},
 		{key: gossip.NewKey("f", picky, &gossip.KeyOptions{MaxSize: 2}), want: gossip.ErrTooLarge,
-			text: `encode "f:1" of node 7: gossip: too large: 3 bytes, over 2`},
+			text: `encode "f:1" on node 7: gossip: too large: 3 bytes exceed MaxSize (2)`},
 	} {
 		err := tt.key.For("1").Set(g, "old")
 		var bad *gossip.EncodeError

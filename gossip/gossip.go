@@ -124,7 +124,7 @@ func New(cfg Config) (*Gossip, error) {
 	allowed := cfg.Limits.Key + cfg.Limits.Value
 	if g.limits.info < allowed && (asked.Key > 0 || asked.Value > 0) {
 		g.report(logEvent{level: slog.LevelWarn,
-			text: "the Transport carries less than Limits allow: larger infos are refused",
+			text: "the transport's frame limit is below the configured Limits; larger entries will be refused",
 			args: []any{"allowed", allowed, "carried", g.limits.info}})
 	}
 	return g, nil

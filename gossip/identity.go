@@ -36,7 +36,7 @@ func (i *identity) adopt(stored, first NodeID) {
 	id := cmp.Or(stored, first, i.newID())
 	i.g.nodeID.Store(uint64(id))
 	if stored == 0 {
-		i.report(logEvent{level: slog.LevelInfo, text: "the store had no node ID: it gets one",
+		i.report(logEvent{level: slog.LevelInfo, text: "store has no node ID; assigning one",
 			args: []any{"node", uint64(id)}})
 	}
 }
@@ -53,7 +53,7 @@ func (i *identity) handleDuplicate(winner wire.Addr) {
 	switch {
 	case i.fatal != nil: // a barred node gets no new ID
 	case !g.cfg.KeepNodeID:
-		i.fail("stay in the network", err)
+		i.fail(err)
 	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > renameWindowPings*int64(g.cfg.Timers.Ping):
 		i.runAtShutdown("put a new node ID into the store", func(ctx context.Context) error {
 			if tasks.Guard(func() error { return g.putNodeID(ctx, id) }) != nil {
@@ -61,10 +61,10 @@ func (i *identity) handleDuplicate(winner wire.Addr) {
 			}
 			return nil
 		})
-		i.fail("stay in the network", err)
+		i.fail(err)
 	default:
 		i.report(logEvent{level: slog.LevelWarn, err: err, args: []any{"new", uint64(id)},
-			text: "another process keeps the ID of this node, which takes a new one"})
+			text: "duplicate node ID: another process keeps it; this node is switching to a new ID"})
 		g.nodeID.Store(uint64(id))
 		c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}
 		i.applyNodeID(&c)
@@ -128,10 +128,7 @@ func (i *identity) nameOf(addr wire.Addr) string {
 
 // duplicateError returns why this node ends: the process at addr keeps its ID.
 func (i *identity) duplicateError(addr wire.Addr) error {
-	g, name := i.g, i.nameOf(addr)
-	if name == "" && g.cfg.Name == "" {
-		return fmt.Errorf("%w: the process at %v keeps it", ErrDuplicateNodeID, fromWire(addr))
-	}
-	return fmt.Errorf("%w: the process %sat %v keeps %d, the ID of this process %sat %v",
-		ErrDuplicateNodeID, quotedName(name), fromWire(addr), g.GetNodeID(), quotedName(g.cfg.Name), g.addr)
+	g := i.g
+	return fmt.Errorf("%w: %d is already in use by the process %sat %v; this is the process %sat %v",
+		ErrDuplicateNodeID, g.GetNodeID(), quotedName(i.nameOf(addr)), fromWire(addr), quotedName(g.cfg.Name), g.addr)
 }

@@ -206,7 +206,7 @@ func TestJoinedUnderNewNodeID(t *testing.T) {
 		if id := p.GetNodeID(); id == 7 || len(p.Outgoing()) == 0 {
 			t.Errorf("the node has ID %d and links to %v, want another ID and a link", id, p.Outgoing())
 		}
-		if down := p.log.of("link down", slog.LevelInfo); len(down) != 1 || !strings.Contains(fmt.Sprint(down[0].attrs), "takes a new ID") {
+		if down := p.log.of("link down", slog.LevelInfo); len(down) != 1 || !strings.Contains(fmt.Sprint(down[0].attrs), "switching to a new ID") {
 			t.Errorf("links ended: %v, want one, since the node takes a new ID", down)
 		}
 	})
@@ -282,7 +282,7 @@ func TestKeepNodeIDProblems(t *testing.T) {
 	cfg.KeepInfos = nil
 	cfg.Admission.NodeID = gossip.MakeNodeID
 	_, err := gossip.New(cfg)
-	for _, want := range []string{"KeepNodeID without a Store", "KeepNodeID with Admission.NodeID"} {
+	for _, want := range []string{"KeepNodeID without a Store", "KeepNodeID cannot be combined with Admission.NodeID"} {
 		if !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("New = %v, want ErrConfig that says %q", err, want)
 		}

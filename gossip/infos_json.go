@@ -73,7 +73,7 @@ func (g *Gossip) WriteInfosAsJSON(w io.Writer, prefix string) error {
 			_, err = fmt.Fprintf(buffered, "%s%s: %s", between, name, text)
 		}
 		if err != nil {
-			return fmt.Errorf("infos as JSON: %w", err)
+			return fmt.Errorf("write entries as JSON: %w", err)
 		}
 		between = ",\n    "
 	}
@@ -83,7 +83,7 @@ func (g *Gossip) WriteInfosAsJSON(w io.Writer, prefix string) error {
 	}
 	_, _ = buffered.WriteString(end) // Flush returns the error, too
 	if err := buffered.Flush(); err != nil {
-		return fmt.Errorf("infos as JSON: %w", err)
+		return fmt.Errorf("write entries as JSON: %w", err)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 		{name: "link ends before an answer", change: ends(mute),
 			want: "n1: transport: closed: no token", is: mute},
 		{name: "other cluster", change: func(cfg *gossip.Config) { cfg.ClusterID = "staging" },
-			want: `n1: gossip: other cluster: the peer's is "test", this node's "staging"`,
+			want: `n1: gossip: cluster ID mismatch: the peer has "test", this node has "staging"`,
 			is:   gossip.ErrOtherCluster},
 		{name: "time-out", change: func(cfg *gossip.Config) {
 			cfg.Transport = &brokenTransport{Transport: cfg.Transport,
@@ -55,7 +55,7 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}}
-		}, want: "n1: no answer"},
+		}, want: "n1: timed out"},
 		{name: "resolver fails", change: func(cfg *gossip.Config) {
 			cfg.Resolvers = []resolver.Resolver{
 				resolver.Func(func(context.Context) ([]transport.Addr, error) { return nil, mute }),
@@ -130,7 +130,7 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 		pass(time.Minute)
 		start(t, config(net, 1))
 		pass(10 * time.Second)
-		if got := log.of("linked to a peer after all", slog.LevelInfo); len(got) != 1 {
+		if got := log.of("node is no longer isolated", slog.LevelInfo); len(got) != 1 {
 			t.Errorf("%d log lines about the end of the isolation, want 1: %v", len(got), log.all)
 		}
 		if s := g.Status(); len(s.Attempts) > 0 || !s.Ready {

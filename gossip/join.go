@@ -58,7 +58,7 @@ func (j *joining) refusedByOthers() error {
 	for _, a := range j.isolation.failures() {
 		for _, reason := range []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion} {
 			if errors.Is(a.Err, reason) {
-				return fmt.Errorf("%v and this node refuse each other: %w", a.Addr, a.Err)
+				return fmt.Errorf("link to %v refused: %w", a.Addr, a.Err)
 			}
 		}
 	}
@@ -101,9 +101,9 @@ func (s *isolation) update() {
 	default:
 		s.warnTimer.stop()
 		if s.warned && s.state.running {
-			text := "linked to a peer after all"
+			text := "node is no longer isolated"
 			if !linked {
-				text = "nobody to link to any more"
+				text = "resolvers no longer return other nodes"
 			}
 			s.report(logEvent{level: slog.LevelInfo, text: text, unlimited: true, args: s.duration()})
 		}
@@ -135,7 +135,7 @@ func (s *isolation) warn() {
 			s.warned = true
 		} else {
 			s.selfOnlyLogged = true
-			e.level, e.text = slog.LevelInfo, "resolvers lead to this node only"
+			e.level, e.text = slog.LevelInfo, "the only seed is this node itself"
 		}
 		s.report(e)
 	}

@@ -187,7 +187,7 @@ func (r *resolvers) call(s *resolverState) {
 func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err error) {
 	now, timeout := r.g.now().Mono, r.callTimeout()
 	if err != nil && time.Duration(now-s.calledAt) >= timeout {
-		err = fmt.Errorf("no answer in %v: %w", timeout, err)
+		err = fmt.Errorf("timed out after %v: %w", timeout, err)
 	}
 	moreNames := s.update(addrs, err, now)
 	if s.lastErr != nil {

@@ -31,8 +31,8 @@ func TestNodeJoinsDespiteBadResolver(t *testing.T) {
 	}{
 		{name: "no address", bad: func(*gossip.Config) resolver.Resolver {
 			return resolver.Static()
-		}, alone: true, logged: "resolvers name nobody"},
-		{name: "own address", bad: own, alone: true, logged: "resolvers name nobody"},
+		}, alone: true, logged: "no seeds found"},
+		{name: "own address", bad: own, alone: true, logged: "no seeds found"},
 		{name: "error", bad: func(*gossip.Config) resolver.Resolver {
 			return fails
 		}, errors: true, logged: "no such host"},
@@ -129,7 +129,7 @@ func TestNodeJoinsAfterFailedDial(t *testing.T) {
 		{name: "hangs", dial: func(ctx context.Context) (transport.Link, error) {
 			free(ctx)
 			return nil, ctx.Err()
-		}, want: "no answer in 5s"},
+		}, want: "timed out after 5s"},
 		{name: "error", dial: func(context.Context) (transport.Link, error) {
 			return nil, errors.New("no route")
 		}, want: "no route"},
@@ -142,7 +142,7 @@ func TestNodeJoinsAfterFailedDial(t *testing.T) {
 		}, want: "Goexit"},
 		{name: "neither link nor error", dial: func(context.Context) (transport.Link, error) {
 			return nil, nil
-		}, want: "neither a link nor an error"},
+		}, want: "Transport.Dial returned neither a link nor an error"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -23,9 +23,9 @@ import (
 // program. Run ends before anybody hears of the node.
 func TestStoreOfSomebodyElse(t *testing.T) {
 	for _, tt := range []struct{ name, index, want string }{
-		{name: "another node", index: `{"version":1,"node":7,"first":1,"next":1}`, want: "infos of node 7, and this is node 2: to go on with them, start with that ID"},
-		{name: "another cluster", index: `{"version":1,"node":2,"cluster":"prod","first":1,"next":1}`, want: `infos of cluster "prod", and this one is "test"`},
-		{name: "newer format", index: `{"version":2}`, want: "format 2, and this program reads format 1"},
+		{name: "another node", index: `{"version":1,"node":7,"first":1,"next":1}`, want: "belongs to node 7, but this is node 2. To use its entries, start with that ID"},
+		{name: "another cluster", index: `{"version":1,"node":2,"cluster":"prod","first":1,"next":1}`, want: `belongs to cluster "prod", but this node is in cluster "test"`},
+		{name: "newer format", index: `{"version":2}`, want: "format 2, but this release reads format 1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -211,13 +211,13 @@ func TestStalledStoreDelaysNobody(t *testing.T) {
 			wantInfo(t, other, "kept:k", fmt.Sprint(i))
 		}
 		begin := time.Now()
-		if err := stop(); err == nil || !strings.Contains(err.Error(), "the last changes are not in the store") {
+		if err := stop(); err == nil || !strings.Contains(err.Error(), "the last changes were not persisted") {
 			t.Errorf("stop() = %v, want an error that says what is lost", err)
 		}
 		if took := time.Since(begin); took > 5*time.Second {
 			t.Errorf("the node takes %v to stop", took)
 		}
-		if !strings.Contains(log.String(), "infos not stored") {
+		if !strings.Contains(log.String(), "failed to persist entries") {
 			t.Errorf("the log does not say that infos are lost:\n%s", log.String())
 		}
 	})
@@ -381,7 +381,7 @@ func TestEmptiedStore(t *testing.T) {
 			if changes {
 				mustAdd(t, g, "kept:b", "v")
 				pass(5 * time.Second)
-				if !strings.Contains(log.String(), "the store has lost what was in it") {
+				if !strings.Contains(log.String(), "the store was emptied while the node was running") {
 					t.Errorf("the log does not say that the store was emptied:\n%s", log.String())
 				}
 				if _, err := disk.Get(t.Context(), "gossip.node"); err != nil {

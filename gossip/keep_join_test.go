@@ -196,7 +196,7 @@ func TestLostChunkIsWrittenAgain(t *testing.T) {
 			cfg.Logger = log.logger()
 			again := start(t, cfg)
 			n := countInfos(again, "kept:")
-			if n != changes || strings.Contains(log.String(), "stored infos ignored") {
+			if n != changes || strings.Contains(log.String(), "skipped unreadable persisted entries") {
 				t.Errorf("after a restart, the node has %d infos, want %d. Its log:\n%s",
 					n, changes, log.String())
 			}

@@ -30,7 +30,7 @@ func TestStoreLikeAMap(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		const want = "it has to return storage.ErrNotFound"
+		const want = "it must return storage.ErrNotFound"
 		if err := g.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Run() = %v, want an error that says: %s", err, want)
 		}

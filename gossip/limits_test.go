@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-const refusesMore = "the Transport carries less than Limits allow: larger infos are refused"
+const refusesMore = "the transport's frame limit is below the configured Limits; larger entries will be refused"
 
 // TestLimitsOverThoseOfTheTransport writes infos that Limits allow, over a transport that carries less. Those
 // that do not fit are refused. The largest that fits reaches all nodes, and no link ends.
@@ -88,7 +88,7 @@ func TestTransportWithoutALimit(t *testing.T) {
 	})
 }
 
-const takesLess = "peer takes smaller infos than this node may write: give all nodes the same limits"
+const takesLess = "peer has lower size limits than this node; configure the same limits on all nodes"
 
 // TestPeerWithLowerLimits links nodes with different limits. Those that may write more than a peer takes say
 // so once, though the links end and come back.
@@ -199,7 +199,7 @@ func TestStoredInfoOverTheLimits(t *testing.T) {
 					t.Errorf("node %d has %d bytes of the large info, want %d", i+1, len(got), len(want))
 				}
 				wantInfo(t, g, "kept:small", "1")
-				stays := logs[i].of("stored info stays on this node: peers would refuse it", slog.LevelWarn)
+				stays := logs[i].of("persisted entry exceeds the size limits and will not be replicated", slog.LevelWarn)
 				if n := len(stays); n != lines {
 					t.Errorf("node %d logs %d times that an info stays, want %d", i+1, n, lines)
 				}

@@ -79,7 +79,7 @@ func closeLink(conn transport.Link) { _ = tasks.Guard(conn.Close) }
 // admissionError says more about why the peer of k is refused.
 func (k *link) admissionError(reason error, id NodeID) error {
 	if len(k.names) == 0 {
-		return fmt.Errorf("%w: the transport has authenticated nobody", reason)
+		return fmt.Errorf("%w: the transport did not authenticate the peer", reason)
 	}
 	return fmt.Errorf("%w: node %d is authenticated as %s", reason, id, quoted(strings.Join(k.names, ", ")))
 }
@@ -103,7 +103,7 @@ func (l *links) serve(k *link) {
 func (l *links) send(s core.Send) {
 	if k := l.open[s.Link]; k != nil && !k.closing {
 		if k.sending {
-			panic("gossip: the core sends a second frame before the first has gone")
+			panic("gossip: the core sent a frame while the previous one was still in flight")
 		}
 		k.sending = true
 		k.out <- s.Frame
@@ -178,7 +178,7 @@ const barGrace = time.Second
 // barred handles a new info under KeyBarredPrefix.
 func (l *links) barred(rec *core.Record) {
 	if l.g.barsSelf(rec.Key()) {
-		l.fail("stay in the network", fmt.Errorf("%w: %s", ErrBarred, quoted(rec.Value())))
+		l.fail(fmt.Errorf("%w: %s", ErrBarred, quoted(rec.Value())))
 		return
 	}
 	l.after(barGrace, func() {

@@ -33,7 +33,7 @@ func (d *dials) dial(to core.Dial) {
 	k := &dialing{id: to.ID, addr: fromWire(to.Addr)}
 	d.attempts.begin(k.addr)
 	if d.open >= g.cfg.maxOpenLinks() {
-		err := fmt.Errorf("%w: %d dials do not come back", ErrLimit, d.open)
+		err := fmt.Errorf("%w: %d calls to Transport.Dial have not returned", ErrLimit, d.open)
 		g.inbox.call(func() { d.failed(k, err) })
 		return
 	}
@@ -41,7 +41,7 @@ func (d *dials) dial(to core.Dial) {
 	ctx, cancel := context.WithCancel(d.ctx)
 	timeout := d.after(g.cfg.Timers.Dial, func() {
 		cancel()
-		d.failed(k, fmt.Errorf("no answer in %v", g.cfg.Timers.Dial))
+		d.failed(k, fmt.Errorf("timed out after %v", g.cfg.Timers.Dial))
 	})
 	k.release = func() {
 		d.open--
@@ -64,7 +64,7 @@ func (d *dials) dial(to core.Dial) {
 		}()
 		err = tasks.Guard(func() (err error) {
 			if conn, err = g.cfg.Transport.Dial(ctx, addr); err == nil && conn == nil {
-				err = errors.New("neither a link nor an error")
+				err = errors.New("Transport.Dial returned neither a link nor an error")
 			}
 			return err
 		})

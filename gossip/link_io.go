@@ -74,7 +74,8 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 	if timedOut(reason) { // whoever is there says nothing
 		refusal = wire.Misbehaved
 	}
-	err := &RefusedError{Peer: Peer{Addr: from}, Reason: fmt.Errorf("%w: %w", refusalErrors[refusal], reason)}
+	// %.0w wraps the error without printing it, because the text of reason already says what happened.
+	err := &RefusedError{Peer: Peer{Addr: from}, Reason: fmt.Errorf("%.0w%w", refusalErrors[refusal], reason)}
 	var alert *net.OpError
 	err.ByPeer = errors.As(reason, &alert) && alert.Op == "remote error" // an alert from the peer
 	if err.ByPeer {
@@ -97,7 +98,7 @@ func (g *Gossip) read(k *link) {
 			g.accepted.Add(-1)
 		}
 		if !errors.Is(readErr, transport.ErrClosed) {
-			g.report(logEvent{level: slog.LevelError, text: "transport broke its contract",
+			g.report(logEvent{level: slog.LevelError, text: "transport violated its contract",
 				peer: k.peer(), err: readErr})
 		}
 		g.inbox.put(message{kind: core.InDown, link: k, body: readErr})
@@ -175,10 +176,10 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 		case errors.Is(err, transport.ErrClosed):
 		case errors.Is(err, transport.ErrFrameTooLarge):
 			g.report(logEvent{level: slog.LevelError,
-				text: "frame over the limit of the transport: raise that limit, or lower Limits.Frame", peer: k.peer(),
+				text: "frame exceeds the transport's limit; raise that limit or lower Limits.Frame", peer: k.peer(),
 				err: err})
 		default:
-			g.report(logEvent{level: slog.LevelError, text: "transport broke its contract",
+			g.report(logEvent{level: slog.LevelError, text: "transport violated its contract",
 				peer: k.peer(), err: err})
 		}
 	}()

@@ -181,7 +181,7 @@ func TestD24ClusterIDIsAdopted(t *testing.T) {
 		h := start(t, other)
 		pass(time.Second)
 		if h.Stats().RefusedUs.OtherCluster == 0 ||
-			!strings.Contains(log.String(), "gossip: other cluster") {
+			!strings.Contains(log.String(), "gossip: cluster ID mismatch") {
 			t.Errorf("the node that adopted a cluster ID does not refuse other clusters:\n%s", &log)
 		}
 	})
@@ -326,7 +326,7 @@ func TestD04ClockAhead(t *testing.T) {
 		if got := g.Stats().ClocksAhead; got < 10 {
 			t.Errorf("Stats count %d infos ahead, want 10", got)
 		}
-		if got := strings.Count(log.String(), "clock of a node is ahead"); got != 1 {
+		if got := strings.Count(log.String(), "another node's clock is ahead"); got != 1 {
 			t.Errorf("%d warnings in a minute, want 1", got)
 		}
 		before := g.Stats().ClocksAhead

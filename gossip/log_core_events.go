@@ -58,11 +58,11 @@ func (l *loop) handleEvent(e core.Event) {
 		stats.refusedUs.add(e.Refusal)
 		l.linkRefused(k, peer, e, true)
 		if e.Refusal == wire.Barred {
-			l.fail("stay in the network", fmt.Errorf("%w, says %v", ErrBarred, peer))
+			l.fail(fmt.Errorf("%w, according to %v", ErrBarred, peer))
 		}
 	case core.PeerRedirected:
 		stats.redirected.Add(1)
-		l.report(logEvent{level: slog.LevelDebug, text: "peer redirected: no room", peer: peer})
+		l.report(logEvent{level: slog.LevelDebug, text: "redirected a peer because this node is at capacity", peer: peer})
 	case core.RedirectedUs:
 		stats.redirectedUs.Add(1)
 		l.report(logEvent{level: slog.LevelDebug, text: "redirected by peer", peer: peer})
@@ -82,11 +82,11 @@ func (l *loop) handleEvent(e core.Event) {
 			err = ErrLimit
 			stats.limitHits.Add(1)
 		}
-		l.report(logEvent{level: slog.LevelWarn, text: "info refused", peer: peer, key: e.Text, err: err,
+		l.report(logEvent{level: slog.LevelWarn, text: "entry from peer refused", peer: peer, key: e.Text, err: err,
 			observe: refusedInfo(e.Text, err)})
 	case core.StoredTooLarge:
 		l.report(logEvent{level: slog.LevelWarn, key: e.Text, err: ErrTooLarge,
-			text: "stored info stays on this node: peers would refuse it"})
+			text: "persisted entry exceeds the size limits and will not be replicated"})
 	case core.DeletionsEvicted:
 		stats.tombstonesEvicted.Add(uint64(e.Count))
 		l.report(logEvent{level: slog.LevelError, peer: peer, err: errEvicted, args: []any{"what", "deletions"},
@@ -94,15 +94,15 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.RetentionExceeded:
 		stats.retentionExceeded.Add(1)
 		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text,
-			text: "deleted infos may come back: received an info older than the deletions that this node retains"})
+			text: "deleted entries may reappear: received an entry older than the tombstones that this node retains"})
 	case core.IncarnationRaised:
 		peer.Addr = l.g.addr
 		l.report(logEvent{level: slog.LevelInfo, peer: peer,
-			text: "peers know a newer start of this node ID: incarnation raised"})
+			text: "raised the incarnation because peers know a newer one for this node ID"})
 	case core.DuplicateID:
 		peer.Name = l.identity.nameOf(e.Addr)
 		l.report(logEvent{level: slog.LevelWarn, peer: peer,
-			text: "another process tried to use the ID of this node, which keeps it"})
+			text: "duplicate node ID: another process tried to use it; this node keeps the ID"})
 	case core.ClockAhead:
 		stats.clocksAhead.Add(1)
 		l.warnings.clockAhead(peer, e)
@@ -110,15 +110,15 @@ func (l *loop) handleEvent(e core.Event) {
 		l.state.clockOffset = time.Duration(e.Offset)
 		l.publishStatus()
 		l.report(logEvent{level: slog.LevelWarn, args: []any{"offset", l.state.clockOffset},
-			text: "the clock of this node differs from its peers': stamps corrected"})
+			text: "clock skew: the local clock differs from the peers' clocks; correcting timestamps"})
 	case core.NoSeeds:
 		if !l.resolvers.anyFailed() { // else the log says so already
-			l.report(logEvent{level: slog.LevelInfo, text: "resolvers name nobody to join"})
+			l.report(logEvent{level: slog.LevelInfo, text: "no seeds found"})
 		}
 	case core.Suspecting:
 		l.suspects.add(peer)
 	case core.Refuting:
-		l.report(logEvent{level: slog.LevelInfo, text: "suspicion of this node refuted", peer: peer})
+		l.report(logEvent{level: slog.LevelInfo, text: "refuted a suspicion that this node has failed", peer: peer})
 	case core.LimitHit:
 		stats.limitHits.Add(1)
 		l.report(logEvent{level: slog.LevelError, peer: peer, err: ErrLimit, args: []any{"what", e.Text},
@@ -148,7 +148,7 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	reason, routine := refusalErrors[e.Refusal], cmp.Or(routineRefusals[e.Refusal], errUnknown)
 	if e.Refusal == wire.OtherCluster && e.Cluster != "" {
-		reason = fmt.Errorf("%w: the peer's is %q, this node's %q", reason, e.Cluster, l.state.cluster)
+		reason = fmt.Errorf("%w: the peer has %q, this node has %q", reason, e.Cluster, l.state.cluster)
 	}
 	event := logEvent{level: slog.LevelWarn, text: "link refused", peer: peer,
 		variant: strconv.Itoa(int(e.Refusal))}
@@ -197,7 +197,7 @@ func (l *loop) commandRefused(cmd *command, err error) {
 	} else {
 		l.g.stats.infosRefused.Add(1)
 	}
-	l.report(logEvent{level: slog.LevelWarn, text: "own info refused", key: cmd.Key, err: err,
+	l.report(logEvent{level: slog.LevelWarn, text: "local write refused", key: cmd.Key, err: err,
 		observe: refusedInfo(cmd.Key, err)})
 }
 
@@ -224,7 +224,7 @@ func (w *warnings) checkCapacity() {
 		w.isFull = false
 	case infos*100 >= limit*nearlyFull && !w.isFull:
 		w.isFull = true
-		w.report(logEvent{level: slog.LevelWarn, text: "Limits.Infos is nearly reached",
+		w.report(logEvent{level: slog.LevelWarn, text: "entry count is approaching Limits.Infos",
 			args: []any{"infos", infos, "limit", limit, "writers", w.g.topWriters()}})
 	}
 }
@@ -250,9 +250,9 @@ func (w *warnings) clockAhead(peer Peer, e core.Event) {
 		return
 	}
 	w.clockAt = now
-	text := "the clock of a node is ahead"
+	text := "clock skew: another node's clock is ahead"
 	if e.Link == 0 { // the application says when it made the info
-		text = "the version of an info is ahead of the clock"
+		text = "local write has a version in the future"
 	}
 	w.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, key: e.Text, unlimited: true})
 }
@@ -283,5 +283,5 @@ func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
 	w.limitedPeers[peer.NodeID] = theirs
 	w.report(logEvent{level: slog.LevelWarn, unlimited: true, peer: peer,
 		args: []any{"what", what, "own", ownLimit, "peer", peerLimit},
-		text: "peer takes smaller infos than this node may write: give all nodes the same limits"})
+		text: "peer has lower size limits than this node; configure the same limits on all nodes"})
 }

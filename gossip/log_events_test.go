@@ -124,8 +124,8 @@ func TestLinkDownLogsReason(t *testing.T) {
 			}
 		}
 		for _, want := range []string{
-			"nothing came from the peer for three ping periods",
-			"one of the two nodes has enough links without it",
+			"ping timeout: nothing received for three ping intervals",
+			"surplus link: one of the two nodes has enough other links",
 		} {
 			if reasons[want] == 0 {
 				t.Errorf("no link has ended with %q: %v", want, reasons)

@@ -55,11 +55,11 @@ func TestLogNamesSource(t *testing.T) {
 		pass(20 * time.Minute)
 		stopIn(t, stop)
 		for text, file := range map[string]string{
-			"node starts":       "run.go",
-			"link up":           "log_core_events.go",
-			"callback panicked": "watch_dispatch.go",
-			"resolver failed":   "join_resolve.go", // once a minute, so most wait for the end of a pause
-			"transport closed":  "run.go",          // after the loop has ended
+			"node started":                  "run.go",
+			"link up":                       "log_core_events.go",
+			"callback panicked":             "watch_dispatch.go",
+			"resolver failed":               "join_resolve.go", // once a minute, so most wait for the end of a pause
+			"failed to close the transport": "run.go",          // after the loop has ended
 		} {
 			if got := log.files[text]; len(got) != 1 || got[file] == 0 {
 				t.Errorf("%q arises in %v, want %s", text, got, file)

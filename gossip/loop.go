@@ -414,18 +414,9 @@ func (l *loop) deadline() {
 }
 
 // fail ends the loop with an error.
-func (l *loop) fail(what string, err error) {
+func (l *loop) fail(err error) {
 	if l.fatal == nil {
-		l.fatal = &runError{what, err}
-		l.report(logEvent{level: slog.LevelError, text: "node stops", err: l.fatal})
+		l.fatal = err
+		l.report(logEvent{level: slog.LevelError, text: "node stopped because of an error", err: l.fatal})
 	}
 }
-
-// runError says what the node could no longer do.
-type runError struct {
-	what string
-	err  error
-}
-
-func (e *runError) Error() string { return "gossip: " + e.what + ": " + e.err.Error() }
-func (e *runError) Unwrap() error { return e.err }

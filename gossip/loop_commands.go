@@ -153,7 +153,7 @@ func (b *bulk) refused(err error) {
 
 func (b *bulk) err() error {
 	if bad := b.bad.Load(); bad > 0 {
-		return fmt.Errorf("%d of %d infos not added, the first: %w", bad, b.size, *b.first.Load())
+		return fmt.Errorf("%d of %d entries were refused; first error: %w", bad, b.size, *b.first.Load())
 	}
 	return nil
 }
@@ -239,19 +239,19 @@ func (g *Gossip) checkCommand(c *command) error {
 	case q.closed:
 		return ErrStopped
 	case c.writes() && q.left.Load():
-		return fmt.Errorf("%w: the node has left the network", ErrStopped)
+		return fmt.Errorf("%w: the node has left the cluster", ErrStopped)
 	case c.Op == core.OpDescriptor && id == 0 && g.cfg.KeepNodeID:
-		return fmt.Errorf("%w: Run has not read it from the Store yet", ErrNoNodeID)
+		return fmt.Errorf("%w: Run has not loaded it from the Store yet", ErrNoNodeID)
 	case c.writes() && id == 0 && c.Op != core.OpDescriptor && !g.cfg.KeepNodeID:
 		return fmt.Errorf("%w: set Config.Name or Config.NodeID", ErrNoNodeID)
 	case c.Op == core.OpDescriptor && id != 0 && id != NodeID(c.Node):
-		return fmt.Errorf("%w: it is %d", ErrNodeIDSet, id)
+		return fmt.Errorf("%w to %d", ErrNodeIDSet, id)
 	case c.fallback: // the node's own descriptor has to pass: no caller could retry it
 	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel: // their callers wait
 	case q.count >= limits.Commands:
-		return fmt.Errorf("%w: %d calls wait for the node", ErrLimit, q.count)
+		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
 	case q.bytes+c.size() > limits.CommandBytes:
-		return fmt.Errorf("%w: calls of %d bytes wait for the node", ErrLimit, q.bytes)
+		return fmt.Errorf("%w: %d bytes of calls are queued (Limits.CommandBytes)", ErrLimit, q.bytes)
 	}
 	return nil
 }

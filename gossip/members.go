@@ -121,16 +121,16 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		expired = err != nil && ctx.Err() != nil
 		return err
 	}, func(err error) {
-		text := "live member does not answer at the address that it advertises"
+		text := "live member does not respond at its advertised address"
 		switch {
 		case !r.advertises(peer), !expired && !wrongAddress(err) && !unreachable(err):
 			g.markReachable(peer.NodeID) // it has moved, or answers, or the error says nothing of it
 			delete(r.checking, peer.NodeID)
 			return
 		case expired:
-			err = fmt.Errorf("no answer in %v", g.cfg.Timers.Dial)
+			err = fmt.Errorf("timed out after %v", g.cfg.Timers.Dial)
 		case wrongAddress(err):
-			text = "live member cannot be dialled at the address that it advertises"
+			text = "live member advertises an address that cannot be dialed"
 		}
 		g.unreachable.Store(peer.NodeID, Attempt{Node: peer.NodeID, Addr: peer.Addr,
 			At: time.Unix(0, g.now().Wall), Why: reasonText(err), Err: err})
@@ -156,10 +156,10 @@ type suspect struct {
 // add logs that this node suspects a member. If the member does not refute that in time, add logs that the
 // member failed.
 func (s *suspects) add(peer Peer) {
-	text := "member suspected: its link is lost, and nobody answers at its address"
+	text := "member suspected: the link was lost and its address does not respond"
 	err := s.attempts.last(peer.Addr)
 	if err != nil && !unreachable(err) {
-		text = "member suspected: its link is lost, and this node cannot make another"
+		text = "member suspected: the link was lost and reconnecting failed"
 	}
 	s.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, err: err, unlimited: true})
 	if s.g.cfg.Logger == nil {
@@ -184,11 +184,11 @@ func (s *suspects) note(id NodeID, c core.Change) {
 	e := logEvent{level: slog.LevelInfo, text: "member recovered", peer: old.peer, unlimited: true}
 	switch {
 	case c.Kind == core.Expired:
-		e.text = "member forgotten: its descriptor has expired"
+		e.text = "member removed: its descriptor expired"
 	case c.Kind == core.Deleted && NodeID(c.Record.Node) == id:
 		e.text = "member left"
 	case c.Kind == core.Deleted:
-		e.text = "member forgotten: another node has deleted its descriptor"
+		e.text = "member removed: another node deleted its descriptor"
 	}
 	s.report(e)
 }

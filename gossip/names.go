@@ -33,11 +33,11 @@ func CheckName(name string) error {
 func nameProblem(name string) string {
 	switch {
 	case len(name) > MaxName:
-		return fmt.Sprintf("has %d bytes, over %d", len(name), MaxName)
+		return fmt.Sprintf("has %d bytes, but the limit is %d", len(name), MaxName)
 	case !utf8.ValidString(name):
 		return "is not UTF-8"
 	case strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return "has a character that does not print"
+		return "contains a non-printable character"
 	case name[0] == ' ' || name[len(name)-1] == ' ':
 		return "begins or ends with a space"
 	}

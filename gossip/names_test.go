@@ -120,7 +120,7 @@ func TestNames(t *testing.T) {
 		if want := (gossip.Peer{NodeID: 2, Name: "web-1", Addr: cfg.Transport.Addr()}); !slices.Contains(o.up, want) {
 			t.Errorf("links up: %v, want %v among them", o.up, want)
 		}
-		if e := log.of("node starts", slog.LevelInfo)[0].attrs; e["name"].String() != "web-1" ||
+		if e := log.of("node started", slog.LevelInfo)[0].attrs; e["name"].String() != "web-1" ||
 			e["node"].Uint64() != uint64(web) {
 			t.Errorf("the node logs its start with %v, want its ID and name", e)
 		}
@@ -213,9 +213,9 @@ func TestDuplicateIDNamesBothNodes(t *testing.T) {
 				}
 				second := launch(t, cfg)
 				pass(10 * time.Second)
-				second.wantDuplicate(t, fmt.Sprintf(`the process "web-1" at n1 keeps %d, `+
-					`the ID of this process %q at %s`, cfg.NodeID, c.name, addr))
-				lines := first.log.of("another process tried to use the ID of this node, which keeps it",
+				second.wantDuplicate(t, fmt.Sprintf(`%d is already in use by the process "web-1" at n1; `+
+					`this is the process %q at %s`, cfg.NodeID, c.name, addr))
+				lines := first.log.of("duplicate node ID: another process tried to use it; this node keeps the ID",
 					slog.LevelWarn)
 				if len(lines) != 1 || lines[0].attrs["name"].String() != c.name ||
 					lines[0].attrs["addr"].String() != addr {

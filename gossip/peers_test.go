@@ -110,7 +110,7 @@ func TestStoreOfEarlierRelease(t *testing.T) {
 		if !s.Ready || s.Incarnation <= last || s.Incarnation > last+1<<20 {
 			t.Errorf("Status = %+v, want it ready with an incarnation soon after %d", s, last)
 		}
-		if strings.Contains(log.String(), "stored") {
+		if strings.Contains(log.String(), "peer addresses") {
 			t.Errorf("the log has a warning:\n%s", &log)
 		}
 		if value, err := store.Get(t.Context(), "gossip.incarnation"); err != nil ||
@@ -269,7 +269,7 @@ func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 		{name: "of a later release", value: `{"version":2,"peers":{}}`, want: "peers"},
 		{name: "of a later release, alike", value: `{"version":2}`, want: "version 2"},
 		{name: "too many", value: many, want: "17 peers"},
-		{name: "too long", value: strings.Repeat(" ", 1<<15) + "{}", want: "bytes, over"},
+		{name: "too long", value: strings.Repeat(" ", 1<<15) + "{}", want: "bytes exceed the limit"},
 		{name: "no address", value: `{"version":1,"peers":[{"network":"mem"}]}`,
 			want: "bad address"},
 		{name: "long address", value: `{"version":1,"peers":[{"address":"` + strings.Repeat("x",
@@ -292,7 +292,7 @@ func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 					t.Errorf("Status = %+v, want it ready", s)
 				}
 				if got := strings.Count(log.String(),
-					"stored addresses of peers ignored"); got != 1 ||
+					"failed to load persisted peer addresses"); got != 1 ||
 					!strings.Contains(log.String(), tt.want) {
 					t.Errorf("%d log lines, want 1 with %q:\n%s", got, tt.want, &log)
 				}

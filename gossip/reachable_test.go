@@ -49,7 +49,7 @@ func TestMemberWithWrongAddressIsNamed(t *testing.T) {
 				}
 			}
 		}
-		const text = "live member does not answer at the address that it advertises"
+		const text = "live member does not respond at its advertised address"
 		if n := strings.Count(log.String(), text); n == 0 || n != named {
 			t.Errorf("%d nodes say that a member does not answer, and the log %d times; want the same, and some", named, n)
 		}
@@ -99,7 +99,7 @@ func TestMemberWithWrongCertificateIsNamed(t *testing.T) {
 				}
 			}
 		}
-		const text = "live member cannot be dialled at the address that it advertises"
+		const text = "live member advertises an address that cannot be dialed"
 		if n := strings.Count(log.String(), text); n == 0 || n != named {
 			t.Errorf("%d nodes say that a member cannot be dialled, and the log %d times; want the same, and some", named, n)
 		}

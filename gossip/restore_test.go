@@ -248,7 +248,7 @@ func TestStoreIsSlowAtTheStart(t *testing.T) {
 		}
 		mustAdd(t, g, "kept:written", "new")
 		pass(time.Second)
-		if !strings.Contains(log.String(), "the store is slow") {
+		if !strings.Contains(log.String(), "store is slow") {
 			t.Errorf("the log does not say that the node waits for the store:\n%s", log.String())
 		}
 		if nodes[1].Stats().Accepts != accepted || g.Status().Incarnation != 0 {

@@ -30,7 +30,7 @@ func TestLimitOfInfosIsNear(t *testing.T) {
 			}
 			pass(time.Second)
 		}
-		const text = "Limits.Infos is nearly reached"
+		const text = "entry count is approaching Limits.Infos"
 		for _, tt := range []struct{ infos, want int }{{79, 0}, {80, 1}, {95, 1}} {
 			fill(tt.infos)
 			if n := strings.Count(log.String(), text); n != tt.want {

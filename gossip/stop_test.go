@@ -112,7 +112,7 @@ func TestHangingCallbackHidesNoLoss(t *testing.T) {
 		}
 		mustAdd(t, g, "kept:k", "v")
 		pass(10 * time.Millisecond)
-		if err := stop(); !errors.Is(err, full) || !strings.Contains(err.Error(), "still at work: callback") {
+		if err := stop(); !errors.Is(err, full) || !strings.Contains(err.Error(), "waiting for callback") {
 			t.Errorf("Run() = %v, want an error that names the callback and wraps %q", err, full)
 		}
 	})

@@ -91,7 +91,7 @@ func (w *storeWriter) finish(err error) {
 	if err == nil {
 		w.backoff = 0
 		if failedBefore && w.g.snapshot.Load().storeError == nil {
-			w.report(logEvent{level: slog.LevelInfo, text: "the store works again"})
+			w.report(logEvent{level: slog.LevelInfo, text: "store recovered"})
 		}
 		w.written(nil)
 		return
@@ -113,12 +113,12 @@ const incarnationKey = "gossip.incarnation"
 func (g *Gossip) readNumber(ctx context.Context, key string) (n uint64, err error) {
 	err = infodb.ReadValue(ctx, g.cfg.Store, key, func(value []byte) error {
 		if n, err = strconv.ParseUint(string(value), 10, 64); err != nil || n == 0 {
-			return fmt.Errorf("%w: it is %.40q, which is no number above 0", storage.ErrDamaged, value)
+			return fmt.Errorf("%w: %.40q is not a positive integer", storage.ErrDamaged, value)
 		}
 		return nil
 	})
 	if errors.Is(err, storage.ErrDamaged) {
-		g.report(logEvent{level: slog.LevelWarn, text: "damaged value in the store ignored", err: err})
+		g.report(logEvent{level: slog.LevelWarn, text: "ignored a damaged value in the store", err: err})
 		return 0, nil
 	}
 	return n, err
@@ -146,7 +146,7 @@ type storedIncarnation struct {
 func newStoredIncarnation(l *loop) *storedIncarnation {
 	s := new(storedIncarnation)
 	s.storeWriter = storeWriter{loop: l, name: "put into the store", lock: make(chan struct{}, 1),
-		failure:    logEvent{level: slog.LevelError, text: "store failed: not linked before it works"},
+		failure:    logEvent{level: slog.LevelError, text: "failed to persist the incarnation; the node cannot join until the store works"},
 		minBackoff: 100 * time.Millisecond, maxBackoff: 10 * time.Second,
 		prepare: s.write, written: s.noteWritten,
 	}
@@ -183,7 +183,7 @@ func (s *storedIncarnation) write() func(context.Context) error {
 // have used the ID. A node that ends since another process has the same ID does not keep it.
 func (s *storedIncarnation) writeFinal() {
 	if s.latest.node != s.stored.node && !errors.Is(s.fatal, ErrDuplicateNodeID) {
-		s.failure.text = "the store lacks the ID of the node: the next start has another one"
+		s.failure.text = "failed to persist the node ID; the node will have a different ID after a restart"
 		s.startFinal(s.write())
 	}
 }

@@ -67,7 +67,7 @@ func newStoredInfos(l *loop, cfg *core.Config) *storedInfos {
 		return s
 	}
 	s.storeWriter = storeWriter{loop: l, name: "put infos into the store", lock: make(chan struct{}, 1),
-		failure:    logEvent{level: slog.LevelError, text: "infos not stored"},
+		failure:    logEvent{level: slog.LevelError, text: "failed to persist entries"},
 		minBackoff: infosWriteDelay, maxBackoff: time.Minute,
 		prepare: func() func(context.Context) error { return s.write(false) }, written: s.noteWritten,
 	}
@@ -205,7 +205,7 @@ func (s *storedInfos) isBloated() bool {
 }
 
 // errStoreLost reports that somebody has emptied the Store. The node then writes all infos anew.
-var errStoreLost = errors.New("the store has lost what was in it")
+var errStoreLost = errors.New("the store was emptied while the node was running")
 
 // write returns what writes the changes. last says that the node stops: that then writes all if the Store has
 // lost it.
@@ -340,7 +340,7 @@ func (r *refusedWrites) refuse(key string, err error, returned bool) {
 	if r.byKey == nil {
 		r.byKey = make(map[string]error)
 	}
-	err = fmt.Errorf("the write of %s was refused: %w", quoted(key), err)
+	err = fmt.Errorf("write of %s was refused: %w", quoted(key), err)
 	if len(r.byKey) >= maxRefused {
 		key = ""
 	}

@@ -71,7 +71,7 @@ type storedPeers struct {
 func newStoredPeers(l *loop) *storedPeers {
 	p := new(storedPeers)
 	p.storeWriter = storeWriter{loop: l, name: "put peers into the store", lock: make(chan struct{}, 1),
-		failure:    logEvent{level: slog.LevelWarn, text: "addresses of peers not stored"},
+		failure:    logEvent{level: slog.LevelWarn, text: "failed to persist peer addresses"},
 		minBackoff: peersWriteInterval, maxBackoff: peersWriteInterval,
 		prepare: p.write, written: p.noteWritten,
 	}
@@ -203,11 +203,11 @@ func (p *storedPeers) read(peers []wire.Addr, failed error) {
 		if !errors.Is(failed, storage.ErrDamaged) {
 			p.readAt = 0 // the next answers of the resolvers have the Store read again
 		}
-		p.report(logEvent{level: slog.LevelWarn, text: "stored addresses of peers ignored", err: failed})
+		p.report(logEvent{level: slog.LevelWarn, text: "failed to load persisted peer addresses", err: failed})
 	case len(peers) > 0 && !p.forgotten:
 		p.lastRun = peers
 		p.report(logEvent{level: slog.LevelInfo, args: []any{"peers", len(peers)},
-			text: "resolvers name nobody else: peers of the last run are tried"})
+			text: "no seeds found; trying the peers of the previous run"})
 		p.resolvers.resend()
 	}
 }
@@ -228,17 +228,17 @@ func encodePeers(addrs []wire.Addr) []byte {
 // written is an error.
 func decodePeers(value []byte) ([]wire.Addr, error) {
 	if len(value) > maxStoredBytes {
-		return nil, fmt.Errorf("%d bytes, over %d", len(value), maxStoredBytes)
+		return nil, fmt.Errorf("%d bytes exceed the limit of %d", len(value), maxStoredBytes)
 	}
 	var record peersValue
 	if err := json.Unmarshal(value, &record); err != nil {
 		return nil, err
 	}
 	if record.Version != peersVersion {
-		return nil, fmt.Errorf("version %d, want %d", record.Version, peersVersion)
+		return nil, fmt.Errorf("unsupported format version %d, want %d", record.Version, peersVersion)
 	}
 	if len(record.Peers) > maxStoredPeers {
-		return nil, fmt.Errorf("%d peers, over %d", len(record.Peers), maxStoredPeers)
+		return nil, fmt.Errorf("%d peers exceed the limit of %d", len(record.Peers), maxStoredPeers)
 	}
 	var addrs []wire.Addr
 	for _, p := range record.Peers {

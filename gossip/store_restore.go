@@ -93,17 +93,17 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 	}
 	s.partial = r.Incomplete || live >= limits.Infos+limits.Spare
 	if len(r.infos) > 0 {
-		s.report(logEvent{level: slog.LevelInfo, text: "stored infos read", args: []any{"infos", len(r.infos)}})
+		s.report(logEvent{level: slog.LevelInfo, text: "loaded persisted entries", args: []any{"infos", len(r.infos)}})
 	}
 	for _, err := range r.Damaged {
 		s.g.stats.storeErrors.Add(1)
-		s.report(logEvent{level: slog.LevelError, text: "stored infos ignored", err: err})
+		s.report(logEvent{level: slog.LevelError, text: "skipped unreadable persisted entries", err: err})
 	}
 	at, retention := r.WrittenAt, core.Retention(int64(s.g.cfg.Timers.TombstoneTTL))
 	if live > 0 && at >= core.FirstTime && now.Wall-at > retention {
 		s.g.stats.retentionExceeded.Add(1)
 		s.report(logEvent{level: slog.LevelWarn, args: []any{"for", time.Duration(now.Wall - at)},
-			text: "deleted infos may come back: this node was down for longer than deletions are retained"})
+			text: "deleted entries may reappear: this node was down for longer than tombstones are retained"})
 	}
 	if len(r.Damaged) > 0 || r.HasLegacy { // the next start does without these chunks
 		s.scheduleRewrite()
@@ -115,7 +115,7 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 func (s *storedInfos) checkCluster() {
 	if s.store != nil {
 		if err := s.store.CheckCluster(s.state.cluster); err != nil {
-			s.fail("restore infos", err)
+			s.fail(err)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func (s *storedInfos) countMissing() {
 	if len(names) == 0 {
 		return
 	}
-	s.report(logEvent{level: slog.LevelWarn, text: "nodes have not come back since this one stopped",
+	s.report(logEvent{level: slog.LevelWarn, text: "members of the previous run have not rejoined",
 		args: []any{"count", len(names), "nodes", names[:min(len(names), 10)]}})
 	s.after(missingFor, func() {
 		clear(s.missing)

@@ -61,8 +61,8 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 		// as members.View.Forget does
 		mustDelete(t, nodes[0], gossip.MakeNodeIDKey(3))
 		pass(time.Second)
-		if got := texts(); !slices.Contains(got, "forgotten") {
-			t.Errorf("after the delete of the descriptor: %q, want forgotten at the end", got)
+		if got := texts(); !slices.Contains(got, "removed") {
+			t.Errorf("after the delete of the descriptor: %q, want removed at the end", got)
 		}
 		net.Heal()
 		pass(30 * time.Second)
@@ -114,7 +114,7 @@ func TestSuspicionNamesDialError(t *testing.T) {
 			if i < 0 {
 				t.Fatalf("no member is suspected: %v", all)
 			}
-			if got := strings.Contains(all[i].text, "nobody answers"); got != tt.blamed {
+			if got := strings.Contains(all[i].text, "does not respond"); got != tt.blamed {
 				t.Errorf("dial error %v: the log says %q", tt.err, all[i].text)
 			}
 			if all[i].attrs["err"].Any() == nil {

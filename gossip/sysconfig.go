@@ -32,7 +32,7 @@ func (g *Gossip) GetSystemConfig() *SystemConfig {
 func decodeSystemConfig(content []byte) (*SystemConfig, error) {
 	cfg := new(SystemConfig)
 	if err := cfg.UnmarshalVT(content); err != nil {
-		return nil, fmt.Errorf("system config: %w", err)
+		return nil, fmt.Errorf("decode system config: %w", err)
 	}
 	return cfg, nil
 }
@@ -46,7 +46,7 @@ func decodeSystemConfig(content []byte) (*SystemConfig, error) {
 func (g *Gossip) RegisterSystemConfigCallback(f func(*SystemConfig)) (unregister func(), err error) {
 	const what = "register system config callback"
 	if f == nil {
-		return nil, fmt.Errorf("%s: %w: no function", what, ErrConfig)
+		return nil, fmt.Errorf("%s: %w: nil function", what, ErrConfig)
 	}
 	p := keymatch.Exact(KeySystemConfig)
 	w := newCallback(g, p, "system config callback", func(rec *core.Record) {

@@ -138,7 +138,7 @@ func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 		wantZone(t, a, "")
 		wantZone(t, b, "")
 		c.want(t)
-		if !strings.Contains(log.String(), "system config ignored") {
+		if !strings.Contains(log.String(), "ignored an invalid system config") {
 			t.Errorf("not logged:\n%s", &log)
 		}
 		mustConfigure(t, a, "eu")

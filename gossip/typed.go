@@ -82,7 +82,7 @@ func (k Key[T]) check(g *Gossip) error {
 
 func (k Key[T]) checkSize(size int) error {
 	if k.opts.MaxSize > 0 && size > k.opts.MaxSize {
-		return fmt.Errorf("%w: %d bytes, over %d", ErrTooLarge, size, k.opts.MaxSize)
+		return fmt.Errorf("%w: %d bytes exceed MaxSize (%d)", ErrTooLarge, size, k.opts.MaxSize)
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 // GetInfo, Value never blocks.
 func (k Key[T]) Value(g *Gossip) (v T, err error) {
 	if err := k.check(g); err != nil {
-		return v, fmt.Errorf("value of %s: %w", quoted(k.name), err)
+		return v, fmt.Errorf("get value of %s: %w", quoted(k.name), err)
 	}
 	info, ok := g.info(k.name)
 	if !ok {
@@ -258,7 +258,7 @@ type EncodeError struct {
 
 // Error names the key and this node.
 func (e *EncodeError) Error() string {
-	return fmt.Sprintf("encode %s of node %d: %v", quoted(e.Key), e.NodeID, e.Err)
+	return fmt.Sprintf("encode %s on node %d: %v", quoted(e.Key), e.NodeID, e.Err)
 }
 
 // Unwrap returns Err.
@@ -274,7 +274,7 @@ type DecodeError struct {
 
 // Error names the key and the node that wrote the value.
 func (e *DecodeError) Error() string {
-	return fmt.Sprintf("decode %s of node %d: %v", quoted(e.Key), e.NodeID, e.Err)
+	return fmt.Sprintf("decode %s written by node %d: %v", quoted(e.Key), e.NodeID, e.Err)
 }
 
 // Unwrap returns Err.

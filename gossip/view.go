@@ -59,7 +59,7 @@ type ViewOptions[T any] struct {
 // wraps ErrConfig or ErrBadKey if k is declared wrongly.
 func (k Key[T]) View(g *Gossip, opts *ViewOptions[T]) (*View[T], error) {
 	if err := k.check(g); err != nil {
-		return nil, fmt.Errorf("view of %s: %w", quoted(k.name), err)
+		return nil, fmt.Errorf("create view of %s: %w", quoted(k.name), err)
 	}
 	v := &View[T]{g: g, key: k}
 	if opts != nil {
@@ -213,7 +213,7 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, v
 		return true, nil
 	}
 	if err = v.g.checkAge(info.Stamp, info.TTL); err == nil {
-		err = fmt.Errorf("%w: %v", ErrOldVersion, info.Stamp)
+		err = fmt.Errorf("%w: the node already has version %v or a newer one", ErrOldVersion, info.Stamp)
 	}
 	return false, fmt.Errorf("update %s: %w", quoted(key.name), err)
 }
@@ -244,7 +244,7 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 		w.patterns = append(w.patterns, keymatch.Prefix(prefix))
 	}
 	if err := v.g.register(w, prefixes[0]); err != nil {
-		return nil, fmt.Errorf("changes of %s: %w", quoted(v.key.name), err)
+		return nil, fmt.Errorf("watch changes of %s: %w", quoted(v.key.name), err)
 	}
 	c := &viewChanges[T]{view: v, watch: w,
 		changed: make(map[string]struct{}), excluded: make(map[string]struct{}),

@@ -43,7 +43,7 @@ func TestFullDisk(t *testing.T) {
 		if s := g.Status(); !errors.Is(s.StoreError, noSpace) || !s.Ready {
 			t.Errorf("StoreError = %v, Ready = %t, want %v and a node that is ready", s.StoreError, s.Ready, noSpace)
 		}
-		const over = "the store works again"
+		const over = "store recovered"
 		if strings.Contains(log.String(), over) {
 			t.Errorf("the log says too early that %s:\n%s", over, log.String())
 		}

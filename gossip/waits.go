@@ -98,12 +98,12 @@ func (g *Gossip) WaitRestored(ctx context.Context) error {
 // The error also wraps ErrConfig if no infos are kept, context.Cause(ctx) if ctx has ended, or
 // ErrStopped if Run has. If the Store fails then, the error also wraps Status.StoreError.
 func (g *Gossip) WaitStored(ctx context.Context) error {
-	err := fmt.Errorf("%w: no KeepInfos", ErrConfig)
+	err := fmt.Errorf("%w: KeepInfos is not set", ErrConfig)
 	if len(g.cfg.KeepInfos) > 0 {
 		err = g.awaitStore(ctx, untilStored)
 	}
 	if err != nil {
-		return fmt.Errorf("wait until infos are stored: %w", err)
+		return fmt.Errorf("wait until entries are persisted: %w", err)
 	}
 	return nil
 }

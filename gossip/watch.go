@@ -111,7 +111,7 @@ func (g *Gossip) register(w *watch, what string) error {
 	case q.closed:
 		return ErrStopped
 	case q.count >= g.cfg.Limits.Commands:
-		return fmt.Errorf("%w: %d calls wait for the node", ErrLimit, q.count)
+		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
 	}
 	q.count++
 	g.post("register", what, "", func() { g.inbox.put(message{kind: inRegister, body: w}) })
@@ -260,7 +260,7 @@ func (g *Gossip) RegisterInfoCallback(
 
 func (g *Gossip) registerCallback(pattern string, method func(*core.Record)) (unregister func(), err error) {
 	if method == nil {
-		return nil, fmt.Errorf("register callback %s: %w: no method", quoted(pattern), ErrConfig)
+		return nil, fmt.Errorf("register callback %s: %w: nil function", quoted(pattern), ErrConfig)
 	}
 	p, err := keymatch.Parse(pattern)
 	if err != nil {

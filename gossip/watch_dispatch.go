@@ -164,7 +164,7 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
 		g.stats.badSystemConfigs.Add(1)
 		writer := Peer{NodeID: g.writerOf(rec), Name: g.NodeName(g.writerOf(rec))}
-		s.report(logEvent{level: slog.LevelWarn, text: "system config ignored",
+		s.report(logEvent{level: slog.LevelWarn, text: "ignored an invalid system config",
 			peer: writer, key: rec.Key(), err: err})
 		return
 	}

@@ -34,7 +34,7 @@ func (g *Gossip) AddInfoAt(key string, val []byte, at time.Time, ttl time.Durati
 // addVersion submits c, which writes the version at of an info.
 func (g *Gossip) addVersion(c *command, at time.Time) error {
 	if err := g.submitVersion(c, at); err != nil {
-		return fmt.Errorf("add info %s of %v: %w", quoted(c.Key), at, err)
+		return fmt.Errorf("add info %s with version %v: %w", quoted(c.Key), at, err)
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func (g *Gossip) addVersion(c *command, at time.Time) error {
 func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	c := &command{Command: core.Command{Op: core.OpDelete, Key: key}}
 	if err := g.submitVersion(c, at); err != nil {
-		return fmt.Errorf("delete info %s of %v: %w", quoted(key), at, err)
+		return fmt.Errorf("delete info %s with version %v: %w", quoted(key), at, err)
 	}
 	return nil
 }
@@ -55,7 +55,7 @@ func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 // submitVersion submits c with the stamp of a version, which must leave room for later stamps.
 func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	if at.Unix() <= 0 || at.Unix() >= math.MaxInt64/int64(time.Second) {
-		return fmt.Errorf("%w: a version has to be between 1970 and 2262", ErrConfig)
+		return fmt.Errorf("%w: version must be between the years 1970 and 2262", ErrConfig)
 	}
 	if err := g.checkAge(at, time.Duration(c.TTL)); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (g *Gossip) submitVersion(c *command, at time.Time) error {
 // checkAge returns an error if the lifetime of a version made at that time is over.
 func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 	if age := g.cfg.Clock.Now().Round(0).Sub(at.Round(0)); ttl > 0 && age >= ttl {
-		return fmt.Errorf("%w: it was made %v ago, for %v", ErrExpired, age, ttl)
+		return fmt.Errorf("%w: TTL of %v has elapsed since the version's timestamp", ErrExpired, ttl)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) 
 	case err == nil || errors.Is(err, ErrExpired):
 		return nil
 	case errors.Is(err, ErrStopped) || ctx.Err() != nil:
-		return fmt.Errorf("add infos, number %d: %w", b.size, err)
+		return fmt.Errorf("bulk write stopped at entry %d: %w", b.size, err)
 	}
 	b.refused(err)
 	return nil
@@ -122,7 +122,7 @@ func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) 
 // finishBulk waits until the node has processed b.
 func (g *Gossip) finishBulk(ctx context.Context, b *bulk) error {
 	if err := g.awaitProcessed(ctx); err != nil {
-		return fmt.Errorf("add infos, all %d queued: %w", b.size, err)
+		return fmt.Errorf("bulk write stopped after queuing all %d entries: %w", b.size, err)
 	}
 	return b.err()
 }
@@ -209,7 +209,7 @@ func (g *Gossip) submit(c *command) error {
 	}
 	id := g.cfg.ClusterID
 	if c.Op == core.OpAdd && c.Key == KeyClusterID && id != "" && c.Value != id {
-		return fmt.Errorf("%w: this one is %q", ErrOtherCluster, id)
+		return fmt.Errorf("%w: this node is in cluster %q", ErrOtherCluster, id)
 	}
 	return g.enqueue(c)
 }
@@ -219,13 +219,13 @@ func (g *Gossip) checkInfo(key string, value int) error {
 	case key == "":
 		return fmt.Errorf("%w: empty", ErrBadKey)
 	case len(key) > limit.Key:
-		return fmt.Errorf("%w: %d bytes, over %d", ErrBadKey, len(key), limit.Key)
+		return fmt.Errorf("%w: %d bytes exceed Limits.Key (%d)", ErrBadKey, len(key), limit.Key)
 	case !utf8.ValidString(key):
 		return fmt.Errorf("%w: not UTF-8", ErrBadKey)
 	case value > limit.Value:
-		return fmt.Errorf("%w: %d bytes, over %d", ErrTooLarge, value, limit.Value)
+		return fmt.Errorf("%w: %d bytes exceed Limits.Value (%d)", ErrTooLarge, value, limit.Value)
 	case len(key)+value > g.limits.info:
-		return fmt.Errorf("%w: %d bytes with the key, and the Transport carries %d: "+
+		return fmt.Errorf("%w: key and value have %d bytes, but the Transport allows only %d; "+
 			"raise its MaxFrame on all nodes", ErrTooLarge, len(key)+value, g.limits.info)
 	}
 	return nil

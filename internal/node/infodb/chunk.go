@@ -95,10 +95,10 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	var version int
 	var at int64
 	if n, err := fmt.Sscanf(string(header)+"\n", chunkHeader, &version, &at); err != nil || n != 2 || at <= 0 {
-		return fmt.Errorf("it begins with %.40q", value)
+		return fmt.Errorf("invalid chunk header %.40q", value)
 	}
 	if version != infosVersion {
-		return fmt.Errorf("%w: format %d, and this program reads format %d", ErrOtherStore, version, infosVersion)
+		return fmt.Errorf("%w: chunk has format %d, but this release reads format %d", ErrOtherStore, version, infosVersion)
 	}
 	cm.frame.Clear()
 	// Earlier releases wrote a descriptor twice if its node had left and returned within a second.
@@ -111,7 +111,7 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	if p := cm.frame.Ping; p != nil {
 		m := chunkMeta{seq: p.ID, runTime: int64(p.Digest), collected: p.Wall}
 		if m.ping() != *p || m.runTime < 0 || m.runTime > maxRunTime {
-			return errors.New("its sequence number or running time is damaged")
+			return errors.New("invalid chunk sequence number or run time")
 		}
 		from.chunkMeta = m
 	} else {

@@ -41,7 +41,7 @@ const (
 )
 
 // ErrOtherStore is gossip.ErrOtherStore.
-var ErrOtherStore = errors.New("gossip: store of somebody else")
+var ErrOtherStore = errors.New("gossip: incompatible store")
 
 // Owner identifies the node whose entries a store holds. A zero field is not known.
 type Owner struct {
@@ -124,13 +124,13 @@ func (c *chunks) add(size int) {
 func (c *chunks) endTail() { c.tail, c.bytes = c.next, 0 }
 
 func (o Owner) check(owner Owner) error {
-	const otherwise = `. If that one still runs, give each a store of its own, or delete the keys from this store that begin with "` + infosKey + `"`
+	const otherwise = `. If that node is still running, give each node its own store, or delete the keys that begin with "` + infosKey + `" from this one`
 	switch {
 	case o.Node != 0 && owner.Node != 0 && o.Node != owner.Node:
-		return fmt.Errorf("%w: it has infos of %s, and this is %s: to go on with them, start with that ID or name, or set KeepNodeID%s",
+		return fmt.Errorf("%w: it belongs to %s, but this is %s. To use its entries, start with that ID or name, or set KeepNodeID%s",
 			ErrOtherStore, o.describe(), owner.describe(), otherwise)
 	case o.Cluster != "" && owner.Cluster != "" && o.Cluster != owner.Cluster:
-		return fmt.Errorf("%w: it has infos of cluster %q, and this one is %q: to go on with them, start with that ClusterID%s",
+		return fmt.Errorf("%w: it belongs to cluster %q, but this node is in cluster %q. To use its entries, start with that ClusterID%s",
 			ErrOtherStore, o.Cluster, owner.Cluster, otherwise)
 	}
 	return nil
@@ -140,8 +140,7 @@ func (o Owner) check(owner Owner) error {
 func (db *DB) Open(ctx context.Context) error {
 	// With a Store that has a value for each key, read would look for the end of the chunks for ever.
 	if _, err := db.store.Get(ctx, chunkKey(0)); err == nil {
-		return fmt.Errorf("the Store has no %q, and Get returns no error: "+
-			"it has to return storage.ErrNotFound", chunkKey(0))
+		return fmt.Errorf("Store.Get returned no error for the missing key %q; it must return storage.ErrNotFound", chunkKey(0))
 	}
 	index, err := db.readIndex(ctx, infosKey)
 	copied, copyErr := db.readIndex(ctx, infosCopy)
@@ -204,7 +203,7 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 		index.Next, last = n+1, n+1+spareChunks
 	}
 	if index.Next == 0 {
-		db.recoveryErr = fmt.Errorf("%w: both indices of the infos, and no infos are found", storage.ErrDamaged)
+		db.recoveryErr = fmt.Errorf("%w: both copies of the index are unreadable, and no entries were found", storage.ErrDamaged)
 		return infoIndex{}, db.store.Delete(ctx, infosKey)
 	}
 	return index, db.putIndex(ctx, &index)
@@ -217,14 +216,14 @@ func (db *DB) readIndex(ctx context.Context, key string) (index infoIndex, err e
 			return fmt.Errorf("%w: %w", storage.ErrDamaged, err)
 		}
 		if index.Version != infosVersion {
-			return fmt.Errorf("%w: it has infos in format %d, and this program reads format %d: "+
-				"run the release that has written them", ErrOtherStore, index.Version, infosVersion)
+			return fmt.Errorf("%w: it has format %d, but this release reads format %d; "+
+				"run the release that wrote it", ErrOtherStore, index.Version, infosVersion)
 		}
 		if err := index.check(db.owner); err != nil {
 			return err
 		}
 		if index.First == 0 || index.Next < index.First {
-			return fmt.Errorf("%w: chunks %d to %d", storage.ErrDamaged, index.First, index.Next)
+			return fmt.Errorf("%w: invalid chunk range %d to %d", storage.ErrDamaged, index.First, index.Next)
 		}
 		return nil
 	})
@@ -400,7 +399,7 @@ func (db *DB) Write(
 }
 
 // ErrChunkLost says that a chunk that was there cannot be read. The node still has its infos.
-var ErrChunkLost = errors.New("the store has lost infos")
+var ErrChunkLost = errors.New("the store lost persisted entries")
 
 // mergeTail writes the chunks of the tail as one, in the place of the first of them, and deletes the others,
 // beginning with the last. So there is never a gap, and each info is in one of the chunks whenever it is
