@@ -63,7 +63,7 @@ func (i *identity) handleDuplicate(winner wire.Addr) {
 		})
 		i.fail(err)
 	default:
-		i.report(logEvent{level: slog.LevelWarn, err: err, args: []any{"new", uint64(id)},
+		i.report(logEvent{level: slog.LevelWarn, err: err, args: []any{peerKey, uint64(g.GetNodeID()), "new", uint64(id)},
 			text: "duplicate node ID: another process keeps it; this node is switching to a new ID"})
 		g.nodeID.Store(uint64(id))
 		c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}

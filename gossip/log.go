@@ -13,11 +13,20 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
+// Log keys that tell the two nodes of an event apart. Both hold a node ID, or 0 if the node has none yet. The
+// older keys "node", "name" and "addr" describe the subject of a line, which can be either node.
+const (
+	selfKey = "self"      // the node that logs the line; present on every line
+	peerKey = "peer_node" // the other node; present only on lines that are about one
+)
+
 // logEvent is an event for the Logger, and perhaps for the Observer. Zero fields are not logged.
 type logEvent struct {
 	level     slog.Level
 	text      string // always the same for one kind of event
+	self      NodeID // the local node; queueEvent sets it
 	peer      Peer
+	aboutSelf bool           // peer describes the local node
 	from      transport.Addr // where the link comes from, if that is not the address of peer
 	key       string
 	err       error
@@ -45,7 +54,11 @@ func (e *logEvent) log(logger *slog.Logger) {
 		return
 	}
 	record := slog.NewRecord(time.Now(), e.level, e.text, e.source)
+	record.Add(selfKey, uint64(e.self))
 	if e.peer != (Peer{}) {
+		if !e.aboutSelf {
+			record.Add(peerKey, uint64(e.peer.NodeID))
+		}
 		record.Add("node", uint64(e.peer.NodeID))
 		if e.peer.Name != "" {
 			record.Add("name", e.peer.Name)
@@ -104,6 +117,7 @@ func (l *eventLog) report(e logEvent) {
 // queueEvent queues e for the Logger and the Observer.
 func (l *eventLog) queueEvent(e logEvent) {
 	e.locate(l.g.cfg.Logger)
+	e.self = cmp.Or(e.self, l.g.GetNodeID()) // a delayed event keeps the ID that the node had at the time
 	cfg, now := &l.g.cfg, l.g.now().Mono
 	if cfg.Logger != nil && l.limiter.allow(now, &e) {
 		l.queueCall(&l.logger, func() { e.log(cfg.Logger) })

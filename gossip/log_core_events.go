@@ -29,6 +29,7 @@ func (l *loop) handleEvent(e core.Event) {
 		}
 	}
 	peer.Name = l.g.peerName(k, peer.NodeID)
+	isSelf := peer.NodeID == l.g.GetNodeID()
 	switch e.Kind {
 	case core.LinkUp:
 		l.report(logEvent{level: slog.LevelInfo, text: "link up", peer: peer,
@@ -89,15 +90,15 @@ func (l *loop) handleEvent(e core.Event) {
 			text: "persisted entry exceeds the size limits and will not be replicated"})
 	case core.DeletionsEvicted:
 		stats.tombstonesEvicted.Add(uint64(e.Count))
-		l.report(logEvent{level: slog.LevelError, peer: peer, err: errEvicted, args: []any{"what", "deletions"},
+		l.report(logEvent{level: slog.LevelError, peer: peer, aboutSelf: true, err: errEvicted, args: []any{"what", "deletions"},
 			text: "limit reached", variant: "deletions"})
 	case core.RetentionExceeded:
 		stats.retentionExceeded.Add(1)
-		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text,
+		l.report(logEvent{level: slog.LevelWarn, peer: peer, aboutSelf: isSelf, key: e.Text,
 			text: "deleted entries may reappear: received an entry older than the tombstones that this node retains"})
 	case core.IncarnationRaised:
 		peer.Addr = l.g.addr
-		l.report(logEvent{level: slog.LevelInfo, peer: peer,
+		l.report(logEvent{level: slog.LevelInfo, peer: peer, aboutSelf: true,
 			text: "raised the incarnation because peers know a newer one for this node ID"})
 	case core.DuplicateID:
 		peer.Name = l.identity.nameOf(e.Addr)
@@ -122,7 +123,7 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.LimitHit:
 		stats.limitHits.Add(1)
 		l.report(logEvent{level: slog.LevelError, peer: peer, err: ErrLimit, args: []any{"what", e.Text},
-			text: "limit reached"})
+			text: "limit reached", aboutSelf: isSelf})
 	}
 }
 
@@ -254,7 +255,7 @@ func (w *warnings) clockAhead(peer Peer, e core.Event) {
 	if e.Link == 0 { // the application says when it made the info
 		text = "local write has a version in the future"
 	}
-	w.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, key: e.Text, unlimited: true})
+	w.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, aboutSelf: e.Link == 0, key: e.Text, unlimited: true})
 }
 
 // maxLimitedPeers is how many peers the log remembers for their limits. Beyond, it starts anew.

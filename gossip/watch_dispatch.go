@@ -165,7 +165,7 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 		g.stats.badSystemConfigs.Add(1)
 		writer := Peer{NodeID: g.writerOf(rec), Name: g.NodeName(g.writerOf(rec))}
 		s.report(logEvent{level: slog.LevelWarn, text: "ignored an invalid system config",
-			peer: writer, key: rec.Key(), err: err})
+			peer: writer, aboutSelf: writer.NodeID == g.GetNodeID(), key: rec.Key(), err: err})
 		return
 	}
 	g.system.Store(rec)
