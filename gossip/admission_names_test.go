@@ -21,6 +21,7 @@ import (
 // TestNamesInCertificates has nodes dial a member with the certificates that authorities issue. The nodes
 // call themselves web-2.gossip.example.
 func TestNamesInCertificates(t *testing.T) {
+	skipIfShort(t, "uses real sockets and real time")
 	const name = "web-2.gossip.example"
 	ca := testca.New(t)
 	here := []net.IP{net.IPv4(127, 0, 0, 1)}

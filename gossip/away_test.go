@@ -19,6 +19,7 @@ func forDays(cfg gossip.Config) gossip.Config {
 // TestEndedInfoStaysAwayOverLongStop has node 3 miss the end of an info. All nodes are then down for a week,
 // which is longer than they remember an info that has ended. Time counts only while the network runs.
 func TestEndedInfoStaysAwayOverLongStop(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	for _, tt := range []struct {
 		name string
 		end  func(g *gossip.Gossip, key string) error
@@ -64,6 +65,7 @@ func TestEndedInfoStaysAwayOverLongStop(t *testing.T) {
 // Once it is back, the node gets the aged tombstone and tells its application. An
 // info that the node wrote while it was cut off reaches the others.
 func TestCutOffNodeDropsWhatWasDeleted(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes := make([]*gossip.Gossip, 4)
 		var last transport.Addr

@@ -22,6 +22,7 @@ import (
 // what differs from run to run: how many copies arrive, how many links end, and how much memory a
 // delivery takes. In a short burst, that depends on when links and trees settle.
 func TestBurstBusyGRPC(t *testing.T) {
+	skipIfShort(t, "uses real sockets and real time")
 	const nodes = 16
 	infos := 3000
 	text := os.Getenv("GRAPEVINE_BURST")

@@ -51,6 +51,7 @@ func countInfos(g *gossip.Gossip, prefix string) (n int) {
 // the one before has caught up. A node knows only the addresses that the others had when it
 // started. After each restart, the next node has to hear of the new one.
 func TestRollingRestartAtNewAddresses(t *testing.T) {
+	skipIfShort(t, "restarts a whole cluster")
 	for _, latency := range []time.Duration{100 * time.Microsecond, 100 * time.Millisecond} {
 		t.Run(latency.String(), func(t *testing.T) { restartAtNewAddresses(t, latency) })
 	}
@@ -109,8 +110,11 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 		{nodes: 3, infos: 10_000, writing: true},
 		{nodes: 7, infos: 10_000, writing: true},
 	} {
-		if raceEnabled && (tt.nodes > 3 || !tt.writing) {
+		if (raceEnabled || testing.Short()) && (tt.nodes > 3 || !tt.writing) {
 			continue
+		}
+		if testing.Short() {
+			tt.infos /= 10
 		}
 		t.Run(fmt.Sprintf("%d nodes, writing %v", tt.nodes, tt.writing), func(t *testing.T) {
 			bubble(t, func(t *testing.T, network *gossiptest.Network) {
@@ -194,6 +198,7 @@ func TestFirstNodesCatchUpWithinTwoSeconds(t *testing.T) {
 // TestCatchUpWaitsForPeerToCatchUp makes a node join through a peer that has not caught up, because
 // the node with all infos is unreachable for two seconds, or for good.
 func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	const infos = 20_000
 	value := strings.Repeat("v", 500) // large enough that a link cannot hold all infos at once
 	for _, crash := range []bool{false, true} {

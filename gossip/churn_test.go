@@ -28,6 +28,9 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 		if raceEnabled {
 			callbacks = 100
 		}
+		if testing.Short() {
+			callbacks = 10
+		}
 		clk := gossiptest.NewClock(time.Time{})
 		cfg := config(gossiptest.NewNetwork(clk, nil), 1)
 		cfg.Clock = clk

@@ -20,6 +20,7 @@ import (
 // GRAPEVINE_FULL=1, the test does this 200 times. Linux has all addresses of 127.0.0.0/8 without
 // configuration.
 func TestNodesJoinByOneDNSName(t *testing.T) {
+	skipIfShort(t, "uses real sockets and real time")
 	starts := 3
 	if os.Getenv("GRAPEVINE_FULL") == "1" {
 		starts = 200

@@ -203,6 +203,7 @@ func TestGossipOverGRPC(t *testing.T) {
 // TestCallerReadsWhatItWrote writes many infos by one call, and reads the first and the last of them on the
 // node right after the response.
 func TestCallerReadsWhatItWrote(t *testing.T) {
+	skipIfShort(t, "uses real sockets and real time")
 	for name, exchange := range map[string]func(context.Context, *gossip.Gossip, string, *gossippb.Request) error{
 		"method": func(ctx context.Context, g *gossip.Gossip, _ string, r *gossippb.Request) error {
 			_, err := g.Gossip(ctx, r)

@@ -18,6 +18,7 @@ import (
 // TestExtremeTimers starts nodes with timers that are very short or very long: one of them, or all.
 // The nodes link, pass on an info, keep their links, and rest in between.
 func TestExtremeTimers(t *testing.T) {
+	skipIfShort(t, "runs many scenarios")
 	timers := reflect.TypeFor[gossip.Timers]()
 	names := []string{"all", "Interval"}
 	for i := range timers.NumField() {

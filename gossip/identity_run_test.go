@@ -33,7 +33,11 @@ func (a *writer) Run(ctx context.Context) error {
 // TestCopiesOfOneStore starts five hosts with copies of one Store, all at once, and restarts some and all of
 // them. In the end, each has an ID, a descriptor and an info of its own.
 func TestCopiesOfOneStore(t *testing.T) {
-	gossiptest.RunSeeds(t, 20, func(s *gossiptest.Sim) {
+	seeds := 20
+	if testing.Short() {
+		seeds = 1
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *writer {
 			if h.Run() == 1 {
 				if err := h.Store().Put(s.Context(), "gossip.node", []byte("7")); err != nil {

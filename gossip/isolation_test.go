@@ -18,6 +18,7 @@ import (
 // TestIsolationWarningNamesReason makes a node fail to join, for each possible reason. After 5
 // seconds, one warning and Status name the reason.
 func TestIsolationWarningNamesReason(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	ends := func(err error) func(*gossip.Config) {
 		return func(cfg *gossip.Config) {
 			good := cfg.Transport
@@ -171,6 +172,7 @@ func TestIsolationWarningIsBounded(t *testing.T) {
 
 // TestFirstNodeLogsNoWarning starts a first node, which has no peers yet.
 func TestFirstNodeLogsNoWarning(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	for name, resolvers := range map[string][]resolver.Resolver{
 		"no resolver": nil,
 		"no address":  {resolver.Static()},

@@ -17,6 +17,7 @@ import (
 // TestLargeStateComesOnceGRPC has a node join three others that hold 20,000 infos. It links to all of
 // them while the infos are on their way, and may get hardly any twice.
 func TestLargeStateComesOnceGRPC(t *testing.T) {
+	skipIfShort(t, "uses real sockets and real time")
 	const infos = 20_000
 	c := startCluster(t, 3)
 	defer c.stop(t)

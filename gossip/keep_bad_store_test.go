@@ -146,6 +146,7 @@ func TestKeptInfosOfFailingStore(t *testing.T) {
 // TestKeptInfosTakeLittleRoom writes the same keys again and again. The Store never has much more
 // than what the node holds.
 func TestKeptInfosTakeLittleRoom(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		sizes := map[string]int{}
@@ -300,6 +301,7 @@ func TestDamagedIndexAfterYears(t *testing.T) {
 // TestSlowStoreKeepsInfos has a Store that takes ten seconds to read the infos of the last run. So
 // many infos change meanwhile that the node would write all anew, if it had the old ones.
 func TestSlowStoreKeepsInfos(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])

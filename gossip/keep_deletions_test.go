@@ -17,6 +17,7 @@ import (
 // TestForgottenDeletionsAreStored deletes 20 stored infos, in ways that have the node forget the deletions
 // before the Store has them. After a restart, the infos are still gone.
 func TestForgottenDeletionsAreStored(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	const infos = 20
 	for _, tt := range []struct {
 		name   string

@@ -17,6 +17,7 @@ import (
 // attempt, an info has grown, so the infos are in other chunks. Whenever the node crashes, the Store has all
 // of them, also if an index is damaged after that.
 func TestCrashAfterFailedIndex(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk countingStore
 		var crashes []map[string][]byte

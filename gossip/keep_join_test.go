@@ -60,6 +60,7 @@ func (s *countingStore) Delete(_ context.Context, key string) error {
 // TestWritesGrowWithTheChange has a node that keeps 20 MB change a little each second. It writes at most
 // twice what has changed and 4 KiB a change, and few values.
 func TestWritesGrowWithTheChange(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	for _, tt := range []struct{ size, keys int }{{10, 600}, {20_000, 600}, {20_000, 25}, {20_000, 12}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var store countingStore
@@ -127,6 +128,7 @@ func TestCrashWhileChunksAreJoined(t *testing.T) {
 // TestDeletionsGrowOlderInJoinedChunks has a node join chunks many hours after it has deleted 50 infos. It
 // restarts, and collects the deletions at the end of their retention, but not sooner if it has crashed.
 func TestDeletionsGrowOlderInJoinedChunks(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		const retention = 24 * time.Hour
@@ -242,6 +244,7 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 // TestStoreStaysSmallAfterManyDeletions stores more deletions than Limits.Infos, and restarts the node. The
 // node then writes the same keys again and again.
 func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		begin := func() (*gossip.Gossip, func() error) {

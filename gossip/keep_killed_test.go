@@ -16,6 +16,7 @@ import (
 // what the node had stored, nothing is missing, and no later write loses. A barred node hears nothing. The
 // number of rounds is GRAPEVINE_KILLS.
 func TestKilledProcesses(t *testing.T) {
+	skipIfShort(t, "starts and kills real processes")
 	const nodes = 5 // of which the last one is barred
 	rounds := 2
 	if text := os.Getenv("GRAPEVINE_KILLS"); text != "" {

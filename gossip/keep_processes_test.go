@@ -29,6 +29,7 @@ const keeperProcess = "GRAPEVINE_KEEPER"
 // TestKeptInfosSurviveAllProcesses stops all five processes of a network and starts them again. Every
 // info is there, with its stamp. GRAPEVINE_KEPT is the number of infos.
 func TestKeptInfosSurviveAllProcesses(t *testing.T) {
+	skipIfShort(t, "starts and kills real processes")
 	if args := os.Getenv(keeperProcess); args != "" {
 		runKeeper(t, strings.Fields(args))
 		return

@@ -17,6 +17,7 @@ import (
 // TestSavingRoomDelaysNoChange writes large infos anew until the node rewrites its Store to save room. That
 // is slow, or fails, since the disk is full. A small change gets into the Store all the same.
 func TestSavingRoomDelaysNoChange(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	for _, full := range []bool{false, true} {
 		for rounds := 1; rounds <= 4; rounds++ { // one of these makes the small change begin the rewriting
 			t.Run(fmt.Sprintf("full=%t,rounds=%d", full, rounds), func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 // TestServerThatRanAloneJoinsCluster has a node run for three hours without any address of others. Its
 // operator then adds a resolver, and restarts it within ten seconds. The cluster is two days old.
 func TestServerThatRanAloneJoinsCluster(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		for id := range gossip.NodeID(3) {
@@ -84,6 +85,7 @@ func missDeletion(t *testing.T, net *gossiptest.Network, disk storage.Store) (ot
 // TestOnlyKeeperIsAway starts the only node that keeps infos after two days, in which the others have deleted
 // one.
 func TestOnlyKeeperIsAway(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
@@ -155,6 +157,7 @@ func TestLeavesAsItReturns(t *testing.T) {
 // TestOutdatedInfoIsGoneFromDisk has a node lose an info that the others have deleted while it was down for
 // two days. The info stays away when the node restarts once more.
 func TestOutdatedInfoIsGoneFromDisk(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [3]storage.Memory
 		var nodes [3]*gossip.Gossip
@@ -189,6 +192,7 @@ func TestOutdatedInfoIsGoneFromDisk(t *testing.T) {
 // starts again, before it has caught up, it crashes. It then starts once more. In one case, part of its Store
 // is damaged, so the node writes all infos anew before it crashes.
 func TestDeletedInfoStaysAwayThoughNodeCrashes(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	for _, isDamaged := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var disks [3]mortalStore
@@ -251,6 +255,7 @@ func TestShortStopsDoNotAddUp(t *testing.T) {
 // TestDeletionHeardOnReturnIsRemembered has a node come back after 20 hours, and hear of a deletion. Soon it
 // is the only one that knows of it. Six hours later, a node returns that has missed the deletion.
 func TestDeletionHeardOnReturnIsRemembered(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [2]storage.Memory
 		one, stopOne := startStop(t, forDays(among(net, 1)))

@@ -61,6 +61,7 @@ func TestRepeatedLogEventsAreLimited(t *testing.T) {
 
 // TestBothEndsLogRefusal makes a node of another cluster try to join for a day.
 func TestBothEndsLogRefusal(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := config(net, 1), config(net, 2)
 		b.ClusterID = "staging"

@@ -23,6 +23,14 @@ func bubble(t *testing.T, f func(t *testing.T, net *gossiptest.Network)) {
 	})
 }
 
+// skipIfShort skips a slow test under -short. reason says what makes it slow.
+func skipIfShort(t *testing.T, reason string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("skipped with -short: " + reason)
+	}
+}
+
 // config returns the configuration of node id on net. Node 1 has no resolver.
 func config(net *gossiptest.Network, id gossip.NodeID) gossip.Config {
 	cfg := gossip.Config{

@@ -203,6 +203,7 @@ func TestStopWithoutRoomForPeers(t *testing.T) {
 // TestLeaveEndsWhileOthersLeave has most nodes of a network write, leave and stop within milliseconds. None waits
 // for a peer that has left itself.
 func TestLeaveEndsWhileOthersLeave(t *testing.T) {
+	skipIfShort(t, "runs many scenarios")
 	for round := range 10 {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			const all, stay = 16, 4

@@ -328,6 +328,7 @@ func (s *peersStore) Put(ctx context.Context, key string, value []byte) error {
 
 // TestPeersAreStoredRarely starts and stops peers all the time, and then lets them run.
 func TestPeersAreStoredRarely(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(peersStore)
 		cfg := config(net, 1)

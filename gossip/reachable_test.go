@@ -28,6 +28,7 @@ func (a advertising) Addr() transport.Addr { return a.addr }
 // tries to, since it wants a link, says so. There are four, since it may be that nobody wants a link
 // to one of them.
 func TestMemberWithWrongAddressIsNamed(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		lost := map[gossip.NodeID]string{3: "nowhere", 6: "void", 9: "limbo", 12: "nirvana"}
 		var log logBuffer
@@ -116,6 +117,7 @@ func TestMemberWithWrongCertificateIsNamed(t *testing.T) {
 // TestMemberAtNewAddressIsReachable has a member vanish and come back at another address, while others still
 // dial the old one. Nobody lists the member as unreachable.
 func TestMemberAtNewAddressIsReachable(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	for after := range 12 {
 		bubble(t, func(t *testing.T, network *gossiptest.Network) {
 			var all []*process

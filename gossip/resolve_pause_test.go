@@ -13,6 +13,7 @@ import (
 
 // TestResolversAreAskedNoMoreOftenThanResolve counts how often a linked node asks its resolver.
 func TestResolversAreAskedNoMoreOftenThanResolve(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	for _, pause := range []time.Duration{time.Minute, time.Hour, 24 * time.Hour} {
 		t.Run(fmt.Sprint(pause), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -30,6 +30,7 @@ func (h keepingHost) Run(ctx context.Context) error {
 // clock that is off by an hour. On each host, a client reads, changes and deletes infos as soon as
 // WaitRestored returns. It finds each stored info, its writes win, and a barred node receives none of them.
 func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
+	skipIfShort(t, "runs many scenarios")
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		const hosts, barred, rounds = 5, 4, 4
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) keepingHost {

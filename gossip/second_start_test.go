@@ -15,6 +15,7 @@ import (
 // TestSecondStartDisturbsNobody has a supervisor start another process with the ID of a running node, again
 // and again. No node sees the descriptor of the running one change, and none suspects it. It keeps its links.
 func TestSecondStartDisturbsNobody(t *testing.T) {
+	skipIfShort(t, "runs many scenarios")
 	for _, pause := range []time.Duration{50 * time.Millisecond, time.Second, 3 * time.Second} {
 		for _, copied := range []bool{false, true} {
 			t.Run(fmt.Sprintf("every %v, copied disk %t", pause, copied), func(t *testing.T) {

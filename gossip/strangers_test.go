@@ -30,6 +30,7 @@ import (
 // infos travel through it, and new nodes join. Afterwards, the process needs at most a tenth more
 // memory and goroutines than before. With GRAPEVINE_FULL=1, there are ten times as many strangers.
 func TestStrangersAtPort(t *testing.T) {
+	skipIfShort(t, "uses real sockets and real time")
 	for _, m := range media(t) {
 		t.Run(m.name, func(t *testing.T) {
 			var frames [][]byte

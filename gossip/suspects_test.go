@@ -127,6 +127,7 @@ func TestSuspicionNamesDialError(t *testing.T) {
 // TestSharedAddressIsLogged has two members that advertise the same address. One warning names
 // both. A node that restarts with another ID causes no warning.
 func TestSharedAddressIsLogged(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		log := logged(&cfg)

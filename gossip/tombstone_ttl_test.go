@@ -13,6 +13,7 @@ import (
 // 4 is down from before that until three days later. It has missed a deletion, which the others still
 // remember.
 func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var (
 			disks [5]storage.Memory

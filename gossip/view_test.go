@@ -238,6 +238,7 @@ func TestViewUpdateAtLimit(t *testing.T) {
 
 // TestViewKeepsNoDeletedValues reads large values one by one, and deletes each.
 func TestViewKeepsNoDeletedValues(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		key := gossip.NewKey("large", gossip.JSON[string](), nil)

@@ -345,7 +345,11 @@ func TestWatchSkipOwnDuringReplay(t *testing.T) {
 // TestConsumersLearnTheStateOfAllKeys has keys come, change and go at random, while the replay comes at some
 // time, and the consumer now and then takes an event. In the end, it knows the latest record of each key.
 func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
-	for seed := range uint64(3000) {
+	seeds := uint64(3000)
+	if testing.Short() {
+		seeds = 300
+	}
+	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		isCallback := seed%3 == 0
 		w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{Every: seed%3 == 1, Buffer: 10_000})

@@ -30,7 +30,11 @@ func keysOf(t *testing.T, r *Index, expr string) []string {
 func TestRecordsAreFoundByPrefix(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 8))
 	r, there := new(Index), map[string]bool{}
-	for round := range 40 {
+	rounds := 40
+	if testing.Short() {
+		rounds = 12
+	}
+	for round := range rounds {
 		for range 1 << rng.IntN(12) {
 			key := fmt.Sprint(rng.IntN(30), ":", rng.IntN(1000))
 			if rng.IntN(5) < 1+round/8%4 { // first more come than go, later it is the other way round
