@@ -7,26 +7,29 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Admission says who may be a node of the network, by the names under which the Transport has
-// authenticated the peers: see [transport.Names]. With mutual TLS, these are the URIs in a certificate,
-// or else its common name, or else its DNS names; one of them has to fit. Give all nodes the same
-// Admission: each refuses the peers that it must not have, whichever end has dialled, and callers of
-// the RPC Gossip.
+// Admission restricts which peers may join the cluster, based on the names under which the Transport has
+// authenticated them; see [transport.Names]. With mutual TLS, a peer's names are the URIs in its certificate, or
+// else its common name, or else its DNS names. One name has to satisfy both fields.
+//
+// Configure all nodes with the same Admission. Each node checks its own peers, regardless of which end dialed, and
+// also the callers of the Gossip RPC.
 type Admission struct {
-	// Names lists patterns, as of path.Match, such as "node" or "spiffe://example.org/gossip/*". The
-	// node refuses a peer with ErrNotMember if the peer has no name, or one that matches no pattern.
-	// nil: the Transport alone decides.
+	// Names lists the allowed names as path.Match patterns, such as "node" or "spiffe://example.org/gossip/*". A
+	// peer without a matching name is refused with ErrNotMember. If Names is nil, every peer that the Transport
+	// accepts is allowed.
 	Names []string
 
-	// NodeID returns the ID of the only node that may have a name, or 0 if there is none. A peer with
-	// another ID is refused with ErrWrongNodeID, so nobody can take the place of a node without its
-	// certificate. [MakeNodeID] will do where Config.Name is the name in the certificate. nil: a peer
-	// may have any ID. NodeID is called by any goroutine, and has to return the same each time.
+	// NodeID returns the only node ID that a peer with the given name may use, or 0 if the name may use none. A
+	// peer that presents a different ID is refused with ErrWrongNodeID, so a node cannot be impersonated without
+	// its certificate. Use [MakeNodeID] if Config.Name is the name in the certificate. If NodeID is nil, a peer may
+	// use any ID.
+	//
+	// The function must be safe for concurrent use, and must always return the same ID for a name.
 	NodeID func(name string) NodeID
 }
 
-// refusal returns why a peer with these names and an ID may not be a node; 0: it may. One name has to
-// fit both Names and NodeID. A peer that has no ID yet says so later.
+// refusal returns the reason to refuse a peer with the given names and ID, or 0 if the peer is allowed. A single
+// name must satisfy both Names and NodeID. The NodeID check is skipped while the peer has no ID.
 func (a *Admission) refusal(names []string, id NodeID) wire.Refusal {
 	if a.Names != nil {
 		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !a.admits(name) })
@@ -41,7 +44,7 @@ func (a *Admission) refusal(names []string, id NodeID) wire.Refusal {
 	return 0
 }
 
-// admits reports whether a name matches one of the patterns.
+// admits reports whether name matches one of the patterns in a.Names.
 func (a *Admission) admits(name string) bool {
 	return name != "" && slices.ContainsFunc(a.Names, func(pattern string) bool {
 		ok, err := path.Match(pattern, name)

@@ -18,32 +18,36 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// NodeDescriptor describes a node: its ID, its address, its name, and what the application adds.
-// The Name in the descriptor of another node may be any text: CheckName says whether to show it.
+// A NodeDescriptor describes a node: its ID, address and name, and any attributes that the application adds. The
+// Name in another node's descriptor is not validated; call [CheckName] before displaying it.
 type NodeDescriptor = gossippb.NodeDescriptor
 
-// descriptorAddr returns the address in a descriptor.
+// descriptorAddr returns the address that d advertises.
 func descriptorAddr(d *NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}
 }
 
-// SetNodeDescriptor publishes desc under [MakeNodeIDKey] of its ID, until the node leaves. It
-// copies desc. It may be called again, before Run too, to change anything but the ID. What desc leaves
-// out of ID, address and name is that of this node: its ID, the address of its Transport, and
-// Config.Name. So a program that adds attributes writes only these:
+// SetNodeDescriptor publishes a copy of desc as this node's descriptor, under the key [MakeNodeIDKey] of the node's
+// ID. The descriptor stays published until the node leaves. SetNodeDescriptor may be called before Run, and may be
+// called again to change anything but the ID. It never blocks.
+//
+// The ID, address and name default to the node's ID, the address of its Transport, and Config.Name, so a program
+// only has to set its own attributes:
 //
 //	err := g.SetNodeDescriptor(&gossip.NodeDescriptor{Build: "v1.4.2"})
 //
-// A node that has no ID yet takes that of desc, which has to have an address, too. With
-// Config.KeepNodeID, a desc without an ID waits until Run has read that of the node.
+// A node that has no ID yet takes the ID in desc, which must then also have an address. With Config.KeepNodeID, a
+// descriptor without an ID is published once Run has loaded the ID from the Store.
 //
-// Text in desc has to be UTF-8. Encode other bytes, such as in base64, or write them under a key of their
-// own.
+// All strings in desc must be valid UTF-8. Encode binary data, for example in base64, or store it under a separate
+// key.
 //
-// The error wraps ErrConfig for a nil desc, if the node has no ID and desc lacks ID or address, for text
-// that is not UTF-8, or for a Name that CheckName refuses or that is not Config.Name, if that is set. It
-// wraps ErrNodeIDSet for a second ID, or ErrTooLarge, ErrLimit or ErrStopped as that of AddInfo does. Like
-// AddInfo, SetNodeDescriptor never blocks.
+// The error wraps:
+//
+//   - ErrConfig if desc is nil, contains invalid UTF-8, or has no ID or address while the node has no ID;
+//   - ErrConfig if desc.Name fails CheckName, or differs from a non-empty Config.Name;
+//   - ErrNodeIDSet if the node already has a different ID;
+//   - ErrTooLarge, ErrLimit or ErrStopped in the same cases as for [Gossip.AddInfo].
 func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 	if desc == nil {
 		return fmt.Errorf("set descriptor: %w: nil descriptor", ErrConfig)
@@ -62,8 +66,8 @@ func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 	return nil
 }
 
-// deferDescriptor keeps desc for publishDescriptor if Run has yet to read the ID of this node. It reports
-// whether it has done so.
+// deferDescriptor validates desc and saves it for publishDescriptor if Run has not loaded the node ID yet. It
+// returns false if the caller has to publish desc itself.
 func (g *Gossip) deferDescriptor(desc *NodeDescriptor) (waits bool, err error) {
 	if !g.cfg.KeepNodeID || g.GetNodeID() != 0 || desc.NodeId != 0 {
 		return false, nil
@@ -73,14 +77,16 @@ func (g *Gossip) deferDescriptor(desc *NodeDescriptor) (waits bool, err error) {
 	}
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	checked := proto.Clone(desc).(*NodeDescriptor)
-	checked.NodeId = math.MaxUint64 // no ID takes more bytes
+	checked.NodeId = math.MaxUint64 // check the size with the longest possible ID
 	if _, err := g.descriptorCommand(checked); err != nil {
 		return false, err
 	}
 	g.deferredDescriptor.Store(desc)
-	return g.GetNodeID() == 0, nil // else publishDescriptor may have run before
+	// If the ID was loaded in the meantime, publishDescriptor may have missed desc, so the caller must publish it.
+	return g.GetNodeID() == 0, nil
 }
 
+// descriptorCommand fills in the defaults of desc, validates it, and returns the command that publishes it.
 func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	desc = g.completeDescriptor(desc)
 	if desc.GetNodeId() == 0 {
@@ -116,7 +122,8 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	}}, nil
 }
 
-// invalidUTF8Field returns the first field of desc that is not UTF-8, such as "attrs.attrs[1]", and its text.
+// invalidUTF8Field returns the path and the content of the first string field in desc that is not valid UTF-8. The
+// path looks like "attrs.attrs[1]", and is empty if all fields are valid.
 func invalidUTF8Field(desc *NodeDescriptor) (field, text string) {
 	_ = protorange.Range(desc.ProtoReflect(), func(p protopath.Values) error {
 		if s, ok := p.Index(-1).Value.Interface().(string); ok && !utf8.ValidString(s) {
@@ -128,8 +135,8 @@ func invalidUTF8Field(desc *NodeDescriptor) (field, text string) {
 	return field, text
 }
 
-// completeDescriptor returns a copy of desc with the name of this node, and with its ID and address
-// if it has an ID or will read one, where desc has none.
+// completeDescriptor returns a copy of desc in which an empty name, ID or address is set to this node's. The ID and
+// address are only filled in if the node has an ID or will load one from the Store.
 func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
@@ -143,8 +150,9 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	return desc
 }
 
-// publishDescriptor publishes the descriptor that has waited for the ID of this node, or one with its ID,
-// address and name, if it has an ID and the application has set no descriptor.
+// publishDescriptor publishes the node's descriptor at startup: the one saved by deferDescriptor, or else a default
+// with the node's ID, address and name. It does nothing if the node has no ID, or if the application's descriptor
+// is already queued.
 func (g *Gossip) publishDescriptor() error {
 	if g.GetNodeID() == 0 {
 		return nil
@@ -157,20 +165,20 @@ func (g *Gossip) publishDescriptor() error {
 	return g.enqueue(c)
 }
 
-// GetNodeDescriptor returns a copy of the descriptor of a node. The error wraps ErrNotFound if the
-// node is not known, or has left.
+// GetNodeDescriptor returns a copy of the descriptor of the given node. The error wraps ErrNotFound if the node is
+// unknown or has left.
 func (g *Gossip) GetNodeDescriptor(id NodeID) (*NodeDescriptor, error) {
 	desc := new(NodeDescriptor)
 	if err := g.GetInfoProto(MakeNodeIDKey(id), desc); err != nil {
 		return nil, fmt.Errorf("descriptor of node %d: %w", id, err)
 	}
-	desc.Forgets = false // that is between nodes: the application gets what the other one has set
+	desc.Forgets = false // hide this protocol flag, so that the result equals what the application set
 	return desc, nil
 }
 
-// GetNodeIDAddress returns the address in the descriptor of a node, as a transport.Addr. The error
-// wraps ErrNotFound as that of GetNodeDescriptor does, and also if the descriptor has no address:
-// no node publishes such a one itself.
+// GetNodeIDAddress returns the address in the descriptor of the given node, as a transport.Addr. The error wraps
+// ErrNotFound if the node is unknown or has left, or if its descriptor has no address. Descriptors published with
+// SetNodeDescriptor always have one.
 func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
 	desc, err := g.GetNodeDescriptor(id)
 	if err != nil {
@@ -182,9 +190,11 @@ func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
 	return fromWire(descriptorAddr(desc)), nil
 }
 
-// NodeName returns the name in the descriptor of a node. It is "" if the node has none, or is not
-// known, or has left. Names are for people: two nodes may have the same, and a node chooses its own,
-// so show the ID beside it. NodeName never blocks.
+// NodeName returns the name in the descriptor of the given node, or "" if the node has no name, is unknown, or has
+// left. It never blocks.
+//
+// Names are for display only. Each node chooses its own name and two nodes may choose the same, so show the ID
+// along with the name.
 func (g *Gossip) NodeName(id NodeID) string {
 	if id == 0 {
 		return ""
@@ -201,8 +211,9 @@ func (g *Gossip) NodeName(id NodeID) string {
 	return ""
 }
 
-// descriptorName returns the checked name in an encoded descriptor. It decodes no other field, and skips only so
-// many: lists call NodeName for each info, and a peer chooses how large its descriptor is.
+// descriptorName extracts the name from an encoded descriptor, and returns "" if the name is missing or invalid. It
+// decodes no other field and gives up after maxFields fields, because listings call NodeName for every entry and a
+// peer can make its descriptor very large.
 func descriptorName(descriptor string) (name string) {
 	const nameField, maxFields = 18, 64
 	b := []byte(descriptor)
@@ -221,12 +232,12 @@ func descriptorName(descriptor string) (name string) {
 	return sanitizeName(name)
 }
 
-// nameList is a list of names for the log. As text, each is in quotes.
+// nameList is a list of node names that a text log prints with each name quoted.
 type nameList []string
 
 func (n nameList) String() string { return fmt.Sprintf("%q", []string(n)) }
 
-// nodeNames returns the names of nodes in the order of their IDs, or nil if none has a name.
+// nodeNames returns the name of each node in ids, in the same order, or nil if none of them has a name.
 func (g *Gossip) nodeNames(ids []NodeID) nameList {
 	names, found := make(nameList, len(ids)), false
 	for i, id := range ids {
@@ -239,12 +250,13 @@ func (g *Gossip) nodeNames(ids []NodeID) nameList {
 	return names
 }
 
-// peerName returns the name of the peer of k: what its Hello said, or else its descriptor. k may be nil.
+// peerName returns the name of the node id, preferring the name in the Hello on link k to the one in its
+// descriptor. k may be nil.
 func (g *Gossip) peerName(k *link, id NodeID) string {
 	if k != nil && k.name != "" {
 		return k.name
 	}
-	if id == g.GetNodeID() { // another process with the ID of this node
+	if id == g.GetNodeID() { // the peer is another process with this node's ID, and the descriptor would name this node
 		return ""
 	}
 	return g.NodeName(id)

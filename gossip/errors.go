@@ -16,80 +16,82 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Errors of this package wrap one of these. Match them with errors.Is.
+// The errors returned by this package wrap the following values. Test for them with errors.Is.
 var (
-	// ErrNotFound says that the key has no live info.
+	// ErrNotFound means that the key has no entry, or that its entry was deleted or has expired.
 	ErrNotFound = errors.New("gossip: not found")
 
-	// ErrConfig says that a Config or an argument cannot be used; the error names every problem.
+	// ErrConfig means that a Config or an argument is invalid. The error text lists every problem.
 	ErrConfig = errors.New("gossip: bad configuration")
 
-	// ErrStopped says that the node has stopped, or has left the network.
+	// ErrStopped means that the node has stopped or has left the cluster.
 	ErrStopped = errors.New("gossip: stopped")
 
-	// ErrAlreadyRun is the error of a second Run: a Gossip runs once.
+	// ErrAlreadyRun is returned by a second call of Run. A Gossip can only run once.
 	ErrAlreadyRun = errors.New("gossip: Run was already called")
 
-	// ErrNoNodeID says that the node cannot publish, because it has no ID yet.
+	// ErrNoNodeID means that the node cannot write entries because it has no ID yet.
 	ErrNoNodeID = errors.New("gossip: no node ID")
 
-	// ErrNodeIDSet says that the node already has another ID.
+	// ErrNodeIDSet means that the node already has a different ID.
 	ErrNodeIDSet = errors.New("gossip: node ID is already set")
 
-	// ErrDuplicateNodeID ends Run if another node runs with the same ID and has had it for longer.
-	// The error has the address of that node, and the names of both if they have any.
+	// ErrDuplicateNodeID is returned by Run if another process has the same node ID and has had it longer. The
+	// error text includes the addresses of both processes, and their names if they have any.
 	ErrDuplicateNodeID = errors.New("gossip: duplicate node ID")
 
-	// ErrExpired says that the lifetime of an info is over.
+	// ErrExpired means that the TTL of a versioned write has already elapsed.
 	ErrExpired = errors.New("gossip: expired")
 
-	// ErrOldVersion says that the node holds the same version of an info, or a newer one.
+	// ErrOldVersion means that the node already has the same or a newer version of the entry.
 	ErrOldVersion = errors.New("gossip: old version")
 
-	// ErrOtherStore says that the infos in the Store are those of another node or cluster, or were
-	// written by a newer program in a format that this one cannot read.
+	// ErrOtherStore means that the entries in the Store belong to another node or cluster, or were written by a
+	// newer release in a format that this release cannot read.
 	ErrOtherStore = infodb.ErrOtherStore
 
-	// ErrBadKey says that a key is empty, too long, or not UTF-8.
+	// ErrBadKey means that a key is empty, too long, or not valid UTF-8.
 	ErrBadKey = errors.New("gossip: bad key")
 
-	// ErrTooLarge says that a value is over Limits.Value, or that the Transport does not carry an info
-	// of that size.
+	// ErrTooLarge means that a value exceeds Limits.Value, or that an entry is too large for the Transport.
 	ErrTooLarge = errors.New("gossip: too large")
 
-	// ErrLimit says that another limit of the node is reached.
+	// ErrLimit means that the node has reached a capacity limit, such as Limits.Infos or Limits.Commands.
 	ErrLimit = errors.New("gossip: limit reached")
 
-	// ErrTooFewPeers says that fewer peers are linked than WriteOptions.Replicas asks for.
+	// ErrTooFewPeers means that the node has fewer linked peers than WriteOptions.Replicas requires.
 	ErrTooFewPeers = errors.New("gossip: too few peers")
 
-	// ErrOtherCluster says that a peer, or a value under KeyClusterID, belongs to another cluster.
+	// ErrOtherCluster means that a peer's cluster ID, or a value written under KeyClusterID, differs from this
+	// node's cluster ID.
 	ErrOtherCluster = errors.New("gossip: cluster ID mismatch")
 
-	// ErrVersion says that a peer and this node have no version of the protocol in common.
+	// ErrVersion means that this node and a peer have no protocol version in common.
 	ErrVersion = errors.New("gossip: no common protocol version")
 
-	// ErrCorrupt says that a peer sent bytes that are not a frame, or an info with a wrong checksum.
+	// ErrCorrupt means that a peer sent a malformed frame, or an entry with a wrong checksum.
 	ErrCorrupt = errors.New("gossip: corrupt frame")
 
-	// ErrMisbehaved says that a peer broke a rule of the protocol, for example a limit.
+	// ErrMisbehaved means that a peer violated the protocol, for example by exceeding a size limit.
 	ErrMisbehaved = errors.New("gossip: peer misbehaved")
 
-	// ErrUnauthorized says that a peer is not allowed to do what it tried.
+	// ErrUnauthorized means that a peer failed authentication or is not allowed to join.
 	ErrUnauthorized = errors.New("gossip: unauthorized")
 
-	// ErrNotMember says that the name under which the Transport has authenticated a peer is none of
-	// Admission.Names. It wraps ErrUnauthorized, and so do the next two.
+	// ErrNotMember means that none of a peer's authenticated names matches Admission.Names. It wraps
+	// ErrUnauthorized.
 	ErrNotMember = fmt.Errorf("%w: not a member", ErrUnauthorized)
 
-	// ErrWrongNodeID says that this name belongs to another node ID: see Admission.NodeID.
+	// ErrWrongNodeID means that Admission.NodeID does not allow a peer's node ID for its authenticated name. It
+	// wraps ErrUnauthorized.
 	ErrWrongNodeID = fmt.Errorf("%w: node ID does not match the authenticated name", ErrUnauthorized)
 
-	// ErrBarred ends Run if an operator has barred the node: see Gossip.Bar.
+	// ErrBarred is returned by Run if the node has been banned with [Gossip.Bar]. It wraps ErrUnauthorized.
 	ErrBarred = fmt.Errorf("%w: node is banned", ErrUnauthorized)
 )
 
-// refusalErrors has the errors for those refusals that need attention.
+// refusalErrors maps the refusals that need an operator's attention to their errors. The others are in
+// routineRefusals.
 var refusalErrors = map[wire.Refusal]error{
 	wire.OtherCluster: ErrOtherCluster,
 	wire.Version:      ErrVersion,
@@ -101,7 +103,7 @@ var refusalErrors = map[wire.Refusal]error{
 	wire.Barred:       ErrBarred,
 }
 
-// problemErrors has the errors for what the core says of commands.
+// problemErrors maps the reasons for which the core refuses a command to their errors.
 var problemErrors = map[core.Problem]error{
 	core.NoNodeID:     ErrNoNodeID,
 	core.NodeIDSet:    ErrNodeIDSet,
@@ -114,20 +116,20 @@ var problemErrors = map[core.Problem]error{
 var errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may reappear; "+
 	"raise Limits.Tombstones, or Limits.Origins if that is reached", ErrLimit)
 
-// Attempt says why one address, or one Resolver, has not led to a link.
+// An Attempt describes a failure to link to an address, or a failure of a Resolver.
 type Attempt struct {
-	Addr     transport.Addr // the address that was dialled; zero for a Resolver
-	Resolver string         // "resolver 0" for the first of Config.Resolvers; "" for an address
-	Node     NodeID         // that was expected there; 0 in Status.Attempts
-	At       time.Time      // when the outcome was known, by the node's clock
-	Why      string         // text of Err, as in the log; at most 500 bytes
+	Addr     transport.Addr // the dialed address; zero if a Resolver failed
+	Resolver string         // the failed Resolver, such as "resolver 0" for Config.Resolvers[0]; empty for a dial
+	Node     NodeID         // the node that was expected at Addr; 0 in Status.Attempts
+	At       time.Time      // time of the failure, according to the node's clock
+	Why      string         // the text of Err on a single line, truncated to 500 bytes
 
-	// Err is the reason. It may wrap an error of this package, such as ErrOtherCluster or
-	// ErrVersion, or one of the Transport or the Resolver.
+	// Err is the cause of the failure. It may wrap an error of this package, such as ErrOtherCluster or ErrVersion,
+	// or an error from the Transport or the Resolver.
 	Err error `json:"-"`
 }
 
-// String returns a form for logs. It names the address or the Resolver.
+// String returns the cause of the failure together with the address or Resolver, for use in logs.
 func (a Attempt) String() string {
 	name := a.Resolver
 	if name == "" {
@@ -139,17 +141,17 @@ func (a Attempt) String() string {
 	return name + ": " + a.Why
 }
 
-// maxReason is how many bytes of a reason are kept: a peer may have written it.
+// maxReason is the maximum length of Attempt.Why in bytes. The text may come from a peer, so it has to be bounded.
 const maxReason = 500
 
-// Reasons for which there is no link. The Transport and the Resolvers have others.
+// These errors explain why a link failed when neither the Transport nor a Resolver returned an error.
 var (
 	errNoResponseYet = errors.New("no response yet")
 	errNoHello       = errors.New("the peer accepted the connection but sent no handshake")
 	errSelf          = errors.New("the address belongs to this node")
 	errAtCapacity    = errors.New("at capacity")
 
-	// routineRefusals are those that usually need no attention.
+	// routineRefusals describes the refusals that occur in normal operation and need no attention.
 	routineRefusals = map[wire.Refusal]error{
 		wire.Busy:          errAtCapacity,
 		wire.Self:          errSelf,
@@ -157,11 +159,11 @@ var (
 		wire.DuplicateNode: errors.New("a newer incarnation of that node ID is known"),
 		wire.Leaving:       errors.New("leaving"),
 	}
-	errUnknown = errors.New("unknown") // of any other refusal
+	errUnknown = errors.New("unknown") // describes a refusal that this release does not know
 
 	errReplaced = errors.New("replaced by a newer link to the same peer")
 
-	// closeReasons say why this node has ended a link by itself.
+	// closeReasons describes the reasons for which the core closes a link without a refusal.
 	closeReasons = [...]error{
 		core.Lost:     errReplaced,
 		core.Silent:   errors.New("ping timeout: nothing received for three ping intervals"),
@@ -171,12 +173,12 @@ var (
 	}
 )
 
-// reasonText returns the text of err in one line of at most maxReason bytes.
+// reasonText returns the text of err as a single line of at most maxReason bytes.
 func reasonText(err error) string {
 	var panicked *tasks.PanicError
 	text := err.Error()
 	if errors.As(err, &panicked) {
-		text = fmt.Sprintf("panic: %v", panicked.Value) // without the stack
+		text = fmt.Sprintf("panic: %v", panicked.Value) // omit the stack trace
 	}
 	text = strings.Join(strings.Fields(text), " ")
 	if len(text) > maxReason {
@@ -185,21 +187,21 @@ func reasonText(err error) string {
 	return text
 }
 
-// unreachable reports whether a dial failed because nobody answers. Other errors, such as an
-// expired certificate or a lack of file descriptors, may have their cause in this node.
+// unreachable reports whether a dial failed because nothing responded at the address. Other failures, such as an
+// expired certificate or a shortage of file descriptors, may be this node's own fault.
 func unreachable(err error) bool {
 	return errors.Is(err, errNoResponseYet) || errors.Is(err, syscall.ECONNREFUSED) ||
 		errors.Is(err, syscall.EHOSTUNREACH) || timedOut(err)
 }
 
-// timedOut reports whether err says that a time limit has passed.
+// timedOut reports whether err is a timeout.
 func timedOut(err error) bool {
 	var timeout interface{ Timeout() bool }
 	return errors.As(err, &timeout) && timeout.Timeout()
 }
 
-// wrongAddress reports whether a dial failed because the address of the peer leads nowhere, or because the
-// peer's certificate is not valid there.
+// wrongAddress reports whether a dial failed because the address is malformed, does not resolve, or could not be
+// verified against the peer's certificate.
 func wrongAddress(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(*net.AddrError)) ||
 		errors.As(err, new(*net.DNSError))

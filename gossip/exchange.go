@@ -13,24 +13,24 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Gossip answers a request from a caller that holds no link. The node takes in the infos of the
-// request; the response has the infos that the node holds and the caller does not. This is what the
-// RPC of the same name does, for programs that receive requests in their own way, such as by an
-// HTTP handler. Package gossipgrpc says what a request has to contain.
+// Gossip handles a one-off request from a caller that has no link to the node. The node applies the entries in the
+// request, and responds with the entries that the caller is missing. It is the same operation as the Gossip RPC,
+// for programs that receive requests in their own way, such as in an HTTP handler. Package gossipgrpc documents
+// what a request must contain.
 //
-// On first contact, the response has all infos, or as many as fit. That is when MaxSeq is -1 or 0, or when
-// the Cursor is from before this start of the node. Later responses have the infos that arrived since the one
-// before. If there are none, Gossip waits for some, though no longer than about an Interval. A node that has
-// no place for the caller answers with an Alternate and no infos.
+// The first response contains all entries, or as many as fit. A request counts as the first if its MaxSeq is -1 or
+// 0, or if its Cursor predates the node's current incarnation. Later responses contain the entries that arrived
+// since the previous response. If nothing is new, Gossip waits for up to about one Config.Interval before it
+// responds. A node that is at capacity responds with no entries and with an Alternate, another node to try.
 //
-// Gossip waits for the node, before Run for that too. It reads req until it returns, and never
-// changes it. The response belongs to the caller. The error wraps
+// Gossip blocks until the node has handled the request; if Run has not been called yet, it waits for that too. It
+// does not modify req, but reads it until it returns. The caller owns the response. The error wraps:
 //
-//   - context.Cause(ctx) if ctx has ended;
-//   - ErrStopped if Run has ended, or the node has left;
-//   - ErrLimit if too many requests wait, or if the node has no place and knows no alternate;
-//   - ErrOtherCluster, ErrDuplicateNodeID, ErrCorrupt or ErrMisbehaved if the node refuses the
-//     request. A request over Limits.Frame is ErrMisbehaved.
+//   - context.Cause(ctx) if ctx is done;
+//   - ErrStopped if Run has returned or the node has left;
+//   - ErrLimit if too many requests are waiting, or if the node is at capacity and knows no other node;
+//   - ErrOtherCluster, ErrDuplicateNodeID, ErrCorrupt or ErrMisbehaved if the node refuses the request. A request
+//     larger than Limits.Frame yields ErrMisbehaved.
 func (g *Gossip) Gossip(ctx context.Context, req *gossippb.Request) (*gossippb.Response, error) {
 	resp, err := g.exchange(ctx, req)
 	g.gate("gossip")
@@ -40,6 +40,8 @@ func (g *Gossip) Gossip(ctx context.Context, req *gossippb.Request) (*gossippb.R
 	return resp, nil
 }
 
+// exchange presents req to the loop as an incoming link that carries a single frame, so that it takes the same path
+// as a request that arrives over the transport.
 func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb.Response, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -84,6 +86,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	case g.stopping.Load():
 		return nil, ErrStopped
 	}
+	// The link was closed without a response. Decode the request again to find the reason.
 	if err := g.limits.decode(new(wire.Frame), request); errors.Is(err, wire.ErrTooLarge) {
 		return nil, fmt.Errorf("%w: %v", ErrMisbehaved, err)
 	} else if err != nil {
@@ -92,7 +95,8 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	return nil, ErrMisbehaved
 }
 
-// decodeResponse returns the response in b, or the error for its refusal.
+// decodeResponse decodes a response frame. If the frame is a refusal without a redirect target, it returns the
+// corresponding error.
 func decodeResponse(b []byte) (*gossippb.Response, error) {
 	resp := new(gossippb.Response)
 	if err := resp.UnmarshalVT(b); err != nil {
@@ -114,10 +118,10 @@ func decodeResponse(b []byte) (*gossippb.Response, error) {
 	}
 }
 
-// call is the link of one request. It delivers the request as its only frame. The first frame sent
-// over it is the response, and ends it.
+// A call is an in-process transport.Link for one request. It delivers the request as its only frame. The first
+// frame sent on it is the response, which also closes it.
 type call struct {
-	request  []byte // used by the goroutine in Recv only, as is taken
+	request  []byte // request and taken are used only by the goroutine that calls Recv
 	taken    bool
 	response chan []byte
 	closed   chan struct{}
@@ -126,7 +130,7 @@ type call struct {
 
 var _ transport.Link = (*call)(nil)
 
-// Recv returns the request. The next call blocks until the link ends.
+// Recv returns the request. Later calls block until the link is closed.
 func (c *call) Recv() ([]byte, error) {
 	if !c.taken {
 		c.taken = true
@@ -136,7 +140,7 @@ func (c *call) Recv() ([]byte, error) {
 	return nil, transport.ErrClosed
 }
 
-// Send delivers the response and ends the link.
+// Send delivers the response and closes the link.
 func (c *call) Send(frame []byte) error {
 	select {
 	case <-c.closed:
@@ -146,12 +150,12 @@ func (c *call) Send(frame []byte) error {
 	}
 }
 
-// Peer returns an address that stands for a caller in this process.
+// Peer returns a placeholder address, because the caller is in this process.
 func (c *call) Peer() transport.Peer {
 	return transport.Peer{Addr: transport.MakeAddr("local", "caller")}
 }
 
-// Close ends the link.
+// Close closes the link. It may be called more than once.
 func (c *call) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return nil

@@ -13,20 +13,20 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// joining finds out when the node has joined its network. It belongs to the loop.
+// joining detects when the node has caught up and joined the cluster. It is owned by the loop.
 type joining struct {
 	*loop
-	waiting []*command // calls of WaitJoined
+	waiting []*command // pending WaitJoined calls
 }
 
-// check ends the calls of WaitCaughtUp once the node has caught up, and those of WaitJoined once it has also
-// joined others, or nobody answers.
+// check runs after every message. It unblocks WaitCaughtUp once the node has caught up. It completes WaitJoined
+// once the node has also linked to a peer, or has concluded that no peer responds.
 func (j *joining) check() {
 	if !j.state.caughtUp && j.state.incarnation != 0 && j.core.Restored() && j.core.CaughtUp() {
 		j.state.caughtUp = true
 		j.linksChanged()
 		j.publishStatus()
-		close(j.g.caughtUp) // after publish: Status shows it before a caller returns
+		close(j.g.caughtUp) // must follow publishStatus, so that Status is current when WaitCaughtUp returns
 	}
 	if len(j.waiting) == 0 {
 		return
@@ -44,8 +44,9 @@ func (j *joining) check() {
 	j.waiting = nil
 }
 
-// linksChanged sets the end of joining: a ping period after the node has a link and has caught up.
-// All that the peers hold has arrived by then. For these infos, Info.Known is their Age.
+// linksChanged sets joinedAt to one ping interval after the node has both caught up and linked to a peer. Entries
+// that arrive before joinedAt are treated as existing state rather than as new writes, so their Info.Known equals
+// their Age.
 func (j *joining) linksChanged() {
 	g := j.g
 	if j.state.caughtUp && j.state.hasLink() && g.joinedAt.Load() == math.MaxInt64 {
@@ -53,7 +54,8 @@ func (j *joining) linksChanged() {
 	}
 }
 
-// refusedByOthers returns why somebody refuses this node, which has no link, or nil if nobody does.
+// refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol
+// version mismatch with a peer. Otherwise it returns nil.
 func (j *joining) refusedByOthers() error {
 	for _, a := range j.isolation.failures() {
 		for _, reason := range []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion} {
@@ -65,28 +67,28 @@ func (j *joining) refusedByOthers() error {
 	return nil
 }
 
-// isolation is a period in which the node has no link, though its resolvers name others or have not
-// answered. It belongs to the loop.
+// isolation tracks and logs the periods in which the node is isolated: it has no link, although its resolvers have
+// returned other nodes or have not responded yet. It is owned by the loop.
 type isolation struct {
 	*loop
 
-	since          int64         // Mono at which the period began; 0: the node is not isolated
-	backoff        time.Duration // until the next warning
+	since          int64         // monotonic time when the node became isolated, or 0 if it is not isolated
+	backoff        time.Duration // delay until the next warning
 	warned         bool
-	selfOnlyLogged bool // the log says that the resolvers lead to this node only
+	selfOnlyLogged bool // whether this period has logged that the node is its own only seed
 	warnTimer      *loopTimer
 }
 
-// A node without a link logs that after firstWarning. It repeats the warning at intervals that
-// double, up to lastWarning.
+// An isolated node logs a warning after firstWarning, and repeats it at intervals that double up to lastWarning.
 const (
 	firstWarning = 5 * time.Second
 	lastWarning  = 5 * time.Minute
 )
 
-// maxLoggedAttempts is how many failed attempts one log line names.
+// maxLoggedAttempts is the maximum number of failed attempts listed in one log line.
 const maxLoggedAttempts = 8
 
+// update starts or ends a period of isolation according to the current links and resolver results.
 func (s *isolation) update() {
 	linked := s.state.hasLink()
 	isolated := s.state.running && !linked && s.resolvers.mayHaveOthers()
@@ -115,8 +117,8 @@ func (s *isolation) duration() []any {
 	return []any{"after", time.Duration(s.g.now().Mono - s.since).Round(time.Millisecond)}
 }
 
-// warn logs why the node has no link. If its resolvers lead to this node only, it may well
-// be the first node: it logs that once, and not as a warning.
+// warn logs why the node has no link, and schedules the next warning. If every seed turns out to be this node
+// itself, it is probably the first node of the cluster, so warn logs that only once and at level Info.
 func (s *isolation) warn() {
 	all := s.failures()
 	isOther := func(a Attempt) bool { return !errors.Is(a.Err, errSelf) }
@@ -143,8 +145,8 @@ func (s *isolation) warn() {
 	s.warnTimer = s.after(s.backoff, s.warn)
 }
 
-// failures lists why the node has had no link since it was isolated, the most telling reasons first. Of equal
-// ones, those of Resolvers come first, then those of addresses, the newest first.
+// failures returns the failed attempts of the current period of isolation, with the most informative errors first.
+// Among equally informative errors, resolver failures come before dial failures, and newer dials before older ones.
 func (s *isolation) failures() (all []Attempt) {
 	since := s.since
 	if since == 0 {
@@ -164,7 +166,7 @@ func (s *isolation) failures() (all []Attempt) {
 		}
 	}
 	for _, a := range slices.Backward(s.attempts.all) {
-		if a.at >= since-int64(time.Second) { // what has ended the last link counts, too
+		if a.at >= since-int64(time.Second) { // include the failure that closed the last link
 			add(Attempt{Addr: a.addr}, a.at, a.err)
 		}
 	}
@@ -172,8 +174,8 @@ func (s *isolation) failures() (all []Attempt) {
 	return all
 }
 
-// failureRank returns how little err says about why there is no link: 0 if it has a reason, 1 if nobody answers,
-// 2 if the address is that of this node.
+// failureRank orders errors from most to least informative: 0 for a specific cause, 1 if the address did not
+// respond, and 2 if the address belongs to this node.
 func failureRank(err error) int {
 	switch {
 	case errors.Is(err, errSelf):
@@ -184,18 +186,19 @@ func failureRank(err error) int {
 	return 0
 }
 
-// maxAttempts is how many addresses a node remembers the last attempt for.
+// maxAttempts is the maximum number of addresses whose last attempt is remembered.
 const maxAttempts = 64
 
-// attempts has the last attempt for each address. It belongs to the loop.
+// attempts remembers the outcome of the last attempt to link to each address, for use in Status and in the log. It
+// is owned by the loop.
 type attempts struct {
 	*loop
-	all []attempt // the newest at the end
+	all []attempt // ordered from oldest to newest
 }
 
 type attempt struct {
 	addr transport.Addr
-	at   int64 // Mono
+	at   int64 // monotonic time of the outcome
 	err  error
 }
 
@@ -203,8 +206,8 @@ func (a *attempts) find(addr transport.Addr) int {
 	return slices.IndexFunc(a.all, func(x attempt) bool { return x.addr == addr })
 }
 
-// begin records that addr is being dialled. An earlier result for addr stays until there is a
-// new one, unless it is older than the loss of the last link.
+// begin records that addr is being dialed. It keeps the previous error for addr, which says more than "no response
+// yet", unless that error predates the current period of isolation.
 func (a *attempts) begin(addr transport.Addr) {
 	if i := a.find(addr); i < 0 || a.all[i].at < a.isolation.since {
 		a.record(addr, errNoResponseYet)

@@ -15,21 +15,21 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// resolverState is a Resolver with its last answer. It belongs to the loop.
+// resolverState holds one Resolver and its latest result. It is owned by the loop.
 type resolverState struct {
 	resolver       resolver.Resolver
 	name           string
-	succeeded      bool                 // it has answered without an error
-	addrs          []wire.Addr          // of its last answer without an error
-	serverNames    map[wire.Addr]string // server names in that answer
-	unresolved     []wire.Addr          // names that it could not look up; nil once it has answered
-	dialerResolves bool                 // a node has answered at one of these names
-	lastErr        error                // error of its last answer
-	returnedAt     int64                // Mono of its last answer
+	succeeded      bool                 // whether any call has succeeded
+	addrs          []wire.Addr          // addresses returned by the last successful call
+	serverNames    map[wire.Addr]string // the host name that each of addrs was resolved from, if any
+	unresolved     []wire.Addr          // host names whose DNS lookup failed; nil once a call has succeeded
+	dialerResolves bool                 // whether dialing one of the unresolved names has worked
+	lastErr        error                // error of the last call, or nil if it succeeded
+	returnedAt     int64                // monotonic time when the last call returned
 
-	round    uint64 // number of the round in which it was called last
-	calledAt int64  // Mono of that call
-	cancel   func() // ends the call under way; nil: there is none
+	round    uint64 // the round in which the resolver was last called
+	calledAt int64  // monotonic time when the last call started
+	cancel   func() // cancels the call in progress; nil if there is no such call
 }
 
 func newResolverStates(resolvers []resolver.Resolver) (all []*resolverState) {
@@ -46,12 +46,12 @@ func toWires(addrs []transport.Addr) (all []wire.Addr) {
 	return all
 }
 
-// update takes the answer of a call that has ended, now. It reports whether s has other names that it could
-// not look up.
+// update records the result of a call that returned at the monotonic time now. It reports whether the set of
+// unresolved host names has changed.
 func (s *resolverState) update(addrs []transport.Addr, err error, now int64) (moreNames bool) {
 	s.returnedAt = now
-	// Names that s could not look up are its answer if the Dialer knows them, until a name server does. So s
-	// does not count as failing.
+	// If DNS cannot resolve the names but the transport's Dialer can, use the names themselves as the result, so
+	// that the resolver does not count as failing. That lasts until a DNS lookup succeeds.
 	failed := new(resolver.LookupError)
 	if s.dialerResolves && errors.As(err, &failed) {
 		addrs, err = failed.Addrs, nil
@@ -75,8 +75,8 @@ func (s *resolverState) update(addrs []transport.Addr, err error, now int64) (mo
 	return false
 }
 
-// nameNotFound reports whether a name server has said that the name has no address, as DNS does for a service
-// without instances.
+// nameNotFound reports whether the last call failed because DNS has no record for the name, which is normal for a
+// service that has no instances yet.
 func (s *resolverState) nameNotFound() bool {
 	missing := new(net.DNSError)
 	return errors.As(s.lastErr, &missing) && missing.IsNotFound
@@ -86,7 +86,7 @@ func (s *resolverState) hasOthers(own wire.Addr) bool {
 	return slices.ContainsFunc(s.addrs, func(a wire.Addr) bool { return a != own })
 }
 
-// lookedUp returns the names that s has looked up, with their ports.
+// lookedUp returns the distinct host:port names from which the addresses of s were resolved.
 func (s *resolverState) lookedUp() (names []wire.Addr) {
 	for _, a := range s.addrs {
 		_, port, err := net.SplitHostPort(a.Address)
@@ -98,7 +98,8 @@ func (s *resolverState) lookedUp() (names []wire.Addr) {
 	return slices.Compact(names)
 }
 
-// othersResolved returns whether resolvers name nodes other than own.
+// othersResolved summarizes for the core whether the resolvers have returned any node other than own, and whether
+// their results are complete.
 func othersResolved(all []*resolverState, own wire.Addr) core.Others {
 	named, complete := false, true
 	for _, s := range all {
@@ -117,27 +118,29 @@ func othersResolved(all []*resolverState, own wire.Addr) core.Others {
 	return core.AllOthers
 }
 
-// resolveTimeout is how long a call of a Resolver may take, unless Timers.Dial is set. Many systems wait 5 s for a
-// name server before they ask the next one, and an HTTP server has 10 s.
+// resolveTimeout limits a call of a Resolver, unless Timers.Dial is configured. It is longer than the dial timeout
+// because many systems wait 5 s for one DNS server before trying the next, and an HTTP resolver waits up to 10 s.
 const resolveTimeout = 15 * time.Second
 
-// resolvers asks the Resolvers for other nodes, in rounds. It belongs to the loop.
+// resolvers calls the configured Resolvers, in rounds, to find seeds. It is owned by the loop.
 //
-// The core gets the addresses of a round when all resolvers have answered, one Interval after the
-// first has named somebody, or after Timers.Dial. It gets a later answer as soon as that comes. So a
-// slow resolver is heard, but delays nobody.
+// A round ends, and its addresses are passed to the core, as soon as one of these happens: all resolvers have
+// returned, one Interval has passed since the first one returned an address, or Timers.Dial has elapsed. A result
+// that arrives later is passed on immediately. A slow resolver therefore still contributes, but does not delay the
+// others.
 type resolvers struct {
 	*loop
 	all []*resolverState
 
-	round     uint64     // number of the last round
-	active    bool       // it has not ended
-	timeout   *loopTimer // ends it
-	shortened bool       // a resolver has named somebody, so the round ends after an Interval
-	pending   int        // resolvers that have not answered
+	round     uint64     // number of the current or most recent round
+	active    bool       // whether a round is in progress
+	timeout   *loopTimer // ends the current round
+	shortened bool       // whether timeout was shortened because a resolver returned an address
+	pending   int        // number of resolvers that have not returned in this round
 }
 
-// resolve starts a round. It leaves out resolvers that are still busy with an earlier one.
+// resolve starts a round unless one is in progress. It skips resolvers whose call from an earlier round has not
+// returned.
 func (r *resolvers) resolve() {
 	if r.active {
 		return
@@ -161,7 +164,7 @@ func (r *resolvers) resolve() {
 }
 
 func (r *resolvers) callTimeout() time.Duration {
-	if d := r.g.cfg.Timers.Dial; d != defaultDial { // the program has chosen it, also for its Resolvers
+	if d := r.g.cfg.Timers.Dial; d != defaultDial { // a configured dial timeout also applies to resolvers
 		return d
 	}
 	return resolveTimeout
@@ -178,7 +181,7 @@ func (r *resolvers) call(s *resolverState) {
 		return err
 	}, func(err error) {
 		s.cancel = nil
-		if slices.Contains(r.all, s) { // else it was replaced meanwhile
+		if slices.Contains(r.all, s) { // ignore a resolver that SetResolvers has replaced
 			r.handleResult(s, addrs, err)
 		}
 	})
@@ -199,7 +202,7 @@ func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err e
 		r.pending--
 	}
 	switch {
-	case !r.active: // the round has ended while s was busy
+	case !r.active: // s returned after its round had ended
 		if moreNames || err == nil {
 			r.sendResolved()
 		}
@@ -212,15 +215,15 @@ func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err e
 	}
 }
 
-// sendResolved ends the round, and passes the addresses of the resolvers to the core, with names for the
-// Dialer of the Transport. If the resolvers name nobody else, it passes the peers of the last run, too.
+// sendResolved ends the round and passes the resolved addresses to the core. If they include no other node, it
+// passes the peers of the previous run instead.
 //
-// The Dialer of a Transport may know names that no name server knows, or other hosts by the same
-// names. So a node also dials some names as they are.
+// Some host names are also passed unresolved, because a transport's custom Dialer may know names that DNS does not,
+// or resolve them differently.
 func (r *resolvers) sendResolved() {
 	r.endRound()
 	var addrs []wire.Addr
-	failing := len(r.all) == 0 // the node may know others by its last run only
+	failing := len(r.all) == 0 // without resolvers, the stored peers are the only seeds
 	for _, s := range r.all {
 		addrs = append(addrs, s.addrs...)
 		failing = failing || s.cancel != nil || s.lastErr != nil
@@ -238,7 +241,8 @@ func (r *resolvers) sendResolved() {
 	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Others: others})
 }
 
-// resend passes the addresses of the resolvers to the core again, unless resolvers are about to answer.
+// resend passes the current addresses to the core again. It does nothing during a round, whose end will do the
+// same.
 func (r *resolvers) resend() {
 	if !r.active {
 		r.sendResolved()
@@ -250,8 +254,8 @@ func (r *resolvers) endRound() {
 	r.timeout.stop()
 }
 
-// namesToDial returns the names that the resolvers could not look up. If the node has had no link
-// for a while, it adds the names of the addresses that have led nowhere.
+// namesToDial returns the host names to dial unresolved: those whose DNS lookup failed and, once the node has been
+// isolated for a while, also those whose resolved addresses did not lead to a link.
 func (r *resolvers) namesToDial() (names []wire.Addr) {
 	since := r.isolation.since
 	isolated := since != 0 && r.g.now().Mono-since >= int64(firstWarning)
@@ -264,15 +268,16 @@ func (r *resolvers) namesToDial() (names []wire.Addr) {
 	return names
 }
 
-// noteDialerResolves notes that somebody has answered at a.
+// noteDialerResolves records that dialing a succeeded. If a is a host name that DNS could not resolve, the
+// transport's Dialer evidently can.
 func (r *resolvers) noteDialerResolves(a wire.Addr) {
 	for _, s := range r.all {
 		s.dialerResolves = s.dialerResolves || slices.Contains(s.unresolved, a)
 	}
 }
 
-// withServerName returns address a with the server name that a resolver gave for it, if any. The core does not know
-// server names.
+// withServerName converts a to a transport address, and attaches the host name that it was resolved from, if any.
+// The transport needs that name to verify certificates, but the core does not carry it.
 func (r *resolvers) withServerName(a wire.Addr) transport.Addr {
 	for _, s := range r.all {
 		if name := s.serverNames[a]; name != "" {
@@ -282,8 +287,8 @@ func (r *resolvers) withServerName(a wire.Addr) transport.Addr {
 	return fromWire(a)
 }
 
-// forgetName forgets the server name of a, where a dial by that name has failed, if no name server knows the
-// name any more. Another node may have the address now.
+// forgetName is called when a dial to a failed in a way that suggests the wrong host name. It forgets the name that
+// a was resolved from if DNS no longer knows it, because the address may now belong to another node.
 func (r *resolvers) forgetName(a wire.Addr) {
 	for _, s := range r.all {
 		if s.nameNotFound() {
@@ -292,7 +297,7 @@ func (r *resolvers) forgetName(a wire.Addr) {
 	}
 }
 
-// mayHaveOthers reports whether the resolvers name nodes other than this one, or one has not answered yet.
+// mayHaveOthers reports whether any resolver has returned another node, or has not succeeded yet.
 func (r *resolvers) mayHaveOthers() bool {
 	own := toWire(r.g.addr)
 	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.succeeded || s.hasOthers(own) })
@@ -302,9 +307,11 @@ func (r *resolvers) anyFailed() bool {
 	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return s.lastErr != nil })
 }
 
-// SetResolvers replaces Config.Resolvers, also while the node runs. A node without a link asks the
-// new ones at once. The error wraps ErrConfig if one is nil, ErrStopped if the node has stopped, or
-// ErrLimit as that of AddInfo does.
+// SetResolvers replaces Config.Resolvers. It may be called before or during Run. A node that has no link calls the
+// new resolvers immediately.
+//
+// The error wraps ErrConfig if a resolver is nil, ErrStopped if the node has stopped, or ErrLimit if too many calls
+// are queued.
 func (g *Gossip) SetResolvers(resolvers []resolver.Resolver) error {
 	if i := slices.Index(resolvers, nil); i >= 0 {
 		return fmt.Errorf("set resolvers: %w: resolver %d is nil", ErrConfig, i)
@@ -317,7 +324,7 @@ func (g *Gossip) SetResolvers(resolvers []resolver.Resolver) error {
 	return nil
 }
 
-// replace replaces the resolvers. It does not wait for calls of the old ones.
+// replace switches to a new set of resolvers. It cancels running calls of the old ones, but does not wait for them.
 func (r *resolvers) replace(sources []resolver.Resolver) {
 	for _, s := range r.all {
 		if s.cancel != nil {

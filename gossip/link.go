@@ -14,44 +14,47 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// maxQueuedFrames is how many frames of one link may be in the inbox. If there are as many, the
-// reader waits, and so does the peer.
+// maxQueuedFrames is the maximum number of frames from one link in the inbox. At the limit, the link's reader
+// blocks, which applies backpressure to the peer.
 const maxQueuedFrames = 4
 
-// link is a link to a peer. Two goroutines serve it: a reader and a writer.
+// A link is an open connection to a peer. Each link has a reader goroutine and a writer goroutine (see link_io.go),
+// so that the loop never blocks on the network.
 type link struct {
 	conn   transport.Link
-	addr   transport.Addr // that was dialled, or that the peer comes from
+	addr   transport.Addr // the dialed address, or the remote address of an accepted link
 	dialed bool
-	out    chan []byte   // to the writer; has capacity 1, since the core sends one frame at a time
-	credit chan struct{} // holds a token for each frame in the inbox
+	out    chan []byte   // frames for the writer; capacity 1 suffices because the core sends one at a time
+	credit chan struct{} // holds one token for each of this link's frames in the inbox
 	traffic
 
-	// open is where accept finds the link: nil once that has ended, so that its memory can go.
+	// open is the accept goroutine's reference to the link. The reader sets it to nil when the link closes, so that
+	// the link can be garbage-collected while accept is blocked.
 	open *atomic.Pointer[link]
 
-	// names are those under which the transport has authenticated the peer. The reader sets them before
-	// its first message.
+	// names are the identities under which the transport authenticated the peer. The reader sets them before it
+	// queues its first message.
 	names []string
 
-	// The loop owns the fields below.
-	id        core.LinkID
-	name      string      // of the peer, by its Hello
-	limits    wire.Limits // likewise
-	isCaller  bool        // the peer has made a request, and gets one response
+	// The remaining fields are owned by the loop.
+	id       core.LinkID
+	name     string      // the peer's name, from its Hello
+	limits   wire.Limits // the peer's size limits, from its Hello
+	isCaller bool        // whether the peer sent a one-off request instead of a Hello
+	// sending is true from the time a frame is passed to the writer until the loop learns that it was sent.
 	sending   bool
-	closing   bool // out is closed
+	closing   bool // whether out has been closed
 	closeErr  error
-	badFrame  error       // error of a frame that did not decode
-	refusal   error       // why one end refused or ended it
-	reported  bool        // the core has reported an event of this link
-	stopTimer func() bool // of the timer that limits the time for the last frame; nil: there is none
+	badFrame  error       // the decoding error, if the peer sent an invalid frame
+	refusal   error       // the reason, if either end refused the link
+	reported  bool        // whether the core has emitted an event for this link
+	stopTimer func() bool // stops the timer that limits sending the last frame; may be nil
 }
 
-// traffic counts the bytes of the frames of a link.
+// traffic counts the frame bytes sent and received on a link.
 type traffic struct{ sent, received atomic.Uint64 }
 
-// newLink returns a link over conn. serve starts it.
+// newLink wraps conn in a link. Its goroutines are started later, by links.serve.
 func newLink(conn transport.Link, addr transport.Addr, dialed bool) *link {
 	k := &link{conn: conn, addr: addr, dialed: dialed, out: make(chan []byte, 1),
 		credit: make(chan struct{}, maxQueuedFrames), open: new(atomic.Pointer[link])}
@@ -59,10 +62,10 @@ func newLink(conn transport.Link, addr transport.Addr, dialed bool) *link {
 	return k
 }
 
-// peer describes the other end, as far as it is known before its Hello.
+// peer describes the other end of the link using only what is known before the handshake.
 func (k *link) peer() Peer { return Peer{Addr: k.addr, Dialed: k.dialed} }
 
-// release ends the writer of k and stops its timer.
+// release makes the writer goroutine of k exit, and stops the link's timer.
 func (k *link) release() {
 	if !k.closing {
 		k.closing = true
@@ -73,10 +76,10 @@ func (k *link) release() {
 	}
 }
 
-// closeLink closes conn. It ignores the error: the link has ended as far as this node can tell.
+// closeLink closes conn. It ignores errors and panics, because the node has no further use for the link either way.
 func closeLink(conn transport.Link) { _ = tasks.Guard(conn.Close) }
 
-// admissionError says more about why the peer of k is refused.
+// admissionError adds the peer's authenticated names to reason, the error for which Admission refused the peer.
 func (k *link) admissionError(reason error, id NodeID) error {
 	if len(k.names) == 0 {
 		return fmt.Errorf("%w: the transport did not authenticate the peer", reason)
@@ -84,13 +87,14 @@ func (k *link) admissionError(reason error, id NodeID) error {
 	return fmt.Errorf("%w: node %d is authenticated as %s", reason, id, quoted(strings.Join(k.names, ", ")))
 }
 
-// links has the open links. It belongs to the loop.
+// links tracks the open links by the IDs that the core uses for them. It is owned by the loop.
 type links struct {
 	*loop
 	open   map[core.LinkID]*link
 	lastID core.LinkID
 }
 
+// serve assigns an ID to k, and starts its reader and writer goroutines.
 func (l *links) serve(k *link) {
 	l.lastID++
 	k.id = l.lastID
@@ -99,7 +103,8 @@ func (l *links) serve(k *link) {
 	l.spawn("write to "+k.addr.String(), func() { l.g.write(k) })
 }
 
-// send passes a frame to the writer. The writer has no other: the core waits for InSent.
+// send passes a frame to the link's writer. It never blocks, because the core waits for InSent before it sends the
+// next frame on a link.
 func (l *links) send(s core.Send) {
 	if k := l.open[s.Link]; k != nil && !k.closing {
 		if k.sending {
@@ -117,7 +122,8 @@ func (l *links) sent(k *link) {
 	}
 }
 
-// close ends a link. If a frame is being sent, the link ends after it, or after a ping period.
+// close closes a link gracefully. A frame that is still being sent, which may tell the peer the reason, gets up to
+// one ping interval to complete.
 func (l *links) close(id core.LinkID) {
 	k := l.open[id]
 	if k == nil || k.closing {
@@ -130,11 +136,12 @@ func (l *links) close(id core.LinkID) {
 	}
 }
 
-// closeNow closes the connection of a link. Close may block.
+// closeNow closes the connection of k. It does so on a new goroutine, because Close may block.
 func (l *links) closeNow(k *link) {
 	l.spawn("close link to "+k.addr.String(), func() { closeLink(k.conn) })
 }
 
+// closed removes k after its reader has exited with err, and tells the core that the link is down.
 func (l *links) closed(k *link, err error) {
 	k.closeErr = err
 	if k.dialed && !k.reported {
@@ -155,7 +162,8 @@ func (l *links) closeAll() {
 	}
 }
 
-// traffic returns the counters of the links in state, nil for callers.
+// traffic returns the byte counters for each element of state.links. The counters are nil for request/response
+// callers, which have no open link.
 func (l *links) traffic() []*traffic {
 	counts := make([]*traffic, len(l.state.links))
 	for i, k := range l.state.links {
@@ -166,16 +174,19 @@ func (l *links) traffic() []*traffic {
 	return counts
 }
 
-// isResponse reports whether s answers a request, which came through Gossip or over a link.
+// isResponse reports whether s is the response to a one-off request, made through Gossip.Gossip or over the
+// transport.
 func (l *links) isResponse(s core.Send) bool {
 	k := l.open[s.Link]
 	return k != nil && k.isCaller
 }
 
-// barGrace is how long the links of a barred node stay up, so that it learns why.
+// barGrace is how long links to a banned node stay open, so that the entry with the reason for the ban can reach
+// it.
 const barGrace = time.Second
 
-// barred handles a new info under KeyBarredPrefix.
+// barred enforces a new ban, an entry under KeyBarredPrefix. If the ban names this node, the node stops. Otherwise
+// its links to the banned node are closed after barGrace.
 func (l *links) barred(rec *core.Record) {
 	if l.g.barsSelf(rec.Key()) {
 		l.fail(fmt.Errorf("%w: %s", ErrBarred, quoted(rec.Value())))

@@ -12,21 +12,23 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// dials opens links to other nodes. It belongs to the loop.
+// dials opens the links that the core asks for. It is owned by the loop.
 type dials struct {
 	*loop
-	open int   // Dials that have not returned
-	err  error // cause of the DialFailed event of this step
+	open int   // number of Transport.Dial calls that have not returned
+	err  error // error of the failed dial that the core is currently handling, for the log
 }
 
+// dialing is the state of one call to Transport.Dial.
 type dialing struct {
 	id       core.DialID
 	addr     transport.Addr
-	release  func() // ends the context of the Dial, and its alarm
-	reported bool   // the core knows the result
+	release  func() // cancels the dial's context and timeout once Dial has returned
+	reported bool   // whether the core has been told that the dial failed
 }
 
-// dial starts a Dial on a goroutine. After Timers.Dial, it counts as failed, even if it has not returned.
+// dial calls Transport.Dial on a new goroutine. After Timers.Dial, the dial is reported as failed even if the call
+// has not returned, so that a transport that ignores its context cannot stall the core.
 func (d *dials) dial(to core.Dial) {
 	g := d.g
 	g.stats.dials.Add(1)
@@ -71,7 +73,7 @@ func (d *dials) dial(to core.Dial) {
 	})
 }
 
-// linked passes a link to the core that a Dial has opened, or closes the link if the Dial has taken too long.
+// linked passes a newly dialed link to the core. If the dial has already timed out, it closes the link instead.
 func (d *dials) linked(k *dialing, link *link) {
 	k.release()
 	if k.reported {
@@ -83,7 +85,7 @@ func (d *dials) linked(k *dialing, link *link) {
 	d.step(core.Input{Kind: core.InDialed, Dial: k.id, Link: link.id})
 }
 
-// failed tells the core that a Dial has failed, unless the core knows that.
+// failed tells the core that a dial has failed, unless that has already been reported.
 func (d *dials) failed(k *dialing, err error) {
 	if k.reported {
 		return
@@ -103,7 +105,7 @@ func (d *dials) failed(k *dialing, err error) {
 	d.err = nil
 }
 
-// outOfFiles reports whether err says that this process, or the system, has no file descriptors left.
+// outOfFiles reports whether err means that the process or the system has run out of file descriptors.
 func outOfFiles(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

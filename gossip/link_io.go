@@ -15,12 +15,13 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// accept puts the links that peers dial into the inbox. If too many are open, it ends the oldest
-// one that the core has not admitted. So strangers who say nothing, or stay after a refusal, do not
-// keep a peer out. accept returns the error of the Transport.
+// accept passes incoming links to the loop until Transport.Accept fails, and returns that error.
+//
+// When too many incoming links are open, it closes the oldest one that the core has not admitted. Connections that
+// stay silent, or that linger after a refusal, therefore cannot lock out a real peer.
 func (g *Gossip) accept() error {
 	type slot = *atomic.Pointer[link]
-	var open []slot // the oldest first
+	var open []slot // accepted links, oldest first
 	for {
 		var conn transport.Link
 		var from transport.Addr
@@ -38,7 +39,8 @@ func (g *Gossip) accept() error {
 		if n, limit := g.accepted.Add(1), int64(g.cfg.maxOpenLinks()); n > limit {
 			g.stats.acceptsDropped.Add(1)
 			i := slices.IndexFunc(open, func(p slot) bool { return !g.isAdmitted(p.Load()) })
-			if i < 0 || n > 2*limit { // the loop is behind with links that have been closed
+			// Drop the new link if no link can be evicted, or if too many evicted links are still being cleaned up.
+			if i < 0 || n > 2*limit {
 				g.accepted.Add(-1)
 				closeLink(conn)
 				continue
@@ -56,8 +58,8 @@ func (g *Gossip) accept() error {
 	}
 }
 
-// isAdmitted reports whether the core has admitted k, as far as the loop has published that. A link
-// that has ended is nil.
+// isAdmitted reports whether the latest snapshot shows k as admitted by the core. It returns false if k is nil,
+// which stands for a closed link.
 func (g *Gossip) isAdmitted(k *link) bool {
 	if k == nil {
 		return false
@@ -67,17 +69,17 @@ func (g *Gossip) isAdmitted(k *link) bool {
 	return i >= 0 && s.links[i].Admitted
 }
 
-// refusedByTransport reports that the Transport has refused a peer by itself, or that a peer has
-// refused this node there.
+// refusedByTransport logs and counts a refusal that happened inside the Transport, such as a failed TLS handshake.
+// Either end may have refused. It is called on a goroutine of the Transport.
 func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 	refusal := wire.Unauthorized
-	if timedOut(reason) { // whoever is there says nothing
+	if timedOut(reason) { // the peer connected but did not complete the handshake
 		refusal = wire.Misbehaved
 	}
 	// %.0w wraps the error without printing it, because the text of reason already says what happened.
 	err := &RefusedError{Peer: Peer{Addr: from}, Reason: fmt.Errorf("%.0w%w", refusalErrors[refusal], reason)}
 	var alert *net.OpError
-	err.ByPeer = errors.As(reason, &alert) && alert.Op == "remote error" // an alert from the peer
+	err.ByPeer = errors.As(reason, &alert) && alert.Op == "remote error" // crypto/tls reports the peer's alerts this way
 	if err.ByPeer {
 		g.stats.refusedUs.add(refusal)
 	} else {
@@ -87,8 +89,8 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 		observe: func(o *Observer) { callIfSet(o.Refused, err) }})
 }
 
-// read puts the frames of a link into the inbox, and at the end the message that the link has
-// ended. No other goroutine sends that.
+// read is the reader goroutine of a link. It decodes frames and puts them into the inbox. When it exits, it queues
+// InDown; no other goroutine does, so InDown is always the last message from the reader.
 func (g *Gossip) read(k *link) {
 	var readErr error
 	defer func() {
@@ -118,7 +120,7 @@ func (g *Gossip) read(k *link) {
 		g.stats.framesReceived.Add(1)
 		g.stats.bytesReceived.Add(uint64(len(raw)))
 		k.received.Add(uint64(len(raw)))
-		if bad { // the loop is closing the link: ignore further frames
+		if bad { // after an invalid frame, discard input until the loop closes the link
 			continue
 		}
 		m := message{kind: core.InFrame, link: k}
@@ -144,7 +146,8 @@ func (g *Gossip) read(k *link) {
 	}
 }
 
-// write sends the frames of a link. It closes the link after the last one, or when one cannot be sent.
+// write is the writer goroutine of a link. It sends the frames from k.out, and closes the connection when k.out is
+// closed or a send fails.
 func (g *Gossip) write(k *link) {
 	defer closeLink(k.conn)
 	_, copies := k.conn.(transport.Copier)
@@ -163,7 +166,7 @@ func (g *Gossip) write(k *link) {
 	}
 }
 
-// sendFrame sends one frame, and tells the loop when it was sent.
+// sendFrame sends one frame, and queues InSent for the loop if that succeeds.
 func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 	err = tasks.ErrGoexit
 	defer func() {
@@ -186,14 +189,15 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 	return tasks.Guard(func() error { return k.conn.Send(frame) })
 }
 
-// frames recycles the memory of received frames.
+// frames pools the wire.Frame values into which received frames are decoded.
 var frames = sync.Pool{New: func() any { return new(wire.Frame) }}
 
-// maxReusedInfos limits the frames that are recycled: one with more infos is left to the garbage collector.
+// maxReusedInfos is the maximum number of entries in a frame that is returned to the pool. Larger frames are left
+// to the garbage collector.
 const maxReusedInfos = 1024
 
-// recycle recycles a frame that the core has processed. It leaves out frames with a Hello or an
-// exchange, since the core may keep parts of these, and all frames while a tracer may look at them.
+// recycle returns a frame that the core has processed to the pool. It skips handshakes and one-off requests,
+// because the core may retain parts of them, and it skips all frames while a tracer is attached.
 func (g *Gossip) recycle(f *wire.Frame) {
 	if f.Hello == nil && f.Exchange == nil && len(f.Infos) <= maxReusedInfos && g.tracer == nil {
 		f.Clear()
@@ -201,14 +205,16 @@ func (g *Gossip) recycle(f *wire.Frame) {
 	}
 }
 
-// sentFrames has the memory of large frames that were sent on links that copy them.
+// sentFrames pools the buffers of large sent frames. A buffer is only pooled if its link is a transport.Copier,
+// which does not retain it.
 var sentFrames sync.Pool
 
-// largeFrame is the smallest frame whose memory is used again, in bytes. Memory of smaller ones would
-// take the place of large memory in the pool, and has to be replaced for a large frame anyway.
+// largeFrame is the minimum size in bytes of a buffer in sentFrames. Smaller buffers would displace the large ones,
+// and would have to be reallocated for a large frame anyway.
 const largeFrame = 4 << 10
 
-// frameMemory returns memory for a frame, nil if there is none.
+// frameMemory returns a pooled buffer for encoding a frame of the given size, or nil if the core should allocate
+// one.
 func frameMemory(size int) []byte {
 	if size >= largeFrame {
 		if b, ok := sentFrames.Get().(*[]byte); ok {

@@ -16,35 +16,36 @@ import (
 // Log keys that tell the two nodes of an event apart. Both hold a node ID, or 0 if the node has none yet. The
 // older keys "node", "name" and "addr" describe the subject of a line, which can be either node.
 const (
-	selfKey = "self"      // the node that logs the line; present on every line
-	peerKey = "peer_node" // the other node; present only on lines that are about one
+	selfKey = "self"      // ID of the node that logs the line; present on every line
+	peerKey = "peer_node" // ID of the other node; present only if the line is about another node
 )
 
-// logEvent is an event for the Logger, and perhaps for the Observer. Zero fields are not logged.
+// A logEvent is a record for the Logger and, optionally, a notification for the Observer. A zero peer, from, key or
+// err is omitted from the record.
 type logEvent struct {
 	level     slog.Level
-	text      string // always the same for one kind of event
-	self      NodeID // the local node; queueEvent sets it
+	text      string // the log message; constant for each kind of event
+	self      NodeID // ID of the local node; set by queueEvent
 	peer      Peer
-	aboutSelf bool           // peer describes the local node
-	from      transport.Addr // where the link comes from, if that is not the address of peer
+	aboutSelf bool           // whether peer describes the local node rather than another one
+	from      transport.Addr // remote address of the link, if it differs from peer.Addr
 	key       string
 	err       error
-	args      []any           // keys and values, as slog.Record.Add takes them
-	observe   func(*Observer) // tells the Observer; nil: it does not hear of this
-	source    uintptr         // program counter where the event arose, for slog.HandlerOptions.AddSource
-	variant   string          // a further distinction for logLimiter
-	unlimited bool            // logLimiter lets it pass, because something else limits it
+	args      []any           // additional attributes, in the form that slog.Record.Add accepts
+	observe   func(*Observer) // notifies the Observer; nil if the event is only logged
+	source    uintptr         // program counter of the reporting code, for slog.HandlerOptions.AddSource
+	variant   string          // distinguishes events with the same text for rate limiting
+	unlimited bool            // bypasses logLimiter; for events that are already limited in another way
 }
 
-// locate sets the source of e to the caller of the function that calls locate, unless e has one. It
-// does nothing if there is no Logger.
+// locate records the source position of the code that reported e, which is the caller of locate's caller. It does
+// nothing if e already has a position or there is no Logger.
 func (e *logEvent) locate(logger *slog.Logger) {
 	if logger == nil || e.source != 0 {
 		return
 	}
 	var callers [1]uintptr
-	runtime.Callers(3, callers[:]) // leaves out Callers, locate and its caller
+	runtime.Callers(3, callers[:]) // skip Callers, locate and its caller
 	e.source = callers[0]
 }
 
@@ -75,49 +76,51 @@ func (e *logEvent) log(logger *slog.Logger) {
 	if e.err != nil {
 		record.Add("err", e.err)
 	}
-	_ = logger.Handler().Handle(ctx, record) // as slog.Logger does
+	_ = logger.Handler().Handle(ctx, record) // slog.Logger also ignores handler errors
 }
 
-// callIfSet calls a function of an Observer, if it is set.
+// callIfSet calls the Observer function f, unless it is nil.
 func callIfSet[T any](f func(T), about T) {
 	if f != nil {
 		f(about)
 	}
 }
 
-// maxQueuedEvents is how many events may wait for the Logger or the Observer. Further ones are
-// dropped and counted.
+// maxQueuedEvents is the maximum number of events queued for the Logger, and likewise for the Observer. Further
+// events are dropped and counted in Stats.EventsDropped.
 const maxQueuedEvents = 1024
 
-// eventLog passes events to the Logger and the Observer. It belongs to the loop.
+// eventLog delivers events to the Logger and the Observer on background goroutines, so that a slow handler cannot
+// delay the loop. It is owned by the loop.
 type eventLog struct {
 	jobs
 	logger   eventSink
 	observer eventSink
-	limiter  logLimiter // of events for the Logger
-	armed    bool       // an alarm is set for the end of its first pause
+	limiter  logLimiter // rate limit for the Logger; the Observer is not limited
+	armed    bool       // whether a timer is set for the limiter's next deadline
 }
 
-// eventSink calls the Logger or the Observer. A goroutine makes the calls of one batch and then ends. batch
-// and next belong to the goroutine while it runs.
+// An eventSink is the queue of calls to the Logger or to the Observer. The loop appends to queue, and hands the
+// calls to a goroutine one batch at a time. While busy is true, that goroutine owns batch and next.
 type eventSink struct {
 	name  string
 	queue []func()
 	batch []func()
-	next  int // index in batch
+	next  int // index in batch of the next call to make
 	busy  bool
 }
 
+// report logs e and notifies the Observer. It must be called on the loop; other goroutines use Gossip.report.
 func (l *eventLog) report(e logEvent) {
 	e.locate(l.g.cfg.Logger)
 	l.queueEvent(e)
 	l.startSinks()
 }
 
-// queueEvent queues e for the Logger and the Observer.
+// queueEvent queues e for the Logger and the Observer, without starting its delivery.
 func (l *eventLog) queueEvent(e logEvent) {
 	e.locate(l.g.cfg.Logger)
-	e.self = cmp.Or(e.self, l.g.GetNodeID()) // a delayed event keeps the ID that the node had at the time
+	e.self = cmp.Or(e.self, l.g.GetNodeID()) // an event delayed by the limiter keeps its original ID
 	cfg, now := &l.g.cfg, l.g.now().Mono
 	if cfg.Logger != nil && l.limiter.allow(now, &e) {
 		l.queueCall(&l.logger, func() { e.log(cfg.Logger) })
@@ -136,7 +139,7 @@ func (l *eventLog) queueCall(s *eventSink, call func()) {
 	s.queue = append(s.queue, call)
 }
 
-// arm sets an alarm for the end of the first pause of the limiter.
+// arm sets a timer for the limiter's next deadline, at which suppressed events are summarized.
 func (l *eventLog) arm(now int64) {
 	if l.armed || len(l.limiter) == 0 {
 		return
@@ -153,15 +156,15 @@ func (l *eventLog) arm(now int64) {
 	})
 }
 
-// startSinks starts the worker of each sink that has events queued, and reports whether any runs.
+// startSinks starts delivering the queued events, and reports whether any delivery is in progress.
 func (l *eventLog) startSinks() (busy bool) {
 	l.startSink(&l.logger)
 	l.startSink(&l.observer)
 	return l.logger.busy || l.observer.busy
 }
 
-// startSink starts a goroutine that delivers the queued events, unless one runs. An event handler can end the
-// goroutine before the end of a batch: the next one goes on.
+// startSink starts a goroutine that delivers the queued events of s, unless one is running. If a handler calls
+// runtime.Goexit in the middle of a batch, a new goroutine continues with the next event.
 func (l *eventLog) startSink(s *eventSink) {
 	if s.busy {
 		return
@@ -188,8 +191,8 @@ func (l *eventLog) startSink(s *eventSink) {
 	})
 }
 
-// flush starts the delivery of the events that are left once the loop and its goroutines have ended. It
-// reports whether there are any.
+// flush starts delivering the events that remain at shutdown, including those that the limiter has suppressed, and
+// reports whether there are any. It must only be called when all goroutines of the node have finished.
 func (l *eventLog) flush() (more bool) {
 	for _, e := range l.limiter.expire(l.g.now().Mono, true) {
 		l.queueEvent(e)
@@ -198,41 +201,43 @@ func (l *eventLog) flush() (more bool) {
 	return l.startSinks()
 }
 
-// logLimiter limits how often the Logger gets the same kind of event. The first three events of a
-// kind in a minute pass at once. Then the limiter passes one event at the end of each pause: the
-// last one, with the number of omitted events as "omitted" and its age as "ago". Pauses double up
-// to maxLogBackoff. So every omitted event is counted.
+// logLimiter rate-limits repeated log lines. The first three events of a kind are logged immediately. Further
+// events are suppressed until the end of a backoff period, which starts at one minute and doubles up to
+// maxLogBackoff.
+//
+// At the end of each period, the latest suppressed event is logged with two extra attributes: "omitted" counts the
+// other suppressed events, and "ago" is the age of the event.
 type logLimiter []*limitedEvents
 
 const (
 	logBurst       = 3
-	maxKeysPerText = 256 // further events of one text share a key
+	maxKeysPerText = 256 // kinds tracked per message; any further kinds share one limit
 	minLogBackoff  = time.Minute
 	maxLogBackoff  = 10 * time.Minute
 )
 
-// limitKey identifies a kind of event. It leaves out the port of an address, since each dial comes
-// from another port.
+// limitKey identifies a kind of event for rate limiting. It uses the peer's host without the port, because every
+// incoming connection has a different source port.
 type limitKey struct {
 	text, variant, key, host string
 	node                     NodeID
 }
 
-// limitedEvents is a kind of event that was logged lately.
+// limitedEvents is the rate-limiting state of one kind of event.
 type limitedEvents struct {
 	limitKey
 	count    int
-	until    int64 // Mono of the end of the pause
+	until    int64 // monotonic time at which the backoff period ends
 	backoff  time.Duration
-	omitted  int      // events since the last one that was logged
-	latest   logEvent // the last of these
-	latestAt int64    // Mono of latest
+	omitted  int      // number of events suppressed in this period
+	latest   logEvent // the most recent suppressed event
+	latestAt int64    // monotonic time of latest
 }
 
 func limitKeyOf(e *logEvent) limitKey {
 	from := e.peer.Addr
 	if !e.from.IsZero() {
-		from = e.from // the actual address of the peer
+		from = e.from // prefer the actual remote address to the advertised one
 	}
 	host, _, err := net.SplitHostPort(from.String())
 	if err != nil {
@@ -241,7 +246,8 @@ func limitKeyOf(e *logEvent) limitKey {
 	return limitKey{text: e.text, variant: e.variant, key: e.key, host: host, node: e.peer.NodeID}
 }
 
-// allow reports whether e may be logged now. If not, m keeps e for the end of the pause.
+// allow reports whether e may be logged now. If not, the limiter saves e to be logged at the end of the backoff
+// period.
 func (m *logLimiter) allow(now int64, e *logEvent) bool {
 	if e.unlimited || e.level < slog.LevelInfo {
 		return true
@@ -272,13 +278,13 @@ func (m *logLimiter) allow(now int64, e *logEvent) bool {
 	return false
 }
 
-// nextAt returns the Mono of the end of the first pause. There is one.
+// nextAt returns the monotonic time at which the earliest backoff period ends. m must not be empty.
 func (m logLimiter) nextAt() int64 {
 	return slices.MinFunc(m, func(a, b *limitedEvents) int { return cmp.Compare(a.until, b.until) }).until
 }
 
-// expire returns the last omitted event of each kind whose pause is over, or of all kinds if the node
-// stops. It forgets kinds without any.
+// expire ends the backoff periods that are over, or all periods if stops is true, and returns the latest suppressed
+// event of each. Kinds that had no suppressed events are forgotten.
 func (m *logLimiter) expire(now int64, stops bool) (events []logEvent) {
 	*m = slices.DeleteFunc(*m, func(x *limitedEvents) bool {
 		if now < x.until && !stops {
@@ -291,7 +297,7 @@ func (m *logLimiter) expire(now int64, stops bool) (events []logEvent) {
 		e.unlimited = true
 		e.args = append(slices.Clip(e.args), "omitted", x.omitted-1,
 			"ago", time.Duration(now-x.latestAt).Round(time.Second))
-		e.observe = nil // the Observer got it at once
+		e.observe = nil // the Observer was already notified when the event occurred
 		events = append(events, e)
 		x.omitted, x.latest = 0, logEvent{}
 		x.count = logBurst

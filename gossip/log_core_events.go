@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// handleEvent logs and counts an event of the core, and tells the Observer.
+// handleEvent translates an event of the core into log lines, counters and Observer calls.
 func (l *loop) handleEvent(e core.Event) {
 	stats := &l.g.stats
 	peer := Peer{NodeID: NodeID(e.Node), Addr: fromWire(e.Addr)}
@@ -79,7 +79,7 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.InfoRefused:
 		stats.infosRefused.Add(1)
 		err := cmp.Or(refusalErrors[e.Refusal], errUnknown)
-		if e.Refusal == wire.Busy { // there is no room for another key
+		if e.Refusal == wire.Busy { // the node is at capacity and accepts no new keys
 			err = ErrLimit
 			stats.limitHits.Add(1)
 		}
@@ -113,7 +113,7 @@ func (l *loop) handleEvent(e core.Event) {
 		l.report(logEvent{level: slog.LevelWarn, args: []any{"offset", l.state.clockOffset},
 			text: "clock skew: the local clock differs from the peers' clocks; correcting timestamps"})
 	case core.NoSeeds:
-		if !l.resolvers.anyFailed() { // else the log says so already
+		if !l.resolvers.anyFailed() { // a resolver failure has already been logged as the cause
 			l.report(logEvent{level: slog.LevelInfo, text: "no seeds found"})
 		}
 	case core.Suspecting:
@@ -127,8 +127,8 @@ func (l *loop) handleEvent(e core.Event) {
 	}
 }
 
-// linkDown reports the end of an admitted link. The cause is what one end told the other, the
-// error of the transport, or else the decision of this node.
+// linkDown reports that an admitted link has closed. As the cause, it prefers a refusal sent by either end, then
+// the transport's error, and then the core's own reason for closing the link.
 func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 	err := closeReasons[e.Ending]
 	if k != nil {
@@ -138,14 +138,15 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 		}
 	}
 	level := slog.LevelInfo
-	if errors.Is(err, transport.ErrFrameTooLarge) { // the same frame will end the next link too
+	if errors.Is(err, transport.ErrFrameTooLarge) { // likely to recur: the same frame will be sent on the next link
 		level = slog.LevelWarn
 	}
 	l.report(logEvent{level: level, text: "link down", peer: peer, err: err,
 		observe: func(o *Observer) { callIfSet(o.LinkDown, peer) }})
 }
 
-// refusal reports that one end refused or ended a link, and told the other why.
+// linkRefused reports that a link was refused or closed with an explicit reason. byPeer is true if the peer refused
+// this node. Routine refusals are logged at a low level and not passed to the Observer.
 func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	reason, routine := refusalErrors[e.Refusal], cmp.Or(routineRefusals[e.Refusal], errUnknown)
 	if e.Refusal == wire.OtherCluster && e.Cluster != "" {
@@ -166,7 +167,7 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 		k.refusal = cmp.Or(reason, routine)
 		if k.dialed {
 			l.attempts.record(k.addr, k.refusal)
-		} else if reason != nil && !peer.Addr.IsZero() { // the node may have no other link
+		} else if reason != nil && !peer.Addr.IsZero() { // record incoming refusals too, since they may explain why the node is isolated
 			l.attempts.record(peer.Addr, k.refusal)
 		}
 	}
@@ -176,13 +177,13 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	} else {
 		event.level, event.args = slog.LevelDebug, []any{"why", routine.Error()}
 		if !byPeer && (e.Refusal == wire.Busy && e.Reason == wire.Join || e.Refusal == wire.DuplicateNode) {
-			event.level = slog.LevelInfo // the peer cannot join
+			event.level = slog.LevelInfo // this refusal keeps the peer from joining
 		}
 	}
 	l.report(event)
 }
 
-// refusedInfo returns what tells the Observer that the node has refused an info.
+// refusedInfo returns a function that tells an Observer that the entry under key was refused.
 func refusedInfo(key string, err error) func(*Observer) {
 	return func(o *Observer) {
 		if o.InfoRefused != nil {
@@ -191,7 +192,7 @@ func refusedInfo(key string, err error) func(*Observer) {
 	}
 }
 
-// commandRefused reports that the core refused a command for which no caller waits.
+// commandRefused logs and counts a write that the core refused after its caller had already returned.
 func (l *loop) commandRefused(cmd *command, err error) {
 	if errors.Is(err, ErrStopped) {
 		l.g.stats.commandsDropped.Add(1)
@@ -202,22 +203,23 @@ func (l *loop) commandRefused(cmd *command, err error) {
 		observe: refusedInfo(cmd.Key, err)})
 }
 
-// warnings logs lasting problems, and remembers which of them the log has. It belongs to the loop.
+// warnings logs persistent problems, and remembers what it has logged to avoid repeating itself. It is owned by the
+// loop.
 type warnings struct {
 	*loop
-	isFull       bool                   // of Limits.Infos, and there was no room since
-	clockAt      int64                  // Mono of the last warning about a clock that is ahead; 0: none
-	limitedPeers map[NodeID]wire.Limits // peers that refuse what this node may write, with their limits
+	isFull       bool                   // whether the capacity warning was logged and still applies
+	clockAt      int64                  // monotonic time of the last clock skew warning, or 0
+	limitedPeers map[NodeID]wire.Limits // the lower limits that have been logged for each peer
 }
 
-// Shares of Limits.Infos, in percent: at the first one the log warns, and below the second one it may warn
-// again.
+// Thresholds for the capacity warning, in percent of Limits.Infos. The node warns when usage reaches nearlyFull,
+// and does not warn again until usage has dropped below warnAgainBelow.
 const (
 	nearlyFull     = 80
 	warnAgainBelow = 70
 )
 
-// checkCapacity has the log say what fills the room once there is little left.
+// checkCapacity warns when the number of entries approaches Limits.Infos, and names the nodes that wrote the most.
 func (w *warnings) checkCapacity() {
 	infos, limit := int64(w.g.records.Len()), int64(w.g.cfg.Limits.Infos)
 	switch {
@@ -230,7 +232,7 @@ func (w *warnings) checkCapacity() {
 	}
 }
 
-// topWriters names the nodes that have written the most infos, and how many.
+// topWriters lists the three nodes that wrote the most entries, with their entry counts.
 func (g *Gossip) topWriters() string {
 	written := make(map[NodeID]int)
 	g.records.Each(func(rec *core.Record) { written[NodeID(rec.Node)]++ })
@@ -244,7 +246,7 @@ func (g *Gossip) topWriters() string {
 	return strings.Join(names, ", ")
 }
 
-// clockAhead logs that an info has a stamp far ahead, at most once a minute.
+// clockAhead warns that an entry has a timestamp far in the future. It logs at most once a minute.
 func (w *warnings) clockAhead(peer Peer, e core.Event) {
 	now := w.g.lastInput.Load()
 	if w.clockAt != 0 && now-w.clockAt < int64(time.Minute) {
@@ -252,17 +254,17 @@ func (w *warnings) clockAhead(peer Peer, e core.Event) {
 	}
 	w.clockAt = now
 	text := "clock skew: another node's clock is ahead"
-	if e.Link == 0 { // the application says when it made the info
+	if e.Link == 0 { // a local write whose version was supplied by the application
 		text = "local write has a version in the future"
 	}
 	w.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, aboutSelf: e.Link == 0, key: e.Text, unlimited: true})
 }
 
-// maxLimitedPeers is how many peers the log remembers for their limits. Beyond, it starts anew.
+// maxLimitedPeers is the maximum size of warnings.limitedPeers. The map is cleared when it is full.
 const maxLimitedPeers = 1024
 
-// compareLimits logs that a peer refuses what this node may write, once for each peer. theirs is what the
-// Hello of the peer says; released nodes say nothing.
+// compareLimits warns, once per peer, if the peer's size limits would make it refuse entries that this node can
+// write. theirs comes from the peer's Hello, and is zero for earlier releases.
 func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
 	own, maxInfo := &w.g.cfg.Limits, w.g.limits.info
 	what, ownLimit, peerLimit := "Limits.Value", min(own.Value, maxInfo), theirs.Value

@@ -14,26 +14,26 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// command is a call of the application that the loop has to process.
+// A command is an API call that is queued for the loop.
 type command struct {
 	core.Command
-	until     waitKind            // OpSync, OpCatchUp: what the caller waits for
-	fallback  bool                // OpDescriptor: apply only if the application has set none
-	abandoned atomic.Bool         // nobody reads reply any more
-	resolvers []resolver.Resolver // OpResolvers
-	reply     chan response       // has capacity 1; nil: nobody waits
-	bulk      *bulk               // the call of AddInfos that it belongs to; nil: none
+	until     waitKind            // for OpSync and OpCatchUp, the condition that the caller waits for
+	fallback  bool                // marks the default descriptor, which yields to one set by the application
+	abandoned atomic.Bool         // set when the caller has stopped waiting for the reply
+	resolvers []resolver.Resolver // for OpResolvers, the new resolvers
+	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
+	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
 }
 
-// waitKind is what the caller of an OpSync or OpCatchUp waits for, beside its turn.
+// waitKind is the condition on which the loop replies to an OpSync or OpCatchUp command.
 type waitKind uint8
 
 const (
-	untilProcessed       waitKind = iota // nothing else
-	untilCallbacksReturn                 // see Sync
-	untilStored                          // see WaitStored
-	untilWritten                         // likewise, but refusals of other writes do not matter
-	untilJoined                          // see WaitJoined
+	untilProcessed       waitKind = iota // the core has processed the command
+	untilCallbacksReturn                 // callbacks have handled all earlier changes; used by Sync
+	untilStored                          // all earlier changes are persisted; used by WaitStored
+	untilWritten                         // like untilStored, but ignores refused writes; used by Put and Delete
+	untilJoined                          // the node has joined or found no peers; used by WaitJoined
 )
 
 type response struct {
@@ -41,25 +41,26 @@ type response struct {
 	err   error
 }
 
-// size returns the bytes of c that count against Limits.CommandBytes.
+// size returns the number of bytes that c counts against Limits.CommandBytes.
 func (c *command) size() int { return len(c.Key) + len(c.Value) }
 
-// writes reports whether c changes the info under its key.
+// writes reports whether c adds, changes or deletes an entry.
 func (c *command) writes() bool {
 	return c.Op == core.OpAdd || c.Op == core.OpDelete || c.Op == core.OpDescriptor
 }
 
-// opNames has the names of calls for the scheduler of a simulated clock.
+// opNames names the operations for the scheduler of a simulation; see simhook.Scheduler.
 var opNames = map[core.Op]string{
 	core.OpAdd: "add", core.OpDescriptor: "add", core.OpDelete: "delete", core.OpResolvers: "resolvers",
 	core.OpLeave: "leave", core.OpSync: "sync", core.OpCatchUp: "catch up", core.OpReplicate: "replicate",
 	core.OpCancel: "cancel",
 }
 
-// pendingWrite is a write that the loop has not published yet. Reads on this node see it from the call on.
-// Its fields are copies, since the loop may change the command.
+// A pendingWrite is a local write that the loop has not published yet. Local reads consult pending writes first, so
+// a caller reads its own write as soon as the call returns. The fields are copied from the command, because the
+// loop may modify the command.
 type pendingWrite struct {
-	n       uint64 // N of the command
+	n       uint64 // sequence number (Command.N) of the command
 	deleted bool
 	value   string
 	stamp   time.Time
@@ -67,26 +68,29 @@ type pendingWrite struct {
 	node    NodeID
 }
 
-// pending returns the write of c, which node makes with the stamp at.
+// pending returns c as a pendingWrite with the given timestamp and writer.
 func (c *command) pending(at time.Time, node NodeID) pendingWrite {
 	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at, ttl: time.Duration(c.TTL), node: node}
 }
 
-// commands counts the commands that are queued for the loop, and holds their writes for readers.
+// commands tracks the API calls that are queued for the loop. It enforces the queue limits, and holds the pending
+// writes for readers. It is shared by the loop and the application's goroutines.
 type commands struct {
-	pending atomic.Int64 // len(overlay): readers take no lock if it is 0
-	left    atomic.Bool  // the node has left the network and publishes no more
+	pending atomic.Int64 // len(overlay); lets readers skip the lock when no write is pending
+	left    atomic.Bool  // set once the node has left the cluster and accepts no more writes
 
-	mu        sync.Mutex // guards what follows, and keeps commands in the inbox in the order of n
+	// mu guards the fields below. It is also held while a command is put into the inbox, so that commands reach the
+	// loop in the order of their sequence numbers.
+	mu        sync.Mutex
 	n         uint64
-	count     int // commands that the loop has not taken
+	count     int // number of queued commands that the loop has not started
 	bytes     int
-	closed    bool // the node has stopped
-	described bool // a descriptor was queued
+	closed    bool // whether the node is stopping and accepts no more commands
+	described bool // whether a descriptor has ever been queued
 	overlay   map[string]pendingWrite
 }
 
-// dequeued counts a command of the given size as taken by the loop.
+// dequeued releases the queue capacity of a command of the given size, when the loop starts to process it.
 func (q *commands) dequeued(size int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -94,7 +98,9 @@ func (q *commands) dequeued(size int) {
 	q.bytes -= size
 }
 
-// endWrite removes the pending write of c. Its result is published, so readers see that.
+// endWrite removes the pending write of c, unless a newer write of the key has replaced it. The loop must publish
+// the result of c first, or readers would briefly see the old value. If left is true, endWrite also records that
+// the node has left the cluster.
 func (q *commands) endWrite(c *command, left bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -113,6 +119,7 @@ func (q *commands) close() {
 	q.closed = true
 }
 
+// pendingUnder returns the pending write of key, if there is one.
 func (q *commands) pendingUnder(key string) (pendingWrite, bool) {
 	if q.pending.Load() == 0 {
 		return pendingWrite{}, false
@@ -123,7 +130,7 @@ func (q *commands) pendingUnder(key string) (pendingWrite, bool) {
 	return w, ok
 }
 
-// pendingMatching returns the pending writes by key, for the keys that are wanted.
+// pendingMatching returns the pending writes whose keys satisfy wanted, indexed by key.
 func (q *commands) pendingMatching(wanted func(key string) bool) map[string]pendingWrite {
 	if q.pending.Load() == 0 {
 		return nil
@@ -139,11 +146,12 @@ func (q *commands) pendingMatching(wanted func(key string) bool) map[string]pend
 	return found
 }
 
-// bulk is a call of AddInfos or SetAll. The loop refuses some infos, the caller others.
+// bulk collects the outcome of one AddInfos or SetAll call. Both the caller and the loop can refuse entries, so the
+// results are atomic.
 type bulk struct {
 	size  int
-	bad   atomic.Int64          // number of infos that were refused
-	first atomic.Pointer[error] // why the first of them was
+	bad   atomic.Int64          // number of refused entries
+	first atomic.Pointer[error] // error of the first refused entry
 }
 
 func (b *bulk) refused(err error) {
@@ -158,10 +166,10 @@ func (b *bulk) err() error {
 	return nil
 }
 
-// pendingCalls has the commands that the loop has not answered, by Command.N.
+// pendingCalls holds the commands that the loop has started but not completed, indexed by Command.N.
 type pendingCalls map[uint64]*command
 
-// replyAll answers calls, for each of which somebody waits.
+// replyAll sends r to each of the given commands and removes them from m. Each command must have a reply channel.
 func (m pendingCalls) replyAll(all []*command, r response) {
 	for _, c := range all {
 		delete(m, c.N)
@@ -169,26 +177,27 @@ func (m pendingCalls) replyAll(all []*command, r response) {
 	}
 }
 
-// withoutAbandoned returns the calls for which somebody still waits. It changes all.
+// withoutAbandoned removes the commands whose callers have stopped waiting. It modifies the slice in place.
 func withoutAbandoned(all []*command) []*command {
 	return slices.DeleteFunc(all, func(c *command) bool { return c.abandoned.Load() })
 }
 
-// syncCall is a Sync that the core has answered and that still waits for callbacks and watches.
+// A syncCall is a Sync call that the core has processed, but that is still waiting for callbacks and watches.
 type syncCall struct {
 	c         *command
 	calls     pendingCalls
-	remaining int // callbacks and watches that have not finished
+	remaining int // number of callbacks and watches that have not caught up
 }
 
-// finish ends the wait for one of them. After the last one, it answers the Sync.
+// finish records that one callback or watch has caught up, and completes the Sync call after the last one.
 func (s *syncCall) finish() {
 	if s.remaining--; s.remaining == 0 {
 		s.calls.replyAll([]*command{s.c}, response{})
 	}
 }
 
-// enqueue puts a command into the inbox, and makes its write visible to reads on this node. It never blocks.
+// enqueue queues c for the loop. If c is a write without a version, it also becomes visible to local reads. enqueue
+// never blocks.
 func (g *Gossip) enqueue(c *command) error {
 	wall := g.now().Wall
 	q := &g.commands
@@ -216,23 +225,26 @@ func (g *Gossip) enqueue(c *command) error {
 		}
 		q.overlay[c.Key] = c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID())
 		q.pending.Store(int64(len(q.overlay)))
-	case g.stamps.isAhead(c.Stamp, wall): // readers see a version only once the core has decided that it wins
+	case g.stamps.isAhead(c.Stamp, wall):
+		// A versioned write may lose, so readers see it only after the core has accepted it. But a later write of
+		// the key must get a higher timestamp.
 		g.stamps.noteAhead(c.Key, c.Stamp)
 	}
-	// Bypass post without a scheduler, since its closure allocates, and for a descriptor, which has the ID.
+	// Outside a simulation, skip post to avoid allocating its closure. A descriptor always skips post, because it
+	// sets the node ID that later commands depend on.
 	if g.sched == nil || c.Op == core.OpDescriptor {
 		g.inbox.put(message{kind: inCommand, body: c})
 		return nil
 	}
 	g.post(opNames[c.Op], c.Key, c.Value, func() {
-		if !g.inbox.put(message{kind: inCommand, body: c}) { // a simulated scheduler was late
+		if !g.inbox.put(message{kind: inCommand, body: c}) { // the node stopped before the simulation ran this function
 			g.dropCommand(c)
 		}
 	})
 	return nil
 }
 
-// checkCommand returns an error if c may not enter the inbox. commands.mu is held.
+// checkCommand returns an error if c cannot be queued. The caller must hold commands.mu.
 func (g *Gossip) checkCommand(c *command) error {
 	q, limits := &g.commands, &g.cfg.Limits
 	switch id := g.GetNodeID(); {
@@ -246,8 +258,9 @@ func (g *Gossip) checkCommand(c *command) error {
 		return fmt.Errorf("%w: set Config.Name or Config.NodeID", ErrNoNodeID)
 	case c.Op == core.OpDescriptor && id != 0 && id != NodeID(c.Node):
 		return fmt.Errorf("%w to %d", ErrNodeIDSet, id)
-	case c.fallback: // the node's own descriptor has to pass: no caller could retry it
-	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel: // their callers wait
+	case c.fallback: // the default descriptor is exempt from the limits, because no caller could retry it
+	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel:
+		// These commands are exempt from the limits, because their callers block.
 	case q.count >= limits.Commands:
 		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
 	case q.bytes+c.size() > limits.CommandBytes:
@@ -256,7 +269,7 @@ func (g *Gossip) checkCommand(c *command) error {
 	return nil
 }
 
-// dropCommand ends a command that was queued just as the node stopped.
+// dropCommand discards a command that the loop will not complete because the node has stopped.
 func (g *Gossip) dropCommand(c *command) {
 	g.commands.endWrite(c, false)
 	switch {
@@ -267,7 +280,7 @@ func (g *Gossip) dropCommand(c *command) {
 	}
 }
 
-// request has the loop perform op, and waits for the reply or the end of ctx.
+// request queues a command for op, and waits until the loop replies or ctx is done.
 func (g *Gossip) request(ctx context.Context, op core.Op, until waitKind) (r response) {
 	c := &command{Command: core.Command{Op: op}, until: until, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
@@ -276,7 +289,7 @@ func (g *Gossip) request(ctx context.Context, op core.Op, until waitKind) (r res
 	return g.awaitReply(ctx, c)
 }
 
-// awaitReply waits for the reply to c, which is queued, or for the end of ctx.
+// awaitReply waits until the loop replies to the queued command c, or ctx is done.
 func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 	select {
 	case r = <-c.reply:
@@ -288,8 +301,8 @@ func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 	return r
 }
 
-// post runs put, which hands a call of the application to the loop: at once, or when a simulated scheduler
-// says so. what, key and value describe the call.
+// post calls put, which hands an API call to the loop. In a simulation, the scheduler decides when put runs; what,
+// key and value describe the call to it.
 func (g *Gossip) post(what, key, value string, put func()) {
 	if g.sched == nil {
 		put()
@@ -298,7 +311,8 @@ func (g *Gossip) post(what, key, value string, put func()) {
 	}
 }
 
-// gate returns from a call that has waited when a simulated scheduler says so.
+// gate is called before a blocking API call returns. In a simulation, it blocks until the scheduler lets the caller
+// continue, which keeps the run deterministic. Otherwise it does nothing.
 func (g *Gossip) gate(what string) {
 	if g.sched != nil {
 		g.sched.Gate(what)

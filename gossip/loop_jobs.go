@@ -9,16 +9,20 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
-// jobs starts what runs beside the loop, and brings the results back to it. It belongs to the loop.
+// jobs runs goroutines and timers on behalf of the loop, and delivers their results back to it through the inbox.
+// It is owned by the loop.
 type jobs struct {
 	g       *Gossip
-	ctx     context.Context   // of the goroutines; ends when the node stops
-	spawned map[string]uint64 // goroutines started, by name
+	ctx     context.Context   // context for background work; canceled after the loop exits
+	spawned map[string]uint64 // number of goroutines started under each name; used only in simulations
 	timers  []*loopTimer
 }
 
-// spawn starts a goroutine that Run waits for. Only the loop calls spawn, so in each repetition of a
-// simulated run, the n-th goroutine of a name is the same one.
+// spawn starts a goroutine that Run waits for at shutdown. name identifies it in the error if it does not finish in
+// time.
+//
+// A simulation also uses the name to order goroutines, so renaming one changes which run a seed produces. Only the
+// loop calls spawn, which makes the nth goroutine of a name the same in every replay.
 func (j *jobs) spawn(name string, f func()) {
 	j.g.goroutines.Add(name)
 	run := func() {
@@ -33,8 +37,8 @@ func (j *jobs) spawn(name string, f func()) {
 	j.g.sched.Go(name, j.spawned[name], run)
 }
 
-// background runs work on a goroutine, and has the loop call done with the result. A panic counts as an error,
-// and so does the end of the goroutine. Once the loop has ended, nobody calls done.
+// background runs work on a new goroutine, and then calls done with its result on the loop. A panic or
+// runtime.Goexit in work is converted to an error. done is not called if the loop has exited.
 func (j *jobs) background(name string, work func() error, done func(error)) {
 	j.spawn(name, func() {
 		err := tasks.ErrGoexit
@@ -43,8 +47,8 @@ func (j *jobs) background(name string, work func() error, done func(error)) {
 	})
 }
 
-// runAtShutdown runs work as the node stops, for as long as Timers.Shutdown allows. failed has the error once the
-// goroutine has ended.
+// runAtShutdown runs work on a new goroutine, with a context that survives the loop and expires shortly before
+// Timers.Shutdown. The result is stored in *failed, which may only be read after the goroutine has finished.
 func (j *jobs) runAtShutdown(name string, work func(context.Context) error) (failed *error) {
 	failed = new(error)
 	ctx, cancel := j.g.withTimeout(context.WithoutCancel(j.ctx), j.g.cfg.Timers.Shutdown*9/10)
@@ -56,7 +60,7 @@ func (j *jobs) runAtShutdown(name string, work func(context.Context) error) (fai
 	return failed
 }
 
-// withTimeout returns a context that ends with ctx, or d later by the clock of the node.
+// withTimeout is like context.WithTimeout, but uses Config.Clock.
 func (g *Gossip) withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	timer := g.cfg.Clock.AfterFunc(d, cancel)
@@ -66,13 +70,14 @@ func (g *Gossip) withTimeout(ctx context.Context, d time.Duration) (context.Cont
 	}
 }
 
-// loopTimer is a function that the loop calls later.
+// A loopTimer calls a function on the loop after a delay.
 type loopTimer struct {
 	jobs  *jobs
 	timer clock.Timer
 }
 
-// after has the loop call f in d, unless the alarm is stopped before.
+// after calls f on the loop after the delay d. If the loop stops the timer first, f is never called, even if the
+// underlying timer has already fired.
 func (j *jobs) after(d time.Duration, f func()) *loopTimer {
 	a := &loopTimer{jobs: j}
 	a.timer = j.g.cfg.Clock.AfterFunc(d, func() {
@@ -86,7 +91,7 @@ func (j *jobs) after(d time.Duration, f func()) *loopTimer {
 	return a
 }
 
-// stop cancels a, which may be nil. It reports whether a was still pending.
+// stop cancels the timer and reports whether it was still pending. It may be called on a nil timer.
 func (a *loopTimer) stop() bool {
 	if a == nil {
 		return false

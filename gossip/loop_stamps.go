@@ -11,32 +11,40 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// stamps assigns the stamp of a write during the call. Readers see the write before the loop processes it,
-// and may pass its stamp to DeleteInfoAt, so the stamp must not change afterwards.
+// stamps assigns the timestamp of a local write on the caller's goroutine, before the core sees the write. Readers
+// see the write immediately and may pass its timestamp to DeleteInfoAt, so the timestamp must not change
+// afterwards.
 type stamps struct {
-	// The loop publishes the hybrid clock of the core here, before it publishes the changes of a step.
+	// newest and correction mirror the core's hybrid logical clock; see core.Core.NewestStamp. The loop updates
+	// them before it publishes the changes of a step.
 	newest, correction atomic.Int64
 
-	wall int64 // of the last step; only the loop uses it
+	wall int64 // wall time of the last step; used only by the loop
 
-	// Guarded by commands.mu.
-	queued   int64            // the hybrid clock after the last queued write
-	ahead    map[string]int64 // by key, stamps beyond the hybrid clock that readers cannot see
-	overflow int              // stamps that did not fit into ahead
+	// The remaining fields are guarded by commands.mu.
+	// queued is the value of the hybrid logical clock after the last queued write.
+	queued int64
+	// ahead holds, by key, future timestamps that are not in the read index: those of tombstones, expired records
+	// and queued versioned writes. A new write of the key must exceed them.
+	ahead map[string]int64
+	// overflow counts the timestamps that were dropped because ahead was full.
+	overflow int
 }
 
-// clockStep is the least change of the wall clock that counts as setting it.
+// clockStep is the smallest change of the wall clock, in nanoseconds, that is treated as a clock jump.
 const clockStep = int64(time.Second)
 
-// maxAhead bounds stamps.ahead. Beyond it, the core gives a write over such a stamp a later stamp itself.
+// maxAhead is the maximum size of stamps.ahead. If a write replaces a future timestamp that did not fit, the core
+// raises the write's timestamp itself.
 const maxAhead = 1 << 12
 
-// isAhead reports whether the next write could get a stamp that is not later than stamp.
+// isAhead reports whether stamp is at or beyond the timestamp that the hybrid logical clock could give the next
+// write.
 func (s *stamps) isAhead(stamp wire.Stamp, wall int64) bool {
 	return stamp.Wall > s.newest.Load() && stamp.Wall >= wall+s.correction.Load()
 }
 
-// noteAhead records a stamp for which isAhead is true. commands.mu is held.
+// noteAhead records a timestamp for which isAhead returned true. The caller must hold commands.mu.
 func (s *stamps) noteAhead(key string, stamp wire.Stamp) {
 	if s.ahead == nil {
 		s.ahead = make(map[string]int64)
@@ -45,25 +53,29 @@ func (s *stamps) noteAhead(key string, stamp wire.Stamp) {
 		s.ahead[key] = max(s.ahead[key], stamp.Wall)
 		return
 	}
-	const purgeEvery = maxAhead / 4 // so that a full map costs constant time per call
+	const purgeEvery = maxAhead / 4 // amortizes the scan of a full map to constant time per call
 	if s.overflow++; s.overflow%purgeEvery == 0 {
 		newest := s.newest.Load()
 		maps.DeleteFunc(s.ahead, func(_ string, at int64) bool { return at <= newest })
 	}
 }
 
-// storeIfChanged stores n in a, which only the loop writes. It avoids the cost of a store if nothing changes.
+// storeIfChanged stores n in a unless a already holds n, because an atomic load is cheaper than a store. The caller
+// must be the only writer of a.
 func storeIfChanged(a *atomic.Int64, n int64) {
 	if a.Load() != n {
 		a.Store(n)
 	}
 }
 
-// next returns the stamp for a write of key that replaces everything the node knows of, or 0 if the core
-// has to choose it. commands.mu is held.
+// next returns the timestamp for a new write of key, which is higher than that of every write of key that the node
+// knows. It returns 0 if there is no higher timestamp, in which case the core chooses one. The caller must hold
+// commands.mu.
 func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64) int64 {
 	last := s.newest.Load()
-	if len(q.overlay) > 0 { // otherwise the core has caught up, and may have corrected its clock backwards
+	// Once no write is pending, ignore s.queued: the core has seen all writes, and may have corrected its clock
+	// backward.
+	if len(q.overlay) > 0 {
 		last = max(last, s.queued)
 	}
 	s.queued = max(wall+s.correction.Load(), last+1)
@@ -80,7 +92,7 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 	return max(s.queued, replaced+1)
 }
 
-// publish publishes what next needs to know after a step of c with these changes.
+// publish copies the state that next needs out of the core c, after a step that produced the given changes.
 func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall int64) {
 	newest, correction := c.NewestStamp()
 	fell := newest < s.newest.Load() || correction < s.correction.Load() || s.wall-wall > clockStep
@@ -97,7 +109,7 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 	for _, ch := range changes {
 		note(ch.Record)
 	}
-	if fell { // earlier deletions may now be ahead of the clock
+	if fell { // the clock moved backward, so older tombstones may now be ahead of it
 		for rec := range c.Graves() {
 			note(rec)
 		}

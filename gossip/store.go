@@ -14,27 +14,33 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// storeWriter writes one kind of data to the Store: one write at a time, and again after a pause if that
-// fails. It belongs to the loop.
+// A storeWriter persists one kind of data in the background. It runs one write at a time, and retries a failed
+// write with exponential backoff. storedIncarnation, storedPeers and storedInfos each embed one.
+//
+// A storeWriter is idle (busy is false), scheduled (due is set) or writing. It is owned by the loop; only lock and
+// *finalErr are used by the writing goroutine.
 type storeWriter struct {
 	*loop
-	name       string        // of its goroutines
-	failure    logEvent      // of a write that fails
-	minBackoff time.Duration // pause after the first failure; pauses double
+	name       string        // name of the writing goroutine
+	failure    logEvent      // template of the event that is logged when a write fails
+	minBackoff time.Duration // delay before the first retry; it doubles up to maxBackoff
 	maxBackoff time.Duration
 
-	prepare func() func(context.Context) error // returns what writes the changes; nil: there are none
-	written func(error)                        // gets the result
+	// prepare runs on the loop and returns a function that does the I/O in the background. It returns nil if there
+	// is nothing to write.
+	prepare func() func(context.Context) error
+	// written is called on the loop with the result of each write.
+	written func(error)
 
-	busy     bool          // a write is under way, or due
-	due      *loopTimer    // begins it; nil: it is under way
-	backoff  time.Duration // pause after the last failure; 0: the last write has not failed
-	err      error         // why the last write has failed; nil: it has not
-	lock     chan struct{} // holds a token while somebody writes
-	finalErr *error        // result of last; nil: it was not called
+	busy     bool          // whether a write is scheduled or in flight
+	due      *loopTimer    // starts the scheduled write; nil if no write is scheduled
+	backoff  time.Duration // current retry delay, or 0 if the last write succeeded
+	err      error         // error of the last write, or nil if it succeeded
+	lock     chan struct{} // held during I/O, so that the final write waits for a write in flight
+	finalErr *error        // result of the final write at shutdown; nil until startFinal is called
 }
 
-// schedule has changes written after a pause, unless that is due already.
+// schedule starts a write after the given delay. It does nothing if a write is already scheduled or in flight.
 func (w *storeWriter) schedule(pause time.Duration) {
 	switch {
 	case w.busy:
@@ -46,6 +52,7 @@ func (w *storeWriter) schedule(pause time.Duration) {
 	}
 }
 
+// begin starts a write immediately, unless there is nothing to write.
 func (w *storeWriter) begin() {
 	w.due = nil
 	write := w.prepare()
@@ -54,12 +61,13 @@ func (w *storeWriter) begin() {
 	}
 }
 
-// startFinal writes as the node stops, after the write under way.
+// startFinal starts the last write at shutdown. It runs after any write that is still in flight.
 func (w *storeWriter) startFinal(write func(context.Context) error) {
 	w.finalErr = w.runAtShutdown(w.name, func(ctx context.Context) error { return w.serialize(ctx, write) })
 }
 
-// reportFinal returns why last has failed, if it has, and tells the log. Its goroutine has ended.
+// reportFinal logs and returns the error of the final write, if it failed. It must only be called after the
+// goroutine of that write has finished.
 func (w *storeWriter) reportFinal() error {
 	if w.finalErr == nil || *w.finalErr == nil {
 		return nil
@@ -71,6 +79,7 @@ func (w *storeWriter) reportFinal() error {
 	return e.err
 }
 
+// serialize calls write while holding w.lock. It gives up if ctx is done before the lock is free.
 func (w *storeWriter) serialize(ctx context.Context, write func(context.Context) error) error {
 	select {
 	case w.lock <- struct{}{}:
@@ -81,6 +90,7 @@ func (w *storeWriter) serialize(ctx context.Context, write func(context.Context)
 	}
 }
 
+// finish handles the result of a write on the loop, and schedules a retry if the write failed.
 func (w *storeWriter) finish(err error) {
 	w.busy = false
 	failedBefore := w.err != nil
@@ -105,11 +115,11 @@ func (w *storeWriter) finish(err error) {
 	w.schedule(w.backoff)
 }
 
-// incarnationKey is the key in the Store for the incarnation, a decimal number.
+// incarnationKey is the Store key of the node's incarnation, which is stored as a decimal number.
 const incarnationKey = "gossip.incarnation"
 
-// readNumber returns the number that the Store has under key, 0 if there is none. A value that is no
-// number, or that the Store says is damaged, counts as none: only the log has the error.
+// readNumber returns the positive decimal number stored under key, or 0 if the key is absent. A damaged or
+// malformed value is logged and treated as absent.
 func (g *Gossip) readNumber(ctx context.Context, key string) (n uint64, err error) {
 	err = infodb.ReadValue(ctx, g.cfg.Store, key, func(value []byte) error {
 		if n, err = strconv.ParseUint(string(value), 10, 64); err != nil || n == 0 {
@@ -128,14 +138,15 @@ func (g *Gossip) putNumber(ctx context.Context, key string, n uint64) error {
 	return g.cfg.Store.Put(ctx, key, strconv.AppendUint(nil, n, 10))
 }
 
-// incarnationRecord is what the Store has to know before a node sends anything.
+// incarnationRecord is the state that a node must persist before it sends anything to a peer.
 type incarnationRecord struct {
 	incarnation uint64
-	node        NodeID // 0: the Store does not keep the ID
+	node        NodeID // 0 unless Config.KeepNodeID is set
 }
 
-// storedIncarnation writes the life of the node to the Store. If several are waiting, only the latest is
-// written. It belongs to the loop.
+// storedIncarnation persists the node's incarnation and, with Config.KeepNodeID, its ID. The core opens no links
+// until the write has succeeded, so that a restarted node never reuses an incarnation that peers have seen. If the
+// incarnation changes during a write, only the latest value is written next. It is owned by the loop.
 type storedIncarnation struct {
 	storeWriter
 	latest  incarnationRecord
@@ -153,7 +164,8 @@ func newStoredIncarnation(l *loop) *storedIncarnation {
 	return s
 }
 
-// persist writes incarnation n to the Store, and the ID of the node if it is kept there.
+// persist writes incarnation n, and the node ID if Config.KeepNodeID is set, and then notifies the core. Without a
+// Store, the core is notified right after the current step.
 func (s *storedIncarnation) persist(n uint64) {
 	s.latest = incarnationRecord{incarnation: n}
 	if s.g.cfg.KeepNodeID {
@@ -179,8 +191,8 @@ func (s *storedIncarnation) write() func(context.Context) error {
 	}
 }
 
-// writeFinal writes the ID of the node as it stops, if the Store does not have it yet: the application may
-// have used the ID. A node that ends since another process has the same ID does not keep it.
+// writeFinal persists the node ID at shutdown if it is not stored yet, because the application may already have
+// used it. The ID is not persisted if the node is stopping because another process has the same ID.
 func (s *storedIncarnation) writeFinal() {
 	if s.latest.node != s.stored.node && !errors.Is(s.fatal, ErrDuplicateNodeID) {
 		s.failure.text = "failed to persist the node ID; the node will have a different ID after a restart"
@@ -199,6 +211,7 @@ func (s *storedIncarnation) noteWritten(failed error) {
 	s.persisted(s.stored.incarnation)
 }
 
+// persisted tells the core that incarnation n is durable.
 func (s *storedIncarnation) persisted(n uint64) {
 	s.state.incarnation = n
 	s.publishStatus()
@@ -212,15 +225,15 @@ func (g *Gossip) putNodeID(ctx context.Context, id NodeID) error {
 	return g.putNumber(ctx, nodeIDCopy, uint64(id))
 }
 
-// nodeIDKey is the key in the Store for the ID of Config.KeepNodeID, a decimal number. It is also
-// under nodeIDCopy, in case one is damaged: nobody else knows the ID.
+// With Config.KeepNodeID, the node ID is stored as a decimal number under both of these keys. It is stored twice
+// because it cannot be recovered from anywhere else if one copy is damaged.
 const (
 	nodeIDKey  = "gossip.node"
 	nodeIDCopy = nodeIDKey + ".copy"
 )
 
-// readNodeID returns the ID in the Store, 0 if there is none. If one of its two places has no ID, or
-// another one, readNodeID mends that.
+// readNodeID returns the persisted node ID, or 0 if the Store has no ID. If one copy is missing or the two differ, it
+// repairs them.
 func (g *Gossip) readNodeID(ctx context.Context) (NodeID, error) {
 	id, err := g.readNumber(ctx, nodeIDKey)
 	if err != nil {
@@ -234,6 +247,6 @@ func (g *Gossip) readNodeID(ctx context.Context) (NodeID, error) {
 		return NodeID(id), nil
 	}
 	id = cmp.Or(id, copied)
-	_ = g.putNodeID(ctx, NodeID(id)) // else the next start mends it
+	_ = g.putNodeID(ctx, NodeID(id)) // if the repair fails, the next start tries again
 	return NodeID(id), nil
 }

@@ -18,47 +18,53 @@ import (
 )
 
 const (
-	// infosWriteDelay is the time from a change of a stored info to the write that has it.
+	// infosWriteDelay is how long changed entries are batched before they are persisted.
 	infosWriteDelay = time.Second
 
-	// maxChanges is how many changes wait for a write before those go that newer ones have replaced.
+	// maxChanges is the number of pending changes above which superseded changes are dropped.
 	maxChanges = 1 << 16
 
-	// checkpointsPerTTL is how often per Timers.TombstoneTTL an idle node records its running time.
+	// checkpointsPerTTL is how many times per Timers.TombstoneTTL an idle node persists its run time.
 	checkpointsPerTTL = 48
 
-	// slackBytes is by how much the Store may exceed its bound before it is compacted: see isBloated.
+	// slackBytes is a fixed allowance in isBloated, which keeps a nearly empty store from being compacted
+	// repeatedly.
 	slackBytes = 1 << 10
 )
 
-// storedInfos keeps the infos of Config.KeepInfos in the Store. It belongs to the loop.
+// storedInfos decides when to persist the entries selected by Config.KeepInfos. Package infodb defines the format.
+// It is owned by the loop.
+//
+// A write normally appends the changes of the last second. A rewrite stores all entries again and deletes the older
+// chunks; it compacts the store, and repairs it after data loss or a clock jump.
 type storedInfos struct {
 	storeWriter
-	store *infodb.DB // nil: there are no KeepInfos
+	store *infodb.DB // nil if Config.KeepInfos is empty
 
-	changed          []*core.Record // that wait for the next write
-	coalesceAbove    int            // how many changes may wait before shorten looks at them; 0: maxChanges
-	writing          []*core.Record // of the write that is under way
+	changed          []*core.Record // records that the next write will persist
+	coalesceAbove    int            // length of changed above which coalesce runs again, if greater than maxChanges
+	writing          []*core.Record // records of the write in flight; they are requeued if it fails
 	refusals         refusedWrites
-	deadBytes        int        // bytes of the kept deletions and expired records; an upper bound
-	deadBytesCounted int        // buried, when it was last exact
-	checkpointDue    bool       // the next write is a checkpoint: it writes a chunk even without changes
-	liveBytes        int        // bytes of the infos that readers see, as far as the Store has them
-	rewrite          bool       // the next write has all infos
-	rewriting        bool       // so has the one that is under way, and the next one if it fails
-	partial          bool       // the node lacks some infos of the last run: their chunks have to stay
-	wallOffset       int64      // wall time less monotonic time, as all infos in the Store have it
-	waiting          []*command // calls of WaitStored that the next write ends
-	waitingInFlight  []*command // those that the one under way ends
+	deadBytes        int        // upper bound on the size of the persisted tombstones and expired records
+	deadBytesCounted int        // value of deadBytes when it was last counted exactly
+	checkpointDue    bool       // whether the next write must append a chunk even if nothing changed
+	liveBytes        int        // size of the live entries that are persisted
+	rewrite          bool       // whether the next write must be a rewrite
+	rewriting        bool       // whether the write in flight is a required rewrite, which is repeated if it fails
+	partial          bool       // whether the store has entries that were not loaded, which a rewrite would lose
+	wallOffset       int64      // wall time minus monotonic time when the persisted ages were written
+	waiting          []*command // WaitStored calls that the next write completes
+	waitingInFlight  []*command // WaitStored calls that the write in flight completes
 
-	// formerKeys has the keys that the Store had at the start, and that KeepInfos does not name any more. Without
-	// their deletions, the Store would bring these infos back. Nobody changes it after the start.
+	// formerKeys holds the keys that were loaded from the Store but are no longer selected by Config.KeepInfos.
+	// Changes to them are still persisted; otherwise a deleted entry would reappear at the next start. The map is
+	// read-only after startup.
 	formerKeys map[string]bool
 
-	// missing has the descriptors of nodes that the last run knew, and that this one has not heard of, by
-	// key.
+	// missing holds the descriptors of the members of the previous run that this run has not heard of yet, indexed
+	// by descriptor key.
 	missing         map[string]*core.Record
-	awaitingMissing bool // missingAfter has begun
+	awaitingMissing bool // whether the missingAfter wait has started
 }
 
 func newStoredInfos(l *loop, cfg *core.Config) *storedInfos {
@@ -75,20 +81,22 @@ func newStoredInfos(l *loop, cfg *core.Config) *storedInfos {
 	return s
 }
 
-// scheduleRewrite has the next write store everything anew, unless the chunks of before have to stay.
+// scheduleRewrite makes the next write a rewrite. It does nothing if the store has entries that were not loaded,
+// because a rewrite would lose them.
 func (s *storedInfos) scheduleRewrite() {
 	if s.rewrite = !s.partial; s.rewrite {
 		s.schedule(infosWriteDelay)
 	}
 }
 
-// persists reports whether the info under key is written to the Store as soon as it changes: one that survives
-// a restart, or the descriptor of a node, see storedInfos.missing.
+// persists reports whether changes to key are written to the Store. That is the case for the keys selected by
+// Config.KeepInfos, and for node descriptors, which are used to detect missing members after a restart.
 func (s *storedInfos) persists(key string) bool {
 	return isDescriptor(key) || (hasAnyPrefix(key, s.g.cfg.KeepInfos) || s.formerKeys[key]) && !syskeys.IsReserved(key)
 }
 
-// note notes a change of what stands under a key.
+// note queues a changed record for the next write if its key is persisted. It must be called before the change is
+// applied to the read index, where it looks up the replaced record.
 func (s *storedInfos) note(c core.Change) {
 	rec := c.Record
 	switch {
@@ -97,7 +105,7 @@ func (s *storedInfos) note(c core.Change) {
 	case !s.persists(rec.Key()):
 		return
 	case s.g.barsSelf(rec.Key()):
-		return // a node that is let in again must not bar itself
+		return // a persisted ban of this node would stop it at every start, even after Unbar
 	}
 	if c.Kind != core.Added {
 		if old := s.g.records.Get(rec.Key()); old != nil {
@@ -114,19 +122,22 @@ func (s *storedInfos) note(c core.Change) {
 	switch {
 	case c.Redundant, rec.IsStored() && c.Kind == core.Expired,
 		missed != nil && rec.State == wire.Live && missed.Value() == rec.Value():
-		return // the Store has it
+		return // the Store already has an equivalent record
 	case rec.State == wire.Live && isDescriptor(rec.Key()) &&
 		(c.Kind == core.Refreshed || rec.Node == uint64(s.g.GetNodeID())):
-		return // nodes write theirs again and again, and the next run has one of its own
+		// Skip the periodic refreshes of descriptors, and this node's own descriptor, which the next run recreates.
+		return
 	}
 	s.changed = append(s.changed, rec)
 	s.coalesce()
 	s.schedule(infosWriteDelay)
 }
 
-// coalesce drops changes that newer ones have replaced, and forgotten deletions, once there are many. So they
-// are at most twice as many as the stored keys, however long the Store fails. The Store may still have the
-// infos that a dropped deletion has ended, so the next write replaces all that is there.
+// coalesce bounds the pending changes to about twice the number of persisted keys, no matter how long the Store
+// keeps failing. It drops superseded changes, and tombstones that the core has garbage-collected.
+//
+// The Store may still hold the entry that a dropped tombstone deleted, so coalesce also makes the next write a
+// rewrite.
 func (s *storedInfos) coalesce() {
 	if len(s.changed) <= max(s.coalesceAbove, maxChanges) {
 		return
@@ -141,7 +152,7 @@ func (s *storedInfos) coalesce() {
 	s.coalesceAbove = 2 * len(s.changed)
 }
 
-// lastPerKey removes the records from recs that later ones replace.
+// lastPerKey keeps only the last record of each key. It modifies recs in place.
 func lastPerKey(recs []*core.Record) []*core.Record {
 	last := make(map[string]*core.Record, len(recs))
 	for _, rec := range recs {
@@ -150,7 +161,7 @@ func lastPerKey(recs []*core.Record) []*core.Record {
 	return slices.DeleteFunc(recs, func(rec *core.Record) bool { return last[rec.Key()] != rec })
 }
 
-// noteResult notes whether the core has accepted c, a write of the application.
+// noteResult records whether the core accepted the local write c, so that WaitStored can report a refusal.
 func (s *storedInfos) noteResult(c *command, err error) {
 	switch {
 	case s.store == nil || !s.persists(c.Key):
@@ -161,8 +172,8 @@ func (s *storedInfos) noteResult(c *command, err error) {
 	}
 }
 
-// checkpoint schedules the periodic writes that record the running time, by which stored deletions age, and
-// that compact the Store once deletions are collected.
+// checkpoint schedules periodic writes, even on an idle node. They persist the run time, by which stored tombstones
+// age, and they compact the Store after tombstones have been garbage-collected.
 func (s *storedInfos) checkpoint() {
 	if s.store == nil {
 		return
@@ -174,7 +185,7 @@ func (s *storedInfos) checkpoint() {
 	})
 }
 
-// deadRecords returns the deletions and expired records that the Store has to keep, and recounts their bytes.
+// deadRecords returns the tombstones and expired records that must be persisted, and recomputes deadBytes.
 func (s *storedInfos) deadRecords() (recs []*core.Record) {
 	s.deadBytes = 0
 	for rec := range s.core.Graves() {
@@ -187,10 +198,11 @@ func (s *storedInfos) deadRecords() (recs []*core.Record) {
 	return recs
 }
 
-// isBloated reports whether the Store takes more than twice the room that the kept data needs. Checkpoints
-// are rare, so they can afford to compact earlier, at a quarter more.
+// isBloated reports whether the Store should be compacted because it is more than twice as large as the data it has
+// to hold. At a checkpoint the threshold is 1.25 times the data, because checkpoints are rare.
 func (s *storedInfos) isBloated() bool {
-	if s.checkpointDue || s.deadBytes > 2*s.deadBytesCounted+infodb.ChunkSize { // the core collects them without telling
+	// The core does not report when it garbage-collects tombstones, so recount them from time to time.
+	if s.checkpointDue || s.deadBytes > 2*s.deadBytesCounted+infodb.ChunkSize {
 		s.deadRecords()
 	}
 	needed := s.liveBytes + s.deadBytes
@@ -204,17 +216,19 @@ func (s *storedInfos) isBloated() bool {
 	return s.store.Size() > needed+spare+slackBytes
 }
 
-// errStoreLost reports that somebody has emptied the Store. The node then writes all infos anew.
+// errStoreLost reports that the Store was emptied while the node was running. The node recovers with a rewrite.
 var errStoreLost = errors.New("the store was emptied while the node was running")
 
-// write returns what writes the changes. last says that the node stops: that then writes all if the Store has
-// lost it.
+// write takes the pending changes and returns a function that persists them in the background. If final is true,
+// this is the last write at shutdown; it cannot be retried, so it falls back to a rewrite immediately if the Store
+// was emptied.
 func (s *storedInfos) write(final bool) func(context.Context) error {
 	s.waitingInFlight, s.waiting = append(s.waitingInFlight, s.waiting...), nil
 	g, rewrite, collected := s.g, s.rewrite, s.core.Collected()
 	s.writing, s.changed = s.changed, nil
 	s.rewrite, s.rewriting = false, rewrite
-	// Write all also to save room, unless that may cost the changes: as the node stops, or after a failure.
+	// Also rewrite to compact the Store, except at shutdown or after a failure. A rewrite takes more time and
+	// space, so it could fail where appending the changes would succeed.
 	rewrite = rewrite || !final && s.err == nil && !s.partial && s.isBloated()
 	isDue := s.checkpointDue || final && s.deadBytes > 0
 	s.checkpointDue = false
@@ -222,7 +236,7 @@ func (s *storedInfos) write(final bool) func(context.Context) error {
 		now := g.now()
 		s.wallOffset = now.Wall - now.Mono
 	}
-	var recs, others []*core.Record // what has changed, and what allStored needs
+	var recs, others []*core.Record // the changed records, and the records that allStored cannot find in the read index
 	if !rewrite {
 		recs = slices.Clone(s.writing)
 	}
@@ -230,7 +244,9 @@ func (s *storedInfos) write(final bool) func(context.Context) error {
 		others = slices.AppendSeq(s.deadRecords(), maps.Values(s.missing))
 	}
 	previous, _ := s.store.Previous()
-	cluster := cmp.Or(previous.Cluster, s.state.cluster) // the next start has to see that of a wrong Store
+	// Keep the cluster ID that the Store was written for. If this node has joined a different cluster, the next
+	// start must detect the mismatch too.
+	cluster := cmp.Or(previous.Cluster, s.state.cluster)
 	return func(ctx context.Context) error {
 		if !rewrite && s.store.IsLost(ctx) {
 			if !final {
@@ -248,13 +264,14 @@ func (s *storedInfos) write(final bool) func(context.Context) error {
 	}
 }
 
-// allStored returns the record of each key in the Store: the one that readers see, or else the one in others.
+// allStored returns all records that a rewrite must persist, sorted by key: the live records in the read index,
+// plus those of others whose keys have no live record. It runs on the writing goroutine.
 func (s *storedInfos) allStored(others []*core.Record) []*core.Record {
 	newest := make(map[string]*core.Record)
 	for _, rec := range others {
 		newest[rec.Key()] = rec
 	}
-	s.g.records.Each(func(rec *core.Record) { // these are at least as recent as others
+	s.g.records.Each(func(rec *core.Record) { // the read index is at least as recent as others
 		if s.persists(rec.Key()) {
 			newest[rec.Key()] = rec
 		}
@@ -263,8 +280,8 @@ func (s *storedInfos) allStored(others []*core.Record) []*core.Record {
 	return slices.SortedFunc(maps.Values(newest), byKey)
 }
 
-// noteTime has all infos written anew after the clock was set: the Store says at which time they had
-// which age.
+// noteTime schedules a rewrite if the wall clock has jumped. Persisted ages are relative to the wall time of their
+// chunk, so after a jump the entries would be restored with the wrong remaining TTL.
 func (s *storedInfos) noteTime(now core.Now) {
 	offset := now.Wall - now.Mono
 	if s.store != nil && max(offset-s.wallOffset, s.wallOffset-offset) > clockStep {
@@ -273,6 +290,8 @@ func (s *storedInfos) noteTime(now core.Now) {
 	}
 }
 
+// noteWritten handles the result of a write. After a failure it requeues the changes; after a success it completes
+// the WaitStored calls that the write satisfies.
 func (s *storedInfos) noteWritten(failed error) {
 	if failed != nil {
 		s.changed, s.writing = append(s.writing, s.changed...), nil
@@ -292,7 +311,7 @@ func (s *storedInfos) noteWritten(failed error) {
 	s.calls.replyAll(s.waitingInFlight, response{})
 	s.waitingInFlight = nil
 	switch {
-	case len(s.changed) == 0 && !s.rewrite: // what the others wait for is stored, too
+	case len(s.changed) == 0 && !s.rewrite: // nothing changed during the write, so later callers are satisfied too
 		s.calls.replyAll(s.waiting, response{})
 		s.waiting = nil
 	case len(s.waiting) > 0:
@@ -302,16 +321,17 @@ func (s *storedInfos) noteWritten(failed error) {
 	}
 }
 
-// writeFinal writes what has changed since the last write, as the node stops.
+// writeFinal persists the pending changes at shutdown.
 func (s *storedInfos) writeFinal() {
 	if s.store != nil && s.core != nil {
-		s.changed, s.rewrite = append(s.writing, s.changed...), s.rewrite || s.rewriting // the write under way may fail
+		// Include the records of the write in flight, because that write may still fail.
+		s.changed, s.rewrite = append(s.writing, s.changed...), s.rewrite || s.rewriting
 		s.startFinal(s.write(true))
 	}
 }
 
-// await has c, a WaitStored, wait for the next write, which begins at once if none is under way. It reports
-// whether there is anything to write.
+// await makes the WaitStored call c wait for the next write, and starts that write immediately if it was only
+// scheduled. It returns false if everything is already persisted.
 func (s *storedInfos) await(c *command) (pending bool) {
 	if len(s.changed)+len(s.writing) == 0 {
 		return false
@@ -324,17 +344,17 @@ func (s *storedInfos) await(c *command) (pending bool) {
 	return true
 }
 
-// refusedWrites tracks the writes to kept keys that the node has refused, so that WaitStored does not confirm
-// them. A refusal ends when its key is written successfully, or when it has been reported and any later write
-// is accepted. It belongs to the loop.
+// refusedWrites tracks the local writes to persisted keys that the node has refused, so that WaitStored does not
+// report success for them. A refusal is cleared when its key is written successfully, or when it has been reported
+// to a caller and any later write is accepted. It is owned by the loop.
 type refusedWrites struct {
-	byKey    map[string]error // the key "" stands for all refusals beyond maxRefused
-	reported bool             // every refusal so far has been followed by an error to a caller
+	byKey    map[string]error // the reason for each key; refusals beyond maxRefused share the key ""
+	reported bool             // whether a caller has received an error since the latest refusal
 }
 
 const maxRefused = 1 << 10
 
-// refuse records a refusal. told says that the caller of the write gets err itself.
+// refuse records that a write of key was refused. returned reports whether the writer receives err directly.
 func (r *refusedWrites) refuse(key string, err error, returned bool) {
 	r.reported = returned && (r.reported || len(r.byKey) == 0)
 	if r.byKey == nil {
@@ -354,7 +374,7 @@ func (r *refusedWrites) accept(key string) {
 	}
 }
 
-// report returns one of the refusals, or nil if there is none.
+// report returns one of the refusals, or nil if no write was refused.
 func (r *refusedWrites) report() error {
 	if len(r.byKey) == 0 {
 		return nil

@@ -15,11 +15,11 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// peersKey is the key in the Store for the addresses of the last peers. The value is a peersValue in JSON.
+// peersKey is the Store key of the addresses of the most recent peers, which are stored as a peersValue in JSON.
 const peersKey = "gossip.peers"
 
 type peersValue struct {
-	Version int          `json:"version"` // peersVersion
+	Version int          `json:"version"` // always peersVersion
 	Peers   []storedPeer `json:"peers"`
 }
 
@@ -30,42 +30,42 @@ type storedPeer struct {
 
 const (
 	peersVersion   = 1
-	maxStoredPeers = 16      // more than most nodes have links
-	maxStoredAddr  = 255     // bytes of network and address together; a DNS name is no longer
-	maxStoredBytes = 1 << 15 // of the whole value, even if JSON escapes every byte
+	maxStoredPeers = 16      // more than the number of links of a typical node
+	maxStoredAddr  = 255     // maximum bytes of network plus address; enough for any DNS name
+	maxStoredBytes = 1 << 15 // maximum size of the value, allowing for JSON escaping of every byte
 
-	// firstPeersWrite is the time from the first link to the first write. It gives other links time to form.
+	// firstPeersWrite delays the write after the set of peers changes, so that other links have time to form.
 	firstPeersWrite = 5 * time.Second
 
-	// peersWriteInterval is the time between two writes.
+	// peersWriteInterval is the delay between one write of the peer addresses and the next.
 	peersWriteInterval = time.Minute
 
-	// peersReadDelay is how long the node waits for its resolvers to name others before it reads
-	// the stored peers. The first node of a network needs none.
+	// peersReadDelay is how long the node waits for its resolvers to return another node before it falls back to
+	// the stored peers.
 	peersReadDelay = time.Second
 
-	// storedPeersWindow is how long the node tries stored peers while its resolvers answer and name nobody
-	// else, and at most how long after its first link. If all nodes have restarted, that link may lead
-	// to a part of the network only.
+	// storedPeersWindow is how long the node keeps dialing the stored peers if its resolvers work but return no
+	// other node. It is also how long the node keeps them after its first link, because after a restart of the
+	// whole cluster that link may reach only some of the nodes.
 	storedPeersWindow = time.Minute
 )
 
-// storedPeers keeps the addresses of linked peers in the Store. If resolvers fail or name nobody
-// else, those of the last run stand in. It belongs to the loop.
+// storedPeers persists the addresses of the linked peers. After a restart, they serve as seeds if the resolvers
+// fail or return no other node. It is owned by the loop.
 type storedPeers struct {
 	storeWriter
 
-	linked  []wire.Addr // addresses of the linked peers, sorted
-	writing []wire.Addr // addresses of the last write
-	leaving bool        // Leave was called: linked stays as it was
-	members []wire.Addr // addresses of all members at that time
+	linked  []wire.Addr // sorted addresses of the linked peers
+	writing []wire.Addr // addresses passed to the most recent write
+	leaving bool        // whether Leave was called, which freezes linked
+	members []wire.Addr // addresses of all members when Leave was called
 
-	linkedOnce bool        // this run has had a link
-	forgotten  bool        // that was storedPeersWindow ago: lastRun is no longer needed
-	aloneSince int64       // Mono of the first answers that named nobody else; 0: none
-	readAt     int64       // Mono of reading the Store; 0: not yet
-	lastRun    []wire.Addr // peers of the last run
-	offered    bool        // the core has got these
+	linkedOnce bool        // whether this run has had a link
+	forgotten  bool        // whether lastRun was discarded, storedPeersWindow after the first link
+	aloneSince int64       // monotonic time when the resolvers first returned no other node, or 0
+	readAt     int64       // monotonic time when the Store was read, or 0 if it has not been
+	lastRun    []wire.Addr // peer addresses loaded from the Store
+	offered    bool        // whether lastRun has been passed to the core
 }
 
 func newStoredPeers(l *loop) *storedPeers {
@@ -78,9 +78,11 @@ func newStoredPeers(l *loop) *storedPeers {
 	return p
 }
 
-// linksChanged schedules a write if the linked peers have changed. A node without links keeps the
-// stored peers: it needs them after a restart. One that leaves keeps those that it had then. So if all
-// nodes leave at once, at least one end of each link remembers the other, and they find each other again.
+// linksChanged schedules a write if the set of linked peers has changed.
+//
+// Losing the last link does not clear the stored peers, because the node needs them after a restart. The set is
+// also frozen once the node starts to leave. If all nodes leave at the same time, at least one end of each link
+// therefore remembers the other, and the cluster can re-form.
 func (p *storedPeers) linksChanged() {
 	if p.g.cfg.Store == nil || p.leaving {
 		return
@@ -106,7 +108,8 @@ func (p *storedPeers) linksChanged() {
 	}
 }
 
-// write returns what writes the addresses of the linked peers, nil if the last write had the same.
+// write returns a function that persists the addresses of the linked peers, or nil if they have not changed since
+// the last write.
 func (p *storedPeers) write() func(context.Context) error {
 	if slices.Equal(p.linked, p.writing) {
 		return nil
@@ -126,16 +129,16 @@ func (p *storedPeers) put(addrs []wire.Addr) func(context.Context) error {
 	return func(ctx context.Context) error { return p.g.cfg.Store.Put(ctx, peersKey, encodePeers(addrs)) }
 }
 
-// leave notes the members that there are when the node leaves. If all nodes leave at once, they have deleted
-// their descriptors before the last one stops.
+// leave records the members at the time Leave is called. Waiting until shutdown would be too late: if all nodes
+// leave at the same time, their descriptors are deleted by then.
 func (p *storedPeers) leave(members []wire.Addr) {
 	if !p.leaving {
 		p.leaving, p.members = true, members
 	}
 }
 
-// writeFinal writes the addresses of the linked peers as the node stops, and those of other live
-// members if there is room.
+// writeFinal persists the addresses of the linked peers at shutdown, and fills the remaining capacity with those of
+// other live members.
 func (p *storedPeers) writeFinal(members []wire.Addr) {
 	if len(p.linked) == 0 {
 		return
@@ -152,7 +155,7 @@ func (p *storedPeers) writeFinal(members []wire.Addr) {
 	p.startFinal(p.put(addrs))
 }
 
-// forget has the core forget the peers of the last run that no resolver names.
+// forget discards the peers of the previous run, and withdraws them from the core's seeds.
 func (p *storedPeers) forget() {
 	p.lastRun, p.forgotten = nil, true
 	if p.offered {
@@ -160,9 +163,11 @@ func (p *storedPeers) forget() {
 	}
 }
 
-// previous returns the peers of the last run, if resolvers fail or name nobody else, until
-// forget. The first call reads the Store: at once if a resolver is failing, else after
-// peersReadDelay. It returns nil then, and read passes the peers to the core.
+// previous returns the peers of the previous run, for use as seeds when the resolvers return no other node. failing
+// reports whether any resolver has failed or is still running.
+//
+// The addresses are loaded lazily: immediately if failing is true, and otherwise after peersReadDelay. previous
+// returns nil until they are loaded, and again after forget has been called.
 func (p *storedPeers) previous(failing bool) []wire.Addr {
 	if p.g.cfg.Store == nil || p.forgotten {
 		return nil
@@ -196,12 +201,12 @@ func (p *storedPeers) previous(failing bool) []wire.Addr {
 	return p.lastRun
 }
 
-// read keeps the peers of the last run, and passes them to the core.
+// read handles the result of loading the stored peers, and passes their addresses to the core.
 func (p *storedPeers) read(peers []wire.Addr, failed error) {
 	switch {
 	case failed != nil:
 		if !errors.Is(failed, storage.ErrDamaged) {
-			p.readAt = 0 // the next answers of the resolvers have the Store read again
+			p.readAt = 0 // read the Store again after the next resolver round
 		}
 		p.report(logEvent{level: slog.LevelWarn, text: "failed to load persisted peer addresses", err: failed})
 	case len(peers) > 0 && !p.forgotten:
@@ -219,13 +224,13 @@ func encodePeers(addrs []wire.Addr) []byte {
 	}
 	value, err := json.Marshal(record)
 	if err != nil {
-		panic(err) // cannot happen: the value has only strings and a number
+		panic(err) // cannot happen: the value contains only strings and a number
 	}
 	return value
 }
 
-// decodePeers returns the addresses in a stored value. A value that this release would not have
-// written is an error.
+// decodePeers decodes the value stored under peersKey. It rejects any value that encodePeers would not have
+// produced.
 func decodePeers(value []byte) ([]wire.Addr, error) {
 	if len(value) > maxStoredBytes {
 		return nil, fmt.Errorf("%d bytes exceed the limit of %d", len(value), maxStoredBytes)
@@ -251,7 +256,8 @@ func decodePeers(value []byte) ([]wire.Addr, error) {
 	return addrs, nil
 }
 
-// storable reports whether a may be stored. Peers choose the addresses they advertise, so they are checked.
+// storable reports whether a is valid and short enough to be persisted. The check is needed because a peer can
+// advertise any address.
 func storable(a wire.Addr) bool {
 	return a.Address != "" && len(a.Network)+len(a.Address) <= maxStoredAddr &&
 		utf8.ValidString(a.Network) && utf8.ValidString(a.Address)

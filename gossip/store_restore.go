@@ -15,21 +15,24 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// slowStoreTimeout is for how long Start waits for the Store, and after how long the log says that the node
-// waits for it.
+// slowStoreTimeout is how long Start waits for the Store to load, and how long the node waits before it logs that
+// the Store is slow.
 const slowStoreTimeout = 5 * time.Second
 
-// lastRun is what the Store has of the last run of the node.
+// lastRun is the state that the node's previous run left in the Store.
 type lastRun struct {
 	incarnation uint64
-	node        NodeID         // 0: none was kept
-	infos       []*core.Record // of no origin, for core.Config.Stored
-	members     map[string]*core.Record
+	node        NodeID         // the persisted node ID, or 0 if the Store has no ID
+	infos       []*core.Record // the application's entries, for core.Config.Stored
+	// members holds the descriptors of the members that the previous run knew, indexed by descriptor key.
+	members map[string]*core.Record
 	infodb.Contents
-	owner    infodb.Owner // of the stored infos
-	hadInfos bool         // the Store had an index of infos
+	owner    infodb.Owner // the node that persisted the entries
+	hadInfos bool         // whether the previous run persisted entries, even if none remain
 }
 
+// readLastRun loads the persisted state. It runs on a background goroutine, before the core is created. instance
+// seeds the order of the entries.
 func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *lastRun, err error) {
 	g, store := s.g, s.store
 	r = new(lastRun)
@@ -53,7 +56,7 @@ func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 		key := rec.Key()
 		switch {
 		case !syskeys.IsReserved(key):
-			// No origin stands for a stored info, and no peer gets its bytes.
+			// A restored entry has no origin. Peers receive it only if the core writes it again as this node's own.
 			rec.Node, rec.Seq, rec.Incarnation = 0, 0, 0
 			rec.From = core.FromBase
 			r.infos = append(r.infos, rec)
@@ -61,9 +64,9 @@ func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 			r.members[key] = rec
 		}
 	}
-	// Shuffle the infos, so that nodes which start at once write different ones first. Each node skips
-	// those that it has received from the others by then. Parts stay together, since their infos are close
-	// in memory.
+	// Shuffle the entries, so that nodes that restart together republish different entries first. Each node then
+	// skips the entries that it has already received from the others. Shuffling blocks of 256 preserves memory
+	// locality.
 	parts := slices.Collect(slices.Chunk(r.infos, 256))
 	rand.New(rand.NewPCG(instance, 0)).Shuffle(len(parts), func(i, j int) {
 		parts[i], parts[j] = parts[j], parts[i]
@@ -72,7 +75,8 @@ func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 	return r, nil
 }
 
-// restore prepares what the Store has for the core, which has these limits.
+// restore returns the persisted entries that the core should start with, and logs any problems found while loading
+// them. limits are the core's limits.
 func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 	if s.store == nil {
 		return nil
@@ -81,7 +85,7 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 	s.wallOffset, s.missing = now.Wall-now.Mono, r.members
 	delete(r.members, MakeNodeIDKey(s.g.GetNodeID()))
 	r.infos = slices.DeleteFunc(r.infos, func(rec *core.Record) bool { return s.g.barsSelf(rec.Key()) })
-	live := 0 // deletions take no room in the core
+	live := 0 // tombstones do not count against Limits.Infos
 	s.formerKeys = make(map[string]bool)
 	for _, rec := range r.infos {
 		if !s.persists(rec.Key()) {
@@ -105,13 +109,13 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 		s.report(logEvent{level: slog.LevelWarn, args: []any{"for", time.Duration(now.Wall - at)},
 			text: "deleted entries may reappear: this node was down for longer than tombstones are retained"})
 	}
-	if len(r.Damaged) > 0 || r.HasLegacy { // the next start does without these chunks
+	if len(r.Damaged) > 0 || r.HasLegacy { // replace damaged and legacy chunks before the next start
 		s.scheduleRewrite()
 	}
 	return r.infos
 }
 
-// checkCluster ends a node that has adopted a cluster, if its Store has infos of another one.
+// checkCluster stops the node if the cluster ID that it has just adopted differs from the one in its Store.
 func (s *storedInfos) checkCluster() {
 	if s.store != nil {
 		if err := s.store.CheckCluster(s.state.cluster); err != nil {
@@ -121,16 +125,17 @@ func (s *storedInfos) checkCluster() {
 }
 
 const (
-	// missingAfter is how long nodes may take to come back after this one has joined its network, or has
-	// found nobody. All of them may have been restarted.
+	// missingAfter is how long the members of the previous run have to rejoin before they count as missing. It
+	// starts when this node has joined the cluster or found no peers, and allows for a restart of the whole
+	// cluster.
 	missingAfter = 30 * time.Second
 
-	// missingFor is for how long after that the Store remembers the nodes that are missing. It is as long as
-	// a members.View lists them by default.
+	// missingFor is how long the Store keeps the descriptors of missing members. It matches how long a members.View
+	// lists them by default.
 	missingFor = 3 * time.Hour
 )
 
-// awaitMissing gives the nodes of the last run time to come back, once this one is where they would be.
+// awaitMissing starts the missingAfter timer once this node has caught up or has found no peers.
 func (s *storedInfos) awaitMissing() {
 	if s.awaitingMissing || !s.core.Restored() || !s.core.CaughtUp() && !s.core.Alone() {
 		return
@@ -143,13 +148,14 @@ func (s *storedInfos) awaitMissing() {
 	}
 }
 
-// countMissing answers the calls of WaitMissing.
+// countMissing publishes and logs the members of the previous run that have not rejoined, which unblocks
+// WaitMissing.
 func (s *storedInfos) countMissing() {
 	var names []string
 	for _, key := range slices.Sorted(maps.Keys(s.missing)) {
 		d := syskeys.DecodeDescriptor([]byte(s.missing[key].Value()))
 		if d == nil || MakeNodeIDKey(NodeID(d.GetNodeId())) != key {
-			delete(s.missing, key) // the Store is damaged, or somebody else has written it
+			delete(s.missing, key) // the descriptor is damaged, or was not written by a node
 			continue
 		}
 		s.g.missing = append(s.g.missing, d)

@@ -9,17 +9,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
-// subscriptions passes changes to callbacks and watches, and runs the workers of callbacks. It belongs to the
-// loop.
+// subscriptions dispatches changes to the registered callbacks and watches, and starts the worker goroutines that
+// run callbacks. It is owned by the loop.
 type subscriptions struct {
 	*loop
 	index    keymatch.Index[*watch]
-	matched  []*watch // reused by notify
-	notified []*watch // callbacks with new events in this step
-	watches  int      // how many index has that are no callbacks
+	matched  []*watch // scratch buffer for notify
+	notified []*watch // callbacks that received events in this step and may need a worker
+	watches  int      // number of registered watches, not counting callbacks
 }
 
-// add adds a callback or a watch, unless it was released before.
+// add registers a callback or watch, unless it has already been released.
 func (s *subscriptions) add(w *watch) {
 	s.g.commands.dequeued(0)
 	if w.isUnregistered.Load() {
@@ -33,13 +33,16 @@ func (s *subscriptions) add(w *watch) {
 	if w.callback == nil {
 		s.watches++
 	}
-	// Read the known infos on a goroutine, and then add the replay. The loop publishes a change to readers
-	// before it queues the change for watches. So only there, between two steps, has w got every change that
-	// the goroutine can have read, and addReplay can drop duplicates.
+	// Collect the existing entries for the replay in the background, and install the replay back on the loop. The
+	// loop publishes a change to readers before it queues the change for watches, so the background read can be
+	// ahead of w's queue. Only between two steps is w sure to have every change that the read may have seen, which
+	// addReplay needs in order to drop duplicates.
 	var replay eventQueue
 	began := s.g.lastInput.Load()
 	s.background(w.name, func() error {
-		now := int64(math.MinInt64) // includes infos whose TTL has ended: the loop will queue Expired
+		// A watch also replays entries whose TTL has just elapsed, because the loop is about to send it their
+		// Expired events.
+		now := int64(math.MinInt64)
 		if w.callback != nil {
 			now = s.g.now().Mono
 		}
@@ -52,7 +55,7 @@ func (s *subscriptions) add(w *watch) {
 	}, func(error) {
 		if w.isSystemConfig {
 			replay = eventQueue{}
-			if rec := s.g.system.Load(); rec != nil { // also if it has ended
+			if rec := s.g.system.Load(); rec != nil { // the last valid config is replayed even if it was deleted or has expired
 				replay = newReplay([]*core.Record{rec}, began)
 			}
 		}
@@ -61,6 +64,7 @@ func (s *subscriptions) add(w *watch) {
 	})
 }
 
+// remove unregisters a callback or watch, and releases any Sync calls that are waiting for it.
 func (s *subscriptions) remove(w *watch) {
 	if _, isActive := s.g.watches.LoadAndDelete(w); !isActive {
 		return
@@ -74,7 +78,7 @@ func (s *subscriptions) remove(w *watch) {
 	w.finishSyncs(nil)
 }
 
-// notify queues a published change for the callbacks and watches whose pattern matches.
+// notify queues a published change for each callback and watch whose pattern matches its key.
 func (s *subscriptions) notify(c core.Change) {
 	switch {
 	case c.Kind == core.Buried, c.Kind == core.Unchanged,
@@ -84,7 +88,7 @@ func (s *subscriptions) notify(c core.Change) {
 	s.matched = s.index.Match(c.Record.Key(), s.matched[:0])
 	for _, w := range s.matched {
 		switch {
-		case w.isSystemConfig: // see systemConfig
+		case w.isSystemConfig: // notified by systemConfig instead
 		case c.Kind == core.Moved:
 			if w.wantsOriginChanges {
 				w.push(core.Change{Kind: core.Refreshed, Record: c.Record})
@@ -96,7 +100,7 @@ func (s *subscriptions) notify(c core.Change) {
 			s.notified = append(s.notified, w)
 		}
 	}
-	clear(s.matched) // so that released watches can be freed
+	clear(s.matched) // drop the pointers, so that released watches can be garbage-collected
 }
 
 func (s *subscriptions) startWorkers() {
@@ -107,7 +111,8 @@ func (s *subscriptions) startWorkers() {
 	s.notified = s.notified[:0]
 }
 
-// startWorker starts a goroutine that calls a callback as long as there are events, unless one runs.
+// startWorker starts a goroutine that runs the callback w until its queue is empty. It does nothing if w already
+// has a worker or has no events, so an idle callback costs no goroutine.
 func (s *subscriptions) startWorker(w *watch) {
 	if w.callback == nil || w.isBusy || w.isUnregistered.Load() {
 		return
@@ -125,7 +130,7 @@ func (s *subscriptions) startWorker(w *watch) {
 	})
 }
 
-// runCallback calls a callback for the events that are queued.
+// runCallback is the body of a worker goroutine. It calls the callback w for each queued event.
 func (g *Gossip) runCallback(w *watch) {
 	for !w.isUnregistered.Load() && !g.stopping.Load() {
 		n, ok := w.take(new(Event))
@@ -143,7 +148,8 @@ func (g *Gossip) runCallback(w *watch) {
 	}
 }
 
-// workerExited starts the next worker, if there is work. A call that ended its goroutine counts as a panic.
+// workerExited runs on the loop after a worker has exited, and starts a new one if events have arrived since. A
+// callback that called runtime.Goexit is reported as a panic.
 func (s *subscriptions) workerExited(w *watch) {
 	if w.isBusy = false; w.isCalling {
 		w.isCalling = false
@@ -154,8 +160,8 @@ func (s *subscriptions) workerExited(w *watch) {
 	s.startWorker(w)
 }
 
-// systemConfig handles a new value under KeySystemConfig. The loop decodes it here, so that it
-// always keeps the last good one. Limits.Value bounds the work.
+// systemConfig handles a new value under KeySystemConfig. The value is decoded on the loop so that no update is
+// skipped and the last valid config is always retained. Limits.Value bounds the time that decoding takes.
 func (s *subscriptions) systemConfig(rec *core.Record) {
 	g := s.g
 	if last := g.system.Load(); last != nil && last.Value() == rec.Value() {
@@ -177,7 +183,8 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 	}
 }
 
-// await has c, a Sync, wait for callbacks and watches. It reports whether there are any to wait for.
+// await makes the Sync call c wait until callbacks and watches have handled their queued events. It returns false
+// if there is nothing to wait for.
 func (s *subscriptions) await(c *command) (pending bool) {
 	call := &syncCall{c: c, calls: s.calls}
 	s.index.Each(func(w *watch) { w.await(call) })

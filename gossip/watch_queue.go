@@ -8,28 +8,35 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// watchQueue is the queue between the loop, which adds changes, and the consumer of a watch, which takes
-// events.
+// A watchQueue buffers events between the loop, which produces them, and the consumer of one watch or callback.
+//
+// The consumer first receives the replay, which has the entries that existed when the watch began, and then the
+// live changes. Unless WatchOptions.Every is set, changes of the same key are merged, so the queue is bounded by
+// the number of keys however slow the consumer is.
+//
+// A Sync call queues a barrier, and completes when the consumer has handled every event before the barrier.
 type watchQueue struct {
-	g        *Gossip
-	opts     WatchOptions
-	callback func(*core.Record) // gets the new infos, but no end of one; nil: a program iterates over events
-	wake     chan struct{}      // holds a token while there may be an event
-	syncs    []*syncCall        // Syncs that wait for the consumer; belongs to the loop
+	g    *Gossip
+	opts WatchOptions
+	// callback receives each new value, but no deletions or expirations. It is nil for a watch, whose consumer
+	// iterates over the events.
+	callback func(*core.Record)
+	wake     chan struct{} // signaled when an event may be available
+	syncs    []*syncCall   // Sync calls that are waiting for this consumer; owned by the loop
 
-	mu         sync.Mutex  // guards what follows
-	isMarked   bool        // the consumer knows that the replay is over; changed by the consumer only
-	isHandling bool        // the consumer has an event, and has not come for the next
-	current    queuedEvent // that event
-	barriers   []*syncCall // Syncs that wait until the consumer has dealt with the last batch
+	mu         sync.Mutex  // guards the fields below
+	isMarked   bool        // whether the Replayed event was delivered; written only by the consumer
+	isHandling bool        // whether the consumer has taken an event and not yet asked for the next
+	current    queuedEvent // the event that the consumer is handling
+	barriers   []*syncCall // Sync calls that complete once the consumer finishes its current batch
 	isReleased bool
-	ready      bool // replay is complete
+	ready      bool // whether the replay is installed; nothing is delivered before that
 	replay     eventQueue
 	live       eventQueue
 	dropped    uint64
 }
 
-// signal wakes the consumer.
+// signal wakes the consumer if it is waiting. It never blocks.
 func (w *watchQueue) signal() {
 	select {
 	case w.wake <- struct{}{}:
@@ -37,7 +44,7 @@ func (w *watchQueue) signal() {
 	}
 }
 
-// acknowledge notes that the consumer has dealt with what it had. w.mu is held.
+// acknowledge records that the consumer has finished handling the events that it took. The caller must hold w.mu.
 func (w *watchQueue) acknowledge() {
 	w.isHandling, w.current = false, queuedEvent{}
 	for _, s := range w.barriers {
@@ -46,10 +53,11 @@ func (w *watchQueue) acknowledge() {
 	w.barriers = nil
 }
 
-// pop removes the next event. It sets e.Dropped to the number of events dropped before it. w.mu is held.
+// pop removes and returns the next event, and sets e.Dropped to the number of events that were dropped before it.
+// The caller must hold w.mu.
 //
-// With SkipOwn, pop skips own events. They have been queued because they replace older events of
-// their keys, which the consumer must not get any more.
+// With SkipOwn, local writes are skipped here rather than when they are queued. They have to be queued so that they
+// supersede older events of the same key, which the consumer must no longer receive.
 func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 	for w.ready {
 		q := &w.replay
@@ -68,7 +76,7 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 		n = *next
 		q.remove(next)
 		switch {
-		case n.sync != nil && w.isHandling: // it waits for the events of this batch
+		case n.sync != nil && w.isHandling: // the barrier must wait until the current batch is handled
 			w.barriers = append(w.barriers, n.sync)
 		case n.sync != nil:
 			w.syncReached(n.sync)
@@ -85,10 +93,11 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 
 func (w *watchQueue) skips(n *queuedEvent) bool { return w.opts.SkipOwn && isOwn(n.rec) }
 
-// isPending reports whether the consumer has not dealt with all that is queued. w.mu is held.
+// isPending reports whether the consumer has queued events or is still handling one. The caller must hold w.mu.
 func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.live.size > 0 }
 
-// await has s wait until the consumer has dealt with all that is queued, if there is anything.
+// await queues a barrier for the Sync call s, unless the consumer is idle or does not take part in Sync. It also
+// drops abandoned Sync calls, so that they do not accumulate behind a stuck consumer.
 func (w *watchQueue) await(s *syncCall) {
 	w.syncs = slices.DeleteFunc(w.syncs, func(old *syncCall) bool { return old.c.abandoned.Load() })
 	w.mu.Lock()
@@ -107,10 +116,11 @@ func (w *watchQueue) await(s *syncCall) {
 	s.remaining++
 }
 
-// syncReached tells the loop that the consumer has dealt with what a Sync waits for.
+// syncReached tells the loop that the consumer has handled all events before the barrier of s.
 func (w *watchQueue) syncReached(s *syncCall) { w.g.inbox.call(func() { w.finishSyncs(s) }) }
 
-// finishSyncs ends the wait of s, or of all Syncs if s is nil.
+// finishSyncs releases the Sync call s from waiting for this consumer, or all Sync calls if s is nil. It runs on
+// the loop.
 func (w *watchQueue) finishSyncs(s *syncCall) {
 	w.syncs = slices.DeleteFunc(w.syncs, func(other *syncCall) bool {
 		if s != nil && s != other {
@@ -135,7 +145,7 @@ func (w *watchQueue) push(c core.Change) {
 	}
 }
 
-// enqueue queues n, or merges it with the queued event of the same key. w.mu is held.
+// enqueue appends n to the queue, or merges it into a queued event of the same key. The caller must hold w.mu.
 func (w *watchQueue) enqueue(n queuedEvent) {
 	if w.opts.Every {
 		if n.kind == Refreshed && !w.opts.Redundant || w.skips(&n) {
@@ -149,7 +159,9 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 		}
 		return
 	}
-	if w.callback == nil || !w.ready || n.kind != Added { // else a callback has no event of the key
+	// Skip the search if a callback gets an Added event. The key had no entry, and a callback's queue keeps no
+	// events for deleted or expired keys.
+	if w.callback == nil || !w.ready || n.kind != Added {
 		for _, q := range [...]*eventQueue{&w.live, &w.replay} {
 			if p := q.find(n.rec.Key()); p != nil {
 				w.merge(q, p, &n)
@@ -163,7 +175,8 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 	w.live.push(n)
 }
 
-// merge updates p, which q has, by the newer event n of the same key. w.mu is held.
+// merge folds the newer event n into p, an event of the same key in q. The resulting kind describes the change
+// relative to what the consumer last saw. The caller must hold w.mu.
 func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	if w.callback != nil && !n.kind.gone() {
 		w.g.stats.callbacksCoalesced.Add(1)
@@ -172,7 +185,9 @@ func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	switch {
 	case n.kind.gone() && !p.consumerHasKey && w.ready:
 		q.remove(p)
-	case n.kind.gone(): // until w is ready, the replay may find an older info of the key
+	case n.kind.gone():
+		// Keep the removal. Even if the consumer has not seen the key, a replay that is still being collected may
+		// contain an older value, which this event has to cancel.
 		p.kind = n.kind
 	case !p.consumerHasKey:
 		p.kind = Added
@@ -181,18 +196,20 @@ func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	}
 }
 
-// newReplay returns the replay of infos that were known when a watch began, sorted by key.
+// newReplay returns a queue with an Added event for each of recs, in the same order. began is the monotonic time at
+// which the watch was registered.
 func newReplay(recs []*core.Record, began int64) eventQueue {
 	q := eventQueue{events: make([]queuedEvent, len(recs)), size: len(recs)}
 	for i, rec := range recs {
 		q.events[i] = queuedEvent{rec: rec, kind: Added, replay: true, at: began}
 	}
-	q.find("") // makes byKey now, not on the loop
+	q.find("") // build byKey now, so that the loop does not have to
 	return q
 }
 
-// addReplay puts the replay before the queued changes. A goroutine read the infos while the loop
-// queued changes, so a queued change may be older or newer than the replayed info of its key.
+// addReplay installs the replay ahead of the queued changes, and starts delivery. The replay was collected while
+// the loop kept queuing changes, so each queued change may be older or newer than the replayed entry of its key.
+// addReplay reconciles the two, so that the consumer sees no duplicates and never goes back to an older value.
 func (w *watchQueue) addReplay(replay eventQueue) {
 	w.mu.Lock()
 	defer w.signal()
@@ -200,7 +217,9 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 	if w.isReleased {
 		return
 	}
-	added := map[string]bool{} // keys of which the consumer gets a queued change before the next, and no replay
+	// With WatchOptions.Every, added holds the keys that are not in the replay and whose first change has been
+	// turned into an Added event. Their later changes are delivered as they are.
+	added := map[string]bool{}
 	events := w.live.events
 	for i := range events {
 		n := &events[i]
@@ -228,7 +247,7 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 	w.replay, w.ready = replay, true
 }
 
-// take takes the next event, once the consumer has dealt with the one before.
+// take acknowledges the previous event and returns the next one, if any.
 func (w *watchQueue) take(e *Event) (n queuedEvent, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -244,7 +263,7 @@ func (w *watchQueue) tryNext() (e Event, ok bool) {
 	return e, ok
 }
 
-// tryBatch returns all queued events. The replay is a batch of its own, also if it is empty.
+// tryBatch returns all queued events without blocking. The replay is always a separate batch, even if it is empty.
 func (w *watchQueue) tryBatch() (batch []Event, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -254,14 +273,14 @@ func (w *watchQueue) tryBatch() (batch []Event, ok bool) {
 		if !ok || n.kind == Replayed {
 			return batch, ok || len(batch) > 0
 		}
-		w.mu.Unlock() // copying a value may take long
+		w.mu.Unlock() // do not block the loop while copying a large value
 		w.describe(&e, &n)
 		w.mu.Lock()
 		batch = append(batch, e)
 	}
 }
 
-// describe has e say what n is about.
+// describe fills in the public event e from the queued event n.
 func (w *watchQueue) describe(e *Event, n *queuedEvent) {
 	if e.Kind = n.kind; e.Kind == Replayed {
 		return
@@ -272,8 +291,8 @@ func (w *watchQueue) describe(e *Event, n *queuedEvent) {
 	}
 }
 
-// waitingSince returns the Mono at which the oldest event was queued that the consumer has not taken, or from
-// which the callback has not returned; 0: there is none.
+// waitingSince returns the monotonic time at which the oldest unhandled event was queued, or 0 if there is no such
+// event. For a callback, an event is unhandled until the call returns; for a watch, until the consumer takes it.
 func (w *watchQueue) waitingSince() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -289,39 +308,41 @@ func (w *watchQueue) waitingSince() int64 {
 	return 0
 }
 
-// queuedEvent is an event that the consumer of a watch has not taken, or a mark for a Sync.
+// A queuedEvent is an element of an eventQueue: an event for the consumer, or a barrier for a Sync call. The zero
+// value marks a removed element.
 type queuedEvent struct {
-	rec            *core.Record // nil: this is a mark, or was removed
-	sync           *syncCall    // of a mark: it waits until the consumer has come that far
-	at             int64        // Mono at which it was queued
+	rec            *core.Record // the changed record; nil for a barrier
+	sync           *syncCall    // the Sync call that waits at this barrier; nil for an event
+	at             int64        // monotonic time when the event was queued
 	kind           EventKind
-	consumerHasKey bool // the consumer knows an earlier info of the key, and not of its end
+	consumerHasKey bool // whether the consumer currently believes that the key has an entry
 	replay         bool
 }
 
-// isNewer reports whether e is about a later state of its key than rec.
+// isNewer reports whether e describes a later state of its key than rec does.
 func (e *queuedEvent) isNewer(rec *core.Record) bool {
 	d := core.Compare(e.rec, rec)
 	return d > 0 || d == 0 && e.kind == Expired
 }
 
-// eventQueue has events in the order of delivery.
+// An eventQueue is a FIFO queue of events that also supports lookup and removal by key. Removed elements are zeroed
+// in place, and compacted away by push.
 type eventQueue struct {
 	events   []queuedEvent
-	next     int            // index of the first one that may be there still
-	size     int            // how many there are
-	barriers int            // how many of these are marks
-	byKey    map[string]int // index in events by key, for events[:scanned]; nil: not needed so far
+	next     int            // index in events before which all elements have been removed
+	size     int            // number of queued elements, including barriers
+	barriers int            // number of queued barriers
+	byKey    map[string]int // maps the keys in events[:scanned] to their indexes; built lazily by find
 	scanned  int
 }
 
 const (
-	maxLinearSearch = 16 // longest queue that find searches without a map
-	maxReusedEvents = 64 // largest capacity of an empty queue whose memory is used again
+	maxLinearSearch = 16 // maximum queue length that find scans without building byKey
+	maxReusedEvents = 64 // maximum capacity that an empty queue keeps for reuse
 )
 
 func (q *eventQueue) push(e queuedEvent) {
-	if len(q.events) >= 2*q.size+maxLinearSearch { // most have gone
+	if len(q.events) >= 2*q.size+maxLinearSearch { // compact once more than half of the elements are removed
 		isGone := func(e queuedEvent) bool { return e.rec == nil && e.sync == nil }
 		kept := slices.DeleteFunc(q.events[q.next:], isGone)
 		n := copy(q.events, kept)
@@ -335,7 +356,7 @@ func (q *eventQueue) push(e queuedEvent) {
 	}
 }
 
-// first returns the next event; nil: there is none.
+// first returns the next event or barrier, or nil if the queue is empty.
 func (q *eventQueue) first() *queuedEvent {
 	for ; q.next < len(q.events); q.next++ {
 		if e := &q.events[q.next]; e.rec != nil || e.sync != nil {
@@ -345,7 +366,7 @@ func (q *eventQueue) first() *queuedEvent {
 	return nil
 }
 
-// oldest returns the next event that is no mark; nil: there is none.
+// oldest returns the next event, skipping barriers, or nil if no event is queued.
 func (q *eventQueue) oldest() *queuedEvent {
 	if q.first() == nil {
 		return nil
@@ -358,7 +379,7 @@ func (q *eventQueue) oldest() *queuedEvent {
 	return nil
 }
 
-// find returns the event of key, nil if there is none. It holds until the next push.
+// find returns the queued event for key, or nil. The pointer is valid until the next push.
 func (q *eventQueue) find(key string) *queuedEvent {
 	if waiting := q.events[q.next:]; len(waiting) <= maxLinearSearch {
 		for i := range waiting {
@@ -382,15 +403,17 @@ func (q *eventQueue) find(key string) *queuedEvent {
 	return nil
 }
 
-// update gives e, which is in the queue, a newer record of the same key.
+// update replaces the record of the queued event e with a newer record of the same key.
 func (q *eventQueue) update(e *queuedEvent, rec *core.Record) {
 	e.rec = rec
 	if i, ok := q.byKey[rec.Key()]; ok {
-		q.byKey[rec.Key()] = i // the former key keeps the memory of the whole former info
+		// Reassigning replaces the map's key string, which shares memory with the old record and would keep its
+		// value from being garbage-collected.
+		q.byKey[rec.Key()] = i
 	}
 }
 
-// remove removes e, which is in the queue.
+// remove removes e, which must point to an element of the queue.
 func (q *eventQueue) remove(e *queuedEvent) {
 	if e.sync != nil {
 		q.barriers--

@@ -11,15 +11,19 @@ import (
 )
 
 const (
-	infosVersion = 1 // of chunks and their index
+	infosVersion = 1 // format version of the chunks and the index
 	chunkHeader  = "grapevine infos %d %d\n"
-	ChunkSize    = 1 << 20                 // bytes of a chunk, unless a single info is larger
-	maxRunTime   = 100 * 365 * 24 * 3600e9 // bounds chunkMeta.ran: 100 years in nanoseconds
+	// ChunkSize is the maximum size of a chunk in bytes. Only a chunk with a single oversized entry is larger.
+	ChunkSize = 1 << 20
+	// maxRunTime is the upper bound of chunkMeta.runTime: 100 years, in nanoseconds.
+	maxRunTime = 100 * 365 * 24 * 3600e9
 )
 
-// ageAt returns the age at the time wall of an info that had the given age at the time at, both in
-// nanoseconds since 1970. It is at least 1. If the clock was set back since, or had not been set before,
-// nobody knows how much time has passed: the info is as old as it was.
+// ageAt returns the current age of an entry that had the given age when it was persisted. at is the wall time of
+// persisting and wall is the current wall time, both in Unix nanoseconds. The result is at least 1.
+//
+// If the clock has been set back since, or had not yet been set when the entry was persisted, the elapsed time is
+// unknown and counts as zero.
 func ageAt(wall, at, age int64) int64 {
 	if at < core.FirstTime && wall >= core.FirstTime {
 		wall = at
@@ -27,54 +31,54 @@ func ageAt(wall, at, age int64) int64 {
 	return max(age+max(0, wall-at), 1)
 }
 
-// chunkMeta says where a chunk stands in the history of the Store. It is encoded as the ping of the chunk's
-// frame, which released nodes ignore. Their own chunks have none: these are called legacy chunks.
+// chunkMeta places a chunk in the history of the store. It is encoded in the Ping field of the chunk's frame, which
+// earlier releases ignore. The chunks that earlier releases wrote have no chunkMeta, and are called legacy chunks.
 type chunkMeta struct {
-	// seq orders the chunks. Their keys do not, because a crash in mergeTail leaves older chunks behind the
-	// joined one.
+	// seq orders the chunks by the time of writing. The chunk numbers cannot do that, because a crash in mergeTail
+	// leaves older chunks after the merged one.
 	seq uint64
 
-	// runTime is for how long nodes have run with the Store, in nanoseconds. Deletions age by it and not by the
-	// wall clock, so that neither a long shutdown nor a wrong clock collects them.
+	// runTime is the total time for which a node has run with this store, in nanoseconds. Tombstones age by run
+	// time rather than wall time, so that neither a long shutdown nor a wrong clock garbage-collects them.
 	runTime int64
 
-	collected int64 // see core.Core.Collected
+	collected int64 // wall time of the newest garbage-collected tombstone; see core.Core.Collected
 }
 
-// ping returns the encoding of m. It includes a checksum, because a damaged seq would let the chunk override
-// all later ones.
+// ping encodes m as a wire.Ping. The encoding includes a checksum, because a corrupted seq could let this chunk
+// override all later ones.
 func (m chunkMeta) ping() wire.Ping {
 	sum := uint32(wire.Hash(m.seq, uint64(m.runTime), uint64(m.collected)))
 	return wire.Ping{ID: m.seq, Digest: uint64(m.runTime), Wall: m.collected, HopsBehind: uint64(sum)}
 }
 
-// chunkMerger has the newest record of each key of some chunks: decode adds a chunk, and all returns the
-// records.
+// A chunkMerger finds the newest record of each key in a series of chunks. Call decode for each chunk in order, and
+// then call records.
 type chunkMerger struct {
 	infos  []*core.Record
-	from   []*chunkTimes  // the chunk of each record
-	byHash map[uint64]int // index in infos, by the hash of the key, or by the next number that is free
-	frame  wire.Frame     // of the last chunk; its memory is used again
+	from   []*chunkTimes  // from[i] describes the chunk that infos[i] came from
+	byHash map[uint64]int // maps a key's hash to its index in infos; collisions use the next free hash value
+	frame  wire.Frame     // decoding buffer, reused for each chunk
 
-	latest   chunkMeta // the highest of each field so far
-	lastAt   int64     // wall time at which the last chunk was written
-	isLegacy bool      // the last chunk is a legacy chunk
+	latest   chunkMeta // maximum of each field over the chunks decoded so far
+	lastAt   int64     // wall time at which the last decoded chunk was written
+	isLegacy bool      // whether the last decoded chunk is a legacy chunk
 	legacy   legacyClock
 }
 
-// chunkTimes says when a chunk was written.
+// chunkTimes records when a chunk was written.
 type chunkTimes struct {
 	chunkMeta       // zero for a legacy chunk
-	at        int64 // wall time
-	uptime    int64 // legacyClock.ran at that time
+	at        int64 // wall time in Unix nanoseconds
+	uptime    int64 // for a legacy chunk, the value of legacyClock.runTime when it was written
 }
 
 func newChunkMerger(tombstoneTTL, ping int64) *chunkMerger {
 	return &chunkMerger{byHash: make(map[uint64]int), legacy: legacyClock{tombstoneTTL: tombstoneTTL, ping: ping}}
 }
 
-// records returns the records, with the ages that deletions have when the Store has run for the time ran. It is
-// called once.
+// records returns the newest record of each key. It adds to the age of each tombstone or expired record the run
+// time between the writing of its chunk and runTime. It must be called only once.
 func (cm *chunkMerger) records(now core.Now, runTime int64) []*core.Record {
 	kept := cm.infos[:0]
 	for i, rec := range cm.infos {
@@ -89,7 +93,7 @@ func (cm *chunkMerger) records(now core.Now, runTime int64) []*core.Record {
 	return kept
 }
 
-// decode adds the infos of a chunk. now is the current time.
+// decode merges the entries of one encoded chunk. now is the current time.
 func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	header, frame, _ := bytes.Cut(value, []byte("\n"))
 	var version int
@@ -121,7 +125,7 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	cm.lastAt, cm.isLegacy = at, from.seq == 0
 	for i := range cm.frame.Infos {
 		info := &cm.frame.Infos[i]
-		age := info.Age // all adds the time since
+		age := info.Age // tombstones and expired records are aged later, in records
 		if info.State == wire.Live {
 			age = ageAt(now.Wall, at, age)
 		}
@@ -130,8 +134,10 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	return nil
 }
 
-// add adds a record unless one of its key was stored later. A map by key would read every key again as it
-// grows, and have the garbage collector follow them.
+// add keeps rec unless a more recently persisted record has the same key.
+//
+// The lookup table is keyed by hash rather than by key, because a map with string keys would rehash every key as it
+// grows, and the garbage collector would have to scan it.
 func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 	hash := rec.KeyHash()
 	n, found := cm.byHash[hash]
@@ -144,9 +150,12 @@ func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 		cm.infos, cm.from = append(cm.infos, rec), append(cm.from, from)
 		return
 	}
-	// The record that the node held last stands, even if its stamp is lower: it may have overridden a deletion.
+	// The record that was persisted last wins, even if its timestamp is lower: a versioned write may have
+	// overridden a tombstone with a higher timestamp.
 	isLater := from.seq >= cm.from[n].seq
-	if from.seq == 0 { // mergeTail leaves legacy chunks alone, so those behind a newer chunk follow a downgrade
+	// A legacy chunk has no seq. mergeTail never moves legacy chunks, so one can only follow a newer-format chunk
+	// if the node was downgraded in between.
+	if from.seq == 0 {
 		isLater = isLaterInLegacy(cm.infos[n], rec, cm.from[n], from)
 	}
 	if isLater {
@@ -154,21 +163,22 @@ func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 	}
 }
 
-// appendChunk appends a chunk with as many records as there is room for, and returns how many these are.
+// appendChunk encodes a chunk into b with as many of recs as fit in ChunkSize. It returns the chunk and the number
+// of records that it contains.
 func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (chunk []byte, n int) {
-	size := len(chunkHeader) + 20 + 48 // with the time and meta
+	size := len(chunkHeader) + 20 + 48 // upper bound for the header, including the wall time and the chunkMeta
 	for ; n < len(recs); n++ {
 		if size += wire.InfoSize(&recs[n].Body); n > 0 && size > ChunkSize {
 			break
 		}
 	}
 	if n < len(recs) {
-		size = max(size, ChunkSize) // the next chunk needs the buffer, too
+		size = max(size, ChunkSize) // allocate enough to reuse the buffer for the next chunk
 	}
 	if cap(b) < size {
 		b = make([]byte, 0, size)
 	}
-	b = fmt.Appendf(b, chunkHeader, infosVersion, max(now.Wall, 1)) // decode takes no earlier time
+	b = fmt.Appendf(b, chunkHeader, infosVersion, max(now.Wall, 1)) // decode rejects a wall time below 1
 	b = wire.AppendPing(b, meta.ping())
 	for _, rec := range recs[:n] {
 		body := toStore(rec)
@@ -177,15 +187,18 @@ func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (c
 	return b, n
 }
 
-// toStore returns the info of a record as a chunk has it.
+// toStore returns the body of rec in the form in which it is persisted.
 func toStore(rec *core.Record) wire.Body {
 	b := rec.Body
 	_, isDescriptor := syskeys.ParseNode(b.Key(), syskeys.DescriptorPrefix)
 	switch {
-	case rec.IsStored(): // its writer is not known any more, and a chunk needs one: 1 stands for any
+	case rec.IsStored():
+		// A restored record has no origin, but the encoding requires one, so use a placeholder.
 		b.Node, b.Seq, b.Again = 1, 1, false
 	case isDescriptor && b.State == wire.Live:
-		b.TTL, b.Keep = 1, 0 // releases that know no missing nodes take it for one that has expired
+		// Descriptors are persisted only to detect missing members after a restart. A TTL of 1ns makes releases
+		// without that feature discard them as expired.
+		b.TTL, b.Keep = 1, 0
 	default:
 		return b
 	}

@@ -1,19 +1,28 @@
-// Package infodb persists entries in a storage.Store.
+// Package infodb persists the entries (infos) selected by gossip.Config.KeepInfos in a storage.Store.
 //
-// The infos of Config.KeepInfos are in the Store in chunks, and an index says which of these count:
+// The format is an append-only log of numbered chunks, plus an index that gives the range of valid chunk numbers:
 //
 //	gossip.infos    {"version":1,"node":7,"cluster":"prod","first":3,"next":13}
-//	gossip.infos.3  "grapevine infos 1 1797843574000000000\n", then infos as in a frame
-//	gossip.infos.4  likewise
+//	gossip.infos.3  "grapevine infos 1 1797843574000000000\n", followed by entries encoded as a wire frame
+//	gossip.infos.4  the next chunk, in the same format
 //
-// The index is there twice, the second time under "gossip.infos.copy", in case one is damaged. It also counts
-// chunks that will be written next, so that most writes do not change it. In case both are damaged,
-// "gossip.infos.place" has a number near that of the first chunk, once that is large.
+// A chunk holds the entries that changed since the previous chunk. Its header has the wall time of the write in
+// Unix nanoseconds, to which the ages of its entries refer. If a key appears in several chunks, the record that was
+// persisted last wins.
 //
-// A chunk has what has changed since the one before, and the time at which the ages of its infos
-// hold, in nanoseconds since 1970. A key may be in several chunks: the record stored last stands. The
-// node joins small chunks at the end from time to time. It writes all infos anew behind the chunks once
-// these are twice as large as the infos. It never leaves a gap: released nodes take a gap for damage.
+// # Compaction
+//
+// Small chunks at the end of the log, called the tail, are merged from time to time. When the log has grown to
+// twice the size of the data, the caller asks for a rewrite, which appends all entries as new chunks and deletes
+// the old ones. Neither operation ever leaves a gap in the numbering, because earlier releases treat a gap as
+// corruption.
+//
+// # Recovery
+//
+// The index is duplicated under "gossip.infos.copy" in case one copy is damaged. Its range includes a few chunks
+// that are not written yet, so that most writes do not have to update it. If both copies are damaged, Open scans
+// for the chunks. Once chunk numbers are large, "gossip.infos.place" holds a number close to the first chunk's,
+// which tells the scan where to start.
 package infodb
 
 import (
@@ -33,24 +42,25 @@ const (
 	infosKey    = "gossip.infos"
 	infosCopy   = infosKey + ".copy"
 	infosHint   = infosKey + ".place"
-	hintStep    = 1 << 12       // by which the number under infosHint grows
-	tailSize    = ChunkSize / 2 // most bytes of a tail, unless it is a single chunk
-	tailChunks  = 64            // most chunks of a tail
-	spareChunks = 8             // that an index counts before they are written
-	maxSearch   = 1 << 16       // numbers among which the first chunk is looked for if both indices are damaged
+	hintStep    = 1 << 12       // granularity of the chunk number stored under infosHint
+	tailSize    = ChunkSize / 2 // maximum size of the tail in bytes, unless it is a single chunk
+	tailChunks  = 64            // maximum number of chunks in the tail
+	spareChunks = 8             // chunk numbers that the index reserves in advance
+	maxSearch   = 1 << 16       // chunk numbers that findChunks tries before it gives up
 )
 
-// ErrOtherStore is gossip.ErrOtherStore.
+// ErrOtherStore reports that the store belongs to another node or cluster, or has an unknown format. Package gossip
+// exports it under the same name.
 var ErrOtherStore = errors.New("gossip: incompatible store")
 
-// Owner identifies the node whose entries a store holds. A zero field is not known.
+// Owner identifies the node whose entries a store holds. A zero field means that the value is unknown.
 type Owner struct {
 	Node    uint64 `json:"node"`
 	Name    string `json:"name,omitempty"`
 	Cluster string `json:"cluster,omitempty"`
 }
 
-// describe names the node in an error.
+// describe formats the node's ID and name for an error message.
 func (o Owner) describe() string {
 	if o.Name == "" {
 		return fmt.Sprintf("node %d", o.Node)
@@ -58,31 +68,36 @@ func (o Owner) describe() string {
 	return fmt.Sprintf("node %d %q", o.Node, o.Name)
 }
 
-// infoIndex is the value under infosKey.
+// infoIndex is the JSON value stored under infosKey and infosCopy.
 type infoIndex struct {
 	Version int `json:"version"`
 	Owner
-	First uint64 `json:"first"` // number of the first chunk that counts
-	Next  uint64 `json:"next"`  // one past the last possible chunk
+	First uint64 `json:"first"` // number of the first valid chunk
+	Next  uint64 `json:"next"`  // exclusive upper bound of the valid chunk numbers
 }
 
-// DB reads and writes the chunks.
+// A DB reads and writes the persisted entries of one node. Call Open, then Read, and then Write any number of
+// times.
+//
+// The methods that do I/O must not be called concurrently. Once Open has returned, Previous, CheckCluster and Size
+// are safe to call at any time, even during a Write.
 type DB struct {
 	store storage.Store
-	owner Owner     // says whose infos are written
-	found infoIndex // what open has read
+	owner Owner     // the node that is running now
+	found infoIndex // the index as Open found it; zero if the store had none
 
 	timers core.Timers
 
-	meta   chunkMeta // of the last chunk
-	metaAt int64     // Mono at which meta.ran held
+	meta   chunkMeta // metadata of the newest chunk
+	metaAt int64     // monotonic time at which meta.runTime was last updated
 
-	recoveryErr error // of open, if both indices are damaged, and no chunk is there or one is damaged, too
+	// recoveryErr is set if Open had to rebuild the index, and found no chunks or a damaged chunk. Read reports it.
+	recoveryErr error
 
-	unreadable map[uint64]bool // chunks that read could not read: they stay where they are
-	end        uint64          // number behind the last chunk that may be there, also after a write that failed
+	unreadable map[uint64]bool // chunks that Read failed to decode; a rewrite does not delete them
+	end        uint64          // one past the highest chunk number that may exist, including failed writes
 
-	chunks atomic.Pointer[chunks] // set after open; nobody changes what it points to
+	chunks atomic.Pointer[chunks] // current layout of the log; replaced as a whole, never modified
 }
 
 // New returns a DB that persists the entries of owner in store. It does no I/O.
@@ -101,17 +116,19 @@ func (db *DB) CheckCluster(cluster string) error {
 // Size returns the total size of the chunks in bytes.
 func (db *DB) Size() int { return db.chunks.Load().size }
 
+// chunks describes the layout of the log in the store.
 type chunks struct {
-	index infoIndex // as it is stored
-	next  uint64    // number of the next chunk
-	size  int       // bytes of all chunks
+	index infoIndex // the index as it is currently persisted
+	next  uint64    // number of the next chunk to write
+	size  int       // total size of all chunks in bytes
 
-	// The last chunks are the tail. They have at most tailSize bytes, so that one chunk can replace them.
-	tail  uint64 // number of the first of them
-	bytes int    // of the tail
+	// The tail is the series of small chunks at the end of the log that mergeTail can replace with one chunk.
+	// Together they hold at most tailSize bytes.
+	tail  uint64 // number of the first chunk of the tail
+	bytes int    // size of the tail in bytes
 }
 
-// add notes that the next chunk was written, with so many bytes.
+// add records that a chunk of the given size in bytes was appended to the log.
 func (c *chunks) add(size int) {
 	if c.bytes+size > tailSize {
 		c.endTail()
@@ -121,8 +138,11 @@ func (c *chunks) add(size int) {
 	c.bytes += size
 }
 
+// endTail starts a new, empty tail, so that the existing chunks will not be merged.
 func (c *chunks) endTail() { c.tail, c.bytes = c.next, 0 }
 
+// check returns an error that wraps ErrOtherStore if o, the owner recorded in the store, conflicts with owner, the
+// node that is running.
 func (o Owner) check(owner Owner) error {
 	const otherwise = `. If that node is still running, give each node its own store, or delete the keys that begin with "` + infosKey + `" from this one`
 	switch {
@@ -136,9 +156,11 @@ func (o Owner) check(owner Owner) error {
 	return nil
 }
 
-// Open reads the index, and checks whose infos there are.
+// Open reads the index, and rebuilds it if it is damaged. The error wraps ErrOtherStore if the store belongs to
+// another node or cluster, or has an unknown format.
 func (db *DB) Open(ctx context.Context) error {
-	// With a Store that has a value for each key, read would look for the end of the chunks for ever.
+	// Chunk 0 never exists. Reject a Store that returns a value for every key, because Read would search forever
+	// for the end of the log.
 	if _, err := db.store.Get(ctx, chunkKey(0)); err == nil {
 		return fmt.Errorf("Store.Get returned no error for the missing key %q; it must return storage.ErrNotFound", chunkKey(0))
 	}
@@ -148,7 +170,8 @@ func (db *DB) Open(ctx context.Context) error {
 	case errors.Is(err, ErrOtherStore):
 	case errors.Is(copyErr, ErrOtherStore):
 		err = copyErr
-	case copyErr == nil && copied.Next > index.Next: // index is damaged, or a crash came between the two
+	case copyErr == nil && copied.Next > index.Next:
+		// The primary index is damaged, or it is out of step with the copy after a crash.
 		index, err = copied, nil
 	case index.Next == 0 && (errors.Is(err, storage.ErrDamaged) || errors.Is(copyErr, storage.ErrDamaged)):
 		index, err = db.findChunks(ctx)
@@ -157,18 +180,18 @@ func (db *DB) Open(ctx context.Context) error {
 		return err
 	}
 	db.found = index
-	if index.Next == 0 { // nothing was stored yet
+	if index.Next == 0 { // the store is empty
 		index = infoIndex{Version: infosVersion, First: 1, Next: 1}
 	} else if index != copied {
-		_ = db.putIndex(ctx, &index) // read deletes the chunks that only the older index counts
+		_ = db.putIndex(ctx, &index) // repair the stale copy, because Read may delete chunks that it still refers to
 	}
 	db.chunks.Store(&chunks{index: index})
 	return nil
 }
 
-// findChunks makes an index anew, of the first chunks that are there and all behind them.
+// findChunks rebuilds the index by scanning the store for the first chunk and all chunks that follow it.
 func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
-	// If this start ends early, the next one finds a damaged index again, and looks for the chunks, too.
+	// Store an invalid index first, so that the next start repeats the scan if this one is interrupted.
 	if err := db.store.Put(ctx, infosKey, []byte("lost: look for the chunks")); err != nil {
 		return infoIndex{}, err
 	}
@@ -179,12 +202,14 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 		if err != nil {
 			return storage.ErrDamaged
 		}
-		if hint > hintStep { // a crash may have come before the chunks there counted
+		// Start one step early: the hint is written before the index, so after a crash it may be ahead of the first
+		// valid chunk.
+		if hint > hintStep {
 			from = hint - hintStep
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, storage.ErrDamaged) { // else look from the beginning
+	if err != nil && !errors.Is(err, storage.ErrDamaged) { // with a damaged hint, scan from chunk 1
 		return infoIndex{}, err
 	}
 	for n, last := from, from+maxSearch; n <= last; n++ {
@@ -194,7 +219,8 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 			continue
 		case err != nil && !errors.Is(err, storage.ErrDamaged):
 			return infoIndex{}, fmt.Errorf("read %q from the store: %w", chunkKey(n), err)
-		case err != nil: // read may not find the chunk any more: a Store may move damaged values away
+		case err != nil:
+			// Remember the error now. A Store may quarantine a damaged value, so Read may not see it again.
 			db.recoveryErr = cmp.Or(db.recoveryErr, fmt.Errorf("read %q from the store: %w", chunkKey(n), err))
 		}
 		if index.First == 0 {
@@ -209,7 +235,7 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 	return index, db.putIndex(ctx, &index)
 }
 
-// readIndex reads one of the two indices. The zero index stands for none.
+// readIndex reads and validates the index stored under key. It returns the zero index if the key is absent.
 func (db *DB) readIndex(ctx context.Context, key string) (index infoIndex, err error) {
 	err = ReadValue(ctx, db.store, key, func(value []byte) error {
 		if err := json.Unmarshal(value, &index); err != nil {
@@ -233,8 +259,8 @@ func (db *DB) readIndex(ctx context.Context, key string) (index infoIndex, err e
 	return index, nil
 }
 
-// nextMeta returns the meta of the next chunk. It leaves the number before it free for mergeTail. The numbers
-// follow the wall clock, so that they also exceed those of chunks that could not be read at the start.
+// nextMeta returns the metadata for the next chunk. seq advances by two, which leaves a number free for mergeTail.
+// It also never falls below the wall time, so that it exceeds the seq of any chunk that was unreadable at startup.
 func (db *DB) nextMeta(now core.Now, collected int64) chunkMeta {
 	db.meta = chunkMeta{seq: max(db.meta.seq, uint64(max(now.Wall, 0))) + 2, collected: collected,
 		runTime: min(db.meta.runTime+now.Mono-db.metaAt, maxRunTime)}
@@ -257,7 +283,8 @@ type Contents struct {
 	Incomplete bool
 }
 
-// Read returns the contents of the store. It must be called once, after Open and before the first Write.
+// Read returns the contents of the store, and deletes any chunks that a crash left outside the index. It must be
+// called once, after Open and before the first Write.
 func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	index := db.chunks.Load().index
 	c := chunks{index: index, next: index.First, tail: index.First}
@@ -296,7 +323,8 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	found.Records, found.Collected, found.WrittenAt = newest.records(now, db.meta.runTime), db.meta.collected, newest.lastAt
 	db.end = c.next
 	db.chunks.Store(&c)
-	// Delete what a crash has left when all was written anew, or before the index counted it.
+	// Delete chunks outside the indexed range. A crash leaves them before the range if it interrupts a rewrite, and
+	// after the range if it precedes the index update.
 	for n := index.First - 1; n > 0 && db.deleteChunk(ctx, n); n-- {
 	}
 	for n := index.Next; db.deleteChunk(ctx, n); n++ {
@@ -304,16 +332,17 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	return found
 }
 
-// deleteChunk deletes a chunk, and reports whether there was one.
+// deleteChunk deletes chunk n, and reports whether it existed and was deleted.
 func (db *DB) deleteChunk(ctx context.Context, n uint64) bool {
 	_, err := db.store.Get(ctx, chunkKey(n))
 	return err == nil && db.store.Delete(ctx, chunkKey(n)) == nil
 }
 
-// IsLost reports whether the indices are gone, though they were there. Somebody has emptied the Store.
+// IsLost reports whether both copies of the index have disappeared, which means that the store was emptied while
+// the node was running.
 func (db *DB) IsLost(ctx context.Context) bool {
 	if db.chunks.Load().index.Next <= 1 {
-		return false // none was written yet
+		return false // no index has been written yet
 	}
 	for _, key := range [...]string{infosKey, infosCopy} {
 		if _, err := db.store.Get(ctx, key); !errors.Is(err, storage.ErrNotFound) {
@@ -323,7 +352,7 @@ func (db *DB) IsLost(ctx context.Context) bool {
 	return true
 }
 
-// putIndex writes both indices.
+// putIndex writes both copies of the index.
 func (db *DB) putIndex(ctx context.Context, index *infoIndex) error {
 	text, err := json.Marshal(index)
 	if err != nil {
@@ -337,9 +366,11 @@ func (db *DB) putIndex(ctx context.Context, index *infoIndex) error {
 	return nil
 }
 
-// Write stores records, each of another key, in new chunks. now is the current time. all says that
-// recs are everything that the node keeps: write then deletes the older chunks. An error that wraps
-// ErrChunkLost says that older infos have to be written again. Nobody calls write while it runs.
+// Write appends recs, which must have distinct keys, to the log. now is the current time, cluster is the cluster ID
+// to record in the index, and collected is the value of core.Core.Collected.
+//
+// If rewrite is true, recs must be the complete set of persisted records, and Write deletes all older chunks. If
+// the error wraps ErrChunkLost, recs were written, but the caller has to do a rewrite to restore older entries.
 func (db *DB) Write(
 	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool,
 ) error {
@@ -350,8 +381,9 @@ func (db *DB) Write(
 	}
 	var value []byte
 	var lost error
-	for n := 0; len(recs) > 0 || value == nil; recs = recs[n:] { // a chunk without records still tells the time
-		value, n = appendChunk(value[:0], now, db.nextMeta(now, collected), recs) // Put does not keep it
+	// Write at least one chunk even without records, because it records the wall time and the run time.
+	for n := 0; len(recs) > 0 || value == nil; recs = recs[n:] {
+		value, n = appendChunk(value[:0], now, db.nextMeta(now, collected), recs) // Put does not retain the buffer
 		n := c.next - c.tail
 		if isFull := n >= tailChunks || c.bytes+len(value) > tailSize; isFull && n > 1 && !rewrite {
 			if err := db.mergeTail(ctx, now, &c); err != nil {
@@ -381,7 +413,8 @@ func (db *DB) Write(
 	}
 	if c.index != stored {
 		if err := db.putIndex(ctx, &c.index); err != nil {
-			db.chunks.Store(&uncounted) // one index may count these chunks: write behind them
+			// One copy of the index may already refer to the new chunks, so the next write must not overwrite them.
+			db.chunks.Store(&uncounted)
 			return err
 		}
 	}
@@ -392,21 +425,24 @@ func (db *DB) Write(
 	}
 	for old := stored.First; old < first; old++ {
 		if !db.unreadable[old] && db.store.Delete(ctx, chunkKey(old)) != nil {
-			return nil // the next start deletes the rest
+			return nil // Read deletes the remaining chunks at the next start
 		}
 	}
 	return nil
 }
 
-// ErrChunkLost says that a chunk that was there cannot be read. The node still has its infos.
+// ErrChunkLost reports that a chunk written earlier can no longer be read. The node still has its entries in
+// memory.
 var ErrChunkLost = errors.New("the store lost persisted entries")
 
-// mergeTail writes the chunks of the tail as one, in the place of the first of them, and deletes the others,
-// beginning with the last. So there is never a gap, and each info is in one of the chunks whenever it is
-// cut short.
+// mergeTail replaces the chunks of the tail with a single chunk. It overwrites the first chunk of the tail and then
+// deletes the others, last to first. A crash at any point therefore leaves no gap in the numbering and loses no
+// entry.
+//
+// It only returns an error if a chunk cannot be read. A failure to merge is otherwise harmless.
 func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	first, next, size := c.tail, c.next, c.bytes
-	c.endTail() // if joining fails, the chunks stay as they are
+	c.endTail() // if the merge fails, these chunks are not merged again
 	defer func() {
 		left := *c
 		db.chunks.Store(&left)
@@ -422,7 +458,7 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 		}
 	}
 	meta := db.meta
-	meta.seq-- // between the tail and the chunk that write has ready
+	meta.seq-- // order the merged chunk after the tail, but before the chunk that Write is about to append
 	infos := newest.records(now, meta.runTime)
 	value, n := appendChunk(nil, now, meta, infos)
 	if n < len(infos) || db.store.Put(ctx, chunkKey(first), value) != nil {
@@ -433,14 +469,16 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 		return nil
 	}
 	c.size += len(value) - size
-	if c.endTail(); len(value) <= tailSize/2 { // otherwise, it would soon be written again
+	// Keep the merged chunk in the tail only if it is small. A large one would soon have to be rewritten again.
+	if c.endTail(); len(value) <= tailSize/2 {
 		c.tail, c.bytes = first, len(value)
 	}
 	return nil
 }
 
-// truncate deletes the chunks from next on, beginning with the last, and returns the number of the next one.
-// That is larger if the Store fails: nobody knows then whether it has that chunk, which has to be replaced.
+// truncate deletes the chunks numbered next and higher, last to first, and returns the number to use for the next
+// chunk. If a deletion fails, the chunk may or may not still exist, so truncate returns its number to have it
+// overwritten.
 func (db *DB) truncate(ctx context.Context, next uint64) uint64 {
 	for ; db.end > next; db.end-- {
 		if db.store.Delete(ctx, chunkKey(db.end-1)) != nil {
@@ -450,7 +488,8 @@ func (db *DB) truncate(ctx context.Context, next uint64) uint64 {
 	return next
 }
 
-// ReadValue has decode take what s has under key, if there is anything. The error names the key.
+// ReadValue reads key from store and passes the value to decode. If the key is absent, it returns nil without
+// calling decode. Errors are annotated with the key.
 func ReadValue(ctx context.Context, store storage.Store, key string, decode func([]byte) error) error {
 	value, err := store.Get(ctx, key)
 	if errors.Is(err, storage.ErrNotFound) {

@@ -10,21 +10,24 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Released nodes leave deletions in their chunks after collecting them. Retaining those now would delete keys
-// that have been written since, so legacy chunks are read by the rules of their writers. The node then
-// rewrites the Store. See also legacyClock.age and isLaterInLegacy.
+// This file reads legacy chunks, which earlier releases wrote.
+//
+// Those releases leave tombstones in their chunks after garbage-collecting them. Restoring such a tombstone would
+// delete a key that has been written again since, so legacy chunks are read with the retention rules of the release
+// that wrote them. The node then rewrites the store in the current format.
 
-// legacyUptimeKey is KeyNetworkUptime, by which release 0e286598 ages its stored deletions.
+// legacyUptimeKey is gossip.KeyNetworkUptime, the counter by which release 3 ages its persisted tombstones.
 const legacyUptimeKey = "network-uptime"
 
-// legacyClock reconstructs for how long the network ran while legacy chunks were written.
+// legacyClock reconstructs from the uptime counter how long the cluster ran while the legacy chunks were written.
 type legacyClock struct {
-	tombstoneTTL, ping int64  // of Timers
-	count              uint64 // the highest value of legacyUptimeKey so far; 0: none
-	runTime            int64  // nanoseconds since the first chunk that has the key
+	tombstoneTTL, ping int64  // Timers.TombstoneTTL and Timers.Ping, in nanoseconds
+	count              uint64 // highest value of the counter so far, or 0 if no chunk has had it
+	runTime            int64  // nanoseconds since the first chunk that had the counter
 }
 
-// advance takes the infos of the next legacy chunk, and returns the running time at which it was written.
+// advance updates the clock from the entries of the next legacy chunk, and returns the run time at which that chunk
+// was written.
 func (c *legacyClock) advance(infos []wire.Info) int64 {
 	const countsPerTTL = 24
 	for i := range infos {
@@ -33,7 +36,7 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 		}
 		first, _, _ := strings.Cut(infos[i].Value(), " ")
 		count, err := strconv.ParseUint(first, 10, 40)
-		if err != nil || count <= c.count { // a crash may have left an older chunk behind
+		if err != nil || count <= c.count { // a lower count comes from a stale chunk left by a crash
 			continue
 		}
 		if c.count != 0 {
@@ -45,13 +48,15 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 	return c.runTime
 }
 
-// age adds to the age of rec, which is not live, the time since its chunk was written. It reports whether
-// the writer of the chunk still remembered rec.
+// age ages rec, a tombstone or expired record from a legacy chunk, by the time since that chunk was written. It
+// returns false if the release that wrote the chunk would have discarded rec by now.
 func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool {
 	switch {
 	case rec.State == wire.Expired && (rec.TTL == 0 || rec.Stamp.Logical > 0):
-		return false // the writer dropped this info because its peers did not have it: not a deletion
-	case c.count == 0: // the first two releases: a tombstone has a lifetime, which runs on the wall clock
+		// The writer dropped this entry because its peers did not have it. The record is not a deletion.
+		return false
+	case c.count == 0:
+		// In releases 1 and 2, a tombstone has a TTL that runs on the wall clock.
 		age := ageAt(now.Wall, from.at, now.Mono-rec.Born)
 		return rec.State != wire.Tombstone || rec.TTL == 0 || age < rec.TTL
 	}
@@ -59,11 +64,12 @@ func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool
 	return rec.RememberedUntil(now.Mono, c.tombstoneTTL) > now.Mono
 }
 
-// isLaterInLegacy reports whether rec, from a legacy chunk, replaces old, from a chunk before it.
+// isLaterInLegacy reports whether rec, which comes from a legacy chunk, replaces old, which comes from a chunk with
+// a lower number.
 func isLaterInLegacy(old, rec *core.Record, oldFrom, from *chunkTimes) bool {
-	if from.at > oldFrom.at { // not left behind by a crash, so rec is what the node held last
+	if from.at > oldFrom.at { // rec's chunk was written later, so it is not a leftover from a crash
 		return true
 	}
-	// Of two equal records, take the later state: the info may have expired since the older chunk.
+	// If both records are the same write, prefer the later state, because the entry may have expired in between.
 	return cmp.Or(core.Compare(old, rec), cmp.Compare(old.State, rec.State)) <= 0
 }

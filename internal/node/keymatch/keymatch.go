@@ -11,18 +11,18 @@ import (
 	"strings"
 )
 
-// form says how a pattern is matched. Most patterns need no regular expression.
+// form selects how a Pattern is matched. Only the expression form runs a regular expression.
 type form uint8
 
 const (
-	expression form = iota // the key begins with text, and expr matches it
-	exact                  // the key is text
-	prefixed               // the key begins with text
-	suffixed               // the key ends with text
-	containing             // the key contains text
+	expression form = iota // the key must begin with text and match expr
+	exact                  // the key must equal text
+	prefixed               // the key must begin with text
+	suffixed               // the key must end with text
+	containing             // the key must contain text
 )
 
-// Pattern matches the keys that a regular expression matches, as regexp.MatchString does.
+// A Pattern matches keys with the same result as regexp.MatchString. It is immutable and safe for concurrent use.
 type Pattern struct {
 	form form
 	text string
@@ -35,7 +35,7 @@ func Exact(key string) Pattern { return Pattern{form: exact, text: key} }
 // Prefix returns the pattern that matches the keys that begin with prefix.
 func Prefix(prefix string) Pattern { return Pattern{form: prefixed, text: prefix} }
 
-// Parse returns the pattern for a regular expression, in the cheapest form that matches the same keys.
+// Parse compiles a regular expression into the cheapest Pattern that matches the same keys.
 func Parse(expr string) (Pattern, error) {
 	tree, err := syntax.Parse(expr, syntax.Perl)
 	if err != nil {
@@ -64,6 +64,7 @@ func (p *Pattern) LiteralPrefix() (prefix string, complete bool) {
 	return p.text, p.form == exact
 }
 
+// Match reports whether key matches p.
 func (p *Pattern) Match(key string) bool {
 	switch p.form {
 	case exact:
@@ -78,12 +79,12 @@ func (p *Pattern) Match(key string) bool {
 	return p.expr.MatchString(key)
 }
 
-// literal returns the pattern for an expression that is a literal text. Each end of the text is
-// anchored or open.
+// literal converts a regular expression to a Pattern if it is just a literal string, optionally anchored at either
+// end. It returns false for any other expression.
 //
-// MatchString looks for a match anywhere, so an end without an anchor is open. An end is also open
-// if the expression matches any text there, such as "(?s:.*)" before an anchor. At an open end,
-// ".*" changes nothing, since it can match "".
+// An end without an anchor is called open, because MatchString allows any text there. An anchor is also open if a
+// wildcard next to it matches any text, as in "abc(?s:.*)$". A ".*" at an open end is ignored, because it can match
+// the empty string.
 func literal(tree *syntax.Regexp) (Pattern, bool) {
 	parts := flatten(tree, nil)
 	begin := len(parts) > 0 && parts[0].Op == syntax.OpBeginText
@@ -111,7 +112,7 @@ func literal(tree *syntax.Regexp) (Pattern, bool) {
 	switch {
 	case begin && end:
 		p.form = exact
-	case begin, p.text == "": // every key begins and ends with ""
+	case begin, p.text == "": // an empty, unanchored literal matches every key
 		p.form = prefixed
 	case end:
 		p.form = suffixed
@@ -119,6 +120,7 @@ func literal(tree *syntax.Regexp) (Pattern, bool) {
 	return p, true
 }
 
+// flatten appends the consecutive terms of re to parts, ignoring capture groups and empty matches.
 func flatten(re *syntax.Regexp, parts []*syntax.Regexp) []*syntax.Regexp {
 	switch re.Op {
 	case syntax.OpEmptyMatch:
@@ -132,7 +134,8 @@ func flatten(re *syntax.Regexp, parts []*syntax.Regexp) []*syntax.Regexp {
 	return append(parts, re)
 }
 
-// matchesAnything reports whether re matches every text. At an open end, it need not match line breaks.
+// matchesAnything reports whether re is a wildcard that matches any text. At an unanchored (open) end of the
+// expression, a wildcard that stops at newlines also qualifies.
 func matchesAnything(re *syntax.Regexp, open bool) bool {
 	if re.Op != syntax.OpStar {
 		return false
@@ -141,12 +144,15 @@ func matchesAnything(re *syntax.Regexp, open bool) bool {
 	return op == syntax.OpAnyChar || open && op == syntax.OpAnyCharNotNL
 }
 
-// Index finds the values whose pattern matches a key, without testing each.
+// An Index maps patterns to values, and finds the values whose patterns match a key. Exact and prefix patterns are
+// found by map lookup; only the other patterns are tested one by one.
+//
+// The zero value is an empty Index. An Index is not safe for concurrent use.
 type Index[T comparable] struct {
 	exact    map[string][]T
 	prefixed map[string][]T
-	lengths  []int          // of the texts in prefixed, each once
-	others   []patternOf[T] // in the order of add
+	lengths  []int          // the distinct lengths of the keys of prefixed
+	others   []patternOf[T] // patterns that are neither exact nor a prefix, in insertion order
 }
 
 type patternOf[T any] struct {
@@ -154,7 +160,7 @@ type patternOf[T any] struct {
 	value   T
 }
 
-// Match appends the values whose pattern matches key to found.
+// Match appends the values whose patterns match key to found, and returns the extended slice.
 func (x *Index[T]) Match(key string, found []T) []T {
 	found = append(found, x.exact[key]...)
 	for _, n := range x.lengths {
@@ -170,6 +176,7 @@ func (x *Index[T]) Match(key string, found []T) []T {
 	return found
 }
 
+// Each calls f once for every pattern's value, in no particular order.
 func (x *Index[T]) Each(f func(T)) {
 	for _, byText := range []map[string][]T{x.exact, x.prefixed} {
 		for _, values := range byText {
@@ -183,6 +190,7 @@ func (x *Index[T]) Each(f func(T)) {
 	}
 }
 
+// Add associates v with p. The Index retains p.
 func (x *Index[T]) Add(p *Pattern, v T) {
 	if x.exact == nil {
 		x.exact, x.prefixed = make(map[string][]T), make(map[string][]T)
@@ -200,6 +208,8 @@ func (x *Index[T]) Add(p *Pattern, v T) {
 	}
 }
 
+// Remove removes the association of v with p. If p is neither exact nor a prefix, Remove also removes v from all
+// other such patterns.
 func (x *Index[T]) Remove(p *Pattern, v T) {
 	from := x.exact
 	switch p.form {
@@ -215,7 +225,8 @@ func (x *Index[T]) Remove(p *Pattern, v T) {
 		return
 	}
 	delete(from, p.text)
-	if len(x.prefixed) == 0 { // until then, lengths may have some that no text has
+	// A stale length only costs a map lookup in Match, so lengths is reset only when no prefix remains.
+	if len(x.prefixed) == 0 {
 		x.lengths = nil
 	}
 }

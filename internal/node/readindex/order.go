@@ -10,21 +10,25 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// order sorts the keys of all records, so that a read by prefix need not look at every record. The loop
-// appends each new or removed key to changes. The next reader sorts these changes into runs. If too many
-// changes pile up between two reads, the loop drops the order, and the next reader sorts all keys.
+// order is a sorted list of all keys, which lets a read by prefix avoid scanning every record.
+//
+// Readers do the sorting, so that the event loop never has to. The loop only appends added and removed keys to
+// changes, and the next reader merges them into runs. If too many changes accumulate between two reads, the loop
+// discards the order, and the next reader rebuilds it. A node that never reads by prefix pays nothing.
 type order struct {
-	maintained atomic.Bool // the loop notes changes
+	// maintained reports that runs plus changes describe the current set of keys. A reader sets it, and the loop
+	// clears it when it discards the order.
+	maintained atomic.Bool
 
-	mu      sync.Mutex // guards changes; held for a moment only, also by the loop
-	changes []string   // keys that have come or gone since the last read
+	mu      sync.Mutex // guards changes; the loop takes it, so it must only be held briefly
+	changes []string   // keys added or removed since the last read
 
-	sorting sync.Mutex // guards runs; never awaited by the loop
-	runs    []run      // by key; none is empty, and nobody changes one
+	sorting sync.Mutex // guards runs; the loop never blocks on it
+	runs    []run      // all keys in sorted order; each run is non-empty and immutable
 }
 
-// note appends a new or removed key to changes. live is the number of live keys. If changes are over a
-// quarter of these, note drops the order, since sorting all keys costs less than sorting in so many.
+// note records that key was added or removed. live is the current number of keys. Once the pending changes exceed
+// about a quarter of the keys, note discards the order, because sorting from scratch is then cheaper than merging.
 func (o *order) note(key string, live int64) {
 	if !o.maintained.Load() {
 		return
@@ -38,11 +42,11 @@ func (o *order) note(key string, live int64) {
 	}
 }
 
-// minPending is how many changes are noted at least.
+// minPending is the number of pending changes that note always tolerates, even in a small index.
 const minPending = 1000
 
-// free drops the runs of an order that is not kept. A reader that holds sorting just now calls free
-// when it is done. The caller holds mu.
+// free releases the runs if the order has been discarded. If a reader currently holds o.sorting, free does nothing,
+// and that reader calls free again when it finishes. The caller must hold o.mu.
 func (o *order) free() {
 	if !o.maintained.Load() && o.sorting.TryLock() {
 		o.runs = nil
@@ -50,8 +54,8 @@ func (o *order) free() {
 	}
 }
 
-// read returns the keys that begin with prefix and come after a key, in order: the first ones if
-// there are more than limit. Keys that come or go meanwhile may be missing or there.
+// read returns, in sorted order, the first limit keys that begin with prefix and are greater than after. Keys that
+// are added or removed concurrently may or may not be included.
 func (o *order) read(x *Index, prefix, after string, limit int) []string {
 	begin := max(prefix, after)
 	var found []string
@@ -70,8 +74,8 @@ func (o *order) read(x *Index, prefix, after string, limit int) []string {
 	return found
 }
 
-// runsFrom sorts the changes into the runs. It returns the runs that may contain the first limit
-// keys with prefix, from the key begin on.
+// runsFrom brings the order up to date. It then returns the runs that may contain the first limit keys that have
+// the given prefix and are not less than begin.
 func (o *order) runsFrom(x *Index, begin, prefix string, limit int) []run {
 	defer func() {
 		o.mu.Lock()
@@ -101,7 +105,8 @@ func (o *order) runsFrom(x *Index, begin, prefix string, limit int) []run {
 	return slices.Clone(o.runs[first : first+1+min(n, limit)])
 }
 
-// merge adds the changed keys that r has to the runs, and removes the others. It sorts changes.
+// merge applies the pending changes to the runs: a changed key is inserted if x still holds it, and removed
+// otherwise. merge sorts changes in place.
 func (o *order) merge(changes []string, x *Index) {
 	slices.Sort(changes)
 	changes = slices.Compact(changes)
@@ -111,7 +116,7 @@ func (o *order) merge(changes []string, x *Index) {
 		if i < len(o.runs) {
 			old = o.runs[i]
 		}
-		if i+1 < len(o.runs) { // the others belong into later runs
+		if i+1 < len(o.runs) { // keys from changes[n] on belong to later runs
 			n = sort.SearchStrings(changes, o.runs[i+1][0])
 		}
 		keys := make([]string, 0, len(old)+n)
@@ -131,23 +136,24 @@ func (o *order) merge(changes []string, x *Index) {
 	}
 }
 
-// runOf returns the index of the run that contains key or would: the last run whose first key is
-// not behind key, or else the first run.
+// runOf returns the index of the run in which key belongs: the last run whose first key is not greater than key, or
+// 0 if key sorts before all runs.
 func (o *order) runOf(key string) int {
 	return max(1, sort.Search(len(o.runs), func(i int) bool { return o.runs[i][0] > key })) - 1
 }
 
-// run is a part of the keys, in order.
+// A run is a sorted slice of consecutive keys.
 type run []string
 
-// runSize is how many keys a run has at most.
+// runSize is the maximum number of keys in a run.
 const runSize = 128
 
-// newRuns returns runs with copies of keys. Those of a run share their memory, and keep no info in memory.
+// newRuns splits sorted keys into runs. It copies the keys of each run into one string, because a record's key
+// shares memory with its value and would keep a replaced value from being garbage-collected.
 func newRuns(keys []string) (runs []run) {
 	size := runSize
 	if len(keys) > runSize {
-		size = runSize * 3 / 4 // there is room for others
+		size = runSize * 3 / 4 // leave space for later insertions
 	}
 	for part := range slices.Chunk(keys, size) {
 		text, r := strings.Join(part, ""), make(run, len(part))

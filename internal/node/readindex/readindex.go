@@ -14,47 +14,55 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Index has records by key. One goroutine writes, and readers take no lock. Its tables point to the
-// records, which contain their keys: a write takes less than half the time of one to a sync.Map, and
-// allocates nothing. Shards limit how many records move at once when a table grows.
+// An Index maps keys to records. The zero value is an empty Index.
+//
+// Only one goroutine, the event loop, may call Set and Remove. Any goroutine may call the other methods
+// concurrently. Get, Each and Len take no lock. Match and Page may wait for another reader that is sorting keys.
+//
+// Index is a custom hash table because a write takes less than half as long as with sync.Map, and allocates
+// nothing: a slot points directly to the record, which contains its own key. Sharding limits how many records a
+// single write has to move when a table grows.
 type Index struct {
 	shards [shards]shard
-	live   atomic.Int64 // number of records
+	live   atomic.Int64 // number of records in all shards
 	order  order
 }
 
 const (
 	shards    = 1 << shardBits
 	shardBits = 4
-	minSlots  = 8 // slots of a new table
+	minSlots  = 8 // size of the smallest table
 )
 
-// shard is a hash table with open addressing, at most three quarters full.
+// A shard is a hash table with open addressing and linear probing. It is at most three quarters full.
 type shard struct {
 	table atomic.Pointer[table]
 	live  int // number of records
-	used  int // slots that are not nil: records and removed ones
+	used  int // number of occupied slots, including those that hold removedSlot
 }
 
 type table struct{ slots []slot }
 
-// slot holds a record and the hash of its key. By the hashes, the loop finds a free slot and grows
-// a table without reading other records, which are in no cache once there are many. The loop sets
-// hash before rec, and never changes it after that.
+// A slot holds a record and the hash of its key. Storing the hash lets the writer probe and grow a table without
+// dereferencing other records, which would be a cache miss each in a large table.
+//
+// The writer sets hash before it first stores rec, and never changes it. A reader that has loaded a non-nil rec can
+// therefore read hash without a race.
 type slot struct {
 	rec  atomic.Pointer[core.Record]
 	hash uint32
 }
 
-// removedSlot marks the slot of a removed record, so that searches go on behind it. Its key is empty,
-// which no info has.
+// removedSlot is the placeholder for a removed record. It keeps the probe sequence intact, so that lookups continue
+// past the slot. It never matches a lookup, because its key is empty and real keys never are.
 var removedSlot = new(core.Record)
 
-// find returns the shard of a key with that [wire.HashKey], and what its slots have of the hash.
+// find splits the [wire.HashKey] of a key into the key's shard and the hash bits that a slot stores.
 func (x *Index) find(keyHash uint64) (s *shard, hash uint32) {
 	return &x.shards[keyHash%shards], uint32(keyHash >> shardBits)
 }
 
+// Get returns the record for key, or nil. The record may have expired; see [IsLive].
 func (x *Index) Get(key string) *core.Record {
 	if key == "" {
 		return nil
@@ -67,7 +75,7 @@ func (x *Index) Get(key string) *core.Record {
 	return nil
 }
 
-// slot returns the slot and the record of key. If there is none, it returns a free slot and nil.
+// slot returns the slot and the record for key. If key is absent, it returns a free slot and a nil record.
 func (t *table) slot(hash uint32, key string) (*slot, *core.Record) {
 	for i, mask := hash, uint32(len(t.slots)-1); ; i++ {
 		s := &t.slots[i&mask]
@@ -77,7 +85,7 @@ func (t *table) slot(hash uint32, key string) (*slot, *core.Record) {
 	}
 }
 
-// Set stores rec, and replaces the record with the same key.
+// Set stores rec, replacing any record with the same key.
 func (x *Index) Set(rec *core.Record) {
 	s, hash := x.find(rec.KeyHash())
 	t := s.table.Load()
@@ -96,7 +104,8 @@ func (x *Index) Set(rec *core.Record) {
 	}
 }
 
-// grow moves the records of a shard to a new table, which they fill by half at most.
+// grow rehashes the shard into a new table that is at most half full, and drops the placeholders of removed
+// records. The old table is left unchanged for readers that are still using it.
 func (s *shard) grow() *table {
 	size := minSlots
 	for size <= 2*s.live {
@@ -123,7 +132,7 @@ func (s *shard) grow() *table {
 	return t
 }
 
-// Remove removes the record of key, if there is one.
+// Remove removes the record for key, if there is one.
 func (x *Index) Remove(key string) {
 	s, hash := x.find(wire.HashKey(key))
 	t := s.table.Load()
@@ -139,8 +148,8 @@ func (x *Index) Remove(key string) {
 	x.order.note(key, x.live.Add(-1))
 }
 
-// Each calls f for each record, in no particular order. It may miss records that are set or removed
-// meanwhile.
+// Each calls f for each record, in no particular order. Records that are set or removed concurrently may or may not
+// be visited.
 func (x *Index) Each(f func(*core.Record)) {
 	for i := range x.shards {
 		t := x.shards[i].table.Load()
@@ -158,12 +167,13 @@ func (x *Index) Each(f func(*core.Record)) {
 // Len returns the number of records.
 func (x *Index) Len() int { return int(x.live.Load()) }
 
-// IsLive reports whether readers may see rec, which may be nil.
+// IsLive reports whether rec holds a value that is neither deleted nor expired at the monotonic time now. It
+// returns false if rec is nil.
 func IsLive(rec *core.Record, now int64) bool {
 	return rec != nil && rec.State == wire.Live && now < rec.Expires()
 }
 
-// Match finds the records that are live at now and whose keys match wanted, and returns them sorted by key.
+// Match returns the records whose keys match wanted and that are live at the monotonic time now, sorted by key.
 func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	prefix, exact := wanted.LiteralPrefix()
 	keys := []string{prefix}
@@ -182,8 +192,8 @@ func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	return recs
 }
 
-// Page reads the next 256 keys that begin with prefix and sort behind the key after. It returns their live
-// records, sorted by key, and in last the last key it has read, "" if there are no further keys.
+// Page scans up to 256 keys that begin with prefix and are greater than after, and returns their live records
+// sorted by key. To get the next page, pass last as after. last is "" when there are no more keys.
 func (x *Index) Page(now int64, prefix, after string) (recs []*core.Record, last string) {
 	const limit = 256
 	keys := x.order.read(x, prefix, after, limit)

@@ -1,4 +1,4 @@
-// Package tasks tracks the goroutines of a node, and contains panics in the application code that they call.
+// Package tasks tracks the goroutines of a node, and recovers from panics in the application code that they call.
 package tasks
 
 import (
@@ -11,13 +11,16 @@ import (
 	"sync"
 )
 
-// Group counts the running goroutines of a node, by name.
+// A Group counts running goroutines by name. It is like a sync.WaitGroup, except that Wait can time out and report
+// which goroutines are stuck. The zero value is ready to use, and a Group is safe for concurrent use.
 type Group struct {
-	mu      sync.Mutex // Guards what follows
+	mu      sync.Mutex // guards the fields below
 	running map[string]int
-	idle    chan struct{} // closed when the last one ends; nil: wait does not run
+	// idle is set by Wait and closed when the last goroutine finishes.
+	idle chan struct{}
 }
 
+// Add registers a goroutine that is about to start. Several goroutines may share a name.
 func (g *Group) Add(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -27,6 +30,7 @@ func (g *Group) Add(name string) {
 	g.running[name]++
 }
 
+// Done records that a goroutine with the given name has finished.
 func (g *Group) Done(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -39,8 +43,8 @@ func (g *Group) Done(name string) {
 	}
 }
 
-// Wait blocks until no goroutine runs, or expired is closed. It returns the names of those that
-// still run. No goroutine may start while it waits.
+// Wait blocks until all goroutines have finished or expired is closed. It returns the names of the goroutines that
+// are still running, or "" if all have finished. Add must not be called during Wait.
 func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	idle := make(chan struct{})
 	g.mu.Lock()
@@ -57,7 +61,8 @@ func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	return g.names()
 }
 
-// names returns the names of the running goroutines, sorted: "callback \"a\", dial 10.0.0.1:7946 (2)".
+// names lists the running goroutines in sorted order, with a count after any shared name, as in `callback "a", dial
+// 10.0.0.1:7946 (2)`.
 func (g *Group) names() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -71,18 +76,22 @@ func (g *Group) names() string {
 	return strings.Join(names, ", ")
 }
 
-// ErrGoexit says that a callback or plug-in has ended its goroutine.
+// ErrGoexit reports that a callback or plugin called runtime.Goexit. Guard cannot intercept Goexit, so callers set
+// their result to ErrGoexit before calling Guard and read the result in a deferred function.
 var ErrGoexit = errors.New("called runtime.Goexit")
 
-// PanicError is a panic of a callback or plug-in.
+// A PanicError is a panic that Guard recovered.
 type PanicError struct {
+	// Value is the argument of the call to panic.
 	Value any
 	stack []byte
 }
 
+// Error returns the panic value followed by the stack trace.
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.Value, e.stack) }
 
-// Guard calls f, which calls a callback or plug-in, and returns a panic as an error.
+// Guard calls f and returns its error. If f panics, Guard returns a *PanicError, so that a faulty callback or
+// plugin cannot crash the process.
 func Guard(f func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
