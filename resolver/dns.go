@@ -72,7 +72,7 @@ func newSRV(service string, opts *Options) (Resolver, error) {
 	case service == "":
 		return nil, errors.New("empty name")
 	case strings.ContainsFunc(service, func(c rune) bool { return c == ':' || c == '=' || c == '/' || unicode.IsSpace(c) }):
-		return nil, errors.New("not a name such as _gossip._tcp.db.example; the records have the ports")
+		return nil, errors.New("want a name such as _gossip._tcp.db.example, without a port: the SRV records supply the ports")
 	}
 	return Func(func(ctx context.Context) ([]transport.Addr, error) {
 		targets, err := lookup.SRV(ctx, opts.names(), service)

@@ -24,7 +24,7 @@ func ExampleParse() {
 	// Output:
 	// [10.0.0.1:7946] tcp <nil>
 	// [/run/node.sock] unix <nil>
-	// parse resolver "carrier-pigeon=coop 7": resolver: unknown kind "carrier-pigeon", known are dns, file, http-lb, lb, srv, tcp and unix
+	// parse resolver "carrier-pigeon=coop 7": unknown kind "carrier-pigeon": want dns, file, http-lb, lb, srv, tcp or unix
 }
 
 // The addresses of a command line, with a port where they have none. docs/guide/discovery.md shows it.

@@ -71,8 +71,8 @@ func TestFileErrors(t *testing.T) {
 	for _, c := range []struct{ name, content, want string }{
 		{name: "no port", content: "10.0.0.1:7946\n\n10.0.0.2 # x\n", want: `line 3: "10.0.0.2": missing port in address`},
 		{name: "HTML", content: "<!DOCTYPE html>\n", want: `line 1: "<!DOCTYPE html>": missing port`},
-		{name: "kind", content: "file=/etc/peers\n", want: `unknown kind "file", known in a list are dns, lb, tcp and unix`},
-		{name: "JSON object", content: `{"peers":["10.0.0.1:1"]}`, want: `JSON that is no array of strings`},
+		{name: "kind", content: "file=/etc/peers\n", want: `unknown kind "file": a list allows dns, lb, tcp and unix`},
+		{name: "JSON object", content: `{"peers":["10.0.0.1:1"]}`, want: `JSON must be an array of strings`},
 		{name: "JSON entry", content: `["10.0.0.1:1","10.0.0.2"]`, want: `entry 2 of the JSON array: "10.0.0.2": missing port`},
 		{name: "half of JSON", content: `["10.0.0.1:1","10.0`, want: `JSON: unexpected end`},
 		{name: "long line", content: strings.Repeat("x", 2000) + ":1", want: `xxx"…: more than 1024 bytes`},

@@ -115,7 +115,7 @@ func checkRedirect(to *http.Request, via []*http.Request) error {
 	from := via[0].URL
 	switch {
 	case len(via) >= 10:
-		return errors.New("10 redirects")
+		return errors.New("stopped after 10 redirects")
 	case !strings.EqualFold(to.URL.Hostname(), from.Hostname()), from.Scheme == "https" && to.URL.Scheme != "https":
 		return fmt.Errorf("redirect to %s refused", to.URL.Redacted())
 	}

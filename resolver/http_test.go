@@ -179,7 +179,7 @@ func TestHTTPRedirects(t *testing.T) {
 		{to: "https://other.test/there", policy: follow},
 		{to: "https://other.test/there", err: "redirect to https://other.test/there refused"},
 		{to: "http://lb.test/there", err: "redirect to http://lb.test/there refused"},
-		{to: "https://lb.test/", err: "10 redirects"},
+		{to: "https://lb.test/", err: "stopped after 10 redirects"},
 	} {
 		client := &http.Client{CheckRedirect: c.policy, Transport: roundTrip(func(r *http.Request) (*http.Response, error) {
 			if r.URL.Path == "/there" {

@@ -54,7 +54,7 @@ func (l *list) add(spec string) error {
 		l.addrs = append(l.addrs, transport.MakeAddr("unix", address))
 		return nil
 	case ok && kind != "tcp" && kind != "lb" && kind != "dns":
-		return fmt.Errorf("%w %q, known in a list are dns, lb, tcp and unix", ErrKind, kind)
+		return fmt.Errorf("%w %q: a list allows dns, lb, tcp and unix", ErrKind, kind)
 	}
 	address = addPort(address, l.port)
 	host, port, err := splitHostPort(address)
@@ -130,7 +130,7 @@ func parseList(data []byte, port string) (list, error) {
 		return l, nil
 	}
 	if json.Valid(data) {
-		return l, errors.New(`JSON that is no array of strings such as ["10.0.0.1:7946"]`)
+		return l, errors.New(`JSON must be an array of strings such as ["10.0.0.1:7946"]`)
 	}
 	if bytes.HasPrefix(bytes.TrimSpace(data), []byte(`["`)) {
 		return l, fmt.Errorf("JSON: %w", err)

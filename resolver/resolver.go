@@ -71,7 +71,7 @@ type static []transport.Addr // never changes
 func (s static) Resolve(context.Context) ([]transport.Addr, error) { return slices.Clone(s), nil }
 
 // ErrKind is wrapped by the error of [Parse] for a resolver of a kind that it does not know.
-var ErrKind = errors.New("resolver: unknown kind")
+var ErrKind = errors.New("unknown kind")
 
 // Parse returns the resolver that spec describes: "kind=address", or an address alone.
 //
@@ -138,7 +138,7 @@ func parse(spec string, opts *Options) (Resolver, error) {
 	}
 	l := list{port: opts.port()}
 	if err := l.add(spec); errors.Is(err, ErrKind) {
-		return nil, fmt.Errorf("%w %q, known are dns, file, http-lb, lb, srv, tcp and unix", ErrKind, kind)
+		return nil, fmt.Errorf("%w %q: want dns, file, http-lb, lb, srv, tcp or unix", ErrKind, kind)
 	} else if err != nil {
 		return nil, err
 	}

@@ -93,7 +93,7 @@ func (a Addr) check() error {
 		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 		other := '0' <= c && c <= '9' || c == '+' || c == '-' || c == '.'
 		if !letter && (i == 0 || !other) {
-			return fmt.Errorf("network %q is no name", a.network)
+			return fmt.Errorf("invalid network name %q", a.network)
 		}
 	}
 	switch {

@@ -48,9 +48,9 @@ func TestParseAddrErrors(t *testing.T) {
 		{text: ":", want: `parse address ":": no network`},
 		{text: ":7946", want: `parse address ":7946": no network`},
 		{text: "tcp:", want: `parse address "tcp:": no address`},
-		{text: "10.0.0.1:7946", want: `parse address "10.0.0.1:7946": network "10.0.0.1" is no name`},
-		{text: "[::1]:7946", want: `parse address "[::1]:7946": network "[" is no name`},
-		{text: "a b:c", want: `parse address "a b:c": network "a b" is no name`},
+		{text: "10.0.0.1:7946", want: `parse address "10.0.0.1:7946": invalid network name "10.0.0.1"`},
+		{text: "[::1]:7946", want: `parse address "[::1]:7946": invalid network name "["`},
+		{text: "a b:c", want: `parse address "a b:c": invalid network name "a b"`},
 	} {
 		a, err := transport.ParseAddr(c.text)
 		if err == nil || err.Error() != c.want || !a.IsZero() {

@@ -104,7 +104,7 @@ func (k *Keyring) verify(state tls.ConnectionState) error {
 	}
 	return &tls.CertificateVerificationError{
 		UnverifiedCertificates: state.PeerCertificates,
-		Err:                    errors.New("the key of the peer is not in the keyring of this node"),
+		Err:                    errors.New("the peer's key is not in this node's keyring"),
 	}
 }
 

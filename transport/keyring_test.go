@@ -155,7 +155,7 @@ func TestKeyringSet(t *testing.T) {
 
 // TestKeyringRefusal has both ends say why there is no link, whichever of them finds out first.
 func TestKeyringRefusal(t *testing.T) {
-	const found, told = "the key of the peer is not in the keyring of this node",
+	const found, told = "the peer's key is not in this node's keyring",
 		"the peer does not accept this node's certificate or shared key: "
 	ca := testca.New(t)
 	without := &tls.Config{Certificates: make([]tls.Certificate, 1), InsecureSkipVerify: true}

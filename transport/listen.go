@@ -32,7 +32,7 @@ func Listen(address string) (net.Listener, error) {
 	lock := path + ".starting"
 	unlock, err := system.Lock(lock)
 	if errors.Is(err, system.ErrLocked) {
-		return nil, fmt.Errorf("listen unix %s: another process begins to: %w", path, syscall.EADDRINUSE)
+		return nil, fmt.Errorf("listen unix %s: another process is starting to listen there: %w", path, syscall.EADDRINUSE)
 	}
 	if err == nil { // otherwise, the folder takes no files, or the file system has no locks
 		defer unlock()
@@ -71,13 +71,13 @@ func listenUnix(path string) (net.Listener, error) {
 	err = system.SocketError(err)
 	if errors.Is(err, syscall.EADDRINUSE) && isAbandoned(path) {
 		if err := os.Remove(path); err != nil {
-			return nil, fmt.Errorf("%w: delete this file, which a crash has left", err)
+			return nil, fmt.Errorf("%w: delete this stale socket file manually", err)
 		}
 		l, err = net.Listen("unix", path)
 	}
 	const limit = 104 // bytes, on BSD and macOS; Linux has 108
 	if errors.Is(err, syscall.EINVAL) && len(path) >= limit {
-		return nil, fmt.Errorf("%w: a socket needs a path of less than %d bytes, not %d", err, limit, len(path))
+		return nil, fmt.Errorf("%w: a socket path must be shorter than %d bytes, and this one has %d", err, limit, len(path))
 	}
 	return l, err
 }

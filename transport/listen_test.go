@@ -138,7 +138,7 @@ func TestCloseAfterReplacement(t *testing.T) {
 
 func TestListenAtLongPath(t *testing.T) {
 	_, err := transport.Listen("unix:" + filepath.Join(t.TempDir(), strings.Repeat("s", 120)))
-	if err == nil || !strings.Contains(err.Error(), "a socket needs a path of less than ") {
+	if err == nil || !strings.Contains(err.Error(), "a socket path must be shorter than ") {
 		t.Errorf("Listen at a long path: %v, want an error that names the limit", err)
 	}
 }

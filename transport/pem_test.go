@@ -70,7 +70,7 @@ func TestLoadTLSFiles(t *testing.T) {
 		{name: "key of SSH", nodeKey: block("OPENSSH PRIVATE KEY", nil, []byte("x")), want: "cannot use the OPENSSH PRIVATE KEY in "},
 		{name: "key that cannot sign", nodeKey: block("PRIVATE KEY", nil, noSigner), want: "node.key: it cannot sign: TLS needs an ECDSA, "},
 		{name: "malformed key", nodeKey: block("RSA PRIVATE KEY", nil, []byte("x")), want: "node.key: asn1: "},
-		{name: "large", caPEM: strings.Repeat("#", 1<<20+1), want: "ca.pem has more than 1048576 bytes"},
+		{name: "large", caPEM: strings.Repeat("#", 1<<20+1), want: "ca.pem exceeds the limit of 1048576 bytes"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			save := func(name, text string) string {

@@ -46,7 +46,7 @@ import (
 // An error names the file and what is wrong with it.
 func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	if ca == "" || cert == "" || key == "" {
-		return nil, fmt.Errorf("load TLS: no file name: ca is %q, cert %q, key %q", ca, cert, key)
+		return nil, fmt.Errorf("load TLS: missing file name (ca %q, cert %q, key %q)", ca, cert, key)
 	}
 	l := &loaded{
 		authorities: content[*x509.CertPool]{paths: []string{ca}, parse: parseAuthorities},
@@ -121,7 +121,7 @@ func readFile(path string) ([]byte, error) {
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err == nil && len(data) > maxFileSize {
-		err = fmt.Errorf("%s has more than %d bytes, which no PEM file needs", path, maxFileSize)
+		err = fmt.Errorf("%s exceeds the limit of %d bytes for a PEM file", path, maxFileSize)
 	}
 	return data, err
 }

@@ -133,9 +133,9 @@ func TestDialTLSErrors(t *testing.T) {
 		{"none", nil, nil, ""},
 		{"both", config, config, ""},
 		{"only servers have certificates", open, &tls.Config{RootCAs: config.RootCAs}, ""},
-		{"plaintext one way", nil, config, "DialTLS without TLS"},
-		{"no certificate for a server", &tls.Config{}, config, "TLS without a certificate"},
-		{"no client certificate", config, &tls.Config{RootCAs: config.RootCAs}, "DialTLS without a certificate"},
+		{"plaintext one way", nil, config, "DialTLS is set without TLS"},
+		{"no certificate for a server", &tls.Config{}, config, "TLS has no certificate"},
+		{"no client certificate", config, &tls.Config{RootCAs: config.RootCAs}, "DialTLS has no certificate"},
 	} {
 		for _, kind := range kinds {
 			node, err := kind.open("127.0.0.1:0", tt.accepting, tt.dialling)

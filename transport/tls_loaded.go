@@ -35,7 +35,7 @@ func CheckTLS(config *tls.Config) error {
 	_, err := l.authorities.latest()
 	pair, pairErr := l.pair()
 	if err = errors.Join(err, pairErr); err != nil {
-		err = fmt.Errorf("new links use earlier files: %w", err)
+		err = fmt.Errorf("new links use the last valid TLS files: %w", err)
 	}
 	return errors.Join(err, l.checkEnds(pair), l.checkUsage(pair.Leaf, x509.ExtKeyUsageServerAuth),
 		l.checkUsage(pair.Leaf, x509.ExtKeyUsageClientAuth))
@@ -68,10 +68,10 @@ func (l *loaded) verify(pair *tls.Certificate) error {
 	}
 	cert, advice := l.node.paths[0], ""
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		advice = fmt.Sprintf(": append the certificate of its authority to %s, or that of an intermediate one to %s",
+		advice = fmt.Sprintf(": append its CA certificate to %s, or its intermediate certificate to %s",
 			l.authorities.paths[0], cert)
 	}
-	return fmt.Errorf("peers with the same authorities refuse the certificate in %s: %w%s", cert, err, advice)
+	return fmt.Errorf("peers that trust the same CAs will reject the certificate in %s: %w%s", cert, err, advice)
 }
 
 // checkEnds returns an error unless a pair has a chain to an authority in which no certificate ends soon.
@@ -98,19 +98,19 @@ func (l *loaded) checkEnds(pair *tls.Certificate) error {
 
 // checkEnd returns an error if cert, which is leaf or of an authority, ends soon or is not valid yet.
 func (l *loaded) checkEnd(cert, leaf *x509.Certificate) error {
-	whose := l.node.paths[0]
+	name := "the certificate loaded from " + l.node.paths[0]
 	if cert != leaf {
-		whose = fmt.Sprintf("the authority %s", cert.Subject)
+		name = fmt.Sprintf("the CA certificate %s", cert.Subject)
 	}
 	if time.Now().Before(cert.NotBefore) {
-		return fmt.Errorf("the certificate of %s in use is not valid before %s: check the clock of this machine",
-			whose, cert.NotBefore.Format(time.RFC3339))
+		return fmt.Errorf("%s is not valid before %s: check this machine's clock",
+			name, cert.NotBefore.Format(time.RFC3339))
 	}
 	notice := min(cert.NotAfter.Sub(cert.NotBefore)/5, maxNotice)
 	if time.Until(cert.NotAfter) > notice {
 		return nil
 	}
-	return fmt.Errorf("the certificate of %s in use ends at %s", whose, cert.NotAfter.Format(time.RFC3339))
+	return fmt.Errorf("%s expires at %s", name, cert.NotAfter.Format(time.RFC3339))
 }
 
 // checkUsage returns an error if peers that verify cert for a usage refuse it.
@@ -124,8 +124,8 @@ func (l *loaded) checkUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) erro
 	if usage == x509.ExtKeyUsageServerAuth {
 		name, fails = "serverAuth", "accepts"
 	}
-	return fmt.Errorf("%w: the certificate in %s lacks the usage %s, so each link that this node %s will fail: "+
-		"issue one for serverAuth and clientAuth", ErrUnauthorized, l.node.paths[0], name, fails)
+	return fmt.Errorf("%w: the certificate in %s is missing the extended key usage %s, so every link that this node %s will fail: "+
+		"issue a certificate with both serverAuth and clientAuth", ErrUnauthorized, l.node.paths[0], name, fails)
 }
 
 // loaded has the files of a configuration of [LoadTLS]. It is the session cache of the configuration and
@@ -192,7 +192,7 @@ func (l *loaded) pair() (*tls.Certificate, error) {
 func (l *loaded) certificate() (*tls.Certificate, error) {
 	pair, err := l.pair()
 	if err != nil && time.Now().After(pair.Leaf.NotAfter) { // it is of no use any more
-		return nil, fmt.Errorf("the certificate has expired, and there is no new one: %w", err)
+		return nil, fmt.Errorf("the certificate has expired and its replacement is not usable: %w", err)
 	}
 	return pair, nil
 }

@@ -105,25 +105,25 @@ func TestCheckTLS(t *testing.T) {
 			if err := os.Rename(renewed+"/node.pem", cert); err != nil {
 				t.Fatal(err)
 			}
-		}, want: []string{"new links use earlier files: ", "node.pem has no certificate for the private key in "}},
+		}, want: []string{"new links use the last valid TLS files: ", "node.pem has no certificate for the private key in "}},
 		{name: "no key", change: func(t *testing.T, _, key string) {
 			if err := os.Remove(key); err != nil {
 				t.Fatal(err)
 			}
-		}, want: []string{"new links use earlier files: ", "node.key"}},
+		}, want: []string{"new links use the last valid TLS files: ", "node.key"}},
 		{name: "a month before its end", template: x509.Certificate{
 			NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(0, 0, 31)}},
 		{name: "less than a month before its end", template: x509.Certificate{
-			NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(0, 0, 29)}, want: []string{"node.pem in use ends at 2"}},
+			NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(0, 0, 29)}, want: []string{"node.pem expires at 2"}},
 		{name: "a short life", template: x509.Certificate{NotAfter: time.Now().Add(time.Hour)}},
 		{name: "the end of a short life", template: x509.Certificate{
-			NotAfter: time.Now().Add(10 * time.Minute)}, want: []string{"node.pem in use ends at 2"}},
+			NotAfter: time.Now().Add(10 * time.Minute)}, want: []string{"node.pem expires at 2"}},
 		{name: "before its beginning", template: x509.Certificate{NotBefore: time.Now().Add(time.Hour)},
-			want: []string{"node.pem in use is not valid before 2"}},
+			want: []string{"node.pem is not valid before 2"}},
 		{name: "for servers only", template: x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}},
-			want: []string{"node.pem lacks the usage clientAuth, so each link that this node dials will fail"}},
+			want: []string{"node.pem is missing the extended key usage clientAuth, so every link that this node dials will fail"}},
 		{name: "for clients only", template: x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}},
-			want: []string{"node.pem lacks the usage serverAuth, so each link that this node accepts will fail"}},
+			want: []string{"node.pem is missing the extended key usage serverAuth, so every link that this node accepts will fail"}},
 		{name: "for all", template: x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -180,19 +180,19 @@ func TestCheckTLSOfAuthorities(t *testing.T) {
 		want     string // in the error; "": nil
 	}{
 		{"fine", issue("root", "root", late), issue("sub", "node", late) + issue("root", "sub", late), ""},
-		{"ended", issue("root", "root", past), node, "the authority CN=root in use ends at 2"},
-		{"ends soon", issue("root", "root", soon), node, "the authority CN=root in use ends at 2"},
+		{"ended", issue("root", "root", past), node, "the CA certificate CN=root expires at 2"},
+		{"ends soon", issue("root", "root", soon), node, "the CA certificate CN=root expires at 2"},
 		{"ends soon, but after the node's", issue("root", "root", soon), issue("root", "node", soon.AddDate(0, 0, -1)),
-			"the authority CN=root in use ends at 2"},
+			"the CA certificate CN=root expires at 2"},
 		{"an intermediate one ended", issue("root", "root", late), issue("sub", "node", late) + issue("root", "sub", past),
-			"the authority CN=sub in use ends at 2"},
+			"the CA certificate CN=sub expires at 2"},
 		{"renewed", issue("root", "root", past) + issue("root", "root", late), node, ""},
 		{"renewed, and ends soon", issue("root", "root", soon) + issue("root", "root", past), node,
-			"the authority CN=root in use ends at " + soon.UTC().Format(time.DateOnly)},
+			"the CA certificate CN=root expires at " + soon.UTC().Format(time.DateOnly)},
 		{"the node's renewed, behind the old one", issue("root", "root", late), issue("root", "node", past) + node, ""},
 		{"another one ended", issue("old", "old", past) + issue("root", "root", late), node, ""},
-		{"of other nodes only", issue("old", "old", late), node, "append the certificate of its authority to"},
-		{"an intermediate one is missing", issue("root", "root", late), issue("sub", "node", late), "or that of an intermediate one"},
+		{"of other nodes only", issue("old", "old", late), node, "append its CA certificate to"},
+		{"an intermediate one is missing", issue("root", "root", late), issue("sub", "node", late), "or its intermediate certificate"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -288,7 +288,7 @@ func TestCertificateForServersOnly(t *testing.T) {
 			if err == nil {
 				l.Close()
 			}
-			const want = "node.pem lacks the usage clientAuth"
+			const want = "node.pem is missing the extended key usage clientAuth"
 			if err == nil || !strings.Contains(err.Error(), want) || !errors.Is(err, transport.ErrUnauthorized) {
 				t.Errorf("Dial returns %v, want ErrUnauthorized with %q", err, want)
 			}

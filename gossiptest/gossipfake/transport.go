@@ -56,7 +56,7 @@ func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link
 	if t.end.happened() {
 		return nil, fmt.Errorf("dial %v: %w", to, transport.ErrClosed)
 	}
-	return nil, fmt.Errorf("dial %v: nobody is there", to)
+	return nil, fmt.Errorf("dial %v: the fake transport has no peers", to)
 }
 
 // Accept calls AcceptFunc.

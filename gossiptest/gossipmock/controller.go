@@ -92,8 +92,8 @@ func (r *reporter) watch(text string) {
 }
 
 func (r *reporter) exit(text string, waited time.Duration) {
-	place := cmp.Or(goroutines.Stack(r.creator), "(the goroutine that has called NewController has ended)")
-	fmt.Fprintf(os.Stderr, "gossipmock: %s: %s\nThe test has not ended within %v of that. It is here:\n\n%s\n", r.Name(), text, waited, place)
+	place := cmp.Or(goroutines.Stack(r.creator), "(the goroutine that called NewController has exited)")
+	fmt.Fprintf(os.Stderr, "gossipmock: %s: %s\nThe test did not finish within %v of this failure. It is waiting here:\n\n%s\n", r.Name(), text, waited, place)
 	os.Exit(2)
 }
 

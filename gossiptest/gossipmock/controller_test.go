@@ -73,18 +73,18 @@ var children = map[string]struct {
 			wg.Wait()
 			t.Log("the test goes on")
 		},
-		code: 1, lines: []string{"--- FAIL: TestChild", "the test goes on"}, not: "has not ended",
+		code: 1, lines: []string{"--- FAIL: TestChild", "the test goes on"}, not: "did not finish",
 	},
 	"while the test waits": {
 		test: func(t *testing.T) { waiting(t, forgetful(t)) },
-		code: 2, lines: []string{"gossipmock: TestChild: Unexpected call", "has not ended within 500ms of that. It is here:\n\ngoroutine", "chan receive", "gossipmock_test.waiting("},
+		code: 2, lines: []string{"gossipmock: TestChild: Unexpected call", "did not finish within 500ms of this failure. It is waiting here:\n\ngoroutine", "chan receive", "gossipmock_test.waiting("},
 	},
 	"while a cleanup waits": {
 		test: func(t *testing.T) {
 			s := forgetfulOf(gossipmock.NewHastyController(t))
 			t.Cleanup(func() { waiting(t, s) })
 		},
-		code: 2, lines: []string{"gossipmock: TestChild: Unexpected call", "has not ended within 1s of that", "gossipmock_test.waiting("},
+		code: 2, lines: []string{"gossipmock: TestChild: Unexpected call", "did not finish within 1s of this failure", "gossipmock_test.waiting("},
 	},
 	"of a node": {
 		test: node,
@@ -94,7 +94,7 @@ var children = map[string]struct {
 		test: func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { waiting(t, forgetfulOf(gossipmock.NewPatientController(t))) })
 		},
-		code: 2, lines: []string{"--- FAIL: TestChild", "deadlock"}, not: "has not ended",
+		code: 2, lines: []string{"--- FAIL: TestChild", "deadlock"}, not: "did not finish",
 	},
 	"of a node in a bubble, whose time goes on": {
 		test: func(t *testing.T) { synctest.Test(t, node) },

@@ -125,6 +125,6 @@ func ExampleFrame() {
 	fmt.Println(gossipmock.Frame(gossipmock.Key("feature:dark"), gossipmock.Deleted()))
 	fmt.Println(gossipmock.Frame(gossipmock.Key("feature:dark"), gossipmock.Hops(1), gossipmock.TTL(time.Minute)))
 	// Output:
-	// is a frame of gossip that carries an info with key "feature:dark", deleted
-	// is a frame of gossip that carries an info with key "feature:dark", hops 1, lifetime 1m0s
+	// is a gossip frame that carries an info with key "feature:dark", deleted
+	// is a gossip frame that carries an info with key "feature:dark", hops 1, lifetime 1m0s
 }

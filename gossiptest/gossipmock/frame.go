@@ -48,11 +48,11 @@ func (m frameMatcher) Matches(x any) bool {
 func (m frameMatcher) String() string {
 	switch {
 	case m.hello:
-		return "is a frame of gossip that begins a link"
+		return "is a gossip handshake frame"
 	case len(m.facts) > 0:
-		return "is a frame of gossip that carries an info" + listFacts(m.facts)
+		return "is a gossip frame that carries an info" + listFacts(m.facts)
 	}
-	return "is a frame of gossip"
+	return "is a gossip frame"
 }
 
 // Got describes the actual argument.
@@ -67,9 +67,9 @@ func (m frameMatcher) Got(x any) string {
 	}
 	parts = append(parts, f.Summary()...)
 	if len(parts) == 0 {
-		parts = []string{"neither infos nor anything else that has a name"}
+		parts = []string{"no infos and no other known content"}
 	}
-	return fmt.Sprintf("a frame of gossip, %d bytes: %s", f.Size, strings.Join(parts, "; "))
+	return fmt.Sprintf("a gossip frame, %d bytes: %s", f.Size, strings.Join(parts, "; "))
 }
 
 func decode(x any) (*wire.Frame, bool) {

@@ -46,7 +46,7 @@ func Value(want any) gomock.Matcher {
 			return proto.Unmarshal(got, m) == nil && proto.Equal(m, want)
 		}
 	default:
-		panic(fmt.Sprintf("gossipmock: Value of a %T", want))
+		panic(fmt.Sprintf("gossipmock: Value: unsupported type %T", want))
 	}
 	return fact{"value " + text, func(i *info) bool { return i.has(valuePart) && i.gone == "" && equal(i.value) }}
 }
@@ -137,9 +137,9 @@ func describeArg(x any) string {
 // lifetime describes a TTL.
 func lifetime(ttl time.Duration) string {
 	if ttl == 0 {
-		return "no end"
+		return "no TTL"
 	}
-	return "lifetime " + ttl.String()
+	return "TTL " + ttl.String()
 }
 
 // quote returns a value for messages: text is quoted, anything else is shown in hex, and long
@@ -190,7 +190,7 @@ func (i *info) all(facts []gomock.Matcher) bool {
 	return true
 }
 
-// String describes the info for messages: `order/1 = "paid" (node 3, hops 1, no end)`.
+// String describes the info for messages: `order/1 = "paid" (node 3, hops 1, no TTL)`.
 func (i *info) String() string {
 	var text []string
 	if i.has(keyPart) {

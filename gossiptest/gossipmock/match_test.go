@@ -131,30 +131,30 @@ func TestMatcherTexts(t *testing.T) {
 	}{
 		{
 			matcher: gossipmock.Key("order/2"), got: paidEvent,
-			want: `has key "order/2"`, was: `order/1 = "paid" (node 3, hops 2, lifetime 1m0s) (gossip.Event)`,
+			want: `has key "order/2"`, was: `order/1 = "paid" (node 3, hops 2, TTL 1m0s) (gossip.Event)`,
 		},
 		{matcher: gossipmock.KeyMatches("^node:"), got: "order/1", want: `has a key that matches "^node:"`, was: `order/1 (string)`},
 		{matcher: gossipmock.Value("due"), got: []byte(long), want: `has value "due"`, was: `"` + long[:40] + `"... (50 bytes) ([]uint8)`},
 		{matcher: gossipmock.Value(gomock.Nil()), got: []byte{0xff, 0}, want: `has value that is nil`, was: `ff00 ([]uint8)`},
-		{matcher: gossipmock.TTL(0), got: endEvent, want: `has no end`, was: `order/1 (node 3, hops 1, expired) (gossip.Event)`},
-		{matcher: gossipmock.TTL(0), got: goneEvent, want: `has no end`, was: `order/1 (node 3, hops 1, deleted) (gossip.Event)`},
-		{matcher: gossipmock.Hops(1), got: &paid, want: `has hops 1`, was: `"paid" (node 3, hops 2, lifetime 1m0s) (*gossip.Info)`},
+		{matcher: gossipmock.TTL(0), got: endEvent, want: `has no TTL`, was: `order/1 (node 3, hops 1, expired) (gossip.Event)`},
+		{matcher: gossipmock.TTL(0), got: goneEvent, want: `has no TTL`, was: `order/1 (node 3, hops 1, deleted) (gossip.Event)`},
+		{matcher: gossipmock.Hops(1), got: &paid, want: `has hops 1`, was: `"paid" (node 3, hops 2, TTL 1m0s) (*gossip.Info)`},
 		{
 			matcher: gossipmock.Info(gossipmock.Origin(7), gomock.Not(gossipmock.Deleted())), got: 7,
 			want: `is an info with node 7, what not(has deleted)`, was: `7 (int)`,
 		},
-		{matcher: gossipmock.Info(), got: gossip.Info{}, want: `is an info`, was: `"" (node 0, hops 0, no end) (gossip.Info)`},
+		{matcher: gossipmock.Info(), got: gossip.Info{}, want: `is an info`, was: `"" (node 0, hops 0, no TTL) (gossip.Info)`},
 		{
 			matcher: gossipmock.Frame(gossipmock.Key("order/9"), gossipmock.Deleted()), got: paidFrame,
-			want: `is a frame of gossip that carries an info with key "order/9", deleted`,
-			was: fmt.Sprintf(`a frame of gossip, %d bytes: order/1 = "paid" (node 3, hops 2, lifetime 1m0s); order/2 (node 4, hops 2, deleted)`,
+			want: `is a gossip frame that carries an info with key "order/9", deleted`,
+			was: fmt.Sprintf(`a gossip frame, %d bytes: order/1 = "paid" (node 3, hops 2, TTL 1m0s); order/2 (node 4, hops 2, deleted)`,
 				len(paidFrame)),
 		},
 		{
 			matcher: gossipmock.Frame(), got: wire.AppendPing(wire.AppendMark(nil, wire.Mark{NodeID: 1, Incarnation: 1, Seq: 1}), wire.Ping{}),
-			want: `is a frame of gossip`, was: `1 mark; ping`,
+			want: `is a gossip frame`, was: `1 mark; ping`,
 		},
-		{matcher: gossipmock.Handshake(), got: []byte("no frame"), want: `is a frame of gossip that begins a link`, was: `"no frame" ([]uint8)`},
+		{matcher: gossipmock.Handshake(), got: []byte("no frame"), want: `is a gossip handshake frame`, was: `"no frame" ([]uint8)`},
 		{matcher: gossipmock.Handshake(), got: helloFrame, was: `: hello`},
 	} {
 		if got := c.matcher.String(); got != c.want && c.want != "" {

@@ -27,10 +27,10 @@ import (
 )
 
 func main() {
-	dir := flag.String("dir", "", "write to this `folder` instead of the user's cache")
+	dir := flag.String("dir", "", "write to this `directory` instead of the user's cache")
 	flag.Parse()
 	if flag.NArg() > 0 {
-		fmt.Fprintf(os.Stderr, "locks: %q: give no arguments but -dir\n", flag.Arg(0))
+		fmt.Fprintf(os.Stderr, "locks: %q: unexpected argument; the only flag is -dir\n", flag.Arg(0))
 		os.Exit(2)
 	}
 	name, err := run(*dir)
@@ -57,7 +57,7 @@ func run(dir string) (name string, err error) {
 	if dir == "" {
 		cache, err := os.UserCacheDir()
 		if err != nil {
-			return "", fmt.Errorf("%w: name a folder with -dir", err)
+			return "", fmt.Errorf("%w: specify a directory with -dir", err)
 		}
 		dir = filepath.Join(cache, "grapevine", "locks", g.key())
 	}
@@ -70,7 +70,7 @@ func save(g installed, dir string, files map[string]string) (name string, err er
 		return "", err
 	}
 	if beneath(g.GOROOT, dir) {
-		return "", fmt.Errorf("%s belongs to Go: name another folder with -dir", dir)
+		return "", fmt.Errorf("%s is inside GOROOT: specify another directory with -dir", dir)
 	}
 	replace := make(map[string]string)
 	for path, text := range files {
@@ -130,7 +130,7 @@ func findGo() (g installed, err error) {
 // check returns an error if the go command accepts no overlay for g.
 func (g installed) check() error {
 	if beneath(g.GOMODCACHE, g.GOROOT) {
-		return fmt.Errorf("%s is in the module cache, where go accepts no overlay: install it from go.dev/dl, and put it first in PATH", g.GOVERSION)
+		return fmt.Errorf("%s is in the module cache, where the go command does not allow overlays: install it from go.dev/dl, and put it first in PATH", g.GOVERSION)
 	}
 	return nil
 }

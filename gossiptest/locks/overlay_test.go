@@ -73,9 +73,9 @@ func TestRefusals(t *testing.T) {
 	folder := filepath.Join(root, "mine")
 	_, folderErr := save(g, folder, nil)
 	for want, err := range map[string]error{
-		`go1.99 is unknown: "starving := false" occurs 2 times in internal/sync/mutex.go`: err,
+		`go1.99 is not supported: "starving := false" occurs 2 times in internal/sync/mutex.go`: err,
 		"go1.99 is in the module cache": g.check(),
-		folder + " belongs to Go":       folderErr,
+		folder + " is inside GOROOT":       folderErr,
 	} {
 		if err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("the error is %v, want %s", err, want)

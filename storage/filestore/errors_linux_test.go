@@ -172,7 +172,7 @@ func TestFolderReplaced(t *testing.T) {
 		}
 		_, err := s.Get(t.Context(), "k")
 		for _, err := range []error{err, s.Put(t.Context(), "k", nil), s.Delete(t.Context(), "k")} {
-			if err == nil || !strings.Contains(err.Error(), dir+" is another folder") {
+			if err == nil || !strings.Contains(err.Error(), dir+" was replaced while the store was open") {
 				t.Errorf("a call without the folder of the store: %v, want an error that says so", err)
 			}
 		}

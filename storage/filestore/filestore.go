@@ -41,7 +41,7 @@ import (
 )
 
 // ErrInUse is wrapped by the error of [Open] if another Store has the folder open.
-var ErrInUse = errors.New("filestore: in use by another process, or by another Store of this one")
+var ErrInUse = errors.New("filestore: directory is in use by another process or another Store")
 
 // Store is a [storage.Store] in a folder; [Open] opens it. It is safe for concurrent use. It works
 // on one call at a time: the others wait until it is their turn, or until their contexts end.
@@ -122,7 +122,7 @@ func (s *Store) checkFolder() error {
 	}
 	locked, err := s.folder.Stat()
 	if err == nil && !os.SameFile(locked, now) {
-		err = fmt.Errorf("%s is another folder than at the start: move the first one back, or restart this program",
+		err = fmt.Errorf("%s was replaced while the store was open: move the original directory back, or restart this program",
 			s.dir)
 	}
 	return err

@@ -41,7 +41,7 @@ type FormatError struct {
 
 // Error returns the path, the format and the latest format that this release can read.
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("%s has format %d of a later release; this one reads format %d", e.File, e.Format, currentFormat)
+	return fmt.Sprintf("%s has format %d, written by a later release; this release reads format %d", e.File, e.Format, currentFormat)
 }
 
 const (
@@ -118,5 +118,5 @@ func unseal(file []byte) ([]byte, error) {
 	if line, _, _ := bytes.Cut(sealed, []byte("\n")); bytes.HasSuffix(line, []byte("\r")) {
 		return nil, errors.New("its lines end with a carriage return, as if saved by an editor")
 	}
-	return nil, errors.New("its checksum does not match: it was cut short or changed")
+	return nil, errors.New("its checksum does not match: it was truncated or modified")
 }

@@ -40,15 +40,15 @@ func TestDamaged(t *testing.T) {
 	for _, c := range []struct{ name, file, cause string }{
 		{name: "empty", file: "", cause: "empty"},
 		{name: "zeros", file: strings.Repeat("\x00", len(good)), cause: "begins with"},
-		{name: "cut short", file: good[:len(good)-1], cause: "cut short or changed"},
-		{name: "cut in the first line", file: good[:20], cause: "cut short or changed"},
-		{name: "flipped bit", file: good[:len(good)-1] + "d", cause: "cut short or changed"},
-		{name: "flipped bit in the format", file: strings.Replace(good, " 1 ", " 3 ", 1), cause: "cut short or changed"},
-		{name: "line added", file: good + "\n", cause: "cut short or changed"},
+		{name: "cut short", file: good[:len(good)-1], cause: "truncated or modified"},
+		{name: "cut in the first line", file: good[:20], cause: "truncated or modified"},
+		{name: "flipped bit", file: good[:len(good)-1] + "d", cause: "truncated or modified"},
+		{name: "flipped bit in the format", file: strings.Replace(good, " 1 ", " 3 ", 1), cause: "truncated or modified"},
+		{name: "line added", file: good + "\n", cause: "truncated or modified"},
 		{name: "byte-order mark", file: "\ufeff" + good, cause: "byte-order mark"},
 		{name: "UTF-16", file: "\xff\xfeg\x00r\x00", cause: "begins with"},
 		{name: "CRLF", file: strings.ReplaceAll(good, "\n", "\r\n"), cause: "carriage return"},
-		{name: "CR", file: strings.ReplaceAll(good, "\n", "\r"), cause: "changed"},
+		{name: "CR", file: strings.ReplaceAll(good, "\n", "\r"), cause: "modified"},
 		{name: "other key", file: string(filestore.Encode("other", nil)), cause: `belongs to another key: its first line ends with "1 \"other\""`},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 
 	"google.golang.org/grpc"
@@ -30,7 +29,7 @@ import (
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	l, err := t.dial(ctx, to)
 	if err != nil {
-		return nil, fmt.Errorf("dial %s: %w", to, endpoint.ExplainDial(err, t.opts.TLS, t.opts.DialTLS))
+		return nil, endpoint.DialError(to, endpoint.ExplainDial(err, t.opts.TLS, t.opts.DialTLS))
 	}
 	return l, nil
 }

@@ -164,7 +164,7 @@ func TestErrorText(t *testing.T) {
 		{l.Send(nil), fmt.Sprintf("send to %s: transport: closed", n.Addr())},
 		{recvErr, fmt.Sprintf("recv from %s: transport: closed", n.Addr())},
 		{dialErr, fmt.Sprintf("dial %s: transport: closed", n.Addr())},
-		{acceptErr, "accept: transport: closed"},
+		{acceptErr, "transport: closed"},
 	} {
 		if got := tt.err.Error(); got != tt.want {
 			t.Errorf("error %q, want %q", got, tt.want)

@@ -118,12 +118,12 @@ func (o *Options) checkListen(address string) error {
 	var place, security error
 	switch {
 	case o.Listener == nil && address == "":
-		place = errors.New("neither an address nor a Listener")
+		place = errors.New("an address or a Listener is required")
 	case o.Listener != nil && address != "":
-		place = errors.New("both an address and a Listener")
+		place = errors.New("an address and a Listener are mutually exclusive")
 	}
 	if (o.DialCredentials == nil) != (o.ServerCredentials == nil) {
-		security = errors.New("only one of DialCredentials and ServerCredentials")
+		security = errors.New("DialCredentials and ServerCredentials must be set together")
 	}
 	return errors.Join(o.checkShared(), endpoint.CheckTLS(o.TLS, o.DialTLS), place,
 		endpoint.CheckAdvertised(o.Advertise), security)
@@ -147,7 +147,7 @@ func (o *Options) checkRegister() error {
 		{"Listener", o.Listener != nil},
 	} {
 		if field.set {
-			errs = append(errs, fmt.Errorf("%s is for Listen", field.name))
+			errs = append(errs, fmt.Errorf("%s is only valid with Listen", field.name))
 		}
 	}
 	return errors.Join(errs...)
@@ -160,10 +160,10 @@ func (o *Options) checkShared() error {
 		errs = append(errs, fmt.Errorf("MaxFrame %d is less than %d", o.MaxFrame, minMaxFrame))
 	}
 	if o.TLS != nil && (o.DialCredentials != nil || o.ServerCredentials != nil) {
-		errs = append(errs, errors.New("both TLS and DialCredentials or ServerCredentials"))
+		errs = append(errs, errors.New("TLS cannot be combined with DialCredentials or ServerCredentials"))
 	}
 	if o.DialTLS != nil && o.DialCredentials != nil {
-		errs = append(errs, errors.New("both DialTLS and DialCredentials"))
+		errs = append(errs, errors.New("DialTLS cannot be combined with DialCredentials"))
 	}
 	return errors.Join(errs...)
 }

@@ -33,15 +33,15 @@ func TestOptions(t *testing.T) {
 			ServerCredentials: insecure.NewCredentials(), DialCredentials: creds,
 		}, ""},
 		{"TLS", "127.0.0.1:0", &grpctransport.Options{TLS: config}, ""},
-		{"TLS twice", "127.0.0.1:0", &grpctransport.Options{TLS: config, DialCredentials: creds, ServerCredentials: creds}, "both TLS and DialCredentials or ServerCredentials"},
-		{"no certificate", "127.0.0.1:0", &grpctransport.Options{TLS: &tls.Config{}}, "TLS without a certificate"},
+		{"TLS twice", "127.0.0.1:0", &grpctransport.Options{TLS: config, DialCredentials: creds, ServerCredentials: creds}, "TLS cannot be combined with DialCredentials or ServerCredentials"},
+		{"no certificate", "127.0.0.1:0", &grpctransport.Options{TLS: &tls.Config{}}, "TLS has no certificate"},
 		{"any interface, advertised", ":0", &grpctransport.Options{Advertise: transport.MakeAddr("tcp", "node-1:7946")}, ""},
-		{"no address", "", nil, "neither an address nor a Listener"},
+		{"no address", "", nil, "an address or a Listener is required"},
 		{"no port", "127.0.0.1", nil, "missing port"},
-		{"address and listener", "127.0.0.1:0", &grpctransport.Options{Listener: newMemory()}, "both an address and a Listener"},
-		{"plaintext one way", "127.0.0.1:0", &grpctransport.Options{ServerCredentials: creds}, "only one of DialCredentials and ServerCredentials"},
+		{"address and listener", "127.0.0.1:0", &grpctransport.Options{Listener: newMemory()}, "an address and a Listener are mutually exclusive"},
+		{"plaintext one way", "127.0.0.1:0", &grpctransport.Options{ServerCredentials: creds}, "DialCredentials and ServerCredentials must be set together"},
 		{"small frames", "127.0.0.1:0", &grpctransport.Options{MaxFrame: 65535}, "MaxFrame 65535 is less than 65536"},
-		{"all problems", "127.0.0.1:0", &grpctransport.Options{MaxFrame: -1, Listener: newMemory()}, "MaxFrame -1 is less than 65536\nboth an address"},
+		{"all problems", "127.0.0.1:0", &grpctransport.Options{MaxFrame: -1, Listener: newMemory()}, "MaxFrame -1 is less than 65536\nan address and a Listener"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n, err := grpctransport.Listen(tt.address, tt.opts)
@@ -68,16 +68,16 @@ func TestRegisterOptions(t *testing.T) {
 		{"nothing", grpc.NewServer(), here, nil, ""},
 		{"all for registering", grpc.NewServer(), here, &grpctransport.Options{MaxFrame: 65536, DialCredentials: creds}, ""},
 		{"TLS", grpc.NewServer(), here, &grpctransport.Options{TLS: config}, ""},
-		{"TLS twice", grpc.NewServer(), here, &grpctransport.Options{TLS: config, DialCredentials: creds}, "both TLS and DialCredentials"},
+		{"TLS twice", grpc.NewServer(), here, &grpctransport.Options{TLS: config, DialCredentials: creds}, "TLS cannot be combined with DialCredentials"},
 		{"only DialTLS", grpc.NewServer(), here, &grpctransport.Options{DialTLS: &tls.Config{}}, ""},
-		{"DialTLS twice", grpc.NewServer(), here, &grpctransport.Options{DialTLS: config, DialCredentials: creds}, "both DialTLS and DialCredentials"},
-		{"no certificate", grpc.NewServer(), here, &grpctransport.Options{TLS: &tls.Config{}}, "TLS without a certificate"},
+		{"DialTLS twice", grpc.NewServer(), here, &grpctransport.Options{DialTLS: config, DialCredentials: creds}, "DialTLS cannot be combined with DialCredentials"},
+		{"no certificate", grpc.NewServer(), here, &grpctransport.Options{TLS: &tls.Config{}}, "TLS has no certificate"},
 		{"no server, no address", nil, transport.Addr{}, nil, "nil server\nno address to advertise"},
 		{"small frames", grpc.NewServer(), here, &grpctransport.Options{MaxFrame: 1}, "MaxFrame 1 is less than 65536"},
 		{"all for listening", grpc.NewServer(), here, &grpctransport.Options{
 			Advertise: here, Listener: newMemory(), ServerCredentials: creds,
 			ServerOptions: []grpc.ServerOption{grpc.MaxRecvMsgSize(1)},
-		}, "Advertise is for Listen\nServerCredentials is for Listen\nServerOptions is for Listen\nListener is for Listen"},
+		}, "Advertise is only valid with Listen\nServerCredentials is only valid with Listen\nServerOptions is only valid with Listen\nListener is only valid with Listen"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n, err := grpctransport.Register(tt.server, tt.advertise, tt.opts)

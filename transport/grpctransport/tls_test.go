@@ -207,7 +207,7 @@ func TestDialNamesCause(t *testing.T) {
 	if !errors.Is(err, syscall.ECONNREFUSED) || status.Code(err) != codes.Unavailable {
 		t.Errorf("nobody there: %v, want ECONNREFUSED and a status", err)
 	}
-	if got, want := err.Error(), fmt.Sprintf("dial %s: dial tcp %[1]s: connect: connection refused", nobody); got != want {
+	if got, want := err.Error(), fmt.Sprintf("dial tcp %s: connect: connection refused", nobody); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

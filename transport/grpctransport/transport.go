@@ -68,13 +68,13 @@ func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
 // of the listener beside transport.ErrClosed.
 func (t *Transport) Accept() (transport.Link, error) {
 	if err := t.closedErr(); err != nil {
-		return nil, fmt.Errorf("accept: %w", err)
+		return nil, err
 	}
 	select {
 	case l := <-t.accepted:
 		return l, nil
 	case <-t.closing:
-		return nil, fmt.Errorf("accept: %w", t.closedErr())
+		return nil, t.closedErr()
 	}
 }
 

@@ -90,8 +90,8 @@ func TestStrangers(t *testing.T) {
 		dial()
 	}
 	for _, tt := range []struct{ says, want string }{
-		{"GET / HTTP/1.1\r\n\r\n", `speaks something else: it begins with "GET / HTTP/1"`},
-		{"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\x00", "the peer wants TLS"},
+		{"GET / HTTP/1.1\r\n\r\n", `protocol mismatch: the peer sent "GET / HTTP/1"`},
+		{"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\x00", "the peer requires TLS"},
 	} {
 		if _, err := io.WriteString(dial(), tt.says); err != nil {
 			t.Fatal(err)
@@ -123,7 +123,7 @@ func TestWithoutTLS(t *testing.T) {
 	if _, err := io.WriteString(conn, "PROXY TCP4 10.0.0.1 10.0.0.2 1 2\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-refused; !strings.Contains(err.Error(), `without TLS, and begins with "PROXY"`) {
+	if err := <-refused; !strings.Contains(err.Error(), `does not use TLS (it sent "PROXY")`) {
 		t.Errorf("the transport reports %v, want the beginning of the header", err)
 	}
 }
@@ -149,7 +149,7 @@ func TestFrameOverLimit(t *testing.T) {
 	small := listen(t, "127.0.0.1:0", &streamtransport.Options{MaxFrame: 64 << 10})
 	dialed, accepted := connect(t, large, small)
 	go dialed.Send(make([]byte, 1<<20))
-	if _, err := accepted.Recv(); !errors.Is(err, transport.ErrClosed) || !strings.Contains(err.Error(), "frame too large: the limit of this end is 65536 bytes") {
+	if _, err := accepted.Recv(); !errors.Is(err, transport.ErrClosed) || !strings.Contains(err.Error(), "frame too large: the local limit is 65536 bytes") {
 		t.Errorf("Recv = %v, want ErrClosed, since the frame is over the limit", err)
 	}
 }
@@ -190,10 +190,10 @@ func TestDialErrors(t *testing.T) {
 	}{
 		{"nobody", plain, transport.MakeAddr("unix", filepath.Join(t.TempDir(), "none")), "no such file", false},
 		{"no address", plain, transport.Addr{}, "network", false},
-		{"something else", plain, transport.MakeAddr("tcp", web.Addr().String()), "something else", false},
-		{"without TLS", plain, tlsNode.Addr(), "the peer wants TLS", false},
-		{"a node over gRPC", plain, overGRPC.Addr(), "as nodes with grpctransport do", false},
-		{"with TLS where there is none", tlsNode, plain.Addr(), "without TLS", false},
+		{"another protocol", plain, transport.MakeAddr("tcp", web.Addr().String()), "protocol mismatch", false},
+		{"without TLS", plain, tlsNode.Addr(), "the peer requires TLS", false},
+		{"a node over gRPC", plain, overGRPC.Addr(), "may be using grpctransport", false},
+		{"with TLS where there is none", tlsNode, plain.Addr(), "does not use TLS", false},
 		{"with certificates of another authority", listen(t, "127.0.0.1:0", secured(others)), tlsNode.Addr(), "certificate", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -227,10 +227,10 @@ func TestListenErrors(t *testing.T) {
 		opts    *streamtransport.Options
 		want    string
 	}{
-		{"", nil, "neither an address nor a Listener"},
-		{"unix:", nil, "neither an address nor a Listener"},
+		{"", nil, "an address or a Listener is required"},
+		{"unix:", nil, "an address or a Listener is required"},
 		{"127.0.0.1:0", &streamtransport.Options{MaxFrame: 1}, "MaxFrame 1 is less than 65536"},
-		{"127.0.0.1:0", &streamtransport.Options{TLS: &tls.Config{}}, "TLS without a certificate"},
+		{"127.0.0.1:0", &streamtransport.Options{TLS: &tls.Config{}}, "TLS has no certificate"},
 		{"127.0.0.1:0", &streamtransport.Options{Advertise: transport.MakeAddr("tcp", ":7946")}, "the wildcard address"},
 		{"nowhere", nil, "missing port"},
 	} {

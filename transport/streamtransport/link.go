@@ -84,11 +84,11 @@ func (l *link) hear() error {
 	}
 	switch said := string(line[:n]); {
 	case strings.HasPrefix(said, tlsAlert[:2]), strings.HasPrefix(said, tlsHandshake):
-		return errors.New("the peer wants TLS")
+		return errors.New("the peer requires TLS")
 	case strings.HasPrefix(said, "PRI * HTTP/2"), n > 3 && said[0] == 0 && said[3] == http2Settings:
-		return errors.New("the peer speaks HTTP/2, as nodes with grpctransport do")
+		return errors.New("protocol mismatch: the peer speaks HTTP/2 and may be using grpctransport")
 	default:
-		return fmt.Errorf("the peer speaks something else: it begins with %q", said)
+		return fmt.Errorf("protocol mismatch: the peer sent %q instead of the gossip greeting", said)
 	}
 }
 
@@ -112,7 +112,7 @@ func (l *link) secure(ctx context.Context, to transport.Addr) error {
 			if l.isAccepted {
 				_, _ = io.WriteString(l.raw, tlsAlert) // so that the peer learns what is wrong
 			}
-			return fmt.Errorf("the peer speaks without TLS, and begins with %q: %w", plain.RecordHeader, err)
+			return fmt.Errorf("the peer does not use TLS (it sent %q): %w", plain.RecordHeader, err)
 		case !l.isAccepted && (errors.As(err, &certificate) || endpoint.IsRejection(err)):
 			return fmt.Errorf("%w: %w", transport.ErrUnauthorized, err)
 		}
@@ -223,7 +223,7 @@ func (r *reader) next(limit int) ([]byte, error) {
 	for {
 		size, n := binary.Uvarint(r.buf[r.from:r.to])
 		if n < 0 || n > 0 && size > uint64(limit) {
-			return nil, fmt.Errorf("%w: the limit of this end is %d bytes", transport.ErrFrameTooLarge, limit)
+			return nil, fmt.Errorf("%w: the local limit is %d bytes", transport.ErrFrameTooLarge, limit)
 		}
 		end := r.from + n + int(size)
 		if n > 0 && end <= r.to {

@@ -70,9 +70,9 @@ func (o *Options) orDefault(address string) (Options, error) {
 	}
 	switch {
 	case c.Listener == nil && (address == "" || address == "unix:"):
-		place = errors.New("neither an address nor a Listener")
+		place = errors.New("an address or a Listener is required")
 	case c.Listener != nil && address != "":
-		place = errors.New("both an address and a Listener")
+		place = errors.New("an address and a Listener are mutually exclusive")
 	}
 	return c, errors.Join(size, endpoint.CheckTLS(c.TLS, c.DialTLS), place, endpoint.CheckAdvertised(c.Advertise))
 }

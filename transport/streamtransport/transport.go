@@ -110,7 +110,7 @@ func (t *Transport) Accept() (transport.Link, error) {
 		case <-t.life.Done():
 		}
 	}
-	return nil, fmt.Errorf("accept: %w", t.closedErr())
+	return nil, t.closedErr()
 }
 
 // Dial connects to the node whose Addr is to, and waits for its greeting.
@@ -121,7 +121,7 @@ func (t *Transport) Accept() (transport.Link, error) {
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	l, err := t.dial(ctx, to)
 	if err != nil {
-		return nil, fmt.Errorf("dial %s: %w", to, endpoint.ExplainDial(err, t.opts.TLS, t.opts.DialTLS))
+		return nil, endpoint.DialError(to, endpoint.ExplainDial(err, t.opts.TLS, t.opts.DialTLS))
 	}
 	return l, nil
 }
@@ -239,7 +239,7 @@ func (t *Transport) welcome(conn net.Conn) {
 		case t.accepted <- l:
 			return
 		default:
-			err = fmt.Errorf("%d links wait to be accepted", backlog)
+			err = fmt.Errorf("accept backlog is full (%d links)", backlog)
 		}
 	}
 	l.Close()

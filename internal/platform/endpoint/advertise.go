@@ -29,10 +29,10 @@ func CheckAdvertised(a transport.Addr) error {
 	}
 	ip, err := netip.ParseAddr(host)
 	if host == "" || err == nil && ip.Unmap().IsUnspecified() {
-		return fmt.Errorf("peers cannot dial %s, the wildcard address: advertise one of this machine", a)
+		return fmt.Errorf("peers cannot dial %s, the wildcard address: advertise a specific address of this machine", a)
 	}
 	if n, err := strconv.Atoi(port); port == "" || err == nil && n == 0 {
-		return fmt.Errorf("peers cannot dial %s: advertise the port that is listened on", a)
+		return fmt.Errorf("peers cannot dial %s: advertise the port that the node listens on", a)
 	}
 	return nil
 }

@@ -3,7 +3,9 @@ package endpoint
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"strings"
 	"syscall"
 
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
@@ -35,6 +37,15 @@ func Listen(address string, l net.Listener, advertise transport.Addr) (net.Liste
 func Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 	conn, err := lookup.Dial(ctx, new(net.Dialer).DialContext, to.Network(), to.String())
 	return conn, system.SocketError(err)
+}
+
+// DialError adds the operation and the address to an error of a transport's Dial, unless package net has
+// already put both at the start of the message.
+func DialError(to transport.Addr, err error) error {
+	if strings.HasPrefix(err.Error(), fmt.Sprintf("dial %s %s: ", to.Network(), to)) {
+		return err
+	}
+	return fmt.Errorf("dial %s: %w", to, err)
 }
 
 // Passes reports whether an error of a listener's Accept passes by itself.

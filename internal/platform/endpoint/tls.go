@@ -16,17 +16,17 @@ import (
 func CheckTLS(accepting, dialling *tls.Config) error {
 	switch {
 	case accepting == nil && dialling != nil:
-		return errors.New("DialTLS without TLS, so accepted links would be in plaintext")
+		return errors.New("DialTLS is set without TLS, so accepted links would be in plaintext")
 	case accepting == nil:
 		return nil
 	case len(accepting.Certificates) == 0 && accepting.GetCertificate == nil &&
 		accepting.GetConfigForClient == nil:
-		return errors.New("TLS without a certificate")
+		return errors.New("TLS has no certificate")
 	case dialling == nil || len(dialling.Certificates) > 0 || dialling.GetClientCertificate != nil:
 		return nil
 	case accepting.ClientAuth == tls.RequireAnyClientCert,
 		accepting.ClientAuth == tls.RequireAndVerifyClientCert:
-		return errors.New("DialTLS without a certificate, which TLS requires of those who dial")
+		return errors.New("DialTLS has no certificate, but TLS requires a client certificate")
 	}
 	return nil
 }

@@ -138,7 +138,7 @@ func hasty(r *net.Resolver) *net.Resolver {
 }
 
 // errSilent is why a name server is not asked again.
-var errSilent = errors.New("it has not answered before")
+var errSilent = errors.New("DNS server skipped because it did not respond earlier")
 
 // ask returns the answer to question, which is about name. If there is none after a second, it asks each of
 // again, too, and returns the first answer: the standard library waits 5 s before it repeats a question whose

@@ -26,7 +26,7 @@ func Lock(path string) (unlock func() error, err error) {
 		return nil, errors.Join(err, unlock())
 	}
 	if current, err := os.Stat(path); err != nil || !os.SameFile(opened, current) {
-		return nil, errors.Join(fmt.Errorf("%s: %w until just now", path, ErrLocked), unlock())
+		return nil, errors.Join(fmt.Errorf("%s: %w: the previous holder has just removed the lock file", path, ErrLocked), unlock())
 	}
 	return unlock, nil
 }
