@@ -1,8 +1,10 @@
-// Package clock is the time a gossip node lives by.
+// Package clock defines the source of time and timers for a gossip node.
 //
-// [Clock] and [Timer] are for others to implement; their comments are the whole contract. [System] is the
-// clock of the machine, [From] makes a Clock of two functions, [Wrap] of a clock of
-// github.com/benbjohnson/clock. For tests there is the manual clock of gossiptest.
+// [System] returns the real clock. [From] builds a Clock from two functions, and [Wrap] adapts a clock from
+// github.com/benbjohnson/clock. For tests, package gossiptest provides a manual clock.
+//
+// You can also implement [Clock] and [Timer] yourself. Their doc comments are the complete contract, and TestClock
+// in package gossiptest/conformance checks an implementation against it.
 package clock
 
 import (
@@ -11,58 +13,60 @@ import (
 	bclock "github.com/benbjohnson/clock"
 )
 
-// Clock tells the time and calls functions later. It is safe for concurrent use.
+// Clock tells the time and schedules function calls. A Clock must be safe for concurrent use.
 type Clock interface {
-	// Now returns the time. Of two calls, one after the other, the second never returns an earlier time than
-	// the first: earlier in the sense of [time.Time.Before] and [time.Time.Sub], which go by the monotonic
-	// reading where there is one. The wall time that it shows may jump, forwards and back, when somebody sets
-	// the clock of the machine. Now does not block.
+	// Now returns the current time. It must not block. Time must never go backward from one call to the next, as
+	// measured by [time.Time.Before] and [time.Time.Sub]. Those methods use the monotonic reading if there is one,
+	// so the wall time may still jump in either direction when the system clock is set.
 	Now() time.Time
 
-	// AfterFunc calls f once, as soon as d has passed, unless the timer that it returns is stopped or reset
-	// before. A d of zero or less has passed at once. When f is called, Now shows the time it was due, or
-	// later.
+	// AfterFunc must call f once, as soon as d has elapsed, unless the returned timer is stopped or reset first. If
+	// d is zero or negative, f is due immediately. When f runs, Now must report the time at which f was due, or a
+	// later time.
 	//
-	// Who calls f is the clock's choice: a goroutine for each call, as the clock of the machine does, or one
-	// after the other the goroutine that moves a manual clock on. AfterFunc and Reset never call f
-	// themselves, so their caller may hold a lock that f takes. The order of functions due at one time is the
-	// clock's choice too.
+	// The clock chooses the goroutine that runs f. The system clock starts a new goroutine for each call, whereas a
+	// manual clock may run functions one by one on the goroutine that advances it. AfterFunc and Reset must never
+	// call f directly, because their caller may hold a lock that f acquires. Functions that are due at the same
+	// time may run in any order.
 	//
-	// No lock of the clock is held while f runs: f may call all methods of the clock and of its timers, Reset
-	// of the timer it belongs to included. It ought not to block, because it may hold up others.
+	// The clock must not hold any of its locks while f runs. This allows f to call any method of the clock or its
+	// timers, including Reset on its own timer. The function should not block, because that may delay other timers.
 	AfterFunc(d time.Duration, f func()) Timer
 }
 
-// Timer is a call that a [Clock] is going to make; a *time.Timer from [time.AfterFunc] is one. It is pending
-// from its making and from each Reset until its function is called or Stop is. It is safe for concurrent use.
+// Timer represents a function call that a [Clock] has scheduled. The *time.Timer that [time.AfterFunc] returns
+// implements it.
+//
+// A timer is pending from its creation, and from each Reset, until its function is called or the timer is stopped.
+// A Timer must be safe for concurrent use.
 type Timer interface {
-	// Stop cancels the call. It does not wait for a function that has been called already.
+	// Stop cancels the scheduled call. It must not wait for a function that is already running.
 	//
-	// Outcomes:
-	//  1. true: the timer was pending; its function will not be called.
-	//  2. false: the timer was not pending. Its function was called earlier, and may be running still, or the
-	//     timer was stopped.
+	// Stop has two outcomes:
+	//   1. true: the timer was pending, and its function will not be called.
+	//   2. false: the timer was not pending, because it was already stopped or its function has been called. The
+	//      function may still be running.
 	Stop() bool
 
-	// Reset makes the timer pending, for the time d from now, whether it was pending or not; d is as in
-	// AfterFunc.
+	// Reset schedules the function to run after d, whether or not the timer is pending. The duration has the same
+	// meaning as in AfterFunc.
 	//
-	// Outcomes:
-	//  1. true: the timer was pending; of the earlier call and the new one, only the new one will be made.
-	//  2. false: the timer was not pending. The earlier call of its function may be running still, and with a
-	//     clock that calls each function on a goroutine of its own, the new one may run beside it.
+	// Reset has two outcomes:
+	//   1. true: the timer was pending, and the new call replaces the one that was scheduled.
+	//   2. false: the timer was not pending. An earlier call of its function may still be running. If the clock
+	//      starts a goroutine for each call, the two calls may overlap.
 	Reset(d time.Duration) bool
 }
 
-// System returns the clock of the machine: package time. In a bubble of testing/synctest it is the clock of
-// the bubble.
+// System returns the real clock, which is backed by package time. Inside a testing/synctest bubble, it follows the
+// bubble's fake time.
 func System() Clock { return From(time.Now, time.AfterFunc) }
 
-// From returns a clock made of two functions, which together have to keep the contract of [Clock]. T is
-// whatever type of timer the second one returns, so most libraries fit as they are:
+// From builds a Clock from two functions, which together must satisfy the contract of [Clock]. T is the timer type
+// that afterFunc returns, so most clock libraries need no adapter:
 //
 //	clock.From(time.Now, time.AfterFunc)
-//	clock.From(c.Now, c.AfterFunc) // any c with the two methods
+//	clock.From(c.Now, c.AfterFunc) // any c with these two methods
 func From[T Timer](now func() time.Time, afterFunc func(time.Duration, func()) T) Clock {
 	return from[T]{now, afterFunc}
 }
@@ -76,26 +80,26 @@ func (c from[T]) Now() time.Time { return c.now() }
 
 func (c from[T]) AfterFunc(d time.Duration, f func()) Timer { return c.afterFunc(d, f) }
 
-// Wrap returns c, a clock of github.com/benbjohnson/clock, as a [Clock]. The real one, from its New, keeps
-// the whole contract.
+// Wrap adapts a clock from github.com/benbjohnson/clock to a [Clock]. That package's real clock, which its New
+// function returns, satisfies the whole contract.
 //
-// Its Mock serves too, with limits that the manual clock of gossiptest does not have. They were measured with
-// version 1.3.5 on two cores:
-//   - Each timer that fires takes 1 ms of real time, because Mock sleeps to let others run: 1,000 timers take
-//     1.1 s. In a bubble of testing/synctest they take 20 ms, but the time of the bubble moves on by 1 ms a
+// The package's Mock also works, but it has limitations that the manual clock in gossiptest does not have. These
+// were measured with version 1.3.5 on two cores:
+//   - Each timer that fires costs 1 ms of real time, because Mock sleeps to let other goroutines run, so 1,000
+//     timers take 1.1 s. In a testing/synctest bubble they take 20 ms, but the bubble's time advances by 1 ms per
 //     timer.
-//   - Functions run on goroutines of their own, and Add and Set may return before they have: with a function
-//     of 5 ms, Add did so in 46 of 100 runs, and in all of them under the race detector. In a bubble it never
-//     did.
-//   - A function that resets its timer may come too late for the Add that called it: of 200 runs with 20
-//     periods in one Add, 4 had a wrong count, 37 under the race detector, none in a bubble.
-//   - A duration of zero or less does not pass at once, but with the next Add or Set; Add(0) will do. One
-//     below zero sets the clock back for a moment.
-//   - A Stop or Reset at the same time as Add or Set may return true although the function is called.
-//   - Set to an earlier time makes Now go back.
-//   - Add and Set are for one goroutine at a time, and each timer costs time in proportion to the pending
-//     ones.
+//   - Timer functions run on their own goroutines, and Add and Set may return before the functions finish. With a
+//     function that takes 5 ms, Add returned early in 46 of 100 runs, in every run under the race detector, and
+//     never in a bubble.
+//   - A function that resets its own timer may do so too late for the Add that triggered it. With 20 periods in one
+//     Add, the number of calls was wrong in 4 of 200 runs, in 37 under the race detector, and never in a bubble.
+//   - A timer with a zero or negative duration does not fire until the next Add or Set; Add(0) is enough. A
+//     negative duration briefly moves the clock backward.
+//   - A Stop or Reset that races with Add or Set may return true even though the function is called.
+//   - Calling Set with an earlier time makes Now go backward.
+//   - Add and Set are not safe for concurrent use, and the cost of firing a timer grows with the number of pending
+//     timers.
 //
-// That Mock hangs for ever when a timer with a channel is reset before its channel was read does not matter
-// here: Wrap uses AfterFunc alone.
+// Mock can also hang when a channel-based timer is reset before its channel is read. That does not affect Wrap,
+// which uses only AfterFunc.
 func Wrap(c bclock.Clock) Clock { return From(c.Now, c.AfterFunc) }

@@ -1,22 +1,23 @@
-// Package resolver answers where a node that knows nobody finds its first peer.
+// Package resolver discovers seeds: the addresses that a gossip node dials to join its cluster.
 //
-// [Parse] makes a resolver of what an operator writes: an address, a DNS name, a file, an HTTP server. [DNS],
-// [SRV], [File] and [HTTP] do the same for programs, with a name server or an HTTP client of their own;
-// [Static] has known addresses, and [Func] is a function. [Handler] serves addresses to others. All of it
-// needs the standard library only.
+// [Parse] builds a resolver from a string that an operator provides, such as an address, a DNS name, a file or a
+// URL. [DNS], [SRV], [File] and [HTTP] build the same resolvers directly, and [Options] selects a custom DNS
+// resolver or HTTP client. [Static] returns fixed addresses, and [Func] adapts a function. [Handler] serves
+// addresses to other nodes over HTTP. The package uses only the standard library.
 //
-// [Resolver] is for others to implement; its comment is the whole contract.
+// You can also implement [Resolver] yourself. Its doc comment is the complete contract, and TestResolver in package
+// gossiptest/conformance checks an implementation against it.
 //
-// # What is promised of answers from outside
+// # Limits and timeouts
 //
-// Name servers, files and HTTP servers may say anything. An answer has at most 1,000 addresses, and at most
-// 50 names are looked up for it; if there are more, others are drawn at each call. A file or a response has
-// at most 1 MiB, an entry 1 KiB. One that is malformed is an error that quotes the entry. Duplicates are
-// removed, and the order means nothing.
+// The resolvers in this package limit what they accept from DNS servers, files and HTTP servers. One call returns
+// at most 1,000 addresses and looks up at most 50 names; if there are more, each call picks a different random
+// subset. A file or HTTP response may be at most 1 MiB, and each entry in it at most 1 KiB. A malformed entry
+// causes an error that quotes it. Duplicate addresses are removed, and the order of addresses is not significant.
 //
-// A question that a name server does not answer within a second is asked again, also of the next name server.
-// If a name of several cannot be looked up, the others are the answer; once there is one address, the rest
-// has two seconds.
+// A DNS query that gets no response within one second is retried, including on the next DNS server. If only some
+// names can be resolved, the call returns their addresses and no error. Once the first address is known, the
+// remaining lookups have two seconds to finish.
 package resolver
 
 import (
@@ -29,32 +30,34 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Resolver finds addresses of possible peers.
+// Resolver finds the addresses of possible peers.
 //
-// A node asks its resolvers when it starts, about once a minute from then on, and whenever it needs a peer
-// again, so an answer is of the moment: one that looks things up does so at each call and remembers nothing
-// for longer than it is true. A Resolver is safe for concurrent use, so several nodes may share one.
+// A node calls its resolvers when it starts, about once a minute after that, and whenever it needs another peer.
+// Results must be fresh: a resolver that looks up addresses must do so on every call, or cache them only while they
+// are still valid. A Resolver must be safe for concurrent use, because several nodes may share it.
 type Resolver interface {
-	// Resolve returns the addresses at which peers may be found now. They are a set: the node tries them in
-	// an order of its own, takes one that is there twice for one, and passes over its own. Not all of them
-	// need to answer. The addresses are for the node's transport to dial; what it cannot dial, such as
-	// another network, costs an attempt and no more. The slice is the caller's, to keep and to change.
+	// Resolve returns the addresses at which peers may currently be found. The node tries them in its own order,
+	// and ignores duplicates and its own address. Not every address has to be reachable. An address that the node's
+	// transport cannot dial, such as one for another network, only costs a failed attempt. The caller owns the
+	// returned slice, and may retain or modify it.
 	//
-	// Resolve may block, to ask the network for example, until ctx ends at the latest.
+	// Resolve may block, for example on network I/O, but must return when ctx is done.
 	//
-	// Outcomes:
-	//  1. Addresses and nil.
-	//  2. No address and nil: the resolver knows nobody at present. This is no error; the first node of a
-	//     network is in this position. It is asked again later.
-	//  3. No address and an error: the resolver could not find out. If ctx ended, the error wraps ctx.Err().
-	//     The node reports the error, goes on with its other resolvers, and asks this one again later. A
-	//     resolver with several sources returns what it has rather than an error as long as one of them
-	//     answers. The error may wrap a [LookupError], which has names for the node to dial.
+	// Resolve has three outcomes:
+	//   1. One or more addresses and a nil error.
+	//   2. No addresses and a nil error: no peers are known at the moment. This is normal, for example for the
+	//      first node of a cluster. The node tries again later.
+	//   3. No addresses and an error: the lookup failed. If ctx is done, the error must wrap ctx.Err(). The node
+	//      reports the error, continues with its other resolvers, and retries this one later. The error may wrap a
+	//      [LookupError] with host names for the node to dial unresolved.
+	//
+	// A resolver with several sources must return partial results instead of an error as long as at least one
+	// source responds.
 	Resolve(ctx context.Context) ([]transport.Addr, error)
 }
 
-// Func is a function as a [Resolver]. The function has to keep the contract of Resolve, and so to be safe for
-// concurrent use.
+// Func adapts an ordinary function to a [Resolver]. The function must satisfy the contract of Resolve, and in
+// particular must be safe for concurrent use.
 type Func func(ctx context.Context) ([]transport.Addr, error)
 
 var _ Resolver = Func(nil)
@@ -62,46 +65,46 @@ var _ Resolver = Func(nil)
 // Resolve calls f.
 func (f Func) Resolve(ctx context.Context) ([]transport.Addr, error) { return f(ctx) }
 
-// Static returns a resolver that always answers with addrs, without I/O and without an error. It keeps a copy
-// of addrs.
+// Static returns a resolver that always returns addrs. It does no I/O and never fails. Static makes a copy of
+// addrs.
 func Static(addrs ...transport.Addr) Resolver { return static(slices.Clone(addrs)) }
 
-type static []transport.Addr // never changes
+// static is the resolver that [Static] returns. It is never modified.
+type static []transport.Addr
 
 func (s static) Resolve(context.Context) ([]transport.Addr, error) { return slices.Clone(s), nil }
 
-// ErrKind is wrapped by the error of [Parse] for a resolver of a kind that it does not know.
+// ErrKind is wrapped by the error that [Parse] returns for an unknown kind of resolver.
 var ErrKind = errors.New("unknown kind")
 
-// Parse returns the resolver that spec describes: "kind=address", or an address alone.
+// Parse returns the resolver that spec describes. A spec is either a bare address or has the form "kind=address":
 //
-//	10.0.0.1:7946                an IP address and a port, as kind tcp
-//	db.example:7946              a name and a port, as kind dns; a Dialer may know the name, too, see [LookupError]
+//	10.0.0.1:7946                an IP address and port; same as tcp=
+//	db.example:7946              a host name and port; like dns=, but see [LookupError]
 //
-//	tcp=db.example:7946          one address, as it is written; each dial looks the name up
-//	unix=/run/node.sock          the path of a unix socket; "@name" for an abstract one; also "unix:/run/node.sock"
-//	dns=db.example:7946          all IP addresses of a name, see [DNS]
-//	srv=_gossip._tcp.db.example  all hosts and ports in the SRV records of a name, see [SRV]
-//	file=/etc/peers              the addresses in a file, see [File]
-//	lb=lb.example:7946           one address with many nodes behind it, such as a load balancer; as kind tcp
-//	http-lb=lb.example/peers     the addresses that an HTTP server names, see [HTTP]
+//	tcp=db.example:7946          one address, passed to the transport unresolved
+//	unix=/run/node.sock          a Unix socket ("@name" if abstract); also written "unix:/run/node.sock"
+//	dns=db.example:7946          all IP addresses of a host name; see [DNS]
+//	srv=_gossip._tcp.db.example  all hosts and ports in a name's SRV records; see [SRV]
+//	file=/etc/peers              the addresses listed in a file; see [File]
+//	lb=lb.example:7946           a load balancer in front of many nodes; same as tcp=
+//	http-lb=lb.example/peers     the addresses that an HTTP server returns; see [HTTP]
 //
-// Parse looks nothing up and opens nothing: whether a name or a file exists shows at each Resolve. An empty
-// host is the machine itself, as it is for [net.Dial]; kind dns has none.
+// Parse does no I/O, so a name or file that does not exist is reported only by Resolve. An empty host means the
+// local machine, as it does for [net.Dial], but kind dns requires a host.
 //
-// The error says what is wrong and quotes spec. It wraps [ErrKind] if the kind is not one of the above. A
-// second "=" is an error but in the path of a file and in a URL, as are an empty address and, where there is
-// one, a missing port.
+// Parse returns an error that quotes spec if the address is empty, a required port is missing, or there is a second
+// "=" outside a file path or URL. If the kind is not listed above, the error wraps [ErrKind].
 func Parse(spec string) (Resolver, error) { return ParseWith(spec, nil) }
 
-// ParseWith is [Parse] with options. With a Port, which a program has by default, an address may be a host
-// alone:
+// ParseWith is like [Parse] but takes options. If Options.Port is set, it is the default port, and an address may
+// be just a host:
 //
 //	seed, err := resolver.ParseWith(arg, &resolver.Options{Port: 7946})
 //
-// Then "10.0.0.1", "db.example", "lb=lb.example", "::1" and "[::1]" have that port. An IPv6 address with a
-// port of its own needs the brackets: "[::1]:7947". The same holds for the lines of a file and the addresses
-// that an HTTP server names.
+// With these options, "10.0.0.1", "db.example", "lb=lb.example", "::1" and "[::1]" all use port 7946. An IPv6
+// address with an explicit port needs brackets, as in "[::1]:7947". The default port also applies to the addresses
+// in a file or an HTTP response.
 func ParseWith(spec string, opts *Options) (Resolver, error) {
 	r, err := parse(spec, opts)
 	if err != nil {
@@ -110,8 +113,8 @@ func ParseWith(spec string, opts *Options) (Resolver, error) {
 	return r, nil
 }
 
-// ParseAll is [ParseWith] for each of specs, such as the arguments of a program. If any is wrong, it returns
-// no resolver, and an error that joins those of all wrong ones.
+// ParseAll calls [ParseWith] for each spec, for example for a program's command-line arguments. If any spec is
+// invalid, it returns no resolvers and an error that joins the errors of all invalid specs.
 func ParseAll(specs []string, opts *Options) ([]Resolver, error) {
 	var all []Resolver
 	var errs []error

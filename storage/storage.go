@@ -1,10 +1,11 @@
-// Package storage keeps the little a gossip node wants to remember across restarts.
+// Package storage defines the key-value store in which a gossip node persists its state across restarts.
 //
-// [Store] is for others to implement; its comment is the whole contract. [Memory] is a store for tests, and
-// for nodes that have nothing to remember.
+// Package storage/filestore implements a [Store] on disk. [Memory] is a store for tests and for nodes that do not
+// need persistence. You can also implement Store yourself. Its doc comment is the complete contract, and TestStore
+// in package gossiptest/conformance checks an implementation against it.
 //
-// A node only uses keys that begin with "gossip.". So its program may keep values of its own in the same
-// store, under other keys.
+// A node uses only keys that begin with "gossip.", so an application can store its own values under other keys in
+// the same store.
 package storage
 
 import (
@@ -12,58 +13,63 @@ import (
 	"errors"
 )
 
-// ErrNotFound is wrapped by the error of a Get of a key that is not in the store.
+// ErrNotFound is wrapped by the error that Get returns for a key that is not in the store.
 var ErrNotFound = errors.New("storage: not found")
 
-// ErrDamaged is wrapped by the error of a Get whose value is lost: no later Get returns it either. A node
-// that can do without the value then goes on, while any other error ends its start.
+// ErrDamaged is wrapped by the error that Get returns when a value is permanently lost, so that retrying cannot
+// help. A starting node continues without a damaged value if it can, whereas other read errors prevent it from
+// starting.
 var ErrDamaged = errors.New("storage: damaged")
 
-// Store maps keys to values, and still does so after a crash.
+// Store is a key-value store whose contents survive a crash.
 //
-// A store belongs to one node: two nodes with the same store would take each other's memory for their own.
-// Whoever opened it closes it, after the node has stopped.
+// Each node needs its own store, because two nodes that shared one would mistake each other's state for their own.
+// The node does not close the store: the caller that opened it closes it after the node has stopped.
 //
-// Every string is a key: the empty one, and ones that hold slashes, zero bytes or no valid UTF-8, too. Keys
-// that differ in any byte, if only in case, are different. Every sequence of bytes is a value, the empty
-// one included; an empty value is not the same as none. What is too long for a store, it refuses with an
-// error. A node needs a few short keys, and values of up to 1 MiB and 8 KiB for the infos that it is to keep,
-// or larger ones if its program sets larger limits.
+// A store must accept any string as a key, including the empty string and strings with slashes, zero bytes or
+// invalid UTF-8. Keys that differ in any byte, even only in letter case, must be treated as different keys. A store
+// must accept any bytes as a value, and must distinguish an empty value from a missing key.
 //
-// A store is safe for concurrent use. Each call is atomic: of a Get beside a Put, the Get returns either the
-// old value or the new one, whole. A Get that begins after a Put has returned sees its value.
+// A store must reject a key or value that is too long for it with an error. A node needs a few short keys and, to
+// persist entries, values of up to 1 MiB plus 8 KiB. It needs larger values if the application raises the node's
+// size limits.
 //
-// No call changes or keeps the bytes it is given, and the bytes it returns are the caller's, to keep and to
-// change.
+// A store must be safe for concurrent use. Each call must be atomic: a Get that runs concurrently with a Put
+// returns either the complete old value or the complete new value. A Get that starts after a Put has returned must
+// see the new value.
 //
-// A call whose ctx ended before it does nothing, and its error wraps ctx.Err(). One whose ctx ends during it
-// may be cut short, and is where waiting is all it does; a write to a disk may run to its end and return what
-// came of it.
+// Put must not modify or retain the slice that it is given. The caller owns the slice that Get returns, and may
+// retain or modify it.
+//
+// If ctx is already done when a method is called, the method must do nothing and return an error wrapping
+// ctx.Err(). If ctx is canceled during a call, a method that is only waiting must return early, but a disk write in
+// progress may run to completion and return its result.
 type Store interface {
 	// Get returns the value of key.
 	//
-	// Outcomes:
-	//  1. The value and nil. An empty value may be nil or not.
-	//  2. nil and an error wrapping ErrNotFound: key is not in the store.
-	//  3. nil and an error that does not: it is not known whether key is in the store. If ctx cut the call
-	//     short, the error wraps ctx.Err(). If the value is lost, it may wrap ErrDamaged.
+	// Get has three outcomes:
+	//   1. The value and a nil error. An empty value may be returned as nil.
+	//   2. A nil value and an error wrapping ErrNotFound: key is not in the store.
+	//   3. A nil value and any other error: it is unknown whether key is in the store. If ctx interrupted the call,
+	//      the error must wrap ctx.Err(). If the value is permanently lost, the error may wrap ErrDamaged.
 	Get(ctx context.Context, key string) ([]byte, error)
 
 	// Put sets the value of key.
 	//
-	// Outcomes:
-	//  1. nil: the value is durable. A crash from now on, of the process or of the machine, leaves it in the
-	//     store, as far as the kind of store survives a crash at all.
-	//  2. An error: key has either its old value or the new one, whole, and it is not known which; nor is it
-	//     known whether a crash would change that. If ctx cut the call short, the error wraps ctx.Err().
+	// Put has two outcomes:
+	//   1. nil: the value is durable. It must survive a later crash of the process or the machine, if this kind of
+	//      store survives crashes at all.
+	//   2. An error: key holds either the complete old value or the complete new value. The caller cannot tell
+	//      which, or whether a crash would change it. If ctx interrupted the call, the error must wrap ctx.Err().
 	//
-	// A crash during Put leaves the old value or the new one.
+	// A crash during Put must leave either the old value or the new value.
 	Put(ctx context.Context, key string, value []byte) error
 
-	// Delete removes key. That key is not in the store is no error.
+	// Delete removes key. Deleting a key that is not in the store must not be an error.
 	//
-	// Outcomes:
-	//  1. nil: key is not in the store, durably, as after a Put.
-	//  2. An error: key has either its value or none. If ctx cut the call short, the error wraps ctx.Err().
+	// Delete has two outcomes:
+	//   1. nil: key is not in the store, and the deletion is as durable as a Put.
+	//   2. An error: key either still has its value or has been removed. If ctx interrupted the call, the error
+	//      must wrap ctx.Err().
 	Delete(ctx context.Context, key string) error
 }

@@ -1,25 +1,23 @@
-// Package transport says what a gossip node needs from whatever connects it to
-// its peers: links, which carry whole frames, both ways, in order.
+// Package transport defines how a gossip node connects to its peers. A [Transport] dials and accepts links. A
+// [Link] is a reliable, ordered, bidirectional connection that carries whole messages, called frames.
+//
+// Most programs use an existing implementation, transport/streamtransport or transport/grpctransport, and need this
+// package only for [Addr], [LoadTLS] or [Keyring].
 //
 // # Contract
 //
-// [Transport] and [Link] are for others to implement. Their comments are the
-// whole contract: each method lists every outcome it can have, and an
-// implementation needs nothing else to go by. gossiptest.TestTransport checks
-// an implementation against it, sentence by sentence.
+// You can implement [Transport] and [Link] yourself. Their doc comments are the complete contract, and each method
+// lists all of its possible outcomes. TestTransport in package gossiptest/conformance checks an implementation
+// against the contract. Frames are opaque bytes to a transport.
 //
-// Four rules hold for both interfaces.
-//   - Whatever ends a link or a transport, its errors wrap [ErrClosed]. The
-//     cause, where one is known, is wrapped beside it:
-//     fmt.Errorf("recv from %s: %w: %w", peer, transport.ErrClosed, cause).
-//   - A blocked call has somebody who can unblock it, named in its comment. No
-//     call waits for a peer that says nothing.
-//   - Where several errors are due at once, as to a Dial whose context has ended
-//     and whose transport is closed, any of them will do.
-//   - Nothing a peer sends makes a method panic.
-//
-// Implementations live in packages of their own (transport/grpctransport) and
-// do not know what a frame holds.
+// Four rules apply to both interfaces:
+//   - Once a link or a transport is closed, for whatever reason, its errors must wrap [ErrClosed]. If the cause is
+//     known, wrap it too: fmt.Errorf("recv from %s: %w: %w", peer, transport.ErrClosed, cause).
+//   - Every blocking call must be interruptible in the way that its comment describes, even if the peer never
+//     responds.
+//   - If several errors apply, a method may return any of them. For example, Dial on a closed transport with a
+//     canceled context may report either condition.
+//   - A method must not panic, whatever a peer sends.
 package transport
 
 import (
@@ -28,132 +26,138 @@ import (
 )
 
 var (
-	// ErrClosed is wrapped by every error of a [Link] that has ended and of a [Transport] that is closed. For
-	// a link it makes no difference who ended it, or whether by Close or because the connection was lost.
+	// ErrClosed is wrapped by every error that a closed [Link] or a closed [Transport] returns. A link also counts
+	// as closed if the peer closed it or the connection was lost.
 	ErrClosed = errors.New("transport: closed")
 
-	// ErrUnauthorized may be wrapped by the error of a Dial, or of a link, where one of the two ends does not
-	// accept who the other one is, for a certificate that has expired for example. It will not pass by
-	// itself.
+	// ErrUnauthorized may be wrapped by an error from Dial, Send or Recv when one side rejects the other's
+	// credentials, such as an expired certificate. The error is permanent: retrying does not help until the
+	// credentials are fixed.
 	ErrUnauthorized = errors.New("transport: unauthorized")
 
-	// ErrFrameTooLarge is wrapped by the error of a Send whose frame is over the limit of the transport. The
-	// frame is not sent and the link stays up.
+	// ErrFrameTooLarge is wrapped by the error that Send returns for a frame that exceeds the transport's size
+	// limit. The frame is not sent, and the link stays open.
 	ErrFrameTooLarge = errors.New("transport: frame too large")
 )
 
-// Peer describes the far end of a link.
+// Peer describes the remote side of a link.
 type Peer struct {
-	// Addr is the far end as this end sees it: where its bytes come from. It is for logs and never the zero
-	// Addr, but nothing to dial: of an accepted link it may hold a port that nobody listens on, or be the
-	// address of a load balancer.
+	// Addr is the remote address of the connection, for use in logs. It is never the zero Addr. Do not dial it: for
+	// an accepted link, it may be an ephemeral port or the address of a load balancer.
 	Addr Addr
 
-	// Identity is the name under which the transport authenticated the far end, in a form that the transport
-	// documents, or the first of several: see [Names]. "" means that it authenticated nobody.
+	// Identity is the peer's authenticated name, in a format that the transport documents. It is empty if the
+	// transport did not authenticate the peer. If the peer has several names, Identity is the first one, and
+	// [Names] returns all of them.
 	Identity string
 }
 
-// Link is one connection between two transports. It carries frames, both ways at once.
+// Link is a connection between two transports. It carries frames in both directions concurrently.
 //
 // # Frames
 //
-// A frame is a sequence of bytes, perhaps an empty one; nil is the empty frame too. It arrives as one frame,
-// with the bytes it was sent with, once, and behind all frames that were sent before it in the same
-// direction. What arrives is all that was sent for as long as the link is up, and a prefix of it, without
-// gaps, if the link ends on the way.
+// A frame is a sequence of bytes. It may be empty, and nil counts as an empty frame. Each frame must arrive intact,
+// as a single frame, exactly once, and in the order in which it was sent. While the link is open, no frame may be
+// lost. If the link closes, the last frames may be lost, but the frames that do arrive must be a prefix of those
+// sent, with no gaps.
 //
-// The largest frame is the transport's choice, of which it says how large it is: at least 64 KiB (65,536
-// bytes), and the same for all of its links.
+// Each transport chooses and documents a maximum frame size. It must be at least 64 KiB (65,536 bytes), and the
+// same for all of the transport's links.
 //
 // # Concurrency
 //
-// One Send and one Recv may run at the same time, no matter on which goroutines. Peer and Close may be called
-// at any time and from any number of goroutines. Links are independent, also those between the same two
-// transports: one whose far end does not read delays no other.
+// A link must support one Send and one Recv running concurrently, on any goroutines. Peer and Close must be safe to
+// call at any time from multiple goroutines. Links must be independent: a link whose peer stops reading must not
+// delay any other link, even between the same two transports.
 //
-// # End
+// # Closing
 //
-// A link ends when Close is called at either end, when the transport of either end is closed, or when the
-// connection is lost, which includes that a peer broke the rules of the transport. It never comes back. A
-// transport notices the loss of a connection when it can: a peer that has gone without a word may keep a link
-// up for ever, and it is for the user to send something and miss the answer.
+// A link closes when either side calls Close, when either side's transport is closed, or when the connection is
+// lost. A peer that violates the transport's protocol counts as a lost connection. A closed link never reopens.
 //
-// How an end shows:
-//   - At an end where Close has returned, Send sends nothing and Recv returns no frame: both return ErrClosed
-//     at once.
-//   - At the other end, Recv may first return frames that came before the end, then returns ErrClosed. Send
-//     returns ErrClosed as soon as the end is known there; until then it may return nil for frames that
-//     nobody will receive. The news may come behind the frames sent before it: an end that does not call Recv
-//     may learn late.
-//   - An error of Recv is final for the link: every later Send and Recv returns ErrClosed. An ErrClosed of
-//     Send is final for Send, while Recv may still have frames to return.
+// A transport does not need heartbeats. If a peer disappears silently, the link may stay open forever; it is up to
+// the caller to detect that by sending a frame and timing out on the response.
 //
-// A link that has ended still wants its Close.
+// The two sides see a closed link as follows:
+//   - After Close returns, Send and Recv on that side must return ErrClosed immediately, without transferring a
+//     frame.
+//   - On the other side, Recv may first return frames that were sent before the close, and then returns ErrClosed.
+//     Send returns ErrClosed as soon as that side learns of the close. Until then, it may return nil for frames
+//     that will never be received. The notification may be queued after earlier frames, so a side that does not
+//     call Recv may learn of the close late.
+//   - After Recv returns an error, every later Send and Recv must return ErrClosed. After Send returns ErrClosed,
+//     every later Send must do so too, but Recv may still return frames.
+//
+// The caller must call Close on every link, even one that has already failed or that the peer has closed.
 type Link interface {
-	// Send sends a frame. A link bounds what it holds of frames that the far end has not received: above that
-	// bound Send blocks, until the far end receives or the link ends. Close, at either end or of either
-	// transport, unblocks it. Returning nil says that the frame is on its way, not that it arrived.
+	// Send sends a frame. A link must limit how much data it buffers for a peer that is not receiving. At that
+	// limit, Send must block until the peer receives or the link closes. Closing either side of the link, or either
+	// transport, must unblock Send. A nil error does not mean that the frame has arrived.
 	//
-	// From the call on, nobody changes the bytes of frame: neither the caller nor the link, nor whoever
-	// receives them. So the link may keep frame for as long as it likes, may hand this very slice to the far
-	// end, and the caller may send it on other links, also at the same time. The link does not write behind
-	// the end of frame either, if the slice has room there. With a [Copier], the caller may change frame
-	// after the call.
+	// Once Send is called, frame is immutable: the caller, the link and the receiver must not modify it. The link
+	// may therefore retain frame indefinitely or pass the same slice to the receiver, and the caller may send it on
+	// other links, even concurrently. The link must not write to the slice's spare capacity either, as append
+	// would. The one exception is a [Copier], whose caller may reuse frame after Send returns.
 	//
-	// Outcomes:
-	//  1. nil: frame goes out, behind the earlier ones.
-	//  2. An error wrapping ErrClosed: the link has ended. Frame may have gone out or not.
-	//  3. An error wrapping ErrFrameTooLarge, and not ErrClosed: frame is larger than the limit. Nothing of
-	//     it goes out, and the link is as it was before the call.
+	// Send has three outcomes:
+	//   1. nil: the frame is queued for delivery after all earlier frames.
+	//   2. An error wrapping ErrClosed: the link is closed. The frame may or may not have been sent.
+	//   3. An error wrapping ErrFrameTooLarge but not ErrClosed: the frame exceeds the size limit. No part of it is
+	//      sent, and the link remains usable.
 	Send(frame []byte) error
 
-	// Recv waits for the next frame. Close, at either end or of either transport, unblocks it.
+	// Recv blocks until the next frame arrives. Closing either side of the link, or either transport, must unblock
+	// Recv.
 	//
-	// The frame is for reading only. It stays as it is until the next Recv on this link is called, even if
-	// the link ends meanwhile; after that the link may use the memory again.
+	// The caller must not modify the returned frame. The frame must stay valid until the next call to Recv on this
+	// link, even if the link closes in the meantime. After that call, the link may reuse the frame's memory.
 	//
-	// Outcomes:
-	//  1. A frame and nil. The empty frame may be nil or not.
-	//  2. nil and an error wrapping ErrClosed: the link has ended. There is no other error: what goes wrong
-	//     in receiving ends the link.
+	// Recv has two outcomes:
+	//   1. A frame and a nil error. An empty frame may be returned as nil.
+	//   2. A nil frame and an error wrapping ErrClosed: the link is closed. No other error is allowed, so any
+	//      failure to receive must close the link.
 	Recv() ([]byte, error)
 
-	// Peer describes the far end. It does not block, and returns the same at any time, after Close too.
+	// Peer describes the remote side of the link. It must not block, and must always return the same value, even
+	// after Close.
 	Peer() Peer
 
-	// Close ends the link. It does not wait: not for the far end, not for frames in flight, which may be
-	// lost, and not for the Send and Recv that it unblocks.
+	// Close closes the link. It must not wait for the peer, for frames in flight, which may be lost, or for the
+	// Send and Recv calls that it unblocks.
 	//
-	// Outcomes:
-	//  1. nil: the link has ended, by this call or before. Any call but the first returns nil and does
-	//     nothing.
-	//  2. An error: the link has ended all the same; the error says what could not be released.
+	// Close has two outcomes:
+	//   1. nil: the link is closed. Every call after the first must do nothing and return nil.
+	//   2. An error that says which resource could not be released. The link is closed regardless.
 	Close() error
 }
 
-// Copier is a Link that keeps nothing of a frame once Send has returned nil. A node then writes its next
-// frames to the same memory, which takes less time than new memory does. To implement it is optional. A
-// wrapper that keeps frames must not be a Copier: have it embed a Link, not the type of the wrapped link.
+// Copier is an optional interface for a [Link] that copies or writes out each frame during Send. A Copier must not
+// retain any part of a frame after Send returns nil. The node then reuses its frame buffer, which is faster than
+// allocating a new one for each frame.
+//
+// A wrapper that retains frames must not be a Copier. To avoid inheriting CopiesFrames by accident, embed the Link
+// interface instead of the wrapped link's concrete type.
 type Copier interface {
 	Link
 
-	// CopiesFrames does nothing. It tells a Copier from other links.
+	// CopiesFrames is a marker method. It does nothing.
 	CopiesFrames()
 }
 
-// Named is a Link whose far end may have several names, such as the DNS names of a certificate. To implement
-// it is optional. Whoever wraps a Link and leaves it out passes on the Identity of [Peer] only.
+// Named is an optional interface for a [Link] whose peer may have several authenticated names, such as the DNS
+// names in a certificate. If a wrapper around a Link does not implement Named, the node sees only the Identity of
+// [Peer].
 type Named interface {
 	Link
 
-	// Names returns all names under which the transport authenticated the far end, first the Identity of Peer;
-	// none means that it authenticated nobody. Like Peer, it does not block and always returns the same. The
-	// names are for reading only.
+	// Names returns all of the peer's authenticated names, starting with Peer().Identity. It returns no names if
+	// the peer was not authenticated. Names must not block and must always return the same list. The caller must
+	// not modify the list.
 	Names() []string
 }
 
-// Names returns the names under which the transport authenticated the far end of l.
+// Names returns the authenticated names of l's peer. If l does not implement [Named], the only name is the Identity
+// of [Peer]. The result is empty if the peer was not authenticated.
 func Names(l Link) []string {
 	if n, ok := l.(Named); ok {
 		return n.Names()
@@ -164,90 +168,93 @@ func Names(l Link) []string {
 	return nil
 }
 
-// Transport makes links with peers: by dialling, and by accepting what others dial. It can be dialled from
-// its creation on. All methods may be called at any time and from any number of goroutines, except that only
-// one Accept runs at a time.
+// Transport opens links to peers and accepts links from them. Peers must be able to dial a transport as soon as it
+// has been created. All methods must be safe for concurrent use, except that the caller runs only one Accept at a
+// time.
 type Transport interface {
-	// Addr is what peers dial to reach this transport. It is the advertised address, not the one listened on,
-	// where the two differ. It is not the zero Addr, does not block, and returns the same at any time, after
-	// Close too.
+	// Addr returns the address that peers dial to reach this transport. This is the advertised address, which may
+	// differ from the listening address. Addr must not block, must not return the zero Addr, and must always return
+	// the same value, even after Close.
 	Addr() Addr
 
-	// Dial opens a link with the transport whose Addr is to. The far end's Accept returns its end of the link
-	// with no need for a frame to be sent first; Dial may return before that or wait for it. There may be any
-	// number of links between the same two transports. Dialling the own Addr either fails or makes a link
-	// with oneself.
+	// Dial opens a link to the transport whose Addr is to. The peer's Accept must return the other side of the link
+	// even if no frame is ever sent; Dial may return before or after that happens. Two transports must support any
+	// number of links between them. Dialing the transport's own address may either fail or open a link to itself.
 	//
-	// Ctx limits the call and nothing else: once Dial has returned, the end of ctx does not touch the link.
-	// Where nobody answers, Dial blocks until ctx ends or the transport is closed, so give it a deadline; a
-	// transport may have a limit of its own as well.
+	// The context applies only to the call: canceling ctx after Dial returns must not affect the link. If the peer
+	// does not respond, Dial blocks until ctx is done or the transport is closed. The caller should therefore set a
+	// deadline, although a transport may also have its own timeout.
 	//
-	// Outcomes:
-	//  1. A link and nil. The caller owns the link and has to close it. Where a transport cannot know at once
-	//     whether anybody is there, the link may have ended already: its Recv says so.
-	//  2. nil and an error wrapping ctx.Err(): ctx ended, before the call or during it. A link that the far
-	//     end may have accepted meanwhile ends. The error is the same if something beneath, such as a
-	//     net.Dialer, has seen the deadline of ctx a moment before ctx.Err() does.
-	//  3. nil and an error wrapping ErrClosed: this transport was closed, before the call or during it.
-	//  4. nil and an error wrapping neither: nobody is there, the far end refuses, or to is no address that
-	//     this transport can dial, the zero Addr for example.
+	// Dial has four outcomes:
+	//   1. A link and a nil error. The caller owns the link and must close it. A transport that cannot tell
+	//      immediately whether the peer exists may return a link whose first Recv fails.
+	//   2. An error wrapping ctx.Err(): ctx was done before or during the call. If the peer has already accepted
+	//      the link, the link must be closed. The error must wrap ctx.Err() even if a lower layer, such as a
+	//      net.Dialer, notices the deadline slightly before ctx does.
+	//   3. An error wrapping ErrClosed: this transport was closed before or during the call.
+	//   4. An error wrapping neither ctx.Err() nor ErrClosed: the peer is unreachable or refused the link, or the
+	//      transport cannot dial the address, such as the zero Addr.
+	//
+	// With every error, the returned link must be nil.
 	Dial(ctx context.Context, to Addr) (Link, error)
 
-	// Accept waits for the next link that a peer dials. Close unblocks it. What goes wrong with a single
-	// incoming connection (a handshake that fails, a peer that hangs up) is no outcome of Accept, which goes
-	// on waiting; nor may such a connection keep others waiting. What passes by itself, such as a lack of
-	// file descriptors, is no outcome either: Accept tries again after a while. A transport may limit how
-	// many links wait for Accept, and refuse the ones above.
+	// Accept blocks until a peer opens a link, and returns that link. Closing the transport must unblock Accept.
 	//
-	// Outcomes:
-	//  1. A link and nil. The caller owns the link and has to close it. Its far end may have closed it
-	//     already.
-	//  2. nil and an error wrapping ErrClosed: the transport was closed, before the call or during it, or
-	//     cannot accept any more, which is final. There is no other error.
+	// A problem with one incoming connection, such as a failed handshake or a peer that disconnects, must not make
+	// Accept fail or delay other connections. Accept must also retry after temporary errors, such as running out of
+	// file descriptors, instead of returning them. A transport may limit the number of links that are waiting to be
+	// accepted, and refuse further ones.
+	//
+	// Accept has two outcomes:
+	//   1. A link and a nil error. The caller owns the link and must close it. The peer may already have closed its
+	//      side.
+	//   2. A nil link and an error wrapping ErrClosed: the transport was closed before or during the call, or is
+	//      permanently unable to accept links. No other error is allowed.
 	Accept() (Link, error)
 
-	// Close closes the transport and every link it has made, as their Close would: those dialled, those
-	// accepted, and those that nobody has accepted yet. It unblocks every Dial, Accept, Send and Recv. It
-	// waits for no peer.
+	// Close closes the transport and all of its links: dialed links, accepted links, and links that are still
+	// waiting to be accepted. It must unblock every Dial, Accept, Send and Recv, and must not wait for any peer.
 	//
-	// When Close has returned, every goroutine that the transport or one of its links started has ended or is
-	// about to: none waits for anything any more. What the transport holds is released; what it was given and
-	// did not open itself, such as a server that others use too, stays open.
+	// When Close returns, every goroutine that the transport or its links started must have exited or be about to
+	// exit; none may still be blocked. Close must release the resources that the transport owns. A resource that
+	// the transport only borrows, such as a server shared with other services, stays open.
 	//
-	// Outcomes:
-	//  1. nil: the transport is closed, by this call or before. Any call but the first does nothing but wait
-	//     for the first, and returns nil.
-	//  2. An error: the transport is closed all the same; the error says what could not be released.
+	// Close has two outcomes:
+	//   1. nil: the transport is closed. Every call after the first must only wait for the first call to finish,
+	//      and return nil.
+	//   2. An error that says which resource could not be released. The transport is closed regardless.
 	Close() error
 }
 
-// Refuser is a [Transport] that can tell which peers it has refused by itself, for a bad certificate for
-// example. To implement it is optional. Whoever wraps a Transport and leaves it out loses these reports and
-// nothing else.
+// Refuser is an optional interface for a [Transport] that reports the incoming connections it rejects, for example
+// because of a bad certificate. If a wrapper around a Transport does not implement Refuser, only these reports are
+// lost.
 type Refuser interface {
 	Transport
 
-	// OnRefused has f called with each connection that a peer opened and that the transport refused before
-	// Accept could return a link: where it came from, and why. Neither OnRefused nor f blocks. F may be
-	// called by any number of goroutines at once, until Close has returned. It takes the place of an earlier
-	// f; nil has nothing called any more.
+	// OnRefused registers f to be called for each incoming connection that the transport rejects before Accept can
+	// return it. The arguments of f are the remote address and the reason. The transport may call f concurrently
+	// from multiple goroutines, but not after Close has returned. Neither OnRefused nor f may block. Each call
+	// replaces the previous function, and a nil f turns the reports off.
 	OnRefused(f func(from Addr, err error))
 }
 
-// FrameLimiter is a [Transport] that says how large the frames of its links may be. To implement it is
-// optional. A node then accepts no info that its links could not carry. Without it, such an info ends each
-// link that it reaches. Whoever wraps a Transport passes the limit on, by returning [MaxFrame] of it.
+// FrameLimiter is an optional interface for a [Transport] that reports its maximum frame size. The node then
+// rejects a write whose entry (an info in the gossip API) would not fit in a frame. Without FrameLimiter, the write
+// succeeds, and the oversized entry closes every link that the node tries to send it on.
+//
+// A wrapper around a Transport should forward the limit by calling [MaxFrame] on the wrapped transport.
 type FrameLimiter interface {
 	Transport
 
-	// MaxFrame returns the size of the largest frame that the links carry, both ways, in bytes. That is at
-	// least 65,536; 0 means that the limit is not known. It does not block, and returns the same at any
-	// time.
+	// MaxFrame returns the size in bytes of the largest frame that a link can carry in either direction. The result
+	// must be at least 65,536, or 0 if the limit is unknown. MaxFrame must not block and must always return the
+	// same value.
 	MaxFrame() int
 }
 
-// MaxFrame returns the size of the largest frame that the links of t carry, in bytes; 0 means that t does
-// not say.
+// MaxFrame returns the size in bytes of the largest frame that t's links can carry. It returns 0 if t does not
+// implement [FrameLimiter] or does not know its limit.
 func MaxFrame(t Transport) int {
 	if l, ok := t.(FrameLimiter); ok {
 		return l.MaxFrame()
