@@ -29,7 +29,7 @@ func (o *Options) port() string {
 	return strconv.Itoa(o.Port)
 }
 
-func (o *Options) names() *net.Resolver {
+func (o *Options) dnsResolver() *net.Resolver {
 	if o == nil || o.Resolver == nil {
 		return net.DefaultResolver
 	}
@@ -75,9 +75,9 @@ func newSRV(service string, opts *Options) (Resolver, error) {
 		return nil, errors.New("want a name such as _gossip._tcp.db.example, without a port: the SRV records supply the ports")
 	}
 	return Func(func(ctx context.Context) ([]transport.Addr, error) {
-		targets, err := lookup.SRV(ctx, opts.names(), service)
+		targets, err := lookup.SRV(ctx, opts.dnsResolver(), service)
 		if err != nil {
-			return nil, because(ctx, err)
+			return nil, wrapContextErr(ctx, err)
 		}
 		var l list
 		var incomplete error

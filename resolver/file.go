@@ -13,7 +13,7 @@ import (
 )
 
 // rewriting is how long a file that was sound may be missing, empty or faulty before that counts.
-const rewriting = 30 * time.Second
+const rewriteGrace = 30 * time.Second
 
 // errEmpty says that a file has no byte, like one that is about to be written.
 var errEmpty = errors.New("empty")
@@ -46,11 +46,11 @@ type file struct {
 func (f *file) Resolve(ctx context.Context) ([]transport.Addr, error) {
 	l, err := f.read()
 	if err == nil {
-		f.keep(l)
-	} else if l = f.kept(); l == nil && errors.Is(err, errEmpty) {
+		f.remember(l)
+	} else if l = f.fallback(); l == nil && errors.Is(err, errEmpty) {
 		return nil, nil
 	} else if l == nil {
-		return nil, because(ctx, err)
+		return nil, wrapContextErr(ctx, err)
 	}
 	addrs, err := l.resolve(ctx, f.opts)
 	if err != nil {
@@ -86,20 +86,20 @@ func (f *file) read() (*list, error) {
 	return &l, nil
 }
 
-func (f *file) keep(l *list) {
+func (f *file) remember(l *list) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.last, f.broken = l, time.Time{}
 }
 
 // kept returns the last content of a file that may be about to be written, nil if there is none.
-func (f *file) kept() *list {
+func (f *file) fallback() *list {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.broken.IsZero() {
 		f.broken = time.Now()
 	}
-	if time.Since(f.broken) >= rewriting {
+	if time.Since(f.broken) >= rewriteGrace {
 		return nil
 	}
 	return f.last

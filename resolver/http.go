@@ -18,7 +18,7 @@ import (
 )
 
 // maxRequest is how long a request may take, the body of the response included.
-const maxRequest = 10 * time.Second
+const requestTimeout = 10 * time.Second
 
 // HTTP returns a resolver that asks an HTTP server at each call, by GET. Without a scheme, address is
 // "host:port/path" over plain HTTP. The server may be a load balancer in front of nodes that serve [Handler]:
@@ -72,7 +72,7 @@ func newHTTP(address string, opts *Options) (Resolver, error) {
 			err = fmt.Errorf("through the proxy %s: %w", proxy, err)
 		}
 		if err != nil {
-			return nil, because(ctx, fmt.Errorf("get %s: %w", u.Redacted(), err))
+			return nil, wrapContextErr(ctx, fmt.Errorf("get %s: %w", u.Redacted(), err))
 		}
 		addrs, err := l.resolve(ctx, opts)
 		if err != nil {
@@ -124,9 +124,9 @@ func checkRedirect(to *http.Request, via []*http.Request) error {
 
 // get returns the list that is at u. port is that of addresses without one.
 func get(ctx context.Context, client *http.Client, u *url.URL, port string) (list, error) {
-	ctx, cancel := lookup.Undated(ctx)
+	ctx, cancel := lookup.WithoutDeadline(ctx)
 	defer cancel()
-	ctx, stop := context.WithTimeout(ctx, maxRequest)
+	ctx, stop := context.WithTimeout(ctx, requestTimeout)
 	defer stop()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
@@ -172,7 +172,7 @@ func Handler(r Resolver) http.Handler {
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-store")
-		for _, a := range draw(distinct(addrs), maxAddrs) {
+		for _, a := range sample(distinct(addrs), maxAddrs) {
 			if line, ok := entry(a); ok {
 				_, _ = io.WriteString(w, line+"\n") // an error is the end of the client
 			}

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	maxAddrs = 1000            // of an answer
-	maxNames = 50              // names looked up for an answer
-	together = 8               // names looked up at a time
-	patience = 2 * time.Second // how long the other names may take once there is an address
+	maxAddrs    = 1000            // of an answer
+	maxNames    = 50              // names looked up for an answer
+	maxLookups  = 8               // names looked up at a time
+	lookupGrace = 2 * time.Second // how long the other names may take once there is an address
 )
 
 // resolver returns a resolver that looks up the names of l at each call.
@@ -30,23 +30,23 @@ func (l list) resolver(opts *Options) Resolver {
 //
 // Once there is an address, it waits for the names that are left no longer than patience.
 func (l list) resolve(ctx context.Context, opts *Options) ([]transport.Addr, error) {
-	names := draw(l.names, maxNames)
+	names := sample(l.names, maxNames)
 	lookups, cancel := context.WithCancel(ctx)
 	defer cancel()
 	end := time.AfterFunc(time.Hour, cancel)
 	defer end.Stop()
-	hurry := sync.OnceFunc(func() { end.Reset(patience) })
+	hurry := sync.OnceFunc(func() { end.Reset(lookupGrace) })
 	if len(l.addrs) > 0 && len(names) > 0 {
 		hurry()
 	}
 	found, errs := make([][]transport.Addr, len(names)), make([]error, len(names))
-	slots := make(chan struct{}, together)
+	slots := make(chan struct{}, maxLookups)
 	var wg sync.WaitGroup
 	for i, n := range names {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if found[i], errs[i] = n.lookUp(lookups, opts.names()); len(found[i]) > 0 {
+			if found[i], errs[i] = n.lookUp(lookups, opts.dnsResolver()); len(found[i]) > 0 {
 				hurry()
 			}
 		})
@@ -56,10 +56,10 @@ func (l list) resolve(ctx context.Context, opts *Options) ([]transport.Addr, err
 	for _, more := range found {
 		addrs = append(addrs, more...)
 	}
-	if err := lookup.Worst(errs); err != nil && len(addrs) == 0 {
-		return nil, unknown(names, because(ctx, err))
+	if err := lookup.MostSerious(errs); err != nil && len(addrs) == 0 {
+		return nil, withDialableNames(names, wrapContextErr(ctx, err))
 	}
-	return draw(distinct(addrs), maxAddrs), nil
+	return sample(distinct(addrs), maxAddrs), nil
 }
 
 // lookUp returns an address for each IP address of n, with the host name for certificates.
@@ -77,7 +77,7 @@ func (n name) lookUp(ctx context.Context, r *net.Resolver) ([]transport.Addr, er
 }
 
 // because returns err, which wraps ctx.Err() if ctx has ended.
-func because(ctx context.Context, err error) error {
+func wrapContextErr(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
 		return fmt.Errorf("%w: %w", ended, err)
 	}
@@ -98,7 +98,7 @@ func distinct(addrs []transport.Addr) []transport.Addr {
 
 // draw returns all, or n of them at random if there are more: others at each call, so that each is named in
 // the end.
-func draw[T any](all []T, n int) []T {
+func sample[T any](all []T, n int) []T {
 	if len(all) <= n {
 		return all
 	}
@@ -124,7 +124,7 @@ func (e *LookupError) Error() string { return e.Err.Error() }
 func (e *LookupError) Unwrap() error { return e.Err }
 
 // unknown returns err, as a LookupError if there are names that a Dialer may know.
-func unknown(names []name, err error) error {
+func withDialableNames(names []name, err error) error {
 	var addrs []transport.Addr
 	for _, n := range names {
 		if n.dialable {

@@ -17,7 +17,7 @@ import (
 )
 
 // minKey is the least length of a key in a [Keyring], in bytes.
-const minKey = 16
+const minKeySize = 16
 
 // Keyring has the secret keys that all nodes of a network share, such as those of memberlist. Its TLS
 // lets nodes without a certificate authority accept only each other. Make one with [NewKeyring]. Its
@@ -57,7 +57,7 @@ func (k *Keyring) Set(keys ...[]byte) error {
 	certs := make([]tls.Certificate, len(keys))
 	for i, key := range keys {
 		var err error
-		if certs[i], err = certify(key); err != nil {
+		if certs[i], err = deriveCertificate(key); err != nil {
 			errs = append(errs, fmt.Errorf("key %d of %d: %w", i+1, len(keys), err))
 		}
 	}
@@ -110,9 +110,9 @@ func (k *Keyring) verify(state tls.ConnectionState) error {
 
 // certify returns a certificate whose key pair is made from a shared key. Nodes of all releases must
 // make the same key pair. Nobody looks at the rest of the certificate.
-func certify(key []byte) (tls.Certificate, error) {
-	if len(key) < minKey {
-		return tls.Certificate{}, fmt.Errorf("it has %d bytes, want at least %d", len(key), minKey)
+func deriveCertificate(key []byte) (tls.Certificate, error) {
+	if len(key) < minKeySize {
+		return tls.Certificate{}, fmt.Errorf("it has %d bytes, want at least %d", len(key), minKeySize)
 	}
 	if !slices.ContainsFunc(key, func(b byte) bool { return b != 0 }) {
 		return tls.Certificate{}, errors.New("all of its bytes are zero")

@@ -69,7 +69,7 @@ func (s *socket) Close() error {
 func listenUnix(path string) (net.Listener, error) {
 	l, err := net.Listen("unix", path)
 	err = system.SocketError(err)
-	if errors.Is(err, syscall.EADDRINUSE) && isAbandoned(path) {
+	if errors.Is(err, syscall.EADDRINUSE) && isStale(path) {
 		if err := os.Remove(path); err != nil {
 			return nil, fmt.Errorf("%w: delete this stale socket file manually", err)
 		}
@@ -83,7 +83,7 @@ func listenUnix(path string) (net.Listener, error) {
 }
 
 // isAbandoned reports whether path is a socket that no process listens on any more.
-func isAbandoned(path string) bool {
+func isStale(path string) bool {
 	if info, err := os.Stat(path); err != nil || info.Mode().Type() != fs.ModeSocket {
 		return false
 	}

@@ -48,11 +48,11 @@ func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	if ca == "" || cert == "" || key == "" {
 		return nil, fmt.Errorf("load TLS: missing file name (ca %q, cert %q, key %q)", ca, cert, key)
 	}
-	l := &loaded{
-		authorities: content[*x509.CertPool]{paths: []string{ca}, parse: parseAuthorities},
-		node:        content[*tls.Certificate]{paths: []string{cert, key}, parse: parsePair},
+	l := &tlsFiles{
+		cas:  content[*x509.CertPool]{paths: []string{ca}, parse: parseCAs},
+		node: content[*tls.Certificate]{paths: []string{cert, key}, parse: parsePair},
 	}
-	if err := errors.Join(l.authorities.load(), l.node.load()); err != nil {
+	if err := errors.Join(l.cas.load(), l.node.load()); err != nil {
 		return nil, fmt.Errorf("load TLS: %w", err)
 	}
 	l.pair() // remember it, in case that peers refuse the next one
@@ -126,7 +126,7 @@ func readFile(path string) ([]byte, error) {
 	return data, err
 }
 
-func parseAuthorities(files []file) (*x509.CertPool, error) {
+func parseCAs(files []file) (*x509.CertPool, error) {
 	certs, err := files[0].certificates()
 	if err != nil {
 		return nil, err
@@ -184,7 +184,7 @@ func (f file) certificates() ([]*x509.Certificate, error) {
 		certs = append(certs, cert)
 	}
 	if len(certs) == 0 {
-		return nil, f.lacks("certificate", blocks)
+		return nil, f.missingErr("certificate", blocks)
 	}
 	return certs, nil
 }
@@ -197,7 +197,7 @@ func (f file) privateKey() (crypto.Signer, error) {
 	}
 	i := slices.IndexFunc(blocks, func(b *pem.Block) bool { return strings.HasSuffix(b.Type, "PRIVATE KEY") })
 	if i < 0 {
-		return nil, f.lacks("private key", blocks)
+		return nil, f.missingErr("private key", blocks)
 	}
 	b := blocks[i]
 	if b.Type == "ENCRYPTED PRIVATE KEY" || strings.Contains(b.Headers["Proc-Type"], "ENCRYPTED") {
@@ -225,7 +225,7 @@ func (f file) privateKey() (crypto.Signer, error) {
 }
 
 // lacks returns an error that says what a file has in place of what it should have.
-func (f file) lacks(what string, blocks []*pem.Block) error {
+func (f file) missingErr(what string, blocks []*pem.Block) error {
 	if len(blocks) > 0 {
 		return fmt.Errorf("%s has no %s: its first PEM block is a %s", f.path, what, blocks[0].Type)
 	}

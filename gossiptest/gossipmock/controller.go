@@ -39,11 +39,11 @@ type T interface {
 // goroutines silently.
 func NewController(t T) *gomock.Controller {
 	t.Helper()
-	return newController(t, patience, cleanupPatience)
+	return newController(t, testTimeout, cleanupTimeout)
 }
 
-func newController(t T, patience, cleanupPatience time.Duration) *gomock.Controller {
-	r := &reporter{T: t, creator: goroutines.ID(), patience: patience, cleanupPatience: cleanupPatience}
+func newController(t T, testTimeout, cleanupTimeout time.Duration) *gomock.Controller {
+	r := &reporter{T: t, creator: goroutines.ID(), testTimeout: testTimeout, cleanupTimeout: cleanupTimeout}
 	context.AfterFunc(t.Context(), func() { r.returned.Store(true) })
 	t.Cleanup(func() { r.over.Store(true) })
 	return gomock.NewController(r)
@@ -52,8 +52,8 @@ func newController(t T, patience, cleanupPatience time.Duration) *gomock.Control
 // Real time that a test has to end after a failure: first its function, and then its cleanups,
 // which may wait for a node that is giving up on a peer.
 const (
-	patience        = 500 * time.Millisecond
-	cleanupPatience = 10 * time.Second
+	testTimeout    = 500 * time.Millisecond
+	cleanupTimeout = 10 * time.Second
 )
 
 // reporter is the T of a controller. After a failure it checks that the test ends.
@@ -61,7 +61,7 @@ type reporter struct {
 	T
 	creator string // ID of the goroutine that called NewController
 
-	patience, cleanupPatience time.Duration
+	testTimeout, cleanupTimeout time.Duration
 
 	failed   atomic.Bool // Fatalf was called
 	returned atomic.Bool // the test function has returned
@@ -81,13 +81,13 @@ func (r *reporter) Fatalf(format string, args ...any) {
 
 // watch ends the process if the test does not end in time.
 func (r *reporter) watch(text string) {
-	time.Sleep(r.patience)
+	time.Sleep(r.testTimeout)
 	if !r.returned.Load() {
-		r.exit(text, r.patience)
+		r.exit(text, r.testTimeout)
 	}
-	time.Sleep(r.cleanupPatience)
+	time.Sleep(r.cleanupTimeout)
 	if !r.over.Load() {
-		r.exit(text, r.patience+r.cleanupPatience)
+		r.exit(text, r.testTimeout+r.cleanupTimeout)
 	}
 }
 

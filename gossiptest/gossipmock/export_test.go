@@ -7,7 +7,7 @@ import (
 )
 
 // NewHastyController is NewController with less time for cleanups.
-func NewHastyController(t T) *gomock.Controller { return newController(t, patience, patience) }
+func NewHastyController(t T) *gomock.Controller { return newController(t, testTimeout, testTimeout) }
 
 // NewPatientController is NewController with enough time for a test to end by itself, even on a
 // slow machine.

@@ -53,7 +53,7 @@ func Value(want any) gomock.Matcher {
 
 // TTL matches a live info that was written with this lifetime; 0 means for ever.
 func TTL(ttl time.Duration) gomock.Matcher {
-	return fact{lifetime(ttl), func(i *info) bool { return i.has(restPart) && i.gone == "" && i.ttl == ttl }}
+	return fact{describeTTL(ttl), func(i *info) bool { return i.has(restPart) && i.gone == "" && i.ttl == ttl }}
 }
 
 // Hops matches an info that has crossed this number of links. For an info in a frame, the link that
@@ -135,7 +135,7 @@ func describeArg(x any) string {
 }
 
 // lifetime describes a TTL.
-func lifetime(ttl time.Duration) string {
+func describeTTL(ttl time.Duration) string {
 	if ttl == 0 {
 		return "no TTL"
 	}
@@ -203,7 +203,7 @@ func (i *info) String() string {
 		text = append(text, quote(i.value))
 	}
 	if i.has(restPart) {
-		end := lifetime(i.ttl)
+		end := describeTTL(i.ttl)
 		if i.gone != "" {
 			end = i.gone
 		}

@@ -49,9 +49,9 @@ type Store struct {
 	dir  string
 	sync func(*os.File) error // writes a file or a folder to the disk
 
-	turn   chan struct{} // holds a token during a call; guards the fields below and the files
-	folder *os.File      // the locked folder
-	unlock func() error  // nil after Close
+	turn      chan struct{} // holds a token during a call; guards the fields below and the files
+	lockedDir *os.File      // the locked folder
+	unlock    func() error  // nil after Close
 }
 
 var _ storage.Store = (*Store)(nil)
@@ -76,7 +76,7 @@ func open(
 func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 	if err := mkdir(s.dir, 0o700); err == nil {
 		// A parent that this user may not list cannot be synced.
-		err := syncFolder(filepath.Dir(filepath.Clean(s.dir)), s.sync)
+		err := syncDir(filepath.Dir(filepath.Clean(s.dir)), s.sync)
 		if err != nil && !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
@@ -86,9 +86,9 @@ func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 	if err := s.lock(); err != nil {
 		return err
 	}
-	if err = os.Remove(s.path(unfinished)); err == nil || errors.Is(err, fs.ErrNotExist) {
+	if err = os.Remove(s.path(tempName)); err == nil || errors.Is(err, fs.ErrNotExist) {
 		// An earlier process may have crashed after it renamed a file, but before that was durable.
-		err = syncFolder(s.dir, s.sync)
+		err = syncDir(s.dir, s.sync)
 	}
 	if err != nil {
 		return errors.Join(err, s.unlock())
@@ -100,9 +100,9 @@ func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 func (s *Store) lock() error {
 	unlockFile, err := system.Lock(s.path("lock"))
 	if err == nil {
-		var unlockFolder func() error
-		if s.folder, unlockFolder, err = system.LockFolder(s.dir); err == nil {
-			s.unlock = func() error { return errors.Join(unlockFolder(), unlockFile()) }
+		var unlockDir func() error
+		if s.lockedDir, unlockDir, err = system.LockDir(s.dir); err == nil {
+			s.unlock = func() error { return errors.Join(unlockDir(), unlockFile()) }
 			return nil
 		}
 		err = errors.Join(err, unlockFile())
@@ -113,14 +113,14 @@ func (s *Store) lock() error {
 	return err
 }
 
-// checkFolder returns an error if another folder has taken the place of the locked one: that of another
+// checkDir returns an error if another folder has taken the place of the locked one: that of another
 // Store, or a backup. What the caller has stored before is not in it.
-func (s *Store) checkFolder() error {
+func (s *Store) checkDir() error {
 	now, err := os.Stat(s.dir)
 	if err != nil {
 		return err
 	}
-	locked, err := s.folder.Stat()
+	locked, err := s.lockedDir.Stat()
 	if err == nil && !os.SameFile(locked, now) {
 		err = fmt.Errorf("%s was replaced while the store was open: move the original directory back, or restart this program",
 			s.dir)
@@ -160,10 +160,10 @@ func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 	return s.do(ctx, "put", key, func() error {
 		err := s.write(head(key, value), value)
 		if err == nil {
-			err = s.rename(unfinished, fileName(key))
+			err = s.rename(tempName, fileName(key))
 		}
 		if err != nil {
-			os.Remove(s.path(unfinished)) // it may fill the disk
+			os.Remove(s.path(tempName)) // it may fill the disk
 		}
 		return err
 	})
@@ -172,13 +172,13 @@ func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 // Delete removes key.
 func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.do(ctx, "delete", key, func() error {
-		err := s.rename(fileName(key), unfinished)
+		err := s.rename(fileName(key), tempName)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = syncFolder(s.dir, s.sync) // an earlier Delete may have failed to do that
+			err = syncDir(s.dir, s.sync) // an earlier Delete may have failed to do that
 		}
 		// Put must not write into this file: if err is not nil, the disk may still have it under its
 		// old name.
-		os.Remove(s.path(unfinished))
+		os.Remove(s.path(tempName))
 		return err
 	})
 }
@@ -208,7 +208,7 @@ func (s *Store) begin(ctx context.Context) error {
 	}
 	err := fs.ErrClosed
 	if s.unlock != nil {
-		err = s.checkFolder()
+		err = s.checkDir()
 	}
 	if err != nil {
 		s.end()
@@ -218,14 +218,14 @@ func (s *Store) begin(ctx context.Context) error {
 
 func (s *Store) end() { <-s.turn }
 
-// unfinished is the name of the file that a call writes or deletes.
-const unfinished = "new"
+// tempName is the name of the file that a call writes or deletes.
+const tempName = "new"
 
 func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 
 // write writes the parts of a file to the unfinished one.
 func (s *Store) write(parts ...[]byte) error {
-	f, err := os.OpenFile(s.path(unfinished), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := os.OpenFile(s.path(tempName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -245,14 +245,14 @@ func (s *Store) rename(from, to string) error {
 	if err := retry(isBusy, func() error { return rename(s.path(from), s.path(to)) }); err != nil {
 		return err
 	}
-	return syncFolder(s.dir, s.sync)
+	return syncDir(s.dir, s.sync)
 }
 
 // retry calls f again for up to half a second, as long as its error passes.
-func retry(passes func(error) bool, f func() error) error {
+func retry(isTemporary func(error) bool, f func() error) error {
 	err := f()
-	for pause := time.Millisecond; pause < 500*time.Millisecond && passes(err); pause *= 2 {
-		time.Sleep(pause)
+	for delay := time.Millisecond; delay < 500*time.Millisecond && isTemporary(err); delay *= 2 {
+		time.Sleep(delay)
 		err = f()
 	}
 	return err
@@ -262,7 +262,7 @@ func (s *Store) read(key string) ([]byte, error) {
 	name := fileName(key)
 	data, err := os.ReadFile(s.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := s.checkFolder(); err != nil {
+		if err := s.checkDir(); err != nil {
 			return nil, err
 		}
 		return nil, storage.ErrNotFound
@@ -272,7 +272,7 @@ func (s *Store) read(key string) ([]byte, error) {
 	}
 	value, format, err := decode(key, data)
 	if err != nil {
-		return nil, s.moveAway(name, err)
+		return nil, s.quarantine(name, err)
 	}
 	if format != currentFormat {
 		return nil, &FormatError{File: s.path(name), Format: format}
@@ -280,8 +280,8 @@ func (s *Store) read(key string) ([]byte, error) {
 	return value, nil
 }
 
-// moveAway renames a damaged file and returns the error for Get.
-func (s *Store) moveAway(name string, damage error) error {
+// quarantine renames a damaged file and returns the error for Get.
+func (s *Store) quarantine(name string, damage error) error {
 	for n := 1; ; n++ {
 		moved := s.path(fmt.Sprintf("damaged-%d-%s", n, name))
 		if _, err := os.Lstat(moved); err == nil {

@@ -32,5 +32,5 @@ func isBusy(err error) bool {
 	return errors.Is(err, sharingViolation) || errors.Is(err, syscall.ERROR_ACCESS_DENIED)
 }
 
-// syncFolder does nothing: Windows cannot flush a folder, and rename has made the names durable.
-func syncFolder(string, func(*os.File) error) error { return nil }
+// syncDir does nothing: Windows cannot flush a folder, and rename has made the names durable.
+func syncDir(string, func(*os.File) error) error { return nil }

@@ -35,7 +35,7 @@ const (
 )
 
 // drainTime is how long a connection that is closed may take to carry what was sent before.
-const drainTime = 100 * time.Millisecond
+const drainTimeout = 100 * time.Millisecond
 
 // conn is what carries a dialled link.
 type conn struct {
@@ -47,7 +47,7 @@ type conn struct {
 }
 
 // note keeps err, of a connection that is being made, for explain.
-func (c *conn) note(err error) {
+func (c *conn) recordErr(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.err = err
@@ -70,7 +70,7 @@ func (c *conn) explain(status error) error {
 // close closes c when what was sent is written, or after drainTime.
 func (c *conn) close() {
 	aborted := make(chan struct{})
-	time.AfterFunc(drainTime, func() {
+	time.AfterFunc(drainTimeout, func() {
 		defer close(aborted)
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -130,37 +130,37 @@ func target(to transport.Addr) string {
 // the reason.
 type alertCreds struct {
 	credentials.TransportCredentials
-	note func(error) // is told of a handshake that failed
+	recordErr func(error) // is told of a handshake that failed
 }
 
 func (c alertCreds) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	if err != nil {
-		c.note(err)
+		c.recordErr(err)
 		return nil, nil, err
 	}
-	return &alertConn{Conn: conn, note: c.note, read: make(chan struct{})}, info, nil
+	return &alertConn{Conn: conn, recordErr: c.recordErr, read: make(chan struct{})}, info, nil
 }
 
 func (c alertCreds) Clone() credentials.TransportCredentials {
-	return alertCreds{c.TransportCredentials.Clone(), c.note}
+	return alertCreds{c.TransportCredentials.Clone(), c.recordErr}
 }
 
 // alertConn is a connection whose Write fails with the error of the first Read, if there is one. gRPC has a
 // Read under way before it writes.
 type alertConn struct {
 	net.Conn
-	note func(error) // is told of an alert of the server
-	once sync.Once
-	read chan struct{} // closed when the first Read has returned
-	err  error         // its error
+	recordErr func(error) // is told of an alert of the server
+	once      sync.Once
+	read      chan struct{} // closed when the first Read has returned
+	err       error         // its error
 }
 
 func (c *alertConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.once.Do(func() {
 		if isAlert(err) {
-			c.note(err)
+			c.recordErr(err)
 		}
 		c.err = err
 		close(c.read)
@@ -178,7 +178,7 @@ func (c *alertConn) Write(b []byte) (int, error) {
 		if c.err != nil {
 			err = c.err
 		}
-	case <-time.After(drainTime):
+	case <-time.After(drainTimeout):
 	}
 	return n, err
 }

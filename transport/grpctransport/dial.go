@@ -51,7 +51,7 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	l := t.newLink(responseType, requestType)
 	l.release = func() {
 		cancel()
-		t.forget(l)
+		t.untrack(l)
 		go func() {
 			defer t.work.Done()
 			c.close()
@@ -62,18 +62,18 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		c.close()
 		return nil, t.closedErr()
 	}
-	stop := context.AfterFunc(ctx, func() { l.end(nil) })
+	stop := context.AfterFunc(ctx, func() { l.terminate(nil) })
 	s, err := c.grpc.NewStream(streamCtx, &connectDesc, gossipgrpc.Gossip_Connect_FullMethodName,
 		grpc.ForceCodecV2(codec{}), grpc.WaitForReady(false),
 		grpc.MaxCallRecvMsgSize(t.opts.MaxFrame), grpc.MaxCallSendMsgSize(t.opts.MaxFrame))
 	switch {
 	case !stop():
-		l.end(nil)
+		l.terminate(nil)
 		return nil, ctx.Err()
-	case l.hasEnded():
+	case l.isDone():
 		return nil, t.closedErr()
 	case err != nil:
-		l.end(err)
+		l.terminate(err)
 		return nil, c.explain(err)
 	}
 	l.attach(s.Context(), s, to) // Context also has gRPC forget what it would need to send frames once more
@@ -88,7 +88,7 @@ func (t *Transport) client(to transport.Addr, target string) (*conn, error) {
 	}
 	c := &conn{plain: creds.Info().SecurityProtocol == "insecure"}
 	if creds.Info().SecurityProtocol == "tls" {
-		creds = alertCreds{creds, c.note}
+		creds = alertCreds{creds, c.recordErr}
 	}
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
@@ -97,7 +97,7 @@ func (t *Transport) client(to transport.Addr, target string) (*conn, error) {
 			if raw == nil && err == nil {
 				err = errors.New("the Dialer returned neither a connection nor an error")
 			}
-			c.note(err)
+			c.recordErr(err)
 			if err != nil {
 				return nil, err
 			}

@@ -30,19 +30,19 @@ type link struct {
 	maxFrame int
 	release  func() // called once, when the link ends: lets go of what carries the stream
 	once     sync.Once
-	ended    chan struct{}
+	done     chan struct{}
 	cause    error       // why the link ended, nil if by Close; to be read when ended is closed
-	over     atomic.Bool // Send has found the stream ended by the peer, and RecvMsg knows why
+	sendEOF  atomic.Bool // Send has found the stream ended by the peer, and RecvMsg knows why
 
 	// Set by attach before anybody else has the link.
 	stream stream
 	peer   transport.Peer
 	names  []string // under which TLS has authenticated the peer
 
-	tx      *frame // of whoever is in Send
-	sendErr error  // likewise: what SendMsg failed with
-	rx      *frame // of whoever is in Recv
-	keep    bool   // somebody may look at a frame later on: each message has one of its own
+	tx           *frame // of whoever is in Send
+	sendErr      error  // likewise: what SendMsg failed with
+	rx           *frame // of whoever is in Recv
+	retainFrames bool   // somebody may look at a frame later on: each message has one of its own
 }
 
 var _ transport.Named = (*link)(nil)
@@ -51,7 +51,7 @@ var _ transport.Named = (*link)(nil)
 func (l *link) attach(ctx context.Context, s stream, addr transport.Addr) {
 	l.stream, l.peer = s, transport.Peer{Addr: addr}
 	if ctx.Value(http.ServerContextKey) != nil {
-		l.stream, l.keep = webStream{s, l.ended}, true
+		l.stream, l.retainFrames = webStream{s, l.done}, true
 	}
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
@@ -70,25 +70,25 @@ func (l *link) attach(ctx context.Context, s stream, addr transport.Addr) {
 const unnamed = "@"
 
 // emptied returns the frame for the next message: f, or another one where somebody may still look at f.
-func (l *link) emptied(f *frame) *frame {
-	if l.keep {
+func (l *link) recycle(f *frame) *frame {
+	if l.retainFrames {
 		return &frame{Message: f.Message}
 	}
 	f.Reset()
 	return f
 }
 
-func (l *link) end(cause error) {
+func (l *link) terminate(cause error) {
 	l.once.Do(func() {
 		l.cause = cause
-		close(l.ended)
+		close(l.done)
 		l.release()
 	})
 }
 
-func (l *link) hasEnded() bool {
+func (l *link) isDone() bool {
 	select {
-	case <-l.ended:
+	case <-l.done:
 		return true
 	default:
 		return false
@@ -97,43 +97,43 @@ func (l *link) hasEnded() bool {
 
 // Send hands frame to gRPC, which keeps it until it is written.
 func (l *link) Send(frame []byte) error {
-	if l.hasEnded() || l.sendErr != nil {
-		return l.closed("send to", l.sendErr)
+	if l.isDone() || l.sendErr != nil {
+		return l.closedErr("send to", l.sendErr)
 	}
 	if len(frame) > l.maxFrame {
 		return fmt.Errorf("send %d bytes to %s: %w: the limit is %d", len(frame), l.peer.Addr, transport.ErrFrameTooLarge, l.maxFrame)
 	}
 	l.tx.set(frame)
 	l.sendErr = l.stream.SendMsg(l.tx)
-	l.tx = l.emptied(l.tx)
+	l.tx = l.recycle(l.tx)
 	if errors.Is(l.sendErr, io.EOF) {
-		l.over.Store(true)
+		l.sendEOF.Store(true)
 	}
 	if l.sendErr != nil {
-		return l.closed("send to", l.sendErr)
+		return l.closedErr("send to", l.sendErr)
 	}
 	return nil
 }
 
 // Recv returns the next frame, in memory that the next call gives back to gRPC.
 func (l *link) Recv() ([]byte, error) {
-	l.rx = l.emptied(l.rx)
-	if l.hasEnded() {
-		return nil, l.closed("recv from", l.reason())
+	l.rx = l.recycle(l.rx)
+	if l.isDone() {
+		return nil, l.closedErr("recv from", l.reason())
 	}
 	err := l.stream.RecvMsg(l.rx)
 	if err == nil && len(l.rx.bytes) > l.maxFrame {
 		err = status.Errorf(codes.ResourceExhausted, "frame of %d bytes, the limit is %d", len(l.rx.bytes), l.maxFrame)
 	}
 	if err != nil {
-		l.end(err)
+		l.terminate(err)
 		if l.rx.Message == requestType && status.Code(err) == codes.ResourceExhausted { // that a peer dialled, so it is a limit of this end
 			err = fmt.Errorf("%w: %w", transport.ErrFrameTooLarge, err)
 		}
 	}
-	if l.hasEnded() { // perhaps by a Close, after which gRPC may still have had a frame
-		l.rx = l.emptied(l.rx)
-		return nil, l.closed("recv from", err)
+	if l.isDone() { // perhaps by a Close, after which gRPC may still have had a frame
+		l.rx = l.recycle(l.rx)
+		return nil, l.closedErr("recv from", err)
 	}
 	return l.rx.bytes, nil
 }
@@ -141,8 +141,8 @@ func (l *link) Recv() ([]byte, error) {
 // reason returns why the peer ended the stream, if a Close came between Send, which does not learn that, and
 // Recv. The frames before it are lost, as they are after any Close.
 func (l *link) reason() (err error) {
-	for err == nil && l.cause == nil && l.over.Load() {
-		l.rx = l.emptied(l.rx)
+	for err == nil && l.cause == nil && l.sendEOF.Load() {
+		l.rx = l.recycle(l.rx)
 		err = l.stream.RecvMsg(l.rx) // does not wait: the stream has ended
 	}
 	return err
@@ -156,15 +156,15 @@ func (l *link) Names() []string { return l.names }
 
 // Close ends the stream.
 func (l *link) Close() error {
-	l.end(nil)
+	l.terminate(nil)
 	return nil
 }
 
 // closed returns the error of an operation on a link that has ended, or whose stream has, as err of gRPC
 // says. io.EOF is no cause: from RecvMsg it says that the peer closed the link, from SendMsg that RecvMsg
 // knows why.
-func (l *link) closed(operation string, err error) error {
-	if l.hasEnded() && (err == nil || errors.Is(err, io.EOF) || status.Code(err) == codes.Canceled) {
+func (l *link) closedErr(operation string, err error) error {
+	if l.isDone() && (err == nil || errors.Is(err, io.EOF) || status.Code(err) == codes.Canceled) {
 		err = l.cause // of which err came
 	}
 	switch code := status.Code(err); {
@@ -181,7 +181,7 @@ func (l *link) closed(operation string, err error) error {
 // each call has a goroutine, which stays behind when the link ends, until the connection does.
 type webStream struct {
 	stream
-	ended <-chan struct{} // when the link has
+	done <-chan struct{} // when the link has
 }
 
 func (s webStream) SendMsg(m any) error { return s.await(s.stream.SendMsg, m) }
@@ -194,7 +194,7 @@ func (s webStream) await(call func(any) error, m any) error {
 	select {
 	case err := <-done:
 		return err
-	case <-s.ended:
+	case <-s.done:
 		return status.FromContextError(context.Canceled).Err()
 	}
 }

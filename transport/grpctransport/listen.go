@@ -35,7 +35,7 @@ func listen(address string, opts *Options) (*Transport, error) {
 	t := newTransport(o)
 	t.server = newServer(o, t.refused)
 	t.register(t.server.grpc)
-	t.work.Go(func() { t.shut(t.server.grpc.Serve(t.server.listener)) })
+	t.work.Go(func() { t.shutdown(t.server.grpc.Serve(t.server.listener)) })
 	return t, nil
 }
 

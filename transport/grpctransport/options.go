@@ -115,18 +115,18 @@ func (o *Options) checkListen(address string) error {
 	if o == nil {
 		o = new(Options)
 	}
-	var place, security error
+	var addrErr, credsErr error
 	switch {
 	case o.Listener == nil && address == "":
-		place = errors.New("an address or a Listener is required")
+		addrErr = errors.New("an address or a Listener is required")
 	case o.Listener != nil && address != "":
-		place = errors.New("an address and a Listener are mutually exclusive")
+		addrErr = errors.New("an address and a Listener are mutually exclusive")
 	}
 	if (o.DialCredentials == nil) != (o.ServerCredentials == nil) {
-		security = errors.New("DialCredentials and ServerCredentials must be set together")
+		credsErr = errors.New("DialCredentials and ServerCredentials must be set together")
 	}
-	return errors.Join(o.checkShared(), endpoint.CheckTLS(o.TLS, o.DialTLS), place,
-		endpoint.CheckAdvertised(o.Advertise), security)
+	return errors.Join(o.checkShared(), endpoint.CheckTLS(o.TLS, o.DialTLS), addrErr,
+		endpoint.CheckAdvertised(o.Advertise), credsErr)
 }
 
 func (o *Options) checkRegister() error {

@@ -18,18 +18,18 @@ import (
 
 const (
 	// handshakeTime is how long a connection may take to become one of gRPC.
-	handshakeTime = 20 * time.Second
+	handshakeTimeout = 20 * time.Second
 
 	// idleTime is how long a connection may be there without a stream: who dials opens one at once, and
 	// closes the connection with it.
-	idleTime = time.Minute
+	idleTimeout = time.Minute
 
 	// maxUnused is how many connections may be there without a link.
 	maxUnused = 256
 
 	// pingTime is how often a client may send a ping of gRPC's keepalive. The least that clients have it set
 	// to is 10 s; gRPC's 5 minutes would end their links.
-	pingTime = 5 * time.Second
+	minPingInterval = 5 * time.Second
 
 	// An own server has one service, and a node opens one stream on a connection, with next to no
 	// metadata. These limits leave room for ordinary clients, and stop those that open too many streams.
@@ -41,26 +41,26 @@ const (
 type server struct {
 	grpc     *grpc.Server
 	listener listener
-	arrivals arrivals
+	conns    connSet
 }
 
 func newServer(o Options, refused func(net.Conn, error)) *server {
 	s := &server{listener: listener{o.Listener}}
 	opts := []grpc.ServerOption{
-		grpc.Creds(serverCreds{o.ServerCredentials, &s.arrivals, refused}),
+		grpc.Creds(serverCreds{o.ServerCredentials, &s.conns, refused}),
 		grpc.ReadBufferSize(readBuffer),
 		grpc.InitialWindowSize(streamWindow),
 		grpc.InitialConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTime}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingTime, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 	}
 	opts = append(opts, o.ServerOptions...)
 	opts = append(opts,
 		grpc.ForceServerCodecV2(codec{}),
 		grpc.MaxRecvMsgSize(o.MaxFrame),
-		grpc.ConnectionTimeout(handshakeTime),
+		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.WaitForHandlers(true),
 	)
 	s.grpc = grpc.NewServer(opts...)
@@ -70,9 +70,9 @@ func newServer(o Options, refused func(net.Conn, error)) *server {
 // stop returns when all connections are closed, by their peers or, after drainTime, from here.
 func (s *server) stop() {
 	stopped := make(chan struct{})
-	timer := time.AfterFunc(drainTime, func() {
+	timer := time.AfterFunc(drainTimeout, func() {
 		defer close(stopped)
-		s.arrivals.abort()
+		s.conns.abort()
 		s.grpc.Stop()
 	})
 	s.grpc.GracefulStop()
@@ -83,54 +83,54 @@ func (s *server) stop() {
 
 // arrivals are the open connections of a server. Some may carry no link: those in their handshake, which
 // gRPC's Stop waits for, and those of peers that open no stream, or none that comes to anything.
-type arrivals struct {
-	mu   sync.Mutex // guards open, and the fields from and links of each
-	open []*arrival // oldest first
+type connSet struct {
+	mu   sync.Mutex    // guards open, and the fields from and links of each
+	open []*serverConn // oldest first
 }
 
 // arrival is what gRPC reads and writes after the handshake. It does not take the place of raw before: gRPC
 // sets TCP_USER_TIMEOUT on a *net.TCPConn only, and credentials may need the type of a listener's
 // connections.
-type arrival struct {
+type serverConn struct {
 	net.Conn          // returned by the handshake
 	raw      net.Conn // returned by the listener
-	all      *arrivals
+	all      *connSet
 	from     net.Addr // nil during the handshake
 	links    int      // that the connection carries
 }
 
 // add notes a connection. It closes the oldest one without a link if there are more than maxUnused, so that
 // strangers who say nothing neither keep a peer out nor take all files.
-func (as *arrivals) add(raw net.Conn) *arrival {
-	a := &arrival{raw: raw, all: as}
-	as.mu.Lock()
-	as.open = append(as.open, a)
-	unused := slices.DeleteFunc(slices.Clone(as.open), func(a *arrival) bool { return a.links > 0 })
-	as.mu.Unlock()
+func (s *connSet) add(raw net.Conn) *serverConn {
+	a := &serverConn{raw: raw, all: s}
+	s.mu.Lock()
+	s.open = append(s.open, a)
+	unused := slices.DeleteFunc(slices.Clone(s.open), func(a *serverConn) bool { return a.links > 0 })
+	s.mu.Unlock()
 	for _, a := range unused[:max(0, len(unused)-maxUnused)] {
 		a.raw.Close()
-		as.remove(a)
+		s.remove(a)
 	}
 	return a
 }
 
-func (as *arrivals) remove(a *arrival) {
-	as.mu.Lock()
-	defer as.mu.Unlock()
-	as.open = slices.DeleteFunc(as.open, func(b *arrival) bool { return a == b })
+func (s *connSet) remove(a *serverConn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open = slices.DeleteFunc(s.open, func(b *serverConn) bool { return a == b })
 }
 
 // carries counts a link on the connection from an address, until ended is called. Connections over TCP and
 // Unix sockets differ in their addresses, which are pointers. Of others with one address, any will do: what
 // counts is how many have no link.
-func (as *arrivals) carries(from net.Addr) (ended func()) {
+func (s *connSet) addLink(from net.Addr) (remove func()) {
 	if !reflect.ValueOf(from).Comparable() {
 		return func() {}
 	}
-	as.mu.Lock()
-	defer as.mu.Unlock()
-	var found *arrival // with the fewest links
-	for _, a := range as.open {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var found *serverConn // with the fewest links
+	for _, a := range s.open {
 		if a.from == from && (found == nil || a.links < found.links) {
 			found = a
 		}
@@ -140,34 +140,34 @@ func (as *arrivals) carries(from net.Addr) (ended func()) {
 	}
 	found.links++
 	return func() {
-		as.mu.Lock()
-		defer as.mu.Unlock()
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		found.links--
 	}
 }
 
 // abort closes the connections that may still be in their handshake.
-func (as *arrivals) abort() {
-	as.mu.Lock()
-	open := slices.Clone(as.open)
-	as.mu.Unlock()
+func (s *connSet) abort() {
+	s.mu.Lock()
+	open := slices.Clone(s.open)
+	s.mu.Unlock()
 	for _, a := range open {
 		a.raw.Close()
 	}
 }
 
 // RemoteAddr returns the same pointer each time, by which carries finds the connection.
-func (a *arrival) RemoteAddr() net.Addr { return a.from }
+func (a *serverConn) RemoteAddr() net.Addr { return a.from }
 
 // Close removes the connection from the arrivals last: over TLS, it may wait for the peer until abort closes
 // raw.
-func (a *arrival) Close() error {
+func (a *serverConn) Close() error {
 	defer a.all.remove(a)
 	return a.Conn.Close()
 }
 
 // SyscallConn lets gRPC's channelz read the options of the socket.
-func (a *arrival) SyscallConn() (syscall.RawConn, error) {
+func (a *serverConn) SyscallConn() (syscall.RawConn, error) {
 	if c, ok := a.raw.(syscall.Conn); ok {
 		return c.SyscallConn()
 	}
@@ -180,7 +180,7 @@ type listener struct{ net.Listener }
 func (l listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
-		return nil, retried(err)
+		return nil, markTemporary(err)
 	}
 	return conn, nil
 }
@@ -188,45 +188,45 @@ func (l listener) Accept() (net.Conn, error) {
 // retried returns err, an error of a listener's Accept, as one that gRPC tries again after, unless the
 // listener is done for. Left alone, gRPC ends its server for good when memory is short or a network interface
 // goes down for a moment.
-func retried(err error) error {
-	if endpoint.Passes(err) {
-		return passing{err}
+func markTemporary(err error) error {
+	if endpoint.IsTemporary(err) {
+		return temporaryError{err}
 	}
 	return err
 }
 
 // passing is an error that gRPC takes for temporary.
-type passing struct{ error }
+type temporaryError struct{ error }
 
-func (passing) Temporary() bool { return true }
+func (temporaryError) Temporary() bool { return true }
 
-func (p passing) Unwrap() error { return p.error }
+func (p temporaryError) Unwrap() error { return p.error }
 
 // serverCreds notes the connections of a server. It reports the errors of TLS handshakes, which gRPC keeps to
 // itself.
 type serverCreds struct {
 	credentials.TransportCredentials
-	arrivals *arrivals
-	refused  func(net.Conn, error)
+	conns   *connSet
+	refused func(net.Conn, error)
 }
 
 func (c serverCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	a := c.arrivals.add(raw)
+	a := c.conns.add(raw)
 	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
 	if err != nil {
-		c.arrivals.remove(a)
+		c.conns.remove(a)
 		if c.Info().SecurityProtocol == "tls" && !errors.Is(err, credentials.ErrConnDispatched) {
 			c.refused(raw, err)
 		}
 		return conn, info, err
 	}
 	from := conn.RemoteAddr() // may wait for the header of the PROXY protocol, so it comes before Lock
-	c.arrivals.mu.Lock()
-	defer c.arrivals.mu.Unlock()
+	c.conns.mu.Lock()
+	defer c.conns.mu.Unlock()
 	a.Conn, a.from = conn, from
 	return a, info, nil
 }
 
 func (c serverCreds) Clone() credentials.TransportCredentials {
-	return serverCreds{c.TransportCredentials.Clone(), c.arrivals, c.refused}
+	return serverCreds{c.TransportCredentials.Clone(), c.conns, c.refused}
 }

@@ -80,20 +80,20 @@ func (t *Transport) Accept() (transport.Link, error) {
 
 // serve attaches s to l, hands l to Accept, and waits for its end, or that of ctx, which is l's then.
 func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
-	l.release = func() { t.forget(l) }
+	l.release = func() { t.untrack(l) }
 	l.attach(ctx, s, transport.MakeAddr("grpc", "unknown"))
 	if !t.track(l) {
 		return errStopping
 	}
 	defer t.work.Done()
-	defer l.end(nil)
+	defer l.terminate(nil)
 	if s, ok := s.(grpc.ServerStream); ok { // an ordinary client would wait for the header until the first frame
 		if err := s.SendHeader(nil); err != nil {
 			return err
 		}
 	}
 	if p, ok := peer.FromContext(ctx); ok && t.server != nil {
-		defer t.server.arrivals.carries(p.Addr)()
+		defer t.server.conns.addLink(p.Addr)()
 	}
 	select {
 	case t.accepted <- l:
@@ -101,11 +101,11 @@ func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 		return status.Errorf(codes.ResourceExhausted, "%d links wait to be accepted", Backlog)
 	}
 	select {
-	case <-l.ended:
+	case <-l.done:
 	case <-ctx.Done():
-		l.end(status.FromContextError(context.Cause(ctx)).Err())
+		l.terminate(status.FromContextError(context.Cause(ctx)).Err())
 	}
-	<-l.ended
+	<-l.done
 	switch {
 	case t.closedErr() != nil:
 		return errStopping
@@ -123,11 +123,11 @@ var errStopping = status.Error(codes.Unavailable, "gossip is stopping")
 // those of another.
 func (t *Transport) newLink(received, sent protoreflect.Message) *link {
 	return &link{
-		maxFrame: t.opts.MaxFrame,
-		ended:    make(chan struct{}),
-		rx:       &frame{Message: received},
-		tx:       &frame{Message: sent},
-		keep:     grpc.EnableTracing, // its pages show the last messages of each stream
+		maxFrame:     t.opts.MaxFrame,
+		done:         make(chan struct{}),
+		rx:           &frame{Message: received},
+		tx:           &frame{Message: sent},
+		retainFrames: grpc.EnableTracing, // its pages show the last messages of each stream
 	}
 }
 
@@ -143,7 +143,7 @@ func (t *Transport) track(l *link) bool {
 	return true
 }
 
-func (t *Transport) forget(l *link) {
+func (t *Transport) untrack(l *link) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.links, l)
@@ -164,7 +164,7 @@ func (t *Transport) closedErr() error {
 }
 
 // shut ends Accept, Dial and all links, unless that has been done. A failure is its cause, if not nil.
-func (t *Transport) shut(failure error) {
+func (t *Transport) shutdown(failure error) {
 	t.mu.Lock()
 	links := t.links
 	if links != nil {
@@ -176,7 +176,7 @@ func (t *Transport) shut(failure error) {
 	}
 	close(t.closing)
 	for l := range links {
-		l.end(nil)
+		l.terminate(nil)
 	}
 }
 
@@ -184,7 +184,7 @@ func (t *Transport) shut(failure error) {
 // its connections when Close returns: each as soon as the peer's gRPC has confirmed what was sent, but after
 // 100 milliseconds in any case. An embedder's server goes on, less its gossip streams. The error is nil.
 func (t *Transport) Close() error {
-	t.shut(nil)
+	t.shutdown(nil)
 	t.stop.Do(func() {
 		if t.server != nil {
 			t.server.stop()

@@ -58,13 +58,13 @@ func (t *Transport) exchange(ctx context.Context, in any) (any, error) {
 	default:
 	}
 	if err == nil {
-		err = errNoExchange
+		err = errNoResponse
 	}
 	return nil, err
 }
 
 // errNoExchange is what callers are told whose link the node closed without a word.
-var errNoExchange = status.Error(codes.InvalidArgument, "no answer: the request is malformed, or the node has no time for it")
+var errNoResponse = status.Error(codes.InvalidArgument, "no answer: the request is malformed, or the node has no time for it")
 
 // call is the stream under the link of a call. It ends with the response.
 type call struct {
@@ -83,7 +83,7 @@ func (c *call) RecvMsg(m any) error {
 		m.(*frame).set(c.request)
 		return nil
 	}
-	<-c.link.ended
+	<-c.link.done
 	return io.EOF
 }
 
@@ -91,7 +91,7 @@ func (c *call) RecvMsg(m any) error {
 func (c *call) SendMsg(m any) error {
 	select {
 	case c.response <- m.(*frame).bytes:
-		c.link.end(io.EOF)
+		c.link.terminate(io.EOF)
 		return nil
 	default:
 		return io.EOF

@@ -48,17 +48,17 @@ type link struct {
 const maxUnread = 768 << 10
 
 // greet secures the connection and exchanges greetings; to is what was dialled.
-func (l *link) greet(ctx context.Context, to transport.Addr) error {
+func (l *link) handshake(ctx context.Context, to transport.Addr) error {
 	l.conn = l.raw
 	limitQueue(l.raw)
 	if l.transport.opts.TLS != nil {
-		if err := l.secure(ctx, to); err != nil {
+		if err := l.startTLS(ctx, to); err != nil {
 			return err
 		}
 	}
 	l.in.conn = l.conn
 	if l.isAccepted { // the end that has dialled speaks first, and then hears what the other one speaks
-		err := l.hear()
+		err := l.readGreeting()
 		if _, writeErr := io.WriteString(l.conn, greeting); err == nil {
 			err = writeErr
 		}
@@ -67,10 +67,10 @@ func (l *link) greet(ctx context.Context, to transport.Addr) error {
 	if _, err := io.WriteString(l.conn, greeting); err != nil {
 		return err
 	}
-	return l.hear()
+	return l.readGreeting()
 }
 
-func (l *link) hear() error {
+func (l *link) readGreeting() error {
 	var line [len(greeting)]byte
 	n, err := io.ReadFull(l.conn, line[:])
 	if string(line[:n]) == greeting {
@@ -92,7 +92,7 @@ func (l *link) hear() error {
 	}
 }
 
-func (l *link) secure(ctx context.Context, to transport.Addr) error {
+func (l *link) startTLS(ctx context.Context, to transport.Addr) error {
 	var conn *tls.Conn
 	if l.isAccepted {
 		conn = tls.Server(l.raw, l.transport.acceptTLS)
@@ -140,24 +140,24 @@ func serverName(to transport.Addr) string {
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // keptBuffer is the size of the largest buffer that is used again, in bytes.
-const keptBuffer = 64 << 10
+const maxPooledBuffer = 64 << 10
 
 // Send writes the length and the frame at once, so that they travel in one packet.
 func (l *link) Send(frame []byte) error {
 	switch {
 	case l.closed.Load() || l.sendErr != nil:
-		return l.ended("send to", l.sendErr)
+		return l.closedErr("send to", l.sendErr)
 	case len(frame) > l.transport.opts.MaxFrame:
 		return fmt.Errorf("send %d bytes to %s: %w: the limit is %d", len(frame), l.peer.Addr, transport.ErrFrameTooLarge, l.transport.opts.MaxFrame)
 	}
 	b := buffers.Get().(*[]byte)
 	*b = append(binary.AppendUvarint((*b)[:0], uint64(len(frame))), frame...)
 	_, l.sendErr = l.conn.Write(*b)
-	if cap(*b) <= keptBuffer {
+	if cap(*b) <= maxPooledBuffer {
 		buffers.Put(b)
 	}
 	if l.sendErr != nil {
-		return l.ended("send to", l.sendErr)
+		return l.closedErr("send to", l.sendErr)
 	}
 	return nil
 }
@@ -168,11 +168,11 @@ func (l *link) CopiesFrames() {}
 // Recv returns the next frame, in memory that the next call uses again.
 func (l *link) Recv() ([]byte, error) {
 	if l.closed.Load() { // frames may be left, but where Close has returned, none is received
-		return nil, l.ended("recv from", nil)
+		return nil, l.closedErr("recv from", nil)
 	}
 	frame, err := l.in.next(l.transport.opts.MaxFrame)
 	if err != nil || l.closed.Load() {
-		err = l.ended("recv from", err)
+		err = l.closedErr("recv from", err)
 		l.Close()
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (l *link) Recv() ([]byte, error) {
 
 // ended returns the error of an operation on a link that has ended. The end of the stream is no cause,
 // and neither is that this end has closed it.
-func (l *link) ended(operation string, cause error) error {
+func (l *link) closedErr(operation string, cause error) error {
 	if cause == nil || errors.Is(cause, io.EOF) || errors.Is(cause, net.ErrClosed) {
 		return fmt.Errorf("%s %s: %w", operation, l.peer.Addr, transport.ErrClosed)
 	}
@@ -199,7 +199,7 @@ func (l *link) Close() error {
 	if l.closed.Swap(true) {
 		return nil
 	}
-	l.transport.forget(l.raw)
+	l.transport.untrack(l.raw)
 	if err := l.raw.Close(); !errors.Is(err, net.ErrClosed) { // else the transport has closed it
 		return err
 	}
@@ -207,7 +207,7 @@ func (l *link) Close() error {
 }
 
 // restingBuffer is the size of the buffer of a link on which only small frames come, in bytes.
-const restingBuffer = 2 << 10
+const idleBufferSize = 2 << 10
 
 // reader reads frames from a connection. Its buffer grows with what has come, not with what a peer
 // announces, and is small again after the first small frame.
@@ -240,15 +240,15 @@ func (r *reader) next(limit int) ([]byte, error) {
 // fill reads more. The frame that comes has at least so many bytes, its length included.
 func (r *reader) fill(size int) error {
 	switch {
-	case r.from == r.to && (r.buf == nil || len(r.buf) > restingBuffer && r.last < restingBuffer/2):
-		r.buf = make([]byte, restingBuffer)
+	case r.from == r.to && (r.buf == nil || len(r.buf) > idleBufferSize && r.last < idleBufferSize/2):
+		r.buf = make([]byte, idleBufferSize)
 		r.from, r.to = 0, 0
 	case r.from > 0:
 		r.to = copy(r.buf, r.buf[r.from:r.to])
 		r.from = 0
 	}
 	if r.to == len(r.buf) {
-		grown := make([]byte, min(max(size, restingBuffer), 4*len(r.buf)))
+		grown := make([]byte, min(max(size, idleBufferSize), 4*len(r.buf)))
 		copy(grown, r.buf)
 		r.buf = grown
 	}

@@ -64,15 +64,15 @@ func (o *Options) orDefault(address string) (Options, error) {
 	if c.Dialer == nil {
 		c.Dialer = endpoint.Dial
 	}
-	var size, place error
+	var sizeErr, addrErr error
 	if c.MaxFrame < minMaxFrame {
-		size = fmt.Errorf("MaxFrame %d is less than %d", c.MaxFrame, minMaxFrame)
+		sizeErr = fmt.Errorf("MaxFrame %d is less than %d", c.MaxFrame, minMaxFrame)
 	}
 	switch {
 	case c.Listener == nil && (address == "" || address == "unix:"):
-		place = errors.New("an address or a Listener is required")
+		addrErr = errors.New("an address or a Listener is required")
 	case c.Listener != nil && address != "":
-		place = errors.New("an address and a Listener are mutually exclusive")
+		addrErr = errors.New("an address and a Listener are mutually exclusive")
 	}
-	return c, errors.Join(size, endpoint.CheckTLS(c.TLS, c.DialTLS), place, endpoint.CheckAdvertised(c.Advertise))
+	return c, errors.Join(sizeErr, endpoint.CheckTLS(c.TLS, c.DialTLS), addrErr, endpoint.CheckAdvertised(c.Advertise))
 }

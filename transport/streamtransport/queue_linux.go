@@ -18,7 +18,7 @@ const (
 
 // unread returns the limit of unread bytes for a round trip. It is maxUnread up to 50 ms, and grows from
 // there so that distant links are as fast, up to 4 MiB.
-func unread(roundTrip time.Duration) int {
+func unreadLimit(roundTrip time.Duration) int {
 	return int(min(max(roundTrip, 50*time.Millisecond)*maxUnread/(50*time.Millisecond), 4<<20))
 }
 
@@ -45,7 +45,7 @@ func limitQueue(conn net.Conn) {
 		// the receive buffer beyond that cap, and SO_BUF_LOCK keeps Linux from enlarging it further. Before 5.14,
 		// Linux has only SO_RCVBUF for that: it may enlarge the buffers of distant links, up to 6 MB.
 		distance := roundTrip(fd)
-		size := unread(distance)
+		size := unreadLimit(distance)
 		_ = set(syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, size)
 		_ = set(syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, 1)
 		if set(syscall.SOL_SOCKET, soBufLock, soBufLockRcv) != nil && distance < 10*time.Millisecond {

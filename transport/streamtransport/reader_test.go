@@ -18,7 +18,7 @@ func written(frames ...[]byte) (b []byte) {
 
 func TestReader(t *testing.T) {
 	large := bytes.Repeat([]byte("grapevine"), 50_000)
-	frames := [][]byte{nil, []byte("a"), large, []byte("b"), large[:restingBuffer-2], large[:restingBuffer-1], large[:restingBuffer], []byte("c"), []byte("d")}
+	frames := [][]byte{nil, []byte("a"), large, []byte("b"), large[:idleBufferSize-2], large[:idleBufferSize-1], large[:idleBufferSize], []byte("c"), []byte("d")}
 	for name, r := range map[string]io.Reader{
 		"at once": bytes.NewReader(written(frames...)), "by byte": iotest.OneByteReader(bytes.NewReader(written(frames...))),
 		"with the error": iotest.DataErrReader(bytes.NewReader(written(frames...))),
@@ -32,8 +32,8 @@ func TestReader(t *testing.T) {
 		if _, err := in.next(len(large)); err != io.EOF {
 			t.Errorf("%s: in the end, the error is %v, want EOF", name, err)
 		}
-		if len(in.buf) != restingBuffer {
-			t.Errorf("%s: behind small frames, the buffer has %d bytes, want %d", name, len(in.buf), restingBuffer)
+		if len(in.buf) != idleBufferSize {
+			t.Errorf("%s: behind small frames, the buffer has %d bytes, want %d", name, len(in.buf), idleBufferSize)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func FuzzReader(f *testing.F) {
 			}
 			again = append(binary.AppendUvarint(again, uint64(len(frame))), frame...)
 		}
-		if len(again) > len(data) || len(in.buf) > max(restingBuffer, 4*len(data)) {
+		if len(again) > len(data) || len(in.buf) > max(idleBufferSize, 4*len(data)) {
 			t.Errorf("%d bytes are read as %d, in a buffer of %d", len(data), len(again), len(in.buf))
 		}
 	})

@@ -17,7 +17,7 @@ func TestUnread(t *testing.T) {
 		{150 * time.Millisecond, 3 * 768 << 10},
 		{time.Hour, 4 << 20},
 	} {
-		if got := unread(tt.roundTrip); got != tt.want {
+		if got := unreadLimit(tt.roundTrip); got != tt.want {
 			t.Errorf("unread(%v) = %d, want %d", tt.roundTrip, got, tt.want)
 		}
 	}

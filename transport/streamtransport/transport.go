@@ -24,13 +24,13 @@ const (
 
 	// maxGreeting is how many accepted connections may be in their handshake. If there are more, the
 	// oldest of them ends, so that strangers who say nothing keep no peer out.
-	maxGreeting = 256
+	maxHandshakes = 256
 
 	// greetingTime is how long the handshake of a connection may take.
-	greetingTime = 10 * time.Second
+	handshakeTimeout = 10 * time.Second
 
 	// pause is how long the transport waits after an error of the listener that passes by itself.
-	pause = 50 * time.Millisecond
+	acceptRetryDelay = 50 * time.Millisecond
 )
 
 // Transport is a [transport.Transport] over streams of bytes. Make one with [Listen]. Its methods may
@@ -39,15 +39,15 @@ type Transport struct {
 	opts      Options
 	acceptTLS *tls.Config // of accepted links; nil means plaintext
 	accepted  chan *link
-	life      context.Context
-	end       context.CancelFunc // ends life; called by shut
+	closing   context.Context
+	cancel    context.CancelFunc // ends life; called by shut
 	work      sync.WaitGroup     // the goroutines of the transport: serve, and what it starts
 
-	mu        sync.Mutex            // guards what follows
-	conns     map[net.Conn]struct{} // that are open; nil once the transport is closed
-	greeting  []net.Conn            // those accepted ones that are in their handshake, the oldest first
-	failure   error                 // why the listener failed
-	onRefused func(from transport.Addr, err error)
+	mu          sync.Mutex            // guards what follows
+	conns       map[net.Conn]struct{} // that are open; nil once the transport is closed
+	handshaking []net.Conn            // those accepted ones that are in their handshake, the oldest first
+	failure     error                 // why the listener failed
+	onRefused   func(from transport.Addr, err error)
 }
 
 var (
@@ -78,7 +78,7 @@ func listen(address string, opts *Options) (*Transport, error) {
 	if o.TLS != nil {
 		t.acceptTLS = endpoint.AcceptTLS(o.TLS)
 	}
-	t.life, t.end = context.WithCancel(context.Background())
+	t.closing, t.cancel = context.WithCancel(context.Background())
 	t.work.Go(t.serve)
 	return t, nil
 }
@@ -102,12 +102,12 @@ func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 // closes, and the error wraps that of the listener beside transport.ErrClosed.
 func (t *Transport) Accept() (transport.Link, error) {
 	select {
-	case <-t.life.Done(): // links may be left, but they have ended
+	case <-t.closing.Done(): // links may be left, but they have ended
 	default:
 		select {
 		case l := <-t.accepted:
 			return l, nil
-		case <-t.life.Done():
+		case <-t.closing.Done():
 		}
 	}
 	return nil, t.closedErr()
@@ -135,7 +135,7 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	dialing, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(ctx.Err()) })()
-	defer context.AfterFunc(t.life, func() { cancel(transport.ErrClosed) })()
+	defer context.AfterFunc(t.closing, func() { cancel(transport.ErrClosed) })()
 	l, err := t.connect(dialing, to)
 	if err == nil {
 		return l, nil
@@ -155,13 +155,13 @@ func (t *Transport) connect(ctx context.Context, to transport.Addr) (*link, erro
 	if conn == nil {
 		return nil, errors.New("the Dialer returned neither a connection nor an error")
 	}
-	if conn = distinct(conn); !t.track(conn) {
+	if conn = comparableConn(conn); !t.track(conn) {
 		conn.Close()
 		return nil, transport.ErrClosed
 	}
 	l := &link{transport: t, raw: conn, peer: transport.Peer{Addr: to.WithServerName("")}}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	err = l.greet(ctx, to)
+	err = l.handshake(ctx, to)
 	if !stop() || err != nil {
 		l.Close()
 		return nil, errors.Join(err, ctx.Err())
@@ -170,7 +170,7 @@ func (t *Transport) connect(ctx context.Context, to transport.Addr) (*link, erro
 }
 
 // distinct returns conn in a form that can be the key of a map. Its type may be a struct that cannot.
-func distinct(conn net.Conn) net.Conn {
+func comparableConn(conn net.Conn) net.Conn {
 	if reflect.ValueOf(conn).Comparable() {
 		return conn
 	}
@@ -190,16 +190,16 @@ func (t *Transport) serve() {
 		conn, err := t.opts.Listener.Accept()
 		switch {
 		case err == nil:
-			if conn = distinct(conn); t.begin(conn) {
-				t.work.Go(func() { t.welcome(conn) })
+			if conn = comparableConn(conn); t.beginHandshake(conn) {
+				t.work.Go(func() { t.acceptLink(conn) })
 			}
-		case endpoint.Passes(err):
+		case endpoint.IsTemporary(err):
 			select {
-			case <-time.After(pause):
-			case <-t.life.Done():
+			case <-time.After(acceptRetryDelay):
+			case <-t.closing.Done():
 			}
 		default:
-			t.shut(err)
+			t.shutdown(err)
 			return
 		}
 	}
@@ -207,33 +207,33 @@ func (t *Transport) serve() {
 
 // begin notes an accepted connection whose handshake begins. It ends the oldest one if there are too
 // many, and reports whether t is open.
-func (t *Transport) begin(conn net.Conn) bool {
+func (t *Transport) beginHandshake(conn net.Conn) bool {
 	if !t.track(conn) {
 		conn.Close()
 		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.greeting = append(t.greeting, conn)
-	if len(t.greeting) > maxGreeting {
-		t.greeting[0].Close()
-		t.greeting = t.greeting[1:]
+	t.handshaking = append(t.handshaking, conn)
+	if len(t.handshaking) > maxHandshakes {
+		t.handshaking[0].Close()
+		t.handshaking = t.handshaking[1:]
 	}
 	return true
 }
 
-func (t *Transport) welcome(conn net.Conn) {
+func (t *Transport) acceptLink(conn net.Conn) {
 	l := &link{transport: t, raw: conn, isAccepted: true}
 	l.peer.Addr = transport.MakeAddr("stream", "unknown")
 	if from := conn.RemoteAddr(); from != nil && from.Network() != "" {
 		l.peer.Addr = transport.MakeAddr(from.Network(), cmp.Or(from.String(), "@")) // who dials a Unix socket has none
 	}
-	_ = conn.SetDeadline(time.Now().Add(greetingTime))
-	err := l.greet(context.Background(), transport.Addr{})
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	err := l.handshake(context.Background(), transport.Addr{})
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
 	}
-	t.greeted(conn)
+	t.endHandshake(conn)
 	if err == nil {
 		select {
 		case t.accepted <- l:
@@ -247,10 +247,10 @@ func (t *Transport) welcome(conn net.Conn) {
 }
 
 // greeted notes that the handshake of an accepted connection is over.
-func (t *Transport) greeted(conn net.Conn) {
+func (t *Transport) endHandshake(conn net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.greeting = slices.DeleteFunc(t.greeting, func(c net.Conn) bool { return c == conn })
+	t.handshaking = slices.DeleteFunc(t.handshaking, func(c net.Conn) bool { return c == conn })
 }
 
 // refused tells whoever asked by OnRefused, unless the peer has just hung up.
@@ -277,7 +277,7 @@ func (t *Transport) track(conn net.Conn) bool {
 	return true
 }
 
-func (t *Transport) forget(conn net.Conn) {
+func (t *Transport) untrack(conn net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.conns, conn)
@@ -298,7 +298,7 @@ func (t *Transport) closedErr() error {
 
 // shut closes the listener and all connections, unless that has been done. failure is why, nil if by
 // Close.
-func (t *Transport) shut(failure error) error {
+func (t *Transport) shutdown(failure error) error {
 	t.mu.Lock()
 	conns := t.conns
 	if conns != nil {
@@ -308,7 +308,7 @@ func (t *Transport) shut(failure error) error {
 	if conns == nil {
 		return nil
 	}
-	t.end()
+	t.cancel()
 	err := t.opts.Listener.Close()
 	for conn := range conns {
 		conn.Close()
@@ -321,7 +321,7 @@ func (t *Transport) shut(failure error) error {
 
 // Close closes the listener and all links. It waits for no peer.
 func (t *Transport) Close() error {
-	err := t.shut(nil)
+	err := t.shutdown(nil)
 	t.work.Wait()
 	return err
 }

@@ -123,8 +123,8 @@ func TestWithoutVirtual(t *testing.T) {
 	}
 }
 
-// TestPasses has errors of Accept on Linux and Windows.
-func TestPasses(t *testing.T) {
+// TestIsTemporary has errors of Accept on Linux and Windows.
+func TestIsTemporary(t *testing.T) {
 	for _, tt := range []struct {
 		err  error
 		want bool
@@ -134,8 +134,8 @@ func TestPasses(t *testing.T) {
 		{syscall.Errno(10054), true}, {syscall.Errno(10022), false}, {syscall.Errno(10038), false},
 	} {
 		err := &net.OpError{Op: "accept", Err: tt.err}
-		if got := endpoint.Passes(err); got != tt.want {
-			t.Errorf("Passes(%v) = %t, want %t", err, got, tt.want)
+		if got := endpoint.IsTemporary(err); got != tt.want {
+			t.Errorf("IsTemporary(%v) = %t, want %t", err, got, tt.want)
 		}
 	}
 }

@@ -48,12 +48,12 @@ func DialError(to transport.Addr, err error) error {
 	return fmt.Errorf("dial %s: %w", to, err)
 }
 
-// Passes reports whether an error of a listener's Accept passes by itself.
+// IsTemporary reports whether an error of a listener's Accept passes by itself.
 //
 // An error of the operating system is about the connection that was to be accepted, or about
 // resources, as accept(2) explains, except for those that say that the socket is none any more. Any
 // other error is final, since that is how listeners of other kinds say that they are closed.
-func Passes(err error) bool {
+func IsTemporary(err error) bool {
 	var errno syscall.Errno
 	if !errors.As(err, &errno) {
 		return false

@@ -13,16 +13,16 @@ import (
 
 // CheckTLS returns what is wrong with the options TLS and DialTLS of a transport that accepts links. If
 // both are nil, links are in plaintext.
-func CheckTLS(accepting, dialling *tls.Config) error {
+func CheckTLS(accepting, dialing *tls.Config) error {
 	switch {
-	case accepting == nil && dialling != nil:
+	case accepting == nil && dialing != nil:
 		return errors.New("DialTLS is set without TLS, so accepted links would be in plaintext")
 	case accepting == nil:
 		return nil
 	case len(accepting.Certificates) == 0 && accepting.GetCertificate == nil &&
 		accepting.GetConfigForClient == nil:
 		return errors.New("TLS has no certificate")
-	case dialling == nil || len(dialling.Certificates) > 0 || dialling.GetClientCertificate != nil:
+	case dialing == nil || len(dialing.Certificates) > 0 || dialing.GetClientCertificate != nil:
 		return nil
 	case accepting.ClientAuth == tls.RequireAnyClientCert,
 		accepting.ClientAuth == tls.RequireAndVerifyClientCert:
@@ -40,8 +40,8 @@ type loaded interface {
 // DialTLS returns the configuration of one link that is dialled: a copy of the option DialTLS, or of TLS
 // if DialTLS is nil. If that one is from transport.LoadTLS, the copy has the authorities that are in the
 // file now.
-func DialTLS(accepting, dialling *tls.Config) *tls.Config {
-	config := cmp.Or(dialling, accepting).Clone()
+func DialTLS(accepting, dialing *tls.Config) *tls.Config {
+	config := cmp.Or(dialing, accepting).Clone()
 	if l, ok := config.ClientSessionCache.(loaded); ok {
 		l.Renew(config)
 	}
@@ -96,14 +96,14 @@ func Explain(err error) error {
 
 // ExplainDial is Explain for a node that has dialled with the options TLS and DialTLS of its transport. It also
 // says which usage a certificate of transport.LoadTLS lacks.
-func ExplainDial(err error, accepting, dialling *tls.Config) error {
-	config := cmp.Or(dialling, accepting)
+func ExplainDial(err error, accepting, dialing *tls.Config) error {
+	config := cmp.Or(dialing, accepting)
 	if config == nil || !IsRejection(err) {
 		return err
 	}
 	if l, ok := config.ClientSessionCache.(loaded); ok {
-		if lack := l.CheckClient(config); lack != nil {
-			return fmt.Errorf("%w: %w", lack, err)
+		if usageErr := l.CheckClient(config); usageErr != nil {
+			return fmt.Errorf("%w: %w", usageErr, err)
 		}
 	}
 	return Explain(err)

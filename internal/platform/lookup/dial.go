@@ -57,7 +57,7 @@ func race(
 	results := make(chan result)
 	var work sync.WaitGroup
 	defer work.Wait()
-	dialling, cancel := context.WithCancel(ctx)
+	dialing, cancel := context.WithCancel(ctx)
 	defer cancel()
 	next := time.NewTimer(0)
 	defer next.Stop()
@@ -73,10 +73,10 @@ func race(
 			ips = ips[1:]
 			next.Reset(delay)
 			work.Go(func() {
-				conn, err := dial(dialling, ip)
+				conn, err := dial(dialing, ip)
 				select {
 				case results <- result{conn, err}:
-				case <-dialling.Done():
+				case <-dialing.Done():
 					if err == nil {
 						conn.Close()
 					}
@@ -89,8 +89,8 @@ func race(
 			failed++
 			failure = errors.Join(failure, r.err)
 			next.Reset(0)
-		case <-dialling.Done():
-			return nil, dialling.Err()
+		case <-dialing.Done():
+			return nil, dialing.Err()
 		}
 	}
 	return nil, failure

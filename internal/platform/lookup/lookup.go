@@ -22,7 +22,7 @@ import (
 )
 
 // patience is how long a name server may take before it, or the next one, is asked again.
-const patience = 1 * time.Second
+const retryDelay = 1 * time.Second
 
 // headStart is how long a repeated question for both types of addresses may take before IPs asks for each
 // type alone: the machine may reach only addresses of the other type.
@@ -32,7 +32,7 @@ const headStart = 250 * time.Millisecond
 // together and waits for both, so IPs asks for each type alone in the end: some name servers ignore questions
 // for AAAA records.
 func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error) {
-	question := func(r *net.Resolver, network string) func(context.Context) ([]netip.Addr, error) {
+	lookup := func(r *net.Resolver, network string) func(context.Context) ([]netip.Addr, error) {
 		return func(ctx context.Context) (ips []netip.Addr, err error) {
 			if network != "ip" {
 				select {
@@ -51,7 +51,7 @@ func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error
 			return ips, err
 		}
 	}
-	ips, err := ask(ctx, host, question(r, "ip"), question(hasty(r), "ip"), question(r, "ip4"), question(r, "ip6"))
+	ips, err := query(ctx, host, lookup(r, "ip"), lookup(withFastFailover(r), "ip"), lookup(r, "ip4"), lookup(r, "ip6"))
 	for i, ip := range ips {
 		ips[i] = ip.Unmap() // package net gives IPv4 addresses of /etc/hosts in the form of IPv6
 	}
@@ -60,7 +60,7 @@ func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error
 
 // SRV returns the SRV records of name, which r looks up. It leaves out malformed ones if others are left.
 func SRV(ctx context.Context, r *net.Resolver, name string) ([]*net.SRV, error) {
-	question := func(r *net.Resolver) func(context.Context) ([]*net.SRV, error) {
+	lookup := func(r *net.Resolver) func(context.Context) ([]*net.SRV, error) {
 		return func(ctx context.Context) ([]*net.SRV, error) {
 			_, targets, err := r.LookupSRV(ctx, "", "", ASCII(name))
 			if len(targets) > 0 {
@@ -69,7 +69,7 @@ func SRV(ctx context.Context, r *net.Resolver, name string) ([]*net.SRV, error) 
 			return targets, err
 		}
 	}
-	return ask(ctx, name, question(r), question(hasty(r)), question(r))
+	return query(ctx, name, lookup(r), lookup(withFastFailover(r)), lookup(r))
 }
 
 // ASCII returns host as name servers and certificates have it: "xn--bcher-kva.example" for "bücher.example".
@@ -102,14 +102,14 @@ func punycode(part string) string {
 // hasty returns r with less patience: it asks the next name server after a second, and passes over a silent
 // one as long as there is another. The standard library waits 5 s for each, and begins with the first one
 // each time, also for each search domain.
-func hasty(r *net.Resolver) *net.Resolver {
+func withFastFailover(r *net.Resolver) *net.Resolver {
 	dial := r.Dial
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
 	var mu sync.Mutex                 // guards isSilent
 	isSilent := make(map[string]bool) // has each name server that was asked
-	passOver := func(server string) bool {
+	skip := func(server string) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		silent := isSilent[server]
@@ -118,13 +118,13 @@ func hasty(r *net.Resolver) *net.Resolver {
 	}
 	return &net.Resolver{PreferGo: r.PreferGo, StrictErrors: r.StrictErrors,
 		Dial: func(ctx context.Context, network, server string) (net.Conn, error) {
-			if passOver(server) {
+			if skip(server) {
 				return nil, errSilent
 			}
 			conn, err := dial(ctx, network, server)
 			if err == nil {
-				time.AfterFunc(patience, func() {
-					if conn.SetDeadline(time.Now().Add(patience)) != nil {
+				time.AfterFunc(retryDelay, func() {
+					if conn.SetDeadline(time.Now().Add(retryDelay)) != nil {
 						return // package net has closed it: there was an answer
 					}
 					mu.Lock()
@@ -146,34 +146,34 @@ var errSilent = errors.New("DNS server skipped because it did not respond earlie
 //
 // It returns when ctx ends. Some look-ups of the standard library do not; they end by themselves after their
 // time-outs.
-func ask[T any](
-	ctx context.Context, name string, question func(context.Context) (T, error), again ...func(context.Context) (T, error),
+func query[T any](
+	ctx context.Context, name string, first func(context.Context) (T, error), retries ...func(context.Context) (T, error),
 ) (T, error) {
 	type answer struct {
 		value T
 		err   error
 	}
-	asking, cancel := Undated(ctx)
+	running, cancel := WithoutDeadline(ctx)
 	defer cancel()
-	answers := make(chan answer, 1+len(again)) // one for each question: nobody waits to send
-	start := func(question func(context.Context) (T, error)) {
+	answers := make(chan answer, 1+len(retries)) // one for each question: nobody waits to send
+	start := func(lookup func(context.Context) (T, error)) {
 		go func() {
-			value, err := question(asking)
+			value, err := lookup(running)
 			answers <- answer{value: value, err: err}
 		}()
 	}
-	start(question)
-	late := time.NewTimer(patience)
+	start(first)
+	late := time.NewTimer(retryDelay)
 	defer late.Stop()
 	var none T
 	var errs []error
-	for asked := 1; len(errs) < asked; {
+	for started := 1; len(errs) < started; {
 		select {
 		case <-late.C:
-			for _, question := range again {
-				start(question)
+			for _, retry := range retries {
+				start(retry)
 			}
-			asked += len(again)
+			started += len(retries)
 		case a := <-answers:
 			if a.err == nil {
 				return a.value, nil
@@ -183,11 +183,11 @@ func ask[T any](
 			return none, fmt.Errorf("lookup %s: no answer: %w", name, ctx.Err())
 		}
 	}
-	return none, Worst(errs)
+	return none, MostSerious(errs)
 }
 
-// Worst returns the first error that says more than that a name does not exist, else the first error.
-func Worst(errs []error) error {
+// MostSerious returns the first error that says more than that a name does not exist, else the first error.
+func MostSerious(errs []error) error {
 	var missing error
 	for _, err := range errs {
 		if d := new(net.DNSError); err != nil && (!errors.As(err, &d) || !d.IsNotFound) {
@@ -198,9 +198,9 @@ func Worst(errs []error) error {
 	return missing
 }
 
-// Undated returns a context that ends when ctx does, and has no deadline. What sees a deadline may report it,
+// WithoutDeadline returns a context that ends when ctx does, and has no deadline. What sees a deadline may report it,
 // as an error of its own, a moment before ctx.Err() does.
-func Undated(ctx context.Context) (context.Context, context.CancelFunc) {
+func WithoutDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	c, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	return c, func() { stop(); cancel() }

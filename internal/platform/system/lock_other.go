@@ -10,8 +10,8 @@ import (
 // Lock returns an error: this system has no locks that end with the process.
 func Lock(string) (unlock func() error, err error) { return nil, errors.ErrUnsupported }
 
-// LockFolder opens a folder.
-func LockFolder(dir string) (folder *os.File, unlock func() error, err error) {
-	folder, err = os.Open(dir)
-	return folder, folder.Close, err
+// LockDir opens a folder.
+func LockDir(dir string) (f *os.File, unlock func() error, err error) {
+	f, err = os.Open(dir)
+	return f, f.Close, err
 }

@@ -31,10 +31,10 @@ func Lock(path string) (unlock func() error, err error) {
 	return unlock, nil
 }
 
-// LockFolder opens and locks a folder itself, for the case that somebody removes the lock file in it. The
+// LockDir opens and locks a folder itself, for the case that somebody removes the lock file in it. The
 // lock is shared, and fails if the folder has another such lock. A program that has the folder for itself,
 // such as "flock FOLDER COMMAND", is no error. Neither is a file system that can only lock files.
-func LockFolder(dir string) (folder *os.File, unlock func() error, err error) {
+func LockDir(dir string) (_ *os.File, unlock func() error, err error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, nil, err

@@ -26,8 +26,8 @@ func Lock(path string) (unlock func() error, err error) {
 	return func() error { return syscall.CloseHandle(file) }, nil
 }
 
-// LockFolder opens a folder. It needs no lock: nobody can remove a lock file that is open.
-func LockFolder(dir string) (folder *os.File, unlock func() error, err error) {
-	folder, err = os.Open(dir)
-	return folder, folder.Close, err
+// LockDir opens a folder. It needs no lock: nobody can remove a lock file that is open.
+func LockDir(dir string) (f *os.File, unlock func() error, err error) {
+	f, err = os.Open(dir)
+	return f, f.Close, err
 }

@@ -12,7 +12,7 @@ import (
 // with the first one each time.
 func TestHastyPassesOverSilentServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := hasty(&net.Resolver{Dial: func(context.Context, string, string) (net.Conn, error) {
+		r := withFastFailover(&net.Resolver{Dial: func(context.Context, string, string) (net.Conn, error) {
 			conn, _ := net.Pipe()
 			return conn, nil
 		}})
@@ -28,8 +28,8 @@ func TestHastyPassesOverSilentServers(t *testing.T) {
 			defer conn.Close()
 			if !answers {
 				began := time.Now()
-				if _, err := conn.Read(make([]byte, 1)); err == nil || time.Since(began) != patience {
-					t.Errorf("waited %v for %s: %v, want %v", time.Since(began), server, err, patience)
+				if _, err := conn.Read(make([]byte, 1)); err == nil || time.Since(began) != retryDelay {
+					t.Errorf("waited %v for %s: %v, want %v", time.Since(began), server, err, retryDelay)
 				}
 			}
 		}
