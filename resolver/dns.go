@@ -14,14 +14,19 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Options say what a resolver asks with. Nil means the defaults.
+// Options configures a resolver. A nil *Options is equivalent to the zero value.
 type Options struct {
-	Resolver *net.Resolver // looks names up; nil: net.DefaultResolver, as it is at each call
-	Client   *http.Client  // for [HTTP]; nil: http.DefaultTransport, and redirects to the same host only
-	Port     int           // where an address, also in a list, or an SRV record has none, see [ParseWith]; 0: an error
+	// Resolver looks up host names. If it is nil, each lookup uses the current value of net.DefaultResolver.
+	Resolver *net.Resolver
+	// Client sends the requests of an [HTTP] resolver. If it is nil, requests use the settings of
+	// http.DefaultTransport and follow redirects only to the same host.
+	Client *http.Client
+	// Port is the default port for addresses and SRV records that do not specify one; see [ParseWith]. If it is
+	// zero, a missing port is an error.
+	Port int
 }
 
-// port returns the Port as text, "" if there is none.
+// port returns the default port as a string, or "" if it is not set.
 func (o *Options) port() string {
 	if o == nil || o.Port == 0 {
 		return ""
@@ -36,13 +41,14 @@ func (o *Options) dnsResolver() *net.Resolver {
 	return o.Resolver
 }
 
-// DNS returns a resolver that looks up the host of hostport, "db.example:7946", at each call. The answer has
-// an address for each A and AAAA record of the name, with its port, as of a headless service of Kubernetes.
+// DNS returns a resolver that looks up the host in hostport, such as "db.example:7946", on every call. It returns
+// one address with that port for each A and AAAA record, which suits a Kubernetes headless service.
 //
-// The addresses carry the name, in ASCII, see [transport.Addr.WithServerName]: the certificate of
-// each node has to be valid for it. An IP address is not looked up and carries no name. A name that does not
-// exist is an error that wraps a [net.DNSError], whose IsNotFound is true; so is one without addresses, which
-// the standard library does not tell apart.
+// Each address carries the host name in ASCII form (see [transport.Addr.WithServerName]), so with TLS every node's
+// certificate must be valid for that name. If the host is an IP address, it is returned as is, without a name.
+//
+// If the name does not exist or has no addresses, Resolve returns an error wrapping a [net.DNSError] whose
+// IsNotFound is true. The standard library does not distinguish the two cases.
 func DNS(hostport string, opts *Options) (Resolver, error) {
 	l := list{port: opts.port()}
 	if err := l.add("dns=" + hostport); err != nil {
@@ -51,14 +57,13 @@ func DNS(hostport string, opts *Options) (Resolver, error) {
 	return l.resolver(opts), nil
 }
 
-// SRV returns a resolver that looks up the SRV records of name, "_gossip._tcp.db.example", at each call, and
-// then the IP addresses of their targets. All targets are possible peers, whatever their priorities and
-// weights.
+// SRV returns a resolver that, on every call, looks up the SRV records of name, such as "_gossip._tcp.db.example",
+// and then the IP addresses of their targets. It returns all targets and ignores priorities and weights.
 //
-// The addresses carry the name of their target: the certificate of a node has to be valid for the name of its
-// host, and need not have that of the service. So whoever can forge answers of the name server can name any
-// host for which a trusted authority has certified somebody. Use an authority of your own, or DNSSEC, or
-// expect another name by [transport.Addr.WithServerName] in a resolver around this one.
+// Each address carries its target's host name, so with TLS a node's certificate must be valid for its own host
+// name, not for the service name. An attacker who can forge DNS responses can therefore direct nodes to any host
+// that has a certificate from a trusted CA. To prevent that, use a private CA or DNSSEC, or wrap this resolver and
+// set the expected name with [transport.Addr.WithServerName].
 func SRV(name string, opts *Options) (Resolver, error) {
 	r, err := newSRV(name, opts)
 	if err != nil {
@@ -87,7 +92,7 @@ func newSRV(service string, opts *Options) (Resolver, error) {
 				port = opts.port()
 			}
 			switch {
-			case t.Target == ".": // there is no such service
+			case t.Target == ".": // a target of "." means that the service is not available
 			case port == "":
 				incomplete = fmt.Errorf("lookup %s: the SRV record for %s has no port", service, t.Target)
 			default:

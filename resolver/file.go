@@ -12,25 +12,27 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// rewriting is how long a file that was sound may be missing, empty or faulty before that counts.
+// rewriteGrace is how long the last valid contents of a file are still used after the file becomes missing, empty
+// or malformed.
 const rewriteGrace = 30 * time.Second
 
-// errEmpty says that a file has no byte, like one that is about to be written.
+// errEmpty reports that a file has zero length, which is also how a file looks while it is being rewritten.
 var errEmpty = errors.New("empty")
 
-// File returns a resolver that reads the file at path at each call.
+// File returns a resolver that reads the file at path on every call.
 //
 //	# the seeds of the cluster
 //	10.0.0.1:7946
 //	db.example:7946  # all addresses of the name
 //
-// A line has one address, as in [Parse]: alone, or of kind tcp, unix, dns or lb. Empty lines are skipped, and
-// so is what follows a "#" at the beginning of a line or behind a space. The file may have a byte-order mark
-// and be UTF-16. A JSON array of such addresses will do, too. It has at most 1 MiB.
+// Each line holds one address in the syntax of [Parse], either bare or of kind tcp, unix, dns or lb. Blank lines
+// are ignored, and a "#" at the start of a line or after whitespace begins a comment. The file may instead contain
+// a JSON array of such addresses. It may have a byte-order mark or be encoded as UTF-16, and must not exceed 1 MiB.
 //
-// A file that is missing or has a faulty line is an error that names the file, and the line. One that is
-// empty names nobody. If the file was sound before, it may be about to be written: then its last content
-// counts for another 30 seconds. To be safe from answers of half a file, write another one and rename it.
+// If the file is missing or has an invalid line, Resolve returns an error that names the file and the line. An
+// empty file yields no addresses. However, if the file was valid before, it may just be in the middle of a rewrite,
+// so the resolver keeps using the last valid contents for 30 seconds. To make sure that it never reads a partly
+// written file, write a new file and rename it into place.
 func File(path string, opts *Options) Resolver { return &file{path: path, opts: opts} }
 
 type file struct {
@@ -38,8 +40,8 @@ type file struct {
 	opts *Options
 
 	mu     sync.Mutex // guards the fields below
-	last   *list      // when the file was sound last; nil: not yet
-	broken time.Time  // when it was seen to be no longer; zero: it is sound
+	last   *list      // the most recent valid contents; nil until the file has been read successfully
+	broken time.Time  // when the file was first found to be invalid; zero while it is valid
 }
 
 // Resolve reads the file and looks up the names in it.
@@ -64,7 +66,7 @@ func (f *file) read() (*list, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !info.Mode().IsRegular() { // a pipe would block
+	if !info.Mode().IsRegular() { // opening a named pipe would block
 		return nil, fmt.Errorf("%s: not a regular file", f.path)
 	}
 	r, err := os.Open(f.path)
@@ -92,7 +94,8 @@ func (f *file) remember(l *list) {
 	f.last, f.broken = l, time.Time{}
 }
 
-// kept returns the last content of a file that may be about to be written, nil if there is none.
+// fallback is called when the file is missing, empty or malformed. It returns the last valid contents, or nil if
+// the file was never valid or has been invalid for longer than rewriteGrace.
 func (f *file) fallback() *list {
 	f.mu.Lock()
 	defer f.mu.Unlock()

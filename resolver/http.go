@@ -17,19 +17,20 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// maxRequest is how long a request may take, the body of the response included.
+// requestTimeout limits an HTTP request, including reading the response body.
 const requestTimeout = 10 * time.Second
 
-// HTTP returns a resolver that asks an HTTP server at each call, by GET. Without a scheme, address is
-// "host:port/path" over plain HTTP. The server may be a load balancer in front of nodes that serve [Handler]:
-// each call opens a connection of its own, so another node may answer, unless the client of opts has an idle
-// one. Without such a client, the proxy that HTTP_PROXY or HTTPS_PROXY names is asked, unless NO_PROXY has
-// the server. Errors name the proxy.
+// HTTP returns a resolver that sends a GET request to address on every call. An address without a scheme, such as
+// "host:port/path", uses plain HTTP. Nodes dial whatever the server returns, so the server must be as trustworthy
+// as your DNS server.
 //
-// The body of the response is like the content of a [File]: lines, or a JSON array of strings, of at most 1
-// MiB. It has to come within 10 seconds, with status 200. A redirect is followed to the same host only, and
-// not from https to http, unless the client of opts has a CheckRedirect of its own. Nodes dial what the
-// server names, so it has to be as trustworthy as a name server.
+// The response must have status 200 and arrive within 10 seconds. Its body has the same format as a [File]: one
+// address per line or a JSON array of strings, up to 1 MiB. Redirects are followed only to the same host and never
+// from https to http, unless opts.Client has its own CheckRedirect.
+//
+// The server may be a load balancer in front of nodes that serve [Handler]. Each call opens a new connection, so
+// that it can reach a different node, unless opts.Client has an idle connection to reuse. Without opts.Client, the
+// resolver honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY, and its errors name the proxy.
 func HTTP(address string, opts *Options) (Resolver, error) {
 	r, err := newHTTP(address, opts)
 	if err != nil {
@@ -45,7 +46,7 @@ func newHTTP(address string, opts *Options) (Resolver, error) {
 	u, err := url.Parse(address)
 	switch {
 	case err != nil:
-		return nil, errors.Unwrap(err) // the URL is in the message already
+		return nil, errors.Unwrap(err) // drop the url.Error, because the caller's message already quotes the URL
 	case u.Scheme != "http" && u.Scheme != "https":
 		return nil, fmt.Errorf("scheme %q is neither http nor https", u.Scheme)
 	case u.Hostname() == "":
@@ -64,7 +65,7 @@ func newHTTP(address string, opts *Options) (Resolver, error) {
 			own := newTransport(&proxy)
 			client.Transport = own
 			if t, isCopy := own.(*http.Transport); isCopy {
-				defer t.CloseIdleConnections() // also one that comes up after the request
+				defer t.CloseIdleConnections() // also closes a connection that is established after the request was canceled
 			}
 		}
 		l, err := get(ctx, &client, u, opts.port())
@@ -82,13 +83,12 @@ func newHTTP(address string, opts *Options) (Resolver, error) {
 	}), nil
 }
 
-// newTransport returns a copy of http.DefaultTransport. The copy uses no idle connection of the program, and
-// looks names up and dials as [lookup.Dial] does. Each request sets proxy to the URL of the proxy that it
-// goes through, "" if there is none.
+// newTransport returns a clone of http.DefaultTransport that shares no idle connections with the application and
+// dials with [lookup.Dial]. Each request stores the URL of its proxy in *proxy, or "" if it uses no proxy.
 func newTransport(proxy *string) http.RoundTripper {
 	t, ok := http.DefaultTransport.(*http.Transport)
 	if !ok {
-		return http.DefaultTransport // a program has replaced it
+		return http.DefaultTransport // the application has replaced the default with a type that cannot be cloned
 	}
 	t = t.Clone()
 	if choose := t.Proxy; choose != nil {
@@ -102,7 +102,7 @@ func newTransport(proxy *string) http.RoundTripper {
 	}
 	dial := t.DialContext
 	if reflect.ValueOf(dial).Pointer() != reflect.ValueOf(new(net.Dialer).DialContext).Pointer() {
-		return t // the program dials in a way of its own, which may need the name
+		return t // the application has a custom dialer, which may need the unresolved host name
 	}
 	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		return lookup.Dial(ctx, dial, network, address)
@@ -110,7 +110,8 @@ func newTransport(proxy *string) http.RoundTripper {
 	return t
 }
 
-// checkRedirect keeps a server from having nodes send requests to others.
+// checkRedirect rejects redirects to another host or from https to http, so that a server cannot make nodes send
+// requests to third parties.
 func checkRedirect(to *http.Request, via []*http.Request) error {
 	from := via[0].URL
 	switch {
@@ -122,7 +123,7 @@ func checkRedirect(to *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// get returns the list that is at u. port is that of addresses without one.
+// get fetches and parses the address list at u. The argument port is the default for addresses without a port.
 func get(ctx context.Context, client *http.Client, u *url.URL, port string) (list, error) {
 	ctx, cancel := lookup.WithoutDeadline(ctx)
 	defer cancel()
@@ -132,11 +133,11 @@ func get(ctx context.Context, client *http.Client, u *url.URL, port string) (lis
 	if err != nil {
 		return list{}, err
 	}
-	request.Close = true // a kept connection would lead to the same node behind a balancer
+	request.Close = true // behind a load balancer, a reused connection would always reach the same node
 	request.Header.Set("Accept", "text/plain, application/json")
 	response, err := client.Do(request)
 	if failed := new(url.Error); errors.As(err, &failed) {
-		return list{}, failed.Err // the caller says which URL it was
+		return list{}, failed.Err // drop the url.Error, because the caller adds the URL
 	} else if err != nil {
 		return list{}, err
 	}
@@ -151,13 +152,13 @@ func get(ctx context.Context, client *http.Client, u *url.URL, port string) (lis
 	return parseList(data, port)
 }
 
-// Handler returns a handler that serves the addresses of r as text, one a line, for resolvers of kind
-// http-lb. A node behind a load balancer serves its peers, and itself, by a [Func] around what its Status
-// says.
+// Handler returns an HTTP handler that serves the addresses of r as text, one per line, for resolvers of kind
+// http-lb. A node behind a load balancer can serve its own address and its peers' addresses by passing a [Func]
+// that reads them from the node's Status.
 //
-// Each GET asks r once; if that fails, the status is 503, without the reason. An address that [Parse] does
-// not know, such as one of another network than tcp and unix, is left out, and so are the names that
-// addresses carry for certificates.
+// Each GET request calls r once. If that fails, the handler responds with status 503 and does not reveal the error.
+// The response omits server names, and any address that [Parse] would not accept, such as one in a network other
+// than tcp or unix.
 func Handler(r Resolver) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if request.Method != http.MethodGet && request.Method != http.MethodHead {
@@ -174,13 +175,14 @@ func Handler(r Resolver) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		for _, a := range sample(distinct(addrs), maxAddrs) {
 			if line, ok := entry(a); ok {
-				_, _ = io.WriteString(w, line+"\n") // an error is the end of the client
+				_, _ = io.WriteString(w, line+"\n") // a write error only means that the client has disconnected
 			}
 		}
 	})
 }
 
-// entry returns a as an entry of a list, and whether parseList makes a of it again.
+// entry formats a as a line of an address list, and reports whether parseList would parse that line back to the
+// same address.
 func entry(a transport.Addr) (string, bool) {
 	a = a.WithServerName("")
 	text := a.Network() + "=" + a.String()

@@ -17,31 +17,33 @@ import (
 )
 
 const (
-	maxList    = 1 << 20 // bytes of a file or of an HTTP response
-	maxAddress = 1 << 10 // bytes of an address in it
+	maxList    = 1 << 20 // maximum size in bytes of a file or HTTP response
+	maxAddress = 1 << 10 // maximum size in bytes of one entry in a list
 )
 
-// list is a list of addresses. Those of names are yet to be looked up.
+// list is a parsed list of addresses and of host names that still have to be resolved.
 type list struct {
-	port  string // of an address without one; "": such an address is an error
+	port  string // the default port; if it is empty, an address without a port is an error
 	addrs []transport.Addr
 	names []name
 }
 
-// name is a host name whose IP addresses are looked up, and the port of each.
+// name is a host name to resolve, and the port to use with each of its IP addresses.
 type name struct {
 	host, port string
-	dialable   bool // it was written without a kind: if no name server knows it, the Dialer of a node may
+	// dialable is true if the name was written without a "kind=" prefix. If DNS cannot resolve such a name, the
+	// node dials it unresolved, because a custom Dialer may know it.
+	dialable bool
 }
 
-// add adds the address that spec describes, as it is for [Parse]: of kind tcp, unix, lb or dns, or an address
-// alone.
+// add parses spec and adds it to the list. The spec has the syntax of [Parse], and must be a bare address or of
+// kind tcp, unix, lb or dns.
 func (l *list) add(spec string) error {
 	kind, address, ok := strings.Cut(spec, "=")
 	if !ok {
 		kind, address = "", spec
 		path, isUnix := strings.CutPrefix(spec, "unix:")
-		if isUnix && !isPort(path) { // with a port, it is a host named unix
+		if isUnix && !isPort(path) { // "unix:7946" is a host named unix, not a socket path
 			kind, address, ok = "unix", path, true
 		}
 	}
@@ -73,8 +75,7 @@ func (l *list) add(spec string) error {
 	return nil
 }
 
-// addPort returns address with port, if address is a host alone: a name, or an IP address with or without
-// brackets.
+// addPort appends port to address if address is only a host: a name, or an IP address with or without brackets.
 func addPort(address, port string) string {
 	host := address
 	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
@@ -87,13 +88,13 @@ func addPort(address, port string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// splitHostPort checks the form of "host:port" without looking anything up.
+// splitHostPort splits and validates "host:port". It does not resolve the host.
 func splitHostPort(address string) (host, port string, err error) {
 	host, port, err = net.SplitHostPort(address)
 	if err != nil {
 		var form *net.AddrError
 		if errors.As(err, &form) {
-			return "", "", errors.New(form.Err) // the address is in the message already
+			return "", "", errors.New(form.Err) // the caller's message already quotes the address
 		}
 		return "", "", err
 	}
@@ -111,8 +112,8 @@ func isPort(text string) bool {
 	return err == nil && n != 0
 }
 
-// parseList parses what a file or an HTTP server says: lines, or a JSON array of strings. port is that of
-// addresses without one, see list.
+// parseList parses the contents of a file or HTTP response: either one address per line or a JSON array of strings.
+// The argument port is the default for addresses without a port.
 func parseList(data []byte, port string) (list, error) {
 	l := list{port: port}
 	if len(data) > maxList {
@@ -144,7 +145,7 @@ func parseList(data []byte, port string) (list, error) {
 	return l, nil
 }
 
-// addEntry adds what one entry of a list describes, which is nothing if it is empty.
+// addEntry adds one line or JSON element to the list. It ignores blank entries.
 func (l *list) addEntry(spec string) error {
 	spec = strings.TrimSpace(spec)
 	switch {
@@ -159,7 +160,8 @@ func (l *list) addEntry(spec string) error {
 	return nil
 }
 
-// uncomment returns line up to a "#" that begins it or stands behind a space.
+// uncomment removes a trailing comment from line. A comment starts with a "#" at the start of the line or after
+// whitespace.
 func uncomment(line string) string {
 	for i, c := range line {
 		if c == '#' && strings.TrimRightFunc(line[:i], unicode.IsSpace) != line[:i] || c == '#' && i == 0 {
@@ -169,7 +171,8 @@ func uncomment(line string) string {
 	return line
 }
 
-// toUTF8 removes a byte-order mark, and decodes UTF-16 that has one: some editors on Windows write it.
+// toUTF8 strips a byte-order mark from data, and converts data to UTF-8 if the mark indicates UTF-16. Some Windows
+// editors save files that way.
 func toUTF8(data []byte) []byte {
 	var order binary.ByteOrder
 	switch {

@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	maxAddrs    = 1000            // of an answer
-	maxNames    = 50              // names looked up for an answer
-	maxLookups  = 8               // names looked up at a time
-	lookupGrace = 2 * time.Second // how long the other names may take once there is an address
+	maxAddrs    = 1000            // maximum number of addresses that one Resolve returns
+	maxNames    = 50              // maximum number of names that one Resolve looks up
+	maxLookups  = 8               // maximum number of concurrent lookups
+	lookupGrace = 2 * time.Second // time left for the remaining lookups once one address is known
 )
 
-// resolver returns a resolver that looks up the names of l at each call.
+// resolver returns a Resolver that resolves l on every call.
 func (l list) resolver(opts *Options) Resolver {
 	return Func(func(ctx context.Context) ([]transport.Addr, error) { return l.resolve(ctx, opts) })
 }
 
-// resolve returns the addresses of l, and those of its names. It returns an error only if it has no address.
-//
-// Once there is an address, it waits for the names that are left no longer than patience.
+// resolve returns the literal addresses in l together with the resolved addresses of its names. It returns an error
+// only if it finds no address at all. Once it has one address, it waits at most lookupGrace for the remaining
+// names.
 func (l list) resolve(ctx context.Context, opts *Options) ([]transport.Addr, error) {
 	names := sample(l.names, maxNames)
 	lookups, cancel := context.WithCancel(ctx)
@@ -62,7 +62,7 @@ func (l list) resolve(ctx context.Context, opts *Options) ([]transport.Addr, err
 	return sample(distinct(addrs), maxAddrs), nil
 }
 
-// lookUp returns an address for each IP address of n, with the host name for certificates.
+// lookUp resolves n and returns one Addr per IP address. Each Addr carries the host name, for TLS verification.
 func (n name) lookUp(ctx context.Context, r *net.Resolver) ([]transport.Addr, error) {
 	ips, err := lookup.IPs(ctx, r, n.host)
 	if err != nil {
@@ -76,7 +76,7 @@ func (n name) lookUp(ctx context.Context, r *net.Resolver) ([]transport.Addr, er
 	return addrs, nil
 }
 
-// because returns err, which wraps ctx.Err() if ctx has ended.
+// wrapContextErr returns err, and makes it wrap ctx.Err() if ctx is done, as the [Resolver] contract requires.
 func wrapContextErr(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
 		return fmt.Errorf("%w: %w", ended, err)
@@ -96,8 +96,8 @@ func distinct(addrs []transport.Addr) []transport.Addr {
 	return all
 }
 
-// draw returns all, or n of them at random if there are more: others at each call, so that each is named in
-// the end.
+// sample returns a random subset of n elements, or the whole slice if it has at most n. The subset differs from
+// call to call, so every element is eventually returned.
 func sample[T any](all []T, n int) []T {
 	if len(all) <= n {
 		return all
@@ -109,21 +109,25 @@ func sample[T any](all []T, n int) []T {
 	return drawn
 }
 
-// LookupError is wrapped by the error of a resolver that could not look up any of its names, if an operator
-// wrote one of them without a kind: "db.example:7946". The Dialer of a program may know names that no name
-// server knows. So a node dials Addrs until the resolver has an answer. Any [Resolver] may return one.
+// LookupError reports that a resolver could not resolve any of its host names, and lists the names that the node
+// should dial unresolved until the resolver succeeds. This helps when the transport has a custom Dialer that knows
+// names that DNS does not.
+//
+// The resolvers in this package wrap a LookupError in their errors only for names written without a kind, such as
+// "db.example:7946". Any other [Resolver] may return one too.
 type LookupError struct {
-	Addrs []transport.Addr // the names as they were written
-	Err   error            // of the look-up
+	Addrs []transport.Addr // the unresolved host names, with their ports
+	Err   error            // the error from the lookup
 }
 
-// Error returns the text of Err.
+// Error returns the message of Err.
 func (e *LookupError) Error() string { return e.Err.Error() }
 
 // Unwrap returns Err.
 func (e *LookupError) Unwrap() error { return e.Err }
 
-// unknown returns err, as a LookupError if there are names that a Dialer may know.
+// withDialableNames wraps err in a LookupError that lists the names that may be dialed unresolved. It returns err
+// itself if there are no such names.
 func withDialableNames(names []name, err error) error {
 	var addrs []transport.Addr
 	for _, n := range names {

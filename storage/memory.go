@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Memory is a [Store] in memory: it survives the restart of a node, and ends with the process. The zero value
-// is an empty store, ready to use. It must not be copied after first use.
+// Memory is an in-memory [Store]. Its contents survive restarting a node within the process, but are lost when the
+// process exits. The zero value is an empty store, ready to use. A Memory must not be copied after first use.
 type Memory struct {
 	mu     sync.RWMutex // guards values
 	values map[string][]byte
@@ -16,8 +16,8 @@ type Memory struct {
 
 var _ Store = (*Memory)(nil)
 
-// Get returns a copy of the value of key. Its error wraps [ErrNotFound] if key is not in the store, or
-// ctx.Err() if ctx has ended.
+// Get returns a copy of the value of key. The error wraps [ErrNotFound] if key is not in the store, or ctx.Err() if
+// ctx is done.
 func (m *Memory) Get(ctx context.Context, key string) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("get %q: %w", key, err)
@@ -31,8 +31,7 @@ func (m *Memory) Get(ctx context.Context, key string) ([]byte, error) {
 	return slices.Clone(value), nil
 }
 
-// Put sets the value of key to a copy of value. Its only error is that ctx has ended, in which case it does
-// nothing.
+// Put sets the value of key to a copy of value. It fails only if ctx is done, and then changes nothing.
 func (m *Memory) Put(ctx context.Context, key string, value []byte) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("put %q: %w", key, err)
@@ -47,7 +46,7 @@ func (m *Memory) Put(ctx context.Context, key string, value []byte) error {
 	return nil
 }
 
-// Delete removes key. Its only error is that ctx has ended, in which case it does nothing.
+// Delete removes key. It fails only if ctx is done, and then changes nothing.
 func (m *Memory) Delete(ctx context.Context, key string) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("delete %q: %w", key, err)

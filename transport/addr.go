@@ -7,38 +7,40 @@ import (
 	"strings"
 )
 
-// Addr is the address of a node: a network, such as "tcp" or "unix", and an address in it, such as
-// "10.0.0.1:7946", "[::1]:7946" or "/run/node.sock".
+// Addr is the address of a node. It consists of a network, such as "tcp" or "unix", and an address in that network,
+// such as "10.0.0.1:7946", "[::1]:7946" or "/run/node.sock". It may also carry the host name that it was resolved
+// from; see [Addr.WithServerName]. The zero Addr means "no address".
 //
-// An Addr is opaque to everybody but the transports that dial it: nobody resolves, completes or normalises
-// it. Two are equal (==) if all their strings are, so an Addr can be the key of a map; "localhost:1" and
-// "127.0.0.1:1" are different Addrs. The zero Addr is no address. Addr is a [net.Addr], and a text as long as
-// it has both parts: it can be an attribute in a log, a value in JSON, and a flag by [flag.TextVar].
+// Only the transport that dials an Addr interprets it; other code does not resolve, complete or normalize it. Addrs
+// can be compared with == and used as map keys. The comparison is textual and includes the server name, so
+// "localhost:1" and "127.0.0.1:1" are different Addrs.
 //
-// An Addr that a name was looked up for may carry that name, see [Addr.WithServerName].
+// Addr implements [net.Addr]. An Addr with both a network and an address can be marshaled as text, so it works as a
+// log attribute, a JSON value or a [flag.TextVar].
 type Addr struct{ network, address, serverName string }
 
 var _ net.Addr = Addr{}
 
-// MakeAddr returns the Addr with the given network and address. It checks neither: an unknown network or a
-// malformed address shows when it is dialled, and a network that is no name, or an empty address, when it
-// becomes a text.
+// MakeAddr returns the Addr with the given network and address. It does not validate them: Dial reports an unknown
+// network or a malformed address, and [Addr.MarshalText] reports an invalid network name or an empty address.
 func MakeAddr(network, address string) Addr { return Addr{network: network, address: address} }
 
-// WithServerName returns a with the host name that the operator wrote and that a is one address of. A
-// transport that authenticates servers expects a certificate for that name instead of one for the address.
-// The name is no part of the texts of a, and "" removes it.
+// WithServerName returns a copy of a that records the host name it was resolved from. A transport that
+// authenticates servers then expects a certificate for that name instead of for the IP address. An empty name
+// removes the server name. String and MarshalText do not include it.
 func (a Addr) WithServerName(name string) Addr {
 	a.serverName = name
 	return a
 }
 
-// ServerName returns the name set by [Addr.WithServerName], "" if there is none.
+// ServerName returns the name set by [Addr.WithServerName], or "" if none was set.
 func (a Addr) ServerName() string { return a.serverName }
 
-// ParseAddr is the inverse of [Addr.MarshalText]: it parses "network:address", where a network is a letter
-// and then letters, digits, '+', '-' and '.'. It is meant for text that an Addr became, not for what people
-// write: "localhost:7946" is address 7946 in a network called localhost. For people there is resolver.Parse.
+// ParseAddr parses "network:address", the format of [Addr.MarshalText]. The network name must start with a letter,
+// followed by letters, digits, '+', '-' or '.'.
+//
+// Do not use ParseAddr for user input: it parses "localhost:7946" as address "7946" in a network named "localhost".
+// Use resolver.Parse instead.
 func ParseAddr(text string) (Addr, error) {
 	network, address, ok := strings.Cut(text, ":")
 	a := MakeAddr(network, address)
@@ -51,17 +53,17 @@ func ParseAddr(text string) (Addr, error) {
 	return a, nil
 }
 
-// Network returns the network, "tcp" for example.
+// Network returns the name of the network, such as "tcp".
 func (a Addr) Network() string { return a.network }
 
-// String returns the address alone, "10.0.0.1:7946" for example.
+// String returns the address without the network, such as "10.0.0.1:7946".
 func (a Addr) String() string { return a.address }
 
 // IsZero reports whether a is the zero Addr.
 func (a Addr) IsZero() bool { return a == Addr{} }
 
-// MarshalText returns "network:address", and nothing for the zero Addr. Its error says that a network is no
-// name (see [ParseAddr]) or that an address is empty.
+// MarshalText returns "network:address", or empty text for the zero Addr. It returns an error if the address is
+// empty or the network name is invalid; see [ParseAddr].
 func (a Addr) MarshalText() ([]byte, error) {
 	if a.IsZero() {
 		return nil, nil
@@ -72,8 +74,8 @@ func (a Addr) MarshalText() ([]byte, error) {
 	return []byte(a.network + ":" + a.address), nil
 }
 
-// UnmarshalText sets a to what [ParseAddr] makes of text, and to the zero Addr if text is empty. It leaves a
-// as it is if it returns an error.
+// UnmarshalText parses text with [ParseAddr] and stores the result in a. Empty text yields the zero Addr. On error,
+// a is unchanged.
 func (a *Addr) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
 		*a = Addr{}
@@ -87,7 +89,7 @@ func (a *Addr) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// check reports whether a can become a text and be parsed again.
+// check returns an error if a would not survive a round trip through MarshalText and ParseAddr.
 func (a Addr) check() error {
 	for i, c := range []byte(a.network) {
 		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'

@@ -16,29 +16,31 @@ import (
 	"time"
 )
 
-// minKey is the least length of a key in a [Keyring], in bytes.
+// minKeySize is the minimum length of a key in a [Keyring], in bytes.
 const minKeySize = 16
 
-// Keyring has the secret keys that all nodes of a network share, such as those of memberlist. Its TLS
-// lets nodes without a certificate authority accept only each other. Make one with [NewKeyring]. Its
-// methods may be called by any number of goroutines at once.
+// Keyring holds secret keys that all nodes of a cluster share, like the keyring of hashicorp/memberlist. It lets
+// nodes authenticate each other over TLS without a certificate authority. Create one with [NewKeyring]. A Keyring
+// is safe for concurrent use.
 //
-// A node proves to its peers that it has the first key, and accepts peers that prove to have any of
-// its keys. So a key can be replaced while all nodes run, in three steps. Finish each step on all nodes
-// before the next one:
+// A node authenticates itself with the first key, and accepts peers that use any of its keys. You can therefore
+// rotate a key without downtime. Complete each step on all nodes before starting the next:
 //
-//  1. Add the new key behind the old one.
+//  1. Add the new key after the old one.
 //  2. Move the new key to the front.
 //  3. Remove the old key.
 //
-// Links that are up stay up, also those with a peer that only has the removed key.
+// Existing links stay open, even to a peer that has only the removed key.
 type Keyring struct {
-	certs atomic.Pointer[[]tls.Certificate] // one for each key, in the same order; not empty
+	// certs holds one certificate per key, in the order of the keys. It is never empty.
+	certs atomic.Pointer[[]tls.Certificate]
 }
 
-// NewKeyring returns a Keyring with these keys: at least one, of 16 bytes or more. A key must be random,
-// such as 32 bytes of package crypto/rand. It must not be a password: whoever can connect to a node can
-// test guesses on a machine of their own.
+// NewKeyring returns a Keyring with the given keys. There must be at least one key, and each must be at least 16
+// bytes long.
+//
+// Keys must be random, such as 32 bytes from crypto/rand. Do not use a password: anyone who can connect to a node
+// can run an offline guessing attack against its key.
 func NewKeyring(keys ...[]byte) (*Keyring, error) {
 	k := new(Keyring)
 	if err := k.Set(keys...); err != nil {
@@ -47,8 +49,8 @@ func NewKeyring(keys ...[]byte) (*Keyring, error) {
 	return k, nil
 }
 
-// Set replaces the keys, for all links that begin from now on. The rules are those of [NewKeyring]. If Set
-// returns an error, the earlier keys remain.
+// Set replaces the keys that new links use. The keys must meet the requirements of [NewKeyring]. If Set returns an
+// error, the previous keys stay in effect.
 func (k *Keyring) Set(keys ...[]byte) error {
 	var errs []error
 	if len(keys) == 0 {
@@ -68,31 +70,32 @@ func (k *Keyring) Set(keys ...[]byte) error {
 	return nil
 }
 
-// TLS returns the configuration of mutual TLS for the two ends of links. It follows each [Keyring.Set],
-// and so do its clones. Other servers and clients can use it, too.
+// TLS returns a mutual TLS configuration for both dialing and accepting links. The configuration and its clones
+// always use the keys from the latest [Keyring.Set]. It also works for servers and clients other than gossip
+// transports.
 //
-// It does not look at names or at the time. Nodes may have any address, and a clock that is wrong. As
-// a key does not say which node uses it, the Identity of a [Peer] is "". Leave VerifyConnection as it is:
-// it checks the key of the peer.
+// The configuration checks neither host names nor expiration times, so it works with any address and with a wrong
+// clock. A shared key does not identify a node, so the Identity of a [Peer] is empty. Do not replace
+// VerifyConnection, because that function checks the peer's key.
 func (k *Keyring) TLS() *tls.Config {
 	first := func() (*tls.Certificate, error) { return &(*k.certs.Load())[0], nil }
 	return &tls.Config{
-		MinVersion:           tls.VersionTLS13, // which does not show certificates to those who listen
+		MinVersion:           tls.VersionTLS13, // TLS 1.3 hides certificates from eavesdroppers
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return first() },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return first() },
 
-		// Package tls can only verify names and authorities. These two have it leave that out, and still
-		// demand a certificate, which verify then checks.
+		// The built-in verification of package tls only supports host names and CAs. These two settings turn it off
+		// but still require a certificate, which k.verify then checks.
 		InsecureSkipVerify: true,
 		ClientAuth:         tls.RequireAnyClientCert,
 		VerifyConnection:   k.verify,
 
-		SessionTicketsDisabled: true, // links last long, so sessions would save little
+		SessionTicketsDisabled: true, // links are long-lived, so session resumption would save little
 	}
 }
 
-// verify returns an error unless the certificate of the peer is for one of the keys. Package tls
-// verifies that the peer has the private key of that certificate.
+// verify returns an error unless the peer's certificate was derived from a key in the keyring. Package tls has the
+// job of checking that the peer owns the certificate's private key.
 func (k *Keyring) verify(state tls.ConnectionState) error {
 	var peer ed25519.PublicKey
 	if len(state.PeerCertificates) > 0 {
@@ -108,8 +111,9 @@ func (k *Keyring) verify(state tls.ConnectionState) error {
 	}
 }
 
-// certify returns a certificate whose key pair is made from a shared key. Nodes of all releases must
-// make the same key pair. Nobody looks at the rest of the certificate.
+// deriveCertificate returns a self-signed certificate whose key pair is derived from a shared key. The derivation
+// must never change, because nodes running different releases have to arrive at the same key pair. Peers ignore all
+// other fields of the certificate.
 func deriveCertificate(key []byte) (tls.Certificate, error) {
 	if len(key) < minKeySize {
 		return tls.Certificate{}, fmt.Errorf("it has %d bytes, want at least %d", len(key), minKeySize)
@@ -126,7 +130,7 @@ func deriveCertificate(key []byte) (tls.Certificate, error) {
 		SerialNumber: big.NewInt(1),
 		Subject:      pkix.Name{CommonName: "grapevine shared key"},
 		NotBefore:    time.Unix(0, 0),
-		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // RFC 5280: it does not expire
+		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // means "never expires" in RFC 5280
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {

@@ -13,28 +13,31 @@ import (
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 )
 
-// Listen returns a listener at an address: "host:port" for TCP, or "unix:" and the path of a socket. The
-// transports of this module listen with it, and other servers of a program can, too.
+// Listen returns a listener for address, which is either "host:port" for TCP or "unix:" followed by a socket path.
+// The transports in this module use Listen, and an application can use it for its other servers too.
 //
-// The file of a socket goes when the listener is closed. Listen replaces one that a crash has left. If others
-// use the address, or begin to at the same moment, the error wraps [syscall.EADDRINUSE] on every system.
+// Closing the listener removes the socket file, and Listen replaces a stale socket file left by a crash. If another
+// process is using the address or is starting to listen on it, the error wraps [syscall.EADDRINUSE] on every
+// operating system.
 func Listen(address string) (net.Listener, error) {
 	path, isUnix := strings.CutPrefix(address, "unix:")
 	if !isUnix {
 		l, err := net.Listen("tcp", address)
 		return l, system.SocketError(err)
 	}
-	if strings.HasPrefix(path, "@") { // without a file
+	if strings.HasPrefix(path, "@") { // an abstract socket has no file
 		l, err := net.Listen("unix", path)
 		return l, system.SocketError(err)
 	}
-	// Without a lock, two processes could both find the same file left, and remove each other's.
+	// Without a lock, two processes could both find the same stale socket file, and one could then remove the
+	// socket that the other has just created.
 	lock := path + ".starting"
 	unlock, err := system.Lock(lock)
 	if errors.Is(err, system.ErrLocked) {
 		return nil, fmt.Errorf("listen unix %s: another process is starting to listen there: %w", path, syscall.EADDRINUSE)
 	}
-	if err == nil { // otherwise, the folder takes no files, or the file system has no locks
+	// Proceed without the lock if the directory is not writable or the file system does not support locks.
+	if err == nil {
 		defer unlock()
 		defer os.Remove(lock)
 	}
@@ -44,12 +47,12 @@ func Listen(address string) (net.Listener, error) {
 	}
 	own, err := os.Lstat(path)
 	if err != nil {
-		return l, nil // somebody has removed the file just now
+		return l, nil // another process has already removed the socket file
 	}
 	return &socket{UnixListener: l.(*net.UnixListener), path: path, own: own}, nil
 }
 
-// socket is a listener whose Close removes its file, but not one that another process has put in its place.
+// socket is a Unix listener whose Close removes the socket file only if another process has not replaced that file.
 type socket struct {
 	*net.UnixListener
 	path  string
@@ -75,14 +78,14 @@ func listenUnix(path string) (net.Listener, error) {
 		}
 		l, err = net.Listen("unix", path)
 	}
-	const limit = 104 // bytes, on BSD and macOS; Linux has 108
+	const limit = 104 // maximum socket path in bytes on BSD and macOS; Linux allows 108
 	if errors.Is(err, syscall.EINVAL) && len(path) >= limit {
 		return nil, fmt.Errorf("%w: a socket path must be shorter than %d bytes, and this one has %d", err, limit, len(path))
 	}
 	return l, err
 }
 
-// isAbandoned reports whether path is a socket that no process listens on any more.
+// isStale reports whether path is a socket file that no process is listening on.
 func isStale(path string) bool {
 	if info, err := os.Stat(path); err != nil || info.Mode().Type() != fs.ModeSocket {
 		return false

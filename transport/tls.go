@@ -18,32 +18,42 @@ import (
 	"unicode/utf8"
 )
 
-// LoadTLS returns the configuration of mutual TLS for the two ends of links, from PEM files:
+// LoadTLS returns a mutual TLS configuration for both dialing and accepting links. Its arguments are the paths of
+// PEM files:
 //
-//   - ca has the certificates of one or more authorities.
-//   - cert has the certificate of this node. If an intermediate authority has issued it, cert also
-//     has the certificate of that one.
-//   - key has the private key of this node, without a passphrase. It may be the same file as cert.
+//   - ca contains one or more CA certificates.
+//   - cert contains this node's certificate, and any intermediate certificates that it needs.
+//   - key contains this node's private key, without a passphrase. It may be the same file as cert.
 //
-// Both ends of a link need a certificate from an authority in ca. That of the dialled end must also
-// be valid for the name or the IP address that was dialled. To have all nodes expect one name
-// instead, set ServerName in the configuration. Change it before its first use only.
+// Both sides of a link need a certificate issued by a CA in ca. The accepting side's certificate must also be valid
+// for the host name or IP address that was dialed. To have all nodes expect one fixed name instead, set ServerName
+// in the configuration. Do not modify the configuration after its first use.
 //
-// Each new link reads the files again, so a renewed certificate or authority needs no restart. Links that are
-// up stay up. While a file is missing or malformed, cert and key do not belong together, or ca does not vouch
-// for cert, new links use the last good content: [CheckTLS] says so. To replace an authority, append the new
-// one to ca on all nodes, give each node a new certificate, and then remove the old authority.
+// Every node acts as both a TLS server and a TLS client, so its certificate must list both the serverAuth and
+// clientAuth extended key usages, or no usages at all. A node with a server-only certificate cannot dial its peers,
+// which [CheckTLS] reports.
 //
-// Cert needs the usages serverAuth and clientAuth, or none that is named: a node is a server of some
-// links and a client of others. With one for servers only, it can dial nobody: [CheckTLS] says so.
+// An error from LoadTLS names the file and describes the problem.
 //
-// Other servers and clients can use the configuration, too, such as the gRPC server of a program. Such
-// clients do not read ca again. Such servers ignore what a program sets in a clone, VerifyConnection for
-// example, unless it also sets GetConfigForClient to nil; they then do not read ca again. The option TLS of
-// the transports obeys all fields of a clone. An http.Server needs a configuration of its own, not a clone,
-// to speak HTTP/2.
+// # Rotating certificates
 //
-// An error names the file and what is wrong with it.
+// The files are read again for each new link, so a renewed certificate or CA takes effect without a restart.
+// Existing links stay open. New links fall back to the last valid contents if a file is missing or malformed, cert
+// does not match key, or cert does not chain to a CA in ca. [CheckTLS] reports this condition.
+//
+// To replace a CA, append the new CA to ca on all nodes, give each node a new certificate, and then remove the old
+// CA.
+//
+// # Other servers and clients
+//
+// You can use the configuration outside the gossip transports, for example in an application's gRPC server, with
+// these limitations:
+//
+//   - A client does not reload ca.
+//   - A server ignores changes made to a clone of the configuration, such as VerifyConnection, unless you also set
+//     the clone's GetConfigForClient to nil. The server then no longer reloads ca. The gossip transports do not
+//     have this limitation and honor every field of a clone.
+//   - To serve HTTP/2, an http.Server needs a configuration from its own call to LoadTLS, not a clone.
 func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	if ca == "" || cert == "" || key == "" {
 		return nil, fmt.Errorf("load TLS: missing file name (ca %q, cert %q, key %q)", ca, cert, key)
@@ -55,15 +65,15 @@ func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	if err := errors.Join(l.cas.load(), l.node.load()); err != nil {
 		return nil, fmt.Errorf("load TLS: %w", err)
 	}
-	l.pair() // remember it, in case that peers refuse the next one
+	l.pair() // records the certificate as the fallback in case a later one fails verification
 	return l.config(), nil
 }
 
-// content is what some files say. It is safe for concurrent use.
+// content caches the parsed contents of a set of files. It is safe for concurrent use.
 type content[T any] struct {
 	paths []string
 	parse func([]file) (T, error)
-	good  atomic.Pointer[version[T]] // the last one that could be parsed
+	good  atomic.Pointer[version[T]] // the most recent contents that parsed successfully
 }
 
 type version[T any] struct {
@@ -98,8 +108,9 @@ func (c *content[T]) load() error {
 	return nil
 }
 
-// latest returns the value of the files as they are now, or else the last good one and why it is not
-// the latest. It does not read pipes again, since they are empty by now and may block.
+// latest reloads the files and returns their parsed value. If that fails, it returns the last good value together
+// with the error. It does not reload if a path is not a regular file, because a pipe has already been drained and
+// reading it again could block.
 func (c *content[T]) latest() (T, error) {
 	for _, path := range c.paths {
 		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
@@ -110,7 +121,7 @@ func (c *content[T]) latest() (T, error) {
 	return c.good.Load().value, err
 }
 
-// maxFileSize is the limit of a PEM file in bytes. A certificate has about 2,000.
+// maxFileSize is the maximum size of a PEM file in bytes. A typical certificate takes about 2,000 bytes.
 const maxFileSize = 1 << 20
 
 func readFile(path string) ([]byte, error) {
@@ -138,8 +149,8 @@ func parseCAs(files []file) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// parsePair returns the certificate of a node, from the file of certificates and that of the key. Peers
-// need the node's own certificate first, but people also save it last.
+// parsePair builds the node's certificate chain from the certificate file and the key file. TLS requires the leaf
+// certificate to come first, but some files list it last, so parsePair finds the leaf by its public key.
 func parsePair(files []file) (*tls.Certificate, error) {
 	certs, err := files[0].certificates()
 	if err != nil {
@@ -151,7 +162,8 @@ func parsePair(files []file) (*tls.Certificate, error) {
 	}
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	own := -1
-	for i, c := range certs { // a renewed one may stand behind those that it replaces
+	// A renewed certificate may have been appended after the old ones, so pick the match that expires last.
+	for i, c := range certs {
 		if ok && public.Equal(c.PublicKey) && (own < 0 || c.NotAfter.After(certs[own].NotAfter)) {
 			own = i
 		}
@@ -166,7 +178,7 @@ func parsePair(files []file) (*tls.Certificate, error) {
 	return pair, nil
 }
 
-// certificates returns the certificates in a file, of which there is at least one.
+// certificates returns the certificates in f. It returns an error if f contains no certificate.
 func (f file) certificates() ([]*x509.Certificate, error) {
 	blocks, err := f.blocks()
 	if err != nil {
@@ -189,7 +201,7 @@ func (f file) certificates() ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
-// privateKey returns the first private key in a file.
+// privateKey returns the first private key in f.
 func (f file) privateKey() (crypto.Signer, error) {
 	blocks, err := f.blocks()
 	if err != nil {
@@ -224,24 +236,25 @@ func (f file) privateKey() (crypto.Signer, error) {
 	return signer, nil
 }
 
-// lacks returns an error that says what a file has in place of what it should have.
+// missingErr returns the error for a file that does not contain the expected kind of PEM block. The error describes
+// what the file contains instead.
 func (f file) missingErr(what string, blocks []*pem.Block) error {
 	if len(blocks) > 0 {
 		return fmt.Errorf("%s has no %s: its first PEM block is a %s", f.path, what, blocks[0].Type)
 	}
-	if len(f.data) > 0 && f.data[0] == 0x30 && !utf8.Valid(f.data) { // a sequence in DER
+	if len(f.data) > 0 && f.data[0] == 0x30 && !utf8.Valid(f.data) { // 0x30 is the tag of a DER sequence
 		return fmt.Errorf("%s is a binary file: convert it from DER or PKCS #12 to PEM", f.path)
 	}
 	return fmt.Errorf("%s has no %s in PEM", f.path, what)
 }
 
-// blocks returns the PEM blocks of a file. Package pem skips malformed blocks, which are an error
-// here: half a file must not pass for a shorter one.
+// blocks returns the PEM blocks in f. Package pem silently skips malformed blocks, but blocks reports them, so that
+// a partly written file is not mistaken for a valid file with fewer certificates.
 func (f file) blocks() ([]*pem.Block, error) {
 	const begin = "\n-----BEGIN "
 	var blocks []*pem.Block
 	for i, text := range strings.Split("\n"+decodeText(f.data), begin) {
-		if i == 0 { // before the first block
+		if i == 0 { // skip any text before the first block
 			continue
 		}
 		b, _ := pem.Decode([]byte(begin + text))
@@ -253,8 +266,8 @@ func (f file) blocks() ([]*pem.Block, error) {
 	return blocks, nil
 }
 
-// decodeText returns a text with "\n" at the end of each line and no space around it. Editors and
-// shells on Windows may save it with a byte-order mark, or as UTF-16.
+// decodeText converts data to UTF-8 with "\n" line endings and trims the whitespace around each line. It handles
+// byte-order marks and UTF-16, which editors and shells on Windows may produce.
 func decodeText(data []byte) string {
 	text := string(bytes.TrimPrefix(data, []byte("\ufeff")))
 	var order binary.ByteOrder

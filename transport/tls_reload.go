@@ -11,19 +11,18 @@ import (
 	"time"
 )
 
-// CheckTLS returns what keeps new links from working, now or soon, with a configuration of [LoadTLS] or a
-// clone of it:
+// CheckTLS reports problems that prevent new links from working, or soon will. The configuration must come from
+// [LoadTLS] or be a clone of such a configuration; for any other, CheckTLS returns nil. Call CheckTLS at startup
+// and then every hour, and log any error.
 //
-//   - A file is missing or malformed, or the certificate was renewed and the key was not. New links use
-//     the last good files until their certificate ends. They do the same if ca does not vouch for a renewed
-//     certificate, or if that is not valid yet.
-//   - No authority in ca vouches for the certificate.
-//   - The certificate has ended, or will: a fifth of its time is left, or 30 days if that is less.
-//     Or it is not valid yet. The same goes for the authorities that vouch for it, and not for others in ca.
-//   - The certificate lacks a usage.
+// CheckTLS reports these problems:
 //
-// Call it when the program starts and then every hour, and log the error. It returns nil if all is well,
-// and for configurations that LoadTLS has not made.
+//   - A file is missing or malformed, or the certificate does not match the key, or a renewed certificate fails
+//     verification or is not valid yet. New links then use the last valid files until that certificate expires.
+//   - The certificate does not chain to any CA in the CA file.
+//   - The certificate or a CA in its chain has expired, is not valid yet, or expires soon. "Soon" means within 30
+//     days or the last fifth of its validity period, whichever is shorter. CAs outside the chain are not checked.
+//   - The certificate is missing the serverAuth or clientAuth extended key usage.
 func CheckTLS(config *tls.Config) error {
 	if config == nil {
 		return nil
@@ -41,10 +40,10 @@ func CheckTLS(config *tls.Config) error {
 		l.checkUsage(pair.Leaf, x509.ExtKeyUsageClientAuth))
 }
 
-// maxNotice is how long before the end of a certificate CheckTLS warns at most.
+// maxExpiryWarning is how long before a certificate expires CheckTLS starts to warn, at the earliest.
 const maxExpiryWarning = 30 * 24 * time.Hour
 
-// chains returns the chains from the certificate of a pair to an authority that are valid at a time.
+// chains returns the chains from pair's leaf certificate to a trusted CA that are valid at the given time.
 func (l *tlsFiles) chains(pair *tls.Certificate, at time.Time) ([][]*x509.Certificate, error) {
 	opts := x509.VerifyOptions{Roots: l.cas.good.Load().value, Intermediates: x509.NewCertPool(),
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: at}
@@ -54,13 +53,13 @@ func (l *tlsFiles) chains(pair *tls.Certificate, at time.Time) ([][]*x509.Certif
 	return pair.Leaf.Verify(opts)
 }
 
-// parse returns all certificates of a pair.
+// parse returns the leaf and intermediate certificates in pair.
 func parse(pair *tls.Certificate) []*x509.Certificate {
-	certs, _ := x509.ParseCertificates(slices.Concat(pair.Certificate...)) // parsed before, so without an error
+	certs, _ := x509.ParseCertificates(slices.Concat(pair.Certificate...)) // cannot fail: parsePair has parsed them before
 	return certs
 }
 
-// verify returns an error if peers with the same authorities refuse a pair now.
+// verify returns an error if a peer that trusts the same CAs as this node would reject pair now.
 func (l *tlsFiles) verify(pair *tls.Certificate) error {
 	_, err := l.chains(pair, time.Now())
 	if err == nil {
@@ -74,15 +73,19 @@ func (l *tlsFiles) verify(pair *tls.Certificate) error {
 	return fmt.Errorf("peers that trust the same CAs will reject the certificate in %s: %w%s", cert, err, advice)
 }
 
-// checkEnds returns an error unless a pair has a chain to an authority in which no certificate ends soon.
+// checkChainExpiry returns nil if pair has at least one chain to a trusted CA in which no certificate expires soon.
+// Otherwise it returns the problems of the chain that stays valid longest.
 func (l *tlsFiles) checkChainExpiry(pair *tls.Certificate) error {
 	leaf, node := pair.Leaf, parse(pair)
-	cas, _ := l.cas.good.Load().files[0].certificates()           // parsed before, so without an error
-	err := errors.Join(l.verify(pair), l.checkExpiry(leaf, leaf)) // unless there is a chain
+	cas, _ := l.cas.good.Load().files[0].certificates()           // cannot fail: the file was parsed before
+	err := errors.Join(l.verify(pair), l.checkExpiry(leaf, leaf)) // the result if the loop finds no chain
 	certs := slices.Concat(node, cas)
 	slices.SortFunc(certs, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-	for _, cert := range certs { // the error is about the chain that lasts longest
-		chains, _ := l.chains(pair, cert.NotAfter) // each is valid when its first certificate ends
+	// A chain is still valid at the instant its first certificate expires, so verifying at every expiration time
+	// finds all chains, including those that have already expired. The times are in ascending order, so the last
+	// error belongs to the chain that stays valid longest.
+	for _, cert := range certs {
+		chains, _ := l.chains(pair, cert.NotAfter)
 		for _, chain := range chains {
 			var errs []error
 			for _, cert := range chain {
@@ -96,7 +99,8 @@ func (l *tlsFiles) checkChainExpiry(pair *tls.Certificate) error {
 	return err
 }
 
-// checkEnd returns an error if cert, which is leaf or of an authority, ends soon or is not valid yet.
+// checkExpiry returns an error if cert has expired, expires soon or is not valid yet. The argument cert is either
+// leaf or a CA certificate in leaf's chain.
 func (l *tlsFiles) checkExpiry(cert, leaf *x509.Certificate) error {
 	name := "the certificate loaded from " + l.node.paths[0]
 	if cert != leaf {
@@ -113,7 +117,7 @@ func (l *tlsFiles) checkExpiry(cert, leaf *x509.Certificate) error {
 	return fmt.Errorf("%s expires at %s", name, cert.NotAfter.Format(time.RFC3339))
 }
 
-// checkUsage returns an error if peers that verify cert for a usage refuse it.
+// checkUsage returns an error if cert may not be used for the given extended key usage.
 func (l *tlsFiles) checkUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) error {
 	usages := cert.ExtKeyUsage
 	if len(usages)+len(cert.UnknownExtKeyUsage) == 0 || slices.Contains(usages, usage) ||
@@ -128,15 +132,18 @@ func (l *tlsFiles) checkUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) er
 		"issue a certificate with both serverAuth and clientAuth", ErrUnauthorized, l.node.paths[0], name, fails)
 }
 
-// loaded has the files of a configuration of [LoadTLS]. It is the session cache of the configuration and
-// of its clones, where the transports find it, and keeps no session. Package tls asks a function for the
-// authorities of clients, but has none for those of servers.
+// tlsFiles holds the reloadable files behind a configuration that [LoadTLS] returned.
+//
+// Package tls has a callback that lets a server reload its CAs, but no such callback for a client. The transports
+// therefore have to refresh RootCAs before each dial. To let them find the files from a configuration or any clone
+// of it, tlsFiles is stored in the ClientSessionCache field. It never caches a session.
 type tlsFiles struct {
 	cas      content[*x509.CertPool]
 	node     content[*tls.Certificate]
-	verified atomic.Pointer[tls.Certificate] // the last one that had a chain to an authority
+	verified atomic.Pointer[tls.Certificate] // the most recent certificate that chained to a trusted CA
 
-	// These are in the configuration, unless a program has set others.
+	// These are the values that config put into the tls.Config. Renew and CheckClient compare against them to
+	// detect fields that the application has overridden.
 	pool      *x509.CertPool
 	forClient func(*tls.ClientHelloInfo) (*tls.Config, error)
 	forServer func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
@@ -148,7 +155,7 @@ func (l *tlsFiles) Get(string) (*tls.ClientSessionState, bool) { return nil, fal
 
 func (l *tlsFiles) Put(string, *tls.ClientSessionState) {}
 
-// config returns the configuration that l belongs to. Call it once.
+// config builds the tls.Config that is backed by l. It must be called only once.
 func (l *tlsFiles) config() *tls.Config {
 	l.pool = l.cas.good.Load().value
 	l.forServer = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return l.certificate() }
@@ -159,8 +166,8 @@ func (l *tlsFiles) config() *tls.Config {
 		ClientCAs:            l.pool,
 		ClientAuth:           tls.RequireAndVerifyClientCert,
 
-		// A peer whose authority has been removed must not come back with an old session. Links
-		// last long, so sessions would save little.
+		// A peer whose CA has been removed must not be able to reconnect by resuming an old session. Links are
+		// long-lived, so resumption would save little anyway.
 		SessionTicketsDisabled: true,
 		ClientSessionCache:     l,
 	}
@@ -174,10 +181,10 @@ func (l *tlsFiles) config() *tls.Config {
 	return config
 }
 
-// pair returns the certificate for new links, and why that is not the latest. While peers refuse the latest
-// one, it returns an earlier one that they accept, if there is one.
+// pair returns the certificate to use for new links. If the certificate on disk cannot be loaded, or fails
+// verification while an earlier one still passes, pair returns the earlier certificate together with the reason.
 func (l *tlsFiles) pair() (*tls.Certificate, error) {
-	l.cas.latest() // for verify
+	l.cas.latest() // reload the CAs, which verify uses
 	latest, err := l.node.latest()
 	refusal := l.verify(latest)
 	if refusal == nil {
@@ -188,19 +195,21 @@ func (l *tlsFiles) pair() (*tls.Certificate, error) {
 	return latest, err
 }
 
-// certificate returns the certificate of this node.
+// certificate returns the certificate that this node presents in a handshake.
 func (l *tlsFiles) certificate() (*tls.Certificate, error) {
 	pair, err := l.pair()
-	if err != nil && time.Now().After(pair.Leaf.NotAfter) { // it is of no use any more
+	if err != nil && time.Now().After(pair.Leaf.NotAfter) { // even the fallback certificate has expired
 		return nil, fmt.Errorf("the certificate has expired and its replacement is not usable: %w", err)
 	}
 	return pair, nil
 }
 
-// Renew gives c, a clone of the configuration, the authorities that are in the file now, and removes the
-// function that would replace c by a copy of the original. It leaves what a program has set in c.
+// Renew updates c, a clone of the configuration, with the CAs that are currently in the file. It also clears the
+// GetConfigForClient that LoadTLS installed, which would otherwise replace c with a copy of the original
+// configuration. Fields that the application has overridden in c are left unchanged.
 func (l *tlsFiles) Renew(c *tls.Config) {
-	// A program may have given GetConfigForClient to a configuration of its own, which asks for no certificate.
+	// An application may have copied only GetConfigForClient into a configuration of its own that requires no
+	// client certificate. Clearing the function there would turn off client authentication.
 	isClone := c.ClientSessionCache == l || c.ClientCAs == l.pool && c.ClientAuth != tls.NoClientCert
 	latest, _ := l.cas.latest()
 	if c.RootCAs == l.pool {
@@ -214,8 +223,8 @@ func (l *tlsFiles) Renew(c *tls.Config) {
 	}
 }
 
-// CheckClient returns an error if c, a clone of the configuration, has the certificate of the files and
-// servers refuse that from clients.
+// CheckClient returns an error if c, a clone of the configuration, presents the certificate from the files and that
+// certificate is not valid for client authentication.
 func (l *tlsFiles) CheckClient(c *tls.Config) error {
 	if !sameFunc(c.GetClientCertificate, l.forServer) {
 		return nil
@@ -224,5 +233,6 @@ func (l *tlsFiles) CheckClient(c *tls.Config) error {
 	return l.checkUsage(pair.Leaf, x509.ExtKeyUsageClientAuth)
 }
 
-// isSame reports whether a and b have the same code. Go does not compare functions.
+// sameFunc reports whether the functions a and b have the same code pointer. Go does not allow comparing functions
+// with ==.
 func sameFunc(a, b any) bool { return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer() }

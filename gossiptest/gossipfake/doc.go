@@ -1,19 +1,19 @@
-// Package gossipfake provides a fake for each contract of Grapevine, as a struct of functions:
-// [Transport] and [Link], [Resolver], [Clock] and [Timer], [Store]. It needs no library.
+// Package gossipfake provides a fake for each plugin interface: [Transport] and [Link], [Resolver], [Clock] and
+// [Timer], and [Store]. Each fake is a struct with one function field per method, so no mocking library is needed.
 //
-// A test sets the functions that matter to it, and leaves the others nil:
+// A test sets the functions that it cares about and leaves the others nil:
 //
 //	s := &gossipfake.Store{PutFunc: func(context.Context, string, []byte) error { return errors.New("disk full") }}
 //
-// The behaviour of a nil function is documented at its type, and keeps the contract: a Store holds
-// its values in memory, a Resolver returns no addresses, a Transport reaches nobody, and a Link
-// discards what is sent. If Base is set, a nil function calls Base. So a test can make a single
-// call of a working store fail, or record it. A function may call Base itself.
+// If a function is nil, the method calls the fake's Base field. This lets a test wrap a working implementation and
+// fail or record a single method. A function may also call Base itself. If Base is nil too, the method has a
+// default behavior that satisfies the interface's contract: a Store keeps its values in memory, a Resolver returns
+// no addresses, a Transport has no peers, and a Link discards every frame.
 //
-// The zero value of each fake is ready for use. The fields of a fake must not change while it is in
-// use. If the answer should change later, let the function read a variable of the test, under a
-// lock. All methods are safe for concurrent use if the functions are.
+// The zero value of each fake is ready to use. Do not modify a fake's fields while it is in use. To change its
+// behavior during a test, have the function read a variable that is protected by a lock. A fake is safe for
+// concurrent use if its functions are.
 //
-// To expect certain calls, in an order or number, use gossiptest/gossipmock. For a working network
-// or clock, use gossiptest.
+// To assert the order or number of calls, use gossiptest/gossipmock. For a working in-memory network, use
+// gossiptest/memnet, and for a manual clock, use gossiptest.
 package gossipfake

@@ -10,12 +10,11 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Resolver is a resolver.Resolver made of a function. Without Base, a nil function returns no
-// addresses and no error.
+// Resolver is a fake resolver.Resolver. By default, it returns no addresses and no error.
 type Resolver struct {
-	ResolveFunc func(ctx context.Context) ([]transport.Addr, error) // Resolve
+	ResolveFunc func(ctx context.Context) ([]transport.Addr, error) // implements Resolve
 
-	// Base is called in place of a nil function; nil: see above.
+	// Base, if not nil, handles Resolve when ResolveFunc is nil.
 	Base resolver.Resolver
 }
 
@@ -32,12 +31,12 @@ func (r *Resolver) Resolve(ctx context.Context) ([]transport.Addr, error) {
 	return nil, nil
 }
 
-// Clock is a clock.Clock made of functions. Without Base, nil functions behave like clock.System.
+// Clock is a fake clock.Clock. By default, it behaves like clock.System.
 type Clock struct {
-	NowFunc       func() time.Time                                // Now
-	AfterFuncFunc func(d time.Duration, f func()) (t clock.Timer) // AfterFunc
+	NowFunc       func() time.Time                                // implements Now
+	AfterFuncFunc func(d time.Duration, f func()) (t clock.Timer) // implements AfterFunc
 
-	// Base is called in place of nil functions; nil means clock.System.
+	// Base handles the methods whose function is nil. If Base is nil, clock.System is used.
 	Base clock.Clock
 }
 
@@ -66,13 +65,12 @@ func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 	return c.base().AfterFunc(d, f)
 }
 
-// Timer is a clock.Timer made of functions. Without Base, nil functions behave like a timer that is
-// never pending: they return false.
+// Timer is a fake clock.Timer. By default, it is never pending, so Stop and Reset return false.
 type Timer struct {
-	StopFunc  func() bool                // Stop
-	ResetFunc func(d time.Duration) bool // Reset
+	StopFunc  func() bool                // implements Stop
+	ResetFunc func(d time.Duration) bool // implements Reset
 
-	// Base is called in place of nil functions; nil: see above.
+	// Base, if not nil, handles the methods whose function is nil.
 	Base clock.Timer
 }
 
@@ -100,15 +98,14 @@ func (t *Timer) Reset(d time.Duration) bool {
 	return false
 }
 
-// Store is a storage.Store made of functions. Without Base, nil functions use a storage.Memory that
-// belongs to the Store.
+// Store is a fake storage.Store. By default, it keeps its values in a private storage.Memory.
 type Store struct {
-	GetFunc    func(ctx context.Context, key string) ([]byte, error)     // Get
-	PutFunc    func(ctx context.Context, key string, value []byte) error // Put
-	DeleteFunc func(ctx context.Context, key string) error               // Delete
+	GetFunc    func(ctx context.Context, key string) ([]byte, error)     // implements Get
+	PutFunc    func(ctx context.Context, key string, value []byte) error // implements Put
+	DeleteFunc func(ctx context.Context, key string) error               // implements Delete
 
-	// Base is called in place of nil functions; nil means a storage.Memory. The field itself is
-	// never changed.
+	// Base handles the methods whose function is nil. If Base is nil, a private storage.Memory is used, and Base
+	// stays nil.
 	Base storage.Store
 
 	memory storage.Memory

@@ -8,19 +8,18 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// nobody returns the address of fakes that have no other.
+// nobody returns the default address of a fake Transport and of a fake Link's peer.
 func nobody() transport.Addr { return transport.MakeAddr("fake", "nobody") }
 
-// Transport is a transport.Transport made of functions. Without Base, nil functions behave like a
-// transport that is connected to nobody: Addr returns "nobody" in the network "fake", Dial fails at
-// once, and Accept blocks until Close.
+// Transport is a fake transport.Transport. By default, it has no peers: Addr returns the address "nobody" in the
+// network "fake", Dial fails immediately, and Accept blocks until Close.
 type Transport struct {
-	AddrFunc   func() transport.Addr                                                // Addr
-	DialFunc   func(ctx context.Context, to transport.Addr) (transport.Link, error) // Dial
-	AcceptFunc func() (transport.Link, error)                                       // Accept
-	CloseFunc  func() error                                                         // Close
+	AddrFunc   func() transport.Addr                                                // implements Addr
+	DialFunc   func(ctx context.Context, to transport.Addr) (transport.Link, error) // implements Dial
+	AcceptFunc func() (transport.Link, error)                                       // implements Accept
+	CloseFunc  func() error                                                         // implements Close
 
-	// Base is called in place of nil functions; nil: see above. Its links are returned unchanged.
+	// Base, if not nil, handles the methods whose function is nil. The links that it returns are not wrapped.
 	Base transport.Transport
 
 	end event
@@ -39,7 +38,7 @@ func (t *Transport) Addr() transport.Addr {
 	return nobody()
 }
 
-// MaxFrame returns the limit of Base; 0 means that it is not known.
+// MaxFrame returns the maximum frame size of Base, or 0 if Base is nil or does not report one.
 func (t *Transport) MaxFrame() int { return transport.MaxFrame(t.Base) }
 
 // Dial calls DialFunc.
@@ -83,16 +82,16 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// Link is a transport.Link made of functions. Without Base, nil functions behave like a link whose
-// peer reads everything and sends nothing: Send discards the frame and returns nil, Recv blocks
-// until Close, and Peer returns "nobody" in the network "fake". After Close, Send fails.
+// Link is a fake transport.Link. By default, its peer reads everything and sends nothing: Send discards the frame
+// and returns nil, Recv blocks until Close, and Peer returns the address "nobody" in the network "fake". After
+// Close, Send fails.
 type Link struct {
-	SendFunc  func(frame []byte) error // Send
-	RecvFunc  func() ([]byte, error)   // Recv
-	PeerFunc  func() transport.Peer    // Peer
-	CloseFunc func() error             // Close
+	SendFunc  func(frame []byte) error // implements Send
+	RecvFunc  func() ([]byte, error)   // implements Recv
+	PeerFunc  func() transport.Peer    // implements Peer
+	CloseFunc func() error             // implements Close
 
-	// Base is called in place of nil functions; nil: see above.
+	// Base, if not nil, handles the methods whose function is nil.
 	Base transport.Link
 
 	end event
@@ -148,8 +147,8 @@ func (l *Link) Close() error {
 	return nil
 }
 
-// event is an event that happens once. The zero value is ready for use. The channel belongs to the
-// synctest bubble, if any, in which wait is first called.
+// event is a one-time signal whose zero value is ready to use. The first call to wait creates the channel, so the
+// channel belongs to that caller's synctest bubble, if any.
 type event struct {
 	mu   sync.Mutex // guards the following fields
 	done chan struct{}

@@ -14,29 +14,28 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// T is the part of a test that a controller needs: a *testing.T, also in a testing/synctest bubble,
-// or a *gossiptest.Sim.
+// T is the subset of a test's methods that a controller needs. Both *testing.T, inside or outside a
+// testing/synctest bubble, and *gossiptest.Sim implement it.
 type T interface {
-	gomock.TestHelper         // receives failures
-	FailNow()                 // ends the calling goroutine
+	gomock.TestHelper         // reports failures
+	FailNow()                 // exits the calling goroutine
 	Cleanup(func())           // registers a function to call when the test is over
-	Context() context.Context // ends with the test function
-	Name() string             // name of the test
+	Context() context.Context // canceled when the test function returns
+	Name() string             // returns the name of the test
 }
 
-// NewController returns a controller for the mocks of this package, and for those that mockgen
-// generates for your interfaces. At the end of the test, the test fails if an expected call is
-// missing; you need not call Finish.
+// NewController returns a controller for the mocks in this package and for mocks that mockgen generates for your
+// own interfaces. When the test finishes, it fails if an expected call is missing; you do not need to call Finish.
 //
-// It differs from gomock.NewController if an unexpected call comes from another goroutine than the test's, as
-// the calls of a node do. golang/mock only ends that goroutine, so a test that waits for the goroutine's work
-// waits for ever. This controller gives the test half a second of real time to end by itself. Then it ends
-// the process, and prints the unexpected call and the stack of the goroutine that called NewController, which
-// shows what the test is waiting for. Other tests of the package do not run in that case. All this also works
-// in testing/synctest bubbles, even if their time stands still.
+// It differs from gomock.NewController when an unexpected call comes from a goroutine other than the test's, as a
+// node's calls do. golang/mock exits only that goroutine, so a test that waits for the goroutine's work hangs
+// forever. This controller gives the test half a second of real time to finish. After that, it prints the
+// unexpected call and the stack of the goroutine that called NewController, which shows what the test is waiting
+// for, and exits the process. The package's remaining tests then do not run. This also works in a testing/synctest
+// bubble, even if its virtual time has stopped.
 //
-// Only the first unexpected call is reported. Later ones on the same controller end their
-// goroutines silently.
+// Only the first unexpected call is reported. Later unexpected calls on the same controller exit their goroutines
+// silently.
 func NewController(t T) *gomock.Controller {
 	t.Helper()
 	return newController(t, testTimeout, cleanupTimeout)
@@ -49,14 +48,15 @@ func newController(t T, testTimeout, cleanupTimeout time.Duration) *gomock.Contr
 	return gomock.NewController(r)
 }
 
-// Real time that a test has to end after a failure: first its function, and then its cleanups,
-// which may wait for a node that is giving up on a peer.
+// After a failure, the test function must return within testTimeout and its cleanups must finish within
+// cleanupTimeout, both in real time. Cleanups get longer because they may stop a node that is waiting for a peer to
+// time out.
 const (
 	testTimeout    = 500 * time.Millisecond
 	cleanupTimeout = 10 * time.Second
 )
 
-// reporter is the T of a controller. After a failure it checks that the test ends.
+// reporter is the gomock.TestReporter of a controller. After a failure, it checks that the test finishes.
 type reporter struct {
 	T
 	creator string // ID of the goroutine that called NewController
@@ -65,10 +65,10 @@ type reporter struct {
 
 	failed   atomic.Bool // Fatalf was called
 	returned atomic.Bool // the test function has returned
-	over     atomic.Bool // the cleanups have returned as well, except those registered before NewController
+	over     atomic.Bool // the cleanups registered after NewController have returned
 }
 
-// Fatalf reports a failure and ends the calling goroutine.
+// Fatalf reports a failure and exits the calling goroutine.
 func (r *reporter) Fatalf(format string, args ...any) {
 	r.Helper()
 	if r.failed.Swap(true) {
@@ -79,7 +79,7 @@ func (r *reporter) Fatalf(format string, args ...any) {
 	r.T.Fatalf("%s", text)
 }
 
-// watch ends the process if the test does not end in time.
+// watch exits the process if the test does not finish in time.
 func (r *reporter) watch(text string) {
 	time.Sleep(r.testTimeout)
 	if !r.returned.Load() {
@@ -97,8 +97,8 @@ func (r *reporter) exit(text string, waited time.Duration) {
 	os.Exit(2)
 }
 
-// outside calls f on a goroutine outside any bubble, so that f sees real time and the bubble does
-// not wait for it. It uses a runtime cleanup, which runs on such a goroutine.
+// outside runs f on a goroutine outside any synctest bubble, so that f sees real time and the bubble does not wait
+// for it. It escapes the bubble through runtime.AddCleanup, whose functions run outside all bubbles.
 func outside(f func()) {
 	runtime.AddCleanup(new(*int), func(f func()) { go f() }, f)
 	runtime.GC()

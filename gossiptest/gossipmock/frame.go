@@ -11,15 +11,15 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Frame matches the bytes of a gossip frame that carries an info with all the given facts, see [Info].
-// Without facts it matches any gossip frame. Use it for the argument of transport.Link.Send.
+// Frame matches an encoded gossip frame that carries an entry satisfying all of the given matchers; see [Info].
+// With no matchers, it matches any gossip frame. Use it for the argument of transport.Link.Send.
 //
-// It matches what is sent, not when: how infos are grouped into frames, and how often each is sent,
-// is not guaranteed. Use it with AnyTimes, or to tell one frame from the others.
+// A node does not guarantee how it groups entries into frames or how often it sends each entry. Use Frame with
+// AnyTimes, or to pick out one frame from the others.
 func Frame(facts ...gomock.Matcher) gomock.Matcher { return frameMatcher{facts: facts} }
 
-// Handshake matches the bytes of a gossip frame that opens a link: it identifies the sender, and
-// asks for admission or answers such a request.
+// Handshake matches the encoded gossip frame that opens a link. That frame identifies the sender, and either
+// requests admission or responds to such a request.
 func Handshake() gomock.Matcher { return frameMatcher{hello: true} }
 
 type frameMatcher struct {
@@ -27,7 +27,7 @@ type frameMatcher struct {
 	facts []gomock.Matcher
 }
 
-// Matches reports whether x is such a frame.
+// Matches reports whether x is an encoded frame that satisfies m.
 func (m frameMatcher) Matches(x any) bool {
 	f, ok := decode(x)
 	if !ok || m.hello && f.Hello == nil {
@@ -81,7 +81,7 @@ func decode(x any) (*wire.Frame, bool) {
 	return f, err == nil
 }
 
-// infosIn returns the infos in a frame, without expired ones.
+// infosIn returns the entries in a frame, except for expired ones.
 func infosIn(f *wire.Frame) (infos []*info) {
 	for k := range f.Infos {
 		i := &f.Infos[k]

@@ -15,22 +15,24 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// Key matches an info under this key. It also matches an event, an info in a frame, and a bare key,
-// which is a string.
+// Key matches an entry with the given key. The argument being matched may be an event, an entry in a frame, or a
+// plain string key.
 func Key(key string) gomock.Matcher {
 	return fact{"key " + strconv.Quote(key), func(i *info) bool { return i.has(keyPart) && i.key == key }}
 }
 
-// KeyMatches matches an info whose key matches the regular expression, as in gossip.Gossip.RegisterCallback.
-// It accepts the same arguments as [Key]. It panics if pattern is not a valid regular expression.
+// KeyMatches matches an entry whose key matches the regular expression, as in gossip.Gossip.RegisterCallback. It
+// matches the same kinds of arguments as [Key]. It panics if pattern is not a valid regular expression.
 func KeyMatches(pattern string) gomock.Matcher {
 	re := regexp.MustCompile(pattern)
 	return fact{fmt.Sprintf("a key that matches %q", pattern), func(i *info) bool { return i.has(keyPart) && re.MatchString(i.key) }}
 }
 
-// Value matches an info with this value, and a bare value, which is a []byte or a string. want is a []byte, a
-// string, a proto.Message, which matches any encoding of an equal message, or a gomock.Matcher, which
-// receives the []byte. Value panics if want has another type. What was deleted or has expired has no value.
+// Value matches an entry with the given value, or a plain []byte or string value. It never matches a deleted or
+// expired entry.
+//
+// The argument want must be a []byte, a string, a proto.Message or a gomock.Matcher; otherwise Value panics. A
+// proto.Message matches any encoding of an equal message. A gomock.Matcher is called with the value as a []byte.
 func Value(want any) gomock.Matcher {
 	text, equal := "", (func([]byte) bool)(nil)
 	switch want := want.(type) {
@@ -51,44 +53,44 @@ func Value(want any) gomock.Matcher {
 	return fact{"value " + text, func(i *info) bool { return i.has(valuePart) && i.gone == "" && equal(i.value) }}
 }
 
-// TTL matches a live info that was written with this lifetime; 0 means for ever.
+// TTL matches a live entry that was written with the given TTL. Zero matches an entry that never expires.
 func TTL(ttl time.Duration) gomock.Matcher {
 	return fact{describeTTL(ttl), func(i *info) bool { return i.has(restPart) && i.gone == "" && i.ttl == ttl }}
 }
 
-// Hops matches an info that has crossed this number of links. For an info in a frame, the link that
-// it is about to cross is included.
+// Hops matches an entry that has traveled over n links. For an entry in a frame, the count includes the link that
+// the frame is being sent on.
 func Hops(n int) gomock.Matcher {
 	return fact{"hops " + strconv.Itoa(n), func(i *info) bool { return i.has(restPart) && i.hops == n }}
 }
 
-// Origin matches an info written by the node with this ID.
+// Origin matches an entry written by the node with the given ID.
 func Origin(id gossip.NodeID) gomock.Matcher {
 	return fact{fmt.Sprintf("node %d", id), func(i *info) bool { return i.has(restPart) && i.origin == id }}
 }
 
-// Deleted matches a deletion: an event of that kind, or a deletion in a frame.
+// Deleted matches a deletion: either a Deleted event or a tombstone in a frame.
 func Deleted() gomock.Matcher {
 	return fact{"deleted", func(i *info) bool { return i.has(restPart) && i.gone == deleted }}
 }
 
-// Info matches an info with all the given facts: [Key], [KeyMatches], [Value], [TTL], [Hops],
-// [Origin], [Deleted], or combinations of these by gomock.Not, gomock.All and the like. Each fact
-// is also a matcher on its own, but Info gives better messages for several.
+// Info matches an entry that satisfies all of the given matchers: [Key], [KeyMatches], [Value], [TTL], [Hops],
+// [Origin], [Deleted], or combinations built with gomock.Not, gomock.All and similar functions. Each of these also
+// works on its own, but Info gives better failure messages when there are several.
 //
-// The facts match a gossip.Info, which has no key, a gossip.Event, a gossip.KeyEvent, and pointers
-// to these. A fact never matches an argument that lacks the property.
+// The argument being matched may be a gossip.Info, a gossip.Event, a gossip.KeyEvent, or a pointer to one of them.
+// A matcher fails if the argument does not have the property; for example, a gossip.Info has no key.
 func Info(facts ...gomock.Matcher) gomock.Matcher { return infoMatcher(facts) }
 
 type infoMatcher []gomock.Matcher
 
-// Matches reports whether x is an info with all facts.
+// Matches reports whether x is an entry that satisfies every matcher in m.
 func (m infoMatcher) Matches(x any) bool {
 	i, ok := infoOf(x)
 	return ok && i.all(m)
 }
 
-// String describes the expected info.
+// String describes the expected entry.
 func (m infoMatcher) String() string { return "is an info" + listFacts(m) }
 
 // Got describes the actual argument.
@@ -109,13 +111,13 @@ func listFacts(facts []gomock.Matcher) string {
 	return " with " + strings.Join(list, ", ")
 }
 
-// fact is a property of an info.
+// fact is a matcher for one property of an entry.
 type fact struct {
 	text  string
 	holds func(*info) bool
 }
 
-// Matches reports whether x is an info with this property.
+// Matches reports whether x is an entry with this property.
 func (f fact) Matches(x any) bool {
 	i, ok := infoOf(x)
 	return ok && f.holds(i)
@@ -134,7 +136,7 @@ func describeArg(x any) string {
 	return fmt.Sprintf("%v (%T)", x, x)
 }
 
-// lifetime describes a TTL.
+// describeTTL formats a TTL for failure messages.
 func describeTTL(ttl time.Duration) string {
 	if ttl == 0 {
 		return "no TTL"
@@ -142,8 +144,8 @@ func describeTTL(ttl time.Duration) string {
 	return "TTL " + ttl.String()
 }
 
-// quote returns a value for messages: text is quoted, anything else is shown in hex, and long
-// values are shortened.
+// quote formats a value for failure messages. It quotes text, shows binary data in hexadecimal, and truncates long
+// values.
 func quote(value []byte) string {
 	const shown = 40
 	more := ""
@@ -156,7 +158,7 @@ func quote(value []byte) string {
 	return strconv.Quote(string(value)) + more
 }
 
-// info is the common form of all arguments that matchers look at.
+// info is the normalized form of an argument that the matchers inspect.
 type info struct {
 	parts  part
 	key    string
@@ -164,12 +166,12 @@ type info struct {
 	ttl    time.Duration
 	hops   int
 	origin gossip.NodeID
-	gone   string // why there is neither a value nor a lifetime: "deleted" or "expired"; "": there are
+	gone   string // "deleted" or "expired" if the entry has no value or TTL; "" for a live entry
 }
 
 const deleted = "deleted"
 
-// part is the set of fields that an info has.
+// part is a bit set that records which fields of an info are valid.
 type part uint8
 
 const (
@@ -180,7 +182,7 @@ const (
 
 func (i *info) has(p part) bool { return i.parts&p != 0 }
 
-// all reports whether the info has all facts.
+// all reports whether i satisfies every matcher in facts.
 func (i *info) all(facts []gomock.Matcher) bool {
 	for _, f := range facts {
 		if !f.Matches(i) {
@@ -190,7 +192,7 @@ func (i *info) all(facts []gomock.Matcher) bool {
 	return true
 }
 
-// String describes the info for messages: `order/1 = "paid" (node 3, hops 1, no TTL)`.
+// String formats the entry for failure messages, for example `order/1 = "paid" (node 3, hops 1, no TTL)`.
 func (i *info) String() string {
 	var text []string
 	if i.has(keyPart) {
@@ -212,7 +214,7 @@ func (i *info) String() string {
 	return strings.Join(text, " ")
 }
 
-// infoOf converts x to an info, and reports whether x has any of its fields.
+// infoOf converts x to an info. It returns false if x has a type that the matchers do not support.
 func infoOf(x any) (*info, bool) {
 	switch x := x.(type) {
 	case *info:

@@ -1,19 +1,21 @@
-// Locks lets virtual time pass while goroutines wait for a mutex, or for a signal that libraries keep in a
-// package variable, in tests with gossiptest or testing/synctest:
+// Locks generates a build overlay that lets virtual time advance while goroutines wait for a mutex, or for a signal
+// channel that a library keeps in a package variable. Use it for tests that use gossiptest or testing/synctest:
 //
 //	go test -overlay "$(go run github.com/grapevine-go/grapevine/gossiptest/locks)" .
 //
-// To have all commands use it, also those that a failure prints, export GOFLAGS="-overlay=$(go run …/locks)".
+// To apply the overlay to every go command, including the replay commands that a failing test prints, export
+// GOFLAGS="-overlay=$(go run …/locks)".
 //
-// It writes changed copies of four files of your Go to the user's cache, or to the folder that -dir names,
-// and prints the name of the file that -overlay wants. Your Go itself stays as it is.
+// Locks writes patched copies of four Go source files to the user's cache directory, or to the directory given by
+// -dir, and prints the path to pass to -overlay. It does not modify the Go installation.
 //
-// Goroutines of a bubble then get a sync.Mutex in the order in which they ask for it. Time still stands still while
-// they wait for one that is held outside the bubble, but not for a sync.RWMutex that is held there. Bubbles run one
-// at a time, since they can share locks. Goroutines outside bubbles use processor time while they wait for a mutex.
+// With the overlay, goroutines in a synctest bubble acquire a sync.Mutex in first-come, first-served order. Virtual
+// time still stops while they wait for a sync.Mutex that is held outside the bubble, but not while they wait for a
+// sync.RWMutex that is held there. Bubbles run one at a time, because they may share locks. Goroutines outside a
+// bubble spin while they wait for a mutex.
 //
-// A select counts as waiting in the bubble even if it also receives from a chan struct{} that was made
-// outside. Time stands still for all other channels from outside.
+// A select counts as durably blocked even if it also receives from a chan struct{} that was created outside the
+// bubble. Waiting for any other outside channel still stops virtual time.
 package main
 
 import (
@@ -41,7 +43,8 @@ func main() {
 	fmt.Println(name)
 }
 
-// run writes the overlay to dir, "" for the user's cache, and returns the name of its list of files.
+// run writes the overlay to dir, or to the user's cache directory if dir is empty, and returns the path of
+// overlay.json.
 func run(dir string) (name string, err error) {
 	g, err := findGo()
 	if err != nil {
@@ -64,7 +67,7 @@ func run(dir string) (name string, err error) {
 	return save(g, dir, files)
 }
 
-// save writes the files of an overlay for g and their list to dir, and returns the name of the list.
+// save writes the patched files and overlay.json to dir, and returns the path of overlay.json.
 func save(g installed, dir string, files map[string]string) (name string, err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", err
@@ -88,7 +91,7 @@ func save(g installed, dir string, files map[string]string) (name string, err er
 	return name, write(name, string(list)+"\n")
 }
 
-// write gives a file its text at once, so that a build that reads it meanwhile sees all of it.
+// write replaces the contents of a file atomically, so that a concurrent build never reads a partial file.
 func write(name, text string) error {
 	if old, err := os.ReadFile(name); err == nil && string(old) == text {
 		return nil
@@ -100,7 +103,7 @@ func write(name, text string) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) // after the renaming, there is none
+	defer os.Remove(f.Name()) // has no effect after a successful rename
 	_, err = f.WriteString(text)
 	if closeErr := f.Close(); err == nil {
 		err = closeErr
@@ -111,7 +114,7 @@ func write(name, text string) error {
 	return os.Rename(f.Name(), name)
 }
 
-// installed describes the Go that the go command of this folder uses.
+// installed describes the Go installation that the go command selects in the current directory.
 type installed struct{ GOROOT, GOVERSION, GOMODCACHE string }
 
 func findGo() (g installed, err error) {
@@ -127,7 +130,7 @@ func findGo() (g installed, err error) {
 	return g, nil
 }
 
-// check returns an error if the go command accepts no overlay for g.
+// check returns an error if the go command does not allow overlays for this installation.
 func (g installed) check() error {
 	if beneath(g.GOMODCACHE, g.GOROOT) {
 		return fmt.Errorf("%s is in the module cache, where the go command does not allow overlays: install it from go.dev/dl, and put it first in PATH", g.GOVERSION)

@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// edit replaces a text that must occur exactly once in a file of Go's sources.
+// edit is a text replacement in a Go source file. The old text must occur exactly once.
 type edit struct{ old, new string }
 
-// change lists the edits of a file, and what is appended to it. Edits add no lines, so that stack traces fit the
-// original files.
+// change is the patch for one file: a list of edits and text to append. Edits must not add lines, so that line
+// numbers in stack traces still match the original files.
 type change struct {
 	edits []edit
 	add   string
 }
 
-// changes holds what to change, by path below GOROOT/src.
+// changes holds the patches, keyed by path relative to GOROOT/src.
 var changes = map[string]change{
 	// Count goroutines that wait for a mutex as idle.
 	"runtime/runtime2.go": {edits: []edit{{
@@ -27,21 +27,21 @@ var changes = map[string]change{
 			"waitReasonSyncMutexLock: true, waitReasonSyncRWMutexRLock: true, waitReasonSyncRWMutexLock: true,",
 	}}},
 
-	// Count a select as idle, too, if it receives from a chan struct{} that was made outside the bubble:
-	// libraries keep such a channel in a package variable, and close it at the end or never.
+	// Also count a select as idle if it receives from a chan struct{} that was created outside the bubble.
+	// Libraries keep such channels in package variables, and close them at shutdown or never.
 	"runtime/select.go": {edits: []edit{{
 		"allSynctest = false",
 		"allSynctest = allSynctest && cas.c.elemtype.Size_ == 0 && i >= nsends",
 	}}},
 
-	// Run one bubble at a time: a mutex does not tell which of them holds it.
+	// Run one bubble at a time, because a mutex does not record which bubble holds it.
 	"runtime/synctest.go": {
 		edits: []edit{{"bubble := &synctestBubble{", "semacquire(&bubbleTurn); defer semrelease(&bubbleTurn); bubble := &synctestBubble{"}},
 		add:   "\nvar bubbleTurn uint32 = 1\n",
 	},
 
-	// Give a mutex to those that wait for it in the order in which they came: otherwise real time decides. Only
-	// goroutines of a bubble get to lockSlow, and none of them queues while the holder is outside.
+	// Hand a mutex to its waiters in arrival order; by default, the order depends on real time. Only goroutines in
+	// a bubble reach lockSlow, and they never queue while a goroutine outside the bubble holds the mutex.
 	"internal/sync/mutex.go": {
 		edits: []edit{
 			{"import (", `import ("internal/synctest"; "runtime";`},
@@ -50,7 +50,7 @@ var changes = map[string]change{
 			{"func (m *Mutex) TryLock()", "func (m *Mutex) tryLock()"},
 			{"func (m *Mutex) Unlock()", "func (m *Mutex) unlock()"},
 			{"starving := false", "starving := true"},
-			// A mutex that is just waking somebody cannot be handed over yet.
+			// A mutex that is in the middle of waking a waiter cannot switch to direct handoff yet.
 			{"if starving && old&mutexLocked != 0", "if starving && old&mutexLocked != 0 && (awoke || old&mutexWoken == 0)"},
 			{"new := old", "if old&mutexOutside != 0 { old = m.awaitOutside(); continue }; new := old"},
 		},
@@ -58,8 +58,9 @@ var changes = map[string]change{
 	},
 }
 
-// outside has a mutex remember that its holder is outside any bubble. Goroutines of a bubble then keep running until
-// it is released, which stops virtual time. Goroutines outside never queue, so whoever queues waits for the bubble.
+// outside is the code appended to mutex.go. It records in the mutex's state that the holder is outside any bubble.
+// Goroutines in a bubble then spin until the mutex is released, which keeps virtual time from advancing. Goroutines
+// outside a bubble never queue, so a queued goroutine is always waiting for another goroutine in the bubble.
 const outside = `
 func (m *Mutex) Lock() {
 	if synctest.IsInBubble() {
@@ -104,7 +105,7 @@ func (m *Mutex) awaitOutside() int32 {
 }
 `
 
-// overlay returns the changed files of g by their path below GOROOT/src.
+// overlay returns the patched source files of g, keyed by path relative to GOROOT/src.
 func overlay(g installed) (map[string]string, error) {
 	files := make(map[string]string)
 	for path, c := range changes {
@@ -124,7 +125,7 @@ func overlay(g installed) (map[string]string, error) {
 	return files, nil
 }
 
-// key returns a name for the folder of g's overlay.
+// key returns a directory name that is unique to this Go installation.
 func (g installed) key() string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(g.GOVERSION+" "+g.GOROOT)))[:16]
 }

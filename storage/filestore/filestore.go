@@ -1,30 +1,30 @@
-// Package filestore keeps what a gossip node remembers in a folder on disk. A stored value survives
-// a crash of the process and of the machine.
+// Package filestore implements [storage.Store] with one file per key in a directory. Stored values survive a crash
+// of the process or the machine.
 //
 // # Files
 //
-// A [Store] needs a folder for itself. It holds:
+// A [Store] needs a directory of its own, which contains these files:
 //
 //	key-gossip.peers        the value of the key "gossip.peers"
-//	sha256-ca978112ca1b…    the value of a key that is no good file name, under its hash
-//	damaged-1-key-…         a damaged file, which Get has moved away
-//	new                     the file that a call writes or deletes
-//	lock                    the file that an open Store locks
+//	sha256-ca978112ca1b…    the value of a key that is not a safe file name, named by the key's hash
+//	damaged-1-key-…         a damaged file that Get has set aside
+//	new                     the temporary file of a Put or Delete in progress
+//	lock                    the lock file of an open Store
 //
-// Only their owner can read and write the files: they have mode 0600, and a folder that [Open] creates has
-// 0700. Windows takes the rights of the parent folder instead. So a program may keep a secret here, beside
-// what its node remembers: package storage says under which keys.
+// Only the owner can read and write the files: they have mode 0600, and a directory that [Open] creates has mode
+// 0700. On Windows, they inherit the permissions of the parent directory instead. An application can therefore
+// store secrets next to the node's state; see package storage for the keys that are reserved for the node.
 //
 // # Format
 //
-// A file is a line of text, followed by the value as it is:
+// Each file consists of one header line followed by the raw value:
 //
 //	grapevine-store dc4005a6 1 "gossip.incarnation"
 //	1766311418000000000
 //
-// The line contains a checksum, the number of the format, and the key as strconv.QuoteToASCII
-// writes it. The checksum is the CRC-32C of everything after the space that follows it. Later
-// formats will begin with the same word and checksum, to be told from damaged files.
+// The header contains a checksum, the format version, and the key as quoted by strconv.QuoteToASCII. The checksum
+// is the CRC-32C of everything after the space that follows it. Future formats will start with the same word and
+// checksum, so that they can be distinguished from damaged files.
 package filestore
 
 import (
@@ -40,27 +40,28 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// ErrInUse is wrapped by the error of [Open] if another Store has the folder open.
+// ErrInUse is wrapped by the error that [Open] returns if another Store has the directory open.
 var ErrInUse = errors.New("filestore: directory is in use by another process or another Store")
 
-// Store is a [storage.Store] in a folder; [Open] opens it. It is safe for concurrent use. It works
-// on one call at a time: the others wait until it is their turn, or until their contexts end.
+// Store is a [storage.Store] backed by a directory. Create one with [Open]. It is safe for concurrent use. Calls
+// run one at a time, and a waiting call returns early if its context is canceled.
 type Store struct {
 	dir  string
-	sync func(*os.File) error // writes a file or a folder to the disk
+	sync func(*os.File) error // flushes a file or directory to disk; replaced in tests
 
-	turn      chan struct{} // holds a token during a call; guards the fields below and the files
-	lockedDir *os.File      // the locked folder
-	unlock    func() error  // nil after Close
+	// turn is a semaphore that is held during each call. It guards the files and the fields below.
+	turn      chan struct{}
+	lockedDir *os.File     // the directory that Open locked
+	unlock    func() error // releases the locks; nil after Close
 }
 
 var _ storage.Store = (*Store)(nil)
 
-// Open opens the store in the folder dir, which it creates if only the last element is missing. The
-// caller closes the Store.
+// Open opens the store in dir. It creates dir if necessary, but not its parent directories. The caller must close
+// the Store.
 //
-// An open Store locks its folder: a second Open, in this process or another one, returns an error
-// that wraps [ErrInUse]. The lock ends with Close or with the process, even if that crashes.
+// An open Store locks its directory, so a second Open, in this process or another, returns an error wrapping
+// [ErrInUse]. The lock is released by Close or when the process exits, even by crashing.
 func Open(dir string) (*Store, error) { return open(dir, os.Mkdir, (*os.File).Sync) }
 
 func open(
@@ -75,19 +76,22 @@ func open(
 
 func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 	if err := mkdir(s.dir, 0o700); err == nil {
-		// A parent that this user may not list cannot be synced.
+		// Sync the parent to make the new directory durable. That is impossible if this user may not read the
+		// parent, so ignore permission errors.
 		err := syncDir(filepath.Dir(filepath.Clean(s.dir)), s.sync)
 		if err != nil && !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
 	} else if _, missing := os.Stat(s.dir); missing != nil {
-		return err // NFS has many errors for a folder that exists
+		// On NFS, mkdir can fail in many ways for a directory that exists, so the error counts only if the
+		// directory is really missing.
+		return err
 	}
 	if err := s.lock(); err != nil {
 		return err
 	}
 	if err = os.Remove(s.path(tempName)); err == nil || errors.Is(err, fs.ErrNotExist) {
-		// An earlier process may have crashed after it renamed a file, but before that was durable.
+		// A previous process may have crashed after renaming a file but before making the rename durable.
 		err = syncDir(s.dir, s.sync)
 	}
 	if err != nil {
@@ -96,7 +100,7 @@ func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 	return nil
 }
 
-// lock locks the file "lock" in the folder, and the folder itself in case somebody removes that file.
+// lock locks the lock file, and also the directory itself in case the lock file is deleted.
 func (s *Store) lock() error {
 	unlockFile, err := system.Lock(s.path("lock"))
 	if err == nil {
@@ -113,8 +117,8 @@ func (s *Store) lock() error {
 	return err
 }
 
-// checkDir returns an error if another folder has taken the place of the locked one: that of another
-// Store, or a backup. What the caller has stored before is not in it.
+// checkDir returns an error if the locked directory has been replaced, for example by a restored backup or by
+// another Store's directory. The replacement would not contain the values that the caller has stored.
 func (s *Store) checkDir() error {
 	now, err := os.Stat(s.dir)
 	if err != nil {
@@ -128,8 +132,8 @@ func (s *Store) checkDir() error {
 	return err
 }
 
-// Close waits for the current call and unlocks the folder. Later calls return errors that wrap
-// [fs.ErrClosed], but a second Close returns nil.
+// Close waits for the call in progress and unlocks the directory. After Close, Get, Put and Delete return errors
+// wrapping [fs.ErrClosed], and Close returns nil.
 func (s *Store) Close() error {
 	s.turn <- struct{}{}
 	defer s.end()
@@ -141,11 +145,11 @@ func (s *Store) Close() error {
 	return err
 }
 
-// Get returns the value of key. Its error wraps [storage.ErrNotFound] if key is not in the store.
+// Get returns the value of key. The error wraps [storage.ErrNotFound] if key is not in the store.
 //
-// If the file of the key is damaged, Get renames it and returns an error that wraps a
-// [*DamagedError] and [storage.ErrDamaged]; from then on, key is not in the store. If a later
-// release has written the file, Get leaves it there and returns an error that wraps a [*FormatError].
+// If the key's file is damaged, Get renames the file, which removes key from the store, and returns an error
+// wrapping a [*DamagedError] and [storage.ErrDamaged]. If a later release wrote the file in a newer format, Get
+// leaves the file in place and returns an error wrapping a [*FormatError].
 func (s *Store) Get(ctx context.Context, key string) (value []byte, err error) {
 	err = s.do(ctx, "get", key, func() (err error) {
 		value, err = s.read(key)
@@ -154,8 +158,8 @@ func (s *Store) Get(ctx context.Context, key string) (value []byte, err error) {
 	return value, err
 }
 
-// Put sets the value of key, and replaces its file whatever that contains. Keys and values may have
-// any length. Once Put is writing, it ignores the end of ctx.
+// Put sets the value of key. It replaces the key's file even if that file is damaged or has a newer format. Keys
+// and values may have any length. Once Put has started writing, it ignores the cancellation of ctx.
 func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 	return s.do(ctx, "put", key, func() error {
 		err := s.write(head(key, value), value)
@@ -163,7 +167,7 @@ func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 			err = s.rename(tempName, fileName(key))
 		}
 		if err != nil {
-			os.Remove(s.path(tempName)) // it may fill the disk
+			os.Remove(s.path(tempName)) // do not leave a partial file taking up disk space
 		}
 		return err
 	})
@@ -174,20 +178,20 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.do(ctx, "delete", key, func() error {
 		err := s.rename(fileName(key), tempName)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = syncDir(s.dir, s.sync) // an earlier Delete may have failed to do that
+			err = syncDir(s.dir, s.sync) // an earlier Delete may have removed the file but failed to sync
 		}
-		// Put must not write into this file: if err is not nil, the disk may still have it under its
-		// old name.
+		// Remove the renamed file even after an error. If the rename is not durable, the disk may still list the
+		// file under the key's name, so a later Put must not overwrite its contents.
 		os.Remove(s.path(tempName))
 		return err
 	})
 }
 
-// do makes a call once no other one runs.
+// do runs call with exclusive access to the store, and adds the operation name and the key to any error.
 func (s *Store) do(ctx context.Context, name, key string, call func() error) error {
 	err := s.begin(ctx)
 	if err == nil {
-		defer s.end() // also if call panics
+		defer s.end() // deferred so that a panic in call releases the store too
 		err = call()
 	}
 	if err != nil {
@@ -196,7 +200,8 @@ func (s *Store) do(ctx context.Context, name, key string, call func() error) err
 	return nil
 }
 
-// begin waits for other calls. If it returns nil, the caller must call end.
+// begin acquires exclusive access to the store, and checks that the store is still usable. If it returns nil, the
+// caller must call end.
 func (s *Store) begin(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -218,12 +223,13 @@ func (s *Store) begin(ctx context.Context) error {
 
 func (s *Store) end() { <-s.turn }
 
-// tempName is the name of the file that a call writes or deletes.
+// tempName is the name of the temporary file. Put writes a value to it before renaming it into place, and Delete
+// renames a key's file to it before removing it.
 const tempName = "new"
 
 func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 
-// write writes the parts of a file to the unfinished one.
+// write writes the concatenation of parts to the temporary file and syncs it.
 func (s *Store) write(parts ...[]byte) error {
 	f, err := os.OpenFile(s.path(tempName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -240,7 +246,7 @@ func (s *Store) write(parts ...[]byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// rename renames a file durably. It replaces a file that already has the new name.
+// rename durably renames a file in the store's directory, replacing any existing file with the new name.
 func (s *Store) rename(from, to string) error {
 	if err := retry(isBusy, func() error { return rename(s.path(from), s.path(to)) }); err != nil {
 		return err
@@ -248,7 +254,8 @@ func (s *Store) rename(from, to string) error {
 	return syncDir(s.dir, s.sync)
 }
 
-// retry calls f again for up to half a second, as long as its error passes.
+// retry calls f, and repeats the call with exponential backoff for about half a second while its error is
+// temporary.
 func retry(isTemporary func(error) bool, f func() error) error {
 	err := f()
 	for delay := time.Millisecond; delay < 500*time.Millisecond && isTemporary(err); delay *= 2 {
@@ -280,12 +287,12 @@ func (s *Store) read(key string) ([]byte, error) {
 	return value, nil
 }
 
-// quarantine renames a damaged file and returns the error for Get.
+// quarantine renames a damaged file so that it can be inspected later, and returns the error for Get to report.
 func (s *Store) quarantine(name string, damage error) error {
 	for n := 1; ; n++ {
 		moved := s.path(fmt.Sprintf("damaged-%d-%s", n, name))
 		if _, err := os.Lstat(moved); err == nil {
-			continue // an earlier damaged file
+			continue // this name is taken by an earlier damaged file
 		}
 		if err := rename(s.path(name), moved); err != nil {
 			return &DamagedError{File: s.path(name), Err: fmt.Errorf("%w; %w", damage, err)}

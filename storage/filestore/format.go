@@ -12,14 +12,14 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// DamagedError is the error for a file whose content is not what a Store has written.
+// DamagedError reports a file whose contents are corrupt or were modified by another program.
 type DamagedError struct {
-	File  string // path of the file
-	Moved string // its new path, or "" if it could not be renamed
-	Err   error  // the damage, and the reason if the file could not be renamed
+	File  string // the original path of the file
+	Moved string // the path that the file was moved to, or "" if it could not be moved
+	Err   error  // describes the damage, and also the rename error if there was one
 }
 
-// Error returns the paths and the damage.
+// Error returns a message with the paths and a description of the damage.
 func (e *DamagedError) Error() string {
 	if e.Moved == "" {
 		return fmt.Sprintf("%s is damaged: %v", e.File, e.Err)
@@ -27,19 +27,19 @@ func (e *DamagedError) Error() string {
 	return fmt.Sprintf("%s is damaged: %v; moved to %s", e.File, e.Err, e.Moved)
 }
 
-// Is reports whether target is [storage.ErrDamaged], which e also wraps.
+// Is reports whether target is [storage.ErrDamaged], so that errors.Is matches a DamagedError against it.
 func (e *DamagedError) Is(target error) bool { return target == storage.ErrDamaged }
 
 // Unwrap returns e.Err.
 func (e *DamagedError) Unwrap() error { return e.Err }
 
-// FormatError is the error for a file that a later release of this package has written.
+// FormatError reports a file that a later release of this package wrote in a newer format.
 type FormatError struct {
-	File   string // path of the file
-	Format int    // number of its format
+	File   string // the path of the file
+	Format int    // the file's format version
 }
 
-// Error returns the path, the format and the latest format that this release can read.
+// Error returns a message with the path, the file's format version and the version that this release supports.
 func (e *FormatError) Error() string {
 	return fmt.Sprintf("%s has format %d, written by a later release; this release reads format %d", e.File, e.Format, currentFormat)
 }
@@ -49,29 +49,29 @@ const (
 	currentFormat = 1
 )
 
-// plainKey matches keys that can be part of a file name on any system: short ones, without letters
-// that differ only in case, and without a dot at the end, which Windows drops.
+// plainKey matches the keys that are safe to use in a file name on every operating system. They are short, have no
+// uppercase letters, because some file systems ignore case, and do not end in a dot, which Windows drops.
 var plainKey = regexp.MustCompile(`^[a-z0-9._-]{0,99}[a-z0-9]$`)
 
 func fileName(key string) string {
 	if plainKey.MatchString(key) {
-		return "key-" + key // also keeps clear of names that Windows reserves, such as con
+		return "key-" + key // the prefix also avoids names that Windows reserves, such as "con"
 	}
 	return fmt.Sprintf("sha256-%x", sha256.Sum256([]byte(key)))
 }
 
-// head returns what stands before the value in the file of key.
+// head returns the complete header line for a file that stores value under key.
 func head(key string, value []byte) []byte {
 	line := header(key)
 	return []byte(magic + checksum([]byte(line), value) + line)
 }
 
-// header returns the part of the first line that the checksum covers.
+// header returns the checksummed part of the header line: the format version and the quoted key.
 func header(key string) string {
 	return fmt.Sprintf("%d %s\n", currentFormat, strconv.QuoteToASCII(key))
 }
 
-// checksum returns the checksum of all parts together, followed by a space.
+// checksum returns the CRC-32C of the concatenated parts in hexadecimal, followed by a space.
 func checksum(parts ...[]byte) string {
 	sum := uint32(0)
 	for _, part := range parts {
@@ -80,8 +80,8 @@ func checksum(parts ...[]byte) string {
 	return fmt.Sprintf("%08x ", sum)
 }
 
-// decode returns the value from the file of key, or the number of a later format and no value. If
-// the file is damaged, the error describes how.
+// decode parses the contents of key's file and returns the value and the format version. For a newer format, it
+// returns only the version. If the file is damaged, the error describes the damage.
 func decode(key string, file []byte) (value []byte, format int, err error) {
 	sealed, err := unseal(file)
 	if err != nil {
@@ -98,8 +98,8 @@ func decode(key string, file []byte) (value []byte, format int, err error) {
 	return nil, 0, fmt.Errorf("it belongs to another key: its first line ends with %.100q", line)
 }
 
-// unseal returns the part of a file that its checksum covers, or an error that describes the
-// damage.
+// unseal verifies a file's magic word and checksum, and returns the checksummed remainder. If the file is damaged,
+// the error describes the damage.
 func unseal(file []byte) ([]byte, error) {
 	if len(file) == 0 {
 		return nil, errors.New("it is empty")

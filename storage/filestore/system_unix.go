@@ -8,14 +8,16 @@ import (
 	"syscall"
 )
 
-// rename renames a file, and replaces one at the new path. Only syncDir makes that durable.
+// rename renames a file, replacing any existing file at the new path. The rename is not durable until syncDir is
+// called.
 func rename(from, to string) error { return os.Rename(from, to) }
 
-// isBusy reports whether a rename failed because another program reads the file: never here.
+// isBusy reports whether a rename failed because another program has the file open. That happens only on Windows.
 func isBusy(error) bool { return false }
 
-// syncDir makes the names in a folder durable. Some file systems, such as the shared folders of
-// VirtualBox, cannot sync a folder, and say that it is no file to sync.
+// syncDir flushes a directory to disk, which makes renames in it durable. Some file systems, such as the one that
+// VirtualBox shares with its host, cannot sync directories and return EINVAL or EBADF. syncDir ignores those
+// errors.
 func syncDir(dir string, sync func(*os.File) error) error {
 	f, err := os.Open(dir)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-// rename renames a file durably, and replaces one at the new path.
+// rename durably renames a file, replacing any existing file at the new path.
 func rename(from, to string) error {
 	const replaceExisting, writeThrough = 1, 8
 	old, err := syscall.UTF16PtrFromString(from)
@@ -32,5 +32,5 @@ func isBusy(err error) bool {
 	return errors.Is(err, sharingViolation) || errors.Is(err, syscall.ERROR_ACCESS_DENIED)
 }
 
-// syncDir does nothing: Windows cannot flush a folder, and rename has made the names durable.
+// syncDir does nothing. Windows cannot flush a directory, and rename is already durable.
 func syncDir(string, func(*os.File) error) error { return nil }

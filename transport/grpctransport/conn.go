@@ -18,56 +18,60 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// readBuffer is the size in bytes of what gRPC reads a connection into. Over TLS the buffer is there as long
-// as the connection, and at gRPC's 32 KiB would be most of what an idle link costs; smaller costs nothing
-// measurable, as large reads go past it. Write buffers are pooled, and smaller ones cost twice the system
-// calls.
+// readBuffer is the size in bytes of gRPC's read buffer for each connection. With TLS, the buffer stays allocated
+// as long as the connection is open, so gRPC's default of 32 KiB would be most of an idle link's memory. A smaller
+// buffer has no measurable cost, because large reads bypass it. Write buffers keep their default size: they are
+// pooled, and smaller ones double the number of system calls.
 const readBuffer = 4 << 10
 
-// These are HTTP/2's flow control windows in bytes, at both ends. A window that is left to gRPC grows to 16
-// MiB: a peer that is slow for a moment has its link full of frames that are out of date, and pings that
-// measure the bandwidth go over idle links. gRPC renews a window when a quarter of it is used, so over a
-// round trip of 40 ms, this one lets 18 MB pass in a second, and 5 MB over 150 ms. An idle link takes no
-// memory for it.
+// These are the HTTP/2 flow-control windows in bytes, for both sides of a link. They are fixed because gRPC would
+// otherwise grow a window to 16 MiB, which fills the link of a briefly slow peer with stale frames, and would send
+// bandwidth-estimation pings on idle links.
+//
+// gRPC sends a window update after a quarter of the window is consumed. The stream window therefore allows 18 MB/s
+// at a round-trip time of 40 ms, and 5 MB/s at 150 ms. An idle link does not allocate this memory.
 const (
-	streamWindow = 1 << 20          // what a peer may send before it is received
-	connWindow   = 2 * streamWindow // what may be on its way, which costs the receiver nothing
+	streamWindow = 1 << 20          // bytes that a peer may send before Recv consumes them
+	connWindow   = 2 * streamWindow // bytes in flight on the connection; costs the receiver no memory
 )
 
-// drainTime is how long a connection that is closed may take to carry what was sent before.
+// drainTimeout is how long a closing connection may take to deliver the data that was already sent.
 const drainTimeout = 100 * time.Millisecond
 
-// conn is what carries a dialled link.
+// conn is the client connection underneath a dialed link.
 type conn struct {
 	grpc  *grpc.ClientConn
-	plain bool       // without TLS
-	mu    sync.Mutex // guards what follows
-	raw   []net.Conn // all that were opened: most often one
-	err   error      // why the last one did not come about; nil: it did, or none was tried
+	plain bool       // true if the connection does not use TLS
+	mu    sync.Mutex // guards the fields below
+	raw   []net.Conn // every network connection that gRPC has opened; usually just one
+	err   error      // why the last connection attempt failed, or nil if it did not fail
 }
 
-// note keeps err, of a connection that is being made, for explain.
+// recordErr saves the result of a connection attempt, so that explain can report it.
 func (c *conn) recordErr(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.err = err
 }
 
-// explain returns status, which is gRPC's for a call that failed, with its cause where that is known: gRPC
-// has it as a text only, in several others.
+// explain adds the underlying connection error, if known, to the gRPC status of a failed call. gRPC itself only
+// embeds that error as text in a long message, where errors.Is cannot find it.
 func (c *conn) explain(status error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.err == nil && len(c.raw) > 0 && c.plain:
-		return fmt.Errorf("connected without TLS: %w", status) // which the peer may want: it hangs up then, and does not say so
+		// A peer that requires TLS hangs up without saying why, so point out that TLS was not used.
+		return fmt.Errorf("connected without TLS: %w", status)
 	case c.err == nil, errors.Is(c.err, context.DeadlineExceeded), errors.Is(c.err, context.Canceled):
-		return status // the end of a context of gRPC's own would be taken for that of the caller's
+		// Do not wrap an error from one of gRPC's internal contexts: the caller would mistake it for the
+		// cancellation of its own context.
+		return status
 	}
 	return &dialError{status: status, cause: c.err}
 }
 
-// close closes c when what was sent is written, or after drainTime.
+// close closes the connection once pending data has been written, or after drainTimeout.
 func (c *conn) close() {
 	aborted := make(chan struct{})
 	time.AfterFunc(drainTimeout, func() {
@@ -80,12 +84,14 @@ func (c *conn) close() {
 	})
 	left := c.grpc.GetState() == connectivity.Idle
 	c.grpc.Close()
-	if left { // After a GOAWAY, gRPC closes the connection when the peer has read what was sent, and Close knows nothing of it.
+	// After a GOAWAY, the ClientConn is idle and no longer tracks the old connection, which stays open until the
+	// peer has read the pending data. Close does not wait for it, so wait for the timer to close it.
+	if left {
 		<-aborted
 	}
 }
 
-// dialError is a status that speaks with the words of its cause, and wraps both.
+// dialError wraps both a gRPC status and its underlying cause. Its message is the cause's message.
 type dialError struct{ status, cause error }
 
 func (e *dialError) Error() string { return e.cause.Error() }
@@ -99,25 +105,25 @@ func (e *dialError) Unwrap() []error {
 	return errs
 }
 
-// isAlert reports whether err is how package tls says that the peer has ended the handshake.
+// isAlert reports whether err is a TLS alert sent by the peer.
 func isAlert(err error) bool {
 	var alert *net.OpError
 	return errors.As(err, &alert) && alert.Op == "remote error"
 }
 
-// target returns what gRPC is told to dial, of which it makes the :authority and the name that TLS verifies.
-// Where the connection goes is up to the Dialer.
+// target returns the gRPC target for an address. gRPC derives the :authority header and the TLS server name from
+// the target, but the Dialer alone decides where to connect.
 func target(to transport.Addr) string {
 	address, name := to.String(), to.ServerName()
 	switch {
 	case name != "":
 		_, port, err := net.SplitHostPort(address)
 		if err != nil {
-			port = "443" // which gRPC takes for granted, too
+			port = "443" // the default port that gRPC also assumes
 		}
 		address = net.JoinHostPort(name, port)
 	case to.Network() == "unix":
-		return "unix:" + url.PathEscape(address) // its authority is "localhost": a path is none
+		return "unix:" + url.PathEscape(address) // gRPC then uses "localhost" as the authority
 	}
 	if host, port, err := net.SplitHostPort(address); err == nil {
 		address = net.JoinHostPort(endpoint.CertifiedHost(host), port)
@@ -125,12 +131,12 @@ func target(to transport.Addr) string {
 	return "passthrough:///" + url.PathEscape(address)
 }
 
-// alertCreds has Dial say why a server refused this node's certificate. With TLS 1.3 the server looks at it
-// when the handshake is over for the client, whose first write may fail with "broken pipe" before it has read
-// the reason.
+// alertCreds wraps TLS credentials so that Dial can report why a server rejected this node's certificate. In TLS
+// 1.3, the server verifies the client's certificate after the client considers the handshake complete. The client's
+// first write may then fail with "broken pipe" before it has read the server's alert.
 type alertCreds struct {
 	credentials.TransportCredentials
-	recordErr func(error) // is told of a handshake that failed
+	recordErr func(error) // called with the error of a failed handshake
 }
 
 func (c alertCreds) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -146,14 +152,14 @@ func (c alertCreds) Clone() credentials.TransportCredentials {
 	return alertCreds{c.TransportCredentials.Clone(), c.recordErr}
 }
 
-// alertConn is a connection whose Write fails with the error of the first Read, if there is one. gRPC has a
-// Read under way before it writes.
+// alertConn is a connection whose failed Write returns the error of the first Read instead, because that error may
+// be the server's TLS alert. This works because gRPC starts reading before it writes.
 type alertConn struct {
 	net.Conn
-	recordErr func(error) // is told of an alert of the server
+	recordErr func(error) // called with a TLS alert from the server
 	once      sync.Once
 	read      chan struct{} // closed when the first Read has returned
-	err       error         // its error
+	err       error         // the error from the first Read
 }
 
 func (c *alertConn) Read(b []byte) (int, error) {

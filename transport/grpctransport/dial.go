@@ -14,18 +14,19 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Dial connects to the node whose Addr is to and opens a link to it, over a connection of the link's own.
-// Where to has a ServerName, TLS verifies that and the server is asked for it, while the connection goes to
-// the address. Dial returns when the connection is up, and does not wait for the peer to accept the link: a
-// peer that refuses it, or has no gossip service, shows in the first Recv. Where nobody answers it gives up
-// after 20 seconds. What ctx carries, such as outgoing metadata, goes with the link, which outlives ctx.
-// A gossip node dials with the values of the ctx of its Run. For headers, see [Options].DialOptions.
+// Dial opens a link to the node whose Addr is to, on a new connection. If to has a ServerName, TLS and the
+// :authority header use that name, but the connection still goes to the address.
 //
-// An error wraps ctx.Err() if ctx ended, transport.ErrClosed if t is closed, and else the status of gRPC:
-// UNAVAILABLE where nobody could be reached, or where TLS did not like who was. Beside the status it wraps
-// the error of the Dialer or of the TLS handshake, such as syscall.ECONNREFUSED or a
-// *tls.CertificateVerificationError, and transport.ErrUnauthorized where one end does not accept the
-// certificate of the other.
+// Dial returns as soon as the connection is established. If the peer then refuses the link or has no gossip
+// service, the first Recv reports that. If the peer does not respond, Dial times out after 20 seconds.
+//
+// The values in ctx, such as outgoing metadata, apply to the link, which outlives ctx. A gossip node dials with the
+// values of the context passed to its Run method. To add headers, see [Options].DialOptions.
+//
+// The error wraps ctx.Err() if ctx is done, and transport.ErrClosed if t is closed. Otherwise it wraps the gRPC
+// status, which is UNAVAILABLE if the peer is unreachable or the TLS handshake fails. It also wraps the underlying
+// error, such as syscall.ECONNREFUSED or a *tls.CertificateVerificationError, and wraps transport.ErrUnauthorized
+// if either side rejects the other's certificate.
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	l, err := t.dial(ctx, to)
 	if err != nil {
@@ -42,7 +43,8 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		return nil, errors.New("no address")
 	}
 	target := target(to)
-	to = to.WithServerName("") // That is for gRPC and TLS: the Dialer gets what is equal to the node's address.
+	// The server name is only for gRPC and TLS. Remove it, so that the Dialer gets an Addr equal to the peer's own.
+	to = to.WithServerName("")
 	c, err := t.client(to, target)
 	if err != nil {
 		return nil, err
@@ -76,11 +78,12 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		l.terminate(err)
 		return nil, c.explain(err)
 	}
-	l.attach(s.Context(), s, to) // Context also has gRPC forget what it would need to send frames once more
+	// Calling s.Context also commits the stream, so gRPC stops buffering sent frames for a retry.
+	l.attach(s.Context(), s, to)
 	return l, nil
 }
 
-// client returns a conn to the address to, which gRPC calls target and which connects when it is used.
+// client returns a conn for the given address and gRPC target. It does not connect until it is first used.
 func (t *Transport) client(to transport.Addr, target string) (*conn, error) {
 	creds := t.opts.DialCredentials
 	if t.opts.TLS != nil || t.opts.DialTLS != nil {

@@ -1,43 +1,21 @@
-// Package grpctransport carries the links of a gossip node over gRPC.
+// Package grpctransport connects gossip nodes over gRPC.
 //
-// [Listen] gives a node a gRPC server of its own, on TCP or a Unix socket.
-// [Register] puts it on the server that a program has already, beside its other
-// services. Both return a [Transport], which is a transport.Transport; the two
-// kinds and any mix of them make one network.
+// [Listen] starts a dedicated gRPC server for the node, on TCP or a Unix socket. [Register] instead adds the gossip
+// service to a shared server: one that the application already runs for its other services. Both return a
+// [Transport], and a cluster can mix the two kinds.
 //
 //	node, err := grpctransport.Listen("10.0.0.1:7946", nil)
 //
-// Listening on ":7946" means all interfaces. Peers are then told the machine's address, which is that of
-// Addr: see Options.Advertise.
+// Listening on ":7946" uses all interfaces and advertises one of the machine's addresses to peers; see
+// Options.Advertise.
 //
-// Each link between nodes is one stream of the method Connect of gossip_service.proto, on a
-// connection of its own, dialled by one of the nodes. What is on the wire is
-// ordinary gRPC, and a frame is an ordinary message, gossippb.Request from the
-// node that dialled and gossippb.Response from the other; but this package
-// moves its bytes without decoding them and, where it can, without copying.
-//
-// # Limits
-//
-// A frame has at most Options.MaxFrame bytes, [DefaultMaxFrame] unless set. At
-// most [Backlog] links wait for Accept. An own server gives a connection 20
-// seconds to become one of gRPC, closes it when it has been without a stream
-// for a minute, and allows 100 streams on it, with 64 KiB of metadata each. It
-// keeps 256 connections without a link, and closes the oldest for a new one. A
-// link whose peer does not receive holds some 1,100 KiB of
-// frames, then blocks Send; when the node that accepted it closes it, the other
-// learns so behind these frames. That also bounds what a link carries: 18 MB a
-// second over a round trip of 40 ms. An idle link costs 12 goroutines, two readers
-// included, and some 30 kB of heap, both ends together, and 50 kB over TLS. With
-// gRPC older than 1.80, it costs 70 kB more, for write buffers.
-//
-// gRPC's keepalive is off, as a gossip node asks its peers for signs of life
-// itself; DialOptions and ServerOptions can turn it on. An own server allows a
-// ping in five seconds.
+// Each link is one stream of the Connect method in gossip_service.proto, on its own connection. The wire format is
+// ordinary gRPC: the dialing node sends gossippb.Request messages, and the accepting node sends gossippb.Response
+// messages. This package passes them on as bytes, without decoding them and, where possible, without copying them.
 //
 // # TLS
 //
-// Without TLS, everything is plaintext. With mutual TLS, nodes accept only peers
-// that have a certificate from your authority:
+// Links are plaintext by default. With mutual TLS, nodes accept only peers that have a certificate from your CA:
 //
 //	secure, err := transport.LoadTLS("ca.pem", "node.pem", "node.key")
 //	if err != nil {
@@ -45,75 +23,94 @@
 //	}
 //	node, err := grpctransport.Listen("10.0.0.1:7946", &grpctransport.Options{TLS: secure})
 //
-// A node that shares the server of its program gives that server
-// grpc.Creds(credentials.NewTLS(secure)), and the same Options to [Register].
+// With a shared server, create the server with grpc.Creds(credentials.NewTLS(secure)) and pass the same Options to
+// [Register].
 //
-// A certificate is good for the host in the address that its node advertises, or
-// for the name that its peers look up to find it. Where a server refuses the
-// certificate of a node that dials it, the error of Dial has the reason.
-// The names of a peer, see [transport.Names], are the URIs in its verified
-// certificate, such as a SPIFFE ID, or else its common name, or else its DNS
-// names. There are none where TLS verified nobody, as at a server that asks for
-// no certificate, and with credentials other than TLS.
+// A node's certificate must be valid for the host in its advertised address, or for the name that peers resolve to
+// find it. If a server rejects the dialing node's certificate, the error from Dial includes the reason.
 //
-// Without an authority, use keys that all nodes share: see [transport.Keyring].
+// A peer's names (see [transport.Names]) are the URIs in its verified certificate, such as a SPIFFE ID. If the
+// certificate has no URIs, its common name is used, and if it has no common name either, its DNS names. A peer has
+// no names if the credentials are not TLS, or if TLS did not verify it, as on a server that does not request client
+// certificates.
+//
+// If you have no CA, use shared keys instead; see [transport.Keyring].
 //
 // # Headers
 //
-// To send a header on each link, such as a token, add an interceptor or per-call credentials to
-// Options.DialOptions. To check it, once all nodes send it, add interceptors to Options.ServerOptions. On an
-// embedder's server, they also see your other services, and have to tell them apart by FullMethod. If they
-// return UNAUTHENTICATED or PERMISSION_DENIED, the node that has dialled reports transport.ErrUnauthorized.
-// The refusing node sees nothing of that link, so have the interceptor log it. example_headers_test.go has
+// To send a header such as a token on every link, add an interceptor or per-RPC credentials to Options.DialOptions.
+// Once all nodes send the header, check it with interceptors in Options.ServerOptions. On a shared server,
+// interceptors also see your other services and must tell them apart by FullMethod. See example_headers_test.go for
 // the code.
 //
-// Use TLS, not a header, to keep strangers out. A node sends the header to every address that it dials, and
-// does not check the server that answers.
+// If an interceptor returns UNAUTHENTICATED or PERMISSION_DENIED, the dialing node reports
+// transport.ErrUnauthorized. The rejecting node never sees the link, so the interceptor should log the rejection.
 //
-// # An embedder's server
+// Use TLS, not a header, to keep out unauthorized peers. A node sends the header to every address that it dials,
+// and a header does not authenticate the server.
 //
-// Its options hold for links, too. Some that suit short calls end links, which
-// the nodes then dial anew:
+// # Limits
 //
-//   - MaxConnectionAge leaves links alone, but MaxConnectionAgeGrace ends them.
-//   - KeepaliveEnforcementPolicy: unless it is set, keepalive at the peers' end
-//     that is more frequent than every five minutes ends links.
-//   - MaxRecvMsgSize and MaxSendMsgSize: a larger frame ends its link, with the
-//     status RESOURCE_EXHAUSTED at both ends. Frames are as large as the largest
-//     value and 8 KiB more; gossip.Limits bounds values and frames.
-//   - ReadTimeout and WriteTimeout of an http.Server, where grpc.Server.ServeHTTP
-//     is its handler.
-//   - Interceptors that give streams a deadline.
+// A frame may be at most Options.MaxFrame bytes, which defaults to [DefaultMaxFrame]. At most [Backlog] links can
+// wait for Accept. A dedicated server also enforces these limits:
 //
-// Without InitialWindowSize and InitialConnWindowSize, gRPC may hold 16 MiB
-// for a node that is slow to receive, in place of 1,100 KiB.
+//   - A connection must complete its handshake within 20 seconds.
+//   - A connection is closed after one minute without a stream.
+//   - A connection may have 100 streams, each with up to 64 KiB of metadata.
+//   - At most 256 connections may be open without a link. A new one evicts the oldest.
+//   - A client may send one keepalive ping every five seconds.
+//
+// If a peer stops receiving, the link buffers about 1,100 KiB of frames and then blocks Send. If the accepting node
+// closes such a link, the dialing node learns of it only after reading those frames. The buffer size also limits a
+// link's throughput, to 18 MB/s at a round-trip time of 40 ms.
+//
+// Counting both sides, an idle link costs 12 goroutines, including the two that call Recv, and about 30 kB of heap,
+// or 50 kB with TLS. With gRPC before version 1.80, write buffers add 70 kB.
+//
+// gRPC keepalive is off, because gossip nodes send their own heartbeats. You can turn it on with DialOptions and
+// ServerOptions.
+//
+// # Shared servers
+//
+// The options of a shared server also apply to gossip links. Some settings that suit short RPCs close links, which
+// the nodes then have to redial:
+//
+//   - MaxConnectionAge alone is harmless, but MaxConnectionAgeGrace closes links.
+//   - Without a KeepaliveEnforcementPolicy, the server closes the links of peers that send keepalive pings more
+//     often than every five minutes.
+//   - A frame larger than MaxRecvMsgSize or MaxSendMsgSize closes its link, with status RESOURCE_EXHAUSTED on both
+//     sides. A frame can be 8 KiB larger than the largest value; gossip.Limits bounds both.
+//   - If an http.Server runs grpc.Server.ServeHTTP, its ReadTimeout and WriteTimeout close links.
+//   - An interceptor that sets a deadline on streams closes links.
+//
+// Set InitialWindowSize and InitialConnWindowSize on a shared server. Otherwise gRPC may buffer 16 MiB, instead of
+// 1,100 KiB, for a node that receives slowly.
 //
 // # Other clients and servers
 //
-// Any generated client can call Connect, send Requests and receive Responses,
-// and any generated server can be dialled. A client gets the response header at once.
-// When it closes its half of the stream the link ends. The status it gets is
+// Any generated gRPC client can call Connect, send Requests and receive Responses, and a Transport can dial any
+// generated server. A client receives the response header immediately. The link closes when the client closes its
+// half of the stream. The final status is:
 //
-//   - OK when this node closed the link;
-//   - UNAVAILABLE when the node stops;
-//   - RESOURCE_EXHAUSTED when too many links wait to be accepted, or when a
-//     message was too large.
+//   - OK if this node closed the link;
+//   - UNAVAILABLE if the node is stopping;
+//   - RESOURCE_EXHAUSTED if the accept backlog is full or a message was too large.
 //
-// What it sends is not looked at here: bytes that are no Request end the link
-// when the node that receives them decodes them.
+// This package does not validate messages. If a client sends bytes that are not a Request, the node closes the link
+// when it tries to decode them.
 //
-// A call of Gossip is a link, too, for a node that Accepts: one on which the Request arrives, and which the
-// first frame sent ends, as its Response. It ends with the call, and thus with the caller's deadline. A call
-// that the node does not answer has the status INVALID_ARGUMENT; the others are as above.
+// A call of the unary method Gossip also appears as a link in Accept. That link delivers the Request, and the first
+// frame sent on it becomes the Response and closes it. The link also closes when the call is canceled or reaches
+// its deadline. If the node closes the link without responding, the status is INVALID_ARGUMENT; the other statuses
+// are the same as for Connect.
 //
 // # Interceptors and codecs
 //
-// Interceptors, at either end, see each frame as a proto.Message of its type
-// that is decoded when they look into it: protojson, proto.Clone, proto.Equal
-// and fmt work. What does not decode looks empty. It is not a
-// *gossippb.Request, though, and it is there for reading and only until SendMsg
-// or RecvMsg returns to this package; who wants to keep it clones it.
+// Interceptors on either side see each frame as a proto.Message that is decoded on first access, so protojson,
+// proto.Clone, proto.Equal and fmt all work. A frame that fails to decode looks like an empty message. The
+// message's Go type is not *gossippb.Request, however. It is read-only, and valid only until SendMsg or RecvMsg
+// returns to this package, so clone it if you need to retain it.
 //
-// An embedder's server may use any codec that speaks protobuf's binary form:
-// gRPC's own, or vtprotobuf's. Each frame is then copied once.
+// A shared server may use any codec for the protobuf binary format, such as gRPC's default or vtprotobuf's. Each
+// frame is then copied once.
 package grpctransport

@@ -14,35 +14,37 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
-// This file holds all that leans on what gRPC and protobuf call experimental, or reserve for implementations
-// of messages: buffers, forced codecs, fast-path methods.
+// This file contains all uses of gRPC and protobuf APIs that are experimental or reserved for message
+// implementations: pooled buffers, forced codecs and fast-path methods.
 
-// requestType and responseType are the empty, read-only messages that stand for what frames hold.
+// requestType and responseType are empty, read-only messages that identify which message type a frame contains.
 var (
 	requestType  = (*gossippb.Request)(nil).ProtoReflect()
 	responseType = (*gossippb.Response)(nil).ProtoReflect()
 )
 
-// frame is a message whose encoded form is at hand and whose fields are decoded only for those who look at
-// them. The codec of this package moves its bytes without a copy, every other protobuf codec with one. It is
-// used by one goroutine at a time.
+// frame is a proto.Message that stores only its encoded bytes, and decodes them lazily if an interceptor inspects
+// its fields. This package's codec transfers the bytes without copying; any other protobuf codec copies them once.
+// A frame is not safe for concurrent use.
 type frame struct {
-	protoreflect.Message // what a frame of this direction holds, empty: the type, and whatever view does not answer
-	bytes                []byte
-	held                 mem.Buffer           // what bytes is part of, if it was received
-	decoded              protoreflect.Message // nil until somebody looks
+	// Message is requestType or responseType. It supplies the descriptor and the methods that frame does not
+	// override.
+	protoreflect.Message
+	bytes   []byte
+	held    mem.Buffer           // the pooled buffer that backs bytes; nil unless the frame was received
+	decoded protoreflect.Message // cached by view; nil until a field is accessed
 }
 
 func (f *frame) set(bytes []byte) { f.bytes, f.held, f.decoded = bytes, nil, nil }
 
-// hold makes f the message encoded in b, which f frees when it is done with it.
+// hold sets the contents of f to b and takes ownership of b, which the next Reset frees.
 func (f *frame) hold(b mem.Buffer) {
 	f.Reset()
 	f.bytes, f.held = b.ReadOnlyData(), b
 }
 
-// Reset gives f's memory back to where it came from. It stands on the frame because proto.Unmarshal looks for
-// it; without it, unmarshalling would go through reflection.
+// Reset clears f and returns its buffer to the pool. proto.Unmarshal calls this method if it exists, and would
+// otherwise clear the message by reflection.
 func (f *frame) Reset() {
 	if f.held != nil {
 		f.held.Free()
@@ -50,7 +52,7 @@ func (f *frame) Reset() {
 	f.set(nil)
 }
 
-// view returns f decoded, for interceptors that look inside.
+// view returns the decoded message, for interceptors that inspect its fields.
 func (f *frame) view() protoreflect.Message {
 	if f.decoded == nil {
 		f.decoded = f.decode()
@@ -58,8 +60,8 @@ func (f *frame) view() protoreflect.Message {
 	return f.decoded
 }
 
-// decode returns what f holds. What does not decode reads as empty: the node at the end of the link reports
-// it.
+// decode decodes the bytes of f. It returns an empty message if they are malformed; the node that receives the
+// frame reports that error.
 func (f *frame) decode() protoreflect.Message {
 	m := f.New()
 	if proto.Unmarshal(f.bytes, m.Interface()) != nil {
@@ -90,18 +92,19 @@ func (f *frame) WhichOneof(d protoreflect.OneofDescriptor) protoreflect.FieldDes
 	return f.view().WhichOneof(d)
 }
 
-// String decodes f without keeping the result: pages of gRPC's tracing print messages on goroutines of their
-// own.
+// String decodes f without caching the result, because gRPC's trace pages call String from other goroutines.
 func (f *frame) String() string { return fmt.Sprint(f.decode().Interface()) }
 
-// frameMethods are what the protobuf library calls in place of reflection. All they move is bytes.
+// frameMethods are the fast-path methods that the protobuf library calls instead of using reflection. They only
+// copy bytes.
 var frameMethods = protoiface.Methods{
 	Flags: protoiface.SupportMarshalDeterministic | protoiface.SupportUnmarshalDiscardUnknown,
 	Size: func(in protoiface.SizeInput) protoiface.SizeOutput {
 		return protoiface.SizeOutput{Size: len(in.Message.(*frame).bytes)}
 	},
 	Marshal: func(in protoiface.MarshalInput) (protoiface.MarshalOutput, error) {
-		return protoiface.MarshalOutput{Buf: append(in.Buf, in.Message.(*frame).bytes...)}, nil // Buf is pooled: only to append to
+		// in.Buf belongs to a pool, so append to it instead of returning the frame's own bytes.
+		return protoiface.MarshalOutput{Buf: append(in.Buf, in.Message.(*frame).bytes...)}, nil
 	},
 	Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
 		return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, in.Message.(*frame).UnmarshalVT(in.Buf)
@@ -111,11 +114,11 @@ var frameMethods = protoiface.Methods{
 	},
 }
 
-// MarshalVT, and those below it, are what vtprotobuf's codec calls, which an embedder may have put in the
-// place of protobuf's and which refuses messages without them.
+// MarshalVT and the other VT methods exist for vtprotobuf's codec, which a shared server may use instead of the
+// standard one. That codec rejects messages without these methods.
 func (f *frame) MarshalVT() ([]byte, error) { return f.bytes, nil }
 
-// UnmarshalVT copies: the memory b is in is recycled as soon as it returns.
+// UnmarshalVT copies b, because gRPC reuses that memory as soon as the call returns.
 func (f *frame) UnmarshalVT(b []byte) error {
 	f.hold(mem.Copy(b, mem.DefaultBufferPool()))
 	return nil
@@ -127,15 +130,15 @@ func (f *frame) MarshalToSizedBufferVT(b []byte) (int, error) {
 	return copy(b[len(b)-len(f.bytes):], f.bytes), nil
 }
 
-// codec moves frames without a copy and leaves all else to the registered codec of its name. The name is that
-// of protobuf's because that is what is on the wire.
+// codec is a gRPC codec that transfers frames without copying, and delegates all other messages to the registered
+// protobuf codec. It is named "proto" because the bytes on the wire are ordinary protobuf.
 type codec struct{}
 
 var _ encoding.CodecV2 = codec{}
 
 func (codec) Name() string { return "proto" }
 
-// Marshal hands out the frame's own bytes; gRPC keeps them until they are written.
+// Marshal returns a frame's bytes without copying them. gRPC retains the bytes until they are written.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	f, ok := v.(*frame)
 	if !ok {
@@ -144,8 +147,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(f.bytes)}, nil
 }
 
-// Unmarshal refers to data where that is in one piece, and joins the pieces of a large frame in a pooled
-// buffer.
+// Unmarshal makes a frame reference data directly if data is a single buffer. Otherwise it concatenates the pieces
+// into a pooled buffer.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	f, ok := v.(*frame)
 	if !ok {
@@ -155,8 +158,8 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// registered returns the codec that the program has registered under a name. One of the older interface, such
-// as vtprotobuf's, is what GetCodecV2 does not find.
+// registered returns the codec that is registered under name. GetCodecV2 does not find codecs that implement the
+// older interface, such as vtprotobuf's, so registered falls back to GetCodec.
 func registered(name string) encoding.CodecV2 {
 	if c := encoding.GetCodecV2(name); c != nil {
 		return c
@@ -164,7 +167,7 @@ func registered(name string) encoding.CodecV2 {
 	return codecV1{encoding.GetCodec(name)}
 }
 
-// codecV1 gives a codec of the older interface the newer one.
+// codecV1 adapts an encoding.Codec to the encoding.CodecV2 interface.
 type codecV1 struct{ encoding.Codec }
 
 func (c codecV1) Marshal(v any) (mem.BufferSlice, error) {

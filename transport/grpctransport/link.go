@@ -19,35 +19,38 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// stream is what the two kinds of streams of gRPC have in common.
+// stream is the part of grpc.ClientStream and grpc.ServerStream that a link uses.
 type stream interface {
 	SendMsg(m any) error
 	RecvMsg(m any) error
 }
 
-// link is one stream. It ends once, with a cause, and ends the stream with it.
+// link implements [transport.Link] over one gRPC stream. Closing the link also closes the stream.
 type link struct {
 	maxFrame int
-	release  func() // called once, when the link ends: lets go of what carries the stream
+	release  func() // releases the stream and its connection; called once, by terminate
 	once     sync.Once
 	done     chan struct{}
-	cause    error       // why the link ended, nil if by Close; to be read when ended is closed
-	sendEOF  atomic.Bool // Send has found the stream ended by the peer, and RecvMsg knows why
+	cause    error       // why the link closed, or nil for Close; valid once done is closed
+	sendEOF  atomic.Bool // SendMsg returned io.EOF, so RecvMsg has the stream's final status
 
-	// Set by attach before anybody else has the link.
+	// These fields are set by attach, before the link is returned from Dial or Accept.
 	stream stream
 	peer   transport.Peer
-	names  []string // under which TLS has authenticated the peer
+	names  []string // the names in the peer's verified TLS certificate
 
-	tx           *frame // of whoever is in Send
-	sendErr      error  // likewise: what SendMsg failed with
-	rx           *frame // of whoever is in Recv
-	retainFrames bool   // somebody may look at a frame later on: each message has one of its own
+	tx      *frame // the outgoing message; used only by Send
+	sendErr error  // the first error from SendMsg; used only by Send
+	rx      *frame // the incoming message; used only by Recv
+	// retainFrames is true if gRPC may still access a message after SendMsg or RecvMsg has returned. Each message
+	// then needs a new frame.
+	retainFrames bool
 }
 
 var _ transport.Named = (*link)(nil)
 
-// attach gives l its stream, whose context is ctx and whose far end is at addr unless gRPC knows better.
+// attach binds l to the stream s, whose context is ctx. It uses addr as the peer's address if gRPC does not report
+// one.
 func (l *link) attach(ctx context.Context, s stream, addr transport.Addr) {
 	l.stream, l.peer = s, transport.Peer{Addr: addr}
 	if ctx.Value(http.ServerContextKey) != nil {
@@ -66,10 +69,10 @@ func (l *link) attach(ctx context.Context, s stream, addr transport.Addr) {
 	}
 }
 
-// unnamed is the address of a peer that has none: whoever dials a Unix socket, most often.
+// unnamed is the placeholder for a peer without an address, such as a Unix socket client.
 const unnamed = "@"
 
-// emptied returns the frame for the next message: f, or another one where somebody may still look at f.
+// recycle returns an empty frame for the next message. It reuses f unless gRPC may still access f.
 func (l *link) recycle(f *frame) *frame {
 	if l.retainFrames {
 		return &frame{Message: f.Message}
@@ -78,6 +81,8 @@ func (l *link) recycle(f *frame) *frame {
 	return f
 }
 
+// terminate closes the link and records the cause, which is nil for a local Close. Only the first call has an
+// effect.
 func (l *link) terminate(cause error) {
 	l.once.Do(func() {
 		l.cause = cause
@@ -95,7 +100,7 @@ func (l *link) isDone() bool {
 	}
 }
 
-// Send hands frame to gRPC, which keeps it until it is written.
+// Send passes frame to gRPC, which retains it until it has been written.
 func (l *link) Send(frame []byte) error {
 	if l.isDone() || l.sendErr != nil {
 		return l.closedErr("send to", l.sendErr)
@@ -115,7 +120,7 @@ func (l *link) Send(frame []byte) error {
 	return nil
 }
 
-// Recv returns the next frame, in memory that the next call gives back to gRPC.
+// Recv returns the next frame. The next call to Recv returns the frame's memory to gRPC's pool.
 func (l *link) Recv() ([]byte, error) {
 	l.rx = l.recycle(l.rx)
 	if l.isDone() {
@@ -127,61 +132,64 @@ func (l *link) Recv() ([]byte, error) {
 	}
 	if err != nil {
 		l.terminate(err)
-		if l.rx.Message == requestType && status.Code(err) == codes.ResourceExhausted { // that a peer dialled, so it is a limit of this end
+		// On an accepted link, this status means that the frame exceeded the local size limit.
+		if l.rx.Message == requestType && status.Code(err) == codes.ResourceExhausted {
 			err = fmt.Errorf("%w: %w", transport.ErrFrameTooLarge, err)
 		}
 	}
-	if l.isDone() { // perhaps by a Close, after which gRPC may still have had a frame
+	// Check even if RecvMsg succeeded: gRPC may return a buffered frame after a concurrent Close.
+	if l.isDone() {
 		l.rx = l.recycle(l.rx)
 		return nil, l.closedErr("recv from", err)
 	}
 	return l.rx.bytes, nil
 }
 
-// reason returns why the peer ended the stream, if a Close came between Send, which does not learn that, and
-// Recv. The frames before it are lost, as they are after any Close.
+// reason returns the status with which the peer closed the stream. It is needed when Send has failed with io.EOF,
+// which carries no status, and the caller closed the link before Recv could read the status. Any frames queued
+// before the status are discarded, as they are after any Close.
 func (l *link) reason() (err error) {
 	for err == nil && l.cause == nil && l.sendEOF.Load() {
 		l.rx = l.recycle(l.rx)
-		err = l.stream.RecvMsg(l.rx) // does not wait: the stream has ended
+		err = l.stream.RecvMsg(l.rx) // does not block, because the stream has finished
 	}
 	return err
 }
 
-// Peer returns who is at the other end.
+// Peer describes the remote side of the link.
 func (l *link) Peer() transport.Peer { return l.peer }
 
-// Names returns the names in the certificate of the peer.
+// Names returns the names in the peer's certificate.
 func (l *link) Names() []string { return l.names }
 
-// Close ends the stream.
+// Close closes the stream.
 func (l *link) Close() error {
 	l.terminate(nil)
 	return nil
 }
 
-// closed returns the error of an operation on a link that has ended, or whose stream has, as err of gRPC
-// says. io.EOF is no cause: from RecvMsg it says that the peer closed the link, from SendMsg that RecvMsg
-// knows why.
+// closedErr returns the error for an operation on a closed link. The argument err is the error from gRPC, if any.
+// io.EOF is omitted from the result because it is not a cause: from RecvMsg it means that the peer closed the link
+// normally, and from SendMsg it means that RecvMsg has the real status.
 func (l *link) closedErr(operation string, err error) error {
 	if l.isDone() && (err == nil || errors.Is(err, io.EOF) || status.Code(err) == codes.Canceled) {
-		err = l.cause // of which err came
+		err = l.cause // err is only a consequence of closing the link, so report the original cause
 	}
 	switch code := status.Code(err); {
 	case err == nil || errors.Is(err, io.EOF):
 		return fmt.Errorf("%s %s: %w", operation, l.peer.Addr, transport.ErrClosed)
-	case code == codes.PermissionDenied || code == codes.Unauthenticated: // as an interceptor of the peer says
+	case code == codes.PermissionDenied || code == codes.Unauthenticated: // an interceptor on the peer rejected the link
 		err = fmt.Errorf("%w: %w", transport.ErrUnauthorized, err)
 	}
 	return fmt.Errorf("%s %s: %w: %w", operation, l.peer.Addr, transport.ErrClosed, err)
 }
 
-// webStream is a stream of a server that net/http serves, through grpc.Server.ServeHTTP. There, a call that
-// waits for the peer goes on when the handler has returned, and the return of the handler waits for it. So
-// each call has a goroutine, which stays behind when the link ends, until the connection does.
+// webStream wraps a server stream that net/http serves through grpc.Server.ServeHTTP. On such a stream, returning
+// from the handler does not interrupt a blocked SendMsg or RecvMsg. To let Close unblock Send and Recv anyway,
+// webStream runs each call on its own goroutine. That goroutine may outlive the link, until the connection closes.
 type webStream struct {
 	stream
-	done <-chan struct{} // when the link has
+	done <-chan struct{} // closed when the link closes
 }
 
 func (s webStream) SendMsg(m any) error { return s.await(s.stream.SendMsg, m) }

@@ -11,10 +11,11 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Listen makes a Transport that accepts links on a gRPC server of its own, at address: "host:port" for TCP,
-// where port 0 is one that is free and no host means all interfaces, or "unix:" and the path of a socket (on
-// Linux also "unix:@name", without a file). The file of a socket goes when the Transport is closed; Listen
-// replaces one that a crash has left. The server has the gossip service only.
+// Listen returns a Transport that accepts links on a dedicated gRPC server, which serves only the gossip service.
+//
+// The address is either "host:port" for TCP or "unix:" followed by a socket path; on Linux, "unix:@name" is an
+// abstract socket. Port 0 picks a free port, and an empty host means all interfaces. Closing the Transport removes
+// the socket file, and Listen replaces a stale socket file left by a crash.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -39,16 +40,17 @@ func listen(address string, opts *Options) (*Transport, error) {
 	return t, nil
 }
 
-// Register makes a Transport of s, an embedder's server, by adding the gossip service to whatever s serves.
-// As with every service, that must come before s serves; gRPC ends the program otherwise, or if s has a
-// gossip service already. Peers dial advertise, which names a host and a port. For links to this node, the
-// credentials, limits, keepalive and interceptors of s hold. If s takes or sends less than 4 MiB a message,
-// set Options.MaxFrame to that.
+// Register adds the gossip service to s, a server that the application shares with its other services, and returns
+// the Transport for it. Peers dial advertise, which must include a host and a port. Call Register before s starts
+// serving, and only once per server; otherwise gRPC terminates the program.
 //
-// Close ends the streams of the gossip service and refuses new ones, with the status UNAVAILABLE; s it leaves
-// alone. To stop s gracefully, call Close first: GracefulStop waits for every stream, and a link is one that
-// does not end. As with any service, a peer that does not read what it was sent holds GracefulStop up until
-// Stop.
+// The credentials, limits, keepalive settings and interceptors of s apply to incoming links. If s limits messages
+// to less than 4 MiB, set Options.MaxFrame to that limit.
+//
+// Closing the Transport closes the gossip streams and rejects new ones with status UNAVAILABLE, but does not stop
+// s. To stop s gracefully, close the Transport first, because GracefulStop waits for all streams and a link never
+// finishes on its own. As with any service, a peer that does not read its data blocks GracefulStop until Stop is
+// called.
 func Register(s grpc.ServiceRegistrar, advertise transport.Addr, opts *Options) (*Transport, error) {
 	var errs []error
 	if s == nil {
@@ -81,10 +83,11 @@ func (t *Transport) register(s grpc.ServiceRegistrar) {
 	}, t)
 }
 
-// connectDesc is what both ends of a link know of its stream.
+// connectDesc describes the Connect stream, for both the client and the server.
 var connectDesc = grpc.StreamDesc{StreamName: "Connect", ServerStreams: true, ClientStreams: true}
 
-// handle is the life of an accepted link: gRPC offers no other way to end a server's stream than to return.
+// handle is the handler for the Connect stream. It blocks for as long as the link is open, because returning from
+// the handler is the only way for a gRPC server to close a stream.
 func (t *Transport) handle(s grpc.ServerStream) error {
 	return t.serve(s.Context(), t.newLink(requestType, responseType), s)
 }

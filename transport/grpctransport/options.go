@@ -18,69 +18,82 @@ import (
 
 const minMaxFrame = 64 << 10
 
-// DefaultMaxFrame is the limit of a frame in bytes where [Options] sets none. It is gRPC's default limit of a
-// received message, 4 MiB, less 4 KiB for whatever a proxy on the way counts in.
+// DefaultMaxFrame is the maximum frame size in bytes when Options.MaxFrame is zero. It is gRPC's default receive
+// limit of 4 MiB, minus 4 KiB for any overhead that a proxy counts toward that limit.
 const DefaultMaxFrame = 4<<20 - 4<<10
 
-// Options are the optional parts of a [Transport]. The zero value, or a nil *Options, is ready to use:
-// plaintext, to and from whoever is there. Neither [Listen] nor [Register] keeps or changes the caller's
-// Options.
+// Options configures a [Transport]. The zero value and a nil *Options are valid, and give plaintext links without
+// authentication. [Listen] and [Register] do not retain or modify the Options.
 type Options struct {
-	// MaxFrame is the limit of a frame in bytes, both ways: at least 65,536; zero means DefaultMaxFrame. A
-	// node refuses to write infos that do not fit. A Send of more returns transport.ErrFrameTooLarge and
-	// leaves the link up; a peer that sends more loses the link, so give all nodes of a network the same.
-	// It is the message limit of dialled streams and of an own server. An embedder's server has limits of
-	// its own, grpc.MaxRecvMsgSize, 4 MiB unless set, and grpc.MaxSendMsgSize, which gRPC does not show.
-	// Where they are less than MaxFrame, larger frames end the links that carry them: set MaxFrame to the
-	// least of them, so that no node writes such infos.
+	// MaxFrame is the maximum size in bytes of a frame that is sent or received. It must be at least 65,536. Zero
+	// means DefaultMaxFrame.
+	//
+	// A node rejects writes whose entry would not fit in a frame. Sending a larger frame returns
+	// transport.ErrFrameTooLarge and leaves the link open. Receiving a larger frame closes the link, so use the
+	// same value on all nodes of a cluster.
+	//
+	// MaxFrame sets gRPC's message size limit for dialed links and for the server that Listen starts. A server
+	// passed to Register has its own limits, grpc.MaxRecvMsgSize (4 MiB by default) and grpc.MaxSendMsgSize, which
+	// this package cannot read. If either is below MaxFrame, larger frames close their links, so set MaxFrame to
+	// the smaller of the two.
 	MaxFrame int
 
-	// TLS secures the links that this node dials and those that it accepts, and needs a certificate.
-	// transport.LoadTLS makes it from PEM files, and a transport.Keyring from shared keys. Nil leaves that to
-	// DialCredentials and ServerCredentials, which must be nil otherwise. With Register, TLS is for dialled
-	// links only: the embedder's server has credentials of its own. The name that TLS verifies is the same as
-	// with DialCredentials.
+	// TLS secures both dialed and accepted links, and must have a certificate. Create it from PEM files with
+	// transport.LoadTLS, or from shared keys with transport.Keyring. The peer's name is verified as described for
+	// DialCredentials.
+	//
+	// If TLS is nil, DialCredentials and ServerCredentials apply; otherwise they must be nil. With Register, TLS
+	// applies only to dialed links, because the shared server has its own credentials.
 	TLS *tls.Config
 
-	// DialTLS takes the place of TLS for the links that this node dials, in programs that have one
-	// configuration for servers and one for clients. Nil means TLS. It needs a certificate if TLS requires
-	// one of clients. With Register, it needs no TLS beside it.
+	// DialTLS, if not nil, is used instead of TLS for dialed links. It is for applications that have separate
+	// server and client configurations. It must have a certificate if TLS requires client certificates. With
+	// Register, DialTLS may be set without TLS.
 	DialTLS *tls.Config
 
-	// DialCredentials secure the links this node dials: credentials.NewTLS(…), for example. Nil means
-	// plaintext. The name that TLS verifies is the ServerName of the dialled address, which resolvers set, or
-	// else its host ("localhost" for a Unix socket), unless the credentials name another.
+	// DialCredentials secure dialed links, for example with credentials.NewTLS. Nil means plaintext.
+	//
+	// Unless the credentials specify a server name, the peer's certificate is verified against the ServerName of
+	// the dialed address, which resolvers set. If that is empty, it is verified against the address's host, or
+	// "localhost" for a Unix socket.
 	DialCredentials credentials.TransportCredentials
 
-	// DialOptions are applied after this package's own, to the grpc.ClientConn of each dialled link:
-	// keepalive, or interceptors and per-call credentials, which can add headers.
+	// DialOptions are applied to the grpc.ClientConn of each dialed link, after this package's own options. Use
+	// them for keepalive settings, or for interceptors and per-RPC credentials that add headers.
 	DialOptions []grpc.DialOption
 
-	// Dialer opens the connection under a dialled link; ctx ends when the attempt does. Nil knows the networks
-	// "tcp" and "unix", tries all addresses of a name and, unlike gRPC left alone, asks no HTTP proxy. A
-	// net.Dialer tries them all only if it has a Timeout, such as 4 s.
+	// Dialer opens the connection for a dialed link. Its ctx is canceled when the dial attempt is over.
+	//
+	// If Dialer is nil, the default supports the networks "tcp" and "unix" and tries all addresses of a host name.
+	// Unlike gRPC's default dialer, it does not use an HTTP proxy. A net.Dialer reliably tries all addresses only
+	// if its Timeout is set, for example to 4 seconds.
 	Dialer func(ctx context.Context, to transport.Addr) (net.Conn, error)
 
-	// The rest is for Listen. Register refuses it: there, the embedder's server decides.
+	// The remaining fields configure the server that Listen starts. Register returns an error if any of them is
+	// set.
 
-	// Advertise is the address that Addr returns and peers dial. The zero Addr means the address listened on.
-	// If that is the wildcard, as in ":7946", it means the machine's address: a private one on the interface
-	// of the default route, or the only one there is. Where several would do, the error of Listen names them.
+	// Advertise is the address that Addr returns and that peers dial. The zero Addr means the listening address.
+	//
+	// If the listening address is a wildcard, such as ":7946", Listen picks one of the machine's addresses: the
+	// private address on the default route's interface, or the only address there is. If the choice is ambiguous,
+	// Listen returns an error that lists the candidates.
 	Advertise transport.Addr
 
-	// ServerCredentials secure the links this node accepts. Nil means plaintext. To secure only one of the
-	// two directions is most often a mistake and an error; insecure.NewCredentials() says that it is meant.
+	// ServerCredentials secure accepted links. Nil means plaintext. Setting only one of DialCredentials and
+	// ServerCredentials is usually a mistake, so Listen returns an error. If it is intended, set the other to
+	// insecure.NewCredentials().
 	ServerCredentials credentials.TransportCredentials
 
-	// ServerOptions are applied to the own server after this package's own, which they replace, save for the
-	// codec, the message limit and the time for handshakes, which come last. Set ServerCredentials rather
-	// than grpc.Creds: with that, nothing limits clients that say nothing, and they may delay Close by 20
-	// seconds. To check what peers send along, such as a header, set interceptors for both streams and
-	// calls: a call of the RPC Gossip becomes a link, too.
+	// ServerOptions are applied after this package's own options and override them, except for the codec, the
+	// maximum message size and the handshake timeout.
+	//
+	// Use ServerCredentials instead of grpc.Creds. With grpc.Creds, the number of silent connections is not
+	// limited, and they can delay Close by 20 seconds. To check a header, install both a stream and a unary
+	// interceptor, because a call of the unary method Gossip also becomes a link.
 	ServerOptions []grpc.ServerOption
 
-	// Listener is where the own server accepts connections, in place of an address, which must be "" then. It
-	// belongs to the Transport, which closes it.
+	// Listener, if not nil, supplies incoming connections, and the address passed to Listen must be empty. The
+	// Transport takes ownership of the listener and closes it.
 	Listener net.Listener
 }
 
@@ -95,9 +108,11 @@ func (o *Options) orDefault() Options {
 	if c.DialCredentials == nil {
 		c.DialCredentials = insecure.NewCredentials()
 	}
-	if c.TLS != nil { // client makes the credentials of dialled links
+	// Only the server credentials are built here. Transport.client builds the credentials for each dialed link.
+	if c.TLS != nil {
 		accepting := c.TLS.Clone()
-		if !slices.Contains(accepting.NextProtos, "h2") { // gRPC 1.66 adds it only where GetConfigForClient is nil
+		// gRPC 1.66 adds "h2" itself only if GetConfigForClient is nil.
+		if !slices.Contains(accepting.NextProtos, "h2") {
 			accepting.NextProtos = append(slices.Clone(accepting.NextProtos), "h2")
 		}
 		c.ServerCredentials = credentials.NewTLS(endpoint.AcceptTLS(accepting))
@@ -153,7 +168,7 @@ func (o *Options) checkRegister() error {
 	return errors.Join(errs...)
 }
 
-// checkShared returns all that is wrong with the options that Listen and Register share.
+// checkShared validates the options that apply to both Listen and Register, and reports all problems together.
 func (o *Options) checkShared() error {
 	var errs []error
 	if o.MaxFrame != 0 && o.MaxFrame < minMaxFrame {

@@ -17,27 +17,27 @@ import (
 )
 
 const (
-	// handshakeTime is how long a connection may take to become one of gRPC.
+	// handshakeTimeout limits the TLS and HTTP/2 handshakes of an incoming connection.
 	handshakeTimeout = 20 * time.Second
 
-	// idleTime is how long a connection may be there without a stream: who dials opens one at once, and
-	// closes the connection with it.
+	// idleTimeout is how long a connection may stay open without a stream. A gossip node opens its stream
+	// immediately, and closes the connection together with the stream.
 	idleTimeout = time.Minute
 
-	// maxUnused is how many connections may be there without a link.
+	// maxUnused is the maximum number of open connections that carry no link.
 	maxUnused = 256
 
-	// pingTime is how often a client may send a ping of gRPC's keepalive. The least that clients have it set
-	// to is 10 s; gRPC's 5 minutes would end their links.
+	// minPingInterval is the shortest allowed interval between a client's keepalive pings. gRPC clients can ping as
+	// often as every 10 seconds, so the server's default of 5 minutes would close their links.
 	minPingInterval = 5 * time.Second
 
-	// An own server has one service, and a node opens one stream on a connection, with next to no
-	// metadata. These limits leave room for ordinary clients, and stop those that open too many streams.
-	maxStreams     = 100      // of one connection
-	maxHeaderBytes = 64 << 10 // of one stream
+	// A gossip node opens one stream per connection, with very little metadata. These limits are generous enough
+	// for ordinary gRPC clients, but stop clients that open too many streams.
+	maxStreams     = 100      // concurrent streams per connection
+	maxHeaderBytes = 64 << 10 // bytes of metadata per stream
 )
 
-// server is a gRPC server that can be stopped at once.
+// server is the dedicated gRPC server that Listen starts. It tracks its connections so that it can stop promptly.
 type server struct {
 	grpc     *grpc.Server
 	listener listener
@@ -67,7 +67,8 @@ func newServer(o Options, refused func(net.Conn, error)) *server {
 	return s
 }
 
-// stop returns when all connections are closed, by their peers or, after drainTime, from here.
+// stop shuts the server down gracefully, and forcibly closes any connections that are still open after
+// drainTimeout. It returns when all connections are closed.
 func (s *server) stop() {
 	stopped := make(chan struct{})
 	timer := time.AfterFunc(drainTimeout, func() {
@@ -81,26 +82,26 @@ func (s *server) stop() {
 	}
 }
 
-// arrivals are the open connections of a server. Some may carry no link: those in their handshake, which
-// gRPC's Stop waits for, and those of peers that open no stream, or none that comes to anything.
+// connSet tracks the open connections of a server. Some of them carry no link: they are still in their handshake,
+// which gRPC's Stop would wait for, or their client has not opened a stream that became a link.
 type connSet struct {
-	mu   sync.Mutex    // guards open, and the fields from and links of each
+	mu   sync.Mutex    // guards open, and the from and links fields of each connection
 	open []*serverConn // oldest first
 }
 
-// arrival is what gRPC reads and writes after the handshake. It does not take the place of raw before: gRPC
-// sets TCP_USER_TIMEOUT on a *net.TCPConn only, and credentials may need the type of a listener's
-// connections.
+// serverConn is the connection that gRPC uses after the handshake. The raw connection is not wrapped any earlier,
+// because gRPC sets TCP_USER_TIMEOUT only on a *net.TCPConn, and credentials may depend on the concrete type that
+// the listener returns.
 type serverConn struct {
 	net.Conn          // returned by the handshake
 	raw      net.Conn // returned by the listener
 	all      *connSet
-	from     net.Addr // nil during the handshake
-	links    int      // that the connection carries
+	from     net.Addr // the remote address; nil during the handshake
+	links    int      // the number of links on this connection
 }
 
-// add notes a connection. It closes the oldest one without a link if there are more than maxUnused, so that
-// strangers who say nothing neither keep a peer out nor take all files.
+// add starts tracking a connection. If more than maxUnused connections carry no link, add closes the oldest of
+// those, so that silent clients can neither lock out real peers nor exhaust file descriptors.
 func (s *connSet) add(raw net.Conn) *serverConn {
 	a := &serverConn{raw: raw, all: s}
 	s.mu.Lock()
@@ -120,16 +121,19 @@ func (s *connSet) remove(a *serverConn) {
 	s.open = slices.DeleteFunc(s.open, func(b *serverConn) bool { return a == b })
 }
 
-// carries counts a link on the connection from an address, until ended is called. Connections over TCP and
-// Unix sockets differ in their addresses, which are pointers. Of others with one address, any will do: what
-// counts is how many have no link.
+// addLink counts a link on the connection with the remote address from, and returns a function that removes the
+// link from the count.
+//
+// For TCP and Unix sockets, the address is a pointer that identifies one connection. On other networks, several
+// connections may have equal addresses. Any of them can be charged with the link, because only the number of
+// connections without a link matters.
 func (s *connSet) addLink(from net.Addr) (remove func()) {
 	if !reflect.ValueOf(from).Comparable() {
 		return func() {}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var found *serverConn // with the fewest links
+	var found *serverConn // the matching connection with the fewest links
 	for _, a := range s.open {
 		if a.from == from && (found == nil || a.links < found.links) {
 			found = a
@@ -146,7 +150,7 @@ func (s *connSet) addLink(from net.Addr) (remove func()) {
 	}
 }
 
-// abort closes the connections that may still be in their handshake.
+// abort closes all tracked connections, including those still in their handshake.
 func (s *connSet) abort() {
 	s.mu.Lock()
 	open := slices.Clone(s.open)
@@ -156,17 +160,17 @@ func (s *connSet) abort() {
 	}
 }
 
-// RemoteAddr returns the same pointer each time, by which carries finds the connection.
+// RemoteAddr returns the same pointer on every call, so that addLink can use it to identify the connection.
 func (a *serverConn) RemoteAddr() net.Addr { return a.from }
 
-// Close removes the connection from the arrivals last: over TLS, it may wait for the peer until abort closes
-// raw.
+// Close closes the connection and only then stops tracking it. Closing a TLS connection can block on the peer, and
+// abort must still be able to find the connection to unblock it.
 func (a *serverConn) Close() error {
 	defer a.all.remove(a)
 	return a.Conn.Close()
 }
 
-// SyscallConn lets gRPC's channelz read the options of the socket.
+// SyscallConn lets gRPC's channelz read the socket options.
 func (a *serverConn) SyscallConn() (syscall.RawConn, error) {
 	if c, ok := a.raw.(syscall.Conn); ok {
 		return c.SyscallConn()
@@ -174,7 +178,7 @@ func (a *serverConn) SyscallConn() (syscall.RawConn, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// listener has gRPC try again after errors that pass.
+// listener wraps a net.Listener so that gRPC retries Accept after temporary errors.
 type listener struct{ net.Listener }
 
 func (l listener) Accept() (net.Conn, error) {
@@ -185,9 +189,8 @@ func (l listener) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// retried returns err, an error of a listener's Accept, as one that gRPC tries again after, unless the
-// listener is done for. Left alone, gRPC ends its server for good when memory is short or a network interface
-// goes down for a moment.
+// markTemporary wraps an error from a listener's Accept so that gRPC retries, unless the error is permanent.
+// Without it, gRPC would stop the server permanently when memory runs low or a network interface briefly goes down.
 func markTemporary(err error) error {
 	if endpoint.IsTemporary(err) {
 		return temporaryError{err}
@@ -195,15 +198,15 @@ func markTemporary(err error) error {
 	return err
 }
 
-// passing is an error that gRPC takes for temporary.
+// temporaryError is an error that gRPC treats as temporary.
 type temporaryError struct{ error }
 
 func (temporaryError) Temporary() bool { return true }
 
 func (p temporaryError) Unwrap() error { return p.error }
 
-// serverCreds notes the connections of a server. It reports the errors of TLS handshakes, which gRPC keeps to
-// itself.
+// serverCreds wraps the server's credentials to track its connections, and to report TLS handshake errors, which
+// gRPC does not expose.
 type serverCreds struct {
 	credentials.TransportCredentials
 	conns   *connSet
@@ -220,7 +223,8 @@ func (c serverCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 		}
 		return conn, info, err
 	}
-	from := conn.RemoteAddr() // may wait for the header of the PROXY protocol, so it comes before Lock
+	// Call RemoteAddr before locking, because it may block while a listener waits for a PROXY protocol header.
+	from := conn.RemoteAddr()
 	c.conns.mu.Lock()
 	defer c.conns.mu.Unlock()
 	a.Conn, a.from = conn, from

@@ -19,26 +19,26 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Backlog is how many links may wait for an Accept. A peer that dials when they are that many is refused with
-// the status RESOURCE_EXHAUSTED, which it finds in its first Recv.
+// Backlog is the maximum number of links that can wait for Accept. Further peers are refused with status
+// RESOURCE_EXHAUSTED, which their first Recv returns.
 const Backlog = 64
 
-// Transport is a [transport.Transport] over gRPC. Make one with [Listen] or [Register]. Its methods may be
-// called by any number of goroutines at once.
+// Transport is a [transport.Transport] over gRPC. Create one with [Listen] or [Register]. It is safe for concurrent
+// use.
 type Transport struct {
 	addr     transport.Addr
 	opts     Options
-	server   *server // nil on an embedder's server
+	server   *server // the server that Listen started; nil for a Transport from Register
 	accepted chan *link
 	closing  chan struct{}
 	stop     sync.Once
-	work     sync.WaitGroup // of a dialled link until its connection is closed, of a handler until it returns
+	work     sync.WaitGroup // counts open client connections and running handlers
 
-	mu      sync.Mutex         // guards what follows
-	links   map[*link]struct{} // that have not ended; nil once closed
-	failure error              // why the own server stopped by itself
+	mu      sync.Mutex         // guards the fields below
+	links   map[*link]struct{} // all open links; nil once the transport is closed
+	failure error              // the error with which the server stopped unexpectedly, if any
 
-	onRefused func(from transport.Addr, err error) // nil: nobody asked
+	onRefused func(from transport.Addr, err error) // set by OnRefused; may be nil
 }
 
 var (
@@ -59,13 +59,13 @@ func newTransport(opts Options) *Transport {
 // Addr returns the address that peers dial.
 func (t *Transport) Addr() transport.Addr { return t.addr }
 
-// MaxFrame returns Options.MaxFrame. After [Register], the limits of the embedder's server, which gRPC does
-// not show, hold besides: see there.
+// MaxFrame returns Options.MaxFrame. It does not reflect the message size limits of a server passed to [Register],
+// which also apply.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
 
-// Accept returns the next link that a peer dialled, in the order of their arrival. If the own server's
-// listener fails for good, the transport closes its links as Close does, and the error of Accept wraps that
-// of the listener beside transport.ErrClosed.
+// Accept returns the next link that a peer has dialed, in order of arrival. If the listener of a Transport from
+// [Listen] fails permanently, the transport closes all of its links, and the error wraps both transport.ErrClosed
+// and the listener's error.
 func (t *Transport) Accept() (transport.Link, error) {
 	if err := t.closedErr(); err != nil {
 		return nil, err
@@ -78,7 +78,8 @@ func (t *Transport) Accept() (transport.Link, error) {
 	}
 }
 
-// serve attaches s to l, hands l to Accept, and waits for its end, or that of ctx, which is l's then.
+// serve attaches the stream s to l, queues l for Accept, and blocks until l closes. It closes l when ctx is done.
+// The result is the RPC's final status.
 func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 	l.release = func() { t.untrack(l) }
 	l.attach(ctx, s, transport.MakeAddr("grpc", "unknown"))
@@ -87,7 +88,8 @@ func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 	}
 	defer t.work.Done()
 	defer l.terminate(nil)
-	if s, ok := s.(grpc.ServerStream); ok { // an ordinary client would wait for the header until the first frame
+	// Send the response header now, or a generated client would wait for it until the first frame.
+	if s, ok := s.(grpc.ServerStream); ok {
 		if err := s.SendHeader(nil); err != nil {
 			return err
 		}
@@ -109,29 +111,29 @@ func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 	switch {
 	case t.closedErr() != nil:
 		return errStopping
-	case errors.Is(l.cause, io.EOF): // the peer has said all it had to say
+	case errors.Is(l.cause, io.EOF): // the peer closed its half of the stream normally
 		return nil
 	default:
 		return l.cause
 	}
 }
 
-// errStopping is what peers are told when the transport is closed.
+// errStopping is the status that peers receive when the transport is closed.
 var errStopping = status.Error(codes.Unavailable, "gossip is stopping")
 
-// newLink returns a link that is yet to be attached, whose far end sends messages of one type and receives
-// those of another.
+// newLink returns a link that receives and sends the given message types. The caller must attach a stream to it.
 func (t *Transport) newLink(received, sent protoreflect.Message) *link {
 	return &link{
 		maxFrame:     t.opts.MaxFrame,
 		done:         make(chan struct{}),
 		rx:           &frame{Message: received},
 		tx:           &frame{Message: sent},
-		retainFrames: grpc.EnableTracing, // its pages show the last messages of each stream
+		retainFrames: grpc.EnableTracing, // gRPC's trace pages show the recent messages of each stream
 	}
 }
 
-// track makes Close end l and wait for work that is yet to be done. It reports whether t is open.
+// track registers l so that Close will close it, and adds one to t.work, which the caller must later mark as done.
+// It does nothing and returns false if the transport is already closed.
 func (t *Transport) track(l *link) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,7 +151,7 @@ func (t *Transport) untrack(l *link) {
 	delete(t.links, l)
 }
 
-// closedErr returns the error of an operation on a closed transport, nil if it is open.
+// closedErr returns an error wrapping transport.ErrClosed if the transport is closed, and nil otherwise.
 func (t *Transport) closedErr() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -163,7 +165,8 @@ func (t *Transport) closedErr() error {
 	}
 }
 
-// shut ends Accept, Dial and all links, unless that has been done. A failure is its cause, if not nil.
+// shutdown closes all links and unblocks Accept and Dial. Calls after the first do nothing. The argument failure is
+// the server error that caused the shutdown, or nil if Close did.
 func (t *Transport) shutdown(failure error) {
 	t.mu.Lock()
 	links := t.links
@@ -180,9 +183,11 @@ func (t *Transport) shutdown(failure error) {
 	}
 }
 
-// Close ends all links, those dialled and those accepted, and every call. An own server stops, and has closed
-// its connections when Close returns: each as soon as the peer's gRPC has confirmed what was sent, but after
-// 100 milliseconds in any case. An embedder's server goes on, less its gossip streams. The error is nil.
+// Close closes all dialed and accepted links, including unary calls in progress. It always returns nil.
+//
+// For a Transport from [Listen], Close also stops the server and closes its connections. Each connection closes
+// when the peer has acknowledged the data sent on it, or after at most 100 milliseconds. A server passed to
+// [Register] keeps running, without its gossip streams.
 func (t *Transport) Close() error {
 	t.shutdown(nil)
 	t.stop.Do(func() {
@@ -194,15 +199,15 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// OnRefused has f called with each connection to the own server whose TLS handshake fails, unless the peer
-// has just hung up, as health checks do. On an embedder's server f is never called.
+// OnRefused registers f to be called for each incoming connection whose TLS handshake fails. Clients that just
+// disconnect, as health checks do, are not reported. For a Transport from [Register], f is never called.
 func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.onRefused = f
 }
 
-// refused tells whoever asked by OnRefused.
+// refused calls the function registered with OnRefused, unless err only means that the connection was closed.
 func (t *Transport) refused(conn net.Conn, err error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
 )
 
-// handleUnary is the handler of the method Gossip. In grpc.ServiceDesc, unary methods are called with
-// whatever reads the request, and see to the interceptors themselves.
+// handleUnary is the handler for the unary method Gossip. Like a generated handler, it must decode the request and
+// call the interceptor itself.
 func (t *Transport) handleUnary(_ any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 	in := &frame{Message: requestType}
 	if !grpc.EnableTracing {
@@ -30,8 +30,9 @@ func (t *Transport) handleUnary(_ any, ctx context.Context, decode func(any) err
 	return intercept(ctx, in, info, t.exchange)
 }
 
-// exchange makes a link of a call: what comes over it is the request, the first thing sent is the response.
-// An interceptor may have put another message in the place of the frame.
+// exchange presents a unary call to the node as a link. The link delivers the request, and the first frame sent on
+// it becomes the response. The request is normally a *frame, but an interceptor may have replaced it with another
+// message.
 func (t *Transport) exchange(ctx context.Context, in any) (any, error) {
 	var request []byte
 	if f, ok := in.(*frame); ok {
@@ -63,20 +64,20 @@ func (t *Transport) exchange(ctx context.Context, in any) (any, error) {
 	return nil, err
 }
 
-// errNoExchange is what callers are told whose link the node closed without a word.
+// errNoResponse is the status of a unary call whose link the node closed without responding.
 var errNoResponse = status.Error(codes.InvalidArgument, "no answer: the request is malformed, or the node has no time for it")
 
-// call is the stream under the link of a call. It ends with the response.
+// call adapts a unary RPC to the stream interface. Sending the response closes the link.
 type call struct {
 	link     *link
-	request  []byte // belongs to whoever is in RecvMsg, as does taken
+	request  []byte // request and taken are used only by RecvMsg
 	taken    bool
-	response chan []byte // of capacity 1
+	response chan []byte // has capacity 1
 }
 
 var _ stream = (*call)(nil)
 
-// RecvMsg takes the request, and then waits for the end of the link.
+// RecvMsg returns the request on the first call. Later calls block until the link closes.
 func (c *call) RecvMsg(m any) error {
 	if !c.taken {
 		c.taken = true
@@ -87,7 +88,7 @@ func (c *call) RecvMsg(m any) error {
 	return io.EOF
 }
 
-// SendMsg sends the response, and nothing after it.
+// SendMsg delivers the response and closes the link. Only the first message is delivered.
 func (c *call) SendMsg(m any) error {
 	select {
 	case c.response <- m.(*frame).bytes:

@@ -1,7 +1,6 @@
-// Package streamtransport connects gossip nodes by streams of bytes: TCP, TLS and Unix sockets, or
-// whatever else has a [net.Listener] and a function that dials. It is the lightest way to run a node.
-// It needs nothing but the standard library and, for a link at rest, no goroutine and 2 KiB at each
-// end.
+// Package streamtransport connects gossip nodes over byte streams: TCP, TLS, Unix sockets, or anything else that
+// provides a [net.Listener] and a dial function. It is the lightest transport. It uses only the standard library,
+// and an idle link costs it no goroutines and 2 KiB of memory on each side.
 //
 //	t, err := streamtransport.Listen("10.0.0.1:7946", nil)
 //	if err != nil {
@@ -9,13 +8,12 @@
 //	}
 //	g, err := gossip.New(gossip.Config{Transport: t, ...})
 //
-// Nodes with this transport and nodes with package grpctransport do not understand each other. Use
-// one of them in all of a network. Take gRPC if nodes share a port with other services, or reach each
-// other through HTTP/2 proxies.
+// This transport cannot talk to grpctransport, so all nodes of a cluster must use the same one. Choose
+// grpctransport if nodes share a port with other gRPC services, or reach each other through HTTP/2 proxies.
 //
 // # TLS
 //
-// With mutual TLS, nodes accept only peers that have a certificate from your authority:
+// With mutual TLS, nodes accept only peers that have a certificate from your CA:
 //
 //	secure, err := transport.LoadTLS("ca.pem", "node.pem", "node.key")
 //	if err != nil {
@@ -23,13 +21,13 @@
 //	}
 //	t, err := streamtransport.Listen("10.0.0.1:7946", &streamtransport.Options{TLS: secure})
 //
-// The names of a peer, see [transport.Names], are the URIs in its certificate, or else its common name, or
-// else its DNS names.
+// A peer's names (see [transport.Names]) are the URIs in its certificate. If the certificate has no URIs, its
+// common name is used, and if it has no common name either, its DNS names.
 //
-// Without an authority, use keys that all nodes share: see [transport.Keyring].
+// If you have no CA, use shared keys instead; see [transport.Keyring].
 //
-// # On the wire
+// # Wire format
 //
-// Each end begins with the line "grapevine/1". Then come frames:
-// the length in bytes, as an unsigned varint of package encoding/binary, and the frame itself.
+// Each side first sends the line "grapevine/1". Each frame then consists of its length in bytes, as an unsigned
+// varint (see package encoding/binary), followed by its contents.
 package streamtransport

@@ -16,38 +16,39 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// greeting is the first line that each end sends.
+// greeting is the first line that each side of a connection sends.
 const greeting = "grapevine/1\n"
 
-// What peers say that speak something else.
+// These byte patterns identify other protocols, so that a handshake error can say what the peer speaks.
 const (
-	tlsAlert      = "\x15\x03\x01\x00\x02\x02\x46" // the record by which TLS refuses a protocol version
-	tlsHandshake  = "\x16\x03"                     // the beginning of a TLS connection
-	http2Settings = 4                              // type of the first frame of an HTTP/2 server
+	tlsAlert      = "\x15\x03\x01\x00\x02\x02\x46" // a TLS alert record for an unsupported protocol version
+	tlsHandshake  = "\x16\x03"                     // the first bytes of a TLS connection
+	http2Settings = 4                              // the type of the first frame that an HTTP/2 server sends
 )
 
-// link is a connection. One Send and one Recv run at a time, so neither needs a lock. Both block in
-// conn and nowhere else: to close raw is to unblock them.
+// link implements [transport.Link] over a net.Conn. At most one Send and one Recv run at a time, so neither needs a
+// lock. Both block only on the connection, so closing raw unblocks them.
 type link struct {
 	transport  *Transport
 	raw        net.Conn
-	conn       net.Conn // raw, or TLS over it
+	conn       net.Conn // the TLS connection on top of raw, or raw itself without TLS
 	peer       transport.Peer
-	names      []string // under which TLS has authenticated the peer
+	names      []string // the names in the peer's verified TLS certificate
 	isAccepted bool
 	closed     atomic.Bool
 
-	sendErr error // why Send has failed, which is final
+	sendErr error // the first write error; once it is set, every Send fails
 	in      reader
 }
 
-// maxUnread limits the bytes that have been sent and that Recv has not read. Left alone, Linux would queue up
-// to 32 MB for a peer that is slow for a moment, full of frames that are out of date. Over a round trip of 40
-// ms, this limit lets 19 MB pass in a second; Linux has a higher one for longer ones. An idle link takes no
-// memory for it.
+// maxUnread limits the number of bytes that a peer has sent but Recv has not read yet. By default, Linux would
+// queue up to 32 MB of increasingly stale frames for a receiver that is briefly slow. This limit still allows 19
+// MB/s at a round-trip time of 40 ms, and on Linux it is raised for longer round trips. An idle link does not
+// allocate this memory.
 const maxUnread = 768 << 10
 
-// greet secures the connection and exchanges greetings; to is what was dialled.
+// handshake starts TLS, if configured, and exchanges greetings. The argument to is the dialed address, or the zero
+// Addr for an accepted connection.
 func (l *link) handshake(ctx context.Context, to transport.Addr) error {
 	l.conn = l.raw
 	limitQueue(l.raw)
@@ -57,7 +58,9 @@ func (l *link) handshake(ctx context.Context, to transport.Addr) error {
 		}
 	}
 	l.in.conn = l.conn
-	if l.isAccepted { // the end that has dialled speaks first, and then hears what the other one speaks
+	// The dialing side sends its greeting first. The accepting side replies even to a bad greeting, so that the
+	// peer can tell which protocol it has reached.
+	if l.isAccepted {
 		err := l.readGreeting()
 		if _, writeErr := io.WriteString(l.conn, greeting); err == nil {
 			err = writeErr
@@ -70,6 +73,8 @@ func (l *link) handshake(ctx context.Context, to transport.Addr) error {
 	return l.readGreeting()
 }
 
+// readGreeting reads the peer's greeting. If the peer sends anything else, the error tries to identify its
+// protocol.
 func (l *link) readGreeting() error {
 	var line [len(greeting)]byte
 	n, err := io.ReadFull(l.conn, line[:])
@@ -110,7 +115,7 @@ func (l *link) startTLS(ctx context.Context, to transport.Addr) error {
 		switch {
 		case errors.As(err, &plain):
 			if l.isAccepted {
-				_, _ = io.WriteString(l.raw, tlsAlert) // so that the peer learns what is wrong
+				_, _ = io.WriteString(l.raw, tlsAlert) // lets the peer report that this node requires TLS
 			}
 			return fmt.Errorf("the peer does not use TLS (it sent %q): %w", plain.RecordHeader, err)
 		case !l.isAccepted && (errors.As(err, &certificate) || endpoint.IsRejection(err)):
@@ -125,24 +130,24 @@ func (l *link) startTLS(ctx context.Context, to transport.Addr) error {
 	return nil
 }
 
-// serverName returns the name that the certificate of a dialled peer has to have.
+// serverName returns the name that the certificate of the dialed peer must be valid for.
 func serverName(to transport.Addr) string {
 	if name := to.ServerName(); name != "" {
 		return name
 	}
 	host, _, err := net.SplitHostPort(to.String())
 	if err != nil {
-		return "localhost" // to is the path of a socket
+		return "localhost" // the address is a socket path
 	}
 	return endpoint.CertifiedHost(host)
 }
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// keptBuffer is the size of the largest buffer that is used again, in bytes.
+// maxPooledBuffer is the capacity in bytes of the largest send buffer that is returned to the pool.
 const maxPooledBuffer = 64 << 10
 
-// Send writes the length and the frame at once, so that they travel in one packet.
+// Send writes the length prefix and the frame with a single Write, so that a small frame travels in one packet.
 func (l *link) Send(frame []byte) error {
 	switch {
 	case l.closed.Load() || l.sendErr != nil:
@@ -162,12 +167,13 @@ func (l *link) Send(frame []byte) error {
 	return nil
 }
 
-// CopiesFrames makes the link a [transport.Copier].
+// CopiesFrames marks the link as a [transport.Copier].
 func (l *link) CopiesFrames() {}
 
-// Recv returns the next frame, in memory that the next call uses again.
+// Recv returns the next frame. The next call to Recv reuses the frame's memory.
 func (l *link) Recv() ([]byte, error) {
-	if l.closed.Load() { // frames may be left, but where Close has returned, none is received
+	// The reader may still have buffered frames, but Recv must not return any after Close.
+	if l.closed.Load() {
 		return nil, l.closedErr("recv from", nil)
 	}
 	frame, err := l.in.next(l.transport.opts.MaxFrame)
@@ -179,8 +185,8 @@ func (l *link) Recv() ([]byte, error) {
 	return frame, nil
 }
 
-// ended returns the error of an operation on a link that has ended. The end of the stream is no cause,
-// and neither is that this end has closed it.
+// closedErr returns the error for an operation on a closed link. It omits a cause that adds no information: the end
+// of the stream, or a local Close.
 func (l *link) closedErr(operation string, cause error) error {
 	if cause == nil || errors.Is(cause, io.EOF) || errors.Is(cause, net.ErrClosed) {
 		return fmt.Errorf("%s %s: %w", operation, l.peer.Addr, transport.ErrClosed)
@@ -188,10 +194,10 @@ func (l *link) closedErr(operation string, cause error) error {
 	return fmt.Errorf("%s %s: %w: %w", operation, l.peer.Addr, transport.ErrClosed, cause)
 }
 
-// Peer returns who is at the other end.
+// Peer describes the remote side of the link.
 func (l *link) Peer() transport.Peer { return l.peer }
 
-// Names returns the names in the certificate of the peer.
+// Names returns the names in the peer's certificate.
 func (l *link) Names() []string { return l.names }
 
 // Close closes the connection.
@@ -200,25 +206,28 @@ func (l *link) Close() error {
 		return nil
 	}
 	l.transport.untrack(l.raw)
-	if err := l.raw.Close(); !errors.Is(err, net.ErrClosed) { // else the transport has closed it
+	// net.ErrClosed only means that the transport closed the connection first.
+	if err := l.raw.Close(); !errors.Is(err, net.ErrClosed) {
 		return err
 	}
 	return nil
 }
 
-// restingBuffer is the size of the buffer of a link on which only small frames come, in bytes.
+// idleBufferSize is the size in bytes of the read buffer while a link receives only small frames.
 const idleBufferSize = 2 << 10
 
-// reader reads frames from a connection. Its buffer grows with what has come, not with what a peer
-// announces, and is small again after the first small frame.
+// reader reads length-prefixed frames from a connection. Its buffer grows only as data actually arrives, so a peer
+// cannot force a large allocation just by announcing a large frame. The buffer shrinks again after the next small
+// frame.
 type reader struct {
 	conn     io.Reader
 	buf      []byte
-	from, to int // what has been read and not returned
-	last     int // size of the last frame
+	from, to int // buf[from:to] has been read from conn but not yet returned
+	last     int // size in bytes of the most recently returned frame
 }
 
-// next returns the next frame of up to so many bytes. It is valid until the next call.
+// next returns the next frame, or an error if the frame is larger than limit bytes. The frame is valid until the
+// next call.
 func (r *reader) next(limit int) ([]byte, error) {
 	for {
 		size, n := binary.Uvarint(r.buf[r.from:r.to])
@@ -237,7 +246,8 @@ func (r *reader) next(limit int) ([]byte, error) {
 	}
 }
 
-// fill reads more. The frame that comes has at least so many bytes, its length included.
+// fill reads more data into the buffer, resizing the buffer if necessary. The argument size is the size of the
+// incomplete frame including its length prefix, or zero if that is not known yet.
 func (r *reader) fill(size int) error {
 	switch {
 	case r.from == r.to && (r.buf == nil || len(r.buf) > idleBufferSize && r.last < idleBufferSize/2):
@@ -255,7 +265,7 @@ func (r *reader) fill(size int) error {
 	n, err := r.conn.Read(r.buf[r.to:])
 	r.to += n
 	if n > 0 {
-		return nil // an error comes again
+		return nil // if there was also an error, the next Read returns it again
 	}
 	if errors.Is(err, io.EOF) && r.to > r.from {
 		return io.ErrUnexpectedEOF

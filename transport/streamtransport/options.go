@@ -11,48 +11,56 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// DefaultMaxFrame is the limit of a frame in bytes where [Options] sets none.
+// DefaultMaxFrame is the maximum frame size in bytes when Options.MaxFrame is zero.
 const DefaultMaxFrame = 4 << 20
 
 const minMaxFrame = 64 << 10
 
-// Options are the optional parts of a [Transport]. The zero value, or a nil *Options, is ready to
-// use: plaintext, to and from whoever is there. [Listen] neither keeps nor changes them.
+// Options configures a [Transport]. The zero value and a nil *Options are valid, and give plaintext links without
+// authentication. [Listen] does not retain or modify the Options.
 type Options struct {
-	// MaxFrame is the limit of a frame in bytes, both ways: at least 65,536; zero means
-	// DefaultMaxFrame. A node refuses to write infos that do not fit. A Send of more returns
-	// transport.ErrFrameTooLarge and leaves the link up. A peer that sends more loses the link, so give
-	// all nodes of a network the same.
+	// MaxFrame is the maximum size in bytes of a frame that is sent or received. It must be at least 65,536. Zero
+	// means DefaultMaxFrame.
+	//
+	// A node rejects writes whose entry would not fit in a frame. Sending a larger frame returns
+	// transport.ErrFrameTooLarge and leaves the link open. Receiving a larger frame closes the link, so use the
+	// same value on all nodes of a cluster.
 	MaxFrame int
 
-	// TLS secures the links that this node dials and those that it accepts, and needs a certificate.
-	// transport.LoadTLS makes it from PEM files, and a transport.Keyring from shared keys. Nil means
-	// plaintext. If it has no ServerName, the node verifies the ServerName of the dialled address, which
-	// resolvers set, or else its host ("localhost" for a Unix socket).
+	// TLS secures both dialed and accepted links, and must have a certificate. Create it from PEM files with
+	// transport.LoadTLS, or from shared keys with transport.Keyring. Nil means plaintext.
+	//
+	// If TLS.ServerName is empty, the peer's certificate is verified against the ServerName of the dialed address,
+	// which resolvers set. If that is empty too, it is verified against the address's host, or "localhost" for a
+	// Unix socket.
 	TLS *tls.Config
 
-	// DialTLS takes the place of TLS for the links that this node dials, in programs that have one
-	// configuration for servers and one for clients. Nil means TLS. It needs a certificate if TLS
-	// requires one of clients.
+	// DialTLS, if not nil, is used instead of TLS for dialed links. It is for applications that have separate
+	// server and client configurations. It must have a certificate if TLS requires client certificates.
 	DialTLS *tls.Config
 
-	// Advertise is the address that Addr returns and peers dial. The zero Addr means the address
-	// listened on. If that is the wildcard, as in ":7946", it means the machine's address: a private
-	// one on the interface of the default route, or the only one there is. Where several would do,
-	// the error of Listen names them.
+	// Advertise is the address that Addr returns and that peers dial. The zero Addr means the listening address.
+	//
+	// If the listening address is a wildcard, such as ":7946", Listen picks one of the machine's addresses: the
+	// private address on the default route's interface, or the only address there is. If the choice is ambiguous,
+	// Listen returns an error that lists the candidates.
 	Advertise transport.Addr
 
-	// Listener is where the node accepts connections, in place of an address, which must be "" then.
-	// It belongs to the Transport, which closes it. If TLS is set, it accepts plain connections.
+	// Listener, if not nil, supplies incoming connections, and the address passed to Listen must be empty. The
+	// Transport takes ownership of the listener and closes it. The listener must return unencrypted connections; if
+	// TLS is set, the Transport adds it.
 	Listener net.Listener
 
-	// Dialer opens the connection under a dialled link; ctx ends when the attempt does. Nil knows the
-	// networks "tcp" and "unix", and tries all addresses of a name. A net.Dialer does that only if it has a
-	// Timeout, such as 4 s, since ctx has no deadline. If TLS is set, Dialer opens plain connections.
+	// Dialer opens the connection for a dialed link. Its ctx is canceled when the dial attempt is over. It must
+	// return an unencrypted connection; if TLS is set, the Transport adds it.
+	//
+	// If Dialer is nil, the default supports the networks "tcp" and "unix" and tries all addresses of a host name.
+	// Because ctx has no deadline, a net.Dialer moves on from an unresponsive address only if its Timeout is set,
+	// for example to 4 seconds.
 	Dialer func(ctx context.Context, to transport.Addr) (net.Conn, error)
 }
 
-// orDefault returns a copy of o with its defaults filled in, or all that is wrong with o.
+// orDefault returns a copy of o with the defaults filled in, and an error that lists every invalid option.
 func (o *Options) orDefault(address string) (Options, error) {
 	var c Options
 	if o != nil {

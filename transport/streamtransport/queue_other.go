@@ -4,12 +4,12 @@ package streamtransport
 
 import "net"
 
-// limitQueue limits what the system queues for a slow peer: maxUnread bytes at each end.
+// limitQueue limits how much data the operating system queues for a slow peer, to maxUnread bytes on each side.
 func limitQueue(conn net.Conn) {
 	if c, ok := conn.(interface {
 		SetReadBuffer(int) error
 		SetWriteBuffer(int) error
 	}); ok {
-		_, _ = c.SetReadBuffer(maxUnread), c.SetWriteBuffer(maxUnread) // at worst, they are larger
+		_, _ = c.SetReadBuffer(maxUnread), c.SetWriteBuffer(maxUnread) // on failure, the buffers keep their default sizes
 	}
 }

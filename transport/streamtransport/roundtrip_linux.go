@@ -8,7 +8,7 @@ import (
 	"unsafe"
 )
 
-// roundTrip returns the round trip of a TCP connection, or zero if Linux does not know it.
+// roundTrip returns the kernel's round-trip time estimate for a TCP socket, or zero if it is not available.
 func roundTrip(fd uintptr) time.Duration {
 	var info [18]uint32 // the first fields of the kernel's struct tcp_info; the last one is tcpi_rtt
 	size := uint32(unsafe.Sizeof(info))

@@ -2,5 +2,5 @@ package streamtransport
 
 import "time"
 
-// roundTrip returns zero: package syscall has no getsockopt for structs here.
+// roundTrip always returns zero, because package syscall cannot read TCP_INFO on linux/386.
 func roundTrip(uintptr) time.Duration { return 0 }

@@ -19,34 +19,33 @@ import (
 )
 
 const (
-	// backlog is how many links may wait for an Accept. The transport ends those above.
+	// backlog is the maximum number of links that can wait for Accept. Further links are closed.
 	backlog = 64
 
-	// maxGreeting is how many accepted connections may be in their handshake. If there are more, the
-	// oldest of them ends, so that strangers who say nothing keep no peer out.
+	// maxHandshakes is the maximum number of incoming connections that can be in their handshake. Beyond that, the
+	// oldest one is closed, so that clients that connect and stay silent cannot lock out real peers.
 	maxHandshakes = 256
 
-	// greetingTime is how long the handshake of a connection may take.
+	// handshakeTimeout limits the handshake of an incoming connection.
 	handshakeTimeout = 10 * time.Second
 
-	// pause is how long the transport waits after an error of the listener that passes by itself.
+	// acceptRetryDelay is how long the transport waits after a temporary error from the listener.
 	acceptRetryDelay = 50 * time.Millisecond
 )
 
-// Transport is a [transport.Transport] over streams of bytes. Make one with [Listen]. Its methods may
-// be called by any number of goroutines at once.
+// Transport is a [transport.Transport] over byte streams. Create one with [Listen]. It is safe for concurrent use.
 type Transport struct {
 	opts      Options
-	acceptTLS *tls.Config // of accepted links; nil means plaintext
+	acceptTLS *tls.Config // TLS configuration for accepted links; nil means plaintext
 	accepted  chan *link
 	closing   context.Context
-	cancel    context.CancelFunc // ends life; called by shut
-	work      sync.WaitGroup     // the goroutines of the transport: serve, and what it starts
+	cancel    context.CancelFunc // cancels the closing context; called by shutdown
+	work      sync.WaitGroup     // counts the serve goroutine and the handshakes that it starts
 
-	mu          sync.Mutex            // guards what follows
-	conns       map[net.Conn]struct{} // that are open; nil once the transport is closed
-	handshaking []net.Conn            // those accepted ones that are in their handshake, the oldest first
-	failure     error                 // why the listener failed
+	mu          sync.Mutex            // guards the fields below
+	conns       map[net.Conn]struct{} // all open connections; nil once the transport is closed
+	handshaking []net.Conn            // incoming connections still in their handshake, oldest first
+	failure     error                 // the listener error that shut the transport down, if any
 	onRefused   func(from transport.Addr, err error)
 }
 
@@ -55,9 +54,9 @@ var (
 	_ transport.FrameLimiter = (*Transport)(nil)
 )
 
-// Listen makes a Transport that accepts links at address: "host:port" for TCP, where port 0 is one
-// that is free and no host means all interfaces, or "unix:" and the path of a socket. The file of a
-// socket goes when the Transport is closed; Listen replaces one that a crash has left.
+// Listen returns a Transport that accepts links at address, which is either "host:port" for TCP or "unix:" followed
+// by a socket path. Port 0 picks a free port, and an empty host means all interfaces. Closing the Transport removes
+// the socket file, and Listen replaces a stale socket file left by a crash.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -89,20 +88,20 @@ func (t *Transport) Addr() transport.Addr { return t.opts.Advertise }
 // MaxFrame returns Options.MaxFrame.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
 
-// OnRefused has f called with each connection that was accepted and has not become a link: its TLS
-// handshake failed, or the peer speaks something else. A peer that has just hung up, as health checks
-// do, is no such case. A node with this transport sets f itself, for its log.
+// OnRefused registers f to be called for each incoming connection that does not become a link, for example because
+// its TLS handshake failed or the peer speaks another protocol. Clients that just disconnect, as health checks do,
+// are not reported. A gossip node calls OnRefused itself to log these events.
 func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.onRefused = f
 }
 
-// Accept returns the next link that a peer has dialled. If the listener fails for good, the transport
-// closes, and the error wraps that of the listener beside transport.ErrClosed.
+// Accept returns the next link that a peer has dialed. If the listener fails permanently, the transport closes, and
+// the error wraps both transport.ErrClosed and the listener's error.
 func (t *Transport) Accept() (transport.Link, error) {
 	select {
-	case <-t.closing.Done(): // links may be left, but they have ended
+	case <-t.closing.Done(): // links may still be queued, but they have been closed
 	default:
 		select {
 		case l := <-t.accepted:
@@ -115,9 +114,9 @@ func (t *Transport) Accept() (transport.Link, error) {
 
 // Dial connects to the node whose Addr is to, and waits for its greeting.
 //
-// An error wraps ctx.Err() if ctx has ended and transport.ErrClosed if t is closed. Otherwise it wraps
-// the error of the Dialer or of the TLS handshake, and transport.ErrUnauthorized if one end does not
-// accept the certificate of the other.
+// The error wraps ctx.Err() if ctx is done, and transport.ErrClosed if t is closed. Otherwise it wraps the error
+// from the Dialer or the TLS handshake. It also wraps transport.ErrUnauthorized if either side rejects the other's
+// certificate.
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	l, err := t.dial(ctx, to)
 	if err != nil {
@@ -130,8 +129,9 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	if err := cmp.Or(t.closedErr(), ctx.Err()); err != nil {
 		return nil, err
 	}
-	// Both ctx and Close end a dial. The context has no deadline, since a net.Dialer may see that
-	// before ctx.Err() does, and returns an error that wraps something else.
+	// Canceling ctx or closing the transport aborts the dial. The derived context has no deadline, because a
+	// net.Dialer can notice a deadline just before ctx.Err() reports it, and would then return an error that does
+	// not wrap ctx.Err().
 	dialing, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(ctx.Err()) })()
@@ -146,7 +146,7 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	return nil, hideContext(err)
 }
 
-// connect opens a connection and greets the peer, until ctx ends.
+// connect opens a connection and performs the handshake. It gives up when ctx is done.
 func (t *Transport) connect(ctx context.Context, to transport.Addr) (*link, error) {
 	conn, err := t.opts.Dialer(ctx, to.WithServerName(""))
 	if err != nil {
@@ -169,7 +169,8 @@ func (t *Transport) connect(ctx context.Context, to transport.Addr) (*link, erro
 	return l, nil
 }
 
-// distinct returns conn in a form that can be the key of a map. Its type may be a struct that cannot.
+// comparableConn returns conn in a form that is usable as a map key. A custom net.Conn may be a struct value that
+// is not comparable, in which case it is wrapped in a pointer.
 func comparableConn(conn net.Conn) net.Conn {
 	if reflect.ValueOf(conn).Comparable() {
 		return conn
@@ -177,7 +178,8 @@ func comparableConn(conn net.Conn) net.Conn {
 	return &struct{ net.Conn }{conn}
 }
 
-// hideContext returns err so that it wraps no end of a context: the one that the caller has is fine.
+// hideContext flattens err to plain text if it wraps a context error. Such an error comes from a context inside the
+// Dialer, and the caller must not mistake it for the cancellation of its own context.
 func hideContext(err error) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return errors.New(err.Error())
@@ -185,6 +187,7 @@ func hideContext(err error) error {
 	return err
 }
 
+// serve accepts connections until the listener is closed or fails permanently.
 func (t *Transport) serve() {
 	for {
 		conn, err := t.opts.Listener.Accept()
@@ -205,8 +208,8 @@ func (t *Transport) serve() {
 	}
 }
 
-// begin notes an accepted connection whose handshake begins. It ends the oldest one if there are too
-// many, and reports whether t is open.
+// beginHandshake registers an incoming connection, and closes the oldest pending handshake if there are too many.
+// If the transport is closed, it closes conn and returns false.
 func (t *Transport) beginHandshake(conn net.Conn) bool {
 	if !t.track(conn) {
 		conn.Close()
@@ -222,11 +225,12 @@ func (t *Transport) beginHandshake(conn net.Conn) bool {
 	return true
 }
 
+// acceptLink performs the handshake on an incoming connection and queues the resulting link for Accept.
 func (t *Transport) acceptLink(conn net.Conn) {
 	l := &link{transport: t, raw: conn, isAccepted: true}
 	l.peer.Addr = transport.MakeAddr("stream", "unknown")
 	if from := conn.RemoteAddr(); from != nil && from.Network() != "" {
-		l.peer.Addr = transport.MakeAddr(from.Network(), cmp.Or(from.String(), "@")) // who dials a Unix socket has none
+		l.peer.Addr = transport.MakeAddr(from.Network(), cmp.Or(from.String(), "@")) // Unix socket clients have no address
 	}
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	err := l.handshake(context.Background(), transport.Addr{})
@@ -246,14 +250,14 @@ func (t *Transport) acceptLink(conn net.Conn) {
 	t.refused(l.peer.Addr, err)
 }
 
-// greeted notes that the handshake of an accepted connection is over.
+// endHandshake removes conn from the list of pending handshakes.
 func (t *Transport) endHandshake(conn net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.handshaking = slices.DeleteFunc(t.handshaking, func(c net.Conn) bool { return c == conn })
 }
 
-// refused tells whoever asked by OnRefused, unless the peer has just hung up.
+// refused calls the function registered with OnRefused, unless err only means that the connection was closed.
 func (t *Transport) refused(from transport.Addr, err error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
 		return
@@ -266,7 +270,7 @@ func (t *Transport) refused(from transport.Addr, err error) {
 	}
 }
 
-// track has Close close conn. It reports whether t is open.
+// track registers conn so that Close will close it. It returns false if the transport is already closed.
 func (t *Transport) track(conn net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -283,7 +287,7 @@ func (t *Transport) untrack(conn net.Conn) {
 	delete(t.conns, conn)
 }
 
-// closedErr returns the error of an operation on a closed transport, nil if it is open.
+// closedErr returns an error wrapping transport.ErrClosed if the transport is closed, and nil otherwise.
 func (t *Transport) closedErr() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -296,8 +300,8 @@ func (t *Transport) closedErr() error {
 	return transport.ErrClosed
 }
 
-// shut closes the listener and all connections, unless that has been done. failure is why, nil if by
-// Close.
+// shutdown closes the listener and all connections. Calls after the first do nothing. The argument failure is the
+// listener error that caused the shutdown, or nil if Close did.
 func (t *Transport) shutdown(failure error) error {
 	t.mu.Lock()
 	conns := t.conns
@@ -314,12 +318,12 @@ func (t *Transport) shutdown(failure error) error {
 		conn.Close()
 	}
 	if failure != nil {
-		return nil // the listener is gone
+		return nil // the listener had already failed, so an error from closing it is irrelevant
 	}
 	return err
 }
 
-// Close closes the listener and all links. It waits for no peer.
+// Close closes the listener and all links. It does not wait for peers.
 func (t *Transport) Close() error {
 	err := t.shutdown(nil)
 	t.work.Wait()

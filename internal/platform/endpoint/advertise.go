@@ -1,5 +1,6 @@
-// Package endpoint has what transports over sockets have in common: how they listen, which address
-// of a listener peers can dial, whom a certificate names, and which errors of a listener pass.
+// Package endpoint contains the code that the socket-based transports share: listening and dialing, choosing the
+// address to advertise, preparing TLS configurations, extracting peer names from certificates, and classifying
+// errors.
 package endpoint
 
 import (
@@ -17,15 +18,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// CheckAdvertised returns what is wrong with an address that peers are to dial. It knows TCP only: what
-// addresses of other networks mean is up to the Dialer.
+// CheckAdvertised returns an error if peers cannot dial a because its host is a wildcard or its port is zero. It
+// checks only TCP addresses; other networks are up to the transport's Dialer.
 func CheckAdvertised(a transport.Addr) error {
 	if !strings.HasPrefix(a.Network(), "tcp") {
 		return nil
 	}
 	host, port, err := net.SplitHostPort(a.String())
 	if err != nil {
-		return nil // a Dialer may complete it
+		return nil // a custom Dialer may supply the port
 	}
 	ip, err := netip.ParseAddr(host)
 	if host == "" || err == nil && ip.Unmap().IsUnspecified() {
@@ -37,10 +38,11 @@ func CheckAdvertised(a transport.Addr) error {
 	return nil
 }
 
-// Advertised returns what peers dial to reach a listener at an address.
+// Advertised returns the address that peers should dial to reach a listener at the given address. For a wildcard
+// address, it picks one of the machine's IP addresses.
 func Advertised(listening net.Addr) (transport.Addr, error) {
 	if socket, ok := listening.(*net.UnixAddr); ok && !strings.HasPrefix(socket.Name, "@") {
-		if path, err := filepath.Abs(socket.Name); err == nil { // peers may run in other folders
+		if path, err := filepath.Abs(socket.Name); err == nil { // peers may have a different working directory
 			return transport.MakeAddr("unix", path), nil
 		}
 	}
@@ -64,14 +66,16 @@ func Advertised(listening net.Addr) (transport.Addr, error) {
 
 type localAddr struct {
 	ip           netip.Addr
-	device       string // interface that has it
-	defaultRoute bool   // whether that leads to other networks
+	device       string // the name of the network interface
+	defaultRoute bool   // whether the default route uses this interface
 }
 
-// chooseAddr returns the one address among locals that other machines are likely to reach: IPv4 rather than
-// IPv6, and the private one on the interface of the default route. Tunnels have private addresses, too, which
-// is why a public default route decides nothing. Without any other address, it is that of the loopback
-// interface.
+// chooseAddr picks the local address that other machines are most likely to reach, and returns an error if the
+// choice is ambiguous. It prefers IPv4 to IPv6, and a private address on the default route's interface to any
+// other. It uses a loopback address only if there is no alternative.
+//
+// If the default route's interface has only a public address, chooseAddr does not fall back to a private address on
+// another interface, because that interface may be a tunnel.
 func chooseAddr(locals []localAddr) (netip.Addr, error) {
 	keep := func(all []localAddr, f func(localAddr) bool) (kept []localAddr) {
 		for _, l := range all {
@@ -107,16 +111,16 @@ func chooseAddr(locals []localAddr) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("this machine has several addresses: %s; Advertise is needed", strings.Join(names, ", "))
 }
 
-// localAddrs returns the addresses of the interfaces that are up and connected. It leaves out what
-// other machines cannot dial, or not for long: the bridges of containers, and virtual addresses.
+// localAddrs returns the addresses of all interfaces that are up and running. It omits container bridges, which
+// other machines cannot reach, and virtual IP addresses, which may move to another machine.
 func localAddrs() ([]localAddr, error) {
 	devices, err := net.Interfaces()
 	if err != nil {
 		return nil, err
 	}
-	routes, _ := os.ReadFile("/proc/net/route") // Linux only
+	routes, _ := os.ReadFile("/proc/net/route") // exists only on Linux
 	gateway := defaultDevice(routes)
-	const interfaces = "/sys/class/net" // likewise
+	const interfaces = "/sys/class/net" // exists only on Linux
 	var locals []localAddr
 	for _, d := range devices {
 		isConnected := d.Flags&net.FlagUp != 0 && d.Flags&net.FlagRunning != 0
@@ -134,20 +138,20 @@ func localAddrs() ([]localAddr, error) {
 	return locals, nil
 }
 
-// isInnerBridge reports whether an interface is a bridge that only connects containers or virtual machines,
-// such as that of Docker. dir is the folder in which Linux describes its interfaces.
+// isInnerBridge reports whether the named interface is a bridge that connects only containers or virtual machines,
+// such as docker0. The argument dir is the sysfs directory that describes the network interfaces.
 func isInnerBridge(dir, name string) bool {
 	if _, err := os.Stat(filepath.Join(dir, name, "bridge")); err != nil {
 		return false
 	}
 	cards, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "device"))
-	stacked, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "lower_*")) // such as a VLAN
+	stacked, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "lower_*")) // a virtual device, such as a VLAN
 	return len(cards)+len(stacked) == 0
 }
 
-// withoutVirtual returns the IP addresses of one interface, whose addrs are in the order of the system. It
-// leaves out an IPv4 address in the network of an earlier one: tools such as keepalived move it between
-// machines.
+// withoutVirtual returns the IP addresses of one interface, given in the operating system's order. It omits any
+// IPv4 address in the same subnet as an earlier one, because that is typically a virtual IP that a tool such as
+// keepalived moves between machines.
 func withoutVirtual(addrs []net.Addr) (ips []netip.Addr) {
 	var networks []netip.Prefix
 	for _, a := range addrs {
@@ -164,12 +168,12 @@ func withoutVirtual(addrs []net.Addr) (ips []netip.Addr) {
 	return ips
 }
 
-// defaultDevice returns the interface of the default route that Linux prefers, in its table of routes. It is
-// "" if there is none.
+// defaultDevice parses the contents of /proc/net/route and returns the interface of the default route with the
+// lowest metric, or "" if there is no default route.
 func defaultDevice(routes []byte) (device string) {
 	least := 0
 	for line := range bytes.Lines(routes) {
-		f := strings.Fields(string(line)) // Iface Destination Gateway Flags RefCnt Use Metric Mask …
+		f := strings.Fields(string(line)) // the columns are Iface, Destination, Gateway, Flags, RefCnt, Use, Metric, Mask, ...
 		if len(f) < 8 || f[1] != "00000000" || f[7] != "00000000" {
 			continue
 		}

@@ -13,8 +13,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Listen returns l, or a listener at address if l is nil, and what peers dial to reach it: advertise, unless
-// that is the zero Addr. An address is "host:port" for TCP, or "unix:" and the path of a socket.
+// Listen returns a listener and the address that peers should dial to reach it. If l is nil, Listen opens a
+// listener at address; see [transport.Listen]. If advertise is the zero Addr, Listen derives the address from the
+// listener; see [Advertised].
 func Listen(address string, l net.Listener, advertise transport.Addr) (net.Listener, transport.Addr, error) {
 	isOwn := l == nil
 	if isOwn {
@@ -33,14 +34,14 @@ func Listen(address string, l net.Listener, advertise transport.Addr) (net.Liste
 	return l, advertise, err
 }
 
-// Dial opens a connection as a transport does whose options have no Dialer.
+// Dial is the default dialer for transports whose options do not set a Dialer.
 func Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 	conn, err := lookup.Dial(ctx, new(net.Dialer).DialContext, to.Network(), to.String())
 	return conn, system.SocketError(err)
 }
 
-// DialError adds the operation and the address to an error of a transport's Dial, unless package net has
-// already put both at the start of the message.
+// DialError prefixes an error from a transport's Dial with "dial" and the address, unless package net has already
+// done so.
 func DialError(to transport.Addr, err error) error {
 	if strings.HasPrefix(err.Error(), fmt.Sprintf("dial %s %s: ", to.Network(), to)) {
 		return err
@@ -48,11 +49,11 @@ func DialError(to transport.Addr, err error) error {
 	return fmt.Errorf("dial %s: %w", to, err)
 }
 
-// IsTemporary reports whether an error of a listener's Accept passes by itself.
+// IsTemporary reports whether an error from a listener's Accept is worth retrying.
 //
-// An error of the operating system is about the connection that was to be accepted, or about
-// resources, as accept(2) explains, except for those that say that the socket is none any more. Any
-// other error is final, since that is how listeners of other kinds say that they are closed.
+// As accept(2) explains, most system errors concern only the pending connection or a shortage of resources, so they
+// are temporary. The exceptions mean that the listening socket itself is invalid. Errors that do not come from the
+// operating system are permanent, because custom listeners use them to report that they are closed.
 func IsTemporary(err error) bool {
 	var errno syscall.Errno
 	if !errors.As(err, &errno) {
@@ -60,7 +61,7 @@ func IsTemporary(err error) bool {
 	}
 	switch errno {
 	case syscall.EBADF, syscall.EINVAL, syscall.ENOTSOCK,
-		10009, 10022, 10038: // the same on Windows
+		10009, 10022, 10038: // the Windows equivalents
 		return false
 	}
 	return true

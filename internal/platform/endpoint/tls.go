@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 )
 
-// CheckTLS returns what is wrong with the options TLS and DialTLS of a transport that accepts links. If
-// both are nil, links are in plaintext.
+// CheckTLS validates the TLS (accepting) and DialTLS (dialing) options of a transport. Both may be nil, which means
+// plaintext.
 func CheckTLS(accepting, dialing *tls.Config) error {
 	switch {
 	case accepting == nil && dialing != nil:
@@ -31,15 +31,15 @@ func CheckTLS(accepting, dialing *tls.Config) error {
 	return nil
 }
 
-// loaded is what a configuration of transport.LoadTLS has as its session cache.
+// loaded is implemented by the value that transport.LoadTLS stores in a configuration's ClientSessionCache field.
+// It gives access to the reloadable certificate files.
 type loaded interface {
 	Renew(*tls.Config)
 	CheckClient(*tls.Config) error
 }
 
-// DialTLS returns the configuration of one link that is dialled: a copy of the option DialTLS, or of TLS
-// if DialTLS is nil. If that one is from transport.LoadTLS, the copy has the authorities that are in the
-// file now.
+// DialTLS returns the TLS configuration for one dialed link: a clone of dialing, or of accepting if dialing is nil.
+// If the original came from transport.LoadTLS, the clone trusts the CAs that are currently in the CA file.
 func DialTLS(accepting, dialing *tls.Config) *tls.Config {
 	config := cmp.Or(dialing, accepting).Clone()
 	if l, ok := config.ClientSessionCache.(loaded); ok {
@@ -48,9 +48,11 @@ func DialTLS(accepting, dialing *tls.Config) *tls.Config {
 	return config
 }
 
-// AcceptTLS returns the configuration of all links that are accepted, made of the option TLS. If that one
-// is a clone of a configuration of transport.LoadTLS, each link obeys the clone, with the authorities that
-// are in the file then. Its own GetConfigForClient would have the link obey the original.
+// AcceptTLS returns the TLS configuration for accepted links, based on the transport's TLS option.
+//
+// A configuration from transport.LoadTLS has a GetConfigForClient function that returns a copy of the original,
+// which would discard any changes that the application made in a clone. AcceptTLS replaces that function with one
+// that preserves those changes and still reloads the CA file for each link.
 func AcceptTLS(config *tls.Config) *tls.Config {
 	l, isLoaded := config.ClientSessionCache.(loaded)
 	if config.GetConfigForClient == nil && !isLoaded {
@@ -58,7 +60,9 @@ func AcceptTLS(config *tls.Config) *tls.Config {
 	}
 	c := config.Clone()
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if config.GetConfigForClient == nil { // so that other servers obey the clone, too
+		// The application cleared GetConfigForClient so that its other servers honor the clone's settings. The CAs
+		// must still be reloaded here.
+		if config.GetConfigForClient == nil {
 			own := config.Clone()
 			l.Renew(own)
 			return own, nil
@@ -69,7 +73,8 @@ func AcceptTLS(config *tls.Config) *tls.Config {
 		}
 		if l, ok := chosen.ClientSessionCache.(loaded); ok {
 			own := config.Clone()
-			if l.Renew(own); own.GetConfigForClient == nil { // it was that of LoadTLS
+			// Renew clears GetConfigForClient only if it is the function that LoadTLS installed.
+			if l.Renew(own); own.GetConfigForClient == nil {
 				return own, nil
 			}
 		}
@@ -78,15 +83,16 @@ func AcceptTLS(config *tls.Config) *tls.Config {
 	return c
 }
 
-// CertifiedHost returns the host of an address as a certificate has it: see [lookup.ASCII] for names. The
-// zone of an IPv6 address, such as eth0 in "fe80::1%eth0", matters on this machine only.
+// CertifiedHost converts a host to the form that appears in certificates. It encodes international names with
+// [lookup.ASCII], and removes an IPv6 zone, such as "%eth0" in "fe80::1%eth0", which is meaningful only on this
+// machine.
 func CertifiedHost(host string) string {
 	host, _, _ = strings.Cut(host, "%")
 	return lookup.ASCII(host)
 }
 
-// Explain returns err with a reason that people understand, if it is the alert by which package tls of the
-// peer refuses this node's certificate.
+// Explain adds a readable explanation to err if it is a TLS alert by which the peer rejects this node's
+// certificate. It returns other errors unchanged.
 func Explain(err error) error {
 	if IsRejection(err) {
 		return fmt.Errorf("the peer does not accept this node's certificate or shared key: %w", err)
@@ -94,8 +100,8 @@ func Explain(err error) error {
 	return err
 }
 
-// ExplainDial is Explain for a node that has dialled with the options TLS and DialTLS of its transport. It also
-// says which usage a certificate of transport.LoadTLS lacks.
+// ExplainDial is like [Explain], but for an error from dialing with the given TLS and DialTLS options. It also
+// points out when a certificate from transport.LoadTLS is missing the clientAuth extended key usage.
 func ExplainDial(err error, accepting, dialing *tls.Config) error {
 	config := cmp.Or(dialing, accepting)
 	if config == nil || !IsRejection(err) {
@@ -109,15 +115,15 @@ func ExplainDial(err error, accepting, dialing *tls.Config) error {
 	return Explain(err)
 }
 
-// IsRejection reports whether err says that the peer does not accept this node's certificate. Package
-// tls has a type for such errors that it does not export.
+// IsRejection reports whether err is a TLS alert by which the peer rejects this node's certificate. It has to match
+// the error's text, because package tls does not export the type of these alerts.
 func IsRejection(err error) bool {
 	var alert *net.OpError
 	return errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate")
 }
 
-// Identities returns the names in the peer's verified certificate: its URIs, or else its common name, or
-// else its DNS names. Names of two kinds never count together, since some authorities check only one.
+// Identities returns the names in the peer's verified certificate: its URIs if it has any, otherwise its common
+// name, and otherwise its DNS names. It never mixes kinds of names, because some CAs validate only one kind.
 func Identities(state *tls.ConnectionState) []string {
 	if len(state.VerifiedChains) == 0 {
 		return nil

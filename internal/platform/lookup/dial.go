@@ -12,23 +12,25 @@ import (
 )
 
 const (
-	// attemptDelay is how long an address has for an answer before the next one is tried, too. RFC 8305
-	// recommends it.
+	// attemptDelay is how long Dial waits for one address before also trying the next. RFC 8305 recommends this
+	// value.
 	attemptDelay = 250 * time.Millisecond
 
-	// maxDelay is how long it takes until all addresses are tried. It shortens attemptDelay where there are
-	// many, but not below minAttemptDelay, which limits the sockets.
+	// maxDelay is the time within which Dial aims to have tried all addresses. With many addresses, Dial shortens
+	// attemptDelay to meet it, but not below minAttemptDelay, which limits how fast sockets are opened.
 	maxDelay        = 2 * time.Second
 	minAttemptDelay = 20 * time.Millisecond
 )
 
-// DialFunc opens a connection, as the method DialContext of a [net.Dialer] does.
+// DialFunc opens a connection, like [net.Dialer.DialContext].
 type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Dial opens a connection to address by dial, until ctx ends. If the host of address is a name, Dial looks it
-// up by net.DefaultResolver and tries all of its IP addresses, as RFC 8305 says: the next one once one fails
-// or has not answered for a moment. A [net.Dialer] does so only if it knows a deadline, which it divides
-// among them. Each call begins with another address, by chance: one may take connections, and serve none.
+// Dial connects to address using dial, and gives up when ctx is done.
+//
+// If the host is a name, Dial resolves it with net.DefaultResolver and races its IP addresses as in RFC 8305 (Happy
+// Eyeballs): it starts the next attempt when the previous one fails or is slow. A [net.Dialer] moves on from an
+// unresponsive address only if it has a deadline to divide among the addresses. Dial shuffles the addresses on each
+// call, so that a host that accepts connections but never serves them does not win every time.
 func Dial(ctx context.Context, dial DialFunc, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	_, notIP := netip.ParseAddr(host)
@@ -45,8 +47,8 @@ func Dial(ctx context.Context, dial DialFunc, network, address string) (net.Conn
 	})
 }
 
-// race returns the first connection that dial opens to one of ips, or else all errors. It
-// closes any other connection, and returns once no dial runs any more.
+// race dials ips with staggered starts and returns the first connection that succeeds, or all errors if every
+// attempt fails. It closes any other connections, and waits for all attempts to finish before returning.
 func race(
 	ctx context.Context, ips []netip.Addr, dial func(context.Context, netip.Addr) (net.Conn, error),
 ) (net.Conn, error) {
@@ -96,8 +98,8 @@ func race(
 	return nil, failure
 }
 
-// alternate returns ips so that IPv4 and IPv6 alternate, for a machine that has only one of them. The first
-// one stays the first.
+// alternate reorders ips so that IPv4 and IPv6 addresses alternate, which helps a machine that can reach only one
+// family. The first address stays first.
 func alternate(ips []netip.Addr) []netip.Addr {
 	var families [2][]netip.Addr
 	for _, ip := range ips {

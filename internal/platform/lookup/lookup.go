@@ -1,5 +1,5 @@
-// Package lookup answers which IP addresses a host name has, and connects to them. Name servers may be
-// silent, ignore questions for one type of records, or name addresses at which nobody answers.
+// Package lookup resolves host names and connects to them. It copes with DNS servers that do not respond, that
+// ignore queries for one record type, or that return unreachable addresses.
 package lookup
 
 import (
@@ -21,16 +21,16 @@ import (
 	"unicode"
 )
 
-// patience is how long a name server may take before it, or the next one, is asked again.
+// retryDelay is how long to wait for a DNS server before repeating the query or trying the next server.
 const retryDelay = 1 * time.Second
 
-// headStart is how long a repeated question for both types of addresses may take before IPs asks for each
-// type alone: the machine may reach only addresses of the other type.
+// headStart is how long IPs waits for the repeated query for both address families before it also queries each
+// family separately. A result with both is preferable, because the machine may be able to reach only one family.
 const headStart = 250 * time.Millisecond
 
-// IPs returns the IP addresses of host, which r looks up. The standard library asks for A and AAAA records
-// together and waits for both, so IPs asks for each type alone in the end: some name servers ignore questions
-// for AAAA records.
+// IPs resolves host to its IP addresses using r. The standard library queries A and AAAA records together and waits
+// for both, but some DNS servers never respond to AAAA queries. If the lookup is slow, IPs therefore also queries
+// each record type separately.
 func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error) {
 	lookup := func(r *net.Resolver, network string) func(context.Context) ([]netip.Addr, error) {
 		return func(ctx context.Context) (ips []netip.Addr, err error) {
@@ -42,7 +42,7 @@ func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error
 					return nil, ctx.Err()
 				}
 			}
-			addrs, err := r.LookupIPAddr(ctx, ASCII(host)) // LookupNetIP drops the zones of IPv6 addresses
+			addrs, err := r.LookupIPAddr(ctx, ASCII(host)) // unlike LookupNetIP, this preserves IPv6 zones
 			for _, a := range addrs {
 				if ip, ok := netip.AddrFromSlice(a.IP); ok {
 					ips = append(ips, ip.Unmap().WithZone(a.Zone))
@@ -53,18 +53,18 @@ func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error
 	}
 	ips, err := query(ctx, host, lookup(r, "ip"), lookup(withFastFailover(r), "ip"), lookup(r, "ip4"), lookup(r, "ip6"))
 	for i, ip := range ips {
-		ips[i] = ip.Unmap() // package net gives IPv4 addresses of /etc/hosts in the form of IPv6
+		ips[i] = ip.Unmap() // package net returns IPv4 addresses from /etc/hosts in IPv4-mapped IPv6 form
 	}
 	return ips, err
 }
 
-// SRV returns the SRV records of name, which r looks up. It leaves out malformed ones if others are left.
+// SRV looks up the SRV records of name using r. It ignores malformed records if there are also valid ones.
 func SRV(ctx context.Context, r *net.Resolver, name string) ([]*net.SRV, error) {
 	lookup := func(r *net.Resolver) func(context.Context) ([]*net.SRV, error) {
 		return func(ctx context.Context) ([]*net.SRV, error) {
 			_, targets, err := r.LookupSRV(ctx, "", "", ASCII(name))
 			if len(targets) > 0 {
-				err = nil // it said that there were malformed ones, too
+				err = nil // the error only reports that some other records were malformed
 			}
 			return targets, err
 		}
@@ -72,8 +72,9 @@ func SRV(ctx context.Context, r *net.Resolver, name string) ([]*net.SRV, error) 
 	return query(ctx, name, lookup(r), lookup(withFastFailover(r)), lookup(r))
 }
 
-// ASCII returns host as name servers and certificates have it: "xn--bcher-kva.example" for "bücher.example".
-// A part that has no such form stays as it is. host may have a port.
+// ASCII converts an international host name to the Punycode form that DNS and certificates use, such as
+// "xn--bcher-kva.example" for "bücher.example". A label that cannot be converted is left unchanged. The host may
+// include a port.
 func ASCII(host string) string {
 	parts := strings.Split(host, ".")
 	for i, part := range parts {
@@ -85,8 +86,9 @@ func ASCII(host string) string {
 	return strings.Join(parts, ".")
 }
 
-// punycode reads the form of part for name servers from the Host header of a request, the one place where the
-// standard library shows it. A library for that would be a requirement of every program with a node.
+// punycode encodes one label of a host name. The standard library exposes its Punycode encoder only through the
+// Host header of an HTTP request, so punycode writes a request and parses it back. Using an IDNA library instead
+// would add a dependency to every program that embeds a node.
 func punycode(part string) string {
 	var text bytes.Buffer
 	if err := (&http.Request{URL: &url.URL{Host: part}}).Write(&text); err != nil {
@@ -99,16 +101,16 @@ func punycode(part string) string {
 	return request.Host
 }
 
-// hasty returns r with less patience: it asks the next name server after a second, and passes over a silent
-// one as long as there is another. The standard library waits 5 s for each, and begins with the first one
-// each time, also for each search domain.
+// withFastFailover returns a resolver like r that moves on to the next DNS server after one second, and afterward
+// skips the unresponsive server as long as another one is available. The standard library waits 5 seconds for each
+// server, and starts again from the first server for every query and every search domain.
 func withFastFailover(r *net.Resolver) *net.Resolver {
 	dial := r.Dial
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
 	var mu sync.Mutex                 // guards isSilent
-	isSilent := make(map[string]bool) // has each name server that was asked
+	isSilent := make(map[string]bool) // has an element for every server queried so far; true if it timed out
 	skip := func(server string) bool {
 		mu.Lock()
 		defer mu.Unlock()
@@ -125,27 +127,27 @@ func withFastFailover(r *net.Resolver) *net.Resolver {
 			if err == nil {
 				time.AfterFunc(retryDelay, func() {
 					if conn.SetDeadline(time.Now().Add(retryDelay)) != nil {
-						return // package net has closed it: there was an answer
+						return // package net has closed the connection, so the server responded in time
 					}
 					mu.Lock()
 					isSilent[server] = true
 					mu.Unlock()
-					_ = conn.SetDeadline(time.Now()) // at worst, it takes 5 s
+					_ = conn.SetDeadline(time.Now()) // if this fails, the standard 5-second timeout applies
 				})
 			}
 			return conn, err
 		}}
 }
 
-// errSilent is why a name server is not asked again.
+// errSilent is the dial error for a DNS server that is skipped because it timed out earlier.
 var errSilent = errors.New("DNS server skipped because it did not respond earlier")
 
-// ask returns the answer to question, which is about name. If there is none after a second, it asks each of
-// again, too, and returns the first answer: the standard library waits 5 s before it repeats a question whose
-// packet was lost.
+// query looks up name by calling first. If there is no result after retryDelay, it also calls all of the retries
+// concurrently, and returns the earliest successful result. The standard library on its own would wait 5 seconds
+// before retrying after a lost packet.
 //
-// It returns when ctx ends. Some look-ups of the standard library do not; they end by themselves after their
-// time-outs.
+// query returns as soon as ctx is done. Some standard library lookups ignore cancellation; they keep running in the
+// background until they time out.
 func query[T any](
 	ctx context.Context, name string, first func(context.Context) (T, error), retries ...func(context.Context) (T, error),
 ) (T, error) {
@@ -155,7 +157,7 @@ func query[T any](
 	}
 	running, cancel := WithoutDeadline(ctx)
 	defer cancel()
-	answers := make(chan answer, 1+len(retries)) // one for each question: nobody waits to send
+	answers := make(chan answer, 1+len(retries)) // large enough that no lookup goroutine blocks on sending
 	start := func(lookup func(context.Context) (T, error)) {
 		go func() {
 			value, err := lookup(running)
@@ -186,7 +188,8 @@ func query[T any](
 	return none, MostSerious(errs)
 }
 
-// MostSerious returns the first error that says more than that a name does not exist, else the first error.
+// MostSerious returns the first error in errs that is not a DNS "no such host" error. If there is no such error, it
+// returns the first non-nil error, or nil.
 func MostSerious(errs []error) error {
 	var missing error
 	for _, err := range errs {
@@ -198,8 +201,9 @@ func MostSerious(errs []error) error {
 	return missing
 }
 
-// WithoutDeadline returns a context that ends when ctx does, and has no deadline. What sees a deadline may report it,
-// as an error of its own, a moment before ctx.Err() does.
+// WithoutDeadline returns a context that is canceled when ctx is done, but that reports no deadline. Code that sees
+// a deadline may return its own timeout error just before ctx.Err() becomes non-nil, and that error would not wrap
+// ctx.Err().
 func WithoutDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	c, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)

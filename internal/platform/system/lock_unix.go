@@ -9,8 +9,9 @@ import (
 	"syscall"
 )
 
-// Lock creates the file at path if there is none, and locks it. The system unlocks it when the process
-// ends. Whoever has locked the file may remove it before unlocking it.
+// Lock takes an exclusive lock on the file at path, creating the file if necessary. It does not block: if the file
+// is already locked, the error wraps [ErrLocked]. The operating system releases the lock when the process exits.
+// The holder may remove the file before unlocking it.
 func Lock(path string) (unlock func() error, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -19,7 +20,8 @@ func Lock(path string) (unlock func() error, err error) {
 	if err := flock(f, syscall.LOCK_EX); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	// Close alone does not unlock f while a child process that is just being started has a copy of it.
+	// Unlock explicitly. Closing f would not release the lock while a newly forked child process still has a copy
+	// of the descriptor.
 	unlock = func() error { return errors.Join(flock(f, syscall.LOCK_UN), f.Close()) }
 	opened, err := f.Stat()
 	if err != nil {
@@ -31,16 +33,19 @@ func Lock(path string) (unlock func() error, err error) {
 	return unlock, nil
 }
 
-// LockDir opens and locks a folder itself, for the case that somebody removes the lock file in it. The
-// lock is shared, and fails if the folder has another such lock. A program that has the folder for itself,
-// such as "flock FOLDER COMMAND", is no error. Neither is a file system that can only lock files.
+// LockDir opens dir and locks the directory itself, which protects it even if its lock file is deleted. The error
+// wraps [ErrLocked] if another LockDir holds the directory.
+//
+// The lock is a shared lock, which distinguishes it from the exclusive lock of a wrapper such as "flock DIR
+// COMMAND". LockDir succeeds without locking if such a wrapper holds the directory, or if the file system cannot
+// lock directories.
 func LockDir(dir string) (_ *os.File, unlock func() error, err error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	unlock = func() error {
-		flock(f, syscall.LOCK_UN) // fails if there is no lock
+		flock(f, syscall.LOCK_UN) // the error is ignored because the directory may not have been locked
 		return f.Close()
 	}
 	isLocked := errors.Is(flock(f, syscall.LOCK_EX), ErrLocked)
@@ -50,10 +55,11 @@ func LockDir(dir string) (_ *os.File, unlock func() error, err error) {
 	return f, unlock, nil
 }
 
-// flock calls the system's flock, which replaces the lock that f has. It does not wait.
+// flock calls flock(2) without blocking. The new lock replaces any lock that f already holds.
 func flock(f *os.File, how int) error {
 	err := error(syscall.EINTR)
-	for errors.Is(err, syscall.EINTR) { // network file systems return that for signals, which Go sends itself
+	// Network file systems return EINTR when a signal arrives, and the Go runtime sends signals to itself.
+	for errors.Is(err, syscall.EINTR) {
 		err = syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB)
 	}
 	if errors.Is(err, syscall.EWOULDBLOCK) {

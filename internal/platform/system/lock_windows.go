@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Lock creates the file at path if there is none, and opens it so that nobody else can open or remove it.
-// The system closes it when the process ends.
+// Lock opens the file at path exclusively, creating it if necessary, so that no other process can open or delete
+// it. If the file is already open, the error wraps [ErrLocked]. Windows closes the file when the process exits.
 func Lock(path string) (unlock func() error, err error) {
 	name, err := syscall.UTF16PtrFromString(path)
 	if err != nil {
@@ -26,7 +26,7 @@ func Lock(path string) (unlock func() error, err error) {
 	return func() error { return syscall.CloseHandle(file) }, nil
 }
 
-// LockDir opens a folder. It needs no lock: nobody can remove a lock file that is open.
+// LockDir opens dir. No directory lock is needed on Windows, where an open lock file cannot be deleted.
 func LockDir(dir string) (f *os.File, unlock func() error, err error) {
 	f, err = os.Open(dir)
 	return f, f.Close, err

@@ -1,4 +1,4 @@
-// Package system hides how operating systems differ: in locks on files, and in the numbers of their errors.
+// Package system hides differences between operating systems in file locking and socket error codes.
 package system
 
 import (
@@ -7,15 +7,17 @@ import (
 	"syscall"
 )
 
-// ErrLocked is wrapped by errors for what another process, or another part of this one, has locked.
+// ErrLocked is wrapped by the error for a file or directory that is already locked, by this process or another.
 var ErrLocked = errors.New("locked")
 
-// windowsErrors has the numbers that Windows returns for sockets. Package syscall names others there.
+// windowsErrors maps Winsock error codes to the portable constants in package syscall, which have different values
+// on Windows.
 var windowsErrors = map[syscall.Errno]syscall.Errno{
 	10048: syscall.EADDRINUSE, 10061: syscall.ECONNREFUSED, 10065: syscall.EHOSTUNREACH,
 }
 
-// SocketError returns an error that wraps err and, on Windows, too, such errors as syscall.EADDRINUSE.
+// SocketError makes errors.Is work with portable constants, such as syscall.EADDRINUSE, on Windows. If err has a
+// known Winsock error code, the result wraps both err and the portable constant. Otherwise SocketError returns err.
 func SocketError(err error) error {
 	var errno syscall.Errno
 	if errors.As(err, &errno) && windowsErrors[errno] != 0 {

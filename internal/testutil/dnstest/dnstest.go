@@ -1,11 +1,12 @@
-// Package dnstest runs a DNS server on loopback, for tests of nodes that find each other by name.
+// Package dnstest runs a DNS server on the loopback interface, for tests in which nodes discover each other by
+// name.
 //
-//	names := dnstest.Start(t)                 // net.DefaultResolver asks it until the end of the test
-//	names.Set("db.test", "127.0.0.1", "::1")  // now, and again whenever the addresses change
+//	names := dnstest.Start(t)                 // replaces net.DefaultResolver during the test
+//	names.Set("db.test", "127.0.0.1", "::1")  // call again to change the addresses
 //	seed, err := resolver.Parse("db.test:7946")
 //
-// Outside of a test, [Listen] starts a server at any address. In a bubble of testing/synctest, names are
-// looked up by [Server.InMemory].
+// Outside a test, use [Listen] to start a server at any address. Inside a testing/synctest bubble, resolve names
+// with [Server.InMemory].
 package dnstest
 
 import (
@@ -25,22 +26,23 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// Server answers over UDP and TCP, on one port. The records of each answer are in random order, and an answer
-// that is too long for UDP is truncated, so that the client asks again over TCP. A name that has no records
-// of any type does not exist. All methods are safe for concurrent use.
+// Server is a DNS server that serves UDP and TCP on the same port. It returns records in random order, and
+// truncates a response that is too large for UDP so that the client retries over TCP. A name without any records
+// gets NXDOMAIN. A Server is safe for concurrent use.
 type Server struct {
 	packets net.PacketConn
 	conns   net.Listener
-	closing context.Context // ends the connections over TCP
+	closing context.Context // canceled by Close, which closes the open TCP connections
 	close   context.CancelFunc
 	work    sync.WaitGroup
 
 	mu      sync.Mutex                       // guards the fields below
-	records map[string][]dnsmessage.Resource // by name, in lower case and with the final dot
+	records map[string][]dnsmessage.Resource // keyed by lowercase name with a trailing dot
 	change  func(network string, reply *dnsmessage.Message) bool
 }
 
-// Start starts a server on loopback and has [net.DefaultResolver] ask it. Both end with the test.
+// Start starts a server on the loopback interface and points [net.DefaultResolver] at it. When the test finishes,
+// the server stops and the default resolver is restored.
 func Start(t testing.TB) *Server {
 	t.Helper()
 	s, err := Listen("127.0.0.1:0")
@@ -58,11 +60,12 @@ func Start(t testing.TB) *Server {
 	return s
 }
 
-// Listen starts a server at "ip:port"; port 0 means a free one. Close ends it.
+// Listen starts a server at addr, which has the form "ip:port". Port 0 picks a free port. The caller must call
+// Close.
 func Listen(addr string) (*Server, error) {
 	readConfig()
 	var errs []error
-	for range 10 { // the port that UDP was given may be in use by TCP
+	for range 10 { // retry, because the port chosen for UDP may be in use for TCP
 		packets, err := net.ListenPacket("udp", addr)
 		if err != nil {
 			return nil, err
@@ -82,7 +85,7 @@ func Listen(addr string) (*Server, error) {
 	return nil, errors.Join(errs...)
 }
 
-// Close ends the server and waits for the answers under way.
+// Close stops the server and waits for responses in progress.
 func (s *Server) Close() error {
 	s.close()
 	err := errors.Join(s.packets.Close(), s.conns.Close())
@@ -90,23 +93,25 @@ func (s *Server) Close() error {
 	return err
 }
 
-// Addr returns the "ip:port" at which the server answers.
+// Addr returns the server's address in the form "ip:port".
 func (s *Server) Addr() string { return s.packets.LocalAddr().String() }
 
-// Resolver returns a resolver that asks the server, whatever /etc/resolv.conf says.
+// Resolver returns a resolver that queries this server instead of the servers in /etc/resolv.conf.
 func (s *Server) Resolver() *net.Resolver {
 	return &net.Resolver{
 		PreferGo: true,
 		Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			dialer := net.Dialer{Resolver: new(net.Resolver)} // a look-up may outlast the test that replaces the default one
+			// Avoid reading net.DefaultResolver here: a lookup may outlive its test and race with the cleanup that
+			// restores that variable.
+			dialer := net.Dialer{Resolver: new(net.Resolver)}
 			return dialer.DialContext(ctx, network, s.Addr())
 		},
 	}
 }
 
-// InMemory returns a resolver that asks the server without a socket, so that time passes in a bubble of
-// testing/synctest while a question is not answered. Its network is "pipe". The server has to be started
-// outside of the bubble.
+// InMemory returns a resolver that queries the server through net.Pipe instead of a socket, so that fake time in a
+// testing/synctest bubble can advance while a query is unanswered. The function passed to [Server.Change] sees
+// these queries with the network "pipe". The server must be started outside the bubble.
 func (s *Server) InMemory() *net.Resolver {
 	return &net.Resolver{
 		PreferGo: true,
@@ -115,15 +120,17 @@ func (s *Server) InMemory() *net.Resolver {
 				return nil, err
 			}
 			client, server := net.Pipe()
-			context.AfterFunc(ctx, func() { client.Close() }) // package net waits for its deadline; a bubble would not end
+			// Package net would wait for its read deadline even after cancellation, which would keep the bubble
+			// from exiting.
+			context.AfterFunc(ctx, func() { client.Close() })
 			go s.serveStream("pipe", server)
 			return client, nil
 		},
 	}
 }
 
-// readConfig has package net read /etc/resolv.conf now. It makes a channel when it does so first, which must
-// not belong to a bubble.
+// readConfig forces package net to read /etc/resolv.conf now. The first read creates a global channel, which must
+// not be created inside a synctest bubble.
 func readConfig() {
 	r := net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, errors.New("not asked")
@@ -131,8 +138,8 @@ func readConfig() {
 	_, _ = r.LookupNetIP(context.Background(), "ip4", "config.test")
 }
 
-// Set has name answered with an A or AAAA record for each of ips from now on, in place of all records that it
-// had. Without any ips the name does not exist. An ip that is none panics.
+// Set replaces all records of name with one A or AAAA record for each IP address. With no addresses, the name no
+// longer exists. Set panics if an address is invalid.
 func (s *Server) Set(name string, ips ...string) {
 	var records []dnsmessage.Resource
 	for _, ip := range ips {
@@ -145,8 +152,8 @@ func (s *Server) Set(name string, ips ...string) {
 	s.set(name, records)
 }
 
-// SetSRV has name answered with an SRV record for each of targets, "host:port", from now on, in place of all
-// records that it had. A target that is none panics.
+// SetSRV replaces all records of name with one SRV record for each target. It panics if a target does not have the
+// form "host:port".
 func (s *Server) SetSRV(name string, targets ...string) {
 	var records []dnsmessage.Resource
 	for _, target := range targets {
@@ -174,14 +181,14 @@ func record(name string, kind dnsmessage.Type, body dnsmessage.ResourceBody) dns
 	return dnsmessage.Resource{Header: header, Body: body}
 }
 
-// fullName returns name with the final dot.
+// fullName returns name in fully qualified form, with a trailing dot.
 func fullName(name string) dnsmessage.Name {
 	return dnsmessage.MustNewName(strings.TrimSuffix(name, ".") + ".")
 }
 
-// Change has change called with each reply before it is sent over network, "udp", "tcp" or "pipe". It may
-// change the reply, and returns whether to send it: a server that returns false is silent. The calls come one
-// at a time; nil ends them.
+// Change installs a hook that is called with each reply before it is sent. The network is "udp", "tcp" or "pipe".
+// The hook may modify the reply, or return false to drop it. Calls to the hook are serialized. Passing nil removes
+// the hook.
 //
 //	names.Change(func(_ string, reply *dnsmessage.Message) bool { reply.RCode = dnsmessage.RCodeServerFailure; return true })
 func (s *Server) Change(change func(network string, reply *dnsmessage.Message) bool) {
@@ -219,7 +226,7 @@ func (s *Server) serveConns() {
 	}
 }
 
-// serveStream answers the questions that come over conn, each behind its length, until the client closes it.
+// serveStream answers length-prefixed queries on conn until the client closes the connection.
 func (s *Server) serveStream(network string, conn net.Conn) {
 	defer conn.Close()
 	for {
@@ -239,7 +246,7 @@ func (s *Server) serveStream(network string, conn net.Conn) {
 	}
 }
 
-// reply returns the answer to a request, nil for none. Both are as on the wire.
+// reply returns the encoded response to an encoded query, or nil if no response should be sent.
 func (s *Server) reply(network string, packed []byte) []byte {
 	var request dnsmessage.Message
 	if err := request.Unpack(packed); err != nil {
@@ -275,7 +282,7 @@ func (s *Server) reply(network string, packed []byte) []byte {
 	return answer
 }
 
-// packetSize returns how many bytes the client takes over UDP.
+// packetSize returns the size in bytes of the largest UDP response that the client accepts.
 func packetSize(request dnsmessage.Message) int {
 	for _, r := range request.Additionals {
 		if r.Header.Type == dnsmessage.TypeOPT {

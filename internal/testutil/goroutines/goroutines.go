@@ -1,4 +1,4 @@
-// Package goroutines reads the stacks of goroutines.
+// Package goroutines captures and parses goroutine stack traces.
 package goroutines
 
 import (
@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// All returns the stacks of all goroutines, the calling one first.
+// All returns the stack traces of all goroutines, starting with the calling goroutine.
 func All() []string {
 	for size := 1<<16 + 1<<11*runtime.NumGoroutine(); ; size *= 2 {
 		buf := make([]byte, size)
@@ -18,7 +18,7 @@ func All() []string {
 	}
 }
 
-// Stack returns the stack of the goroutine with an ID, "" if it has ended.
+// Stack returns the stack trace of the goroutine with the given ID, or "" if that goroutine has exited.
 func Stack(id string) string {
 	for _, g := range All() {
 		if strings.HasPrefix(g, "goroutine "+id+" ") {
@@ -35,20 +35,21 @@ func ID() string {
 	return fields[1]
 }
 
-// Own returns the beginning of the stack of the calling goroutine.
+// Own returns the first kilobyte of the calling goroutine's stack trace.
 func Own() string {
 	buf := make([]byte, 1<<10)
 	return string(buf[:runtime.Stack(buf, false)])
 }
 
-// Bubble returns the number of the bubble in a stack, "" if there is none.
+// Bubble returns the number of the synctest bubble named in a stack trace, or "" if the goroutine is not in a
+// bubble.
 func Bubble(stack string) string {
 	head, _, _ := strings.Cut(stack, "\n")
 	_, rest, _ := strings.Cut(head, "synctest bubble ")
 	return rest[:len(rest)-len(strings.TrimLeft(rest, "0123456789"))]
 }
 
-// Functions returns the functions in a stack without their arguments.
+// Functions returns the function names in a stack trace, one per line, without arguments or file positions.
 func Functions(stack string) string {
 	var b strings.Builder
 	_, calls, _ := strings.Cut(stack, "\n")
@@ -62,14 +63,15 @@ func Functions(stack string) string {
 	return b.String()
 }
 
-// Package returns the package of TopFunction, "" if there is none.
+// Package returns the import path of the function that [TopFunction] finds, or "" if it finds no function.
 func Package(stack string) string {
 	pkg, _ := TopFunction(stack)
 	return strings.ReplaceAll(pkg, "%2e", ".")
 }
 
-// TopFunction returns the package and name of the topmost function in a stack that belongs neither to the
-// standard library nor to this module, except for its tests. They are "" if there is none.
+// TopFunction returns the package and name of the innermost user function in a stack trace. It skips the standard
+// library and this module, except for the module's external test packages. It returns empty strings if no function
+// remains.
 func TopFunction(stack string) (pkg, name string) {
 	lines := strings.Split(stack, "\n")
 	for i, line := range lines[:len(lines)-1] {
@@ -84,7 +86,7 @@ func TopFunction(stack string) (pkg, name string) {
 		if !ok || ours || !strings.HasPrefix(lines[i+1], "\t") || isStandard(pkg, lines[i+1][1:]) {
 			continue
 		}
-		if strings.Trim(last, "0123456789") == "v" { // a major version
+		if strings.Trim(last, "0123456789") == "v" { // the last path element is a major version suffix, such as v2
 			last = filepath.Base(dir)
 		}
 		return pkg, last + "." + function[:max(strings.LastIndexByte(function, '('), 0)]
@@ -92,8 +94,8 @@ func TopFunction(stack string) (pkg, name string) {
 	return "", ""
 }
 
-// isStandard reports whether a package with this file belongs to the standard library. If the program was
-// built with -trimpath, it takes any package without a domain for one.
+// isStandard reports whether pkg, whose source includes the given file, is part of the standard library. In a
+// program built with -trimpath, it treats every import path without a domain name as standard.
 func isStandard(pkg, file string) bool {
 	domain, _, _ := strings.Cut(pkg, "/")
 	gc := runtime.FuncForPC(reflect.ValueOf(runtime.GC).Pointer())
