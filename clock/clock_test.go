@@ -11,14 +11,14 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 )
 
-// calls counts the calls of a timer's function and says when the last one was.
+// calls counts the calls of a timer function and records the time of the last one.
 type calls struct {
 	clock clock.Clock
 	start time.Time
 
 	mu sync.Mutex // guards n and at
 	n  int
-	at time.Duration // since start
+	at time.Duration // time of the last call, relative to start
 }
 
 func newCalls(c clock.Clock) *calls { return &calls{clock: c, start: c.Now()} }
@@ -30,7 +30,8 @@ func (c *calls) add() {
 	c.at = c.clock.Now().Sub(c.start)
 }
 
-// want waits until nothing in the bubble can go on, then compares.
+// want waits until every goroutine in the bubble is blocked, and then checks the number of calls and the time of
+// the last one.
 func (c *calls) want(t *testing.T, n int, at time.Duration) {
 	t.Helper()
 	synctest.Wait()
@@ -48,7 +49,8 @@ func returned(t *testing.T, what string, got, want bool) {
 	}
 }
 
-// TestContract runs in bubbles, where the clock of the machine moves only while everybody waits, and then exactly.
+// TestContract checks the clocks in synctest bubbles, where time advances deterministically and only while all
+// goroutines are blocked.
 func TestContract(t *testing.T) {
 	clocks := []struct {
 		name string
@@ -105,7 +107,7 @@ func TestContract(t *testing.T) {
 		}},
 		{name: "function calls the clock", run: func(t *testing.T, c clock.Clock) {
 			f := newCalls(c)
-			var mu sync.Mutex // guards timer; held around AfterFunc and Reset, which is allowed
+			var mu sync.Mutex // guards timer; the contract allows holding it during AfterFunc and Reset
 			var timer clock.Timer
 			mu.Lock()
 			timer = c.AfterFunc(0, func() {
@@ -140,7 +142,8 @@ func TestSystemRealTime(t *testing.T) {
 	}
 }
 
-// TestWrapMock pins what Wrap's comment says of Mock. In a bubble Mock's sleeps are barriers, and cost nothing.
+// TestWrapMock verifies the limitations of Mock that the documentation of Wrap lists. In a bubble, Mock's sleeps
+// take no real time and act as barriers.
 func TestWrapMock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mock := bclock.NewMock()
@@ -165,9 +168,9 @@ func TestWrapMock(t *testing.T) {
 
 		at := c.Now().Sub(f.start)
 		c.AfterFunc(-time.Second, f.add)
-		f.want(t, 2, time.Minute+time.Second) // not at once
+		f.want(t, 2, time.Minute+time.Second) // the overdue timer has not fired yet
 		mock.Add(0)
-		f.want(t, 3, at-time.Second) // with the next Add, which shows the function the time it was due
+		f.want(t, 3, at-time.Second) // it fires on the next Add, and sees the time at which it was due
 		if now := c.Now().Sub(f.start); now != at {
 			t.Errorf("after Add(0) the clock shows %v, want %v", now, at)
 		}

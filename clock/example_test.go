@@ -29,7 +29,7 @@ func ExampleWrap() {
 	// Output: an hour later: 1970-01-01 01:00:00 +0000 UTC
 }
 
-// A clock that shows the time of another place, and runs functions when the machine's clock does.
+// This example builds a clock that is one hour ahead, but uses the system's timers.
 func ExampleFrom() {
 	skewed := clock.From(func() time.Time { return time.Now().Add(time.Hour) }, time.AfterFunc)
 	ahead := time.Until(skewed.Now())

@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestContract holds each kind that looks something up against the contract.
+// TestContract runs the conformance suite on every kind of resolver that does lookups.
 func TestContract(t *testing.T) {
 	names := dnstest.Start(t)
 	silent, err := dnstest.Listen("127.0.0.1:0")
@@ -39,7 +39,7 @@ func TestContract(t *testing.T) {
 			return r
 		}
 	}
-	// numbered returns another IP address at each call.
+	// numbered returns a function that yields a different IP address on each call.
 	numbered := func() func() string {
 		n := 0
 		return func() string { n++; return fmt.Sprintf("10.0.1.%d", n) }

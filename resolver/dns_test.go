@@ -18,7 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// named returns the addresses that name was looked up for.
+// named returns the given addresses with name as their server name.
 func named(name string, addresses ...string) []transport.Addr {
 	var addrs []transport.Addr
 	for _, a := range addresses {
@@ -27,7 +27,7 @@ func named(name string, addresses ...string) []transport.Addr {
 	return addrs
 }
 
-// wantSet checks an answer as a set without duplicates.
+// wantSet checks that r returns exactly the wanted addresses, in any order and without duplicates.
 func wantSet(t *testing.T, r resolver.Resolver, want ...transport.Addr) {
 	t.Helper()
 	got, err := r.Resolve(t.Context())
@@ -44,7 +44,7 @@ func wantSet(t *testing.T, r resolver.Resolver, want ...transport.Addr) {
 	}
 }
 
-// wantError checks that there is no answer, and returns the error.
+// wantError checks that r returns no addresses and an error that contains all of texts. It returns the error.
 func wantError(t *testing.T, r resolver.Resolver, texts ...string) error {
 	t.Helper()
 	got, err := r.Resolve(t.Context())
@@ -83,7 +83,8 @@ func TestDNS(t *testing.T) {
 	}
 }
 
-// TestHosts: package net gives IPv4 addresses of /etc/hosts in the form of IPv6.
+// TestHosts checks that IPv4 addresses from /etc/hosts are returned as plain IPv4, although package net reports
+// them in IPv4-mapped IPv6 form.
 func TestHosts(t *testing.T) {
 	dnstest.Start(t)
 	got, err := parse(t, "localhost:1").Resolve(t.Context())
@@ -92,7 +93,7 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// TestDNSReplies: what a name server does to its replies.
+// TestDNSReplies checks how the resolver handles unusual and failed DNS replies.
 func TestDNSReplies(t *testing.T) {
 	names := dnstest.Start(t)
 	names.Set("db.test", "10.0.0.1", "10.0.0.2", "2001:db8::1")
@@ -137,7 +138,7 @@ func TestDNSReplies(t *testing.T) {
 	}
 }
 
-// TestDNSSilence: a question that is not answered is asked again after a second.
+// TestDNSSilence checks that an unanswered query is retried after one second.
 func TestDNSSilence(t *testing.T) {
 	names := dnstest.Start(t)
 	names.Set("db.test", "10.0.0.1", "2001:db8::1")
@@ -147,7 +148,7 @@ func TestDNSSilence(t *testing.T) {
 	both := append(named("n1.test", "10.0.0.1:1"), named("slow.test", "10.0.0.2:1")...)
 	for _, c := range []struct {
 		name   string
-		silent func(n int, q dnsmessage.Question) bool // n counts the questions of the type from 1
+		silent func(n int, q dnsmessage.Question) bool // whether to drop query number n (from 1) of this record type
 		spec   string
 		want   []transport.Addr
 		took   time.Duration
@@ -220,9 +221,9 @@ func TestSRV(t *testing.T) {
 		}
 		return true
 	})
-	wantError(t, r, "n1.test", "server misbehaving") // which may pass, where a missing name need not
+	wantError(t, r, "n1.test", "server misbehaving") // the server failure is reported in preference to the missing name
 	names.Change(nil)
-	names.SetSRV("_gossip._tcp.test", ".:0") // RFC 2782: decidedly no such service
+	names.SetSRV("_gossip._tcp.test", ".:0") // RFC 2782: the service is explicitly unavailable
 	wantSet(t, r)
 
 	names.SetSRV("_gossip._tcp.test", "n2.test:0")
@@ -234,7 +235,8 @@ func TestSRV(t *testing.T) {
 	wantSet(t, r, named("n2.test", "10.0.0.2:7946")...)
 }
 
-// TestBounds: names and addresses beyond the bound are drawn, so that each is named now and then.
+// TestBounds checks that a resolver with more names or addresses than the limit returns random subsets, so that
+// each address is eventually returned.
 func TestBounds(t *testing.T) {
 	names := dnstest.Start(t)
 	var ips, targets []string
@@ -256,7 +258,7 @@ func TestBounds(t *testing.T) {
 		{spec: "srv=_many._tcp.test", most: 50, all: 60},
 	} {
 		r, seen := parse(t, c.spec), make(map[transport.Addr]bool)
-		for range 100 { // a sound resolver fails once in 10^44 runs
+		for range 100 { // a correct resolver fails this check once in 10^44 runs
 			addrs, err := r.Resolve(t.Context())
 			if err != nil || len(addrs) != c.most {
 				t.Fatalf("%s: %d addresses, %v, want %d", c.spec, len(addrs), err, c.most)

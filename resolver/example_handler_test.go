@@ -14,7 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// A node tells new ones by HTTP whom to join: itself and the peers that it has links to.
+// In this example, a node serves its own address and those of its peers over HTTP, so that new nodes can find the
+// cluster.
 func ExampleHandler() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -41,7 +42,7 @@ func ExampleHandler() {
 	})
 	mux := http.NewServeMux()
 	mux.Handle("/peers", resolver.Handler(peers))
-	server := httptest.NewServer(mux) // on a port of your server, behind a load balancer
+	server := httptest.NewServer(mux) // in production, serve this behind a load balancer
 	defer server.Close()
 
 	seed, err := resolver.Parse("http-lb=" + server.URL + "/peers")

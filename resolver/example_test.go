@@ -27,7 +27,7 @@ func ExampleParse() {
 	// parse resolver "carrier-pigeon=coop 7": unknown kind "carrier-pigeon": want dns, file, http-lb, lb, srv, tcp or unix
 }
 
-// The addresses of a command line, with a port where they have none. docs/guide/discovery.md shows it.
+// This example parses seeds from a command line, with a default port.
 func ExampleParseAll() {
 	args := []string{"10.0.0.1", "10.0.0.2:7947"}
 
@@ -48,7 +48,7 @@ func ExampleParseAll() {
 	// parse resolver "": empty address
 }
 
-// A resolver of one's own: peers are whoever the environment names at the moment.
+// This example defines a custom resolver that reads the peers from an environment variable on every call.
 func ExampleFunc() {
 	fromEnv := resolver.Func(func(context.Context) ([]transport.Addr, error) {
 		var addrs []transport.Addr

@@ -97,7 +97,7 @@ func TestFileErrors(t *testing.T) {
 	})
 }
 
-// TestFileRewritten: while a file is being written, its last content counts.
+// TestFileRewritten checks that the last valid contents are used while the file is being rewritten.
 func TestFileRewritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "peers")
@@ -114,7 +114,7 @@ func TestFileRewritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantSet(t, r, one)
-		time.Sleep(10 * time.Second) // nobody writes for so long
+		time.Sleep(10 * time.Second) // the file stays invalid until the grace period is over
 		wantError(t, r, path)
 
 		write(t, path, "10.0.0.2:7946\n")

@@ -89,10 +89,10 @@ func TestHTTPErrors(t *testing.T) {
 	}
 }
 
-// TestHTTPConnections: another node behind a balancer may answer each call. The program's own connection to
-// that server stays open.
+// TestHTTPConnections checks that each call uses a new connection, so that it can reach a different node behind a
+// load balancer, and that the application's own connection to the server stays open.
 func TestHTTPConnections(t *testing.T) {
-	var from []string // the connection of each request
+	var from []string // the client address of each request
 	server := serve(t, func(_ http.ResponseWriter, r *http.Request) { from = append(from, r.RemoteAddr) })
 	program := func() {
 		t.Helper()
@@ -120,7 +120,8 @@ func TestHTTPConnections(t *testing.T) {
 	}
 }
 
-// TestHTTPProxy: a proxy that is not meant to be asked, or knows no such server, is easy to overlook.
+// TestHTTPProxy checks that errors name the proxy, because an unintended or misconfigured proxy is easy to
+// overlook.
 func TestHTTPProxy(t *testing.T) {
 	dnstest.Start(t)
 	before := http.DefaultTransport
@@ -141,8 +142,8 @@ func TestHTTPProxy(t *testing.T) {
 	}
 }
 
-// TestHTTPNames: the server is found although its name server ignores questions for AAAA records, and by a
-// DialContext of the program that knows another name.
+// TestHTTPNames checks that the server is reached when DNS ignores AAAA queries, and when only the application's
+// custom DialContext knows its name.
 func TestHTTPNames(t *testing.T) {
 	names := dnstest.Start(t)
 	names.Set("lb.test", "127.0.0.1")
@@ -167,13 +168,13 @@ func TestHTTPNames(t *testing.T) {
 	wantSet(t, parse(t, "http-lb=own.test"), want)
 }
 
-// TestHTTPRedirects has a client in memory answer, which may have a policy of its own.
+// TestHTTPRedirects checks which redirects are followed, with and without a custom CheckRedirect.
 func TestHTTPRedirects(t *testing.T) {
 	follow := func(*http.Request, []*http.Request) error { return nil }
 	for _, c := range []struct {
 		to     string
 		policy func(*http.Request, []*http.Request) error
-		err    string // "": the redirect is followed
+		err    string // the expected error, or "" if the redirect is followed
 	}{
 		{to: "https://LB.test:8443/there"},
 		{to: "https://other.test/there", policy: follow},
@@ -216,7 +217,7 @@ func TestHandler(t *testing.T) {
 	addrs = []transport.Addr{
 		transport.MakeAddr("tcp", "10.0.0.1:7946"),
 		transport.MakeAddr("tcp", "[fe80::1%eth0]:7946").WithServerName("db.test"),
-		transport.MakeAddr("tcp", "db.test:7946"), // not looked up
+		transport.MakeAddr("tcp", "db.test:7946"), // served unresolved
 		transport.MakeAddr("unix", "/run/a.sock"),
 	}
 	others := []transport.Addr{

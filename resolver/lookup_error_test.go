@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestLookupError: a name that an operator wrote without a kind is left to the Dialer if it cannot be looked up.
+// TestLookupError checks that a name written without a kind is returned in a LookupError if it cannot be resolved.
 func TestLookupError(t *testing.T) {
 	names := dnstest.Start(t)
 	names.Set("db.test", "10.0.0.1")
@@ -23,7 +23,7 @@ func TestLookupError(t *testing.T) {
 	write(t, mixed, "gone.test:1\ndb.test:1\n")
 	for _, c := range []struct {
 		spec string
-		want []string // left to the Dialer
+		want []string // the expected LookupError.Addrs
 	}{
 		{spec: "gone.test:1", want: []string{"gone.test:1"}},
 		{spec: "gone.test.:1", want: []string{"gone.test.:1"}},

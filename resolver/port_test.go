@@ -11,14 +11,14 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestPort: with a port in the Options, an address may be a host alone, by itself and in a list.
+// TestPort checks that Options.Port supplies a missing port, both for a single address and in a list.
 func TestPort(t *testing.T) {
 	names := dnstest.Start(t)
 	names.Set("db.test", "10.0.0.9", "2001:db8::9")
 	opts := &resolver.Options{Port: 7946}
 	for _, c := range []struct {
 		spec, network, address string
-		err                    string // with and without a port
+		err                    string // the expected error, whether or not Options.Port is set
 	}{
 		{spec: "10.0.0.1", address: "10.0.0.1:7946"},
 		{spec: "tcp=10.0.0.1", address: "10.0.0.1:7946"},

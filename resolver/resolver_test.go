@@ -25,7 +25,7 @@ func TestStatic(t *testing.T) {
 			given := slices.Clone(c.addrs)
 			r := resolver.Static(given...)
 			clear(given)
-			for range 2 { // the second answer does not notice what was done to the first
+			for range 2 { // modifying the first result must not affect the second
 				got, err := r.Resolve(t.Context())
 				if err != nil || !slices.Equal(got, c.addrs) {
 					t.Fatalf("Resolve() = %v, %v, want %v", got, err, c.addrs)
@@ -61,7 +61,7 @@ func TestParse(t *testing.T) {
 		{spec: "unix=/run/node.sock", network: "unix", address: "/run/node.sock"},
 		{spec: "unix=a b:c", network: "unix", address: "a b:c"},
 		{spec: "unix=@abstract", network: "unix", address: "@abstract"},
-		{spec: "unix:/run/node.sock", network: "unix", address: "/run/node.sock"}, // as a transport listens there
+		{spec: "unix:/run/node.sock", network: "unix", address: "/run/node.sock"}, // the syntax that transport.Listen uses
 		{spec: "unix:node.sock", network: "unix", address: "node.sock"},
 		{spec: "tcp=unix:7946", network: "tcp", address: "unix:7946"},
 	} {
@@ -80,7 +80,7 @@ func TestParse(t *testing.T) {
 func TestParseErrors(t *testing.T) {
 	for _, c := range []struct {
 		spec, want string
-		kind       bool // the error wraps ErrKind
+		kind       bool // whether the error must wrap ErrKind
 	}{
 		{spec: "", want: "empty address"},
 		{spec: "tcp=", want: "empty address"},

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// get checks what a Get returns; nil means that key is not in the store.
+// get checks the result of Get. A nil want means that key must not be in the store.
 func get(t *testing.T, s storage.Store, key string, want []byte) {
 	t.Helper()
 	got, err := s.Get(t.Context(), key)
@@ -92,7 +92,7 @@ func TestMemoryContext(t *testing.T) {
 	get(t, &s, "key", []byte("old"))
 }
 
-// TestMemoryConcurrently is for the race detector, and checks that no value is torn.
+// TestMemoryConcurrently checks that no value is torn, and gives the race detector concurrent calls to observe.
 func TestMemoryConcurrently(t *testing.T) {
 	var s storage.Memory
 	values := [][]byte{bytes.Repeat([]byte("a"), 100), bytes.Repeat([]byte("b"), 200)}

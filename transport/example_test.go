@@ -12,7 +12,7 @@ func ExampleAddr() {
 	a := transport.MakeAddr("tcp", "[2001:db8::1]:7946")
 	fmt.Println(a, "in", a.Network())
 
-	links := map[transport.Addr]int{a: 3} // an Addr can be the key of a map
+	links := map[transport.Addr]int{a: 3} // an Addr can be a map key
 	text, err := json.Marshal(links)
 	if err != nil {
 		fmt.Println(err)
@@ -28,7 +28,7 @@ func ExampleAddr() {
 	// 3 <nil>
 }
 
-// The error of a link that has ended names the operation, the peer, ErrClosed, and the cause if there is one.
+// An error from a closed link names the operation and the peer, and wraps both ErrClosed and the cause, if known.
 func Example_errClosed() {
 	peer := transport.Peer{Addr: transport.MakeAddr("tcp", "10.0.0.1:7946")}
 	cause := errors.New("connection reset by peer")

@@ -13,10 +13,10 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// A node that accepts only peers with a certificate from its authority. The option TLS of package
-// grpctransport is the same.
+// This example creates a transport that accepts only peers with a certificate from its CA. Package grpctransport
+// has the same TLS option.
 func ExampleLoadTLS() {
-	defer saveFiles()() // ca.pem, node.pem and node.key, in the working directory
+	defer saveFiles()() // writes ca.pem, node.pem and node.key to the working directory
 	address := "127.0.0.1:0"
 
 	secure, err := transport.LoadTLS("ca.pem", "node.pem", "node.key")
@@ -29,7 +29,7 @@ func ExampleLoadTLS() {
 	}
 
 	defer t.Close()
-	link, err := t.Dial(context.Background(), t.Addr()) // to itself, for want of others
+	link, err := t.Dial(context.Background(), t.Addr()) // dials itself, because this example has no other node
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -37,9 +37,10 @@ func ExampleLoadTLS() {
 	// Output: linked to node-1
 }
 
-// A node that accepts only peers with one of its keys. The option TLS of package grpctransport is the same.
+// This example creates a transport that accepts only peers with one of its shared keys. Package grpctransport has
+// the same TLS option.
 func ExampleKeyring() {
-	key, next := make([]byte, 32), make([]byte, 32) // in your program, all nodes read the same ones
+	key, next := make([]byte, 32), make([]byte, 32) // in a real cluster, all nodes load the same keys
 	rand.Read(key)
 	rand.Read(next)
 	address := "127.0.0.1:0"
@@ -59,7 +60,7 @@ func ExampleKeyring() {
 		log.Fatal(err)
 	}
 
-	link, err := t.Dial(context.Background(), t.Addr()) // to itself, for want of others
+	link, err := t.Dial(context.Background(), t.Addr()) // dials itself, because this example has no other node
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -73,7 +74,8 @@ type exampleTB struct{ testing.TB }
 func (exampleTB) Helper()           {}
 func (exampleTB) Fatal(args ...any) { log.Fatal(args...) }
 
-// saveFiles changes to a new folder with a certificate. The returned function removes the folder.
+// saveFiles changes to a temporary directory and writes certificate files to it. The returned function removes the
+// directory.
 func saveFiles() func() {
 	before, err := os.Getwd()
 	if err != nil {

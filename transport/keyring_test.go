@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// key returns a key of 16 bytes that differs for each name.
+// key derives a 16-byte test key from name.
 func key(name string) []byte { return bytes.Repeat([]byte(name), 16)[:16] }
 
 func keyring(t *testing.T, keys ...[]byte) *transport.Keyring {
@@ -27,7 +27,7 @@ func keyring(t *testing.T, keys ...[]byte) *transport.Keyring {
 	return k
 }
 
-// tries dials from each of two nodes to the other, and reports whether both get a link.
+// tries dials in both directions between two transports, and reports whether both dials yield a link.
 func tries(t *testing.T, one, two transport.Transport) bool {
 	t.Helper()
 	ok := 0
@@ -56,7 +56,7 @@ func tries(t *testing.T, one, two transport.Transport) bool {
 	return ok == 2
 }
 
-// TestKeyring has two nodes with different lists of keys dial each other.
+// TestKeyring checks which combinations of keyrings let two nodes connect.
 func TestKeyring(t *testing.T) {
 	a, b, c := key("a"), key("b"), key("c")
 	for _, tt := range []struct {
@@ -86,7 +86,8 @@ func TestKeyring(t *testing.T) {
 	}
 }
 
-// TestKeyringAnywhere dials nodes by all kinds of addresses, on machines whose clocks are centuries apart.
+// TestKeyringAnywhere checks that shared keys work with any kind of address, and with clocks that are centuries
+// apart.
 func TestKeyringAnywhere(t *testing.T) {
 	keys := keyring(t, key("a"))
 	at := func(now time.Time) *tls.Config {
@@ -153,7 +154,7 @@ func TestKeyringSet(t *testing.T) {
 	}
 }
 
-// TestKeyringRefusal has both ends say why there is no link, whichever of them finds out first.
+// TestKeyringRefusal checks that both sides report a key mismatch, whichever side detects it.
 func TestKeyringRefusal(t *testing.T) {
 	const found, told = "the peer's key is not in this node's keyring",
 		"the peer does not accept this node's certificate or shared key: "
@@ -162,7 +163,7 @@ func TestKeyringRefusal(t *testing.T) {
 	for _, tt := range []struct {
 		name             string
 		from             *tls.Config
-		dialler, dialled string // what their errors say
+		dialler, dialled string // the expected error text on each side
 	}{
 		{"the dialler finds out", keyring(t, key("b")).TLS(), found, told},
 		{"the dialled node finds out", keyring(t, key("b"), key("a")).TLS(), told, found},
@@ -191,7 +192,8 @@ func TestKeyringRefusal(t *testing.T) {
 	}
 }
 
-// TestKeyringResumesNoSession has a client come back whose key has been removed meanwhile.
+// TestKeyringResumesNoSession checks that a client whose key has been removed cannot reconnect by resuming a TLS
+// session.
 func TestKeyringResumesNoSession(t *testing.T) {
 	keys := keyring(t, key("old"))
 	server := serve(t, keys.TLS())
@@ -230,7 +232,8 @@ func TestKeyringErrors(t *testing.T) {
 	}
 }
 
-// TestKeyringStaysCompatible pins what nodes of all releases make of a key: else they refuse each other.
+// TestKeyringStaysCompatible checks the key pair that is derived from a shared key. If it changed, nodes of
+// different releases would reject each other.
 func TestKeyringStaysCompatible(t *testing.T) {
 	cert, err := keyring(t, []byte("0123456789abcdef")).TLS().GetCertificate(nil)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// abandon leaves the file of a socket, as a crash does.
+// abandon creates a stale socket file, as a crashed process would leave.
 func abandon(t *testing.T, path string) {
 	t.Helper()
 	l, err := net.Listen("unix", path)
@@ -24,8 +24,8 @@ func abandon(t *testing.T, path string) {
 	l.Close()
 }
 
-// TestListenAtAbandonedSocket listens at a socket that a crashed process has left. One that is in use, and
-// a file of another kind, stay as they are.
+// TestListenAtAbandonedSocket checks that Listen replaces a stale socket file, but not a socket in use or a regular
+// file.
 func TestListenAtAbandonedSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	abandon(t, path)
@@ -57,11 +57,12 @@ func TestListenAtAbandonedSocket(t *testing.T) {
 	}
 }
 
-// TestListenWhileAnotherBegins: while one process looks whether a socket is in use, no other one does.
+// TestListenWhileAnotherBegins checks that Listen fails while another process is starting to listen on the same
+// socket.
 func TestListenWhileAnotherBegins(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	abandon(t, path)
-	unlock, err := system.Lock(path + ".starting") // what the other process has done
+	unlock, err := system.Lock(path + ".starting") // simulates the other process
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +82,7 @@ func TestListenWhileAnotherBegins(t *testing.T) {
 	}
 }
 
-// TestListenAtOnce listens ten times at the same moment, where a crash has left a socket. One call gets it.
+// TestListenAtOnce checks that exactly one of ten concurrent Listen calls on a stale socket succeeds.
 func TestListenAtOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	for range 20 {
@@ -110,8 +111,8 @@ func TestListenAtOnce(t *testing.T) {
 	}
 }
 
-// TestCloseAfterReplacement removes the file of a socket in use, as scripts do before a start. The process
-// that listens there next keeps its own file.
+// TestCloseAfterReplacement deletes the file of a socket in use, as startup scripts often do, and listens there
+// again. Closing the first listener must not remove the second listener's file.
 func TestCloseAfterReplacement(t *testing.T) {
 	address := "unix:" + filepath.Join(t.TempDir(), "s")
 	before, err := transport.Listen(address)

@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestLoadTLSFiles loads files as people and their tools save them.
+// TestLoadTLSFiles loads PEM files with the variations and mistakes that users and tools produce.
 func TestLoadTLSFiles(t *testing.T) {
 	dir := t.TempDir()
 	ca, cert, key := testca.New(t).Save(t, dir, nil)
@@ -43,9 +43,9 @@ func TestLoadTLSFiles(t *testing.T) {
 
 	for _, tt := range []struct {
 		name                    string
-		all                     func(string) string // changes each file
-		caPEM, nodePEM, nodeKey string              // in place of the files
-		want                    string              // in the error; "": none
+		all                     func(string) string // transforms the contents of every file
+		caPEM, nodePEM, nodeKey string              // replacement contents for individual files
+		want                    string              // a substring of the expected error, or "" for success
 	}{
 		{name: "plain"},
 		{name: "byte-order mark", all: func(s string) string { return "\ufeff" + s }},
@@ -106,7 +106,7 @@ func TestLoadTLSFiles(t *testing.T) {
 	}
 }
 
-// utf16Text returns a text as editors on Windows may save it.
+// utf16Text encodes text as UTF-16, as Windows editors may do.
 func utf16Text(order binary.AppendByteOrder, text string) string {
 	var data []byte
 	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// kind is a transport that takes configurations of TLS.
+// kind is a transport implementation that supports the TLS options.
 type kind struct {
 	name string
 	open func(address string, accepting, dialling *tls.Config) (transport.Refuser, error)
@@ -27,7 +27,7 @@ var kinds = []kind{
 	}},
 }
 
-// listen returns a transport that the test closes, with the same configuration for both ends of links.
+// listen returns a transport that uses config for both dialing and accepting. It is closed when the test finishes.
 func (k kind) listen(t *testing.T, address string, config *tls.Config) transport.Refuser {
 	t.Helper()
 	node, err := k.open(address, config, nil)
@@ -38,7 +38,7 @@ func (k kind) listen(t *testing.T, address string, config *tls.Config) transport
 	return node
 }
 
-// TestLinksWithRenewedFiles has nodes replace their authority while a link between them is up.
+// TestLinksWithRenewedFiles replaces the CA of two nodes while a link between them is open.
 func TestLinksWithRenewedFiles(t *testing.T) {
 	for _, tt := range kinds {
 		t.Run(tt.name, func(t *testing.T) {
@@ -95,7 +95,8 @@ func TestLinksWithRenewedFiles(t *testing.T) {
 	}
 }
 
-// TestDialTLS has nodes with one configuration for servers and one for clients. Neither does for both ends.
+// TestDialTLS checks nodes with separate server and client configurations, neither of which would work in both
+// roles.
 func TestDialTLS(t *testing.T) {
 	ca := testca.New(t)
 	for _, tt := range kinds {
@@ -121,14 +122,14 @@ func TestDialTLS(t *testing.T) {
 	}
 }
 
-// TestDialTLSErrors lists the pairs of configurations that Listen refuses.
+// TestDialTLSErrors checks which combinations of TLS and DialTLS Listen rejects.
 func TestDialTLSErrors(t *testing.T) {
 	config := testca.New(t).Mutual(t, nil)
-	open := &tls.Config{Certificates: config.Certificates} // asks nobody for a certificate
+	open := &tls.Config{Certificates: config.Certificates} // does not request client certificates
 	for _, tt := range []struct {
 		name                string
 		accepting, dialling *tls.Config
-		want                string // "" if it is fine
+		want                string // the expected error, or "" if the combination is valid
 	}{
 		{"none", nil, nil, ""},
 		{"both", config, config, ""},
@@ -149,7 +150,7 @@ func TestDialTLSErrors(t *testing.T) {
 	}
 }
 
-// link returns both ends of a link between two nodes.
+// link opens a link between two transports and returns both of its sides.
 func link(t *testing.T, from, to transport.Transport) (dialled, accepted transport.Link) {
 	t.Helper()
 	dialled, err := from.Dial(t.Context(), to.Addr())

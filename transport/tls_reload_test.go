@@ -24,7 +24,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// loadTLS returns a configuration of LoadTLS with a certificate for what template says.
+// loadTLS issues a certificate from template, saves it to files, and loads them with LoadTLS.
 func loadTLS(t *testing.T, ca *testca.Authority, template *x509.Certificate) *tls.Config {
 	t.Helper()
 	config, err := transport.LoadTLS(ca.Save(t, t.TempDir(), template))
@@ -34,7 +34,7 @@ func loadTLS(t *testing.T, ca *testca.Authority, template *x509.Certificate) *tl
 	return config
 }
 
-// TestCloneOfLoadTLS has a node with a changed clone refuse a peer, whichever of the two dials.
+// TestCloneOfLoadTLS checks that a modified clone of the configuration can reject a peer, whichever side dials.
 func TestCloneOfLoadTLS(t *testing.T) {
 	ca, other := testca.New(t), testca.New(t)
 	refuse := func(tls.ConnectionState) error { return errors.New("this node accepts nobody") }
@@ -53,7 +53,7 @@ func TestCloneOfLoadTLS(t *testing.T) {
 		{name: "GetConfigForClient", change: func(c *tls.Config) {
 			strict := c.Clone()
 			strict.VerifyConnection, strict.GetConfigForClient = refuse, nil
-			c.VerifyConnection = refuse // for dialled links
+			c.VerifyConnection = refuse // applies to dialed links
 			c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return strict, nil }
 		}},
 	} {
@@ -77,7 +77,7 @@ func TestCloneOfLoadTLS(t *testing.T) {
 						accepted <- l
 					}
 				}()
-				if l, err := peer.Dial(t.Context(), node.Addr()); err == nil { // the refusal may come later
+				if l, err := peer.Dial(t.Context(), node.Addr()); err == nil { // the rejection may arrive only after Dial returns
 					defer l.Close()
 				}
 				select {
@@ -90,13 +90,13 @@ func TestCloneOfLoadTLS(t *testing.T) {
 	}
 }
 
-// TestCheckTLS changes the files of a node while it has their configuration.
+// TestCheckTLS checks what CheckTLS reports after the files behind a configuration change.
 func TestCheckTLS(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		template x509.Certificate
 		change   func(t *testing.T, cert, key string)
-		want     []string // in the error; none: nil
+		want     []string // substrings of the expected error; empty for no error
 	}{
 		{name: "fine"},
 		{name: "renewed with a new key, which the node does not get", change: func(t *testing.T, cert, _ string) {
@@ -151,7 +151,7 @@ func TestCheckTLS(t *testing.T) {
 	}
 }
 
-// TestCheckTLSOfAuthorities has the certificates of authorities end before that of the node.
+// TestCheckTLSOfAuthorities checks the warnings for CA certificates that expire before the node's certificate.
 func TestCheckTLSOfAuthorities(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -163,7 +163,7 @@ func TestCheckTLSOfAuthorities(t *testing.T) {
 		}
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
-	issue := func(by, name string, end time.Time) string { // all have one key
+	issue := func(by, name string, end time.Time) string { // all certificates share one key
 		template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: end.AddDate(-2, 0, 0), NotAfter: end,
 			IsCA: name != "node", BasicConstraintsValid: true}
 		issuer := &x509.Certificate{Subject: pkix.Name{CommonName: by}}
@@ -177,7 +177,7 @@ func TestCheckTLSOfAuthorities(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		ca, cert string
-		want     string // in the error; "": nil
+		want     string // a substring of the expected error, or "" for no error
 	}{
 		{"fine", issue("root", "root", late), issue("sub", "node", late) + issue("root", "sub", late), ""},
 		{"ended", issue("root", "root", past), node, "the CA certificate CN=root expires at 2"},
@@ -213,7 +213,8 @@ func TestCheckTLSOfAuthorities(t *testing.T) {
 	}
 }
 
-// TestRenewedCertificateThatPeersRefuse has a node keep the good certificate that it has.
+// TestRenewedCertificateThatPeersRefuse checks that a node keeps using its valid certificate when the renewed one
+// fails verification.
 func TestRenewedCertificateThatPeersRefuse(t *testing.T) {
 	ca, dir := testca.New(t), t.TempDir()
 	authority, cert, key := ca.Save(t, dir, testca.Named("good"))
@@ -228,9 +229,9 @@ func TestRenewedCertificateThatPeersRefuse(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		by     *testca.Authority
-		starts time.Duration // from now
+		starts time.Duration // start of the validity period, relative to now
 		shown  string
-		want   string // in the error of CheckTLS; "": nil
+		want   string // a substring of the expected CheckTLS error, or "" for no error
 	}{
 		{"of another authority", testca.New(t), -time.Hour, "good", "signed by unknown authority"},
 		{"of tomorrow", ca, 24 * time.Hour, "good", "not yet valid"},
@@ -253,8 +254,8 @@ func TestRenewedCertificateThatPeersRefuse(t *testing.T) {
 	}
 }
 
-// TestBorrowedConfigForClient has a node with a configuration of its own choose that of LoadTLS for each link. A
-// peer without a certificate stays out.
+// TestBorrowedConfigForClient checks that a peer without a certificate is rejected when an application copies only
+// GetConfigForClient from LoadTLS into its own configuration.
 func TestBorrowedConfigForClient(t *testing.T) {
 	ca := testca.New(t)
 	secure := loadTLS(t, ca, nil)
@@ -264,7 +265,7 @@ func TestBorrowedConfigForClient(t *testing.T) {
 			node := kind.listen(t, "127.0.0.1:0", own)
 			conn, err := tls.Dial("tcp", node.Addr().String(), &tls.Config{RootCAs: ca.Pool, NextProtos: []string{"h2"}})
 			if err != nil {
-				return // by TLS 1.3, the refusal comes later
+				return // with TLS 1.3, the rejection arrives only after the handshake
 			}
 			defer conn.Close()
 			if _, err := conn.Write([]byte("grapevine/1\n")); err != nil {
@@ -277,7 +278,8 @@ func TestBorrowedConfigForClient(t *testing.T) {
 	}
 }
 
-// TestCertificateForServersOnly dials with such a certificate. The node can accept links, so it starts.
+// TestCertificateForServersOnly checks the dial error for a certificate without the clientAuth usage. The transport
+// still starts, because it can accept links.
 func TestCertificateForServersOnly(t *testing.T) {
 	ca := testca.New(t)
 	server := loadTLS(t, ca, &x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
@@ -296,7 +298,7 @@ func TestCertificateForServersOnly(t *testing.T) {
 	}
 }
 
-// TestZone dials an address whose certificate cannot have its zone.
+// TestZone dials an IPv6 address with a zone, which certificates cannot contain.
 func TestZone(t *testing.T) {
 	config := testca.New(t).Mutual(t, &x509.Certificate{IPAddresses: []net.IP{net.ParseIP("fe80::1")}})
 	for _, kind := range kinds {
@@ -329,7 +331,7 @@ func TestZone(t *testing.T) {
 	}
 }
 
-// TestHTTP2 asks servers for the protocol that newer clients of gRPC insist on.
+// TestHTTP2 checks that servers negotiate "h2" through ALPN, which newer gRPC clients require.
 func TestHTTP2(t *testing.T) {
 	ca := testca.New(t)
 	client := ca.Mutual(t, nil)

@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// serve accepts TLS connections until the end of the test. It sends a byte to each client whose
-// certificate it accepts. It returns its address.
+// serve accepts TLS connections until the test finishes, and returns its address. It sends one byte to each client
+// whose certificate it accepts.
 func serve(t *testing.T, config *tls.Config) string {
 	t.Helper()
 	l, err := tls.Listen("tcp", "127.0.0.1:0", config)
@@ -38,7 +38,8 @@ func serve(t *testing.T, config *tls.Config) string {
 	return l.Addr().String()
 }
 
-// dial connects to a server of serve. The client has a certificate of authority and accepts any server.
+// dial connects to a server started by serve. The client presents a certificate from the given CA, and does not
+// verify the server.
 func dial(t *testing.T, address string, authority *testca.Authority) (tls.ConnectionState, error) {
 	t.Helper()
 	config := authority.Mutual(t, nil)
@@ -83,8 +84,8 @@ func TestLoadTLSReadsFilesAgain(t *testing.T) {
 	for _, step := range []struct {
 		name          string
 		ca, cert, key string
-		one, two      bool   // whether the server accepts clients of these authorities
-		shows         string // name in the certificate of the server
+		one, two      bool   // whether the server accepts clients of the first and the second CA
+		shows         string // the name in the server's certificate
 	}{
 		{"a renewed certificate, too early", oldCA, newCert, newKey, true, false, "first"},
 		{"the authorities overlap", oldCA + newCA, newCert, newKey, true, true, "second"},
@@ -117,7 +118,8 @@ func TestLoadTLSReadsFilesAgain(t *testing.T) {
 	}
 }
 
-// TestLoadTLSNamesFileOfExpiredCertificate has a certificate expire while the new one cannot be read.
+// TestLoadTLSNamesFileOfExpiredCertificate checks that the error names the file when a certificate has expired and
+// its replacement cannot be read.
 func TestLoadTLSNamesFileOfExpiredCertificate(t *testing.T) {
 	template := testca.Named("node")
 	template.NotBefore, template.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
@@ -137,7 +139,8 @@ func TestLoadTLSNamesFileOfExpiredCertificate(t *testing.T) {
 	}
 }
 
-// TestLoadTLSResumesNoSession has a client come back whose authority has been removed meanwhile.
+// TestLoadTLSResumesNoSession checks that a client whose CA has been removed cannot reconnect by resuming a TLS
+// session.
 func TestLoadTLSResumesNoSession(t *testing.T) {
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		t.Run(tls.VersionName(version), func(t *testing.T) {

@@ -18,7 +18,7 @@ func save(ctx context.Context, s storage.Store, key string, value []byte) error 
 	return s.Put(ctx, key, value)
 }
 
-// A store that fails once, and then works.
+// This example fakes a store that fails once and then works.
 func ExampleStore() {
 	ctx := context.Background()
 	var disk storage.Memory
@@ -38,7 +38,7 @@ func ExampleStore() {
 	// 7, <nil>, 2 puts
 }
 
-// A transport with a single peer, whose link breaks after the first frame.
+// This example fakes a transport with a single peer, whose link breaks after the first frame.
 func ExampleTransport() {
 	ctx := context.Background()
 	bad := transport.MakeAddr("tcp", "10.0.0.1:7946")

@@ -17,7 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestContracts checks that fakes without functions keep the contracts.
+// TestContracts checks that the default behavior of the fakes satisfies the contracts.
 func TestContracts(t *testing.T) {
 	addr := transport.MakeAddr("mem", "a")
 	t.Run("Store", func(t *testing.T) {
@@ -46,7 +46,7 @@ func TestContracts(t *testing.T) {
 	})
 }
 
-// passing is a transport whose links are fakes based on those of another transport.
+// passing wraps each link of another transport in a fake Link.
 type passing struct{ transport.Transport }
 
 func (p passing) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
@@ -57,8 +57,7 @@ func (p passing) Dial(ctx context.Context, to transport.Addr) (transport.Link, e
 	return &gossipfake.Link{Base: l}, nil
 }
 
-// TestTransportWithoutFunctions checks the documented behaviour of a Transport and a Link without
-// functions.
+// TestTransportWithoutFunctions checks the documented default behavior of Transport and Link.
 func TestTransportWithoutFunctions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr, link := &gossipfake.Transport{}, &gossipfake.Link{}
@@ -116,7 +115,6 @@ func TestTransportWithoutFunctions(t *testing.T) {
 	})
 }
 
-// A Timer without functions is not pending.
 func TestTimerWithoutFunctionsIsNotPending(t *testing.T) {
 	timer := &gossipfake.Timer{}
 	if stop, reset, again := timer.Stop(), timer.Reset(time.Nanosecond), timer.Stop(); stop || reset || again {
@@ -149,8 +147,7 @@ func every(ctx context.Context, tr transport.Transport, l transport.Link, r reso
 	_ = s.Delete(ctx, "")
 }
 
-// TestFunctionsReplaceBase checks that each fake calls its function if there is one, and otherwise
-// Base.
+// TestFunctionsReplaceBase checks that each fake calls its function if that is set, and Base otherwise.
 func TestFunctionsReplaceBase(t *testing.T) {
 	var got calls
 	tr := &gossipfake.Transport{
@@ -179,7 +176,7 @@ func TestFunctionsReplaceBase(t *testing.T) {
 		PutFunc:    func(context.Context, string, []byte) error { got.of("Put"); return nil },
 		DeleteFunc: func(context.Context, string) error { got.of("Delete"); return nil },
 	}
-	tr.Base, link.Base, res.Base = &gossipfake.Transport{}, &gossipfake.Link{}, &gossipfake.Resolver{} // not asked
+	tr.Base, link.Base, res.Base = &gossipfake.Transport{}, &gossipfake.Link{}, &gossipfake.Resolver{} // Base must not be called
 	clk.Base, timer.Base, store.Base = &gossipfake.Clock{}, &gossipfake.Timer{}, &gossipfake.Store{}
 	want := strings.Split("Addr,Dial,Accept,Close,Send,Recv,Peer,Close of a link,Resolve,Now,AfterFunc,Stop,Reset,Get,Put,Delete", ",")
 	for name, call := range map[string]func(){

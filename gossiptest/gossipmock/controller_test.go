@@ -19,11 +19,11 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// child tells a process started by a test which of the tests below to run.
+// child is the environment variable that tells a child process which test in children to run.
 const child = "GOSSIPMOCK_CHILD"
 
-// forgetful returns a store mock without expected calls, as if the test had forgotten that a node
-// writes to it.
+// forgetful returns a mock store that expects no calls, as if the test's author had forgotten that a node writes to
+// it.
 func forgetful(t gossipmock.T) storage.Store { return forgetfulOf(gossipmock.NewController(t)) }
 
 func forgetfulOf(ctrl *gomock.Controller) storage.Store {
@@ -32,7 +32,7 @@ func forgetfulOf(ctrl *gomock.Controller) storage.Store {
 	return s
 }
 
-// waiting waits for the work of a goroutine that has ended.
+// waiting waits for the result of a goroutine that an unexpected call has terminated.
 func waiting(t *testing.T, s storage.Store) {
 	done := make(chan struct{})
 	go func() {
@@ -42,19 +42,19 @@ func waiting(t *testing.T, s storage.Store) {
 	<-done
 }
 
-// node starts a node and waits for an info that nobody writes.
+// node starts a node and waits for an entry that is never written.
 func node(t *testing.T) {
 	store := forgetful(t)
 	n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
 	_, _ = n.WaitFor(t.Context(), "feature:dark", nil)
 }
 
-// children are tests with an unexpected call, and the rest of their output.
+// children are tests that make an unexpected call, each with its expected exit status and output.
 var children = map[string]struct {
 	test  func(t *testing.T)
-	code  int // exit status: 1 if the test ends, 2 if the process had to be ended
+	code  int // exit status: 1 if the test finishes, 2 if the controller exits the process
 	lines []string
-	not   string // must not be printed
+	not   string // text that must not appear in the output
 }{
 	"on the test's own goroutine": {
 		test: func(t *testing.T) {
@@ -136,15 +136,15 @@ var children = map[string]struct {
 	},
 }
 
-// TestChild runs only in a process that TestController starts.
+// TestChild does nothing unless it runs in a child process of TestUnexpectedCallEndsTest.
 func TestChild(t *testing.T) {
 	if c, ok := children[os.Getenv(child)]; ok {
 		c.test(t)
 	}
 }
 
-// TestUnexpectedCallEndsTest checks that a test ends soon after an unexpected call on any
-// goroutine, and reports the call.
+// TestUnexpectedCallEndsTest checks that an unexpected call on any goroutine is reported, and that the test then
+// finishes promptly.
 func TestUnexpectedCallEndsTest(t *testing.T) {
 	for name, c := range children {
 		t.Run(name, func(t *testing.T) {

@@ -24,9 +24,9 @@ func save(ctx context.Context, s storage.Store, key string, value []byte) error 
 	return s.Put(ctx, key, value)
 }
 
-// A store that fails once, and then works.
+// This example mocks a store that fails once and then works.
 func ExampleMockStore() {
-	t := &exampleT{} // in a test: its *testing.T
+	t := &exampleT{} // in a real test, use the *testing.T
 	defer t.end()
 
 	s := gossipmock.NewMockStore(gossipmock.NewController(t))
@@ -39,9 +39,9 @@ func ExampleMockStore() {
 	// Output: <nil>
 }
 
-// An expected call must be made before the end of the test, or the test fails.
+// The test fails if an expected call has not been made by the time it finishes.
 func ExampleNewController() {
-	t := &exampleT{} // in a test: its *testing.T
+	t := &exampleT{} // in a real test, use the *testing.T
 
 	s := gossipmock.NewMockStore(gossipmock.NewController(t))
 	s.EXPECT().Put(gomock.Any(), gossipmock.Key("incarnation"), gossipmock.Value("7")).Return(nil).Times(2)
@@ -54,7 +54,7 @@ func ExampleNewController() {
 	// true
 }
 
-// Matchers look into the arguments of mocks, for example of your own interface:
+// Matchers inspect the arguments of mocked calls, including calls of your own interfaces, as in
 // w.EXPECT().Changed(m).
 func ExampleInfo() {
 	m := gossipmock.Info(gossipmock.KeyMatches("^feature:"), gossipmock.Value("on"), gossipmock.Origin(7))
@@ -70,10 +70,10 @@ func ExampleInfo() {
 	// false
 }
 
-// A node sends a handshake to the peer it has dialled, and nothing more before the answer: another
-// Send would be unexpected.
+// A node sends a handshake to the peer that it dialed, and then waits for the response. A second Send would be an
+// unexpected call.
 func ExampleHandshake() {
-	t := &exampleT{} // in a test: its *testing.T
+	t := &exampleT{} // in a real test, use the *testing.T
 	defer t.end()
 
 	peer := transport.MakeAddr("tcp", "10.0.0.1:7946")
@@ -120,11 +120,11 @@ func (t *exampleT) end() {
 	}
 }
 
-// A frame can be matched by the infos it carries.
+// A frame can be matched by the entries that it carries.
 func ExampleFrame() {
 	fmt.Println(gossipmock.Frame(gossipmock.Key("feature:dark"), gossipmock.Deleted()))
 	fmt.Println(gossipmock.Frame(gossipmock.Key("feature:dark"), gossipmock.Hops(1), gossipmock.TTL(time.Minute)))
 	// Output:
 	// is a gossip frame that carries an info with key "feature:dark", deleted
-	// is a gossip frame that carries an info with key "feature:dark", hops 1, lifetime 1m0s
+	// is a gossip frame that carries an info with key "feature:dark", hops 1, TTL 1m0s
 }

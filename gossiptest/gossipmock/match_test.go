@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// paid is an info in several forms.
+// These variables represent the same entry in each form that the matchers accept.
 var (
 	paid       = gossip.Info{Value: []byte("paid"), TTL: time.Minute, Hops: 2, NodeID: 3}
 	paidEvent  = gossip.Event{Kind: gossip.Updated, Key: "order/1", Info: paid}
@@ -30,7 +30,7 @@ func body(key, value string, node uint64, ttl time.Duration, state wire.State) w
 	return wire.Body{Node: node, Seq: 1, Stamp: wire.Stamp{Wall: 1}, TTL: int64(ttl), State: state}.With(key, value)
 }
 
-// infos returns a frame that carries infos, the first of them as seen after one link.
+// infos returns an encoded frame that carries the given entries.
 func infos(bodies ...wire.Body) (frame []byte) {
 	for i := range bodies {
 		frame = wire.AppendInfo(frame, &bodies[i], 1, 2, 0)
@@ -121,7 +121,7 @@ func TestMatchers(t *testing.T) {
 	}
 }
 
-// TestMatcherTexts checks the descriptions of expected and actual arguments in failures.
+// TestMatcherTexts checks how failure messages describe the expected and the actual argument.
 func TestMatcherTexts(t *testing.T) {
 	long := strings.Repeat("x", 50)
 	for _, c := range []struct {
@@ -166,7 +166,6 @@ func TestMatcherTexts(t *testing.T) {
 	}
 }
 
-// Invalid arguments of matchers panic.
 func TestInvalidMatchersPanic(t *testing.T) {
 	for name, f := range map[string]func(){
 		"a pattern": func() { gossipmock.KeyMatches("(") },

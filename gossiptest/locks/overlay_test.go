@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestOverlayOfThisGo checks that the command knows the Go that runs the test. .ci/full builds with
-// the overlay.
+// TestOverlayOfThisGo checks that the patches apply to the Go version that runs the test. It does not build with
+// the overlay; .ci/full does that.
 func TestOverlayOfThisGo(t *testing.T) {
 	g, err := findGo()
 	if err != nil {
@@ -53,7 +53,8 @@ func TestOverlayOfThisGo(t *testing.T) {
 	}
 }
 
-// TestRefusals checks the errors for a Go that cannot be changed and for a folder of Go's.
+// TestRefusals checks the errors for a Go installation that cannot be patched and for an output directory inside
+// GOROOT.
 func TestRefusals(t *testing.T) {
 	root := t.TempDir()
 	for path, c := range changes {

@@ -18,15 +18,15 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// disk knows what a crash of the machine would leave of a folder: names that were synced with the
-// folder, and content that was synced with each file.
+// disk models what survives in a directory when the machine crashes: the file names as of the last directory sync,
+// and each file's contents as of its last sync.
 type disk struct {
 	dir string
 
-	mu     sync.Mutex        // guards what follows
-	synced []content         // of each file
-	least  map[string][]byte // the files if only what was synced is on the disk
-	most   map[string][]byte // the files if the system had written names before it was asked to
+	mu     sync.Mutex        // guards the fields below
+	synced []content         // the last synced contents of each file
+	least  map[string][]byte // the surviving files if only synced names reached the disk
+	most   map[string][]byte // the surviving files if unsynced names reached the disk too
 }
 
 // content is what a file contained when it was synced.
@@ -35,7 +35,7 @@ type content struct {
 	data []byte
 }
 
-// newDisk returns the disk of a folder all of whose files are synced.
+// newDisk returns a disk for dir in which all existing files count as synced.
 func newDisk(t *testing.T, dir string) *disk {
 	t.Helper()
 	d := &disk{dir: dir}
@@ -53,7 +53,7 @@ func newDisk(t *testing.T, dir string) *disk {
 	return d
 }
 
-// sync stands for (*os.File).Sync.
+// sync replaces (*os.File).Sync, and records what the sync makes durable.
 func (d *disk) sync(f *os.File) (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -79,7 +79,7 @@ func (d *disk) keep(path string) error {
 	return err
 }
 
-// files returns the synced content of each file in the folder: none if it was never synced.
+// files returns the synced contents of each file in the directory. A file that was never synced is empty.
 func (d *disk) files() (map[string][]byte, error) {
 	entries, err := os.ReadDir(d.dir)
 	files := map[string][]byte{}
@@ -94,7 +94,7 @@ func (d *disk) files() (map[string][]byte, error) {
 	return files, err
 }
 
-// crash writes to image what a crash leaves.
+// crash writes the files that would survive a crash to the directory image.
 func (d *disk) crash(t *testing.T, image string, most bool) {
 	t.Helper()
 	d.mu.Lock()
@@ -110,7 +110,7 @@ func (d *disk) crash(t *testing.T, image string, most bool) {
 	}
 }
 
-// TestContractOnForgetfulDisk runs the suite on a disk that loses in a crash what was not synced.
+// TestContractOnForgetfulDisk runs the conformance suite on a disk that loses all unsynced data in a crash.
 func TestContractOnForgetfulDisk(t *testing.T) {
 	disks := map[storage.Store]*disk{}
 	openDisk := func(t *testing.T, dir string) storage.Store {
@@ -130,7 +130,7 @@ func TestContractOnForgetfulDisk(t *testing.T) {
 	})
 }
 
-// TestSyncFails: a call whose sync fails returns the error, and so does its repetition.
+// TestSyncFails checks that a call returns the error of a failed sync, and that retrying the call does too.
 func TestSyncFails(t *testing.T) {
 	var failure error
 	dir := t.TempDir()
@@ -158,7 +158,8 @@ func TestSyncFails(t *testing.T) {
 	}
 }
 
-// TestFolderCannotBeSynced has a file system that syncs files only, as shared folders of virtual machines do.
+// TestFolderCannotBeSynced checks that the store works on a file system that can sync files but not directories,
+// such as one that a virtual machine shares with its host.
 func TestFolderCannotBeSynced(t *testing.T) {
 	for _, failure := range []error{syscall.EINVAL, syscall.EBADF} {
 		var ofFiles error
@@ -183,7 +184,7 @@ func TestFolderCannotBeSynced(t *testing.T) {
 	}
 }
 
-// TestFolderGone: without its folder, a store does not know what was in it.
+// TestFolderGone checks that Get fails, instead of reporting a missing key, if the directory has been removed.
 func TestFolderGone(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	s := open(t, dir, forget)

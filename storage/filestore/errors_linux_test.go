@@ -20,7 +20,7 @@ func TestFullDisk(t *testing.T) {
 	if err := s.Put(t.Context(), "key", []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink("/dev/full", filepath.Join(dir, "new")); err != nil { // the next Put writes there
+	if err := os.Symlink("/dev/full", filepath.Join(dir, "new")); err != nil { // the next Put writes to this temporary file
 		t.Fatal(err)
 	}
 	if err := s.Put(t.Context(), "key", []byte("new")); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), dir) {
@@ -34,7 +34,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestOnlyOwnerReads checks the modes of a new folder and of all files in it.
+// TestOnlyOwnerReads checks the permissions of a new directory and of all files in it.
 func TestOnlyOwnerReads(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	s := open(t, dir, forget)
@@ -55,7 +55,7 @@ func TestOnlyOwnerReads(t *testing.T) {
 		files++
 		return err
 	})
-	if err != nil || files != 4 { // the folder, its lock and two values
+	if err != nil || files != 4 { // the directory, the lock file and two values
 		t.Errorf("%d files, %v, want 4", files, err)
 	}
 }
@@ -116,7 +116,7 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
-// TestParentNotListed creates a store in a folder that its user may write to, but not list.
+// TestParentNotListed creates a store in a parent directory that is writable but not readable.
 func TestParentNotListed(t *testing.T) {
 	parent := t.TempDir()
 	if err := errors.Join(os.Chmod(filepath.Dir(parent), 0o755), os.Chmod(parent, 0o333)); err != nil {
@@ -133,11 +133,12 @@ func TestParentNotListed(t *testing.T) {
 	})
 }
 
-// TestLockFileRemoved removes the lock file of an open store, which still has the folder for itself.
+// TestLockFileRemoved checks that an open store keeps exclusive access to its directory after its lock file is
+// deleted.
 func TestLockFileRemoved(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir, forget)
-	for _, key := range []string{"", "k"} { // "": the folder is empty
+	for _, key := range []string{"", "k"} { // "" leaves the directory empty
 		if key != "" {
 			if err := s.Put(t.Context(), key, nil); err != nil {
 				t.Fatal(err)
@@ -158,14 +159,14 @@ func TestLockFileRemoved(t *testing.T) {
 	open(t, dir, forget)
 }
 
-// TestFolderReplaced puts the folder of another store in the place of an open one, which keeps off it.
+// TestFolderReplaced checks that an open store does not touch another store's directory that has replaced its own.
 func TestFolderReplaced(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	s := open(t, dir, forget)
 	if err := errors.Join(s.Put(t.Context(), "k", []byte("first")), os.Rename(dir, dir+".old")); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the other store is new, and is there already
+	for range 2 { // first the other store is created, then it is reopened
 		other := open(t, dir, forget)
 		if err := errors.Join(other.Put(t.Context(), "k", []byte("other")), other.Close()); err != nil {
 			t.Fatal(err)
@@ -185,7 +186,7 @@ func TestFolderReplaced(t *testing.T) {
 	}
 }
 
-// TestFolderLockedByOthers opens a new store as a program that "flock FOLDER" has started.
+// TestFolderLockedByOthers checks that Open succeeds in a process started by "flock DIR COMMAND".
 func TestFolderLockedByOthers(t *testing.T) {
 	dir := t.TempDir()
 	folder, err := os.Open(dir)
@@ -196,7 +197,7 @@ func TestFolderLockedByOthers(t *testing.T) {
 	if err := syscall.Flock(int(folder.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // without a lock file, and with one
+	for range 2 { // first without a lock file, then with the one that is left
 		s, err := filestore.Open(dir)
 		if err != nil {
 			t.Fatal(err)
@@ -207,8 +208,8 @@ func TestFolderLockedByOthers(t *testing.T) {
 	}
 }
 
-// asUser calls f with the rights of a user whom permissions bind, unlike the superuser. The rights
-// are those of a thread, which ends with its goroutine.
+// asUser calls f as an unprivileged user, because root bypasses permission checks. It changes the credentials of a
+// single thread, which exits together with its goroutine.
 func asUser(f func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {

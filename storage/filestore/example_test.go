@@ -11,9 +11,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// A node gets the Store in Config.Store. Close it after the node has stopped.
+// Pass the Store to a node in Config.Store, and close it after the node has stopped.
 func Example() {
-	dir, err := os.MkdirTemp("", "example") // a service has a folder such as /var/lib/flags
+	dir, err := os.MkdirTemp("", "example") // a real service would use a directory such as /var/lib/flags
 	if err != nil {
 		log.Fatal(err)
 	}

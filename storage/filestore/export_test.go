@@ -5,7 +5,7 @@ import (
 	"os"
 )
 
-// What the tests use of the inside of the package.
+// These exports give the tests access to the package's internals.
 var (
 	Decode = decode
 	Retry  = retry
@@ -21,8 +21,8 @@ func OpenMkdir(dir string, mkdir func(string, fs.FileMode) error) (*Store, error
 	return open(dir, mkdir, (*os.File).Sync)
 }
 
-// Encode returns the content of the file of key.
+// Encode returns the contents of the file that stores value under key.
 func Encode(key string, value []byte) []byte { return append(head(key, value), value...) }
 
-// Seal writes the magic word and the checksum before data.
+// Seal prefixes data with the magic word and the checksum.
 func Seal(data []byte) []byte { return append([]byte(magic+checksum(data)), data...) }

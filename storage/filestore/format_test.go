@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// TestFormat1 opens a folder that the first release has written. If it fails, nodes lose what they
-// have stored: write a new format instead, and keep reading this one.
+// TestFormat1 opens a directory that release 1 wrote. If this test fails, upgraded nodes would lose their stored
+// data. To change the format, add a new version and keep reading this one.
 func TestFormat1(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/format1")); err != nil {
@@ -112,8 +112,7 @@ func TestLaterFormat(t *testing.T) {
 	}
 }
 
-// FuzzDecode reads files of any content, with and without a right checksum, and files of which one
-// byte was changed.
+// FuzzDecode decodes arbitrary files, with and without a valid checksum, and valid files with one corrupted byte.
 func FuzzDecode(f *testing.F) {
 	f.Add("key", []byte("value"), uint(0), byte(1))
 	f.Add("Ä/\xff\n", []byte("1 \"key\"\nvalue"), uint(20), byte(0x80))

@@ -12,10 +12,10 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-const childVariable = "GRAPEVINE_FILESTORE_CHILD" // the folder and the number of the first value
+const childVariable = "GRAPEVINE_FILESTORE_CHILD" // holds the directory and the number of the first value to write
 
-// TestKill kills processes while they write. What a Put had returned for is there afterwards, and
-// no value is torn.
+// TestKill kills processes while they write, and checks that every completed Put survives and that no value is
+// torn.
 func TestKill(t *testing.T) {
 	if job := os.Getenv(childVariable); job != "" {
 		writeForever(t, job)
@@ -50,8 +50,8 @@ func TestKill(t *testing.T) {
 	}
 }
 
-// killChild starts a process that writes values from number last+1 on, and kills it after some
-// lines of its output. It returns the numbers of the last Put to begin, and of the last to return.
+// killChild starts a process that writes values numbered from last+1, and kills it after the given number of output
+// lines. It returns the numbers of the last Put that started and the last Put that returned.
 func killChild(t *testing.T, dir string, last, lines int) (begun, returned int) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestKill$", "-test.timeout=1m")
@@ -98,7 +98,7 @@ func writeForever(t *testing.T, job string) {
 	t.Fatal(err)
 }
 
-// numbered returns value n, of up to 1 MB.
+// numbered returns test value number n, which is up to 1 MB long.
 func numbered(n int) []byte {
 	return append(fmt.Appendf(nil, "%d:", n), bytes.Repeat([]byte{byte(n)}, n*7919%1_000_000)...)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// open opens a store for the time of a test. It calls sync instead of (*os.File).Sync.
+// open opens a store that is closed when the test finishes. The store calls sync instead of (*os.File).Sync.
 func open(t *testing.T, dir string, sync func(*os.File) error) *filestore.Store {
 	t.Helper()
 	s, err := filestore.OpenSync(dir, sync)
@@ -56,12 +56,12 @@ func TestContract(t *testing.T) {
 	})
 }
 
-// busy returns a store with a Put that never ends, because the disk does not answer.
+// busy returns a store that is stuck in a Put because the disk hangs.
 func busy(t *testing.T, dir string) storage.Store {
 	hangs, over := make(chan struct{}), make(chan struct{})
 	hang := sync.OnceFunc(func() { close(hangs); <-over })
 	s := open(t, dir, func(f *os.File) error {
-		if filepath.Dir(f.Name()) == dir { // not the folder itself
+		if filepath.Dir(f.Name()) == dir { // hang only when syncing a file, not the directory
 			hang()
 		}
 		return nil
@@ -108,7 +108,8 @@ func TestOpenCreatesFolder(t *testing.T) {
 	}
 }
 
-// TestOpenFolderThatExists has a system that does not say of a folder that it exists, such as NFS.
+// TestOpenFolderThatExists checks that Open succeeds whichever error mkdir returns for an existing directory,
+// because that error varies on NFS.
 func TestOpenFolderThatExists(t *testing.T) {
 	for _, failure := range []error{fs.ErrExist, fs.ErrPermission, errors.New("read-only file system")} {
 		mkdir := func(string, fs.FileMode) error { return failure }
@@ -125,7 +126,7 @@ func TestOpenFolderThatExists(t *testing.T) {
 	}
 }
 
-// TestOpenAtOnce opens a new folder ten times at once. One call gets it.
+// TestOpenAtOnce checks that exactly one of ten concurrent Opens of a new directory succeeds.
 func TestOpenAtOnce(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	results := make(chan error)
@@ -151,14 +152,14 @@ func TestOpenAtOnce(t *testing.T) {
 	}
 }
 
-// TestRetry repeats a call while another program reads the file, as happens on Windows.
+// TestRetry checks that a call is retried while another program has the file open, as happens on Windows.
 func TestRetry(t *testing.T) {
 	busy := errors.New("busy")
 	isBusy := func(err error) bool { return err == busy }
 	for _, c := range []struct {
 		name  string
-		busy  int   // calls that find the file in use
-		then  error // of later calls
+		busy  int   // the number of calls that find the file in use
+		then  error // the result of the calls after that
 		want  error
 		calls int
 	}{
@@ -182,7 +183,7 @@ func TestRetry(t *testing.T) {
 	}
 }
 
-// TestOpenRemovesLeftovers: a crash during a Put leaves a file that nobody needs.
+// TestOpenRemovesLeftovers checks that Open removes the temporary file left by a crash during Put.
 func TestOpenRemovesLeftovers(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "new"), []byte("half"), 0o600); err != nil {
@@ -194,8 +195,8 @@ func TestOpenRemovesLeftovers(t *testing.T) {
 	}
 }
 
-// TestFileNames: file names suit every system, also one that ignores case, drops a dot at the end
-// or reserves the names of devices.
+// TestFileNames checks that file names are valid and distinct on every system, including systems that ignore case,
+// drop a trailing dot or reserve device names.
 func TestFileNames(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir, forget)
@@ -215,7 +216,7 @@ func TestFileNames(t *testing.T) {
 	}
 }
 
-// names returns the names of the files in a folder.
+// names returns the names of the files in a directory.
 func names(t *testing.T, dir string) string {
 	t.Helper()
 	files, err := os.ReadDir(dir)
@@ -238,9 +239,9 @@ func BenchmarkStore(b *testing.B) {
 	gossiptest.BenchmarkStore(b, s)
 }
 
-// TestCallAfterPanic checks that a panic during a call, which the program recovers, does not block later ones.
+// TestCallAfterPanic checks that a recovered panic during one call does not block later calls.
 func TestCallAfterPanic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // finds calls that wait for ever
+	synctest.Test(t, func(t *testing.T) { // the bubble detects a deadlock
 		fails := false
 		s := open(t, t.TempDir(), func(*os.File) error {
 			if fails {

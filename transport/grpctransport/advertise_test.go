@@ -11,7 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestListenOnAllInterfaces does so on this machine: its address is one to dial, unless there are several.
+// TestListenOnAllInterfaces listens on a wildcard address, and checks that the advertised address can be dialed or
+// that Listen reports an ambiguous choice.
 func TestListenOnAllInterfaces(t *testing.T) {
 	for _, address := range []string{":0", "0.0.0.0:0", "[::]:0"} {
 		n, err := grpctransport.Listen(address, nil)
@@ -30,7 +31,7 @@ func TestListenOnAllInterfaces(t *testing.T) {
 	}
 }
 
-// TestAdvertisedWildcard advertises what peers cannot dial.
+// TestAdvertisedWildcard checks that advertising an address that peers cannot dial is an error.
 func TestAdvertisedWildcard(t *testing.T) {
 	for address, want := range map[string]string{
 		"0.0.0.0:7946":        "peers cannot dial 0.0.0.0:7946, the wildcard address",

@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// BenchmarkOneWay sends frames from a dialler to an acceptor, both in this process. An operation is a frame, sent and
-// received.
+// BenchmarkOneWay sends frames from the dialing side to the accepting side within one process. One operation is one
+// frame sent and received.
 func BenchmarkOneWay(b *testing.B) {
 	certs := testca.New(b)
 	for _, node := range []struct {
@@ -50,7 +50,7 @@ func BenchmarkOneWay(b *testing.B) {
 	}
 }
 
-// receiveUntilEmpty receives up to the first empty frame.
+// receiveUntilEmpty receives frames until an empty one arrives.
 func receiveUntilEmpty(l transport.Link) error {
 	for {
 		frame, err := l.Recv()
@@ -60,8 +60,8 @@ func receiveUntilEmpty(l transport.Link) error {
 	}
 }
 
-// BenchmarkIdleLink opens links, has a reader wait at both ends of each, and reports what a link costs, both ends
-// together. An operation is 20 links opened and closed.
+// BenchmarkIdleLink reports the memory and goroutines that an idle link uses, counting both sides, each with a
+// blocked Recv. One operation opens and closes 20 links.
 func BenchmarkIdleLink(b *testing.B) {
 	const links = 20
 	certs := testca.New(b)
@@ -109,7 +109,7 @@ func BenchmarkIdleLink(b *testing.B) {
 // usage returns how much memory is in use and how many goroutines there are.
 func usage() (heap, goroutines int64) {
 	runtime.GC()
-	runtime.GC() // the first leaves what the pools hold
+	runtime.GC() // the first collection does not empty the sync.Pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc), int64(runtime.NumGoroutine())

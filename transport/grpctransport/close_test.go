@@ -19,8 +19,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// bubble runs f in a synctest bubble, on a node that listens in memory and dials itself. The bubble ends only
-// if no goroutine is left in it.
+// bubble runs f in a synctest bubble, with a transport that listens in memory and can dial itself. The test fails
+// if any goroutine is left in the bubble.
 func bubble(t *testing.T, f func(t *testing.T, n *grpctransport.Transport, m *memory)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -30,14 +30,14 @@ func bubble(t *testing.T, f func(t *testing.T, n *grpctransport.Transport, m *me
 	})
 }
 
-// outcome runs f in the background; the channel it returns gets f's error.
+// outcome runs f in the background and returns a channel that receives its error.
 func outcome(f func() error) <-chan error {
 	c := make(chan error, 1)
 	go func() { c <- f() }()
 	return c
 }
 
-// pending reports an error if there is one already, though everything that can go on has.
+// pending waits until all goroutines are blocked, and fails the test if the call behind c has already returned.
 func pending(t *testing.T, what string, c <-chan error) {
 	t.Helper()
 	synctest.Wait()
@@ -52,7 +52,7 @@ func recv(l transport.Link) func() error {
 	return func() error { _, err := l.Recv(); return err }
 }
 
-// flood sends on l until that fails.
+// flood returns a function that sends on l until Send fails.
 func flood(l transport.Link) func() error {
 	return func() error {
 		frame := make([]byte, 16<<10)
@@ -64,7 +64,7 @@ func flood(l transport.Link) func() error {
 	}
 }
 
-// TestCloseUnblocks ends a link or a transport in every way while calls are blocked at both ends.
+// TestCloseUnblocks checks that each way of closing a link or a transport unblocks the calls on both sides.
 func TestCloseUnblocks(t *testing.T) {
 	for _, call := range []struct {
 		name string
@@ -90,7 +90,7 @@ func TestCloseUnblocks(t *testing.T) {
 					end.close(n, dialled, accepted)
 					for who, l := range ends {
 						if call.name == "Send" {
-							drain(t, who, l) // the news is behind what the other end sent
+							drain(t, who, l) // the close notification is queued after the frames that the peer sent
 						}
 						if err := <-blocked[who]; !errors.Is(err, transport.ErrClosed) {
 							t.Errorf("blocked %s of the %s: got %v, want %v", call.name, who, err, transport.ErrClosed)
@@ -109,7 +109,7 @@ func TestCloseUnblocks(t *testing.T) {
 	}
 }
 
-// drain receives what may have been on its way when the link ended, and then the end.
+// drain discards the frames that were in flight when the link closed, and checks that Recv then reports the close.
 func drain(t testing.TB, who string, l transport.Link) {
 	t.Helper()
 	for {
@@ -122,8 +122,8 @@ func drain(t testing.TB, who string, l transport.Link) {
 	}
 }
 
-// TestAcceptorsLastFrames has the accepting end send and close at once: the dialling one gets it all, then the end.
-// A transport that closes is no different.
+// TestAcceptorsLastFrames checks that if the accepting side sends frames and immediately closes the link or its
+// transport, the dialing side receives all frames before the error.
 func TestAcceptorsLastFrames(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -157,8 +157,8 @@ func TestAcceptorsLastFrames(t *testing.T) {
 	}
 }
 
-// TestCloseDoesNotWaitForPeers closes a transport whose peers do nothing: one does not receive, another never said that
-// it was one.
+// TestCloseDoesNotWaitForPeers checks that Close returns promptly when one peer is not receiving and another has
+// not completed its handshake.
 func TestCloseDoesNotWaitForPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 		_, accepted := connect(t, n, n)
@@ -169,7 +169,7 @@ func TestCloseDoesNotWaitForPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer silent.Close()
-		reading := outcome(func() error { _, err := io.Copy(io.Discard, silent); return err }) // the server speaks first
+		reading := outcome(func() error { _, err := io.Copy(io.Discard, silent); return err }) // consume the server's HTTP/2 preface
 		synctest.Wait()
 		begin := time.Now()
 		n.Close()
@@ -183,7 +183,8 @@ func TestCloseDoesNotWaitForPeers(t *testing.T) {
 	})
 }
 
-// TestSilentClient has a client connect and say nothing: it is let go of, and keeps nobody waiting.
+// TestSilentClient checks that a client that connects and sends nothing is disconnected, and does not delay other
+// peers.
 func TestSilentClient(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 		silent, err := m.dial(t.Context(), n.Addr())
@@ -204,8 +205,8 @@ func TestSilentClient(t *testing.T) {
 	})
 }
 
-// TestSilentClientBehindProxy has a client connect through a load balancer and say nothing, so that nobody
-// knows its address. It keeps no link out, and Close does not wait for it.
+// TestSilentClientBehindProxy checks that a connection whose RemoteAddr blocks, waiting for a PROXY protocol
+// header, delays neither other links nor Close.
 func TestSilentClientBehindProxy(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 		near, far := net.Pipe()
@@ -223,7 +224,8 @@ func TestSilentClientBehindProxy(t *testing.T) {
 	})
 }
 
-// proxied waits in RemoteAddr for the header of the PROXY protocol, until the connection is closed.
+// proxied is a connection whose RemoteAddr blocks until the connection is closed, as if waiting for a PROXY
+// protocol header.
 type proxied struct{ *stuck }
 
 func (p proxied) RemoteAddr() net.Addr {
@@ -231,8 +233,8 @@ func (p proxied) RemoteAddr() net.Addr {
 	return p.Conn.RemoteAddr()
 }
 
-// TestManySilentClients has more clients connect and say nothing than a server keeps: it closes the oldest of
-// them, and no link. The listener makes a new address whenever it is asked for one.
+// TestManySilentClients checks that when there are too many silent clients, the server closes the oldest of them
+// and never a link. This must hold even if RemoteAddr returns a new pointer on every call.
 func TestManySilentClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory()
@@ -270,8 +272,8 @@ type readdressed struct{ net.Conn }
 
 func (readdressed) RemoteAddr() net.Addr { return new(net.TCPAddr) }
 
-// TestHealthChecks has a load balancer connect and hang up, again and again: that costs a client without a
-// link nothing.
+// TestHealthChecks checks that a load balancer that repeatedly connects and disconnects does not evict a client
+// that has no link yet.
 func TestHealthChecks(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 		connect := func() net.Conn {
@@ -292,7 +294,8 @@ func TestHealthChecks(t *testing.T) {
 	})
 }
 
-// TestClientWithoutAStream has a client connect, say what makes it one of gRPC, and never open a stream.
+// TestClientWithoutAStream checks that a client that completes the HTTP/2 handshake but never opens a stream is
+// disconnected.
 func TestClientWithoutAStream(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 		conn, err := m.dial(t.Context(), n.Addr())
@@ -300,7 +303,7 @@ func TestClientWithoutAStream(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		go io.WriteString(conn, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+"\x00\x00\x00\x04\x00\x00\x00\x00\x00") // and empty settings
+		go io.WriteString(conn, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+"\x00\x00\x00\x04\x00\x00\x00\x00\x00") // the client preface and an empty SETTINGS frame
 		begin := time.Now()
 		io.Copy(io.Discard, conn)
 		if got, least, most := time.Since(begin), time.Minute, 2*time.Minute; got < least || got > most {
@@ -309,7 +312,7 @@ func TestClientWithoutAStream(t *testing.T) {
 	})
 }
 
-// TestClosedTransport calls everything on a transport that is closed, from several goroutines.
+// TestClosedTransport calls every method of a closed transport from several goroutines.
 func TestClosedTransport(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, _ *memory) {
 		accepting := outcome(func() error { _, err := n.Accept(); return err })
@@ -333,7 +336,7 @@ func TestClosedTransport(t *testing.T) {
 	})
 }
 
-// TestCloseEndsDial closes a transport that dials an address where nobody answers.
+// TestCloseEndsDial checks that Close unblocks a Dial to an address that does not respond.
 func TestCloseEndsDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := listen(t, &grpctransport.Options{Listener: newMemory(), Dialer: hang})
@@ -351,7 +354,7 @@ func hang(ctx context.Context, _ transport.Addr) (net.Conn, error) {
 	return nil, ctx.Err()
 }
 
-// TestListenerFails closes the listener under a transport: it cannot accept any more and says why.
+// TestListenerFails checks that Accept reports the cause when the transport's listener is closed externally.
 func TestListenerFails(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 		m.Close()
@@ -362,7 +365,7 @@ func TestListenerFails(t *testing.T) {
 	})
 }
 
-// TestStopEmbeddersServer stops an embedder's server the way that Register's documentation says, while a link is up.
+// TestStopEmbeddersServer stops a shared server as the documentation of Register describes, while a link is open.
 func TestStopEmbeddersServer(t *testing.T) {
 	n, s := register(t, nil, nil)
 	dialled, accepted := connect(t, listen(t, nil), n)
@@ -376,7 +379,8 @@ func TestStopEmbeddersServer(t *testing.T) {
 	}
 }
 
-// TestEmbeddersServerGoesOn closes the transport on an embedder's server: that one lives on and refuses links.
+// TestEmbeddersServerGoesOn checks that a shared server keeps running, and refuses new links, after the transport
+// is closed.
 func TestEmbeddersServerGoesOn(t *testing.T) {
 	n, _ := register(t, nil, nil)
 	cc := client(t, n.Addr().String())
@@ -390,7 +394,8 @@ func TestEmbeddersServerGoesOn(t *testing.T) {
 	}
 }
 
-// TestEmbedderStopsServer has the embedder stop the server without a word: both ends notice.
+// TestEmbedderStopsServer checks that both sides of a link notice when the application stops the shared server
+// without closing the transport.
 func TestEmbedderStopsServer(t *testing.T) {
 	n, s := register(t, nil, nil)
 	dialled, accepted := connect(t, listen(t, nil), n)

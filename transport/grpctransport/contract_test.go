@@ -20,7 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestContract checks every way to have a Transport against the contract.
+// TestContract runs the conformance suite on each kind of Transport.
 func TestContract(t *testing.T) {
 	certs := testca.New(t)
 	overTLS := func(t *testing.T, i int) transport.Transport {
@@ -46,7 +46,8 @@ func TestContract(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			links := 1000
-			if i > 0 { // they are no different
+			// Scale does not depend on the kind of Transport, so only the first kind is tested with many links.
+			if i > 0 {
 				links = 100
 			}
 			gossiptest.TestTransport(t, gossiptest.TransportHarness{
@@ -67,7 +68,7 @@ func TestContract(t *testing.T) {
 	}
 }
 
-// socket returns the i-th Transport of a test, on a Unix socket.
+// socket returns a test's i-th Transport, listening on a Unix socket.
 func socket(t *testing.T, i int) transport.Transport {
 	t.Helper()
 	n, err := grpctransport.Listen("unix:"+filepath.Join(t.TempDir(), fmt.Sprint("node", i)), nil)
@@ -77,7 +78,8 @@ func socket(t *testing.T, i int) transport.Transport {
 	return n
 }
 
-// underWeather returns a function that makes what listen does, those of one test in one Weather.
+// underWeather wraps the transports that listen creates in a fault injector. All transports of one test share the
+// same injector.
 func underWeather(listen func(t *testing.T, i int) transport.Transport) func(t *testing.T, i int) transport.Transport {
 	var w *gossiptest.Weather
 	return func(t *testing.T, i int) transport.Transport {
@@ -88,14 +90,15 @@ func underWeather(listen func(t *testing.T, i int) transport.Transport) func(t *
 	}
 }
 
-// TestWeather has links on Unix sockets and over TLS say whom they lead to though they are wrapped, end with a partition, and be dialled anew.
+// TestWeather checks links over Unix sockets and TLS that are wrapped in a fault injector: they still report their
+// peers, close after a partition, and can be redialed.
 func TestWeather(t *testing.T) {
 	certs := testca.New(t)
 	for _, tt := range []struct {
 		name              string
 		listen            func(t *testing.T, i int) transport.Transport
 		network           string
-		dialled, accepted string // identities
+		dialled, accepted string // the expected Peer().Identity on each side
 	}{
 		{name: "unix", listen: socket, network: "unix"},
 		{name: "tls", listen: func(t *testing.T, i int) transport.Transport {
@@ -136,8 +139,8 @@ func TestWeather(t *testing.T) {
 	}
 }
 
-// TestContractInBubble checks the contract with virtual time, over connections in memory: there, what hangs or is left
-// behind fails at once.
+// TestContractInBubble runs the conformance suite in virtual time over in-memory connections, where a hang or a
+// leaked goroutine fails immediately.
 func TestContractInBubble(t *testing.T) {
 	harness := gossiptest.TransportHarness{
 		New: func(t *testing.T, n int) []transport.Transport {
@@ -183,7 +186,7 @@ func TestContractInBubble(t *testing.T) {
 	}
 }
 
-// embedder is a server with a gossip service and another; to close it is to stop it.
+// embedder is a Transport on a shared server that also serves health checks. Closing it stops the server too.
 type embedder struct {
 	*grpctransport.Transport
 	server *grpc.Server
@@ -196,11 +199,11 @@ func newEmbedder(t *testing.T, opts ...grpc.ServerOption) embedder {
 
 func (e embedder) Close() error {
 	err := e.Transport.Close()
-	e.server.Stop() // not gracefully: there are peers that do not read
+	e.server.Stop() // GracefulStop would block on peers that do not read
 	return err
 }
 
-// silent returns the address of a socket that listens and says nothing.
+// silent returns the address of a socket that accepts connections but never sends anything.
 func silent(t *testing.T) transport.Addr {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -19,8 +19,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestDialFails dials where there is no link to be had. What is known when the connection is up or down is an error of
-// Dial, what the peer says after that is one of the first Recv.
+// TestDialFails checks how failures are reported. A failure to connect is an error from Dial, whereas a rejection
+// after connecting is an error from the first Recv.
 func TestDialFails(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -65,15 +65,15 @@ func TestDialFails(t *testing.T) {
 	}
 }
 
-// TestReasonOutlivesClose has a server refuse a link for want of a token while the dialling node sends and receives. As
-// nodes do, the sender closes the link as soon as Send fails, which says nothing yet: the receiver has the reason.
+// TestReasonOutlivesClose checks that Recv reports why a server rejected a link, even if the sender closes the link
+// first. A node does that when Send fails, and Send's error does not include the status.
 func TestReasonOutlivesClose(t *testing.T) {
 	n, _ := register(t, nil, nil, grpc.StreamInterceptor(
 		func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
 			return status.Error(codes.Unauthenticated, "no token")
 		}))
 	from := listen(t, nil)
-	for range 200 { // who is first is a matter of luck
+	for range 200 { // repeat, because the order of Close and Recv is a race
 		l := dial(t, from, n)
 		receiving := outcome(recv(l))
 		for l.Send(nil) == nil {
@@ -85,7 +85,7 @@ func TestReasonOutlivesClose(t *testing.T) {
 	}
 }
 
-// refused returns an address where nobody listens any more.
+// refused returns an address that refuses connections.
 func refused(t *testing.T) transport.Addr {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -122,7 +122,7 @@ func TestDialerReturnsNothing(t *testing.T) {
 	}
 }
 
-// TestDialSilence dials somebody who takes the connection and says nothing.
+// TestDialSilence dials a server that accepts the connection but never responds.
 func TestDialSilence(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -165,7 +165,7 @@ func TestDialSilence(t *testing.T) {
 	}
 }
 
-// TestContextEndsDialOnly ends the context of a Dial that is over.
+// TestContextEndsDialOnly checks that canceling the context after Dial has returned does not affect the link.
 func TestContextEndsDialOnly(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, _ *memory) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -181,7 +181,7 @@ func TestContextEndsDialOnly(t *testing.T) {
 	})
 }
 
-// TestMetadata has what is in the context of Dial arrive with the stream.
+// TestMetadata checks that outgoing metadata in the context of Dial reaches the server.
 func TestMetadata(t *testing.T) {
 	var got []string
 	n := listen(t, &grpctransport.Options{ServerOptions: []grpc.ServerOption{grpc.StreamInterceptor(
@@ -200,7 +200,7 @@ func TestMetadata(t *testing.T) {
 	}
 }
 
-// TestBacklog dials once more than links may wait.
+// TestBacklog dials one more link than the accept backlog can hold.
 func TestBacklog(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, _ *memory) {
 		var first transport.Link
@@ -217,14 +217,14 @@ func TestBacklog(t *testing.T) {
 		}
 		echo(t, accept(t, n))
 		exchange(t, first)
-		dial(t, n, n) // has the place of the first
+		dial(t, n, n) // fits, because accepting the first link freed a slot
 		for range grpctransport.Backlog {
 			accept(t, n)
 		}
 	})
 }
 
-// TestBubble exchanges frames on a link while hours go by.
+// TestBubble checks that a link keeps working over hours of virtual time.
 func TestBubble(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, _ *memory) {
 		dialled, accepted := connect(t, n, n)

@@ -16,8 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// withTenant returns the options of a node that sends a header on each link, and wants the same from its
-// peers.
+// withTenant returns options for a node that sends a tenant header on every link and requires the same header from
+// its peers.
 func withTenant(tenant string) *grpctransport.Options {
 	send := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
 		open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -36,7 +36,7 @@ func withTenant(tenant string) *grpctransport.Options {
 		return next(srv, s)
 	}
 	checkCall := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		if err := check(ctx); err != nil { // clients without a node call Gossip
+		if err := check(ctx); err != nil { // clients that are not nodes use the unary method Gossip
 			return nil, err
 		}
 		return next(ctx, req)
@@ -47,14 +47,14 @@ func withTenant(tenant string) *grpctransport.Options {
 	}
 }
 
-// A header on each link, by which a node refuses those of another tenant.
+// This example sends a header on every link, and uses it to reject the nodes of another tenant.
 func ExampleOptions_headers() {
 	shop, err := grpctransport.Listen("127.0.0.1:0", withTenant("shop"))
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer shop.Close()
-	go func() { // in a program, the gossip node does this
+	go func() { // in a real program, the gossip node does this
 		for {
 			link, err := shop.Accept()
 			if err != nil {
@@ -72,7 +72,7 @@ func ExampleOptions_headers() {
 		defer peer.Close()
 		link, err := peer.Dial(context.Background(), shop.Addr())
 		if err == nil {
-			_, err = link.Recv() // a refusal comes here
+			_, err = link.Recv() // a rejection is reported by the first Recv
 		}
 		fmt.Println(tenant, "is refused:", errors.Is(err, transport.ErrUnauthorized))
 	}

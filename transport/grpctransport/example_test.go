@@ -17,8 +17,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// Two nodes, each with a server of its own, and a link between them. In a program gossip.New gets the Transport, and
-// what follows is what it does with it.
+// This example opens a link between two transports, each with a dedicated server. A real program passes the
+// Transport to gossip.New, and the node makes these calls.
 func ExampleListen() {
 	one, err := grpctransport.Listen("127.0.0.1:0", nil)
 	if err != nil {
@@ -67,7 +67,7 @@ func ExampleListen() {
 	// the link has ended: true
 }
 
-// A gossip node on the server of a program that serves something else too.
+// This example adds gossip to a gRPC server that also has other services.
 func ExampleRegister() {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -76,7 +76,7 @@ func ExampleRegister() {
 	server := grpc.NewServer()
 	grpc_health_v1.RegisterHealthServer(server, health.NewServer())
 
-	// In a cluster the address is one that other machines can dial: "node-1.example.org:7946".
+	// In a real cluster, use an address that other machines can dial, such as "node-1.example.org:7946".
 	here := transport.MakeAddr("tcp", listener.Addr().String())
 	node, err := grpctransport.Register(server, here, nil)
 	if err != nil {
@@ -85,7 +85,7 @@ func ExampleRegister() {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 
-	link, err := node.Dial(context.Background(), node.Addr()) // to itself, for want of others
+	link, err := node.Dial(context.Background(), node.Addr()) // dials itself, because this example has no other node
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func ExampleRegister() {
 	frame, err := accepted.Recv()
 	fmt.Println("a frame of", len(frame), "bytes, error", err)
 
-	// First the links, then the server: GracefulStop waits for every stream.
+	// Close the transport before stopping the server, because GracefulStop waits for every stream.
 	if err := node.Close(); err != nil {
 		log.Fatal(err)
 	}

@@ -26,8 +26,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestOlderCodec registers a codec of gRPC's older interface for the whole program, as vtprotobuf's documentation
-// advises, and has an interceptor pass on a message of its own.
+// TestOlderCodec checks that an interceptor can substitute its own message when the program has globally registered
+// a codec with gRPC's older interface, as vtprotobuf's documentation recommends.
 func TestOlderCodec(t *testing.T) {
 	usual := encoding.GetCodecV2("proto")
 	encoding.RegisterCodec(vtCodec{})
@@ -59,7 +59,7 @@ func (c cloner) RecvMsg(m any) error {
 	return proto.Unmarshal(b, m.(proto.Message))
 }
 
-// TestAcceptErrors has the listener fail once: only what says that it is closed ends the transport.
+// TestAcceptErrors makes the listener fail once, and checks that only permanent errors close the transport.
 func TestAcceptErrors(t *testing.T) {
 	closed := errors.New("closed, in the words of another listener")
 	for _, tt := range []struct {
@@ -112,8 +112,8 @@ func (f *failingOnce) Accept() (net.Conn, error) {
 	return f.memory.Accept()
 }
 
-// TestConnectionAge has a server tell its clients to leave, while a link is up and stays up. When the link is closed,
-// the connection is closed, too, though the peer's host takes no more bytes.
+// TestConnectionAge checks that a link stays open after the server sends GOAWAY, and that closing the link then
+// closes the connection even if the peer has stopped reading.
 func TestConnectionAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory()
@@ -149,7 +149,7 @@ func TestConnectionAge(t *testing.T) {
 	})
 }
 
-// stuck is a connection that takes no more bytes once it is told so.
+// stuck is a connection whose writes can be made to block.
 type stuck struct {
 	net.Conn
 	stuck  atomic.Bool
@@ -169,7 +169,8 @@ func (s *stuck) Close() error {
 	return s.Conn.Close()
 }
 
-// TestKeepalive turns on gRPC's keepalive at the dialling end, as often as gRPC allows: an idle link stays up.
+// TestKeepalive checks that an idle link stays open when the dialing side sends keepalive pings at gRPC's highest
+// allowed rate.
 func TestKeepalive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory()
@@ -183,7 +184,7 @@ func TestKeepalive(t *testing.T) {
 	})
 }
 
-// TestTracing looks at the page of gRPC's tracing, which prints messages long after they were sent and received.
+// TestTracing checks gRPC's trace page, which prints messages long after they were sent or received.
 func TestTracing(t *testing.T) {
 	grpc.EnableTracing = true
 	defer func() { grpc.EnableTracing = false }()
@@ -204,7 +205,7 @@ func TestTracing(t *testing.T) {
 		if _, err := dialled.Recv(); err != nil {
 			t.Fatal(err)
 		}
-		page() // with -race, while the link is at work
+		page() // lets the race detector see the page being rendered while the link is busy
 	}
 	all := page()
 	for id := 1001; id <= 1003; id++ {
@@ -216,7 +217,7 @@ func TestTracing(t *testing.T) {
 	}
 }
 
-// TestServeHTTP has an embedder's server answer through net/http, and closes links whose peer does not read.
+// TestServeHTTP checks that a link on a shared server behind net/http can be closed while its peer is not reading.
 func TestServeHTTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory()
@@ -256,8 +257,8 @@ func TestServeHTTP(t *testing.T) {
 	})
 }
 
-// TestUnnamedPeer accepts a link from a Unix socket without a name, as clients have them: its address is a text all the
-// same.
+// TestUnnamedPeer checks that the address of a peer on an unnamed Unix socket, which is what clients use, can still
+// be marshaled as text.
 func TestUnnamedPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory()
@@ -273,7 +274,8 @@ func TestUnnamedPeer(t *testing.T) {
 	})
 }
 
-// unnamed is a connection whose peer's address is as that of an unnamed Unix socket, which is "@" on Linux only.
+// unnamed is a connection with an empty remote address, which is how systems other than Linux report an unnamed
+// Unix socket.
 type unnamed struct{ net.Conn }
 
 func (unnamed) RemoteAddr() net.Addr { return &net.UnixAddr{Net: "unix"} }

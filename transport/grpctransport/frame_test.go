@@ -15,8 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestSharedFrames sends the same frames on several links at once, both ways, on every kind of server. They are
-// large enough to live in memory that gRPC uses again; whatever is used again too early arrives as something else.
+// TestSharedFrames sends the same frames concurrently on several links, in both directions, on every kind of
+// server. The frames are large enough to use gRPC's pooled buffers, so a buffer that is reused too early corrupts a
+// frame.
 func TestSharedFrames(t *testing.T) {
 	const links, rounds = 4, 20
 	var frames [][]byte
@@ -70,7 +71,7 @@ func TestSharedFrames(t *testing.T) {
 	}
 }
 
-// TestTooLarge sends frames at and over the limit: nothing happens to the link, either way.
+// TestTooLarge checks that a link stays open after sending frames at and above the size limit.
 func TestTooLarge(t *testing.T) {
 	const limit = 100_000
 	opts := &grpctransport.Options{MaxFrame: limit}
@@ -95,15 +96,15 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestPeerSendsTooMuch has a peer with a higher limit send more than the receiver's, on every kind of server: the
-// link ends, and both ends can know why.
+// TestPeerSendsTooMuch checks, on every kind of server, that a frame above the receiver's limit closes the link and
+// that both sides learn the reason.
 func TestPeerSendsTooMuch(t *testing.T) {
 	const limit = 100_000
 	tight := &grpctransport.Options{MaxFrame: limit}
 	for _, tt := range []struct {
 		name     string
 		from, to func() *grpctransport.Transport
-		dialler  bool // sends
+		dialler  bool // whether the dialing side is the sender
 	}{
 		{"dialler to own", func() *grpctransport.Transport { return listen(t, nil) },
 			func() *grpctransport.Transport { return listen(t, tight) }, true},
@@ -146,7 +147,7 @@ func TestPeerSendsTooMuch(t *testing.T) {
 	}
 }
 
-// TestErrorText pins how errors read: operation, operand, cause.
+// TestErrorText checks the exact text of errors.
 func TestErrorText(t *testing.T) {
 	n := listen(t, nil)
 	l := dial(t, n, n)

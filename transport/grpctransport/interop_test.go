@@ -24,7 +24,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestOrdinaryClient has the generated client talk to every kind of server.
+// TestOrdinaryClient connects a generated gRPC client to every kind of server.
 func TestOrdinaryClient(t *testing.T) {
 	for _, tt := range servers {
 		t.Run(tt.name, func(t *testing.T) {
@@ -33,7 +33,7 @@ func TestOrdinaryClient(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := stream.Header(); err != nil { // comes at once, before either end has said anything
+			if _, err := stream.Header(); err != nil { // the header arrives before either side sends a message
 				t.Fatal(err)
 			}
 			echo(t, accept(t, n))
@@ -53,8 +53,8 @@ func TestOrdinaryClient(t *testing.T) {
 	}
 }
 
-// TestOrdinaryClientSaysGoodbye has the generated client close its half: that is the end of the link, and the client's
-// own when it has read what was sent before.
+// TestOrdinaryClientSaysGoodbye checks that the link closes when a generated client closes its half of the stream,
+// and that the client still receives the frames sent before that.
 func TestOrdinaryClientSaysGoodbye(t *testing.T) {
 	n := listen(t, nil)
 	stream, err := gossipgrpc.NewGossipClient(client(t, n.Addr().String())).Connect(t.Context())
@@ -79,7 +79,7 @@ func TestOrdinaryClientSaysGoodbye(t *testing.T) {
 	}
 }
 
-// TestOrdinaryServer dials a server that was generated.
+// TestOrdinaryServer dials a generated gRPC server.
 func TestOrdinaryServer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -112,7 +112,7 @@ func (echoServer) Connect(stream gossipgrpc.Gossip_ConnectServer) error {
 	}
 }
 
-// TestEmbeddersOptions dials servers whose options were chosen for short calls, several times each.
+// TestEmbeddersOptions repeatedly dials shared servers whose options are tuned for short RPCs.
 func TestEmbeddersOptions(t *testing.T) {
 	for name, option := range map[string]grpc.ServerOption{
 		"compression": grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
@@ -158,7 +158,7 @@ func (printer) HandleRPC(_ context.Context, s stats.RPCStats) {
 	}
 }
 
-// TestReflection looks where server reflection does, for a description of the service.
+// TestReflection checks that the service descriptor is registered where server reflection looks for it.
 func TestReflection(t *testing.T) {
 	_, s := register(t, nil, nil)
 	service := protoreflect.FullName("grapevine.gossip.v1.Gossip")
@@ -172,7 +172,7 @@ func TestReflection(t *testing.T) {
 	}
 }
 
-// TestOtherServices calls an ordinary service beside the gossip service of an embedder's server.
+// TestOtherServices calls another service on a server that is shared with gossip.
 func TestOtherServices(t *testing.T) {
 	n, _ := register(t, nil, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) })
 	dialled, accepted := connect(t, listen(t, nil), n)
@@ -181,8 +181,8 @@ func TestOtherServices(t *testing.T) {
 	checkHealth(t, n)
 }
 
-// TestOtherMessagesOnOwnServer has an interceptor receive messages of another type: the codec that the own server
-// forces on everything moves those as protobuf's does.
+// TestOtherMessagesOnOwnServer checks that the codec of a dedicated server handles other message types, which an
+// interceptor may use, like the standard protobuf codec.
 func TestOtherMessagesOnOwnServer(t *testing.T) {
 	checker := health.NewServer()
 	n := listen(t, &grpctransport.Options{ServerOptions: []grpc.ServerOption{
@@ -209,8 +209,8 @@ func checkHealth(t *testing.T, n transport.Transport) {
 	}
 }
 
-// TestInterceptorsSeeMessages has interceptors at both ends look into every frame in the ways that loggers and
-// validators do.
+// TestInterceptorsSeeMessages checks that interceptors on both sides can inspect every frame in the ways that
+// loggers and validators do.
 func TestInterceptorsSeeMessages(t *testing.T) {
 	sent := &seen{t: t}
 	received := &seen{t: t}
@@ -235,7 +235,7 @@ func TestInterceptorsSeeMessages(t *testing.T) {
 	}
 }
 
-// seen is what an interceptor saw.
+// seen records the messages that an interceptor saw.
 type seen struct {
 	t    *testing.T
 	mu   sync.Mutex // guards json
@@ -294,7 +294,7 @@ func (w watchedClient) SendMsg(m any) error {
 	return w.ClientStream.SendMsg(m)
 }
 
-// TestInterceptorSeesGarbage sends what is no message past an interceptor that looks into it.
+// TestInterceptorSeesGarbage sends a malformed message through an interceptor that inspects it.
 func TestInterceptorSeesGarbage(t *testing.T) {
 	received := &seen{t: t}
 	n, _ := register(t, nil, nil, grpc.StreamInterceptor(
@@ -314,7 +314,7 @@ func TestInterceptorSeesGarbage(t *testing.T) {
 	}
 }
 
-// vtCodec is what vtprotobuf publishes for gRPC: it knows no other messages.
+// vtCodec mimics vtprotobuf's gRPC codec, which supports only messages with VT methods.
 type vtCodec struct{}
 
 type vtMessage interface {

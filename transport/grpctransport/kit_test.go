@@ -17,7 +17,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// listen returns a Transport with an own server on loopback, closed when the test ends.
+// listen returns a Transport with a dedicated server on the loopback interface. It is closed when the test
+// finishes.
 func listen(t testing.TB, opts *grpctransport.Options) *grpctransport.Transport {
 	t.Helper()
 	address := "127.0.0.1:0"
@@ -32,8 +33,8 @@ func listen(t testing.TB, opts *grpctransport.Options) *grpctransport.Transport 
 	return tr
 }
 
-// register returns a Transport on a server of its embedder, serving on loopback, and that server. add may register
-// other services. Both end with the test.
+// register returns a Transport and its shared server, which serves on the loopback interface until the test
+// finishes. The function add, if not nil, registers additional services.
 func register(t testing.TB, opts *grpctransport.Options, add func(*grpc.Server), server ...grpc.ServerOption) (*grpctransport.Transport, *grpc.Server) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -53,18 +54,18 @@ func register(t testing.TB, opts *grpctransport.Options, add func(*grpc.Server),
 	return tr, s
 }
 
-// serve has s serve on l until the test ends.
+// serve runs s on l until the test finishes.
 func serve(t testing.TB, s *grpc.Server, l net.Listener) {
 	var served sync.WaitGroup
 	served.Go(func() {
-		if err := s.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) { // stopped before it began
+		if err := s.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) { // the server may be stopped before Serve starts
 			t.Errorf("Serve: %v", err)
 		}
 	})
 	t.Cleanup(func() { s.Stop(); served.Wait() })
 }
 
-// client returns an ordinary connection to address.
+// client returns a plain gRPC client connection to address.
 func client(t testing.TB, address string, opts ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
 	cc, err := grpc.NewClient(address, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
@@ -75,7 +76,7 @@ func client(t testing.TB, address string, opts ...grpc.DialOption) *grpc.ClientC
 	return cc
 }
 
-// dial returns a link from one node to another, closed when the test ends.
+// dial opens a link between two transports. It is closed when the test finishes.
 func dial(t testing.TB, from, to transport.Transport) transport.Link {
 	t.Helper()
 	l, err := from.Dial(context.Background(), to.Addr())
@@ -86,7 +87,7 @@ func dial(t testing.TB, from, to transport.Transport) transport.Link {
 	return l
 }
 
-// accept returns the next link that n accepts, closed when the test ends.
+// accept returns the next link that n accepts. It is closed when the test finishes.
 func accept(t testing.TB, n transport.Transport) transport.Link {
 	t.Helper()
 	l, err := n.Accept()
@@ -97,14 +98,14 @@ func accept(t testing.TB, n transport.Transport) transport.Link {
 	return l
 }
 
-// connect returns both ends of a link from one node to another.
+// connect opens a link between two transports and returns both of its sides.
 func connect(t testing.TB, from, to transport.Transport) (dialled, accepted transport.Link) {
 	t.Helper()
 	return dial(t, from, to), accept(t, to)
 }
 
-// sizes are those of the values of messages that show how frames are cut and joined: none, one within gRPC's smallest
-// pooled buffer, ones over it, over an HTTP/2 frame and over a flow control window.
+// sizes are value sizes that exercise how frames are split and reassembled: empty, below and above gRPC's smallest
+// pooled buffer, above an HTTP/2 frame, and above a flow-control window.
 var sizes = []int{0, 300, 1500, 20 << 10, 200 << 10, 1 << 20}
 
 // request returns a message with a value of size bytes.
@@ -114,7 +115,7 @@ func request(size int) *gossippb.Request {
 	}}
 }
 
-// response returns the message that a Request's bytes are if read as a Response.
+// response returns the Response that results from decoding the bytes of m as a Response.
 func response(m *gossippb.Request) *gossippb.Response {
 	return &gossippb.Response{NodeId: m.NodeId, Delta: m.Delta}
 }
@@ -129,7 +130,7 @@ func encode(t testing.TB, m proto.Message) []byte {
 	return b
 }
 
-// echo sends back all that l receives, in the background, until l ends.
+// echo starts a goroutine that sends back every frame that l receives, until l closes.
 func echo(t testing.TB, l transport.Link) {
 	var done sync.WaitGroup
 	done.Go(func() {
@@ -164,7 +165,8 @@ func exchange(t testing.TB, l transport.Link) {
 	}
 }
 
-// memory is a listener, and dials itself. It keeps to channels, so that it works in a synctest bubble.
+// memory is an in-memory listener with a matching dial method. It uses only channels, so it works in a synctest
+// bubble.
 type memory struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -201,7 +203,7 @@ func (m *memory) dial(ctx context.Context, _ transport.Addr) (net.Conn, error) {
 	}
 }
 
-// servers are the kinds of server that a transport answers on.
+// servers lists the kinds of gRPC server that a Transport can use.
 var servers = []struct {
 	name string
 	node func(t *testing.T) *grpctransport.Transport

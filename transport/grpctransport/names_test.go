@@ -16,8 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestServerName dials a node by an IP address that a name was looked up for. The node's certificate is good for that
-// name and for nothing else.
+// TestServerName dials an IP address that carries a server name. The peer's certificate is valid only for that
+// name.
 func TestServerName(t *testing.T) {
 	const name = "gossip.example.org"
 	config := testca.New(t).Mutual(t, &x509.Certificate{DNSNames: []string{name}})
@@ -37,13 +37,13 @@ func TestServerName(t *testing.T) {
 	})
 	config = config.Clone()
 	config.ServerName = name
-	named := listen(t, &grpctransport.Options{TLS: config}) // its Dialer is the usual one
+	named := listen(t, &grpctransport.Options{TLS: config}) // uses the default Dialer
 	_, port, _ := strings.Cut(n.Addr().String(), ":")
 	for _, tt := range []struct {
 		name      string
 		from      *grpctransport.Transport
 		to        transport.Addr
-		authority string // "" if there is no link
+		authority string // the expected :authority header, or "" if the dial must fail
 		err       string
 	}{
 		{name: "the certificate's name", from: n, to: n.Addr().WithServerName(name), authority: name + ":" + port},

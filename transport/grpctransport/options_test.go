@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestOptions lists what Listen and Register refuse.
+// TestOptions checks which options Listen rejects.
 func TestOptions(t *testing.T) {
 	config := testca.New(t).Mutual(t, nil)
 	creds := credentials.NewTLS(config)
@@ -22,7 +22,7 @@ func TestOptions(t *testing.T) {
 		name    string
 		address string
 		opts    *grpctransport.Options
-		want    string // "" if it is fine
+		want    string // the expected error, or "" if the options are valid
 	}{
 		{"nothing", "127.0.0.1:0", nil, ""},
 		{"all for listening", "", &grpctransport.Options{
@@ -53,7 +53,7 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// TestRegisterOptions lists what Register refuses.
+// TestRegisterOptions checks which arguments Register rejects.
 func TestRegisterOptions(t *testing.T) {
 	here := transport.MakeAddr("tcp", "node-1:7946")
 	config := testca.New(t).Mutual(t, nil)

@@ -21,13 +21,13 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// secured returns options for mutual TLS with a certificate of a for name.
+// secured returns options for mutual TLS, with a certificate for name that the CA a issues.
 func secured(t testing.TB, a *testca.Authority, name string) *grpctransport.Options {
 	t.Helper()
 	return &grpctransport.Options{TLS: a.Mutual(t, testca.Named(name))}
 }
 
-// TestIdentity has two nodes with certificates see each other's names, from both ends.
+// TestIdentity checks that both sides of a link see the name in the other's certificate.
 func TestIdentity(t *testing.T) {
 	a := testca.New(t)
 	template := testca.Named("node-1")
@@ -62,7 +62,7 @@ func TestIdentity(t *testing.T) {
 	}
 }
 
-// TestRegisterDialTLS has a node on an embedder's server dial with the only configuration that it needs.
+// TestRegisterDialTLS checks that DialTLS alone is sufficient for a Transport on a shared server.
 func TestRegisterDialTLS(t *testing.T) {
 	a := testca.New(t)
 	n, _ := register(t, &grpctransport.Options{DialTLS: a.Mutual(t, testca.Named("node-1"))}, nil)
@@ -71,7 +71,8 @@ func TestRegisterDialTLS(t *testing.T) {
 	}
 }
 
-// TestUnverifiedIdentity has a client show a certificate that the server asks for and does not verify.
+// TestUnverifiedIdentity checks that a client certificate that the server requests but does not verify yields no
+// identity.
 func TestUnverifiedIdentity(t *testing.T) {
 	a := testca.New(t)
 	config := a.Mutual(t, testca.Named("node"))
@@ -82,7 +83,7 @@ func TestUnverifiedIdentity(t *testing.T) {
 	}
 }
 
-// TestStrangers has nodes that do not belong together dial each other: none gets a link.
+// TestStrangers checks that peers without a certificate from the same CA cannot open a link.
 func TestStrangers(t *testing.T) {
 	n := listen(t, secured(t, testca.New(t), "node"))
 	for _, tt := range []struct {
@@ -104,7 +105,7 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// TestRefusedCertificate has a server refuse the certificate of the node that dials it: that node is told why.
+// TestRefusedCertificate checks that the dialing node learns why a server rejected its certificate.
 func TestRefusedCertificate(t *testing.T) {
 	a := testca.New(t)
 	n := listen(t, secured(t, a, "node"))
@@ -120,7 +121,7 @@ func TestRefusedCertificate(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			from := listen(t, &grpctransport.Options{DialCredentials: credentials.NewTLS(tt.config), ServerCredentials: insecure.NewCredentials()})
-			for range 20 { // which end is first is a matter of luck
+			for range 20 { // repeat, because the client's first write races with the server's alert
 				l, err := from.Dial(t.Context(), n.Addr())
 				if err == nil {
 					l.Close()
@@ -131,7 +132,7 @@ func TestRefusedCertificate(t *testing.T) {
 	}
 }
 
-// TestTLSInBubble has nodes with certificates of today talk in virtual time.
+// TestTLSInBubble checks that TLS links work in virtual time with certificates that were issued in real time.
 func TestTLSInBubble(t *testing.T) {
 	a := testca.New(t)
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
@@ -151,7 +152,7 @@ func TestTLSInBubble(t *testing.T) {
 	})
 }
 
-// TestOnRefused has a server tell of the certificates that it refuses, and not of peers that hang up.
+// TestOnRefused checks that rejected certificates are reported, and that peers that just disconnect are not.
 func TestOnRefused(t *testing.T) {
 	a := testca.New(t)
 	n := listen(t, secured(t, a, "node"))
@@ -194,7 +195,7 @@ func TestOnRefused(t *testing.T) {
 	}
 }
 
-// TestDialNamesCause has the errors of Dial wrap what was wrong, and say it in few words.
+// TestDialNamesCause checks that errors from Dial wrap the underlying cause and have a concise message.
 func TestDialNamesCause(t *testing.T) {
 	n := listen(t, secured(t, testca.New(t), "node"))
 	stranger := listen(t, secured(t, testca.New(t), "stranger"))

@@ -19,19 +19,19 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// answered is what came of a call.
+// answered is the result of a unary call.
 type answered struct {
 	m   *gossippb.Response
 	err error
 }
 
-// ask calls the node at n in the background.
+// ask starts a unary call to the transport n in the background.
 func ask(ctx context.Context, t testing.TB, n transport.Transport, m *gossippb.Request) <-chan answered {
 	t.Helper()
 	return askOver(ctx, client(t, n.Addr().String()), m)
 }
 
-// askOver does so over a connection.
+// askOver is like ask, but uses an existing client connection.
 func askOver(ctx context.Context, cc *grpc.ClientConn, m *gossippb.Request) <-chan answered {
 	done := make(chan answered, 1)
 	go func() {
@@ -41,7 +41,8 @@ func askOver(ctx context.Context, cc *grpc.ClientConn, m *gossippb.Request) <-ch
 	return done
 }
 
-// TestUnary: a call is a link that has one frame, takes one and ends, whatever the server.
+// TestUnary checks, on every kind of server, that a unary call appears as a link that delivers one frame, accepts
+// one frame and then closes.
 func TestUnary(t *testing.T) {
 	for _, tt := range servers {
 		t.Run(tt.name, func(t *testing.T) {
@@ -75,7 +76,7 @@ func TestUnary(t *testing.T) {
 	}
 }
 
-// TestUnaryEnds: how a call ends that is not answered, at both ends.
+// TestUnaryEnds checks what the caller and the node see when a call finishes without a response.
 func TestUnaryEnds(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -109,7 +110,7 @@ func TestUnaryEnds(t *testing.T) {
 	}
 }
 
-// TestUnaryDeadline: the link ends with the deadline of the call.
+// TestUnaryDeadline checks that the link closes at the call's deadline.
 func TestUnaryDeadline(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 		cc := client(t, "passthrough:///node", grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -135,7 +136,7 @@ func TestUnaryDeadline(t *testing.T) {
 	})
 }
 
-// TestUnaryRefused: calls that make no link.
+// TestUnaryRefused checks the statuses of calls that are rejected before they become links.
 func TestUnaryRefused(t *testing.T) {
 	shared, _ := register(t, &grpctransport.Options{MaxFrame: 64 << 10}, nil)
 	closed, _ := register(t, nil, nil)
@@ -157,7 +158,7 @@ func TestUnaryRefused(t *testing.T) {
 	n := listen(t, nil)
 	cc := gossipgrpc.NewGossipClient(client(t, n.Addr().String()))
 	refused := make(chan error)
-	for range grpctransport.Backlog + 1 { // one too many: the node takes none
+	for range grpctransport.Backlog + 1 { // the node never calls Accept, so one call overflows the backlog
 		go func() {
 			if _, err := cc.Gossip(t.Context(), request(1)); t.Context().Err() == nil {
 				refused <- err
@@ -169,7 +170,7 @@ func TestUnaryRefused(t *testing.T) {
 	}
 }
 
-// TestUnaryInterceptors: they see the messages and may put others in their place.
+// TestUnaryInterceptors checks that unary interceptors can inspect and replace the messages.
 func TestUnaryInterceptors(t *testing.T) {
 	var method string
 	var key bool
@@ -208,7 +209,7 @@ func TestUnaryInterceptors(t *testing.T) {
 	}
 }
 
-// TestUnaryGarbage: what does not decode reaches the node as it is.
+// TestUnaryGarbage checks that a malformed request reaches the node unchanged.
 func TestUnaryGarbage(t *testing.T) {
 	n := listen(t, nil)
 	cc, err := grpc.NewClient(n.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -236,7 +237,7 @@ func TestUnaryGarbage(t *testing.T) {
 	}
 }
 
-// raw is a codec of bytes.
+// raw is a codec that passes bytes through unchanged.
 type raw struct{}
 
 func (raw) Name() string { return "proto" }

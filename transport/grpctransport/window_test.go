@@ -13,12 +13,13 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestWindow sends a large state between hosts that are 20 ms apart, in both directions. It takes at most 0.7 s for
-// 8 MiB. When the receiver stops, the link holds little more than 1 MiB. Nothing measures bandwidth.
+// TestWindow checks the flow-control windows between hosts with 20 ms of latency, in both directions. Transferring
+// 8 MiB must take at most 0.7 s, a link must buffer little more than 1 MiB when the receiver stops, and gRPC must
+// send no bandwidth-estimation pings.
 func TestWindow(t *testing.T) {
 	const (
 		state = 8 << 20
-		size  = 60_000 // of a frame
+		size  = 60_000 // bytes per frame
 	)
 	var pings atomic.Int64
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
@@ -68,7 +69,7 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-// served is a transport that is an application.
+// served adapts a transport to the interface of a simulated application.
 type served struct{ *grpctransport.Transport }
 
 func (s served) Run(ctx context.Context) error {
@@ -76,7 +77,7 @@ func (s served) Run(ctx context.Context) error {
 	return s.Close()
 }
 
-// pingCounter counts the pings of HTTP/2 that go over a client's connection.
+// pingCounter counts the HTTP/2 pings on a client connection.
 type pingCounter struct {
 	net.Conn
 	read, written frames
@@ -94,13 +95,13 @@ func (p *pingCounter) Write(b []byte) (int, error) {
 	return p.Conn.Write(b)
 }
 
-// frames walks over the frames of HTTP/2 in a stream of bytes.
+// frames scans a byte stream for HTTP/2 frame headers.
 type frames struct {
 	skip   int // bytes before the next header
 	header []byte
 }
 
-// pings returns how many pings begin in b, which follows what was given before.
+// pings scans the next chunk of the stream and returns the number of PING frames in it.
 func (f *frames) pings(b []byte) (n int64) {
 	const headerSize, typePing = 9, 6
 	for _, c := range b {

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// TestDialWhileClosing checks that Dial may begin at any moment of Close.
+// TestDialWhileClosing checks that Dial can be called at any point during Close.
 func TestDialWhileClosing(t *testing.T) {
 	refuse := func(context.Context, transport.Addr) (net.Conn, error) {
 		return nil, errors.New("nobody there")

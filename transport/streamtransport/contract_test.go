@@ -19,7 +19,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// listen returns a transport that the test closes. Sockets without a name get one.
+// listen returns a transport that is closed when the test finishes. The address "unix" selects a socket in a
+// temporary directory.
 func listen(t testing.TB, address string, opts *streamtransport.Options) *streamtransport.Transport {
 	t.Helper()
 	if address == "unix" {
@@ -33,7 +34,7 @@ func listen(t testing.TB, address string, opts *streamtransport.Options) *stream
 	return tr
 }
 
-// TestContract is the suite for all kinds of streams.
+// TestContract runs the conformance suite over TCP, Unix sockets and TLS.
 func TestContract(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -72,8 +73,8 @@ func TestContract(t *testing.T) {
 	}
 }
 
-// TestStrangers: who speaks something else gets no link, and neither do those who say nothing, while a
-// peer gets one.
+// TestStrangers checks that clients that stay silent or speak another protocol get no link, and do not lock out a
+// real peer.
 func TestStrangers(t *testing.T) {
 	tr := listen(t, "127.0.0.1:0", nil)
 	refused := make(chan error, 1)
@@ -86,7 +87,7 @@ func TestStrangers(t *testing.T) {
 		t.Cleanup(func() { conn.Close() })
 		return conn
 	}
-	for range 1000 { // far more than may be in their handshake
+	for range 1000 { // far more than maxHandshakes
 		dial()
 	}
 	for _, tt := range []struct{ says, want string }{
@@ -110,7 +111,8 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// TestWithoutTLS has a load balancer send a header of the PROXY protocol to a node that expects TLS.
+// TestWithoutTLS checks the error that is reported when a load balancer sends a PROXY protocol header to a node
+// that expects TLS.
 func TestWithoutTLS(t *testing.T) {
 	tr := listen(t, "127.0.0.1:0", &streamtransport.Options{TLS: testca.New(t).Mutual(t, nil)})
 	refused := make(chan error, 1)
@@ -128,7 +130,7 @@ func TestWithoutTLS(t *testing.T) {
 	}
 }
 
-// connect returns both ends of a link.
+// connect opens a link and returns both of its sides.
 func connect(t testing.TB, from, to *streamtransport.Transport) (dialed, accepted transport.Link) {
 	t.Helper()
 	dialed, err := from.Dial(t.Context(), to.Addr())
@@ -142,8 +144,8 @@ func connect(t testing.TB, from, to *streamtransport.Transport) (dialed, accepte
 	return dialed, accepted
 }
 
-// TestFrameOverLimit: a peer that sends more than the limit loses the link, before memory for the frame
-// is there.
+// TestFrameOverLimit checks that a frame above the receiver's size limit closes the link before the frame is
+// buffered.
 func TestFrameOverLimit(t *testing.T) {
 	large := listen(t, "127.0.0.1:0", nil)
 	small := listen(t, "127.0.0.1:0", &streamtransport.Options{MaxFrame: 64 << 10})
@@ -154,7 +156,7 @@ func TestFrameOverLimit(t *testing.T) {
 	}
 }
 
-// TestDialErrors: what Dial says is what an operator needs.
+// TestDialErrors checks that errors from Dial tell an operator what is wrong.
 func TestDialErrors(t *testing.T) {
 	certs, others := testca.New(t), testca.New(t)
 	secured := func(a *testca.Authority) *streamtransport.Options {
@@ -240,7 +242,7 @@ func TestListenErrors(t *testing.T) {
 	}
 }
 
-// pipes is a listener and a dialer whose connections have no buffer.
+// pipes is a listener and dialer for unbuffered in-memory connections.
 type pipes chan net.Conn
 
 func (p pipes) Accept() (net.Conn, error) {
@@ -252,7 +254,7 @@ func (p pipes) Accept() (net.Conn, error) {
 func (p pipes) Close() error   { close(p); return nil }
 func (p pipes) Addr() net.Addr { return transport.MakeAddr("pipe", "one") }
 
-// plain is a connection that cannot be the key of a map.
+// plain is a connection type that is not comparable, so it cannot be a map key.
 type plain struct {
 	net.Conn
 	_ []byte
@@ -280,7 +282,7 @@ func TestDialerReturnsNothing(t *testing.T) {
 	}
 }
 
-// flaky is a listener that fails for a moment, and then for good.
+// flaky is a listener that first fails temporarily and then permanently.
 type flaky struct {
 	net.Listener
 	errs []error

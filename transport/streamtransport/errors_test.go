@@ -2,5 +2,5 @@ package streamtransport_test
 
 import "syscall"
 
-// errNoFiles is an error of a listener that passes by itself.
+// errNoFiles is a temporary error from a listener.
 const errNoFiles = syscall.EMFILE

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// Two nodes, linked over TCP.
+// This example connects two nodes over TCP.
 func ExampleListen() {
 	one, err := streamtransport.Listen("127.0.0.1:0", nil)
 	if err != nil {
@@ -25,7 +25,7 @@ func ExampleListen() {
 		g, err := gossip.New(gossip.Config{
 			ClusterID: "example",
 			NodeID:    gossip.NodeID(i + 1),
-			Transport: t, // the node closes it
+			Transport: t, // the node closes the transport when it stops
 			Resolvers: []resolver.Resolver{resolver.Static(one.Addr())},
 		})
 		if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// TestQueueOfSlowPeer checks the buffers of a link after a fast transfer: the receive buffer holds about 1 MiB, and
-// Send writes 128 KiB more than can be sent. Linux sizes the send buffer by the round trip.
+// TestQueueOfSlowPeer checks a link's socket options after a fast transfer. The receive buffer must stay at about 1
+// MiB, unsent data must be limited to 128 KiB, and the kernel must remain free to size the send buffer.
 func TestQueueOfSlowPeer(t *testing.T) {
 	var raw *net.TCPConn
 	dialer := listen(t, "127.0.0.1:0", &streamtransport.Options{
@@ -57,9 +57,9 @@ func TestQueueOfSlowPeer(t *testing.T) {
 		level, option   int
 		atLeast, atMost int
 	}{
-		{"SO_RCVBUF", syscall.SOL_SOCKET, syscall.SO_RCVBUF, 1 << 20, 2 << 20}, // half of it is bookkeeping
+		{"SO_RCVBUF", syscall.SOL_SOCKET, syscall.SO_RCVBUF, 1 << 20, 2 << 20}, // the kernel uses half of it for bookkeeping
 		{"TCP_NOTSENT_LOWAT", syscall.IPPROTO_TCP, tcpNotSentLowat, 128 << 10, 128 << 10},
-		{"SO_BUF_LOCK", syscall.SOL_SOCKET, soBufLock, 2, 2}, // of the receive buffer only
+		{"SO_BUF_LOCK", syscall.SOL_SOCKET, soBufLock, 2, 2}, // only the receive buffer is locked
 	} {
 		c, err := raw.SyscallConn()
 		if err != nil {

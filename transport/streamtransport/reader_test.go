@@ -38,7 +38,8 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// A peer announces a large frame and sends little of it: the buffer has little more than what has come.
+// TestReaderTakesMemoryForWhatComes checks that the buffer stays small when a peer announces a large frame but
+// sends little of it.
 func TestReaderTakesMemoryForWhatComes(t *testing.T) {
 	sent := append(binary.AppendUvarint(nil, 1<<30), make([]byte, 10_000)...)
 	in := reader{conn: bytes.NewReader(sent)}

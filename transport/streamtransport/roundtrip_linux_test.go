@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// TestUnread: with a limit for short round trips, distant links would be slow. The part "wide" of .ci/full
-// has some.
+// TestUnread checks that the receive buffer grows with the round-trip time, because a fixed size would slow down
+// distant links. The "wide" part of .ci/full tests such links for real.
 func TestUnread(t *testing.T) {
 	for _, tt := range []struct {
 		roundTrip time.Duration
 		want      int
 	}{
-		{0, 768 << 10}, // not known
+		{0, 768 << 10}, // unknown round-trip time
 		{40 * time.Millisecond, 768 << 10},
 		{150 * time.Millisecond, 3 * 768 << 10},
 		{time.Hour, 4 << 20},

@@ -12,7 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 )
 
-// TestChooseAddr has machines of all kinds listen on the wildcard address.
+// TestChooseAddr checks which address is advertised for a wildcard listener, on machines with various network
+// interfaces.
 func TestChooseAddr(t *testing.T) {
 	lo, lo6 := [2]string{"127.0.0.1", "lo"}, [2]string{"::1", "lo"}
 	private, public := [2]string{"10.0.0.5", "eth0"}, [2]string{"203.0.113.5", "eth0"}
@@ -51,7 +52,8 @@ func TestChooseAddr(t *testing.T) {
 	}
 }
 
-// TestAdvertisedSocket: peers that run in another folder find a socket, too.
+// TestAdvertisedSocket checks that a relative socket path is advertised as an absolute path, so that peers in other
+// working directories can dial it.
 func TestAdvertisedSocket(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
@@ -62,7 +64,7 @@ func TestAdvertisedSocket(t *testing.T) {
 	}
 }
 
-// TestDefaultDevice reads Linux's table of routes, where the smaller metric is preferred.
+// TestDefaultDevice checks the parsing of the Linux routing table, in which the route with the lowest metric wins.
 func TestDefaultDevice(t *testing.T) {
 	const head = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n"
 	for _, tt := range []struct{ routes, want string }{
@@ -79,12 +81,12 @@ func TestDefaultDevice(t *testing.T) {
 	}
 }
 
-// TestIsInnerBridge describes interfaces as Linux does in /sys/class/net.
+// TestIsInnerBridge checks bridge detection against a fake /sys/class/net directory.
 func TestIsInnerBridge(t *testing.T) {
 	dir := t.TempDir()
 	for _, made := range []string{
 		"eth0/device", "docker0/bridge", "docker0/lower_veth1", "virbr0/bridge",
-		"br0/bridge", "br0/lower_vnet1", "br0/lower_eth0/device", // virtual machines on the network of the host
+		"br0/bridge", "br0/lower_vnet1", "br0/lower_eth0/device", // bridges virtual machines onto the host's network
 		"br1/bridge", "br1/lower_eth0.7/lower_eth0",
 	} {
 		if err := os.MkdirAll(filepath.Join(dir, made), 0o700); err != nil {
@@ -100,14 +102,14 @@ func TestIsInnerBridge(t *testing.T) {
 	}
 }
 
-// TestWithoutVirtual: an address that moves from machine to machine is not that of a node.
+// TestWithoutVirtual checks that virtual IP addresses, which move between machines, are not advertised.
 func TestWithoutVirtual(t *testing.T) {
 	for _, tt := range []struct{ addrs, want string }{
 		{"10.0.0.5/24 10.0.0.100/32", "[10.0.0.5]"},
 		{"10.0.0.5/24 10.0.0.100/24 2001:db8::5/64", "[10.0.0.5 2001:db8::5]"},
 		{"10.0.0.5/24 10.0.1.5/24", "[10.0.0.5 10.0.1.5]"},
 		{"10.0.0.5/32", "[10.0.0.5]"},
-		{"2001:db8::7/64 2001:db8::5/64", "[2001:db8::7 2001:db8::5]"}, // Linux has the latest one first
+		{"2001:db8::7/64 2001:db8::5/64", "[2001:db8::7 2001:db8::5]"}, // Linux lists the newest address first
 	} {
 		var addrs []net.Addr
 		for _, text := range strings.Fields(tt.addrs) {
@@ -123,7 +125,7 @@ func TestWithoutVirtual(t *testing.T) {
 	}
 }
 
-// TestIsTemporary has errors of Accept on Linux and Windows.
+// TestIsTemporary checks the classification of Accept errors from Linux and Windows.
 func TestIsTemporary(t *testing.T) {
 	for _, tt := range []struct {
 		err  error

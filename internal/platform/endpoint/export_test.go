@@ -2,14 +2,15 @@ package endpoint
 
 import "net/netip"
 
-// For tests that need no particular machine.
+// These exports let tests run independently of the machine's real network interfaces.
 var (
 	DefaultDevice  = defaultDevice
 	IsInnerBridge  = isInnerBridge
 	WithoutVirtual = withoutVirtual
 )
 
-// ChooseAddr is chooseAddr for addresses with the interfaces that have them; gateway is that of the default route.
+// ChooseAddr calls chooseAddr with pairs of IP address and interface name. The argument gateway names the interface
+// of the default route.
 func ChooseAddr(gateway string, locals ...[2]string) (netip.Addr, error) {
 	var all []localAddr
 	for _, l := range locals {

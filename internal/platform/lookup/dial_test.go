@@ -18,7 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 )
 
-// connection is one to an address. It counts as open until it is closed.
+// connection is a fake net.Conn that is counted as open until it is closed.
 type connection struct {
 	net.Conn
 	to   string
@@ -27,10 +27,10 @@ type connection struct {
 
 func (c connection) Close() error { c.open.Add(-1); return nil }
 
-// TestDial dials names whose addresses answer, refuse or are silent.
+// TestDial dials names whose addresses accept the connection, refuse it, or never respond.
 func TestDial(t *testing.T) {
 	names := dnstest.Start(t)
-	net.DefaultResolver = names.InMemory() // until dnstest restores it
+	net.DefaultResolver = names.InMemory() // dnstest restores the default after the test
 	names.Set("new.test", "2001:db8::1", "2001:db8::2", "2001:db8::3", "10.0.0.3")
 	names.Set("old.test", "10.0.1.1", "10.0.1.2", "10.0.1.3", "2001:db8::4")
 	names.Set("two.test", "10.0.0.1", "10.0.0.2")
@@ -79,12 +79,12 @@ func TestDial(t *testing.T) {
 						return nil, syscall.ECONNREFUSED
 					}
 					if slices.Contains(silent, address) {
-						<-ctx.Done() // and then answers after all
+						<-ctx.Done() // the connection succeeds just after the attempt is canceled
 					}
 					open.Add(1)
 					return connection{to: address, open: &open}, nil
 				}
-				ctx, cancel := context.WithCancel(t.Context()) // without a deadline, as from a node
+				ctx, cancel := context.WithCancel(t.Context()) // no deadline, like the context that a node passes
 				defer cancel()
 				time.AfterFunc(5*time.Second, cancel)
 				began := time.Now()
@@ -106,11 +106,11 @@ func TestDial(t *testing.T) {
 	}
 }
 
-// TestDialBeginsAnywhere dials a name again and again whose addresses all take connections. One of them may
-// be a load balancer that has no server, so each address has its turn.
+// TestDialBeginsAnywhere checks that repeated dials of a name eventually reach each of its addresses. This matters
+// if one address accepts connections but never serves them, like a load balancer without backends.
 func TestDialBeginsAnywhere(t *testing.T) {
 	names := dnstest.Start(t)
-	net.DefaultResolver = names.InMemory() // until dnstest restores it
+	net.DefaultResolver = names.InMemory() // dnstest restores the default after the test
 	names.Set("three.test", "10.0.0.1", "10.0.0.2", "2001:db8::1")
 	missing := []string{"10.0.0.1:1", "10.0.0.2:1", "[2001:db8::1]:1"}
 	dial := func(_ context.Context, _, address string) (net.Conn, error) {

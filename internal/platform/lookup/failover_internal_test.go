@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestHastyPassesOverSilentServers asks name servers as package net does for each search domain: it begins
-// with the first one each time.
+// TestHastyPassesOverSilentServers queries DNS servers the way package net does for each search domain, always
+// starting with the first server, and checks that a server that timed out is skipped.
 func TestHastyPassesOverSilentServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := withFastFailover(&net.Resolver{Dial: func(context.Context, string, string) (net.Conn, error) {
@@ -34,11 +34,11 @@ func TestHastyPassesOverSilentServers(t *testing.T) {
 			}
 		}
 		ask("first", false, true)
-		ask("first", false, true) // there is no other yet
+		ask("first", false, true) // not skipped, because no other server is known yet
 		ask("second", true, true)
 		ask("first", false, false)
 		ask("second", true, true)
 		ask("second", false, true)
-		ask("first", true, true) // both have been silent
+		ask("first", true, true) // not skipped, because both servers have timed out
 	})
 }

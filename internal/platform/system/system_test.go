@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 )
 
-// TestSocketError has errors as package net returns them on Windows.
+// TestSocketError checks the translation of errors that package net returns on Windows.
 func TestSocketError(t *testing.T) {
 	for number, want := range map[syscall.Errno]error{
 		10048: syscall.EADDRINUSE, 10061: syscall.ECONNREFUSED, 10065: syscall.EHOSTUNREACH,

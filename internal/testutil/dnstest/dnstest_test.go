@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 )
 
-// TestInMemory: the clock of a bubble goes on while the server is silent. The test stands first, since the first look-up
-// of a process must not be one in a bubble.
+// TestInMemory checks that time advances in a synctest bubble while the server does not respond. It must be the
+// first test in the file, to cover the case that the process's first lookup happens in a bubble.
 func TestInMemory(t *testing.T) {
 	names := dnstest.Start(t)
 	names.Set("db.test", "10.0.0.1")
@@ -71,7 +71,7 @@ func TestServer(t *testing.T) {
 	}
 	slices.Sort(many)
 	names.Set("many.test", many...)
-	var over []string // networks of the replies; the questions for AAAA records are not of interest
+	var over []string // the network of each reply that has records; empty AAAA replies are ignored
 	names.Change(func(network string, reply *dnsmessage.Message) bool {
 		if len(reply.Answers) > 0 {
 			over = append(over, network)
@@ -101,12 +101,12 @@ func TestShuffled(t *testing.T) {
 		}
 		return true
 	})
-	for range 100 { // a sound server fails once in 10^17 runs
+	for range 100 { // a correct server fails this check once in 10^17 runs
 		if _, err := net.DefaultResolver.LookupHost(t.Context(), "db.test"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	names.Change(nil) // first belongs to this goroutine again
+	names.Change(nil) // removing the hook makes it safe to read first
 	if len(first) != 3 {
 		t.Errorf("only %v came first in 100 answers", first)
 	}

@@ -2,7 +2,7 @@ package goroutines
 
 import "testing"
 
-// TestTopFunction checks which function stands for a goroutine.
+// TestTopFunction checks which function of a stack trace is chosen to identify a goroutine.
 func TestTopFunction(t *testing.T) {
 	const file = ")\n\t/home/me/file.go:7 +0x1\n"
 	for _, tt := range []struct{ stack, pkg, name string }{

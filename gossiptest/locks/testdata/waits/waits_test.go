@@ -33,7 +33,7 @@ func (s *saver) save(ctx context.Context, key string) {
 func (s *saver) Run(ctx context.Context) error {
 	for _, key := range []string{"a", "b", "c"} {
 		go s.save(ctx, key)
-		time.Sleep(1) // so that they come in this order
+		time.Sleep(1) // makes the goroutines reach the lock in this order
 	}
 	<-ctx.Done()
 	return nil
@@ -53,14 +53,15 @@ func TestRun(t *testing.T) {
 	})
 }
 
-// never is not closed, as in the client of etcd. answers has answers of a goroutine outside the run.
+// never is a package-level channel that is never closed, like the one in etcd's client. answers carries values from
+// a goroutine outside the simulation.
 var (
 	never   = make(chan struct{})
 	answers = make(chan int)
 )
 
-// TestSignalFromOutside checks that time passes while a select waits for a signal from outside, but not while
-// it waits for a value from there.
+// TestSignalFromOutside checks that virtual time advances while a select waits on a chan struct{} from outside the
+// bubble, but not while it waits for a value from outside.
 func TestSignalFromOutside(t *testing.T) {
 	t.Parallel()
 	go func() {
@@ -84,8 +85,8 @@ func TestSignalFromOutside(t *testing.T) {
 	})
 }
 
-// TestOrder checks that goroutines get a mutex in the order in which they ask for it, even if the one that
-// releases it asks again at once.
+// TestOrder checks that goroutines acquire a mutex in arrival order, even if the goroutine that releases it
+// immediately locks it again.
 func TestOrder(t *testing.T) {
 	t.Parallel()
 	for range 500 {
@@ -112,8 +113,8 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// TestOutside checks that no time passes while goroutines wait for one outside the bubble, which holds the mutex
-// again and again.
+// TestOutside checks that virtual time does not advance while goroutines wait for a mutex that a goroutine outside
+// the bubble locks repeatedly.
 func TestOutside(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -149,7 +150,7 @@ func TestOutside(t *testing.T) {
 	})
 }
 
-// TestHeldOutside checks that a mutex that is held outside a run is named as such.
+// TestHeldOutside checks that the failure message identifies a mutex that is held outside the simulation.
 func TestHeldOutside(t *testing.T) {
 	const child = "WAITS_FOR_OUTSIDE"
 	if os.Getenv(child) != "" {
@@ -167,7 +168,7 @@ func TestHeldOutside(t *testing.T) {
 	}
 }
 
-// TestRWMutexHeldOutside checks that a failure says that a lock may be held outside the run.
+// TestRWMutexHeldOutside checks that the failure message mentions that the lock may be held outside the simulation.
 func TestRWMutexHeldOutside(t *testing.T) {
 	var mu sync.RWMutex
 	mu.RLock()
