@@ -235,9 +235,9 @@ func TestSRV(t *testing.T) {
 	wantSet(t, r, named("n2.test", "10.0.0.2:7946")...)
 }
 
-// TestBounds checks that a resolver with more names or addresses than the limit returns random subsets, so that
+// TestLimits checks that a resolver with more names or addresses than the limit returns random subsets, so that
 // each address is eventually returned.
-func TestBounds(t *testing.T) {
+func TestLimits(t *testing.T) {
 	names := dnstest.Start(t)
 	var ips, targets []string
 	for i := range 1500 {

@@ -32,7 +32,7 @@ func tries(t *testing.T, one, two transport.Transport) bool {
 	t.Helper()
 	ok := 0
 	for _, way := range [][2]transport.Transport{{one, two}, {two, one}} {
-		dialled, err := way[0].Dial(t.Context(), way[1].Addr())
+		dialed, err := way[0].Dial(t.Context(), way[1].Addr())
 		if err != nil {
 			if !errors.Is(err, transport.ErrUnauthorized) {
 				t.Errorf("Dial = %v, want an ErrUnauthorized", err)
@@ -43,10 +43,10 @@ func tries(t *testing.T, one, two transport.Transport) bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a, b := dialled.Peer().Identity, accepted.Peer().Identity; a != "" || b != "" {
+		if a, b := dialed.Peer().Identity, accepted.Peer().Identity; a != "" || b != "" {
 			t.Errorf("the ends see the identities %q and %q, want none", a, b)
 		}
-		dialled.Close()
+		dialed.Close()
 		accepted.Close()
 		ok++
 	}
@@ -86,9 +86,9 @@ func TestKeyring(t *testing.T) {
 	}
 }
 
-// TestKeyringAnywhere checks that shared keys work with any kind of address, and with clocks that are centuries
+// TestKeyringIgnoresAddressAndTime checks that shared keys work with any kind of address, and with clocks that are centuries
 // apart.
-func TestKeyringAnywhere(t *testing.T) {
+func TestKeyringIgnoresAddressAndTime(t *testing.T) {
 	keys := keyring(t, key("a"))
 	at := func(now time.Time) *tls.Config {
 		c := keys.TLS().Clone()
@@ -119,7 +119,7 @@ func TestKeyringSet(t *testing.T) {
 		t.Run(kind.name, func(t *testing.T) {
 			keys1, keys2 := keyring(t, key("old")), keyring(t, key("old"))
 			one, two := kind.listen(t, "127.0.0.1:0", keys1.TLS()), kind.listen(t, "127.0.0.1:0", keys2.TLS().Clone())
-			dialled, accepted := link(t, one, two)
+			dialed, accepted := link(t, one, two)
 			for _, step := range []struct {
 				keys   *transport.Keyring
 				to     [][]byte
@@ -144,7 +144,7 @@ func TestKeyringSet(t *testing.T) {
 			if tries(t, one, two) {
 				t.Error("a Set that fails changes the keys")
 			}
-			if err := dialled.Send([]byte("hello")); err != nil {
+			if err := dialed.Send([]byte("hello")); err != nil {
 				t.Fatalf("the first link: %v", err)
 			}
 			if frame, err := accepted.Recv(); err != nil || string(frame) != "hello" {
@@ -161,12 +161,12 @@ func TestKeyringRefusal(t *testing.T) {
 	ca := testca.New(t)
 	without := &tls.Config{Certificates: make([]tls.Certificate, 1), InsecureSkipVerify: true}
 	for _, tt := range []struct {
-		name             string
-		from             *tls.Config
-		dialler, dialled string // the expected error text on each side
+		name           string
+		from           *tls.Config
+		dialer, dialed string // the expected error text on each side
 	}{
-		{"the dialler finds out", keyring(t, key("b")).TLS(), found, told},
-		{"the dialled node finds out", keyring(t, key("b"), key("a")).TLS(), told, found},
+		{"the dialer finds out", keyring(t, key("b")).TLS(), found, told},
+		{"the dialed node finds out", keyring(t, key("b"), key("a")).TLS(), told, found},
 		{"another kind of certificate", ca.Mutual(t, nil), "certificate", told},
 		{"no certificate", without, told, "didn't provide a certificate"},
 	} {
@@ -181,11 +181,11 @@ func TestKeyringRefusal(t *testing.T) {
 					l.Close()
 					t.Fatal("Dial returns a link")
 				}
-				if !errors.Is(err, transport.ErrUnauthorized) || !strings.Contains(err.Error(), tt.dialler) {
-					t.Errorf("Dial = %v, want an ErrUnauthorized with %q", err, tt.dialler)
+				if !errors.Is(err, transport.ErrUnauthorized) || !strings.Contains(err.Error(), tt.dialer) {
+					t.Errorf("Dial = %v, want an ErrUnauthorized with %q", err, tt.dialer)
 				}
-				if err := <-refused; !strings.Contains(err.Error(), tt.dialled) {
-					t.Errorf("the dialled node reports %v, want %q", err, tt.dialled)
+				if err := <-refused; !strings.Contains(err.Error(), tt.dialed) {
+					t.Errorf("the dialed node reports %v, want %q", err, tt.dialed)
 				}
 			})
 		}

@@ -24,9 +24,9 @@ func abandon(t *testing.T, path string) {
 	l.Close()
 }
 
-// TestListenAtAbandonedSocket checks that Listen replaces a stale socket file, but not a socket in use or a regular
+// TestListenReplacesStaleSocket checks that Listen replaces a stale socket file, but not a socket in use or a regular
 // file.
-func TestListenAtAbandonedSocket(t *testing.T) {
+func TestListenReplacesStaleSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	abandon(t, path)
 	l, err := transport.Listen("unix:" + path)
@@ -40,7 +40,7 @@ func TestListenAtAbandonedSocket(t *testing.T) {
 	}
 	conn, err := net.Dial("unix", path)
 	if err != nil {
-		t.Fatalf("after that, the first listener cannot be dialled: %v", err)
+		t.Fatalf("after that, the first listener cannot be dialed: %v", err)
 	}
 	conn.Close()
 
@@ -57,9 +57,9 @@ func TestListenAtAbandonedSocket(t *testing.T) {
 	}
 }
 
-// TestListenWhileAnotherBegins checks that Listen fails while another process is starting to listen on the same
+// TestListenWhileAnotherProcessStarts checks that Listen fails while another process is starting to listen on the same
 // socket.
-func TestListenWhileAnotherBegins(t *testing.T) {
+func TestListenWhileAnotherProcessStarts(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	abandon(t, path)
 	unlock, err := system.Lock(path + ".starting") // simulates the other process
@@ -82,8 +82,8 @@ func TestListenWhileAnotherBegins(t *testing.T) {
 	}
 }
 
-// TestListenAtOnce checks that exactly one of ten concurrent Listen calls on a stale socket succeeds.
-func TestListenAtOnce(t *testing.T) {
+// TestListenConcurrently checks that exactly one of ten concurrent Listen calls on a stale socket succeeds.
+func TestListenConcurrently(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	for range 20 {
 		abandon(t, path)
@@ -132,7 +132,7 @@ func TestCloseAfterReplacement(t *testing.T) {
 	}
 	conn, err := net.Dial("unix", after.Addr().String())
 	if err != nil {
-		t.Fatalf("after the end of the first listener, the second cannot be dialled: %v", err)
+		t.Fatalf("after the end of the first listener, the second cannot be dialed: %v", err)
 	}
 	conn.Close()
 }

@@ -15,15 +15,15 @@ import (
 // kind is a transport implementation that supports the TLS options.
 type kind struct {
 	name string
-	open func(address string, accepting, dialling *tls.Config) (transport.Refuser, error)
+	open func(address string, accepting, dialing *tls.Config) (transport.Refuser, error)
 }
 
 var kinds = []kind{
-	{"grpctransport", func(address string, accepting, dialling *tls.Config) (transport.Refuser, error) {
-		return grpctransport.Listen(address, &grpctransport.Options{TLS: accepting, DialTLS: dialling})
+	{"grpctransport", func(address string, accepting, dialing *tls.Config) (transport.Refuser, error) {
+		return grpctransport.Listen(address, &grpctransport.Options{TLS: accepting, DialTLS: dialing})
 	}},
-	{"streamtransport", func(address string, accepting, dialling *tls.Config) (transport.Refuser, error) {
-		return streamtransport.Listen(address, &streamtransport.Options{TLS: accepting, DialTLS: dialling})
+	{"streamtransport", func(address string, accepting, dialing *tls.Config) (transport.Refuser, error) {
+		return streamtransport.Listen(address, &streamtransport.Options{TLS: accepting, DialTLS: dialing})
 	}},
 }
 
@@ -54,7 +54,7 @@ func TestLinksWithRenewedFiles(t *testing.T) {
 			}
 			one, _, ca1 := start("one")
 			two, dir2, ca2 := start("two")
-			dialled, accepted := link(t, one, two)
+			dialed, accepted := link(t, one, two)
 
 			before, err := os.ReadFile(ca2)
 			if err != nil {
@@ -71,7 +71,7 @@ func TestLinksWithRenewedFiles(t *testing.T) {
 				}
 			}
 			if l, _ := link(t, one, two); l.Peer().Identity != "two, renewed" {
-				t.Errorf("the dialled node is %q, want its new certificate", l.Peer().Identity)
+				t.Errorf("the dialed node is %q, want its new certificate", l.Peer().Identity)
 			}
 			if _, l := link(t, two, one); l.Peer().Identity != "two, renewed" {
 				t.Errorf("the node that dials is %q, want its new certificate", l.Peer().Identity)
@@ -85,7 +85,7 @@ func TestLinksWithRenewedFiles(t *testing.T) {
 				t.Error("a node links to one whose authority has been removed")
 			}
 
-			if err := dialled.Send([]byte("hello")); err != nil {
+			if err := dialed.Send([]byte("hello")); err != nil {
 				t.Fatalf("the first link: %v", err)
 			}
 			if frame, err := accepted.Recv(); err != nil || string(frame) != "hello" {
@@ -102,7 +102,7 @@ func TestDialTLS(t *testing.T) {
 	for _, tt := range kinds {
 		t.Run(tt.name, func(t *testing.T) {
 			start := func(name string) transport.Transport {
-				client := ca.Issue(t, testca.Named(name+", dialling"))
+				client := ca.Issue(t, testca.Named(name+", dialing"))
 				show := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &client, nil }
 				node, err := tt.open("127.0.0.1:0", &tls.Config{
 					Certificates: []tls.Certificate{ca.Issue(t, testca.Named(name))},
@@ -114,8 +114,8 @@ func TestDialTLS(t *testing.T) {
 				t.Cleanup(func() { node.Close() })
 				return node
 			}
-			dialled, accepted := link(t, start("one"), start("two"))
-			if a, b := dialled.Peer().Identity, accepted.Peer().Identity; a != "two" || b != "one, dialling" {
+			dialed, accepted := link(t, start("one"), start("two"))
+			if a, b := dialed.Peer().Identity, accepted.Peer().Identity; a != "two" || b != "one, dialing" {
 				t.Errorf("the ends see %q and %q, want the server's and the client's certificate", a, b)
 			}
 		})
@@ -127,9 +127,9 @@ func TestDialTLSErrors(t *testing.T) {
 	config := testca.New(t).Mutual(t, nil)
 	open := &tls.Config{Certificates: config.Certificates} // does not request client certificates
 	for _, tt := range []struct {
-		name                string
-		accepting, dialling *tls.Config
-		want                string // the expected error, or "" if the combination is valid
+		name               string
+		accepting, dialing *tls.Config
+		want               string // the expected error, or "" if the combination is valid
 	}{
 		{"none", nil, nil, ""},
 		{"both", config, config, ""},
@@ -139,7 +139,7 @@ func TestDialTLSErrors(t *testing.T) {
 		{"no client certificate", config, &tls.Config{RootCAs: config.RootCAs}, "DialTLS has no certificate"},
 	} {
 		for _, kind := range kinds {
-			node, err := kind.open("127.0.0.1:0", tt.accepting, tt.dialling)
+			node, err := kind.open("127.0.0.1:0", tt.accepting, tt.dialing)
 			if err == nil {
 				node.Close()
 			}
@@ -151,9 +151,9 @@ func TestDialTLSErrors(t *testing.T) {
 }
 
 // link opens a link between two transports and returns both of its sides.
-func link(t *testing.T, from, to transport.Transport) (dialled, accepted transport.Link) {
+func link(t *testing.T, from, to transport.Transport) (dialed, accepted transport.Link) {
 	t.Helper()
-	dialled, err := from.Dial(t.Context(), to.Addr())
+	dialed, err := from.Dial(t.Context(), to.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,5 +161,5 @@ func link(t *testing.T, from, to transport.Transport) (dialled, accepted transpo
 	if err != nil {
 		t.Fatal(err)
 	}
-	return dialled, accepted
+	return dialed, accepted
 }

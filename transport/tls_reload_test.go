@@ -151,8 +151,8 @@ func TestCheckTLS(t *testing.T) {
 	}
 }
 
-// TestCheckTLSOfAuthorities checks the warnings for CA certificates that expire before the node's certificate.
-func TestCheckTLSOfAuthorities(t *testing.T) {
+// TestCheckTLSWithExpiringCA checks the warnings for CA certificates that expire before the node's certificate.
+func TestCheckTLSWithExpiringCA(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -213,9 +213,9 @@ func TestCheckTLSOfAuthorities(t *testing.T) {
 	}
 }
 
-// TestRenewedCertificateThatPeersRefuse checks that a node keeps using its valid certificate when the renewed one
+// TestInvalidRenewalFallsBack checks that a node keeps using its valid certificate when the renewed one
 // fails verification.
-func TestRenewedCertificateThatPeersRefuse(t *testing.T) {
+func TestInvalidRenewalFallsBack(t *testing.T) {
 	ca, dir := testca.New(t), t.TempDir()
 	authority, cert, key := ca.Save(t, dir, testca.Named("good"))
 	config, err := transport.LoadTLS(authority, cert, key)

@@ -58,7 +58,7 @@ var children = map[string]struct {
 }{
 	"on the test's own goroutine": {
 		test: func(t *testing.T) {
-			s := forgetfulOf(gossipmock.NewPatientController(t))
+			s := forgetfulOf(gossipmock.NewLongTimeoutController(t))
 			t.Cleanup(func() { t.Log("the cleanup is called") })
 			_ = s.Put(t.Context(), "k", nil)
 		},
@@ -66,7 +66,7 @@ var children = map[string]struct {
 	},
 	"beside a test that ends": {
 		test: func(t *testing.T) {
-			s := forgetfulOf(gossipmock.NewPatientController(t))
+			s := forgetfulOf(gossipmock.NewLongTimeoutController(t))
 			var wg sync.WaitGroup
 			wg.Go(func() { _ = s.Put(t.Context(), "k", nil) })
 			wg.Go(func() { _ = s.Put(t.Context(), "k again", nil) })
@@ -81,7 +81,7 @@ var children = map[string]struct {
 	},
 	"while a cleanup waits": {
 		test: func(t *testing.T) {
-			s := forgetfulOf(gossipmock.NewHastyController(t))
+			s := forgetfulOf(gossipmock.NewShortTimeoutController(t))
 			t.Cleanup(func() { waiting(t, s) })
 		},
 		code: 2, lines: []string{"gossipmock: TestChild: Unexpected call", "did not finish within 1s of this failure", "gossipmock_test.waiting("},
@@ -92,7 +92,7 @@ var children = map[string]struct {
 	},
 	"in a bubble": {
 		test: func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { waiting(t, forgetfulOf(gossipmock.NewPatientController(t))) })
+			synctest.Test(t, func(t *testing.T) { waiting(t, forgetfulOf(gossipmock.NewLongTimeoutController(t))) })
 		},
 		code: 2, lines: []string{"--- FAIL: TestChild", "deadlock"}, not: "did not finish",
 	},
@@ -119,7 +119,7 @@ var children = map[string]struct {
 	"on a host of a Sim": {
 		test: func(t *testing.T) {
 			gossiptest.Run(t, func(s *gossiptest.Sim) {
-				store := forgetfulOf(gossipmock.NewPatientController(s))
+				store := forgetfulOf(gossipmock.NewLongTimeoutController(s))
 				gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
 					cfg := h.Config()
 					cfg.Store = store

@@ -110,8 +110,8 @@ func (d *disk) crash(t *testing.T, image string, most bool) {
 	}
 }
 
-// TestContractOnForgetfulDisk runs the conformance suite on a disk that loses all unsynced data in a crash.
-func TestContractOnForgetfulDisk(t *testing.T) {
+// TestContractWithCrashes runs the conformance suite on a disk that loses all unsynced data in a crash.
+func TestContractWithCrashes(t *testing.T) {
 	disks := map[storage.Store]*disk{}
 	openDisk := func(t *testing.T, dir string) storage.Store {
 		d := newDisk(t, dir)
@@ -158,9 +158,9 @@ func TestSyncFails(t *testing.T) {
 	}
 }
 
-// TestFolderCannotBeSynced checks that the store works on a file system that can sync files but not directories,
+// TestDirCannotBeSynced checks that the store works on a file system that can sync files but not directories,
 // such as one that a virtual machine shares with its host.
-func TestFolderCannotBeSynced(t *testing.T) {
+func TestDirCannotBeSynced(t *testing.T) {
 	for _, failure := range []error{syscall.EINVAL, syscall.EBADF} {
 		var ofFiles error
 		s, err := filestore.OpenSync(filepath.Join(t.TempDir(), "store"), func(f *os.File) error {
@@ -184,8 +184,8 @@ func TestFolderCannotBeSynced(t *testing.T) {
 	}
 }
 
-// TestFolderGone checks that Get fails, instead of reporting a missing key, if the directory has been removed.
-func TestFolderGone(t *testing.T) {
+// TestDirRemoved checks that Get fails, instead of reporting a missing key, if the directory has been removed.
+func TestDirRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	s := open(t, dir, forget)
 	if err := os.RemoveAll(dir); err != nil {

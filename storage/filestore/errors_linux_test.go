@@ -116,8 +116,8 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
-// TestParentNotListed creates a store in a parent directory that is writable but not readable.
-func TestParentNotListed(t *testing.T) {
+// TestParentNotReadable creates a store in a parent directory that is writable but not readable.
+func TestParentNotReadable(t *testing.T) {
 	parent := t.TempDir()
 	if err := errors.Join(os.Chmod(filepath.Dir(parent), 0o755), os.Chmod(parent, 0o333)); err != nil {
 		t.Fatal(err)
@@ -159,8 +159,8 @@ func TestLockFileRemoved(t *testing.T) {
 	open(t, dir, forget)
 }
 
-// TestFolderReplaced checks that an open store does not touch another store's directory that has replaced its own.
-func TestFolderReplaced(t *testing.T) {
+// TestDirReplaced checks that an open store does not touch another store's directory that has replaced its own.
+func TestDirReplaced(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	s := open(t, dir, forget)
 	if err := errors.Join(s.Put(t.Context(), "k", []byte("first")), os.Rename(dir, dir+".old")); err != nil {
@@ -186,8 +186,8 @@ func TestFolderReplaced(t *testing.T) {
 	}
 }
 
-// TestFolderLockedByOthers checks that Open succeeds in a process started by "flock DIR COMMAND".
-func TestFolderLockedByOthers(t *testing.T) {
+// TestDirLockedByWrapper checks that Open succeeds in a process started by "flock DIR COMMAND".
+func TestDirLockedByWrapper(t *testing.T) {
 	dir := t.TempDir()
 	folder, err := os.Open(dir)
 	if err != nil {

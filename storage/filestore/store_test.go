@@ -101,16 +101,16 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-func TestOpenCreatesFolder(t *testing.T) {
+func TestOpenCreatesDir(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	if err := open(t, dir, forget).Put(t.Context(), "key", nil); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestOpenFolderThatExists checks that Open succeeds whichever error mkdir returns for an existing directory,
+// TestOpenExistingDir checks that Open succeeds whichever error mkdir returns for an existing directory,
 // because that error varies on NFS.
-func TestOpenFolderThatExists(t *testing.T) {
+func TestOpenExistingDir(t *testing.T) {
 	for _, failure := range []error{fs.ErrExist, fs.ErrPermission, errors.New("read-only file system")} {
 		mkdir := func(string, fs.FileMode) error { return failure }
 		dir := t.TempDir()
@@ -126,8 +126,8 @@ func TestOpenFolderThatExists(t *testing.T) {
 	}
 }
 
-// TestOpenAtOnce checks that exactly one of ten concurrent Opens of a new directory succeeds.
-func TestOpenAtOnce(t *testing.T) {
+// TestOpenConcurrently checks that exactly one of ten concurrent Opens of a new directory succeeds.
+func TestOpenConcurrently(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	results := make(chan error)
 	for range 10 {

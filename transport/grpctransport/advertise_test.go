@@ -25,9 +25,9 @@ func TestListenOnAllInterfaces(t *testing.T) {
 		if ip := net.ParseIP(host); err != nil || ip == nil || ip.IsUnspecified() || port == "0" {
 			t.Errorf("listening on %s, Addr = %s", address, n.Addr())
 		}
-		dialled, accepted := connect(t, n, n)
+		dialed, accepted := connect(t, n, n)
 		echo(t, accepted)
-		exchange(t, dialled)
+		exchange(t, dialed)
 	}
 }
 

@@ -28,18 +28,18 @@ func BenchmarkOneWay(b *testing.B) {
 	} {
 		for _, size := range []int{350, 64 << 10} {
 			b.Run(fmt.Sprintf("server=%s/bytes=%d", node.name, size), func(b *testing.B) {
-				dialled, accepted := connect(b, node.from(), node.to())
+				dialed, accepted := connect(b, node.from(), node.to())
 				received := make(chan error, 1)
 				go func() { received <- receiveUntilEmpty(accepted) }()
 				frame := make([]byte, size)
 				b.ReportAllocs()
 				b.SetBytes(int64(size))
 				for b.Loop() {
-					if err := dialled.Send(frame); err != nil {
+					if err := dialed.Send(frame); err != nil {
 						b.Fatal(err)
 					}
 				}
-				if err := dialled.Send(nil); err != nil {
+				if err := dialed.Send(nil); err != nil {
 					b.Fatal(err)
 				}
 				if err := <-received; err != nil {
@@ -75,8 +75,8 @@ func BenchmarkIdleLink(b *testing.B) {
 				heap, goroutines := usage()
 				var ends []transport.Link
 				for range links {
-					dialled, accepted := connect(b, n, n)
-					for _, l := range []transport.Link{dialled, accepted} {
+					dialed, accepted := connect(b, n, n)
+					for _, l := range []transport.Link{dialed, accepted} {
 						if err := l.Send([]byte("hello")); err != nil {
 							b.Fatal(err)
 						}

@@ -72,22 +72,22 @@ func TestCloseUnblocks(t *testing.T) {
 	}{{"Recv", recv}, {"Send", flood}} {
 		for _, end := range []struct {
 			name  string
-			close func(n *grpctransport.Transport, dialled, accepted transport.Link)
+			close func(n *grpctransport.Transport, dialed, accepted transport.Link)
 		}{
-			{"dialler", func(_ *grpctransport.Transport, dialled, _ transport.Link) { dialled.Close() }},
+			{"dialer", func(_ *grpctransport.Transport, dialed, _ transport.Link) { dialed.Close() }},
 			{"acceptor", func(_ *grpctransport.Transport, _, accepted transport.Link) { accepted.Close() }},
 			{"transport", func(n *grpctransport.Transport, _, _ transport.Link) { n.Close() }},
 		} {
 			t.Run(call.name+"/"+end.name, func(t *testing.T) {
 				bubble(t, func(t *testing.T, n *grpctransport.Transport, _ *memory) {
-					dialled, accepted := connect(t, n, n)
-					ends := map[string]transport.Link{"dialler": dialled, "acceptor": accepted}
+					dialed, accepted := connect(t, n, n)
+					ends := map[string]transport.Link{"dialer": dialed, "acceptor": accepted}
 					blocked := make(map[string]<-chan error)
 					for who, l := range ends {
 						blocked[who] = outcome(call.make(l))
 						pending(t, call.name+" of the "+who, blocked[who])
 					}
-					end.close(n, dialled, accepted)
+					end.close(n, dialed, accepted)
 					for who, l := range ends {
 						if call.name == "Send" {
 							drain(t, who, l) // the close notification is queued after the frames that the peer sent
@@ -122,9 +122,9 @@ func drain(t testing.TB, who string, l transport.Link) {
 	}
 }
 
-// TestAcceptorsLastFrames checks that if the accepting side sends frames and immediately closes the link or its
+// TestFramesDeliveredBeforeClose checks that if the accepting side sends frames and immediately closes the link or its
 // transport, the dialing side receives all frames before the error.
-func TestAcceptorsLastFrames(t *testing.T) {
+func TestFramesDeliveredBeforeClose(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		close func(n *grpctransport.Transport, accepted transport.Link)
@@ -135,7 +135,7 @@ func TestAcceptorsLastFrames(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, n *grpctransport.Transport, m *memory) {
 				from := listen(t, &grpctransport.Options{Listener: newMemory(), Dialer: m.dial})
-				dialled, accepted := connect(t, from, n)
+				dialed, accepted := connect(t, from, n)
 				const frames = 100
 				for i := range frames {
 					if err := accepted.Send(fmt.Append(nil, "frame ", i)); err != nil {
@@ -144,12 +144,12 @@ func TestAcceptorsLastFrames(t *testing.T) {
 				}
 				tt.close(n, accepted)
 				for i := range frames {
-					got, err := dialled.Recv()
+					got, err := dialed.Recv()
 					if want := fmt.Sprint("frame ", i); err != nil || string(got) != want {
 						t.Fatalf("Recv = %q, %v, want %q", got, err, want)
 					}
 				}
-				if _, err := dialled.Recv(); !errors.Is(err, transport.ErrClosed) {
+				if _, err := dialed.Recv(); !errors.Is(err, transport.ErrClosed) {
 					t.Errorf("Recv after the last frame: got %v, want %v", err, transport.ErrClosed)
 				}
 			})
@@ -194,9 +194,9 @@ func TestSilentClient(t *testing.T) {
 		defer silent.Close()
 		begin := time.Now()
 		for range 2 {
-			dialled, accepted := connect(t, n, n)
+			dialed, accepted := connect(t, n, n)
 			echo(t, accepted)
-			exchange(t, dialled)
+			exchange(t, dialed)
 			io.Copy(io.Discard, silent)
 		}
 		if got, want := time.Since(begin), 20*time.Second; got != want {
@@ -213,9 +213,9 @@ func TestSilentClientBehindProxy(t *testing.T) {
 		defer near.Close()
 		m.conns <- proxied{&stuck{Conn: far, closed: make(chan struct{})}}
 		synctest.Wait()
-		dialled, accepted := connect(t, n, n)
+		dialed, accepted := connect(t, n, n)
 		echo(t, accepted)
-		exchange(t, dialled)
+		exchange(t, dialed)
 		begin := time.Now()
 		n.Close()
 		if got, limit := time.Since(begin), 100*time.Millisecond; got > limit {
@@ -244,7 +244,7 @@ func TestManySilentClients(t *testing.T) {
 			return near, nil
 		}
 		n := listen(t, &grpctransport.Options{Listener: m, Dialer: dial})
-		dialled, accepted := connect(t, n, n)
+		dialed, accepted := connect(t, n, n)
 		echo(t, accepted)
 		var oldest <-chan error
 		for i := range 257 {
@@ -263,7 +263,7 @@ func TestManySilentClients(t *testing.T) {
 		default:
 			t.Error("the server keeps 257 silent clients")
 		}
-		exchange(t, dialled)
+		exchange(t, dialed)
 	})
 }
 
@@ -336,14 +336,14 @@ func TestClosedTransport(t *testing.T) {
 	})
 }
 
-// TestCloseEndsDial checks that Close unblocks a Dial to an address that does not respond.
-func TestCloseEndsDial(t *testing.T) {
+// TestCloseUnblocksDial checks that Close unblocks a Dial to an address that does not respond.
+func TestCloseUnblocksDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := listen(t, &grpctransport.Options{Listener: newMemory(), Dialer: hang})
-		dialling := outcome(func() error { _, err := n.Dial(t.Context(), n.Addr()); return err })
-		pending(t, "Dial", dialling)
+		dialing := outcome(func() error { _, err := n.Dial(t.Context(), n.Addr()); return err })
+		pending(t, "Dial", dialing)
 		n.Close()
-		if err := <-dialling; !errors.Is(err, transport.ErrClosed) {
+		if err := <-dialing; !errors.Is(err, transport.ErrClosed) {
 			t.Errorf("Dial: got %v, want %v", err, transport.ErrClosed)
 		}
 	})
@@ -365,23 +365,23 @@ func TestListenerFails(t *testing.T) {
 	})
 }
 
-// TestStopEmbeddersServer stops a shared server as the documentation of Register describes, while a link is open.
-func TestStopEmbeddersServer(t *testing.T) {
+// TestStopSharedServer stops a shared server as the documentation of Register describes, while a link is open.
+func TestStopSharedServer(t *testing.T) {
 	n, s := register(t, nil, nil)
-	dialled, accepted := connect(t, listen(t, nil), n)
+	dialed, accepted := connect(t, listen(t, nil), n)
 	n.Close()
 	s.GracefulStop()
 	if _, err := accepted.Recv(); !errors.Is(err, transport.ErrClosed) {
 		t.Errorf("acceptor's Recv: got %v, want %v", err, transport.ErrClosed)
 	}
-	if _, err := dialled.Recv(); !errors.Is(err, transport.ErrClosed) || status.Code(err) != codes.Unavailable {
-		t.Errorf("dialler's Recv: got %v, want %v and %v", err, transport.ErrClosed, codes.Unavailable)
+	if _, err := dialed.Recv(); !errors.Is(err, transport.ErrClosed) || status.Code(err) != codes.Unavailable {
+		t.Errorf("dialer's Recv: got %v, want %v and %v", err, transport.ErrClosed, codes.Unavailable)
 	}
 }
 
-// TestEmbeddersServerGoesOn checks that a shared server keeps running, and refuses new links, after the transport
+// TestSharedServerOutlivesTransport checks that a shared server keeps running, and refuses new links, after the transport
 // is closed.
-func TestEmbeddersServerGoesOn(t *testing.T) {
+func TestSharedServerOutlivesTransport(t *testing.T) {
 	n, _ := register(t, nil, nil)
 	cc := client(t, n.Addr().String())
 	n.Close()
@@ -394,13 +394,13 @@ func TestEmbeddersServerGoesOn(t *testing.T) {
 	}
 }
 
-// TestEmbedderStopsServer checks that both sides of a link notice when the application stops the shared server
+// TestSharedServerStopsFirst checks that both sides of a link notice when the application stops the shared server
 // without closing the transport.
-func TestEmbedderStopsServer(t *testing.T) {
+func TestSharedServerStopsFirst(t *testing.T) {
 	n, s := register(t, nil, nil)
-	dialled, accepted := connect(t, listen(t, nil), n)
+	dialed, accepted := connect(t, listen(t, nil), n)
 	s.Stop()
-	for who, l := range map[string]transport.Link{"dialler": dialled, "acceptor": accepted} {
+	for who, l := range map[string]transport.Link{"dialer": dialed, "acceptor": accepted} {
 		if _, err := l.Recv(); !errors.Is(err, transport.ErrClosed) {
 			t.Errorf("Recv of the %s: got %v, want %v", who, err, transport.ErrClosed)
 		}

@@ -95,46 +95,46 @@ func underWeather(listen func(t *testing.T, i int) transport.Transport) func(t *
 func TestWeather(t *testing.T) {
 	certs := testca.New(t)
 	for _, tt := range []struct {
-		name              string
-		listen            func(t *testing.T, i int) transport.Transport
-		network           string
-		dialled, accepted string // the expected Peer().Identity on each side
+		name             string
+		listen           func(t *testing.T, i int) transport.Transport
+		network          string
+		dialed, accepted string // the expected Peer().Identity on each side
 	}{
 		{name: "unix", listen: socket, network: "unix"},
 		{name: "tls", listen: func(t *testing.T, i int) transport.Transport {
 			return listen(t, secured(t, certs, fmt.Sprint("node-", i)))
-		}, network: "tcp", dialled: "node-1", accepted: "node-0"},
+		}, network: "tcp", dialed: "node-1", accepted: "node-0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := gossiptest.NewWeather(nil)
 			from, to := gossiptest.Wrap(tt.listen(t, 0), w), gossiptest.Wrap(tt.listen(t, 1), w)
 			defer from.Close()
 			defer to.Close()
-			dialled, accepted := connect(t, from, to)
-			if got := dialled.Peer(); got.Identity != tt.dialled || got.Addr != to.Addr() {
-				t.Errorf("dialler's Peer = %+v, want %q at %s", got, tt.dialled, to.Addr())
+			dialed, accepted := connect(t, from, to)
+			if got := dialed.Peer(); got.Identity != tt.dialed || got.Addr != to.Addr() {
+				t.Errorf("dialer's Peer = %+v, want %q at %s", got, tt.dialed, to.Addr())
 			}
 			if got := accepted.Peer(); got.Identity != tt.accepted || got.Addr.Network() != tt.network {
 				t.Errorf("acceptor's Peer = %+v, want %q over %s", got, tt.accepted, tt.network)
 			}
 			heal := w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}})
-			for _, l := range []transport.Link{dialled, accepted} {
+			for _, l := range []transport.Link{dialed, accepted} {
 				if err := l.Send(encode(t, request(0))); err != nil {
 					t.Errorf("Send during the partition: %v", err)
 				}
 			}
 			heal()
-			if err := dialled.Send(encode(t, request(0))); !errors.Is(err, transport.ErrClosed) {
+			if err := dialed.Send(encode(t, request(0))); !errors.Is(err, transport.ErrClosed) {
 				t.Fatalf("Send after the partition: %v, want ErrClosed", err)
 			}
-			for _, l := range []transport.Link{dialled, accepted} {
+			for _, l := range []transport.Link{dialed, accepted} {
 				if f, err := l.Recv(); !errors.Is(err, transport.ErrClosed) {
 					t.Errorf("Recv after the partition = %d bytes, %v, want ErrClosed", len(f), err)
 				}
 			}
-			dialled, accepted = connect(t, from, to)
+			dialed, accepted = connect(t, from, to)
 			echo(t, accepted)
-			exchange(t, dialled)
+			exchange(t, dialed)
 		})
 	}
 }

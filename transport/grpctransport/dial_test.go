@@ -109,13 +109,13 @@ func server(t *testing.T) transport.Addr {
 	return transport.MakeAddr("tcp", l.Addr().String())
 }
 
-func TestDialNothing(t *testing.T) {
+func TestDialZeroAddr(t *testing.T) {
 	if _, err := listen(t, nil).Dial(t.Context(), transport.Addr{}); err == nil || errors.Is(err, transport.ErrClosed) {
 		t.Errorf("Dial of no address: got %v", err)
 	}
 }
 
-func TestDialerReturnsNothing(t *testing.T) {
+func TestDialerReturnsNil(t *testing.T) {
 	n := listen(t, &grpctransport.Options{Dialer: func(context.Context, transport.Addr) (net.Conn, error) { return nil, nil }})
 	if _, err := n.Dial(t.Context(), n.Addr()); err == nil || !strings.Contains(err.Error(), "neither a connection nor an error") {
 		t.Errorf("Dial = %v, want an error that blames the Dialer", err)
@@ -165,19 +165,19 @@ func TestDialSilence(t *testing.T) {
 	}
 }
 
-// TestContextEndsDialOnly checks that canceling the context after Dial has returned does not affect the link.
-func TestContextEndsDialOnly(t *testing.T) {
+// TestLinkOutlivesDialContext checks that canceling the context after Dial has returned does not affect the link.
+func TestLinkOutlivesDialContext(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, _ *memory) {
 		ctx, cancel := context.WithCancel(t.Context())
-		dialled, err := n.Dial(ctx, n.Addr())
+		dialed, err := n.Dial(ctx, n.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer dialled.Close()
+		defer dialed.Close()
 		echo(t, accept(t, n))
 		cancel()
 		synctest.Wait()
-		exchange(t, dialled)
+		exchange(t, dialed)
 	})
 }
 
@@ -227,13 +227,13 @@ func TestBacklog(t *testing.T) {
 // TestBubble checks that a link keeps working over hours of virtual time.
 func TestBubble(t *testing.T) {
 	bubble(t, func(t *testing.T, n *grpctransport.Transport, _ *memory) {
-		dialled, accepted := connect(t, n, n)
+		dialed, accepted := connect(t, n, n)
 		echo(t, accepted)
 		begin := time.Now()
 		tick := time.NewTicker(time.Hour)
 		defer tick.Stop()
 		for range 10 {
-			exchange(t, dialled)
+			exchange(t, dialed)
 			<-tick.C
 		}
 		if got, want := time.Since(begin), 10*time.Hour; got != want {

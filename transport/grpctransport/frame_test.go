@@ -39,8 +39,8 @@ func TestSharedFrames(t *testing.T) {
 			from, to := listen(t, nil), tt.node()
 			var busy sync.WaitGroup
 			for range links {
-				dialled, accepted := connect(t, from, to)
-				for _, way := range [][2]transport.Link{{dialled, accepted}, {accepted, dialled}} {
+				dialed, accepted := connect(t, from, to)
+				for _, way := range [][2]transport.Link{{dialed, accepted}, {accepted, dialed}} {
 					busy.Go(func() {
 						for _, f := range frames {
 							if err := way[0].Send(f); err != nil {
@@ -79,8 +79,8 @@ func TestTooLarge(t *testing.T) {
 	shared, _ := register(t, opts, nil)
 	for name, n := range map[string]*grpctransport.Transport{"own": own, "shared": shared} {
 		t.Run(name, func(t *testing.T) {
-			dialled, accepted := connect(t, own, n)
-			for _, way := range [][2]transport.Link{{dialled, accepted}, {accepted, dialled}} {
+			dialed, accepted := connect(t, own, n)
+			for _, way := range [][2]transport.Link{{dialed, accepted}, {accepted, dialed}} {
 				err := way[0].Send(make([]byte, limit+1))
 				if !errors.Is(err, transport.ErrFrameTooLarge) || errors.Is(err, transport.ErrClosed) {
 					t.Errorf("Send of the limit and one: got %v, want %v", err, transport.ErrFrameTooLarge)
@@ -104,22 +104,22 @@ func TestPeerSendsTooMuch(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		from, to func() *grpctransport.Transport
-		dialler  bool // whether the dialing side is the sender
+		dialer   bool // whether the dialing side is the sender
 	}{
-		{"dialler to own", func() *grpctransport.Transport { return listen(t, nil) },
+		{"dialer to own", func() *grpctransport.Transport { return listen(t, nil) },
 			func() *grpctransport.Transport { return listen(t, tight) }, true},
-		{"dialler to shared", func() *grpctransport.Transport { return listen(t, nil) },
+		{"dialer to shared", func() *grpctransport.Transport { return listen(t, nil) },
 			func() *grpctransport.Transport { n, _ := register(t, tight, nil); return n }, true},
-		{"dialler to shared with a tighter server", func() *grpctransport.Transport { return listen(t, nil) },
+		{"dialer to shared with a tighter server", func() *grpctransport.Transport { return listen(t, nil) },
 			func() *grpctransport.Transport { n, _ := register(t, nil, nil, grpc.MaxRecvMsgSize(limit)); return n }, true},
-		{"own to dialler", func() *grpctransport.Transport { return listen(t, tight) },
+		{"own to dialer", func() *grpctransport.Transport { return listen(t, tight) },
 			func() *grpctransport.Transport { return listen(t, nil) }, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			dialled, accepted := connect(t, tt.from(), tt.to())
-			sender, receiver := accepted, dialled
-			if tt.dialler {
-				sender, receiver = dialled, accepted
+			dialed, accepted := connect(t, tt.from(), tt.to())
+			sender, receiver := accepted, dialed
+			if tt.dialer {
+				sender, receiver = dialed, accepted
 			}
 			if err := sender.Send([]byte("good")); err != nil {
 				t.Fatal(err)
@@ -134,7 +134,7 @@ func TestPeerSendsTooMuch(t *testing.T) {
 			if !errors.Is(err, transport.ErrClosed) || status.Code(err) != codes.ResourceExhausted {
 				t.Errorf("receiver's Recv: got %v, want %v and %v", err, transport.ErrClosed, codes.ResourceExhausted)
 			}
-			if tt.dialler && !errors.Is(err, transport.ErrFrameTooLarge) {
+			if tt.dialer && !errors.Is(err, transport.ErrFrameTooLarge) {
 				t.Errorf("receiver's Recv: got %v, want %v", err, transport.ErrFrameTooLarge)
 			}
 			if err := receiver.Send(nil); !errors.Is(err, transport.ErrClosed) {

@@ -24,8 +24,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestOrdinaryClient connects a generated gRPC client to every kind of server.
-func TestOrdinaryClient(t *testing.T) {
+// TestGeneratedClient connects a generated gRPC client to every kind of server.
+func TestGeneratedClient(t *testing.T) {
 	for _, tt := range servers {
 		t.Run(tt.name, func(t *testing.T) {
 			n := tt.node(t)
@@ -53,9 +53,9 @@ func TestOrdinaryClient(t *testing.T) {
 	}
 }
 
-// TestOrdinaryClientSaysGoodbye checks that the link closes when a generated client closes its half of the stream,
+// TestGeneratedClientClosesSend checks that the link closes when a generated client closes its half of the stream,
 // and that the client still receives the frames sent before that.
-func TestOrdinaryClientSaysGoodbye(t *testing.T) {
+func TestGeneratedClientClosesSend(t *testing.T) {
 	n := listen(t, nil)
 	stream, err := gossipgrpc.NewGossipClient(client(t, n.Addr().String())).Connect(t.Context())
 	if err != nil {
@@ -79,8 +79,8 @@ func TestOrdinaryClientSaysGoodbye(t *testing.T) {
 	}
 }
 
-// TestOrdinaryServer dials a generated gRPC server.
-func TestOrdinaryServer(t *testing.T) {
+// TestGeneratedServer dials a generated gRPC server.
+func TestGeneratedServer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -112,8 +112,8 @@ func (echoServer) Connect(stream gossipgrpc.Gossip_ConnectServer) error {
 	}
 }
 
-// TestEmbeddersOptions repeatedly dials shared servers whose options are tuned for short RPCs.
-func TestEmbeddersOptions(t *testing.T) {
+// TestSharedServerOptions repeatedly dials shared servers whose options are tuned for short RPCs.
+func TestSharedServerOptions(t *testing.T) {
 	for name, option := range map[string]grpc.ServerOption{
 		"compression": grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 			if err := grpc.SetSendCompressor(s.Context(), "gzip"); err != nil {
@@ -175,15 +175,15 @@ func TestReflection(t *testing.T) {
 // TestOtherServices calls another service on a server that is shared with gossip.
 func TestOtherServices(t *testing.T) {
 	n, _ := register(t, nil, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) })
-	dialled, accepted := connect(t, listen(t, nil), n)
+	dialed, accepted := connect(t, listen(t, nil), n)
 	echo(t, accepted)
-	exchange(t, dialled)
+	exchange(t, dialed)
 	checkHealth(t, n)
 }
 
-// TestOtherMessagesOnOwnServer checks that the codec of a dedicated server handles other message types, which an
+// TestOtherMessagesOnDedicatedServer checks that the codec of a dedicated server handles other message types, which an
 // interceptor may use, like the standard protobuf codec.
-func TestOtherMessagesOnOwnServer(t *testing.T) {
+func TestOtherMessagesOnDedicatedServer(t *testing.T) {
 	checker := health.NewServer()
 	n := listen(t, &grpctransport.Options{ServerOptions: []grpc.ServerOption{
 		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
@@ -223,11 +223,11 @@ func TestInterceptorsSeeMessages(t *testing.T) {
 			s, err := open(ctx, d, cc, method, opts...)
 			return watchedClient{s, sent}, err
 		})}})
-	dialled, accepted := connect(t, from, n)
+	dialed, accepted := connect(t, from, n)
 	echo(t, accepted)
-	exchange(t, dialled)
+	exchange(t, dialed)
 	for _, size := range sizes {
-		for who, m := range map[string]*seen{"dialler": sent, "acceptor": received} {
+		for who, m := range map[string]*seen{"dialer": sent, "acceptor": received} {
 			if !m.has(request(size)) {
 				t.Errorf("interceptor of the %s saw no message with a value of %d bytes", who, size)
 			}
@@ -301,9 +301,9 @@ func TestInterceptorSeesGarbage(t *testing.T) {
 		func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 			return handle(srv, watchedServer{s, received})
 		}))
-	dialled, accepted := connect(t, listen(t, nil), n)
+	dialed, accepted := connect(t, listen(t, nil), n)
 	garbage := []byte("\xff\xff\xff")
-	if err := dialled.Send(garbage); err != nil {
+	if err := dialed.Send(garbage); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := accepted.Recv(); err != nil || string(got) != string(garbage) {

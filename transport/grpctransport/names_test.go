@@ -22,10 +22,10 @@ func TestServerName(t *testing.T) {
 	const name = "gossip.example.org"
 	config := testca.New(t).Mutual(t, &x509.Certificate{DNSNames: []string{name}})
 	var authority []string
-	var dialled transport.Addr
+	var dialed transport.Addr
 	n := listen(t, &grpctransport.Options{
 		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
-			dialled = to
+			dialed = to
 			return new(net.Dialer).DialContext(ctx, to.Network(), to.String())
 		},
 		TLS: config,
@@ -64,8 +64,8 @@ func TestServerName(t *testing.T) {
 			if len(authority) != 1 || authority[0] != tt.authority {
 				t.Errorf("the server is asked for %q, want %q", authority, tt.authority)
 			}
-			if got := l.Peer().Addr; got != n.Addr() || dialled != n.Addr() {
-				t.Errorf("Peer = %+v, the Dialer got %+v, want %+v", got, dialled, n.Addr())
+			if got := l.Peer().Addr; got != n.Addr() || dialed != n.Addr() {
+				t.Errorf("Peer = %+v, the Dialer got %+v, want %+v", got, dialed, n.Addr())
 			}
 		})
 	}

@@ -41,9 +41,9 @@ func TestIdentity(t *testing.T) {
 	}
 	defer socket.Close()
 	for _, tt := range []struct {
-		name              string
-		from, to          *grpctransport.Transport
-		dialled, accepted string
+		name             string
+		from, to         *grpctransport.Transport
+		dialed, accepted string
 	}{
 		{"a URI before a name", one, two, "node-2", "spiffe://example.org/node/1"},
 		{"a name", two, one, "spiffe://example.org/node/1", "node-2"},
@@ -51,9 +51,9 @@ func TestIdentity(t *testing.T) {
 		{"nobody", plain, plain, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			dialled, accepted := connect(t, tt.from, tt.to)
-			if got := dialled.Peer(); got.Identity != tt.dialled || got.Addr != tt.to.Addr() {
-				t.Errorf("dialler's Peer = %+v, want %q at %s", got, tt.dialled, tt.to.Addr())
+			dialed, accepted := connect(t, tt.from, tt.to)
+			if got := dialed.Peer(); got.Identity != tt.dialed || got.Addr != tt.to.Addr() {
+				t.Errorf("dialer's Peer = %+v, want %q at %s", got, tt.dialed, tt.to.Addr())
 			}
 			if got := accepted.Peer(); got.Identity != tt.accepted || got.Addr.Network() != tt.to.Addr().Network() {
 				t.Errorf("acceptor's Peer = %+v, want %q over %s", got, tt.accepted, tt.to.Addr().Network())
@@ -83,8 +83,8 @@ func TestUnverifiedIdentity(t *testing.T) {
 	}
 }
 
-// TestStrangers checks that peers without a certificate from the same CA cannot open a link.
-func TestStrangers(t *testing.T) {
+// TestUnknownClients checks that peers without a certificate from the same CA cannot open a link.
+func TestUnknownClients(t *testing.T) {
 	n := listen(t, secured(t, testca.New(t), "node"))
 	for _, tt := range []struct {
 		name string
@@ -141,12 +141,12 @@ func TestTLSInBubble(t *testing.T) {
 			opts.Listener, opts.Dialer = h.Listen(), h.Dial
 			return served{listen(t, opts)}
 		})
-		dialled, err := c.App(0).Dial(s.Context(), c.App(1).Addr().WithServerName("localhost"))
+		dialed, err := c.App(0).Dial(s.Context(), c.App(1).Addr().WithServerName("localhost"))
 		if err != nil {
 			s.Fatal(err)
 		}
-		defer dialled.Close()
-		if got := dialled.Peer().Identity; got != "n1" {
+		defer dialed.Close()
+		if got := dialed.Peer().Identity; got != "n1" {
 			s.Errorf("Identity = %q, want n1", got)
 		}
 	})

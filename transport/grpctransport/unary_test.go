@@ -76,8 +76,8 @@ func TestUnary(t *testing.T) {
 	}
 }
 
-// TestUnaryEnds checks what the caller and the node see when a call finishes without a response.
-func TestUnaryEnds(t *testing.T) {
+// TestUnaryWithoutResponse checks what the caller and the node see when a call finishes without a response.
+func TestUnaryWithoutResponse(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		end  func(n *grpctransport.Transport, l transport.Link, cancel func())

@@ -33,8 +33,8 @@ func TestWindow(t *testing.T) {
 				return &pingCounter{Conn: raw, written: frames{skip: len("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")}, pings: &pings}, nil
 			}})}
 		})
-		dialled, accepted := connect(t, c.App(0), c.App(1))
-		for _, way := range [][2]transport.Link{{dialled, accepted}, {accepted, dialled}} {
+		dialed, accepted := connect(t, c.App(0), c.App(1))
+		for _, way := range [][2]transport.Link{{dialed, accepted}, {accepted, dialed}} {
 			var sent atomic.Int64
 			sending := outcome(func() error {
 				for {
@@ -61,7 +61,7 @@ func TestWindow(t *testing.T) {
 			}
 			defer func() { <-sending }()
 		}
-		dialled.Close()
+		dialed.Close()
 		accepted.Close()
 	})
 	if n := pings.Load(); n > 0 {

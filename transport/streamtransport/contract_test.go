@@ -73,9 +73,9 @@ func TestContract(t *testing.T) {
 	}
 }
 
-// TestStrangers checks that clients that stay silent or speak another protocol get no link, and do not lock out a
+// TestUnknownClients checks that clients that stay silent or speak another protocol get no link, and do not lock out a
 // real peer.
-func TestStrangers(t *testing.T) {
+func TestUnknownClients(t *testing.T) {
 	tr := listen(t, "127.0.0.1:0", nil)
 	refused := make(chan error, 1)
 	tr.OnRefused(func(_ transport.Addr, err error) { refused <- err })
@@ -275,7 +275,7 @@ func TestConnectionsWithoutBuffer(t *testing.T) {
 	}
 }
 
-func TestDialerReturnsNothing(t *testing.T) {
+func TestDialerReturnsNil(t *testing.T) {
 	tr := listen(t, "127.0.0.1:0", &streamtransport.Options{Dialer: func(context.Context, transport.Addr) (net.Conn, error) { return nil, nil }})
 	if _, err := tr.Dial(t.Context(), tr.Addr()); err == nil || !strings.Contains(err.Error(), "neither a connection nor an error") {
 		t.Errorf("Dial = %v, want an error that blames the Dialer", err)

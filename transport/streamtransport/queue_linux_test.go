@@ -24,7 +24,7 @@ func TestQueueOfSlowPeer(t *testing.T) {
 		},
 	})
 	peer := listen(t, "127.0.0.1:0", nil)
-	dialled, err := dialer.Dial(t.Context(), peer.Addr())
+	dialed, err := dialer.Dial(t.Context(), peer.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestQueueOfSlowPeer(t *testing.T) {
 		sent <- nil
 	}()
 	for range frames {
-		if _, err := dialled.Recv(); err != nil {
+		if _, err := dialed.Recv(); err != nil {
 			t.Fatal(err)
 		}
 	}

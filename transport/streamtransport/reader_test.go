@@ -38,9 +38,9 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// TestReaderTakesMemoryForWhatComes checks that the buffer stays small when a peer announces a large frame but
+// TestReaderGrowsWithReceivedData checks that the buffer stays small when a peer announces a large frame but
 // sends little of it.
-func TestReaderTakesMemoryForWhatComes(t *testing.T) {
+func TestReaderGrowsWithReceivedData(t *testing.T) {
 	sent := append(binary.AppendUvarint(nil, 1<<30), make([]byte, 10_000)...)
 	in := reader{conn: bytes.NewReader(sent)}
 	if _, err := in.next(1 << 30); !errors.Is(err, io.ErrUnexpectedEOF) {

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestUnread checks that the receive buffer grows with the round-trip time, because a fixed size would slow down
+// TestUnreadLimit checks that the receive buffer grows with the round-trip time, because a fixed size would slow down
 // distant links. The "wide" part of .ci/full tests such links for real.
-func TestUnread(t *testing.T) {
+func TestUnreadLimit(t *testing.T) {
 	for _, tt := range []struct {
 		roundTrip time.Duration
 		want      int

@@ -106,9 +106,9 @@ func TestDial(t *testing.T) {
 	}
 }
 
-// TestDialBeginsAnywhere checks that repeated dials of a name eventually reach each of its addresses. This matters
+// TestDialShufflesAddresses checks that repeated dials of a name eventually reach each of its addresses. This matters
 // if one address accepts connections but never serves them, like a load balancer without backends.
-func TestDialBeginsAnywhere(t *testing.T) {
+func TestDialShufflesAddresses(t *testing.T) {
 	names := dnstest.Start(t)
 	net.DefaultResolver = names.InMemory() // dnstest restores the default after the test
 	names.Set("three.test", "10.0.0.1", "10.0.0.2", "2001:db8::1")

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestHastyPassesOverSilentServers queries DNS servers the way package net does for each search domain, always
+// TestFailoverSkipsSilentServers queries DNS servers the way package net does for each search domain, always
 // starting with the first server, and checks that a server that timed out is skipped.
-func TestHastyPassesOverSilentServers(t *testing.T) {
+func TestFailoverSkipsSilentServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := withFastFailover(&net.Resolver{Dial: func(context.Context, string, string) (net.Conn, error) {
 			conn, _ := net.Pipe()

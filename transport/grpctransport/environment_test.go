@@ -37,9 +37,9 @@ func TestOlderCodec(t *testing.T) {
 			s, err := open(ctx, d, cc, method, opts...)
 			return cloner{s}, err
 		})}})
-	dialled, accepted := connect(t, from, listen(t, nil))
+	dialed, accepted := connect(t, from, listen(t, nil))
 	echo(t, accepted)
-	exchange(t, dialled)
+	exchange(t, dialed)
 }
 
 // cloner sends and receives copies of messages.
@@ -90,9 +90,9 @@ func TestAcceptErrors(t *testing.T) {
 					}
 					return
 				}
-				dialled, accepted := connect(t, n, n)
+				dialed, accepted := connect(t, n, n)
 				echo(t, accepted)
-				exchange(t, dialled)
+				exchange(t, dialed)
 			})
 		})
 	}
@@ -126,15 +126,15 @@ func TestConnectionAge(t *testing.T) {
 			conn = &stuck{Conn: c, closed: make(chan struct{})}
 			return conn, err
 		}})
-		dialled, accepted := connect(t, from, n)
+		dialed, accepted := connect(t, from, n)
 		echo(t, accepted)
 		time.Sleep(time.Hour)
-		exchange(t, dialled)
+		exchange(t, dialed)
 		conn.stuck.Store(true)
-		sending := outcome(flood(dialled))
+		sending := outcome(flood(dialed))
 		pending(t, "Send", sending)
 		begin := time.Now()
-		dialled.Close()
+		dialed.Close()
 		from.Close()
 		select {
 		case <-conn.closed:
@@ -177,10 +177,10 @@ func TestKeepalive(t *testing.T) {
 		n := listen(t, &grpctransport.Options{Listener: m, Dialer: m.dial, DialOptions: []grpc.DialOption{
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: time.Second, PermitWithoutStream: true}),
 		}})
-		dialled, accepted := connect(t, n, n)
+		dialed, accepted := connect(t, n, n)
 		echo(t, accepted)
 		time.Sleep(time.Hour)
-		exchange(t, dialled)
+		exchange(t, dialed)
 	})
 }
 
@@ -189,7 +189,7 @@ func TestTracing(t *testing.T) {
 	grpc.EnableTracing = true
 	defer func() { grpc.EnableTracing = false }()
 	n := listen(t, nil)
-	dialled, accepted := connect(t, n, n)
+	dialed, accepted := connect(t, n, n)
 	echo(t, accepted)
 	page := func() string {
 		w := httptest.NewRecorder()
@@ -199,10 +199,10 @@ func TestTracing(t *testing.T) {
 		return w.Body.String()
 	}
 	for id := range uint64(3) {
-		if err := dialled.Send(encode(t, &gossippb.Request{NodeId: 1001 + id})); err != nil {
+		if err := dialed.Send(encode(t, &gossippb.Request{NodeId: 1001 + id})); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := dialled.Recv(); err != nil {
+		if _, err := dialed.Recv(); err != nil {
 			t.Fatal(err)
 		}
 		page() // lets the race detector see the page being rendered while the link is busy
@@ -230,9 +230,9 @@ func TestServeHTTP(t *testing.T) {
 		web.Protocols.SetUnencryptedHTTP2(true)
 		serving := outcome(func() error { return web.Serve(m) })
 		from := listen(t, &grpctransport.Options{Listener: newMemory(), Dialer: m.dial})
-		dialled, accepted := connect(t, from, n)
+		dialed, accepted := connect(t, from, n)
 		echo(t, accepted)
-		exchange(t, dialled)
+		exchange(t, dialed)
 
 		_, accepted = connect(t, from, n)
 		sending, receiving := outcome(flood(accepted)), outcome(recv(accepted))

@@ -99,7 +99,7 @@ func accept(t testing.TB, n transport.Transport) transport.Link {
 }
 
 // connect opens a link between two transports and returns both of its sides.
-func connect(t testing.TB, from, to transport.Transport) (dialled, accepted transport.Link) {
+func connect(t testing.TB, from, to transport.Transport) (dialed, accepted transport.Link) {
 	t.Helper()
 	return dial(t, from, to), accept(t, to)
 }
