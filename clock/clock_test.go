@@ -73,7 +73,7 @@ func TestContract(t *testing.T) {
 			f.want(t, 1, time.Minute)
 			returned(t, "Stop of a timer that has fired", timer.Stop(), false)
 		}},
-		{name: "at once", run: func(t *testing.T, c clock.Clock) {
+		{name: "immediately", run: func(t *testing.T, c clock.Clock) {
 			f := newCalls(c)
 			c.AfterFunc(0, f.add)
 			f.want(t, 1, 0)

@@ -161,7 +161,7 @@ func TestDNSSilence(t *testing.T) {
 			want: named("db.test", "10.0.0.1:1", "[2001:db8::1]:1"), took: time.Second},
 		{name: "to the first SRV", silent: func(n int, q dnsmessage.Question) bool { return q.Type == dnsmessage.TypeSRV && n == 1 }, spec: "srv",
 			want: both, took: time.Second},
-		{name: "to as many as the first of two name servers gets in 2 s", want: named("db.test", "10.0.0.1:1", "[2001:db8::1]:1"),
+		{name: "to all queries that the first of two DNS servers gets in 2 s", want: named("db.test", "10.0.0.1:1", "[2001:db8::1]:1"),
 			silent: func(n int, _ dnsmessage.Question) bool { return n <= 3 }, took: 2 * time.Second},
 		{name: "to as many SRV", silent: func(n int, q dnsmessage.Question) bool { return q.Type == dnsmessage.TypeSRV && n <= 3 }, spec: "srv",
 			want: both, took: 2 * time.Second},
@@ -257,6 +257,9 @@ func TestLimits(t *testing.T) {
 		{spec: "many.test:1", most: 1000, all: 1500},
 		{spec: "srv=_many._tcp.test", most: 50, all: 60},
 	} {
+		if testing.Short() && c.all > 100 {
+			continue // repeatedly resolving 1,500 addresses is slow
+		}
 		r, seen := parse(t, c.spec), make(map[transport.Addr]bool)
 		for range 100 { // a correct resolver fails this check once in 10^44 runs
 			addrs, err := r.Resolve(t.Context())

@@ -42,7 +42,7 @@ func TestFile(t *testing.T) {
 		want          []transport.Addr
 	}{
 		{name: "empty", content: ""},
-		{name: "nobody", content: "# nobody yet\n\n"},
+		{name: "no addresses", content: "# nobody yet\n\n"},
 		{name: "two", content: "10.0.0.1:7946\n[::1]:7947\n", want: two},
 		{name: "no end", content: "10.0.0.1:7946\n[::1]:7947", want: two},
 		{name: "twice", content: "10.0.0.1:7946\n[::1]:7947\n10.0.0.1:7946", want: two},

@@ -40,8 +40,8 @@ func TestHTTP(t *testing.T) {
 	}{
 		{name: "lines", handler: says("10.0.0.1:7946\r\n\r\ndb.test:7946"), want: want},
 		{name: "JSON", handler: says(`["10.0.0.1:7946", "db.test:7946"]`), want: want},
-		{name: "nobody", handler: says("")},
-		{name: "nobody in JSON", handler: says("[]")},
+		{name: "no addresses", handler: says("")},
+		{name: "no addresses in JSON", handler: says("[]")},
 		{name: "query", handler: func(w http.ResponseWriter, r *http.Request) { says(r.FormValue("peer"))(w, r) },
 			want: want[1:]},
 		{name: "redirect", handler: func(w http.ResponseWriter, r *http.Request) {
@@ -145,6 +145,9 @@ func TestHTTPProxy(t *testing.T) {
 // TestHTTPNames checks that the server is reached when DNS ignores AAAA queries, and when only the application's
 // custom DialContext knows its name.
 func TestHTTPNames(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits over a second of real time for a DNS retry")
+	}
 	names := dnstest.Start(t)
 	names.Set("lb.test", "127.0.0.1")
 	names.Change(func(_ string, reply *dnsmessage.Message) bool { return reply.Questions[0].Type != dnsmessage.TypeAAAA })
@@ -231,7 +234,7 @@ func TestHandler(t *testing.T) {
 	failure = errors.New("secret")
 	err := wantError(t, r, "status 503")
 	if strings.Contains(err.Error(), "secret") {
-		t.Errorf("%v: the handler tells strangers why it failed", err)
+		t.Errorf("%v: the handler reveals the resolver's error to clients", err)
 	}
 	response, err := http.Post(server.URL, "", nil)
 	if err != nil {

@@ -17,7 +17,7 @@ func TestStatic(t *testing.T) {
 		name  string
 		addrs []transport.Addr
 	}{
-		{name: "nobody", addrs: nil},
+		{name: "no addresses", addrs: nil},
 		{name: "one", addrs: []transport.Addr{a}},
 		{name: "two", addrs: []transport.Addr{b, a}},
 	} {

@@ -103,7 +103,7 @@ func TestMemoryConcurrently(t *testing.T) {
 				put(t, &s, "shared", values[i%2])
 				got, err := s.Get(t.Context(), "shared")
 				if err == nil && !bytes.Equal(got, values[0]) && !bytes.Equal(got, values[1]) {
-					t.Errorf("Get returned %q, which nobody put", got)
+					t.Errorf("Get returned %q, which was never stored", got)
 				}
 				if i == 0 {
 					del(t, &s, "shared")

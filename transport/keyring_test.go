@@ -44,7 +44,7 @@ func tries(t *testing.T, one, two transport.Transport) bool {
 			t.Fatal(err)
 		}
 		if a, b := dialed.Peer().Identity, accepted.Peer().Identity; a != "" || b != "" {
-			t.Errorf("the ends see the identities %q and %q, want none", a, b)
+			t.Errorf("the two sides see the identities %q and %q, want none", a, b)
 		}
 		dialed.Close()
 		accepted.Close()

@@ -132,7 +132,7 @@ func TestCloseAfterReplacement(t *testing.T) {
 	}
 	conn, err := net.Dial("unix", after.Addr().String())
 	if err != nil {
-		t.Fatalf("after the end of the first listener, the second cannot be dialed: %v", err)
+		t.Fatalf("after the first listener is closed, the second cannot be dialed: %v", err)
 	}
 	conn.Close()
 }

@@ -60,7 +60,7 @@ func TestLoadTLSFiles(t *testing.T) {
 		{name: "empty", all: func(string) string { return " " }, want: "ca.pem has no certificate in PEM\n"},
 		{name: "binary", nodePEM: string(der.Bytes), want: "node.pem is a binary file: convert it from DER or PKCS #12 to PEM"},
 		{name: "half a file", nodePEM: texts["node.pem"][:300], want: "node.pem: PEM block 1 is malformed or incomplete"},
-		{name: "half an authority", caPEM: texts["ca.pem"] + texts["ca.pem"][:300], want: "ca.pem: PEM block 2 is malformed or incomplete"},
+		{name: "truncated CA certificate", caPEM: texts["ca.pem"] + texts["ca.pem"][:300], want: "ca.pem: PEM block 2 is malformed or incomplete"},
 		{name: "malformed certificate", caPEM: block("CERTIFICATE", nil, []byte("x")), want: "ca.pem: PEM block 1: x509: "},
 		{name: "key in place of the certificate", nodePEM: texts["node.key"], want: "node.pem has no certificate: its first PEM block is a PRIVATE KEY"},
 		{name: "certificate in place of the key", nodeKey: texts["node.pem"], want: "node.key has no private key: its first PEM block is a CERTIFICATE"},

@@ -82,7 +82,7 @@ func TestLinksWithRenewedFiles(t *testing.T) {
 			}
 			if l, err := two.Dial(t.Context(), one.Addr()); err == nil {
 				l.Close()
-				t.Error("a node links to one whose authority has been removed")
+				t.Error("a node connected to a peer whose CA has been removed")
 			}
 
 			if err := dialed.Send([]byte("hello")); err != nil {
@@ -116,7 +116,7 @@ func TestDialTLS(t *testing.T) {
 			}
 			dialed, accepted := link(t, start("one"), start("two"))
 			if a, b := dialed.Peer().Identity, accepted.Peer().Identity; a != "two" || b != "one, dialing" {
-				t.Errorf("the ends see %q and %q, want the server's and the client's certificate", a, b)
+				t.Errorf("the two sides see %q and %q, want the server's and the client's certificate", a, b)
 			}
 		})
 	}

@@ -37,7 +37,7 @@ func loadTLS(t *testing.T, ca *testca.Authority, template *x509.Certificate) *tl
 // TestCloneOfLoadTLS checks that a modified clone of the configuration can reject a peer, whichever side dials.
 func TestCloneOfLoadTLS(t *testing.T) {
 	ca, other := testca.New(t), testca.New(t)
-	refuse := func(tls.ConnectionState) error { return errors.New("this node accepts nobody") }
+	refuse := func(tls.ConnectionState) error { return errors.New("this node rejects all peers") }
 	for _, tt := range []struct {
 		name   string
 		change func(*tls.Config)
@@ -116,7 +116,7 @@ func TestCheckTLS(t *testing.T) {
 		{name: "less than a month before its end", template: x509.Certificate{
 			NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(0, 0, 29)}, want: []string{"node.pem expires at 2"}},
 		{name: "a short life", template: x509.Certificate{NotAfter: time.Now().Add(time.Hour)}},
-		{name: "the end of a short life", template: x509.Certificate{
+		{name: "short-lived and about to expire", template: x509.Certificate{
 			NotAfter: time.Now().Add(10 * time.Minute)}, want: []string{"node.pem expires at 2"}},
 		{name: "before its beginning", template: x509.Certificate{NotBefore: time.Now().Add(time.Hour)},
 			want: []string{"node.pem is not valid before 2"}},

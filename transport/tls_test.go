@@ -89,7 +89,7 @@ func TestLoadTLSReadsFilesAgain(t *testing.T) {
 	}{
 		{"a renewed certificate, too early", oldCA, newCert, newKey, true, false, "first"},
 		{"the authorities overlap", oldCA + newCA, newCert, newKey, true, true, "second"},
-		{"half an authority", newCA + oldCA[:len(oldCA)/2], newCert, newKey, true, true, "second"},
+		{"truncated CA certificate", newCA + oldCA[:len(oldCA)/2], newCert, newKey, true, true, "second"},
 		{"no authority", "", newCert, newKey, true, true, "second"},
 		{"a key without its certificate", oldCA, newCert, oldKey, true, false, "second"},
 		{"the old authority is removed", newCA, newCert, newKey, false, true, "second"},

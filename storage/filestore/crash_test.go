@@ -112,6 +112,9 @@ func (d *disk) crash(t *testing.T, image string, most bool) {
 
 // TestContractWithCrashes runs the conformance suite on a disk that loses all unsynced data in a crash.
 func TestContractWithCrashes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("copies the store for every simulated crash; -short runs the suite only in TestContract")
+	}
 	disks := map[storage.Store]*disk{}
 	openDisk := func(t *testing.T, dir string) storage.Store {
 		d := newDisk(t, dir)
@@ -184,7 +187,7 @@ func TestDirCannotBeSynced(t *testing.T) {
 	}
 }
 
-// TestDirRemoved checks that Get fails, instead of reporting a missing key, if the directory has been removed.
+// TestDirRemoved checks that calls fail, instead of reporting a missing key, if the directory is removed.
 func TestDirRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	s := open(t, dir, forget)
@@ -194,7 +197,7 @@ func TestDirRemoved(t *testing.T) {
 	_, err := s.Get(t.Context(), "key")
 	for _, err := range []error{err, s.Put(t.Context(), "key", nil), s.Delete(t.Context(), "key")} {
 		if !errors.Is(err, fs.ErrNotExist) || errors.Is(err, storage.ErrNotFound) {
-			t.Errorf("a call without the folder: %v, want an error that wraps fs.ErrNotExist, not storage.ErrNotFound", err)
+			t.Errorf("call after the directory was removed: %v, want an error that wraps fs.ErrNotExist, not storage.ErrNotFound", err)
 		}
 	}
 }

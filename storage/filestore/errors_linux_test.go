@@ -174,7 +174,7 @@ func TestDirReplaced(t *testing.T) {
 		_, err := s.Get(t.Context(), "k")
 		for _, err := range []error{err, s.Put(t.Context(), "k", nil), s.Delete(t.Context(), "k")} {
 			if err == nil || !strings.Contains(err.Error(), dir+" was replaced while the store was open") {
-				t.Errorf("a call without the folder of the store: %v, want an error that says so", err)
+				t.Errorf("call after the directory was replaced: %v, want an error that says so", err)
 			}
 		}
 	}
@@ -182,7 +182,7 @@ func TestDirReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if value, err := s.Get(t.Context(), "k"); string(value) != "first" || err != nil {
-		t.Errorf("Get after the folder is back = %q, %v, want its value", value, err)
+		t.Errorf("Get after the directory is restored = %q, %v, want its value", value, err)
 	}
 }
 

@@ -116,12 +116,12 @@ func TestOpenExistingDir(t *testing.T) {
 		dir := t.TempDir()
 		s, err := filestore.OpenMkdir(dir, mkdir)
 		if err != nil {
-			t.Errorf("Open of a folder, where Mkdir says %q: %v", failure, err)
+			t.Errorf("Open of an existing directory, with Mkdir error %q: %v", failure, err)
 			continue
 		}
 		s.Close()
 		if _, err := filestore.OpenMkdir(filepath.Join(dir, "missing"), mkdir); !errors.Is(err, failure) {
-			t.Errorf("Open without a folder: %v, want %v", err, failure)
+			t.Errorf("Open of a missing directory: %v, want %v", err, failure)
 		}
 	}
 }

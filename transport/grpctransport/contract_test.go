@@ -45,9 +45,12 @@ func TestContract(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if testing.Short() && i > 0 {
+				t.Skip("-short runs the suite over plain TCP only")
+			}
 			links := 1000
 			// Scale does not depend on the kind of Transport, so only the first kind is tested with many links.
-			if i > 0 {
+			if i > 0 || testing.Short() {
 				links = 100
 			}
 			gossiptest.TestTransport(t, gossiptest.TransportHarness{
@@ -162,8 +165,11 @@ func TestContractInBubble(t *testing.T) {
 		},
 		MaxFrame: grpctransport.DefaultMaxFrame,
 	}
-	plain := harness.New
-	for _, wrapped := range []bool{false, true} {
+	plain, variants := harness.New, []bool{false, true}
+	if testing.Short() {
+		harness.Links, variants = 20, variants[:1]
+	}
+	for _, wrapped := range variants {
 		if wrapped {
 			harness.New = func(t *testing.T, n int) []transport.Transport {
 				w, ts := gossiptest.NewWeather(nil), plain(t, n)

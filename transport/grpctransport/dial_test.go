@@ -73,7 +73,11 @@ func TestReasonOutlivesClose(t *testing.T) {
 			return status.Error(codes.Unauthenticated, "no token")
 		}))
 	from := listen(t, nil)
-	for range 200 { // repeat, because the order of Close and Recv is a race
+	rounds := 200
+	if testing.Short() {
+		rounds = 20
+	}
+	for range rounds { // repeat, because the order of Close and Recv is a race
 		l := dial(t, from, n)
 		receiving := outcome(recv(l))
 		for l.Send(nil) == nil {

@@ -61,10 +61,10 @@ func ExampleListen() {
 		log.Fatal(err)
 	}
 	_, err = accepted.Recv()
-	fmt.Println("the link has ended:", errors.Is(err, transport.ErrClosed))
+	fmt.Println("the link is closed:", errors.Is(err, transport.ErrClosed))
 	// Output:
 	// a frame from node 1
-	// the link has ended: true
+	// the link is closed: true
 }
 
 // This example adds gossip to a gRPC server that also has other services.

@@ -48,7 +48,7 @@ func TestIdentity(t *testing.T) {
 		{"a URI before a name", one, two, "node-2", "spiffe://example.org/node/1"},
 		{"a name", two, one, "spiffe://example.org/node/1", "node-2"},
 		{"over a socket", socket, socket, "node-3", "node-3"},
-		{"nobody", plain, plain, "", ""},
+		{"no TLS", plain, plain, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dialed, accepted := connect(t, tt.from, tt.to)
@@ -116,7 +116,7 @@ func TestRefusedCertificate(t *testing.T) {
 		want   string
 	}{
 		{"none", &tls.Config{RootCAs: a.Pool}, "remote error: tls: certificate required"},
-		{"that of another authority", &tls.Config{RootCAs: a.Pool, Certificates: []tls.Certificate{stranger}},
+		{"from another CA", &tls.Config{RootCAs: a.Pool, Certificates: []tls.Certificate{stranger}},
 			"remote error: tls: unknown certificate authority"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -206,7 +206,7 @@ func TestDialNamesCause(t *testing.T) {
 	nobody := refused(t)
 	_, err = stranger.Dial(t.Context(), nobody)
 	if !errors.Is(err, syscall.ECONNREFUSED) || status.Code(err) != codes.Unavailable {
-		t.Errorf("nobody there: %v, want ECONNREFUSED and a status", err)
+		t.Errorf("Dial of a closed port: %v, want ECONNREFUSED and a status", err)
 	}
 	if got, want := err.Error(), fmt.Sprintf("dial tcp %s: connect: connection refused", nobody); got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -128,7 +128,7 @@ func TestUnaryDeadline(t *testing.T) {
 			t.Errorf("Recv: %v, want ErrClosed", err)
 		}
 		if got := time.Since(begin); got != time.Minute {
-			t.Errorf("the link has ended after %v, want 1m", got)
+			t.Errorf("the link closed after %v, want 1m", got)
 		}
 		if r := <-done; status.Code(r.err) != codes.DeadlineExceeded {
 			t.Errorf("the call returns %v", r.err)
@@ -147,7 +147,7 @@ func TestUnaryRefused(t *testing.T) {
 		size int
 		want codes.Code
 	}{
-		{"too large for an own server", listen(t, &grpctransport.Options{MaxFrame: 64 << 10}), 100 << 10, codes.ResourceExhausted},
+		{"too large for a dedicated server", listen(t, &grpctransport.Options{MaxFrame: 64 << 10}), 100 << 10, codes.ResourceExhausted},
 		{"too large on a shared one", shared, 100 << 10, codes.ResourceExhausted},
 		{"closed", closed, 10, codes.Unavailable},
 	} {

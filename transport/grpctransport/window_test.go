@@ -57,7 +57,7 @@ func TestWindow(t *testing.T) {
 			}
 			s.RunFor(time.Minute)
 			if held := int(sent.Load()) - received; held < 64<<10 || held > 1200<<10 {
-				s.Errorf("the link holds %d bytes that nobody has received, want at most 1,200 KiB", held)
+				s.Errorf("the link holds %d unreceived bytes, want at most 1,200 KiB", held)
 			}
 			defer func() { <-sending }()
 		}

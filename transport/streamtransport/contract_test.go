@@ -54,6 +54,12 @@ func TestContract(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if testing.Short() {
+				if tt.name != "tcp" {
+					t.Skip("-short runs the suite over plain TCP only")
+				}
+				tt.links = 100
+			}
 			gossiptest.TestTransport(t, gossiptest.TransportHarness{
 				New: func(t *testing.T, n int) (ts []transport.Transport) {
 					for i := range n {
@@ -190,7 +196,7 @@ func TestDialErrors(t *testing.T) {
 		want         string
 		unauthorized bool
 	}{
-		{"nobody", plain, transport.MakeAddr("unix", filepath.Join(t.TempDir(), "none")), "no such file", false},
+		{"no listener", plain, transport.MakeAddr("unix", filepath.Join(t.TempDir(), "none")), "no such file", false},
 		{"no address", plain, transport.Addr{}, "network", false},
 		{"another protocol", plain, transport.MakeAddr("tcp", web.Addr().String()), "protocol mismatch", false},
 		{"without TLS", plain, tlsNode.Addr(), "the peer requires TLS", false},
@@ -219,7 +225,7 @@ func TestIdentity(t *testing.T) {
 	two := listen(t, "unix", &streamtransport.Options{TLS: certs.Mutual(t, testca.Named("node-2"))})
 	dialed, accepted := connect(t, one, two)
 	if d, a := dialed.Peer().Identity, accepted.Peer().Identity; d != "node-2" || a != "spiffe://example.org/node/1" {
-		t.Errorf("the ends see %q and %q, want node-2 and the URI of node 1", d, a)
+		t.Errorf("the two sides see %q and %q, want node-2 and the URI of node 1", d, a)
 	}
 }
 

@@ -30,7 +30,7 @@ func TestReader(t *testing.T) {
 			}
 		}
 		if _, err := in.next(len(large)); err != io.EOF {
-			t.Errorf("%s: in the end, the error is %v, want EOF", name, err)
+			t.Errorf("%s: after the last frame, the error is %v, want EOF", name, err)
 		}
 		if len(in.buf) != idleBufferSize {
 			t.Errorf("%s: behind small frames, the buffer has %d bytes, want %d", name, len(in.buf), idleBufferSize)

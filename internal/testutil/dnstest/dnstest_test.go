@@ -36,7 +36,7 @@ func TestInMemory(t *testing.T) {
 	})
 	names.Change(nil)
 	if got, err := names.Resolver().LookupHost(t.Context(), "db.test"); err != nil {
-		t.Errorf("behind the bubble, LookupHost = %v, %v, want 10.0.0.1", got, err)
+		t.Errorf("after the bubble, LookupHost = %v, %v, want 10.0.0.1", got, err)
 	}
 }
 
