@@ -178,24 +178,16 @@ func (a *serverConn) SyscallConn() (syscall.RawConn, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// listener wraps a net.Listener so that gRPC retries Accept after temporary errors.
+// listener wraps a net.Listener so that gRPC retries Accept after temporary errors. Without it, gRPC would stop the
+// server permanently when memory runs low or a network interface briefly goes down.
 type listener struct{ net.Listener }
 
 func (l listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if err != nil {
-		return nil, markTemporary(err)
-	}
-	return conn, nil
-}
-
-// markTemporary wraps an error from a listener's Accept so that gRPC retries, unless the error is permanent.
-// Without it, gRPC would stop the server permanently when memory runs low or a network interface briefly goes down.
-func markTemporary(err error) error {
 	if endpoint.IsTemporary(err) {
-		return temporaryError{err}
+		return nil, temporaryError{err}
 	}
-	return err
+	return conn, err
 }
 
 // temporaryError is an error that gRPC treats as temporary.

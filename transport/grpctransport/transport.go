@@ -26,7 +26,6 @@ const Backlog = 64
 // Transport is a [transport.Transport] over gRPC. Create one with [Listen] or [Register]. It is safe for concurrent
 // use.
 type Transport struct {
-	addr     transport.Addr
 	opts     Options
 	server   *server // the server that Listen started; nil for a Transport from Register
 	accepted chan *link
@@ -48,7 +47,6 @@ var (
 
 func newTransport(opts Options) *Transport {
 	return &Transport{
-		addr:     opts.Advertise,
 		opts:     opts,
 		accepted: make(chan *link, Backlog),
 		closing:  make(chan struct{}),
@@ -57,7 +55,7 @@ func newTransport(opts Options) *Transport {
 }
 
 // Addr returns the address that peers dial.
-func (t *Transport) Addr() transport.Addr { return t.addr }
+func (t *Transport) Addr() transport.Addr { return t.opts.Advertise }
 
 // MaxFrame returns Options.MaxFrame. It does not reflect the message size limits of a server passed to [Register],
 // which also apply.
