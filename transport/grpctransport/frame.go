@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/gzip"  // which an embedder's server may compress with
-	_ "google.golang.org/grpc/encoding/proto" // the codec that everything but frames falls back to
+	_ "google.golang.org/grpc/encoding/gzip"  // registers gzip, which a shared server may use to compress messages
+	_ "google.golang.org/grpc/encoding/proto" // registers the codec for messages other than frames
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
