@@ -39,7 +39,7 @@ func (c *brokenConn) SetDeadline(t time.Time) error {
 	return c.Conn.SetDeadline(t)
 }
 
-// brokenListener accepts connections with a mistake.
+// brokenListener passes each accepted connection through a function that introduces a bug.
 type brokenListener struct {
 	*Listener
 	accepted func(net.Conn) net.Conn
@@ -53,9 +53,9 @@ func (l brokenListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// brokenPipe is a mistake in what streamtransport gets.
+// brokenPipe describes a bug in the connections or the dial function that streamtransport is given.
 type brokenPipe struct {
-	accepted func(net.Conn) net.Conn // nil: no mistake here
+	accepted func(net.Conn) net.Conn // wraps each accepted connection; nil leaves it unchanged
 	dial     func(ctx context.Context, p Pipes, to transport.Addr) (net.Conn, error)
 }
 
@@ -69,7 +69,7 @@ var brokenPipes = map[string]brokenPipe{
 	"`Close` returns an error": {accepted: func(c net.Conn) net.Conn {
 		return &brokenConn{Conn: c, close: func() error { return errors.Join(c.Close(), io.EOF) }}
 	}},
-	"the connection ends with the context of the `Dialer`": {dial: func(ctx context.Context, p Pipes, to transport.Addr) (net.Conn, error) {
+	"the connection closes when the `Dialer`'s context is canceled": {dial: func(ctx context.Context, p Pipes, to transport.Addr) (net.Conn, error) {
 		c, err := p.Dial(ctx, to)
 		if err == nil {
 			context.AfterFunc(ctx, func() { c.Close() })
@@ -104,7 +104,8 @@ func (b brokenPipe) harness() conformance.TransportHarness {
 	}}
 }
 
-// TestMistakesPage makes each mistake that docs/plugins.md names, and compares what the suite says.
+// TestMistakesPage reproduces each mistake in the table in docs/plugins.md, and checks that the suite fails with
+// the message that the table quotes.
 func TestMistakesPage(t *testing.T) {
 	page, err := os.ReadFile("../../docs/plugins.md")
 	if err != nil {

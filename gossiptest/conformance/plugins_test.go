@@ -15,11 +15,11 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// This is the code that docs/plugins.md shows.
+// This file contains the code that docs/plugins.md shows.
 
-// Listener is a net.Listener for connections that something else accepts.
+// Listener is a net.Listener for connections that another library accepts and passes to Deliver.
 type Listener struct {
-	Stop func() // ends what accepts them; nil: nothing has to end
+	Stop func() // called by Close to stop the source of the connections; may be nil
 
 	addr   transport.Addr
 	conns  chan net.Conn
@@ -31,7 +31,7 @@ func NewListener(addr transport.Addr) *Listener {
 	return &Listener{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// Deliver passes a new connection to Accept. If it returns an error, it has closed the connection.
+// Deliver passes a new connection to Accept. If it fails, it closes the connection.
 func (l *Listener) Deliver(ctx context.Context, c net.Conn) error {
 	select {
 	case l.conns <- c:
@@ -92,7 +92,7 @@ func TestPipes(t *testing.T) {
 	silent := transport.MakeAddr("pipe", "silent")
 	conformance.TestTransport(t, conformance.TransportHarness{
 		New: func(t *testing.T, n int) (ts []transport.Transport) {
-			pipes := Pipes{silent: NewListener(silent)} // nobody calls its Accept
+			pipes := Pipes{silent: NewListener(silent)} // its Accept is never called
 			for i := range n {
 				tr, err := pipes.Listen(fmt.Sprint("node-", i))
 				if err != nil {
