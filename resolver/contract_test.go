@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -55,7 +55,7 @@ func TestContract(t *testing.T) {
 	server := func(handler http.HandlerFunc) func(*testing.T) resolver.Resolver {
 		return func(t *testing.T) resolver.Resolver { return parse(t, "http-lb="+serve(t, handler)) }
 	}
-	for kind, h := range map[string]gossiptest.ResolverHarness{
+	for kind, h := range map[string]conformance.ResolverHarness{
 		"dns": {
 			New: of("n1.test:1"), Want: want,
 			Failing: of("gone.test:1"),
@@ -122,6 +122,6 @@ func TestContract(t *testing.T) {
 			Partly: server(says("gone.test:1\nn1.test:1")),
 		},
 	} {
-		t.Run(kind, func(t *testing.T) { gossiptest.TestResolver(t, h) })
+		t.Run(kind, func(t *testing.T) { conformance.TestResolver(t, h) })
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -21,21 +22,21 @@ import (
 func TestContracts(t *testing.T) {
 	addr := transport.MakeAddr("mem", "a")
 	t.Run("Store", func(t *testing.T) {
-		gossiptest.TestStore(t, gossiptest.StoreHarness{Open: func(*testing.T, string) storage.Store { return &gossipfake.Store{} }})
+		conformance.TestStore(t, conformance.StoreHarness{Open: func(*testing.T, string) storage.Store { return &gossipfake.Store{} }})
 	})
 	t.Run("Clock", func(t *testing.T) {
-		gossiptest.TestClock(t, gossiptest.ClockHarness{New: func(*testing.T) clock.Clock { return &gossipfake.Clock{} }})
+		conformance.TestClock(t, conformance.ClockHarness{New: func(*testing.T) clock.Clock { return &gossipfake.Clock{} }})
 	})
 	t.Run("Resolver", func(t *testing.T) {
-		gossiptest.TestResolver(t, gossiptest.ResolverHarness{
+		conformance.TestResolver(t, conformance.ResolverHarness{
 			New:    func(*testing.T) resolver.Resolver { return &gossipfake.Resolver{Base: resolver.Static(addr)} },
 			Nobody: func(*testing.T) resolver.Resolver { return &gossipfake.Resolver{} },
 			Want:   []transport.Addr{addr},
 		})
 	})
 	t.Run("Transport with Base", func(t *testing.T) {
-		gossiptest.TestTransport(t, gossiptest.TransportHarness{Links: 10, MaxFrame: 4 << 20, New: func(t *testing.T, n int) (all []transport.Transport) {
-			network := gossiptest.NewNetwork(nil, nil)
+		conformance.TestTransport(t, conformance.TransportHarness{Links: 10, MaxFrame: 4 << 20, New: func(t *testing.T, n int) (all []transport.Transport) {
+			network := memnet.New(nil, nil)
 			for range n {
 				tr := &gossipfake.Transport{Base: passing{network.Listen("")}}
 				t.Cleanup(func() { tr.Close() })

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
@@ -123,7 +123,7 @@ func TestContractWithCrashes(t *testing.T) {
 		return s
 	}
 	crashes := 0
-	gossiptest.TestStore(t, gossiptest.StoreHarness{
+	conformance.TestStore(t, conformance.StoreHarness{
 		Open: openDisk,
 		Crash: func(t *testing.T, s storage.Store, _, image string) storage.Store {
 			crashes++

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
@@ -32,7 +33,7 @@ func open(t *testing.T, dir string, sync func(*os.File) error) *filestore.Store 
 func forget(*os.File) error { return nil }
 
 func TestContract(t *testing.T) {
-	gossiptest.TestStore(t, gossiptest.StoreHarness{
+	conformance.TestStore(t, conformance.StoreHarness{
 		Open: func(t *testing.T, dir string) storage.Store { return open(t, dir, forget) },
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			if err := s.(*filestore.Store).Close(); err != nil {

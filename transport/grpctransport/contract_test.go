@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
@@ -53,7 +54,7 @@ func TestContract(t *testing.T) {
 			if i > 0 || testing.Short() {
 				links = 100
 			}
-			gossiptest.TestTransport(t, gossiptest.TransportHarness{
+			conformance.TestTransport(t, conformance.TransportHarness{
 				Links: links,
 				New: func(t *testing.T, n int) []transport.Transport {
 					var ts []transport.Transport
@@ -145,7 +146,7 @@ func TestWeather(t *testing.T) {
 // TestContractInBubble runs the conformance suite in virtual time over in-memory connections, where a hang or a
 // leaked goroutine fails immediately.
 func TestContractInBubble(t *testing.T) {
-	harness := gossiptest.TransportHarness{
+	harness := conformance.TransportHarness{
 		New: func(t *testing.T, n int) []transport.Transport {
 			nodes := make(map[transport.Addr]*memory)
 			dial := func(ctx context.Context, to transport.Addr) (net.Conn, error) {
@@ -180,7 +181,7 @@ func TestContractInBubble(t *testing.T) {
 				return ts
 			}
 		}
-		for _, c := range gossiptest.TransportCases(harness) {
+		for _, c := range conformance.TransportCases(harness) {
 			t.Run(fmt.Sprintf("%s/wrapped=%v", c.Name, wrapped), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					if err := c.Run(t, harness); err != nil {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -60,7 +60,7 @@ func TestContract(t *testing.T) {
 				}
 				tt.links = 100
 			}
-			gossiptest.TestTransport(t, gossiptest.TransportHarness{
+			conformance.TestTransport(t, conformance.TransportHarness{
 				New: func(t *testing.T, n int) (ts []transport.Transport) {
 					for i := range n {
 						var opts *streamtransport.Options
