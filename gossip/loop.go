@@ -40,16 +40,24 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// loop joins the parts of a running node. It handles the messages of the inbox one by one. A step
-// never blocks, and calls no code outside this module except Clock and Timer.
+// loop is the event loop of a running node. It takes messages from the inbox one at a time, feeds them to the
+// protocol core, and performs the core's outputs.
+//
+// A single goroutine, the one that calls Run, owns the loop and all of its parts, so they need no locks. Other
+// goroutines talk to the loop only through the inbox, and see its state only through the atomic fields and the read
+// index of Gossip.
+//
+// The loop must never block, because a stalled loop sends no heartbeats and its peers would close their links. It
+// therefore calls no application code except Config.Clock. Callbacks, plugins and the Logger run on other
+// goroutines.
 type loop struct {
-	eventLog            // starts goroutines and alarms, too
-	core     *core.Core // nil until the Store is read
-	state    snapshot   // the loop owns it; publishStatus shows readers a copy
+	eventLog            // also provides goroutines and timers, through the embedded jobs
+	core     *core.Core // the protocol state machine; nil until the Store has been loaded
+	state    snapshot   // the current status; publishStatus gives readers a copy
 	calls    pendingCalls
-	fatal    error // ends the loop
+	fatal    error // the error that stops the node; the loop exits once it is set
 
-	// The parts point back to the loop, so a loop must not be copied.
+	// The parts of the loop. Each points back to the loop, so a loop must not be copied.
 	attempts      attempts
 	links         links
 	dials         dials
@@ -66,19 +74,20 @@ type loop struct {
 	reachability  reachability
 	warnings      warnings
 
-	batchTakenAt int64 // Mono at which the loop took the last batch
-	batchSince   int64 // earliest Mono at which a message of that batch can have entered the inbox
+	batchTakenAt int64 // monotonic time when the current batch was taken from the inbox
+	batchSince   int64 // earliest monotonic time at which a message in that batch may have been queued
 
-	more  bool // another message of the batch follows: the core may hold frames back until then
-	holds bool // it may have done so
+	more  bool // whether another message follows in this batch, so the core may delay its frames
+	holds bool // whether the last step may have delayed frames that still need to be flushed
 
 	timer clock.Timer
-	next  int64 // Mono of the deadline that timer is set for; 0: none
+	next  int64 // the core's next deadline in monotonic time, or 0 if timer is not set
 
-	isDrained bool // ctx of Run has ended, and the peers have the last writes: ends the loop
+	isDrained bool // set when a graceful stop has finished draining; the loop then exits
 }
 
-// newLoop returns a loop whose goroutines end with ctx. cfg is the configuration of its core.
+// newLoop returns the loop for g. ctx is the context for its background work, and cfg is the configuration of its
+// core.
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l := &loop{calls: make(pendingCalls), state: snapshot{cluster: g.cfg.ClusterID}}
 	l.jobs = jobs{g: g, ctx: ctx, spawned: make(map[string]uint64)}
@@ -101,6 +110,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	return l
 }
 
+// handle processes one message from the inbox.
 func (l *loop) handle(m message) {
 	switch m.kind {
 	case core.InFrame:
@@ -144,13 +154,16 @@ func (l *loop) handle(m message) {
 	}
 }
 
+// handleCommand passes an API call to the core. The call stays in l.calls until complete is called for it.
 func (l *loop) handleCommand(c *command) {
 	l.g.commands.dequeued(c.size())
 	if c.Op == core.OpResolvers {
 		l.resolvers.replace(c.resolvers)
 	}
 	if c.Op == core.OpDescriptor && l.g.cfg.KeepNodeID {
-		l.g.commands.endWrite(c, false) // under its key: that of the former ID, if the node has a new one
+		// If the node ID has changed since the call, applyNodeID changes the key of c, so remove the pending write
+		// while c still has its original key.
+		l.g.commands.endWrite(c, false)
 		l.identity.applyNodeID(&c.Command)
 	}
 	if c.Op == core.OpLeave {
@@ -161,8 +174,10 @@ func (l *loop) handleCommand(c *command) {
 	l.step(core.Input{Kind: core.InCommand, Command: &c.Command})
 }
 
-// step passes one input to the core and performs the outputs, in the order of core.Outputs. So
-// readers see a change before callbacks get it, and a reply comes after everything else.
+// step passes one input to the core and performs the resulting outputs.
+//
+// The order matters. Changes are visible to readers before callbacks receive them, so a callback that reads its key
+// never finds an older value. Replies come last, so a caller that is unblocked sees all effects of its call.
 func (l *loop) step(in core.Input) {
 	now := l.g.now()
 	l.g.lastInput.Store(now.Mono)
@@ -182,8 +197,9 @@ func (l *loop) step(in core.Input) {
 	if out.Persist != 0 {
 		l.incarnation.persist(out.Persist)
 	}
-	// Send frames first, and publish changes to readers after that: each hop delays the network. But
-	// publish before sending a response to Gossip, since its caller may read its own write at once.
+	// Normally, send frames before publishing changes locally, because any delay here is added at every hop of a
+	// broadcast. The exception is a response to a one-off request: its caller may read its own write from this node
+	// as soon as it has the response.
 	isResponse := slices.ContainsFunc(out.Sends, l.links.isResponse)
 	if isResponse {
 		l.publishChanges(out.Changes, now)
@@ -232,7 +248,8 @@ func (l *loop) step(in core.Input) {
 	}
 }
 
-// publishChanges makes changes visible to readers, then hands them to callbacks and watches.
+// publishChanges applies the changes of one step to the read index and to the parts of the loop that track
+// particular keys. It then queues them for callbacks and watches.
 func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 	if len(changes) == 0 {
 		return
@@ -244,7 +261,9 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 		l.infos.note(c)
 		switch c.Kind {
 		case core.Buried:
-			if missed { // somebody has taken the node off the list
+			// A missing member has no live descriptor, but watchers still need to learn that another node has
+			// removed it.
+			if missed {
 				changes[i].Kind = core.Deleted
 			}
 			continue
@@ -301,17 +320,18 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 	l.subscriptions.startWorkers()
 }
 
-// descriptorChanged tells the parts that know the members of a change of a descriptor.
+// descriptorChanged notifies the parts of the loop that track members about a changed node descriptor.
 func (l *loop) descriptorChanged(c core.Change) {
 	id, _ := descriptorNode(c.Record.Key())
 	l.addresses.note(id, c.Kind)
 	l.identity.noteDescriptor(c.Record)
-	if c.Kind != core.Refreshed { // its address may have changed
+	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply
 		l.g.markReachable(NodeID(c.Record.Node))
 	}
 	l.suspects.note(id, c)
 }
 
+// publishStatus gives readers a new snapshot of the node's status.
 func (l *loop) publishStatus() {
 	l.isolation.update()
 	s := l.state
@@ -320,7 +340,8 @@ func (l *loop) publishStatus() {
 	l.g.snapshot.Store(&s)
 }
 
-// complete ends a command. Its result is published already.
+// complete finishes the command that r replies to. It returns the result to the caller, or logs a refusal if no
+// caller is waiting. The changes that the command caused have already been published.
 func (l *loop) complete(r core.Reply) {
 	c := l.calls[r.N]
 	if c == nil || l.deferReply(c) {
@@ -336,7 +357,7 @@ func (l *loop) complete(r core.Reply) {
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
 		l.infos.noteResult(c, err)
 	}
-	if c.until == untilStored { // a write was refused, or there is nothing to store
+	if c.until == untilStored { // the reply was not deferred, so either a write was refused or everything is persisted
 		err = l.infos.refusals.report()
 	}
 	switch {
@@ -353,7 +374,9 @@ func (l *loop) complete(r core.Reply) {
 	}
 }
 
-// deferReply reports whether the caller of c still waits for something. Whatever that is answers c later.
+// deferReply reports whether the caller of c is waiting for more than the core's reply. If so, it hands c to the
+// part of the loop that will reply once the condition holds. It also discards the waiting commands that their
+// callers have abandoned.
 func (l *loop) deferReply(c *command) bool {
 	if c.until == untilProcessed {
 		return false
@@ -373,7 +396,7 @@ func (l *loop) deferReply(c *command) bool {
 	return l.subscriptions.await(c)
 }
 
-// arm sets the timer for the next deadline.
+// arm sets the timer for the core's next deadline, or stops it if next is 0. Both arguments are monotonic times.
 func (l *loop) arm(next, now int64) {
 	if next == l.next {
 		return
@@ -383,7 +406,8 @@ func (l *loop) arm(next, now int64) {
 	case next == 0 && l.timer == nil:
 	case next == 0:
 		l.timer.Stop()
-	case next <= now && l.g.sched == nil: // no timer, since a test may move the clock by hand
+	case next <= now && l.g.sched == nil:
+		// The deadline has already passed. Do not use a timer, because a test's manual clock might never fire it.
 		l.g.inbox.put(message{kind: core.InDeadline})
 	default:
 		l.resetTimer(next - now)
@@ -399,8 +423,8 @@ func (l *loop) resetTimer(d int64) {
 	l.timer = l.g.cfg.Clock.AfterFunc(wait, func() { l.g.inbox.put(message{kind: core.InDeadline}) })
 }
 
-// deadline steps the core if its deadline has come. The timer may have fired just before it was
-// reset to a later one.
+// deadline handles an expiry of the timer. The expiry may be stale, because the timer can fire just before it is
+// reset or stopped, so the core is only stepped if its deadline has really passed.
 func (l *loop) deadline() {
 	now := l.g.now()
 	switch {
@@ -413,7 +437,7 @@ func (l *loop) deadline() {
 	}
 }
 
-// fail ends the loop with an error.
+// fail stops the node with err, which Run will return. Only the first error is kept.
 func (l *loop) fail(err error) {
 	if l.fatal == nil {
 		l.fatal = err

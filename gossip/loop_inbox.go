@@ -7,21 +7,21 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// The messages of the loop that are not inputs of the core. Their kinds come after those of the core.
+// Message kinds that are handled by the loop itself. The values start above those of the core's input kinds.
 const (
-	inCall   core.Kind = 100 + iota // body is a func() for the loop to call
-	inReport                        // body is a *logEvent
-	inLinked                        // link is open: body is the *dialing, nil if a peer has dialled
+	inCall   core.Kind = 100 + iota // run the func() in body on the loop
+	inReport                        // log the *logEvent in body
+	inLinked                        // a link was opened; body is its *dialing, or nil for an incoming link
 
-	// The calls of the application, which stay in order.
-	inCommand    // body is a *command
-	inRegister   // body is a *watch
-	inUnregister // likewise
-	inStop       // the context of Run has ended
-	inDrain      // follows the last write of the application
+	// The remaining kinds come from the application. They are handled in the order in which they were queued.
+	inCommand    // process the *command in body
+	inRegister   // register the *watch in body
+	inUnregister // unregister the *watch in body
+	inStop       // the context passed to Run is done
+	inDrain      // all writes are processed; wait for the peers to confirm them
 )
 
-// message is one thing that happened. It is small, since the inbox copies it.
+// A message is an event for the loop to handle. It is passed by value, so it should stay small.
 type message struct {
 	kind   core.Kind
 	reason wire.Refusal
@@ -29,30 +29,32 @@ type message struct {
 	body   any
 }
 
-// inbox is the queue of messages for the loop. Calls of the application have a queue of their own, and each
-// batch takes a limited number of them. Otherwise links would seem silent while thousands of calls wait.
+// inbox is the loop's message queue. Any goroutine may put messages; only the loop takes them.
 //
-// put never blocks, so it may be called by any goroutine and under any lock. The queue is bounded:
-// by a few frames for each link, one message for the end of each goroutine, and the number of
-// commands, which enqueue limits.
+// API calls have a separate queue, from which each batch takes only a limited number. Otherwise, frames could wait
+// behind thousands of calls, and healthy links would time out.
+//
+// put never blocks, so it is safe to call while holding any lock. The queue is still bounded, because every
+// producer is: a link has at most maxQueuedFrames frames queued, a finished goroutine sends one message, and
+// enqueue limits the number of commands.
 type inbox struct {
-	wake   chan struct{} // holds a token while there are messages
-	mu     sync.Mutex    // guards what follows
+	wake   chan struct{} // holds a token whenever messages are queued
+	mu     sync.Mutex    // guards the fields below
 	queue  []message
-	calls  []message // calls of the application
-	spare  []message // the batch before, to reuse its memory
+	calls  []message // messages from the application; all others are in queue
+	spare  []message // the previous batch, kept to reuse its memory
 	closed bool
 }
 
-// maxReusedBatch is the largest capacity of a batch whose memory is reused.
+// maxReusedBatch is the maximum capacity of a batch whose memory is reused.
 const maxReusedBatch = 128
 
-// maxCallsPerBatch is how many calls of the application a batch has at most.
+// maxCallsPerBatch is the maximum number of API calls in one batch.
 const maxCallsPerBatch = 64
 
 func newInbox() *inbox { return &inbox{wake: make(chan struct{}, 1)} }
 
-// put appends m. It returns false after close.
+// put queues m. It returns false if the inbox is closed.
 func (b *inbox) put(m message) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -64,17 +66,17 @@ func (b *inbox) put(m message) bool {
 	} else {
 		b.queue = append(b.queue, m)
 	}
-	if len(b.queue)+len(b.calls) == 1 { // never blocks: take has removed the last token
+	if len(b.queue)+len(b.calls) == 1 { // the inbox was empty, so wake has no token and the send cannot block
 		b.wake <- struct{}{}
 	}
 	return true
 }
 
-// call has the loop call f, unless the loop has ended.
+// call queues f to run on the loop. f is dropped if the loop has exited.
 func (b *inbox) call(f func()) { b.put(message{kind: inCall, body: f}) }
 
-// take blocks until there are messages, and returns the next batch. The batch is valid until the
-// next call of take.
+// take blocks until messages are queued, and returns the next batch. The batch is valid until the next call of
+// take.
 func (b *inbox) take() []message {
 	<-b.wake
 	b.mu.Lock()
@@ -87,7 +89,7 @@ func (b *inbox) take() []message {
 	} else {
 		b.wake <- struct{}{}
 	}
-	clear(b.spare) // frees what the messages of the batch before refer to
+	clear(b.spare) // let the contents of the previous batch be garbage-collected
 	b.queue = b.spare[:0]
 	b.spare = nil
 	if cap(batch) <= maxReusedBatch {
@@ -96,7 +98,7 @@ func (b *inbox) take() []message {
 	return batch
 }
 
-// close refuses all further messages, and returns those that are still queued.
+// close makes all further calls of put fail, and returns the messages that are still queued.
 func (b *inbox) close() []message {
 	b.mu.Lock()
 	defer b.mu.Unlock()
