@@ -82,6 +82,9 @@ func (c *counter) Run(ctx context.Context) error {
 
 // TestHTTPInRun checks that Run shrinks the failure of an HTTP service to the fault that causes it.
 func TestHTTPInRun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("shrinks the failure of an HTTP service")
+	}
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 3, newCounter)
 		s.Chaos(fault.Chaos{Count: 6, Within: 20 * time.Second, Kinds: []fault.Kind{fault.Slow, fault.Loss, fault.OneWay}})

@@ -33,7 +33,7 @@ type packetConn struct {
 
 	mu       sync.Mutex // guards the following fields
 	isClosed bool       // the closed channel has been closed
-	deadline time.Time  // read deadline, or zero if there is none
+	deadline time.Time  // read deadline; the zero Time disables it
 	changed  chan struct{}
 }
 

@@ -370,7 +370,7 @@ func (s *Sim) seeds() (hosts []int) {
 }
 
 // bubble calls f in a new synctest bubble. It returns a description of the goroutines that f leaked, or "" if there
-// are none to report.
+// are no leaks to report.
 func (r *runner) bubble(f func(t *testing.T)) (left string) {
 	r.t.Helper()
 	self := ""

@@ -57,8 +57,8 @@ func (r *runner) watch(a attempt) (stop func()) {
 	return func() { close(done) }
 }
 
-// earlierFailures formats the failures that a hung run recorded before it hung, or returns "" if there are none.
-// They may explain the hang, because a panic leaves a mutex locked unless the Unlock was deferred.
+// earlierFailures formats the failures that a hung run recorded before it hung, or returns "" if it recorded no
+// failure. They may explain the hang, because a panic leaves a mutex locked unless the Unlock was deferred.
 func (s *Sim) earlierFailures() string {
 	if s == nil || !s.mu.TryLock() { // the hung goroutine may hold s.mu
 		return ""
@@ -193,8 +193,8 @@ func holders(stuck string) (list []string) {
 	return list
 }
 
-// stacksOf formats the stacks of a host's goroutines for appending to a failure message. It returns "" if there are
-// none.
+// stacksOf formats the stacks of a host's goroutines for appending to a failure message. It returns "" if the host
+// has no goroutines.
 func stacksOf(host string) string {
 	return stacks(func(stack string) bool { return hostOf(stack) == host })
 }
@@ -219,8 +219,8 @@ func waitsText(hosts []int) string {
 	return fmt.Sprintf("  the goroutines of %s are blocked in: %s\n", names(hosts), strings.Join(places, ", "))
 }
 
-// hostOf returns the host name from the labels in a goroutine's stack, or "" if there is none. It strips the quotes
-// that Go 1.26 prints around labels.
+// hostOf returns the host name from the labels in a goroutine's stack, or "" if it has no host label. It strips
+// the quotes that Go 1.26 prints around labels.
 func hostOf(stack string) string {
 	head, _, _ := strings.Cut(stack, "\n")
 	_, host, _ := strings.Cut(strings.ReplaceAll(head, `"`, ""), "node: ")
@@ -236,7 +236,7 @@ func testStack() string {
 }
 
 // stacks formats the stacks of the goroutines in the caller's bubble that satisfy wanted, preceded by a colon and a
-// newline. It returns "" if there are none.
+// newline. It returns "" if no stack matches.
 func stacks(wanted func(stack string) bool) string {
 	list := slices.DeleteFunc(inBubble(goroutines.Bubble(goroutines.Own())), func(g string) bool { return !wanted(g) })
 	if len(list) == 0 {

@@ -106,9 +106,12 @@ func (t flow) resent() bool {
 // TestFaultsOfTheNetwork checks that applications see the effects of network faults while they
 // last, and no longer.
 func TestFaultsOfTheNetwork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("streams frames through every kind of network fault")
+	}
 	for _, tt := range networkFaults {
 		t.Run(tt.Kind.String(), func(t *testing.T) {
-			attempts(t, scaled(3, 1), func(s *Sim) {
+			attempts(t, 3, func(s *Sim) {
 				s.Network(NetworkModel{Latency: streamLatency, Jitter: -1})
 				log := newStreams()
 				NewCluster(s, 3, func(h *Host) *streamer { return &streamer{h: h, size: 100, log: log} })
