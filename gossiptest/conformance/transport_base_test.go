@@ -68,7 +68,6 @@ func baseHarness(wrap func(*baseNet, *baseTransport) transport.Transport) confor
 		},
 		MaxFrame: baseLimit,
 		Silent:   baseSilent,
-		Links:    scaled(1000, 50),
 	}
 }
 
