@@ -66,24 +66,3 @@ func (c *Core) writeFor(cmd *Command) Problem {
 	}
 	return OK
 }
-
-// leave deletes the descriptor of this node and pushes that to each peer. It reports whether there
-// is no peer to wait for.
-func (c *Core) leave(n uint64) bool {
-	if c.left || c.trees.self == nil || c.ownInfos.descriptor.Key == "" {
-		c.left = true
-		c.overlay.Stop()
-		return true
-	}
-	c.ownInfos.descriptor.Key = ""
-	for _, l := range c.links.all {
-		if l.Up {
-			p := l.of(c.trees.self)
-			p.choose(wire.Eager)
-		}
-	}
-	c.write(&Command{Key: syskeys.Descriptor(c.node)}, wire.Tombstone)
-	c.left = true
-	c.overlay.Stop()
-	return c.departure.leave(n)
-}

@@ -85,3 +85,25 @@ func (p *perOrigin) tell(to uint64) {
 	to = min(to, wire.MaxSeq-1)
 	p.toldHigh, p.toldLow = uint16(to>>32), uint32(to)
 }
+
+// of returns the link's state of o.
+func (l *link) of(o *origin) *perOrigin { return l.at(o.Slot) }
+
+func (l *link) at(slot int32) *perOrigin {
+	if slot < perPage {
+		if l.page == nil {
+			l.page = new([perPage]perOrigin)
+		}
+		return &l.page[slot]
+	}
+	page := int(slot)/perPage - 1
+	for len(l.per) <= page {
+		l.per = append(l.per, nil)
+	}
+	if l.per[page] == nil {
+		l.per[page] = new([perPage]perOrigin)
+	}
+	return &l.per[page][slot%perPage]
+}
+
+const perPage = 32
