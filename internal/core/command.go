@@ -10,14 +10,14 @@ func (c *Core) command(cmd *Command) {
 	reply := Reply{N: cmd.N}
 	switch cmd.Op {
 	case OpAdd, OpDelete:
-		reply.Err = c.writeFor(cmd)
+		reply.Err = c.writeCommand(cmd)
 	case OpDescriptor:
 		reply.Err = c.setDescriptor(cmd)
 	case OpRename:
 		reply.Err = c.rename(cmd)
 	case OpResolvers:
 		if cmd.Resolvers > 0 && cmd.BeforeStart {
-			c.caughtUp = false
+			c.catchUp.expectPeers()
 		}
 		c.overlay.SetResolvers(cmd.Resolvers)
 		c.sentinel.wake()
@@ -42,10 +42,10 @@ func (c *Core) command(cmd *Command) {
 }
 
 // writeFor does a write of the application. What the node writes by itself does not come here: see writeOwn.
-func (c *Core) writeFor(cmd *Command) Problem {
+func (c *Core) writeCommand(cmd *Command) Problem {
 	ks, isVersion := c.current(c.store.Key(cmd.Key)), cmd.Stamp != wire.Stamp{}
 	switch {
-	case c.left:
+	case c.state.hasLeft():
 		return Left
 	case c.trees.self == nil:
 		return NoNodeID

@@ -52,13 +52,13 @@ type Limits struct {
 }
 
 // room returns how many keys there may be, those that peers have written included.
-func (l *Limits) room() int { return l.Infos + l.Spare }
+func (l *Limits) capacity() int { return l.Infos + l.Spare }
 
 // budget returns the limits on records that are not live. By default a node holds as many recent deletions
 // as released nodes do, but retains fewer of them: a month of deletions at that rate would take gigabytes.
 func (l *Limits) budget() store.Budget {
 	const maxLapsed, maxRetained = 1 << 16, 1 << 17
-	b := store.Budget{Lapsed: min(l.room(), maxLapsed), Deletions: l.room(), Retained: min(l.room(), maxRetained)}
+	b := store.Budget{Lapsed: min(l.capacity(), maxLapsed), Deletions: l.capacity(), Retained: min(l.capacity(), maxRetained)}
 	if l.Tombstones > 0 {
 		b.Deletions, b.Retained = l.Tombstones, l.Tombstones
 	}
@@ -73,7 +73,7 @@ func (l *Limits) Retained() int { return l.budget().Retained }
 const FrameOverhead = 2 * wire.MaxExtra
 
 // hold reports whether peers with the same limits take an info.
-func (l *Limits) hold(b *wire.Body) bool {
+func (l *Limits) allow(b *wire.Body) bool {
 	key, value := len(b.Key()), len(b.Value())
 	return l.Value == 0 || key <= l.Key && value <= l.Value && key+value+FrameOverhead <= l.Frame
 }

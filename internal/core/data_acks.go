@@ -26,8 +26,8 @@ type replication struct {
 func (r *replicas) await(cmd *Command) {
 	r.waits = append(r.waits, &replication{cmd: cmd})
 	for _, l := range r.links.all {
-		if !l.holdsAsked {
-			l.holdsAt, l.holdsPause = 0, 0
+		if !l.acks.asked {
+			l.acks.askAt, l.acks.backoff = 0, 0
 		}
 	}
 }
@@ -67,9 +67,9 @@ func (r *replicas) advance(w *replication) bool {
 	}
 	var open []*link // to peers that may still confirm it
 	for _, l := range r.links.all {
-		h, t := l.holds, w.target
+		h, t := l.acks.confirmed, w.target
 		switch {
-		case l.phase != linked || l.Node == 0 || !l.retains || slices.Contains(w.holders, l.Node):
+		case l.phase != linked || l.Node == 0 || !l.hs.retains || slices.Contains(w.holders, l.Node):
 		case t.NodeID != 0 && h.NodeID == t.NodeID && h.Incarnation == t.Incarnation && h.Seq >= t.Seq:
 			w.holders = append(w.holders, l.Node)
 		default:
@@ -96,38 +96,38 @@ func (r *replicas) ask(l *link, target wire.Mark) {
 	if target.NodeID == 0 {
 		return
 	}
-	if r.now.Mono >= l.holdsAt {
-		l.holdsAsked, l.holdsAt = true, r.now.Mono+r.cfg.Timers.Ping // the question or the answer may be lost
-		if !slices.ContainsFunc(l.pings, func(p wire.Ping) bool { return p.Ask && p.Holds.NodeID != 0 }) {
-			l.pings = append(l.pings, wire.Ping{Ask: true, Holds: target})
+	if r.now.Mono >= l.acks.askAt {
+		l.acks.asked, l.acks.askAt = true, r.now.Mono+r.cfg.Timers.Ping // the question or the answer may be lost
+		if !slices.ContainsFunc(l.out.pings, func(p wire.Ping) bool { return p.Ask && p.Holds.NodeID != 0 }) {
+			l.out.queuePing(wire.Ping{Ask: true, Holds: target})
 			r.links.wake(l)
 		}
 	}
-	r.at = min(r.at, l.holdsAt)
+	r.at = min(r.at, l.acks.askAt)
 }
 
 // pingIn handles a question or an answer. A node that is short of room confirms nothing.
 func (r *replicas) pingIn(l *link, p *wire.Ping) {
 	if !p.Ask {
-		l.holdsPause = min(max(2*l.holdsPause, r.cfg.Timers.Graft), r.cfg.Timers.Ping)
-		if p.Holds != l.holds && p.Holds.Seq > 0 {
-			l.holdsPause = 0
+		l.acks.backoff = min(max(2*l.acks.backoff, r.cfg.Timers.Graft), r.cfg.Timers.Ping)
+		if p.Holds != l.acks.confirmed && p.Holds.Seq > 0 {
+			l.acks.backoff = 0
 		}
-		l.holds, l.holdsAsked, l.holdsAt = p.Holds, false, r.now.Mono+l.holdsPause
+		l.acks.confirmed, l.acks.asked, l.acks.askAt = p.Holds, false, r.now.Mono+l.acks.backoff
 		return
 	}
 	answer := wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}
 	if o := r.store.Origin(answer.NodeID, answer.Incarnation); o != nil && !o.Lacks(0) && r.store.PassingBytes == 0 {
 		answer.Seq = o.Covered
 	}
-	l.pings = append(l.pings, wire.Ping{Holds: answer})
+	l.out.queuePing(wire.Ping{Holds: answer})
 	r.links.wake(l)
 }
 
 // receipt is what a peer has said of the writes that it holds: see replicas.
-type receipt struct {
-	holds      wire.Mark // its last answer
-	holdsAsked bool      // a question is unanswered
-	holdsAt    int64     // Mono from which it may be asked again
-	holdsPause int64     // between an answer and the next question; it doubles while answers stay the same
+type ackState struct {
+	confirmed wire.Mark // its last answer
+	asked     bool      // a question is unanswered
+	askAt     int64     // Mono from which it may be asked again
+	backoff   int64     // between an answer and the next question; it doubles while answers stay the same
 }

@@ -19,7 +19,7 @@ import (
 //   - Writes of this node do not come here. Those of the application pass submit in gossip/writes.go, which
 //     can return an error to the caller, and Core.writeFor. Core.writeAsOwn, Core.defendDeletion and Core.takeOver
 //     write infos of others, or of a former ID. Nodes have to be able to write the keys of syskeys.IsReserved.
-func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
+func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == syskeys.ClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.OtherCluster, Text: in.Key()})
@@ -28,7 +28,7 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	k := c.current(c.store.KeyOf(&in.Body))
 	if k != nil && o.Wrote(k) && in.Seq == k.Record.Seq && in.Horizon <= k.Record.Horizon {
 		c.clock.follow(in.Stamp)
-		c.closer(k, in, l)
+		c.noteShorterPath(k, in, l)
 		return
 	}
 	rec := &Record{
@@ -36,7 +36,7 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 		Born: now - min(in.Age, store.Longest), Taken: now,
 	}
 	if k == nil {
-		c.noteLate(rec, o)
+		c.warnIfResurrected(rec, o)
 	} else if rec.State == wire.Live && k.Record.State != wire.Live && !store.Wins(rec, k.Record) {
 		c.defendDeletion(k, rec, o, l)
 		k = c.store.KeyOf(&in.Body) // the budget may have evicted it
@@ -47,14 +47,14 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 	}
 	switch passes := c.store.Passing(in.Key()); {
 	case k == nil && rec.State == wire.Live && c.isFull(in.Key()):
-		c.pass(in, rec, o, l)
+		c.relayInfo(in, rec, o, l)
 	default:
 		if passes != nil {
 			c.store.DropPassing(passes) // there is room for it now
 		}
 		c.put(k, rec, o)
 		if k == nil && in.Seq <= o.Covered && !o.Lacks(in.Seq-1) && l.exchange == nil {
-			c.revive(rec, o, l)
+			c.forwardResurrected(rec, o, l)
 		}
 		if k != nil && k.Record.Amended {
 			c.defendValue(k, rec)
@@ -70,25 +70,25 @@ func (c *Core) takeIn(in *wire.Info, o *origin, l *link) {
 
 // revive forwards an info of o that came over from, although this node had covered it: the node has collected
 // the deletion (see exchangeAll). Its other peers cover the info too, so no tree would bring it to them.
-func (c *Core) revive(rec *Record, o *origin, from *link) {
+func (c *Core) forwardResurrected(rec *Record, o *origin, from *link) {
 	if rec.State != wire.Live {
 		return
 	}
 	for _, l := range c.links.all {
 		if l != from && l.phase == linked && l.of(o).known >= rec.Seq {
-			l.coversOnly(o, rec.Seq-1)
+			l.resetKnown(o, rec.Seq-1)
 			c.trees.push(l, o, true)
 		}
 	}
 }
 
 // closer notes that a known record also came over fewer hops.
-func (c *Core) closer(k *store.Key, in *wire.Info, l *link) {
+func (c *Core) noteShorterPath(k *store.Key, in *wire.Info, l *link) {
 	if in.Hops >= k.Record.Hops || k.Record.From == 0 {
 		return
 	}
 	rec := k.Reroute(in.Hops, l.id)
-	if rec.State == wire.Live && !c.newcomers.isPending(rec.Key()) { // else readers do not have it
+	if rec.State == wire.Live && !c.moves.isPending(rec.Key()) { // else readers do not have it
 		c.out.Changes = append(c.out.Changes, Change{Kind: Moved, Record: rec, Redundant: true})
 	}
 }
@@ -100,12 +100,12 @@ func (c *Core) put(k *store.Key, rec *Record, o *origin) {
 
 // expiredAtOnce is how many keys expire handles before the driver takes its next messages. Where more end
 // at one time, the core asks for another step at once, and frames and timers get their turn in between.
-const expiredAtOnce = 2048
+const maxExpiredPerBatch = 2048
 
 // expire expires the infos whose time has come, and handles the changes. Some may be left. So code that
 // changes a key calls current first, code that reads one uses liveInfo, and frames get their infos by bodyOf.
 func (c *Core) expire() {
-	for ; c.expired < expiredAtOnce && c.store.FirstExpiry() <= c.now.Mono; c.expired++ {
+	for ; c.expired < maxExpiredPerBatch && c.store.FirstExpiry() <= c.now.Mono; c.expired++ {
 		ch, old, ok := c.store.Expire(c.now.Mono)
 		if !ok {
 			return
@@ -130,14 +130,14 @@ func (c *Core) changed(ch Change, old *Record) {
 		return
 	case store.Buried:
 		if rec.Key() == syskeys.Sentinel {
-			c.sentinel.buried()
+			c.sentinel.foundDead()
 		}
 		if c.cfg.Buried || rec.From == FromBase && rec.Node == c.node { // a rewritten deletion is a write of this node
 			c.out.Changes = append(c.out.Changes, ch)
 		}
 		return
 	}
-	delayed := c.newcomers.delay(&ch, old)
+	delayed := c.moves.delay(&ch, old)
 	c.out.Changes = append(c.out.Changes, ch)
 	if !delayed {
 		c.memberChanged(rec, old)
@@ -154,8 +154,8 @@ func (c *Core) changed(ch Change, old *Record) {
 		if isOwn := rec.Node == c.node && rec.Incarnation == c.inc; !isOwn && rec.Key() != "" {
 			// An earlier life wrote it, when the clock was ahead, or another node did.
 			own.at = max(c.now.Mono, own.wrote+c.cfg.Timers.Ping)
-			if rec.Node == c.node && rec.Incarnation < c.idSince && !c.duplicates.clockLate {
-				c.duplicates.clockLate, own.at = true, c.now.Mono // peers have not heard yet where this life is
+			if c.duplicates.lostToPredecessor(rec) {
+				own.at = c.now.Mono // peers have not heard yet where this life is
 			}
 		}
 	case syskeys.ClusterID:
@@ -164,7 +164,7 @@ func (c *Core) changed(ch Change, old *Record) {
 		}
 	case syskeys.Sentinel:
 		if rec.State == wire.Live && rec.Value() == DefaultSentinel && rec.From != 0 {
-			c.ownInfos.insist(syskeys.Sentinel) // another node keeps it by default
+			c.ownInfos.refreshNow(syskeys.Sentinel) // another node keeps it by default
 		}
 		c.sentinel.changed(ch.Kind, rec)
 	}
@@ -176,8 +176,8 @@ func (c *Core) adoptCluster(id string) {
 		c.cluster = id
 		c.event(Event{Kind: ClusterAdopted, Text: id})
 		for _, l := range c.links.all {
-			if l.Up && l.cluster == "" {
-				l.announce = true
+			if l.Up && l.hs.cluster == "" {
+				l.out.queueReintroduction()
 				c.links.wake(l)
 			}
 		}

@@ -7,7 +7,7 @@ import (
 )
 
 // forgetPings is how often a node looks for origins to forget, in ping periods.
-const forgetPings = 60
+const gcPings = 60
 
 // forgetter frees what this node knows of origins that have ended: lives of nodes all of whose infos are
 // replaced, or expired and forgotten. A node forgets one by itself, since peers that still know the origin
@@ -15,34 +15,34 @@ const forgetPings = 60
 //
 // Releases before this rule show the marks of all origins for ever. As long as a member runs one, nobody
 // forgets an origin.
-type forgetter struct {
+type originGC struct {
 	*env
-	trees   *trees
-	keepers map[uint64]bool // members of such releases
-	at      int64           // Mono of the next look
+	trees  *trees
+	legacy map[uint64]bool // members of such releases
+	at     int64           // Mono of the next look
 
-	crowdedAt int64 // Mono from which the node looks earlier, if there is little room
+	pressureAt int64 // Mono from which the node looks earlier, if there is little room
 }
 
 // described notes whether a member says in its descriptor that it forgets origins. d is nil if the node is no
 // member any more.
-func (f *forgetter) described(node uint64, d *gossippb.NodeDescriptor) {
+func (f *originGC) described(node uint64, d *gossippb.NodeDescriptor) {
 	if node == f.node || d == nil || d.Forgets {
-		delete(f.keepers, node)
+		delete(f.legacy, node)
 	} else {
-		if f.keepers == nil {
-			f.keepers = map[uint64]bool{}
+		if f.legacy == nil {
+			f.legacy = map[uint64]bool{}
 		}
-		f.keepers[node] = true
+		f.legacy[node] = true
 	}
-	f.store.KeepAll(len(f.keepers) > 0)
+	f.store.KeepAll(len(f.legacy) > 0)
 }
 
 // due forgets the origins that nobody has needed since the last look. If there is little room for others, it
 // forgets all that nobody needs now, and then the first deletions, to free their origins.
-func (f *forgetter) due() {
+func (f *originGC) due() {
 	limit := f.cfg.Limits.Origins
-	isCrowded := f.store.Known() > limit*7/8 && f.now.Mono >= f.crowdedAt
+	isCrowded := f.store.Known() > limit*7/8 && f.now.Mono >= f.pressureAt
 	if n := f.store.Evicted; n > 0 {
 		f.store.Evicted = 0
 		f.event(Event{Kind: DeletionsEvicted, Node: f.node, Count: n})
@@ -50,21 +50,21 @@ func (f *forgetter) due() {
 	if f.now.Mono < f.at && !isCrowded {
 		return
 	}
-	f.at = f.now.Mono + forgetPings*f.cfg.Timers.Ping
-	f.forgetUnused(isCrowded)
+	f.at = f.now.Mono + gcPings*f.cfg.Timers.Ping
+	f.collectUnused(isCrowded)
 	if isCrowded {
 		for f.store.Known() > limit*3/4 && f.store.Evict(limit/8+1) {
-			f.forgetUnused(true)
+			f.collectUnused(true)
 		}
-		if f.crowdedAt = 0; f.store.Known() > limit*3/4 { // nearly all are needed
-			f.crowdedAt = f.now.Mono + f.cfg.Timers.Ping/4
+		if f.pressureAt = 0; f.store.Known() > limit*3/4 { // nearly all are needed
+			f.pressureAt = f.now.Mono + f.cfg.Timers.Ping/4
 		}
 	}
 }
 
 // forgetUnused forgets the origins that nobody needs, and has needed at the last look. With atOnce, the
 // latter does not matter.
-func (f *forgetter) forgetUnused(atOnce bool) {
+func (f *originGC) collectUnused(atOnce bool) {
 	for _, o := range f.store.Origins() {
 		if !f.store.CanDrop(o) {
 			continue
@@ -73,7 +73,7 @@ func (f *forgetter) forgetUnused(atOnce bool) {
 		case f.inUse(x):
 			x.unused = false
 		case x.unused || atOnce:
-			f.forget(x)
+			f.collect(x)
 		default:
 			x.unused = true
 		}
@@ -81,35 +81,22 @@ func (f *forgetter) forgetUnused(atOnce bool) {
 }
 
 // inUse reports whether o is a life of this process or of a peer, or a graft or a prune of it is due later.
-func (f *forgetter) inUse(o *origin) bool {
+func (f *originGC) inUse(o *origin) bool {
 	return o.own || o.graftAt != 0 ||
 		slices.ContainsFunc(f.trees.delayedPrunes, func(p delayedPrune) bool { return p.o == o }) ||
 		slices.ContainsFunc(f.links.all, func(l *link) bool {
-			return l.Node == o.ID.Node && l.inc == o.ID.Incarnation
+			return l.Node == o.ID.Node && l.hs.inc == o.ID.Incarnation
 		})
 }
 
 // forget drops o from the store, the trees and the links, with what waits to be sent about it:
 // peers that know o do not miss that, and the others do not need to know it.
-func (f *forgetter) forget(o *origin) {
+func (f *originGC) collect(o *origin) {
 	for _, l := range f.links.all {
-		for _, list := range []*[]*origin{&l.dirty, &l.adverts, &l.prunes, &l.grafts, &l.asks, &l.others} {
-			*list = slices.DeleteFunc(*list, func(x *origin) bool { return x == o })
-		}
-		if l.part.o == o {
-			l.part = part{}
-		}
-		*l.of(o) = perOrigin{}
-		delete(l.again, o.Slot)
-		delete(l.since, o.Index)
-		delete(l.peerMarks, o.Index)
-		delete(l.lacks, o)
-		if l.lives[o.ID.Node] == o {
-			delete(l.lives, o.ID.Node) // the peer declares it anew if it names it again
-		}
-		if l.answer == o {
-			l.answer = nil
-		}
+		l.dropQueued(o)
+		l.in.dropOrigin(o)
+		l.sync.dropOrigin(o)
+		l.catchUp.dropOrigin(o)
 	}
 	f.trees.origins[o.Slot] = nil
 	f.store.Drop(o.Origin)

@@ -12,34 +12,34 @@ import (
 // it lacks.
 
 const (
-	passingBytes = 16 << 20 // of infos that pass at one time, at most
-	refillPings  = 4        // ping periods between two questions: a link that is silent for so long has ended
-	longRefill   = 32       // the longest pause between two rounds: it doubles while something lacks
+	maxRelayBytes  = 16 << 20 // of infos that pass at one time, at most
+	refillPings    = 4        // ping periods between two questions: a link that is silent for so long has ended
+	maxRefillPings = 32       // the longest pause between two rounds: it doubles while something lacks
 )
 
 // passage is what passes through a full node.
-type passage struct {
+type relay struct {
 	*env
 	trees *trees
-	infos []passing // in the order in which their keys came
+	infos []relayedKey // in the order in which their keys came
 
 	askedAt int64           // Mono of the last question for what the node lacks
-	passed  int             // keys that have passed since then
-	pause   int64           // before the next round, in ping periods
+	relayed int             // keys that have passed since then
+	backoff int64           // before the next round, in ping periods
 	asked   map[LinkID]bool // links that were asked in this round; nil: there is none
 }
 
 // passing is a key whose infos pass.
-type passing struct {
+type relayedKey struct {
 	key *store.Key
 	at  int64 // Mono at which it came
 }
 
 // due lets infos go that have had the time to pass, and asks a peer for what the node lacks if there is room.
-func (p *passage) due() {
+func (p *relay) due() {
 	gone := 0
 	until := p.now.Mono - p.cfg.Timers.Ping
-	for gone < len(p.infos) && (p.store.PassingBytes > passingBytes || p.infos[gone].at <= until) {
+	for gone < len(p.infos) && (p.store.PassingBytes > maxRelayBytes || p.infos[gone].at <= until) {
 		if k := p.infos[gone].key; p.store.Passing(k.Name()) == k { // else there was room for a later write
 			p.store.DropPassing(k)
 		}
@@ -51,18 +51,18 @@ func (p *passage) due() {
 	}
 	if !p.store.LacksAny() {
 		if len(p.infos) == 0 {
-			p.pause, p.asked = 0, nil
+			p.backoff, p.asked = 0, nil
 		}
 		return
 	}
-	room := p.cfg.Limits.room() - p.store.Filled()
+	room := p.cfg.Limits.capacity() - p.store.Filled()
 	if room <= 0 {
 		p.asked = nil
 		return
 	}
 	pause := int64(refillPings)
-	if p.asked == nil && room < p.passed { // the answer would bring what there is no room for, once more
-		pause = max(pause, p.pause)
+	if p.asked == nil && room < p.relayed { // the answer would bring what there is no room for, once more
+		pause = max(pause, p.backoff)
 	}
 	if p.askedAt == 0 || p.now.Mono-p.askedAt >= pause*p.cfg.Timers.Ping {
 		p.refill()
@@ -70,7 +70,7 @@ func (p *passage) due() {
 }
 
 // refill asks the next peer for what the node lacks. Once all were asked in vain, nobody has it any more.
-func (p *passage) refill() {
+func (p *relay) refill() {
 	var to *link
 	peers := 0
 	for _, l := range p.links.all {
@@ -89,7 +89,7 @@ func (p *passage) refill() {
 		case to == nil:
 			p.store.FillLack(o.Origin, 0, math.MaxUint64)
 		default:
-			to.askFor(o)
+			to.queueRequest(o)
 		}
 	}
 	if to == nil {
@@ -98,20 +98,23 @@ func (p *passage) refill() {
 	}
 	if p.asked == nil {
 		p.asked = map[LinkID]bool{}
-		p.pause = min(max(2*p.pause, refillPings), longRefill)
+		p.backoff = min(max(2*p.backoff, refillPings), maxRefillPings)
 	}
-	p.asked[to.id], p.askedAt, p.passed = true, p.now.Mono, 0
+	p.asked[to.id], p.askedAt, p.relayed = true, p.now.Mono, 0
 	p.links.wake(to)
 }
 
 // pass holds an info for which there is no room until the peers have it: see passing.go.
-func (c *Core) pass(in *wire.Info, rec *Record, o *origin, l *link) {
+func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link) {
 	if in.Seq > o.Covered { // else it has come again, since there was room for others
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key()})
 	}
-	p := &c.passage
+	p := &c.relay
 	if k, isNew := c.store.PutPassing(rec, o.Origin); isNew {
-		p.infos = append(p.infos, passing{k, c.now.Mono})
-		p.passed++
+		p.infos = append(p.infos, relayedKey{k, c.now.Mono})
+		p.relayed++
 	}
 }
+
+// restartRound x
+func (p *relay) restartRound() { p.asked = nil }

@@ -142,7 +142,7 @@ func (c *Core) isOldDeletion(rec *Record) bool {
 // a deletion that a peer covers but has collected, spreads only if some node writes it again as its own.
 
 // again returns the command that writes the info of rec once more, as one of this node.
-func again(rec *Record) *Command {
+func rewriteCommand(rec *Record) *Command {
 	return &Command{Key: rec.Key(), Value: rec.Value(), TTL: rec.TTL, Stamp: rec.Stamp, horizon: rec.Horizon, Restored: true}
 }
 
@@ -152,11 +152,11 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 	dead := k.Record
 	switch {
 	case l.exchange != nil || syskeys.IsReserved(k.Name()):
-	case !l.retains && rec.Seq > o.Covered && c.isOldDeletion(dead):
+	case !l.hs.retains && rec.Seq > o.Covered && c.isOldDeletion(dead):
 		// A released node sets no horizon, and its new write may be an acknowledged import.
 		rec.Horizon = dead.EndedAt()
 		rec.Body = rec.Body.Encoded()
-	case dead.IsStored() || c.trees.self == nil || c.left || dead.Stamp.Logical == math.MaxInt32:
+	case dead.IsStored() || c.trees.self == nil || c.state.hasLeft() || dead.Stamp.Logical == math.MaxInt32:
 	case store.CompareStamp(rec.Stamp, dead.Stamp) == 0: // a copy of an info that has expired here first
 	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // the peer may not have had it yet
 	default:
@@ -175,7 +175,7 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 // defendValue writes the amended record of k again if it has just overridden the deletion rec. The sender of
 // rec covers the value, but has deleted it because its copy had a lower horizon.
 func (c *Core) defendValue(k *store.Key, rec *Record) {
-	if k.Record.State == wire.Live && store.CompareStamp(rec.Stamp, k.Record.Stamp) > 0 && c.trees.self != nil && !c.left {
+	if k.Record.State == wire.Live && store.CompareStamp(rec.Stamp, k.Record.Stamp) > 0 && c.trees.self != nil && !c.state.hasLeft() {
 		c.store.Disown(k)
 		c.writeAsOwn(k, k.Record)
 	}
@@ -183,13 +183,13 @@ func (c *Core) defendValue(k *store.Key, rec *Record) {
 
 // noteLate reports a live info of an unknown key that is older than a deletion which this node has collected.
 // Its sender was out of touch for longer than deletions were retained, so the key may have been deleted.
-func (c *Core) noteLate(rec *Record, o *origin) {
+func (c *Core) warnIfResurrected(rec *Record, o *origin) {
 	t, collected := &c.cfg.Timers, c.store.Collected
 	if rec.Stamp.Wall >= collected || rec.State != wire.Live || c.now.Mono < c.warnAt || syskeys.IsReserved(rec.Key()) {
 		return
 	}
 	isImport := rec.Horizon > collected-t.TombstoneTTL
-	isJoining := !c.caughtUp || c.now.Mono-c.catchUp.began < unmet || o.Lacks(0)
+	isJoining := !c.catchUp.done || c.now.Mono-c.catchUp.began < bootstrapTimeout || o.Lacks(0)
 	if !isImport && !isJoining && c.now.Mono-rec.Born > t.TombstoneTTL {
 		c.warnAt = c.now.Mono + t.TombstoneTTL/24
 		c.event(Event{Kind: RetentionExceeded, Node: rec.Node, Text: rec.Key()})
@@ -203,7 +203,7 @@ func (c *Core) defendStored(k *store.Key, rec *Record) *store.Key {
 	switch {
 	case k == nil || !k.Record.IsStored() || rec != nil && store.Wins(rec, k.Record):
 		return k
-	case c.trees.self == nil, !c.cfg.Limits.hold(&k.Record.Body):
+	case c.trees.self == nil, !c.cfg.Limits.allow(&k.Record.Body):
 		c.store.DropStored(k)
 		return nil
 	}
@@ -214,7 +214,7 @@ func (c *Core) defendStored(k *store.Key, rec *Record) *store.Key {
 // writeAsOwn writes the stored record rec of a key as an info of this node, with its stamp and age. An
 // expired record becomes a tombstone.
 func (c *Core) writeAsOwn(k *store.Key, rec *Record) {
-	cmd := again(rec)
+	cmd := rewriteCommand(rec)
 	if rec.State == wire.Live {
 		c.writeAs(k, cmd, wire.Live, c.now.Mono-rec.Born)
 		return

@@ -171,7 +171,6 @@ var copied, _ = reflect.TypeFor[store.Store]().FieldByName("copied")
 var past = map[reflect.Type][]string{
 	reflect.TypeFor[writer]():          {"scratch"},
 	reflect.TypeFor[env]():             {"cfg", "now", "out"},
-	reflect.TypeFor[link]():            {"wake"},
 	reflect.TypeFor[Record]():          {"Taken"},
 	reflect.TypeFor[overlay.Overlay](): {"cfg", "now"},
 	copied.Type:                        {"base"},

@@ -8,10 +8,10 @@ import (
 )
 
 // frame handles a frame of a peer, section by section.
-func (c *Core) frame(l *link, f *wire.Frame) {
+func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 	c.duplicates.noticeSilence(l, f)
-	l.lastRecv = c.now.Mono
-	if l.phase >= left {
+	l.received(c.now.Mono, rejection)
+	if l.phase >= byeSent {
 		return // this frame had been on its way
 	}
 	if l.exchange != nil {
@@ -21,7 +21,7 @@ func (c *Core) frame(l *link, f *wire.Frame) {
 	if f.Hello != nil {
 		c.helloIn(l, f)
 	}
-	if l.phase >= left { // by that Hello
+	if l.phase >= byeSent { // by that Hello
 		return
 	}
 	if !l.Up {
@@ -40,11 +40,11 @@ func (c *Core) frame(l *link, f *wire.Frame) {
 			return
 		}
 	}
-	for _, take := range [...]func(*link, *wire.Frame) wire.Refusal{c.delta, c.tree} {
+	for _, take := range [...]func(*link, *wire.Frame) wire.Refusal{c.readDeltas, c.readTreeControl} {
 		switch why := take(l, f); why {
 		case 0:
 		case undeclared:
-			c.sendMarks(l)
+			c.sync.resendMarks(l)
 		default:
 			c.refuse(l, why)
 			return
@@ -60,46 +60,50 @@ func (c *Core) frame(l *link, f *wire.Frame) {
 	case p == nil:
 	case p.Holds.NodeID == 0:
 		c.pingIn(l, p)
-	case len(l.pings) >= maxPings:
+	case len(l.out.pings) >= maxPings:
 		c.refuse(l, wire.Misbehaved)
 	default:
 		c.replicas.pingIn(l, p)
 	}
-	if f.Size == 0 && l.sameAs == c.store.Digest() {
+	if f.Size == 0 && l.sync.commonDigest == c.store.Digest() {
 		c.sync.postponeComparison(l) // the frame says that the peer has not changed since
 	}
 	if f.Bye != nil {
-		if f.Bye.Reason != wire.NoRefusal {
-			c.event(Event{Kind: PeerRefusedUs, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: f.Bye.Reason})
-		}
-		switch {
-		case f.Bye.Reason == wire.NoRefusal:
-			l.parted = true
-		case f.Bye.Reason == wire.Leaving:
-			c.overlay.Block(l.DialAddr(), l.Node)
-		}
-		c.end(l, 0)
+		c.byeIn(l, f.Bye.Reason)
+	}
+}
+
+// inbound x
+type inbound struct {
+	origins map[uint64]*origin // x
+	parts   partsIn
+}
+
+// dropOrigin x
+func (in *inbound) dropOrigin(o *origin) {
+	if in.origins[o.ID.Node] == o {
+		delete(in.origins, o.ID.Node)
 	}
 }
 
 // partsIn counts the frames of ranges that need several, as they come in.
 type partsIn struct {
-	last uint64 // number of the last such frame
-	row  uint64 // how many came up to that one without a gap
+	last        uint64 // number of the last such frame
+	consecutive uint64 // how many came up to that one without a gap
 }
 
 // take notes a frame, by its number.
-func (p *partsIn) take(part uint64) {
+func (p *partsIn) add(part uint64) {
 	if part != p.last+1 {
-		p.row = 0
+		p.consecutive = 0
 	}
 	p.last = part
-	p.row++
+	p.consecutive++
 }
 
 // delta stores the infos of a frame, and then claims the ranges. It claims none if an info ends
 // the link.
-func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
+func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 	for i := range f.Infos {
 		in := &f.Infos[i]
 		o := c.resolve(l, in.Node, in.Incarnation)
@@ -109,7 +113,7 @@ func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
 		case o == c.trees.self && in.Seq > o.Covered:
 			return wire.DuplicateNode
 		}
-		c.takeIn(in, o, l)
+		c.apply(in, o, l)
 	}
 	for _, s := range f.Standins {
 		o := c.resolve(l, s.NodeID, s.Incarnation)
@@ -134,17 +138,17 @@ func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
 		}
 	}
 	if f.Part != 0 { // a frame that has not come this far counts as lost
-		l.came.take(f.Part)
+		l.in.parts.add(f.Part)
 	}
 	for i := range f.Infos {
 		if r, ok := f.Infos[i].Claim(); ok {
-			if why := c.rangeClaimed(l, r, f); why != 0 {
+			if why := c.readRange(l, r, f); why != 0 {
 				return why
 			}
 		}
 	}
 	for _, r := range f.Ranges {
-		if why := c.rangeClaimed(l, r, f); why != 0 {
+		if why := c.readRange(l, r, f); why != 0 {
 			return why
 		}
 	}
@@ -153,7 +157,7 @@ func (c *Core) delta(l *link, f *wire.Frame) wire.Refusal {
 }
 
 // rangeClaimed handles a range of a frame.
-func (c *Core) rangeClaimed(l *link, r wire.Range, f *wire.Frame) wire.Refusal {
+func (c *Core) readRange(l *link, r wire.Range, f *wire.Frame) wire.Refusal {
 	o := c.resolve(l, r.NodeID, r.Incarnation)
 	switch {
 	case o == nil:
@@ -162,7 +166,7 @@ func (c *Core) rangeClaimed(l *link, r wire.Range, f *wire.Frame) wire.Refusal {
 		return wire.Misbehaved
 	case l.exchange == nil:
 		c.rangeIn(l, o, r, f)
-	case r.Parts <= l.came.row:
+	case r.Parts <= l.in.parts.consecutive:
 		c.callerRange(o, r)
 	}
 	return 0
@@ -171,19 +175,19 @@ func (c *Core) rangeClaimed(l *link, r wire.Range, f *wire.Frame) wire.Refusal {
 // rangeIn claims a range that came over l, and learns from it where the tree of o runs.
 func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 	p := l.of(o)
-	p.known = max(p.known, r.To)
-	old, rested := o.Covered, c.rests(o)
-	whole := r.Parts <= l.came.row // else one of its frames was lost, and the range claims nothing
+	p.raiseKnown(r.To)
+	old, rested := o.Covered, c.isQuiet(o)
+	whole := r.Parts <= l.in.parts.consecutive // else one of its frames was lost, and the range claims nothing
 	if whole && c.store.FillLack(o.Origin, r.From, r.To) {
-		c.passage.asked = nil // somebody has what this node lacks
+		c.relay.restartRound() // somebody has what this node lacks
 	}
 	switch {
 	case whole && c.trees.claim(o, r.From, r.To):
 		if r.Repair && rested {
-			c.sync.lacked(l)
+			c.sync.foundGap(l)
 		}
-		if c.overlay.IsApart() && len(o.advs) > 0 {
-			defer c.trees.overtake(o, slices.Clone(o.advs))
+		if c.overlay.IsApart() && len(o.adverts) > 0 {
+			defer c.trees.adoptFastest(o, slices.Clone(o.adverts))
 		}
 		waited := o.graftedAt != 0
 		c.trees.arrived(o, old, !r.Repair && (o.pushedBy(l.id) || l.id == o.former))
@@ -203,7 +207,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 			o.hopsSeq = max(o.hopsSeq, o.Covered) // the newest write may have lost its key, and has no hops then
 		}
 		if old == 0 {
-			c.trees.learn(o, l)
+			c.trees.initTree(o, l)
 		}
 		c.trees.published(o)
 	case r.From > old, !whole && r.To > old:
@@ -230,7 +234,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		}
 	}
 	if _, waits := p.pruning(); (waits || p.pruned()) && o.pushedBy(l.id) {
-		c.trees.pull(l, o) // its push has crossed the prune, which may wait for the link still, and was the first
+		c.trees.queueGraft(l, o) // its push has crossed the prune, which may wait for the link still, and was the first
 	}
 }
 
@@ -245,10 +249,10 @@ func hopsOf(f *wire.Frame, o *origin, seq uint64) (uint32, bool) {
 }
 
 // tree handles the adverts, prunes and grafts of a frame.
-func (c *Core) tree(l *link, f *wire.Frame) wire.Refusal {
+func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 	said := wire.NoRefusal // of what is passed over
 	if len(f.Infos)+len(f.Standins)+len(f.Ranges)+len(f.Adverts) > 0 {
-		l.counted(-1)
+		l.out.countFrame(-1)
 	}
 	for _, a := range f.Adverts {
 		o := c.resolve(l, a.NodeID, a.Incarnation)
@@ -295,12 +299,12 @@ func (c *Core) tree(l *link, f *wire.Frame) wire.Refusal {
 func (c *Core) resend(l *link, o *origin, from uint64) {
 	p := l.of(o)
 	// Else it is on its way: the link has just come up, or the answer is long.
-	if from >= p.known || !l.answering(o) && c.now.Mono-l.UpAt >= 4*c.overlay.Latency() {
-		l.coversOnly(o, from)
+	if from >= p.known || !l.isRepairing(o) && c.now.Mono-l.UpAt >= 4*c.overlay.Latency() {
+		l.resetKnown(o, from)
 	}
 	if p.known < o.Covered {
-		if c.rests(o) {
-			c.sync.lacked(l)
+		if c.isQuiet(o) {
+			c.sync.foundGap(l)
 		}
 		c.trees.push(l, o, true)
 	}
@@ -321,7 +325,7 @@ func (c *Core) callerRange(o *origin, r wire.Range) {
 		if o.Sponsor == 0 {
 			o.Sponsor = c.node
 		}
-		c.trees.learn(o, nil)
+		c.trees.initTree(o, nil)
 	}
 	c.trees.published(o)
 }
@@ -331,7 +335,7 @@ func (c *Core) resolve(l *link, node, inc uint64) *origin {
 	if inc != 0 {
 		return c.trees.origin(node, inc)
 	}
-	return l.lives[node]
+	return l.in.origins[node]
 }
 
 // unresolved returns the reason why resolve has found no origin. If this node has as many as it
@@ -353,13 +357,8 @@ const undeclared wire.Refusal = -1
 
 // heardOf notes that a peer has named a life of a node. It may be a newer one of this node.
 func (c *Core) heardOf(node, inc uint64) {
-	if node != c.node {
-		return
-	}
-	c.duplicates.contested = c.duplicates.contested || c.duplicates.isRival(inc)
-	if inc > c.inc && c.now.Mono >= c.duplicates.raiseAt {
-		c.duplicates.raiseAt = c.now.Mono + 1e9 // so that gossip cannot make a node raise its incarnation again and again
-		c.raise(inc)
+	if node == c.node && c.duplicates.heardOf(inc) {
+		c.raiseIncarnation(inc)
 	}
 }
 
@@ -374,6 +373,6 @@ func (c *Core) declared(l *link, d wire.Origin) bool {
 		o.Sponsor = d.Sponsor
 	}
 	c.heardOf(d.NodeID, d.Incarnation)
-	l.lives[d.NodeID] = o
+	l.in.origins[d.NodeID] = o
 	return true
 }

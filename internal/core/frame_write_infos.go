@@ -9,19 +9,19 @@ import (
 
 // deltas writes the infos that are queued for the link, origin by origin, and claims the ranges
 // that are complete. A range that needs several frames is finished before the next one begins.
-func (f *frame) deltas() {
+func (f *frameBuilder) deltas() {
 	l := f.l
-	l.answer = nil
+	l.out.repaired = nil
 	done := 0
-	for _, o := range l.dirty {
-		if f.over() || !f.delta(o) {
+	for _, o := range l.out.pushes {
+		if f.isFull() || !f.delta(o) {
 			break
 		}
-		l.part = part{}
-		l.of(o).put(inDirty, false)
+		l.partial = partialRange{}
+		l.of(o).set(inPushes, false)
 		done++
 	}
-	l.dirty = slices.Delete(l.dirty, 0, done)
+	l.out.pushes = slices.Delete(l.out.pushes, 0, done)
 	f.w.departure.askDrained(l)
 }
 
@@ -31,35 +31,35 @@ func (f *frame) deltas() {
 // written again further on: without them the claim would promise too much. If these are too many,
 // only the last frame claims, for all of them. The frames are numbered then, since one may be lost.
 // Uncovered infos of o go along: one of them may stand for a key of the range.
-func (f *frame) delta(o *origin) bool {
+func (f *frameBuilder) delta(o *origin) bool {
 	l := f.l
 	p := l.of(o)
 	if p.known >= o.Covered {
-		p.put(asRepair, false)
+		p.set(asRepair, false)
 		return true
 	}
-	if l.part.o != o {
-		l.part = part{o: o}
+	if l.partial.o != o {
+		l.partial = partialRange{o: o}
 	}
 	isShort := o.Lacks(p.known) // then the peer gets what there is, and no claim
-	sent := max(p.known, l.part.seq)
+	sent := max(p.known, l.partial.seq)
 	from, reserved := sent, f.reserve(o, sent)
-	defer func() { f.spare = 0 }()
+	defer func() { f.reserved = 0 }()
 	writes := o.After(from)
 	for i, w := range writes {
 		if !w.IsLast(o.Origin) {
 			continue
 		}
-		if !f.room(w.Key) && isShort {
-			f.full, l.part.seq = true, from
+		if !f.fits(w.Key) && isShort {
+			f.full, l.partial.seq = true, from
 			return false
 		}
-		if !f.room(w.Key) {
-			f.breakOff(o, sent, from, reserved || !o.HasRewritten(from))
+		if !f.fits(w.Key) {
+			f.split(o, sent, from, reserved || !o.HasRewritten(from))
 			return false
 		}
 		claims := uint64(0)
-		if i == len(writes)-1 && w.Seq == o.Covered && l.part.frames == 0 && !isShort {
+		if i == len(writes)-1 && w.Seq == o.Covered && l.partial.frames == 0 && !isShort {
 			claims = o.Covered - p.known // the info says so itself, in three bytes
 		}
 		if f.entry(o, w, claims) {
@@ -73,9 +73,9 @@ func (f *frame) delta(o *origin) bool {
 		f.claim(o, o.Covered)
 	}
 	if p.is(asRepair) {
-		l.answer = o
+		l.out.repaired = o
 	}
-	p.put(asRepair, false)
+	p.set(asRepair, false)
 	f.w.departure.sent(l, o)
 	return true
 }
@@ -83,13 +83,13 @@ func (f *frame) delta(o *origin) bool {
 // breakOff ends a full frame that has only some infos of o: those behind sent, up to seq. They can
 // be claimed if the frame has room for the keys that o has written again behind seq, as reserve
 // says.
-func (f *frame) breakOff(o *origin, sent, seq uint64, claims bool) {
+func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 	l := f.l
 	f.full = true
 	switch to := min(seq, o.Covered); {
 	case !claims && seq > sent:
-		l.part = part{o, seq, l.part.frames + 1}
-		f.part = true
+		l.partial = partialRange{o, seq, l.partial.frames + 1}
+		f.numbered = true
 	case claims && to > l.of(o).known:
 		again, _ := o.Rewritten(seq)
 		for _, w := range again {
@@ -98,13 +98,13 @@ func (f *frame) breakOff(o *origin, sent, seq uint64, claims bool) {
 			}
 		}
 		f.claim(o, to)
-		l.part = part{}
+		l.partial = partialRange{}
 	}
 }
 
 // reserve leaves room for the keys that o has written again behind seq. It reports whether a part
 // of the range can be claimed with them.
-func (f *frame) reserve(o *origin, seq uint64) bool {
+func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 	again, all := o.Rewritten(seq)
 	if !all {
 		return false
@@ -115,21 +115,21 @@ func (f *frame) reserve(o *origin, seq uint64) bool {
 			size += entrySize(w.Key)
 		}
 	}
-	if size > f.most/16 { // each frame has them
+	if size > f.limit/16 { // each frame has them
 		return false
 	}
-	f.spare = size
+	f.reserved = size
 	return true
 }
 
 // claim writes that the peer covers o up to to now, provided that it has got all frames of the
 // range.
-func (f *frame) claim(o *origin, to uint64) {
+func (f *frameBuilder) claim(o *origin, to uint64) {
 	p := f.l.of(o)
 	r := wire.Range{NodeID: o.ID.Node, Incarnation: f.ref(o), From: p.known, To: to, Repair: p.is(asRepair)}
-	if before := f.l.part.frames; before > 0 {
+	if before := f.l.partial.frames; before > 0 {
 		r.Parts = before + 1
-		f.part = true
+		f.numbered = true
 	}
 	f.b = wire.AppendRange(f.b, r)
 	p.known = to
@@ -138,7 +138,7 @@ func (f *frame) claim(o *origin, to uint64) {
 // entry writes the record that stands for the key of w, which o wrote, unless the frame or the peer
 // has it. If the record is that of w, it claims so many writes up to w. It reports whether it has
 // claimed them.
-func (f *frame) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
+func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
 	rec, by := w.Key.Record, o
 	if rec.Seq != w.Seq || !o.Wrote(w.Key) {

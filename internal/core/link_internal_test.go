@@ -17,25 +17,25 @@ func TestPerOrigin(t *testing.T) {
 		for _, told := range []uint64{0, 1, 1 << 33, wire.MaxSeq - 2, wire.MaxSeq} {
 			for _, mode := range []wire.Mode{wire.Lazy, wire.Eager, wire.Mute} {
 				var p perOrigin
-				p.put(f, true)
-				p.tell(told)
+				p.set(f, true)
+				p.setAdvertised(told)
 				p.setMode(mode)
 				pruning := wire.Mute - mode // there is no prune that asks for a push
 				if mode == wire.Eager {
 					pruning = wire.Lazy
 				}
 				p.setPruned()
-				if _, ok := p.pruning(); !p.pruned() || ok || !p.is(f) || p.told() != told || p.mode() != mode {
+				if _, ok := p.pruning(); !p.pruned() || ok || !p.is(f) || p.advertised() != told || p.mode() != mode {
 					t.Errorf("flag %b, told %d, mode %d, pruned: it is %+v", f, told, mode, p)
 				}
 				p.setPruning(pruning)
-				if got, ok := p.pruning(); p.pruned() || !p.is(f) || p.told() != told || p.mode() != mode || got != pruning || !ok {
+				if got, ok := p.pruning(); p.pruned() || !p.is(f) || p.advertised() != told || p.mode() != mode || got != pruning || !ok {
 					t.Errorf("flag %b, told %d, mode %d, pruning %d: it is %+v", f, told, mode, pruning, p)
 				}
 				p.setPruning(-1)
-				p.put(f, false)
+				p.set(f, false)
 				p.choose(wire.Lazy)
-				if _, ok := p.pruning(); ok || p.told() != told || p.mode() != wire.Lazy || p.bits != chosen {
+				if _, ok := p.pruning(); ok || p.advertised() != told || p.mode() != wire.Lazy || p.bits != chosen {
 					t.Errorf("flag %b, told %d, mode %d: without them it is %+v", f, told, mode, p)
 				}
 			}

@@ -7,9 +7,12 @@ import (
 
 // addLink adds a link that has just been opened. If a peer has dialled it, the node waits for its Hello.
 func (c *Core) addLink(id LinkID) *link {
-	l := &link{id: id, Peer: &overlay.Peer{}, lives: map[uint64]*origin{}, lastRecv: c.now.Mono, lastSent: c.now.Mono}
-	l.helloBy = c.now.Mono + silentPings*c.cfg.Timers.Ping
-	l.enter(greeting)
+	l := &link{
+		id: id, Peer: &overlay.Peer{}, lastRecv: c.now.Mono,
+		in: inbound{origins: map[uint64]*origin{}}, out: outbox{lastSent: c.now.Mono},
+	}
+	l.hs.deadline = c.now.Mono + silentPings*c.cfg.Timers.Ping
+	l.enter(handshaking)
 	c.links.add(l)
 	c.overlay.Add(l.Peer)
 	c.out.Links = true
@@ -18,50 +21,46 @@ func (c *Core) addLink(id LinkID) *link {
 
 // sayBye has l carry nothing more, and tells the peer why. Then the peer closes the link, or this node does.
 func (c *Core) sayBye(l *link, bye wire.Refusal, why Ending) {
-	l.endBy(c.now.Mono+c.cfg.Timers.Ping, parting)
-	l.bye = &wire.Bye{Reason: bye}
+	l.closeBy(c.now.Mono+c.cfg.Timers.Ping, parting)
+	l.out.queueBye(bye)
 	c.links.wake(l)
 	c.out.Links = true
 	c.detach(l, why)
 }
 
 // end has the driver close a link, behind the frame that is being sent.
-func (c *Core) end(l *link, why wire.Refusal) {
+func (c *Core) closeLink(l *link, why wire.Refusal) {
+	ending := Replaced
+	if c.now.Mono >= l.lastRecv+silentPings*c.cfg.Timers.Ping {
+		ending = Silent
+	}
+	c.closeLinkAs(l, why, ending)
+}
+
+// closeLinkAs x
+func (c *Core) closeLinkAs(l *link, why wire.Refusal, ending Ending) {
 	if l.phase == closing {
 		return
 	}
 	wasUp := l.Up
 	l.enter(closing)
-	if l.dial != nil {
-		c.overlay.End(l.dial)
+	if l.hs.dial != nil {
+		c.overlay.End(l.hs.dial)
 	}
 	c.links.wake(l)
 	c.out.Closes = append(c.out.Closes, Close{l.id, why})
 	c.out.Links = true
 	if wasUp {
-		c.detach(l, c.ending(l))
+		c.detach(l, ending)
 	}
-}
-
-// ending returns why this node ends l.
-func (c *Core) ending(l *link) Ending {
-	switch {
-	case l.parted:
-		return Spare
-	case c.renames:
-		return Renamed
-	case c.now.Mono >= l.lastRecv+silentPings*c.cfg.Timers.Ping:
-		return Silent
-	}
-	return Replaced
 }
 
 // refuse ends a link because of what the peer did, reports it, and does not dial the peer for a
 // while.
 func (c *Core) refuse(l *link, why wire.Refusal) {
-	c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: why, Cluster: l.cluster})
+	c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: why, Cluster: l.hs.cluster})
 	c.overlay.Block(l.DialAddr(), l.Node)
-	c.end(l, why)
+	c.closeLink(l, why)
 }
 
 // down handles the end of a link.
@@ -76,7 +75,7 @@ func (c *Core) down(id LinkID) {
 		c.detach(l, Lost)
 		c.suspicions.probeLater(l)
 	}
-	if l.dial != nil {
+	if l.hs.dial != nil {
 		c.unanswered(l)
 	}
 	c.overlay.Drop(l.Peer)
@@ -87,18 +86,18 @@ func (c *Core) down(id LinkID) {
 // detach tells the other parts that a link no longer carries infos.
 func (c *Core) detach(l *link, why Ending) {
 	c.event(Event{Kind: LinkDown, Link: l.id, Node: l.Node, Addr: l.Addr, Ending: why})
-	c.duplicates.heardAt = max(c.duplicates.heardAt, l.lastRecv)
-	c.catchUp.answeredAt = c.now.Mono
+	c.duplicates.linkClosed(l)
+	c.catchUp.sawPeer()
 	c.pings.rescale()
 	c.departure.drained(l)
 	c.trees.parentLost(l)
-	c.overlay.Lost(l.Peer, l.parted)
+	c.overlay.Lost(l.Peer, l.shed)
 }
 
 // unanswered notes the end of a dialled link without an answer to its Hello.
 func (c *Core) unanswered(l *link) {
-	d := l.dial
-	l.dial = nil
+	d := l.hs.dial
+	l.hs.dial = nil
 	if l.phase != closing { // else this node ended it, and knows why
 		c.event(Event{Kind: DialFailed, Node: d.Node, Addr: d.Addr})
 	}
@@ -108,11 +107,11 @@ func (c *Core) unanswered(l *link) {
 func (c *Core) noAnswer(d *overlay.Dial) {
 	c.overlay.End(d)
 	c.overlay.Failed(d)
-	if c.newcomers.unanswered(d.Node, d.Addr) {
+	if c.moves.unanswered(d.Node, d.Addr) {
 		c.suspicions.postpone(d.Node)
 		return
 	}
-	c.suspicions.unreached(d)
+	c.suspicions.dialFailed(d)
 }
 
 // dialed begins a Hello on the link that a dial has become.
@@ -120,18 +119,20 @@ func (c *Core) dialed(id DialID, lid LinkID) {
 	d := c.overlay.Find(uint32(id))
 	l := c.addLink(lid)
 	l.IsDialed = true
-	if d != nil && (d.Node != 0 && c.overlay.Linked(d.Node) != nil || c.overlay.IsLate(d) || c.left) {
+	if d != nil && (d.Node != 0 && c.overlay.Linked(d.Node) != nil || c.overlay.IsLate(d) || c.state.hasLeft()) {
 		c.overlay.End(d)
 		d = nil
 	}
 	if d == nil {
-		c.end(l, 0) // nobody wants it any more
+		c.closeLink(l, 0) // nobody wants it any more
 		return
 	}
-	l.dial, l.To, l.Reason, l.Node, l.Addr = d, d.Addr, d.Reason, d.Node, d.Addr
-	l.hello = &wire.Hello{Reason: d.Reason}
+	l.hs.dial, l.To, l.Reason, l.Node, l.Addr = d, d.Addr, d.Reason, d.Node, d.Addr
+	l.out.queueHello(&wire.Hello{Reason: d.Reason})
 	c.links.wake(l)
-	l.marks.pending = d.Reason == wire.Join
+	if d.Reason == wire.Join {
+		l.out.queueMarks()
+	}
 }
 
 // dialFailed notes the end of a dial without a link. Busy says that this node was not able to dial: nobody
@@ -144,7 +145,7 @@ func (c *Core) dialFailed(id DialID, why wire.Refusal) {
 	c.event(Event{Kind: DialFailed, Node: d.Node, Addr: d.Addr})
 	switch why {
 	case wire.Unauthorized:
-		c.catchUp.answeredAt = c.now.Mono
+		c.catchUp.sawPeer()
 	case wire.Busy:
 		c.suspicions.postpone(d.Node)
 		d.Node = 0
@@ -161,7 +162,7 @@ func (c *Core) resolved(addrs []wire.Addr) {
 
 // overlayNext returns when overlayDue has something to do.
 func (c *Core) overlayNext() int64 {
-	if !c.durable || c.left {
+	if c.state != running {
 		return never
 	}
 	return c.overlay.Next()
@@ -169,20 +170,20 @@ func (c *Core) overlayNext() int64 {
 
 // overlayDue does what is due in the overlay.
 func (c *Core) overlayDue() {
-	if !c.durable || c.left {
+	if c.state != running {
 		return
 	}
 	resolve, spare := c.overlay.Due()
 	c.out.Resolve = c.out.Resolve || resolve
 	idle := spare[:0]
 	for _, p := range spare {
-		if l := c.linkTo(p); !l.busy && len(l.dirty) == 0 {
+		if l := c.linkTo(p); !l.out.busy && !l.out.hasBacklog() {
 			idle = append(idle, p)
 		}
 	}
-	if l := c.fewest(idle, c.treesOver); l != nil {
+	if l := c.leastLoaded(idle, c.treesOver); l != nil {
 		c.overlay.Shed()
-		c.partFrom(l)
+		c.shedLink(l)
 	}
 }
 
@@ -198,7 +199,7 @@ func (c *Core) linkTo(p *overlay.Peer) *link {
 
 // fewest returns the link to one of the peers that carries least, the first of equal ones; nil if
 // there is no peer.
-func (c *Core) fewest(peers []*overlay.Peer, carries func(*link) int) (which *link) {
+func (c *Core) leastLoaded(peers []*overlay.Peer, carries func(*link) int) (which *link) {
 	least := 0
 	for _, p := range peers {
 		l := c.linkTo(p)
@@ -232,15 +233,31 @@ func (c *Core) originsOver(l *link) (n int) {
 // partFromOne ends the link to one of the peers, which makes room for another: the one that fewest
 // origins come over, so that few nodes are behind it. Origins that write nothing show nobody a
 // better way.
-func (c *Core) partFromOne(peers []*overlay.Peer) {
-	if l := c.fewest(peers, c.originsOver); l != nil {
-		c.partFrom(l)
+func (c *Core) shedOneOf(peers []*overlay.Peer) {
+	if l := c.leastLoaded(peers, c.originsOver); l != nil {
+		c.shedLink(l)
 	}
 }
 
 // partFrom ends a link that this node can do without, and tells the peer that this is nobody's
 // fault.
-func (c *Core) partFrom(l *link) {
-	l.parted = true
+func (c *Core) shedLink(l *link) {
+	l.shed = true
 	c.sayBye(l, wire.NoRefusal, Spare)
+}
+
+// byeIn x
+func (c *Core) byeIn(l *link, why wire.Refusal) {
+	if why != wire.NoRefusal {
+		c.event(Event{Kind: PeerRefusedUs, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: why})
+	}
+	switch why {
+	case wire.NoRefusal:
+		l.shed = true
+		c.closeLinkAs(l, 0, Spare)
+		return
+	case wire.Leaving:
+		c.overlay.Block(l.DialAddr(), l.Node)
+	}
+	c.closeLink(l, 0)
 }

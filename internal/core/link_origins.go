@@ -5,10 +5,10 @@ import "github.com/grapevine-go/grapevine/internal/wire"
 // perOrigin is the state of one origin on one link, in 16 bytes. With ten links and a thousand
 // origins, it is most of the memory of a node.
 type perOrigin struct {
-	known    uint64 // the peer covers the origin up to here: it has said so, or was sent it
-	toldLow  uint32 // see told
-	toldHigh uint16
-	bits     flags // and above them the mode, what is in link.prunes, and hops
+	known          uint64 // the peer covers the origin up to here: it has said so, or was sent it
+	advertisedLow  uint32 // see told
+	advertisedHigh uint16
+	bits           flags // and above them the mode, what is in link.prunes, and hops
 }
 
 // flags are the booleans of a perOrigin.
@@ -16,7 +16,7 @@ type flags uint16
 
 const (
 	chosen     flags = 1 << iota // mode was chosen
-	inDirty                      // in link.dirty
+	inPushes                     // in link.dirty
 	asRepair                     // what is dirty was asked for
 	inAdverts                    // in link.adverts
 	needed                       // the peer has asked for adverts
@@ -29,9 +29,12 @@ const (
 	hopsShift  = 12 // see hops
 )
 
+// raiseKnown x
+func (p *perOrigin) raiseKnown(seq uint64) { p.known = max(p.known, seq) }
+
 func (p *perOrigin) is(f flags) bool { return p.bits&f != 0 }
 
-func (p *perOrigin) put(f flags, on bool) {
+func (p *perOrigin) set(f flags, on bool) {
 	if p.bits &^= f; on {
 		p.bits |= f
 	}
@@ -74,16 +77,16 @@ func (p *perOrigin) setHops(n uint32) {
 }
 
 // told returns up to where this end has advertised the origin.
-func (p *perOrigin) told() uint64 {
-	if to := uint64(p.toldHigh)<<32 | uint64(p.toldLow); to != wire.MaxSeq-1 {
+func (p *perOrigin) advertised() uint64 {
+	if to := uint64(p.advertisedHigh)<<32 | uint64(p.advertisedLow); to != wire.MaxSeq-1 {
 		return to
 	}
 	return wire.MaxSeq // it needs 49 bits
 }
 
-func (p *perOrigin) tell(to uint64) {
+func (p *perOrigin) setAdvertised(to uint64) {
 	to = min(to, wire.MaxSeq-1)
-	p.toldHigh, p.toldLow = uint16(to>>32), uint32(to)
+	p.advertisedHigh, p.advertisedLow = uint16(to>>32), uint32(to)
 }
 
 // of returns the link's state of o.
@@ -97,13 +100,13 @@ func (l *link) at(slot int32) *perOrigin {
 		return &l.page[slot]
 	}
 	page := int(slot)/perPage - 1
-	for len(l.per) <= page {
-		l.per = append(l.per, nil)
+	for len(l.pages) <= page {
+		l.pages = append(l.pages, nil)
 	}
-	if l.per[page] == nil {
-		l.per[page] = new([perPage]perOrigin)
+	if l.pages[page] == nil {
+		l.pages[page] = new([perPage]perOrigin)
 	}
-	return &l.per[page][slot%perPage]
+	return &l.pages[page][slot%perPage]
 }
 
 const perPage = 32

@@ -12,7 +12,7 @@ type links struct {
 	all    []*link     // by LinkID
 	timers []linkTimer // of the links, in the same order
 	nextAt int64       // the earliest of the timers
-	paced  int64       // the pace that the timers were set by
+	pace   int64       // the pace that the timers were set by
 }
 
 // linkTimer is when a link has something to do.
@@ -80,43 +80,37 @@ func (ls *links) wakeAll() {
 
 // nextOf returns when linkDue or flush has something to do for l.
 func (w *writer) nextOf(l *link) int64 {
-	return min(w.endsAt(l), l.compareAt, l.agreeBy, w.checksAt(l), w.sendsAt(l))
+	return min(w.closesAt(l), l.sync.compareAt, l.sync.agreeBy, w.heartbeatAt(l), w.sendsAt(l))
 }
 
 // linkDue does what is due on l.
 func (c *Core) linkDue(l *link) {
 	now := c.now.Mono
-	if now >= c.endsAt(l) {
+	if now >= c.closesAt(l) {
 		isLost := l.Up
-		c.end(l, 0)
+		c.closeLink(l, 0)
 		if isLost {
 			c.suspicions.probeLater(l)
 		}
 		return
 	}
-	if now >= l.compareAt {
-		l.compareAt = never
-		c.sync.compare(l)
-	}
-	if now >= l.agreeBy {
-		c.sync.disagree(l)
-	}
-	if now >= c.writer.checksAt(l) {
-		c.pings.check(l)
+	c.sync.due(l)
+	if now >= c.writer.heartbeatAt(l) {
+		c.pings.heartbeat(l)
 		c.links.wake(l)
 	}
 }
 
 // endsAt returns when to end l.
-func (e *env) endsAt(l *link) int64 {
+func (e *env) closesAt(l *link) int64 {
 	at := int64(never)
 	switch {
 	case l.phase == closing:
 		return never
 	case l.Up:
 		at = e.overdueAt(l.lastRecv + silentPings*e.cfg.Timers.Ping)
-	case l.phase == greeting:
-		at = e.overdueAt(l.helloBy)
+	case l.phase == handshaking:
+		at = e.overdueAt(l.hs.deadline)
 	}
 	if l.closeAt != 0 {
 		at = min(at, l.closeAt)
@@ -125,26 +119,26 @@ func (e *env) endsAt(l *link) int64 {
 }
 
 // checksAt returns when l owes its peer a sign of life.
-func (w *writer) checksAt(l *link) int64 {
-	if !l.Up || l.busy || !w.durable || len(l.pings) > 0 || l.keepalive { // there is one already
+func (w *writer) heartbeatAt(l *link) int64 {
+	if !l.Up || l.out.busy || !w.state.maySend() || len(l.out.pings) > 0 || l.out.keepalive { // there is one already
 		return never
 	}
-	return w.pings.checkAt(l)
+	return w.pings.heartbeatAt(l)
 }
 
 // sendsAt returns when to write the next frame for l, if there is anything to say.
 func (w *writer) sendsAt(l *link) int64 {
 	switch {
-	case l.busy || !w.durable:
+	case l.out.busy || !w.state.maySend():
 		return never
-	case l.phase == calling:
+	case l.phase == unary:
 		return l.exchange.until // or before, once something is new: see flush
 	case !l.Up: // its only frame is written at once
 		return never
-	case l.pending():
+	case l.out.pending():
 		return w.paceAllowsAt(l)
-	case l.advertAt != 0:
-		return max(l.advertAt, w.paceAllowsAt(l))
+	case l.out.advertAt != 0:
+		return max(l.out.advertAt, w.paceAllowsAt(l))
 	}
 	return never
 }
@@ -152,8 +146,8 @@ func (w *writer) sendsAt(l *link) int64 {
 // linksDue does what is due on all links. As long as nothing is, it looks only at the link that the input is
 // about.
 func (c *Core) linksDue(about LinkID) {
-	if pace := c.writer.pace(); pace != c.links.paced || !c.durable || c.store.Log.On { // exchanges look for news in each step
-		c.links.paced = pace
+	if pace := c.writer.pace(); pace != c.links.pace || !c.state.maySend() || c.store.Log.On { // exchanges look for news in each step
+		c.links.pace = pace
 		c.links.wakeAll()
 	}
 	i := c.links.index(about)

@@ -44,11 +44,11 @@ func (c *Core) memberChanged(rec, old *Record) {
 		// The old one may be a stored info, which is of no node.
 		if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok && old != nil && old.State == wire.Live {
 			c.overlay.Remove(id)
-			c.forgetter.described(id, nil)
+			c.gc.described(id, nil)
 		}
 		return
 	}
-	c.forgetter.described(d.NodeId, d)
+	c.gc.described(d.NodeId, d)
 	if d.NodeId != c.node {
 		c.overlay.SetMember(memberOf(rec, d, c.suspicions.suspected(rec)))
 	}
@@ -58,32 +58,32 @@ func (c *Core) memberChanged(rec, old *Record) {
 // address. The new process may be the node, restarted elsewhere: then its descriptor takes effect after a
 // ping period. Or the earlier process is alive: then it writes its own descriptor again before that, and
 // neither readers nor the overlay of this node see the other address.
-type newcomers struct {
+type addressChanges struct {
 	*env
 	suspicions *suspicions
-	pending    []newcomer
+	pending    []addressChange
 }
 
 // newcomer is a descriptor that stands in the store and has yet to take effect.
-type newcomer struct {
-	shown *Record // the descriptor of the earlier process, which is in effect
-	inc   uint64  // the incarnation of the new process
-	at    int64   // Mono at which the descriptor of the new process takes effect
+type addressChange struct {
+	visible *Record // the descriptor of the earlier process, which is in effect
+	inc     uint64  // the incarnation of the new process
+	at      int64   // Mono at which the descriptor of the new process takes effect
 }
 
 // maxNewcomers is how many descriptors are delayed at once. Others take effect at once, so that a peer
 // that invents many does not keep this node busy.
-const maxNewcomers = 1000
+const maxAddressChanges = 1000
 
 // delay handles a change of a key where old stood before. It reports whether the change has yet to take
 // effect. ch.Kind is then Unchanged, and otherwise says what has changed for readers.
-func (n *newcomers) delay(ch *Change, old *Record) bool {
+func (n *addressChanges) delay(ch *Change, old *Record) bool {
 	rec, at := ch.Record, n.now.Mono+n.cfg.Timers.Ping
 	if !strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) {
 		return false
 	}
 	if p, ok := n.drop(rec.Key()); ok {
-		if old = p.shown; p.inc == rec.Incarnation {
+		if old = p.visible; p.inc == rec.Incarnation {
 			at = p.at
 		}
 		switch {
@@ -94,19 +94,19 @@ func (n *newcomers) delay(ch *Change, old *Record) bool {
 			ch.Kind = Updated
 		}
 	}
-	if !n.isNewcomer(old, rec) {
+	if !n.isAddressChange(old, rec) {
 		return false
 	}
-	n.pending = append(n.pending, newcomer{old, rec.Incarnation, at})
+	n.pending = append(n.pending, addressChange{old, rec.Incarnation, at})
 	ch.Kind = store.Unchanged
 	return true
 }
 
 // isNewcomer reports whether a peer has sent rec, and rec is the descriptor of another process than old
 // at another address. old may be nil. The new descriptor of a suspected node takes effect at once.
-func (n *newcomers) isNewcomer(old, rec *Record) bool {
+func (n *addressChanges) isAddressChange(old, rec *Record) bool {
 	if old == nil || old.Node != rec.Node || old.Incarnation == rec.Incarnation || rec.From == 0 ||
-		len(n.pending) >= maxNewcomers {
+		len(n.pending) >= maxAddressChanges {
 		return false
 	}
 	was, is := descriptorOf(old), descriptorOf(rec)
@@ -114,14 +114,14 @@ func (n *newcomers) isNewcomer(old, rec *Record) bool {
 }
 
 // isPending reports whether the descriptor under a key has yet to take effect.
-func (n *newcomers) isPending(key string) bool { return n.index(key) >= 0 }
+func (n *addressChanges) isPending(key string) bool { return n.index(key) >= 0 }
 
-func (n *newcomers) index(key string) int {
-	return slices.IndexFunc(n.pending, func(p newcomer) bool { return p.shown.Key() == key })
+func (n *addressChanges) index(key string) int {
+	return slices.IndexFunc(n.pending, func(p addressChange) bool { return p.visible.Key() == key })
 }
 
 // drop removes the newcomer of a key, if there is one.
-func (n *newcomers) drop(key string) (p newcomer, ok bool) {
+func (n *addressChanges) drop(key string) (p addressChange, ok bool) {
 	i := n.index(key)
 	if i < 0 {
 		return p, false
@@ -133,10 +133,10 @@ func (n *newcomers) drop(key string) (p newcomer, ok bool) {
 
 // unanswered notes that nobody answers at an address of a node. If that is the address of the earlier
 // process, unanswered returns true, and the descriptor of the new one takes effect in this step.
-func (n *newcomers) unanswered(node uint64, addr wire.Addr) bool {
+func (n *addressChanges) unanswered(node uint64, addr wire.Addr) bool {
 	for i := range n.pending {
 		p := &n.pending[i]
-		if p.shown.Node == node && addressOf(descriptorOf(p.shown)) == addr {
+		if p.visible.Node == node && addressOf(descriptorOf(p.visible)) == addr {
 			p.at = n.now.Mono
 			return true
 		}
@@ -145,14 +145,14 @@ func (n *newcomers) unanswered(node uint64, addr wire.Addr) bool {
 }
 
 // due yields the descriptors that take effect now.
-func (n *newcomers) due(yield func(*Record) bool) {
+func (n *addressChanges) due(yield func(*Record) bool) {
 	for i := 0; i < len(n.pending); {
 		p := &n.pending[i]
 		if n.now.Mono < p.at {
 			i++
 			continue
 		}
-		rec := n.store.Record(p.shown.Key())
+		rec := n.store.Record(p.visible.Key())
 		if n.isClaimed(rec, p.at-n.cfg.Timers.Ping) {
 			p.at = n.now.Mono + n.cfg.Timers.Ping // the earlier process is alive
 			continue
@@ -165,17 +165,17 @@ func (n *newcomers) due(yield func(*Record) bool) {
 }
 
 // isClaimed reports whether another process has claimed the ID of the one that wrote rec since a time.
-func (n *newcomers) isClaimed(rec *Record, since int64) bool {
+func (n *addressChanges) isClaimed(rec *Record, since int64) bool {
 	said := n.liveInfo(syskeys.Claim(rec.Node))
 	if said == nil || said.Taken < since {
 		return false
 	}
 	cl, ok := parseClaim(said.Value())
-	return ok && slices.Contains(cl.lives, rec.Incarnation)
+	return ok && slices.Contains(cl.incarnations, rec.Incarnation)
 }
 
 // next returns when due has something to do.
-func (n *newcomers) next() int64 {
+func (n *addressChanges) next() int64 {
 	at := int64(never)
 	for i := range n.pending {
 		at = min(at, n.pending[i].at)

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	newPings     = 5  // ping periods for which a node counts as new, after its start and after a silence
-	claimPings   = 60 // ping periods for which a claim lives
-	claimedLives = 8  // incarnations that a claim names, at most: the newest
+	newPings   = 5  // ping periods for which a node counts as new, after its start and after a silence
+	claimPings = 60 // ping periods for which a claim lives
+	maxClaimed = 8  // incarnations that a claim names, at most: the newest
 )
 
 // newRank is the bit of a rank that says that the node is new.
@@ -22,37 +22,72 @@ const newRank = maxIncarnation
 // duplicates decides whether a node keeps its ID when another process has the same one.
 type duplicates struct {
 	*env
-	trees     *trees
-	raiseAt   int64 // Mono from which gossip may raise the incarnation again
-	heardAt   int64 // Mono of the last frame over the links that have ended; 0: none has
-	apart     bool  // no peer has admitted the node since it started, or since a silence
-	contested bool  // another process uses the ID: answer it in this step
-	clockLate bool  // the descriptor lost against that of an earlier life, since the clock is behind
-	endAt     int64 // Mono at which the node ends, since another process keeps the ID; 0: not
-	rival     wire.Addr
-	toldAt    int64 // Mono at which operators were last told of another process
-	told      wire.Addr
-}
-
-// begin notes that this node has an ID now.
-func (d *duplicates) begin() {
-	d.idSince, d.apart, d.newUntil = d.inc, d.overlay.Degree() == 0, d.now.Mono+newPings*d.cfg.Timers.Ping
+	trees      *trees
+	idSince    uint64 // x
+	newUntil   int64  // x
+	raiseAt    int64  // Mono from which gossip may raise the incarnation again
+	heardAt    int64  // Mono of the last frame over the links that have ended; 0: none has
+	isolated   bool   // no peer has admitted the node since it started, or since a silence
+	contested  bool   // another process uses the ID: answer it in this step
+	clockLate  bool   // the descriptor lost against that of an earlier life, since the clock is behind
+	stopAt     int64  // Mono at which the node ends, since another process keeps the ID; 0: not
+	owner      wire.Addr
+	reportedAt int64 // Mono at which operators were last told of another process
+	reported   wire.Addr
 }
 
 // spread returns an incarnation from inc on, up to a millisecond later. It depends on the process:
 // so two copies of one disk, or two processes that start at one instant, take different ones.
-func (e *env) spread(inc uint64) uint64 {
+func (e *env) jitterIncarnation(inc uint64) uint64 {
 	return min(inc+wire.Hash(e.cfg.Instance, inc)%(1<<20), maxIncarnation-1)
+}
+
+// newOrigin x
+func (d *duplicates) newOrigin() {
+	switch {
+	case d.trees.self == nil:
+		d.idSince, d.isolated, d.newUntil = d.inc, d.overlay.Degree() == 0, d.now.Mono+newPings*d.cfg.Timers.Ping
+	case d.isIsolated():
+		d.idSince = d.inc // x
+	}
+}
+
+// resume x
+func (d *duplicates) resume() { d.idSince = d.inc }
+
+// renamed x
+func (d *duplicates) renamed() { d.stopAt, d.contested, d.clockLate = 0, false, false }
+
+// admitted x
+func (d *duplicates) admitted() { d.isolated = false }
+
+// linkClosed x
+func (d *duplicates) linkClosed(l *link) { d.heardAt = max(d.heardAt, l.lastRecv) }
+
+// heardOf x
+func (d *duplicates) heardOf(inc uint64) (raise bool) {
+	d.contested = d.contested || d.isDuplicate(inc)
+	if raise = inc > d.inc && d.now.Mono >= d.raiseAt; raise {
+		d.raiseAt = d.now.Mono + 1e9 // x
+	}
+	return raise
+}
+
+// lostToPredecessor x
+func (d *duplicates) lostToPredecessor(rec *Record) bool {
+	first := rec.Node == d.node && rec.Incarnation < d.idSince && !d.clockLate
+	d.clockLate = d.clockLate || first
+	return first
 }
 
 // rank returns the number by which processes with one ID agree which of them keeps it: that with
 // the lowest. A new node ranks behind all others, and among equals the one that has had the ID for
 // longer comes first.
-func (e *env) rank() uint64 {
-	if e.now.Mono < e.newUntil {
-		return e.idSince | newRank
+func (d *duplicates) rank() uint64 {
+	if d.now.Mono < d.newUntil {
+		return d.idSince | newRank
 	}
-	return e.idSince
+	return d.idSince
 }
 
 // outranked reports whether the process with that rank and instance keeps the ID, rather than this
@@ -63,13 +98,15 @@ func (d *duplicates) outranked(rank, instance uint64) bool {
 
 // isApart reports whether somebody may have taken the ID while no peer could hear this node. Links
 // that it still has after a silence may be dead ones, until it counts as new no longer.
-func (d *duplicates) isApart() bool {
-	return d.apart && (d.now.Mono < d.newUntil || d.overlay.Degree() == 0)
+func (d *duplicates) isIsolated() bool {
+	return d.isolated && (d.now.Mono < d.newUntil || d.overlay.Degree() == 0)
 }
 
 // comesBack notes that peers have ended their links to this node, since they have not heard it: it
 // may have lost its ID.
-func (d *duplicates) comesBack() { d.apart, d.newUntil = true, d.now.Mono+newPings*d.cfg.Timers.Ping }
+func (d *duplicates) markIsolated() {
+	d.isolated, d.newUntil = true, d.now.Mono+newPings*d.cfg.Timers.Ping
+}
 
 // noticeSilence looks, before l counts as heard, whether this node was cut off for so long that it may have
 // lost its ID. Another process with that ID is no peer.
@@ -85,7 +122,7 @@ func (d *duplicates) noticeSilence(l *link, f *wire.Frame) {
 		}
 	}
 	if last != 0 && d.now.Mono-last >= silence {
-		d.comesBack()
+		d.markIsolated()
 	}
 }
 
@@ -97,32 +134,32 @@ func (d *duplicates) encounter(l *link, h *wire.Hello) {
 		addr = l.To
 	}
 	if d.outranked(cmp.Or(h.Rank, newRank-1), h.Instance) {
-		d.end(addr)
+		d.stop(addr)
 		return
 	}
-	d.reportRival(addr)
+	d.reportDuplicate(addr)
 }
 
 // end ends the node: the process at addr keeps its ID.
-func (d *duplicates) end(addr wire.Addr) {
+func (d *duplicates) stop(addr wire.Addr) {
 	d.out.Fatal, d.out.Rival = wire.DuplicateNode, addr
 }
 
 // reportRival tells operators of another process that uses this node's ID, once in five ping
 // periods. A new node is silent: it is likely the one to end.
-func (d *duplicates) reportRival(addr wire.Addr) {
+func (d *duplicates) reportDuplicate(addr wire.Addr) {
 	if d.now.Mono < d.newUntil {
 		return
 	}
-	if addr != d.told || d.now.Mono-d.toldAt >= newPings*d.cfg.Timers.Ping {
-		d.told, d.toldAt = addr, d.now.Mono
+	if addr != d.reported || d.now.Mono-d.reportedAt >= newPings*d.cfg.Timers.Ping {
+		d.reported, d.reportedAt = addr, d.now.Mono
 		d.event(Event{Kind: DuplicateID, Node: d.node, Addr: addr})
 	}
 }
 
 // isRival reports whether inc is an incarnation of another process that took this node's ID after
 // this one did.
-func (d *duplicates) isRival(inc uint64) bool {
+func (d *duplicates) isDuplicate(inc uint64) bool {
 	if d.trees.self == nil || inc <= d.idSince {
 		return false
 	}
@@ -131,9 +168,9 @@ func (d *duplicates) isRival(inc uint64) bool {
 
 // described handles a descriptor of this node's ID: another process may have written it.
 func (d *duplicates) described(rec *Record) {
-	if x := descriptorOf(rec); x != nil && rec.Node == d.node && d.isRival(rec.Incarnation) {
+	if x := descriptorOf(rec); x != nil && rec.Node == d.node && d.isDuplicate(rec.Incarnation) {
 		d.contested = true
-		d.reportRival(addressOf(x))
+		d.reportDuplicate(addressOf(x))
 	}
 }
 
@@ -148,54 +185,54 @@ func (d *duplicates) idClaimed(rec *Record) {
 	case !ok:
 	case !d.outranked(cl.rank, cl.instance):
 		d.contested = true
-	case !slices.ContainsFunc(cl.lives, d.isOwn):
+	case !slices.ContainsFunc(cl.incarnations, d.isOwn):
 	case !d.clockLate:
-		d.end(cl.addr)
-	case d.endAt == 0: // the other process, which logs where this one is, is only now being told
-		d.endAt, d.rival = d.now.Mono+d.cfg.Timers.Ping/2, cl.addr
+		d.stop(cl.addr)
+	case d.stopAt == 0: // the other process, which logs where this one is, is only now being told
+		d.stopAt, d.owner = d.now.Mono+d.cfg.Timers.Ping/2, cl.addr
 	}
 }
 
 // isOwn reports whether inc is an incarnation that this process has had.
 func (d *duplicates) isOwn(inc uint64) bool {
-	o := d.trees.life(d.node, inc)
+	o := d.trees.lookup(d.node, inc)
 	return o != nil && o.own
 }
 
 // next returns when due ends the node.
 func (d *duplicates) next() int64 {
-	if d.endAt == 0 {
+	if d.stopAt == 0 {
 		return never
 	}
-	return d.endAt
+	return d.stopAt
 }
 
 // due ends the node, or yields a claim of its ID to be written, if another process has that, too.
 func (d *duplicates) due(yield func(OwnInfo) bool) {
 	if d.now.Mono >= d.next() {
-		d.end(d.rival)
+		d.stop(d.owner)
 	}
 	if !d.contested {
 		return
 	}
 	d.contested = false
-	if d.left || d.endAt != 0 {
+	if d.state.hasLeft() || d.stopAt != 0 {
 		return
 	}
-	cl := claim{rank: d.rank(), instance: d.cfg.Instance, addr: d.cfg.Addr}
+	cl := idClaim{rank: d.rank(), instance: d.cfg.Instance, addr: d.cfg.Addr}
 	lives := d.trees.self.Lives()
-	for i := len(lives) - 1; i >= 0 && len(cl.lives) < claimedLives && lives[i].ID.Incarnation > d.idSince; i-- {
+	for i := len(lives) - 1; i >= 0 && len(cl.incarnations) < maxClaimed && lives[i].ID.Incarnation > d.idSince; i-- {
 		if !d.trees.of(lives[i]).own {
-			cl.lives = append(cl.lives, lives[i].ID.Incarnation)
+			cl.incarnations = append(cl.incarnations, lives[i].ID.Incarnation)
 		}
 	}
-	if len(cl.lives) == 0 {
+	if len(cl.incarnations) == 0 {
 		return
 	}
 	key, value := syskeys.Claim(d.node), cl.String()
 	rec := d.store.Record(key)
 	switch {
-	case rec == nil && !d.hasRoomFor(key):
+	case rec == nil && !d.mayWriteNewKey(key):
 		d.event(Event{Kind: LimitHit, Node: d.node, Text: "infos"})
 	case rec != nil && rec.Value() == value && d.now.Mono-rec.Taken < d.cfg.Timers.Ping: // said already
 	default:
@@ -207,16 +244,16 @@ func (d *duplicates) due(yield func(OwnInfo) bool) {
 // "<rank> <instance> <incarnations> <network> <address>". The incarnations are those of other processes that
 // the claiming one has heard of. They prove that it was alive after these processes began: a claim that names
 // no life of the receiver may be that of an earlier, crashed process.
-type claim struct {
+type idClaim struct {
 	rank, instance uint64
-	lives          []uint64
+	incarnations   []uint64
 	addr           wire.Addr
 }
 
-func (cl *claim) String() string {
+func (cl *idClaim) String() string {
 	b := strconv.AppendUint(nil, cl.rank, 10)
 	b = strconv.AppendUint(append(b, ' '), cl.instance, 10)
-	for i, inc := range cl.lives {
+	for i, inc := range cl.incarnations {
 		sep := byte(',')
 		if i == 0 {
 			sep = ' '
@@ -227,7 +264,7 @@ func (cl *claim) String() string {
 }
 
 // parseClaim reads the value of a claim, and reports whether it is one.
-func parseClaim(s string) (cl claim, ok bool) {
+func parseClaim(s string) (cl idClaim, ok bool) {
 	parts := strings.SplitN(s, " ", 5)
 	if len(parts) != 5 || len(s) > maxClaim {
 		return cl, false
@@ -237,7 +274,7 @@ func parseClaim(s string) (cl claim, ok bool) {
 		if err != nil {
 			return cl, false
 		}
-		cl.lives = append(cl.lives, inc)
+		cl.incarnations = append(cl.incarnations, inc)
 	}
 	var errs [2]error
 	cl.rank, errs[0] = strconv.ParseUint(parts[0], 10, 64)

@@ -24,12 +24,12 @@ type suspicions struct {
 // pendingProbe is a member to which a link was lost, and which has to be dialled to find out
 // whether it is alive.
 type pendingProbe struct {
-	node   uint64
-	stamp  int64 // wall time of its descriptor
-	at     int64 // Mono of the next look
-	tries  int   // times there was no room to dial
-	dialed bool  // its address was dialled, and it has until at to say something
-	lates  int   // times that nobody had answered, and this node was late: it may be the reason
+	node       uint64
+	stamp      int64 // wall time of its descriptor
+	at         int64 // Mono of the next look
+	tries      int   // times there was no room to dial
+	dialed     bool  // its address was dialled, and it has until at to say something
+	lagRetries int   // times that nobody had answered, and this node was late: it may be the reason
 }
 
 // maxBusyTries is how often a probe waits for room to dial before it is left to other nodes.
@@ -48,11 +48,11 @@ func (s *suspicions) descriptorRecord(node uint64) *Record {
 // is linked. Of all nodes that have lost a link to it, one or two probe first, and spare the others
 // the trouble.
 func (s *suspicions) probeLater(l *link) {
-	if s.trees.self == nil || s.left || l.Node == 0 || l.Node == s.node || s.overlay.Linked(l.Node) != nil {
+	if s.trees.self == nil || s.state.hasLeft() || l.Node == 0 || l.Node == s.node || s.overlay.Linked(l.Node) != nil {
 		return
 	}
 	rec := s.descriptorRecord(l.Node)
-	if rec == nil || rec.Incarnation > l.inc {
+	if rec == nil || rec.Incarnation > l.hs.inc {
 		return
 	}
 	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp.Wall, at: s.probeTime()})
@@ -88,11 +88,11 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	m, _ := s.overlay.Member(d.node)
 	isDialing := s.overlay.IsDialing(m.Addr)
 	switch {
-	case s.left || rec == nil || rec.Stamp.Wall != d.stamp || s.suspected(rec):
+	case s.state.hasLeft() || rec == nil || rec.Stamp.Wall != d.stamp || s.suspected(rec):
 		return false, OwnInfo{}
-	case d.dialed && s.lagging() && (isDialing || d.lates < busyPings):
+	case d.dialed && s.lagging() && (isDialing || d.lagRetries < busyPings):
 		if !isDialing {
-			d.lates++
+			d.lagRetries++
 		}
 		d.at = s.now.Mono + s.cfg.Timers.Ping // its answer may be late, or wait here
 		return true, OwnInfo{}
@@ -121,7 +121,7 @@ func (s *suspicions) suspected(rec *Record) bool {
 // suspect returns a suspicion of a descriptor, which lives a little longer than that; a zero one if
 // there is no room.
 func (s *suspicions) suspect(rec *Record) OwnInfo {
-	if !s.hasRoomFor(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) {
+	if !s.mayWriteNewKey(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) {
 		s.event(Event{Kind: LimitHit, Node: rec.Node, Text: "infos"})
 		return OwnInfo{}
 	}
@@ -141,7 +141,7 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 //
 // A dial that took long, while this node was late, says nothing: the node dials again. Nor does a dial of an
 // earlier life of the member.
-func (s *suspicions) unreached(x *overlay.Dial) {
+func (s *suspicions) dialFailed(x *overlay.Dial) {
 	m, is := s.overlay.Member(x.Node)
 	if x.Addr != m.Addr || x.Incarnation != 0 && x.Incarnation != m.Incarnation {
 		return
@@ -152,14 +152,14 @@ func (s *suspicions) unreached(x *overlay.Dial) {
 		if d.node != x.Node {
 			continue
 		}
-		if d.dialed, d.at = true, s.now.Mono; isLate && d.lates < busyPings {
-			d.lates++
+		if d.dialed, d.at = true, s.now.Mono; isLate && d.lagRetries < busyPings {
+			d.lagRetries++
 			d.dialed, d.at = false, s.now.Mono+s.cfg.Timers.Ping
 		}
 		return
 	}
 	rec := s.descriptorRecord(x.Node)
-	if s.trees.self == nil || s.left || s.overlay.Degree() == 0 ||
+	if s.trees.self == nil || s.state.hasLeft() || s.overlay.Degree() == 0 ||
 		!is || m.IsSuspected || rec == nil || s.overlay.Linked(x.Node) != nil {
 		return
 	}

@@ -48,17 +48,17 @@ func (k *wallClock) record(l *link, millis, asked int64) {
 		return // nobody has set the clock of the peer, and somebody has set this one
 	}
 	offset, slack := millis*1e6-k.now.Wall, k.cfg.Timers.MaxSkew/2
-	l.offsets[l.timed%keptOffsets] = offset
-	l.timed++
-	least := l.minOffset()
-	if abs(least-l.steady) > slack { // a clock was set, or the latency of the link has changed
-		l.clockSamples = clockSamples{offsets: [keptOffsets]int64{least}, maxOffset: never, timed: 1, steady: least}
+	l.clock.offsets[l.clock.count%keptOffsets] = offset
+	l.clock.count++
+	least := l.clock.minOffset()
+	if abs(least-l.clock.steady) > slack { // a clock was set, or the latency of the link has changed
+		l.clock = clockSamples{offsets: [keptOffsets]int64{least}, maxOffset: never, count: 1, steady: least}
 	}
 	if asked != 0 && asked >= k.jumpedAt { // else the process may have been suspended meanwhile
-		l.maxOffset = offset + k.now.Mono - asked
-		l.askFrom = 4 * l.timed // the answer may have been slow by chance, but the link may also be slow
+		l.clock.maxOffset = offset + k.now.Mono - asked
+		l.clock.askFrom = 4 * l.clock.count // the answer may have been slow by chance, but the link may also be slow
 	}
-	if l.maxOffset > least+slack && l.timed >= l.askFrom {
+	if l.clock.maxOffset > least+slack && l.clock.count >= l.clock.askFrom {
 		k.ask(l)
 	}
 	if k.correctAt == 0 && (k.correction != 0 || abs(least) > slack) {
@@ -69,7 +69,7 @@ func (k *wallClock) record(l *link, millis, asked int64) {
 
 // ask asks the peer of l for its clock, unless an answer is on its way.
 func (k *wallClock) ask(l *link) {
-	if len(l.pings) == 0 && (l.askID == 0 || k.now.Mono-l.askAt >= silentPings*k.cfg.Timers.Ping) {
+	if len(l.out.pings) == 0 && (l.ping.askID == 0 || k.now.Mono-l.ping.askAt >= silentPings*k.cfg.Timers.Ping) {
 		k.pings.ask(l)
 		k.links.wake(l)
 	}
@@ -83,14 +83,14 @@ func (k *wallClock) ask(l *link) {
 func (k *wallClock) offset(l *link) int64 {
 	slack := k.cfg.Timers.MaxSkew / 2
 	switch {
-	case k.correction < 0 && l.allows(k.correction, slack/2):
+	case k.correction < 0 && l.clock.allows(k.correction, slack/2):
 		return k.correction
-	case k.correction == 0 && l.allows(0, slack), l.allows(0, slack/2):
+	case k.correction == 0 && l.clock.allows(0, slack), l.clock.allows(0, slack/2):
 		return 0
-	case l.allows(k.correction, slack):
+	case l.clock.allows(k.correction, slack):
 		return k.correction
 	}
-	return l.minOffset()
+	return l.clock.minOffset()
 }
 
 // jumped handles a jump of the wall clock, as the monotonic one shows it: the clock was set, or the
@@ -102,7 +102,7 @@ func (k *wallClock) jumped() {
 		k.event(Event{Kind: ClockCorrected, Node: k.node})
 	}
 	for _, l := range k.links.all {
-		l.timed = 0
+		l.clock.count = 0
 		if l.Up {
 			k.pings.ask(l)
 			k.links.wake(l)
@@ -128,7 +128,7 @@ func (k *wallClock) due() {
 	var room [64]int64
 	offsets := append(room[:0], 0)
 	for _, l := range k.links.all {
-		if l.Up && l.timed > 0 {
+		if l.Up && l.clock.count > 0 {
 			offsets = append(offsets, k.offset(l))
 		}
 	}
@@ -178,7 +178,7 @@ type clockSamples struct {
 	offsets   [keptOffsets]int64 // by the last few frames, as if they had taken no time
 	maxOffset int64              // by the last answer, as if it had taken the whole round trip; never: unknown
 
-	timed   int   // how many frames have shown about the same offset
+	count   int   // how many frames have shown about the same offset
 	steady  int64 // that offset
 	askFrom int   // value of timed from which the node asks
 }
@@ -187,7 +187,9 @@ type clockSamples struct {
 const keptOffsets = 3
 
 // minOffset returns how far the peer's wall clock is ahead at least, by the frame that was fastest.
-func (s *clockSamples) minOffset() int64 { return slices.Max(s.offsets[:min(s.timed, keptOffsets)]) }
+func (s *clockSamples) minOffset() int64 {
+	return slices.Max(s.offsets[:min(s.count, keptOffsets)])
+}
 
 // allows reports whether the peer's wall clock may be ahead by offset, give or take slack.
 func (s *clockSamples) allows(offset, slack int64) bool {

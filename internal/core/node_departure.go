@@ -37,16 +37,16 @@ func (d *departure) sent(l *link, o *origin) {
 		return
 	}
 	if d.leaving != nil {
-		l.drains = l.phase == linked // it may be a new link
+		l.drain.pending = l.phase == linked // it may be a new link
 	}
-	l.drainPing = 0 // whatever was asked before, this came later
+	l.drain.pingID = 0 // whatever was asked before, this came later
 }
 
 // leave waits until all peers have what this node holds, and its last write. It reports whether
 // there is no peer.
 func (d *departure) leave(n uint64) (done bool) {
 	d.leaving = &pendingLeave{n: n}
-	if d.handOver() {
+	if d.flushPeers() {
 		return false
 	}
 	d.leaving = nil
@@ -57,11 +57,11 @@ func (d *departure) leave(n uint64) (done bool) {
 // just shown the same marks.
 func (d *departure) drain(n uint64) (done bool) {
 	digest := d.store.Digest()
-	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.sameAs == digest }) {
+	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.sync.commonDigest == digest }) {
 		return true
 	}
 	d.draining = &pendingDrain{n: n}
-	if d.handOver() {
+	if d.flushPeers() {
 		return false
 	}
 	d.draining = nil
@@ -70,10 +70,10 @@ func (d *departure) drain(n uint64) (done bool) {
 
 // handOver has each origin that this node holds sent to a peer at least, and asks all peers whether they have
 // what is on its way to them. It reports whether there is a peer.
-func (d *departure) handOver() bool {
+func (d *departure) flushPeers() bool {
 	var first *link
 	for _, l := range d.links.all {
-		if l.drains = l.phase == linked; l.drains && first == nil {
+		if l.drain.pending = l.phase == linked; l.drain.pending && first == nil {
 			first = l
 		}
 	}
@@ -81,7 +81,7 @@ func (d *departure) handOver() bool {
 		return false
 	}
 	for o := range d.trees.allOrigins() {
-		gets := func(l *link) bool { return l.drains && (l.of(o).known >= o.Covered || l.of(o).is(inDirty)) }
+		gets := func(l *link) bool { return l.drain.pending && (l.of(o).known >= o.Covered || l.of(o).is(inPushes)) }
 		if o.Covered > 0 && !slices.ContainsFunc(d.links.all, gets) {
 			d.trees.push(first, o, true) // it has only been advertised
 		}
@@ -95,18 +95,18 @@ func (d *departure) handOver() bool {
 // askDrained asks the peer of a link that drains whether it has everything, once nothing is left to
 // be sent.
 func (d *departure) askDrained(l *link) {
-	if l.drains && l.drainPing == 0 && len(l.dirty) == 0 {
-		l.drainPing = d.pings.ask(l)
+	if l.drain.pending && l.drain.pingID == 0 && !l.out.hasBacklog() {
+		l.drain.pingID = d.pings.ask(l)
 		d.links.wake(l)
 	}
 }
 
 // confirmed records that the peer of l has everything. A node that leaves then ends the link.
 func (d *departure) confirmed(l *link) {
-	if d.leaving != nil && l.drains {
+	if d.leaving != nil && l.drain.pending {
 		d.leaving.peers++
 		l.enter(leaving)
-		l.bye = &wire.Bye{Reason: wire.Leaving}
+		l.out.queueBye(wire.Leaving)
 		d.links.wake(l)
 	}
 	d.drained(l)
@@ -114,8 +114,8 @@ func (d *departure) confirmed(l *link) {
 
 // drained records that the peer of l has everything, or is gone. The last such peer ends the wait.
 func (d *departure) drained(l *link) {
-	l.drains = false
-	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.drains }) {
+	l.drain.pending = false
+	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.drain.pending }) {
 		return
 	}
 	if d.leaving != nil {
@@ -128,16 +128,16 @@ func (d *departure) drained(l *link) {
 }
 
 // farewell is how far a node that leaves or stops has come with telling its peer.
-type farewell struct {
-	drains    bool   // this node leaves or stops, and the peer may still lack something
-	drainPing uint64 // ID of the ping that asks whether the peer has everything; 0: there still is something to send
+type drainState struct {
+	pending bool   // this node leaves or stops, and the peer may still lack something
+	pingID  uint64 // ID of the ping that asks whether the peer has everything; 0: there still is something to send
 }
 
 // leave deletes the descriptor of this node and pushes that to each peer. It reports whether there
 // is no peer to wait for.
 func (c *Core) leave(n uint64) bool {
-	if c.left || c.trees.self == nil || c.ownInfos.descriptor.Key == "" {
-		c.left = true
+	if c.state.hasLeft() || c.trees.self == nil || c.ownInfos.descriptor.Key == "" {
+		c.state.on(onLeave)
 		c.overlay.Stop()
 		return true
 	}
@@ -149,7 +149,7 @@ func (c *Core) leave(n uint64) bool {
 		}
 	}
 	c.write(&Command{Key: syskeys.Descriptor(c.node)}, wire.Tombstone)
-	c.left = true
+	c.state.on(onLeave)
 	c.overlay.Stop()
 	return c.departure.leave(n)
 }

@@ -24,7 +24,7 @@ func descriptorPeriod(n int) int64 { return max(3600e9, int64(n)*1e9/2) }
 
 // due yields the infos to be written.
 func (w *ownInfos) due(yield func(OwnInfo) bool) {
-	if w.trees.self == nil || w.left {
+	if w.trees.self == nil || w.state.hasLeft() {
 		return
 	}
 	if k := &w.descriptor; k.Key != "" && w.now.Mono >= k.at {
@@ -40,7 +40,7 @@ func (w *ownInfos) due(yield func(OwnInfo) bool) {
 			continue
 		}
 		k.at = store.After(w.now.Mono, k.TTL/2)
-		if left := w.lowerKeeper(k); left > k.TTL/2 {
+		if left := w.lowerWriterTTL(k); left > k.TTL/2 {
 			// Whatever the lower ID has promised, it may be gone by the next turn.
 			k.at = w.now.Mono + min(left-k.TTL/2, k.TTL/2)
 		} else if !yield(k.OwnInfo) {
@@ -52,7 +52,7 @@ func (w *ownInfos) due(yield func(OwnInfo) bool) {
 // next returns when due has something to do.
 func (w *ownInfos) next() int64 {
 	at := int64(never)
-	if w.trees.self == nil || w.left {
+	if w.trees.self == nil || w.state.hasLeft() {
 		return at
 	}
 	if w.descriptor.Key != "" {
@@ -66,7 +66,7 @@ func (w *ownInfos) next() int64 {
 
 // lowerKeeper returns for how long the info will live that a node with a lower ID keeps under the
 // same key, 0 if none does.
-func (w *ownInfos) lowerKeeper(k *ownInfo) int64 {
+func (w *ownInfos) lowerWriterTTL(k *ownInfo) int64 {
 	rec := w.store.Record(k.Key)
 	if rec == nil || rec.Node >= w.node || rec.Value() != k.Value {
 		return 0
@@ -83,7 +83,7 @@ func (w *ownInfos) renew() {
 }
 
 // insist has a node that was told to keep a key write it in this step.
-func (w *ownInfos) insist(key string) {
+func (w *ownInfos) refreshNow(key string) {
 	for i := range w.others {
 		if k := &w.others[i]; k.Key == key {
 			k.at = w.now.Mono

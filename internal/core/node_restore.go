@@ -24,7 +24,7 @@ type restorer struct {
 
 // next returns when the next part is due.
 func (r *restorer) next() int64 {
-	if r.phase != restoreWrites || r.left {
+	if r.phase != restoreWrites || r.state.hasLeft() {
 		return never // the step in which the node has caught up begins to write
 	}
 	return r.at
@@ -40,8 +40,8 @@ func (r *restorer) begin() { r.phase, r.at = restoreWrites, r.now.Mono }
 const (
 	// restoredAtOnce is how many stored infos a node writes between two pauses, and restorePause is how
 	// long one takes. It lets the infos come that other nodes restore.
-	restoredAtOnce = 256
-	restorePause   = 2e6
+	restoreBatch = 256
+	restorePause = 2e6
 )
 
 // restore puts the infos of Config.Stored in, as the node starts. Their Node is 0, Born is a Mono of this
@@ -54,7 +54,7 @@ func (c *Core) restore() {
 		case c.store.KeyOf(&rec.Body) != nil:
 			continue // Config.Base has it, or it is there twice
 		}
-		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.room() { // peers may have filled the spare room
+		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.capacity() { // peers may have filled the spare room
 			skipped++
 			continue
 		}
@@ -77,13 +77,13 @@ func (c *Core) restore() {
 func (c *Core) restoreDue() {
 	r := &c.restorer
 	if r.phase == restoreWaits && c.trees.self != nil &&
-		(c.caughtUp || c.overlay.Degree() > 0 && c.catchUp.noneAhead || c.Alone()) {
+		(c.catchUp.done || c.overlay.Degree() > 0 && c.catchUp.noneAhead || c.Alone()) {
 		r.begin()
 	}
 	if c.now.Mono < r.next() {
 		return
 	}
-	for written := 0; len(r.records) > 0 && written < restoredAtOnce; r.records = r.records[1:] {
+	for written := 0; len(r.records) > 0 && written < restoreBatch; r.records = r.records[1:] {
 		rec := r.records[0]
 		k := c.current(c.store.KeyOf(&rec.Body))
 		switch {
@@ -95,7 +95,7 @@ func (c *Core) restoreDue() {
 			continue // the network has it, or a newer one
 		case c.trees.self == nil: // a node without an ID writes nothing
 			continue
-		case !c.cfg.Limits.hold(&rec.Body): // it was written with higher limits; readers of this node keep it
+		case !c.cfg.Limits.allow(&rec.Body): // it was written with higher limits; readers of this node keep it
 			c.event(Event{Kind: StoredTooLarge, Node: c.node, Text: rec.Key()})
 			continue
 		}
@@ -108,6 +108,6 @@ func (c *Core) restoreDue() {
 	r.at = c.now.Mono + restorePause
 	if len(r.records) == 0 {
 		r.phase, r.records = nothingStored, nil
-		c.catchUp.lookAt = min(c.catchUp.lookAt, c.now.Mono+2*c.cfg.Timers.Graft)
+		c.catchUp.checkSoon()
 	}
 }

@@ -19,12 +19,12 @@ type sentinel struct {
 	*env
 	trees *trees
 
-	seen   bool // a live one has been here, or what is left of one
-	chosen bool // the last one was somebody's choice
-	alive  bool // it is here now
-	keeper uint64
-	since  int64 // Mono at which it came to be as it is, as far as turns go
-	at     int64 // Mono of the next look at whose turn it is; 0: it is not for this node to keep one
+	seen       bool // a live one has been here, or what is left of one
+	configured bool // the last one was somebody's choice
+	alive      bool // it is here now
+	writer     uint64
+	since      int64 // Mono at which it came to be as it is, as far as turns go
+	at         int64 // Mono of the next look at whose turn it is; 0: it is not for this node to keep one
 }
 
 // Parts of the lifetime of a sentinel.
@@ -45,39 +45,39 @@ func (s *sentinel) changed(kind ChangeKind, rec *Record) {
 		}
 	case Added, Updated, Refreshed:
 		chosen := rec.Value() != DefaultSentinel
-		if !s.alive || s.keeper != rec.Node || s.chosen != chosen {
+		if !s.alive || s.writer != rec.Node || s.configured != chosen {
 			s.since = s.now.Mono
 		}
-		s.alive, s.keeper, s.chosen = true, rec.Node, chosen
+		s.alive, s.writer, s.configured = true, rec.Node, chosen
 	}
-	s.look()
+	s.schedule()
 }
 
 // buried notes that a peer has sent an expired or deleted sentinel, and this node has never had a
 // live one. It counts as chosen, since nobody can tell any more.
-func (s *sentinel) buried() { s.chosen, s.seen = s.chosen || !s.seen, true }
+func (s *sentinel) foundDead() { s.configured, s.seen = s.configured || !s.seen, true }
 
 // keepsByDefault reports whether this node may have to keep the sentinel by default.
-func (s *sentinel) keepsByDefault() bool {
-	return s.cfg.Sentinel != 0 && s.trees.self != nil && !s.left && !s.chosen && (!s.overlay.HasResolvers() || s.overlay.Degree() > 0)
+func (s *sentinel) mayWriteDefault() bool {
+	return s.cfg.Sentinel != 0 && s.trees.self != nil && !s.state.hasLeft() && !s.configured && (!s.overlay.HasResolvers() || s.overlay.Degree() > 0)
 }
 
 // turn returns when this node writes the sentinel if no node has a lower ID.
 func (s *sentinel) turn() int64 {
 	life := s.cfg.Sentinel
 	switch {
-	case s.alive && s.keeper == s.node:
+	case s.alive && s.writer == s.node:
 		return s.store.Record(syskeys.Sentinel).Expires() - life/2
-	case s.alive && s.keeper < s.node:
+	case s.alive && s.writer < s.node:
 		return s.store.Record(syskeys.Sentinel).Expires() - life/4
 	}
 	return s.since + life/graceParts
 }
 
 // look sets the time at which due checks whose turn it is.
-func (s *sentinel) look() {
+func (s *sentinel) schedule() {
 	s.at = 0
-	if s.keepsByDefault() {
+	if s.mayWriteDefault() {
 		s.at = max(s.turn(), s.now.Mono, 1)
 	}
 }
@@ -88,7 +88,7 @@ func (s *sentinel) wake() {
 		if !s.alive {
 			s.since = s.now.Mono
 		}
-		s.look()
+		s.schedule()
 	}
 }
 
@@ -105,12 +105,12 @@ func (s *sentinel) due(yield func(OwnInfo) bool) {
 	if s.now.Mono < s.next() {
 		return
 	}
-	if !s.keepsByDefault() {
+	if !s.mayWriteDefault() {
 		s.at = 0
 		return
 	}
 	at := s.turn()
-	if !s.alive || s.keeper != s.node {
+	if !s.alive || s.writer != s.node {
 		at += stagger(s.overlay.Below(s.node), min(s.cfg.Sentinel/delayParts, maxDelay))
 	}
 	if at > s.now.Mono {

@@ -10,7 +10,7 @@ func TestShare(t *testing.T) {
 		{d: 20, some: 11, all: 10, want: 20},
 		{d: minute, some: minute / 2, all: minute, want: minute / 2}, // the product needs 71 bits
 	} {
-		if got := share(tt.d, tt.some, tt.all); got != tt.want {
+		if got := scale(tt.d, tt.some, tt.all); got != tt.want {
 			t.Errorf("share(%d, %d, %d) = %d, want %d", tt.d, tt.some, tt.all, got, tt.want)
 		}
 	}

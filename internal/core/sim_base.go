@@ -59,7 +59,7 @@ func (c *Core) Base() *Base {
 
 // begin takes up the base, if there is one. What has expired since it was made, the next step
 // finds.
-func (c *Core) begin() {
+func (c *Core) loadBase() {
 	b := c.cfg.Base
 	if b == nil {
 		return
@@ -83,17 +83,19 @@ func (c *Core) begin() {
 	case rec.State == wire.Live:
 		c.sentinel.changed(Added, rec)
 	default:
-		c.sentinel.buried()
+		c.sentinel.foundDead()
 	}
 }
 
 // resume goes on with a life that the base knows everything of.
 func (c *Core) resume(inc uint64) {
-	c.catchUp.started, c.durable, c.caughtUp = true, true, true
-	c.live(c.node, inc)
-	c.begin()
+	c.state.on(onPersisted)
+	c.catchUp.resume()
+	c.setIdentity(c.node, inc)
+	c.loadBase()
 	c.trees.self = c.trees.origin(c.node, inc)
-	c.trees.self.own, c.idSince = true, inc
+	c.trees.self.own = true
+	c.duplicates.resume()
 	c.ownInfos.renew()
 	key, own := syskeys.Descriptor(c.node), &c.ownInfos.descriptor
 	if rec := c.store.Record(key); rec != nil && rec.State == wire.Live && rec.Node == c.node && rec.Incarnation == inc {
@@ -117,6 +119,6 @@ func (c *Core) resumed(id LinkID, f *wire.Frame) {
 	if h.Digest == c.store.Digest() {
 		c.sync.equal(l)
 	} else {
-		l.compareAt = c.now.Mono + 4*c.cfg.Timers.Graft
+		c.sync.compareSoon(l)
 	}
 }

@@ -46,7 +46,7 @@ func (c *Core) Links() []LinkInfo {
 			continue
 		}
 		infos = append(infos, LinkInfo{
-			Link: l.id, Node: l.Node, Incarnation: l.inc, Addr: l.Addr,
+			Link: l.id, Node: l.Node, Incarnation: l.hs.inc, Addr: l.Addr,
 			Dialed: l.IsDialed, Reason: l.Reason, Admitted: l.Up, RoundTrip: 2 * l.Latency,
 		})
 	}
@@ -57,26 +57,26 @@ func (c *Core) Links() []LinkInfo {
 }
 
 // Grafts returns how many requests for announced infos the node has sent.
-func (c *Core) Grafts() uint64 { return c.trees.asked }
+func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 
 // CaughtUp reports whether the node holds what its network held when it joined. Once true, it
 // stays true.
-func (c *Core) CaughtUp() bool { return c.caughtUp }
+func (c *Core) CaughtUp() bool { return c.catchUp.done }
 
 // Alone reports whether nobody answers this node: it has no link, and has tried each address that the
 // resolvers name twice, or has looked for others for five seconds.
 func (c *Core) Alone() bool {
 	u := &c.catchUp
-	if !u.started || c.overlay.Degree() > 0 {
+	if !u.state.started() || c.overlay.Degree() > 0 {
 		return false
 	}
-	return c.now.Mono-u.began >= unmet || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsMute()
+	return c.now.Mono-u.began >= bootstrapTimeout || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsMute()
 }
 
 // Restored reports whether everything that was stored is written, or has turned out to be replaced. A node
 // without an ID writes nothing, and so has nothing to wait for.
 func (c *Core) Restored() bool {
-	return c.restorer.phase == nothingStored || c.trees.self == nil || c.left
+	return c.restorer.phase == nothingStored || c.trees.self == nil || c.state.hasLeft()
 }
 
 // This file shows the state of a core to tests and simulations. Drivers do not need it.
@@ -135,5 +135,5 @@ func (c *Core) Backlog(id LinkID) int {
 	if l == nil {
 		return 0
 	}
-	return max(len(l.dirty), len(l.adverts), len(l.prunes), len(l.grafts))
+	return max(len(l.out.pushes), len(l.out.adverts), len(l.out.prunes), len(l.out.grafts))
 }

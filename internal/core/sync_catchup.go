@@ -24,12 +24,14 @@ import (
 // catchUp is what a node knows of that.
 type catchUp struct {
 	*env
-	pings   *pings
-	started bool
-	awaited int64 // pause between two looks, since the application waits for it; 0: it does not
-	others  Others
-	began   int64 // Mono of the start
-	lookAt  int64 // Mono of the next look
+	pings        *pings
+	done         bool  // x
+	searched     bool  // x
+	restoring    bool  // x
+	pollInterval int64 // pause between two looks, since the application waits for it; 0: it does not
+	others       Others
+	began        int64 // Mono of the start
+	checkAt      int64 // Mono of the next look
 
 	noneAhead  bool  // this node has peers, and nobody in sight has caught up
 	answeredAt int64 // Mono at which a peer last answered a dial, or a link ended; 0: neither has happened
@@ -37,61 +39,72 @@ type catchUp struct {
 
 // begin is called when the node starts.
 func (u *catchUp) begin() {
-	u.began, u.lookAt = u.now.Mono, u.now.Mono+u.cfg.Timers.Ping
-	u.caughtUp = !u.overlay.HasResolvers()
+	u.began, u.checkAt = u.now.Mono, u.now.Mono+u.cfg.Timers.Ping
+	u.done = !u.overlay.HasResolvers()
 }
 
 // await has the node look soon whether it has caught up, since the application waits. The
 // application may then stop the next node of a rolling restart. So a node with an ID first leaves
 // the others time to hear of its address. A leaf, which nobody dials, does not.
 func (u *catchUp) await() {
-	u.awaited = u.cfg.Timers.Graft
+	u.pollInterval = u.cfg.Timers.Graft
 	if u.node != 0 {
-		u.awaited *= 10
+		u.pollInterval *= 10
 	}
-	u.lookAt = min(u.lookAt, u.now.Mono+u.awaited)
+	u.checkAt = min(u.checkAt, u.now.Mono+u.pollInterval)
 }
 
 // named records whether the resolvers name other nodes.
-func (u *catchUp) named(others Others) {
+func (u *catchUp) resolved(others Others) {
 	u.others = others
 	if others == NoOthers && !u.overlay.HasSeeds() && u.overlay.Degree() == 0 {
-		u.caughtUp = true
+		u.done = true
 	}
 }
+
+// expectPeers x
+func (u *catchUp) expectPeers() { u.done = false }
+
+// resume x
+func (u *catchUp) resume() { u.done = true }
+
+// sawPeer x
+func (u *catchUp) sawPeer() { u.answeredAt = u.now.Mono }
+
+// setRestoring x
+func (u *catchUp) setRestoring(restoring bool) { u.restoring = restoring }
+
+// checkSoon x
+func (u *catchUp) checkSoon() { u.checkAt = min(u.checkAt, u.now.Mono+2*u.cfg.Timers.Graft) }
 
 // pingIn records how far the peer of l is behind, as its ping says. same is true if the peer had the
 // digest of this node.
 func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
-	if u.caughtUp {
+	if u.done {
 		return
 	}
-	l.sight.hopsBehind, l.search, l.heardAt = min(p.HopsBehind, farBehind), 0, u.now.Mono
-	switch wrote := l.restoring != 0; {
-	case p.HopsBehind >= behindRestoring:
-		l.restoring = min(p.HopsBehind, behindRestoring+farRestoring)
-	case wrote: // the peer has written its infos since the two nodes last compared what they hold
-		l.restoring, l.heldAt, l.lacks, l.shownAt = 0, 0, nil, 0
-		u.lookAt = min(u.lookAt, u.now.Mono+2*u.cfg.Timers.Graft)
-		fallthrough
-	default:
-		l.search = p.HopsBehind - l.sight.hopsBehind
+	was, s := l.catchUp.peer, &l.catchUp
+	s.peer, s.heardAt = decodeDistances(p.HopsBehind), u.now.Mono
+	if was.restoring && !s.peer.restoring {
+		// x
+		s.syncedAt, s.target, s.targetAt = 0, nil, 0
+		u.checkSoon()
 	}
 	if same || p.Same {
-		l.heldAt = u.now.Mono
-		u.caughtUp = p.HopsBehind == 0
+		l.catchUp.syncedAt = u.now.Mono
+		u.done = p.HopsBehind == 0
 	}
-	if u.started && l.search > 0 && (!u.searched || u.hopsBehind() > l.toldBehind) {
-		u.lookAt = min(u.lookAt, u.now.Mono+2*u.cfg.Timers.Graft) // others wait for this node to count on
+	if u.state.started() && s.peer.toSearching > 0 && (!u.searched || u.distances().encode() > l.catchUp.reported) {
+		u.checkSoon() // others wait for this node to count on
 	}
 }
 
 // next returns when due has something to do.
 func (u *catchUp) next() int64 {
-	if u.caughtUp || !u.started {
+	if u.done || !u.state.started() {
 		return never
 	}
-	return u.lookAt
+	return u.checkAt
 }
 
 // due looks whether the node has caught up, and asks the peers what it takes to know that.
@@ -101,50 +114,49 @@ func (u *catchUp) due() {
 		return
 	}
 	pause := period
-	if u.awaited != 0 {
-		pause = u.awaited
-		u.awaited = min(2*pause, 10*u.cfg.Timers.Graft)
+	if u.pollInterval != 0 {
+		pause = u.pollInterval
+		u.pollInterval = min(2*pause, 10*u.cfg.Timers.Graft)
 	}
-	u.lookAt = now + pause
-	if end := u.began + unmet; now < end {
-		u.lookAt = min(u.lookAt, end)
+	u.checkAt = now + pause
+	if end := u.began + bootstrapTimeout; now < end {
+		u.checkAt = min(u.checkAt, end)
 	}
 	nearest, peers, heardAll, holdsAll := uint64(farBehind), 0, true, true
 	for _, l := range u.links.all {
 		if l.phase != linked || l.IsLeaf {
 			continue
 		}
-		isNew := u.awaited != 0 && l.heardAt == 0 && now-l.UpAt >= u.cfg.Timers.Graft
-		if (isNew || now-max(l.heardAt, l.UpAt) >= 2*pause) && len(l.pings) == 0 {
+		isNew := u.pollInterval != 0 && l.catchUp.heardAt == 0 && now-l.UpAt >= u.cfg.Timers.Graft
+		if (isNew || now-max(l.catchUp.heardAt, l.UpAt) >= 2*pause) && len(l.out.pings) == 0 {
 			u.pings.ask(l)
 			u.links.wake(l)
 		}
-		if l.sight.coversMarks() {
-			l.heldAt, l.lacks, l.shownAt = now, nil, 0
-			if l.sight.hopsBehind == 0 {
-				u.caughtUp = true
+		if l.catchUp.reachedTarget() {
+			l.catchUp.syncedAt, l.catchUp.target, l.catchUp.targetAt = now, nil, 0
+			if l.catchUp.peer.toCaughtUp == 0 {
+				u.done = true
 				return
 			}
 		}
 		peers++
-		heardAll = heardAll && l.heardAt != 0
-		holdsAll = holdsAll && l.heardAt != 0 && l.heldAt != 0 && now-l.heldAt < 3*period
-		if l.heardAt != 0 {
-			nearest = min(nearest, l.sight.hopsBehind)
+		heardAll = heardAll && l.catchUp.heardAt != 0
+		holdsAll = holdsAll && l.catchUp.heardAt != 0 && l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 3*period
+		if l.catchUp.heardAt != 0 {
+			nearest = min(nearest, l.catchUp.peer.toCaughtUp)
 		}
 	}
 	tried := u.others == NoOthers || u.others == AllOthers && u.overlay.HasTriedSeeds()
-	u.noneAhead = peers > 0 && heardAll && nearest == farBehind && (tried || now-u.began >= unmet/2)
+	u.noneAhead = peers > 0 && heardAll && nearest == farBehind && (tried || now-u.began >= bootstrapTimeout/2)
 	u.searched = u.isAsked() && tried
-	late, behind := now-u.began >= unmet, u.hopsBehind()
-	u.count(behind)
-	first := nearest == farBehind && behind < behindRestoring &&
-		(late || now-u.began >= period && behind == farBehind+farSearch)
+	late, own := now-u.began >= bootstrapTimeout, u.distances()
+	u.reportChanges(own.encode())
+	first := nearest == farBehind && !own.restoring && (late || now-u.began >= period && own.toSearching == farSearch)
 	switch {
 	case peers == 0:
-		u.caughtUp = late && u.knowsOnlyItself() || u.isLast()
+		u.done = late && u.knowsOnlyItself() || u.isSoleSurvivor()
 	case first && holdsAll:
-		u.caughtUp = true
+		u.done = true
 	case nearest == 0 || first:
 		u.askMarks(nearest)
 	}
@@ -153,17 +165,17 @@ func (u *catchUp) due() {
 // isAsked reports whether the application of this node, or that of a peer, waits to hear that nobody has
 // addresses to try.
 func (u *catchUp) isAsked() bool {
-	return u.awaited != 0 || slices.ContainsFunc(u.links.all, func(l *link) bool { return l.search > 0 })
+	return u.pollInterval != 0 || slices.ContainsFunc(u.links.all, func(l *link) bool { return l.catchUp.peer.toSearching > 0 })
 }
 
 // count tells the peers at once that the nearest node which has addresses to try is farther than they know,
 // or that nobody close has infos to write from its disk any more.
-func (u *catchUp) count(behind uint64) {
+func (u *catchUp) reportChanges(behind uint64) {
 	for _, l := range u.links.all {
-		isNews := behind > farBehind && l.toldBehind < behind ||
-			l.toldBehind >= behindRestoring && behind < behindRestoring
-		if l.phase == linked && !l.IsLeaf && len(l.pings) == 0 && isNews {
-			l.pings = append(l.pings, u.pings.ping(l))
+		isNews := behind > farBehind && l.catchUp.reported < behind ||
+			l.catchUp.reported >= behindRestoring && behind < behindRestoring
+		if l.phase == linked && !l.IsLeaf && len(l.out.pings) == 0 && isNews {
+			l.out.queuePing(u.pings.ping(l))
 			u.links.wake(l)
 		}
 	}
@@ -177,8 +189,8 @@ func (u *catchUp) knowsOnlyItself() bool {
 
 // isLast reports whether a node without links is the last one of its network, as far as it can tell, and
 // has what there is.
-func (u *catchUp) isLast() bool {
-	return u.cfg.HadStore && u.now.Mono-max(u.began, u.answeredAt) >= lonely
+func (u *catchUp) isSoleSurvivor() bool {
+	return u.cfg.HadStore && u.now.Mono-max(u.began, u.answeredAt) >= soleSurvivorTimeout
 }
 
 // askMarks asks peers that are so far behind for their marks, where digests have not agreed for
@@ -186,11 +198,12 @@ func (u *catchUp) isLast() bool {
 func (u *catchUp) askMarks(behind uint64) {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	for _, l := range u.links.all {
-		if l.phase != linked || l.IsLeaf || l.heardAt == 0 || l.sight.hopsBehind != behind || now-l.UpAt < period || l.heldAt != 0 && now-l.heldAt < 2*period {
+		if l.phase != linked || l.IsLeaf || l.catchUp.heardAt == 0 || l.catchUp.peer.toCaughtUp != behind || now-l.UpAt < period || l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 2*period {
 			continue
 		}
-		if l.peerMarks == nil && (l.lacks == nil || l.shownAt == 0 && now-l.inquiredAt >= 3*period) {
-			l.lacks, l.shownAt, l.inquiredAt, l.wantsMarks = map[*origin]uint64{}, 0, now, true
+		if l.sync.peerMarks == nil && (l.catchUp.target == nil || l.catchUp.targetAt == 0 && now-l.catchUp.requestedAt >= 3*period) {
+			l.catchUp.target, l.catchUp.targetAt, l.catchUp.requestedAt = map[*origin]uint64{}, 0, now
+			l.out.queueMarksRequest()
 			u.links.wake(l)
 		}
 		if behind == 0 {
@@ -202,46 +215,53 @@ func (u *catchUp) askMarks(behind uint64) {
 const (
 	// unmet is how long a node looks for one that has caught up, until it takes itself for the
 	// first of its network. It does so earlier if nobody has an address left to try.
-	unmet = 5e9
+	bootstrapTimeout = 5e9
 
 	// lonely is for how long a node that stores infos looks for others after a restart, until it takes itself
 	// for the last one that is left: what it has is all that there is. Any other node goes on looking: the
 	// others may only be out of reach, and have what it lacks.
-	lonely = 60e9
+	soleSurvivorTimeout = 60e9
 )
 
 // sight is what a node that has not caught up knows of a peer, by its pings: see env.hopsBehind.
-type sight struct {
-	hopsBehind uint64             // links from the peer to a node that has caught up; 0: the peer has; farBehind: none is in sight
-	search     uint64             // with farBehind, links from the peer to a node that has addresses to try; 0: the peer has
-	restoring  uint64             // what the peer's pings say while a node close to it has infos to write from its disk; 0: none has
-	toldBehind uint64             // what the last ping to the peer said
-	heardAt    int64              // Mono of the peer's last ping; 0: there was none, and hopsBehind says nothing
-	heldAt     int64              // Mono at which this node last held what the peer did; 0: never
-	lacks      map[*origin]uint64 // marks that this node asked for and does not cover yet: no measure of progress; nil: it has not asked
-	shownAt    int64              // Mono at which the last of these marks came; 0: not yet
-	inquiredAt int64              // Mono at which this node last asked for them
-	wantsMarks bool               // the next frame asks for them
+type catchUpState struct {
+	peer        distances          // x
+	reported    uint64             // what the last ping to the peer said
+	heardAt     int64              // Mono of the peer's last ping; 0: there was none, and hopsBehind says nothing
+	syncedAt    int64              // Mono at which this node last held what the peer did; 0: never
+	target      map[*origin]uint64 // marks that this node asked for and does not cover yet: no measure of progress; nil: it has not asked
+	targetAt    int64              // Mono at which the last of these marks came; 0: not yet
+	requestedAt int64              // Mono at which this node last asked for them
 }
+
+// addTarget x
+func (s *catchUpState) addTarget(o *origin, seq uint64) {
+	if s.target != nil && s.targetAt == 0 {
+		s.target[o] = seq
+	}
+}
+
+// targetComplete x
+func (s *catchUpState) targetComplete(now int64) {
+	if s.target != nil {
+		s.targetAt = now
+	}
+}
+
+// dropOrigin x
+func (s *catchUpState) dropOrigin(o *origin) { delete(s.target, o) }
 
 // coversMarks reports whether this node covers all the marks that it has asked the peer for.
-func (s *sight) coversMarks() bool {
-	if s.shownAt == 0 {
+func (s *catchUpState) reachedTarget() bool {
+	if s.targetAt == 0 {
 		return false
 	}
-	for o, seq := range s.lacks { // order: none, each is looked at
+	for o, seq := range s.target { // order: none, each is looked at
 		if o.Covered >= seq {
-			delete(s.lacks, o)
+			delete(s.target, o)
 		}
 	}
-	return len(s.lacks) == 0
-}
-
-// lacksUpTo notes a mark of the peer that this node does not cover.
-func (l *link) lacksUpTo(o *origin, seq uint64) {
-	if l.lacks != nil && l.shownAt == 0 {
-		l.lacks[o] = seq
-	}
+	return len(s.target) == 0
 }
 
 const (
@@ -258,38 +278,63 @@ const (
 	farRestoring    = 3
 )
 
-// hopsBehind returns how far this node is behind the network, as its pings say. The first of these that holds
-// counts:
-//
-//   - up to farBehind-1: how many links away the nearest node is that has caught up; 0: this one has
-//   - from behindRestoring on: how many links away the nearest node is that has infos to write from its disk,
-//     if that is less than farRestoring
-//   - from farBehind on: how many links away the nearest node is that has addresses to try, up to farSearch
-func (e *env) hopsBehind() uint64 {
-	if e.caughtUp && !e.store.LacksAny() {
-		return 0
+// distances x
+type distances struct {
+	toCaughtUp  uint64 // x
+	restoring   bool   // x
+	toRestoring uint64 // x
+	toSearching uint64 // x
+}
+
+// encode x
+func (d distances) encode() uint64 {
+	if d.restoring {
+		return behindRestoring + d.toRestoring
 	}
-	nearest, search, restoring := uint64(farBehind), uint64(farSearch), uint64(behindRestoring+farRestoring)
-	for _, l := range e.links.all {
-		if l.phase == linked && l.heardAt != 0 {
-			nearest = min(nearest, l.sight.hopsBehind+1)
-			if l.restoring != 0 {
-				restoring = min(restoring, l.restoring+1)
+	return d.toCaughtUp + d.toSearching
+}
+
+// decodeDistances x
+func decodeDistances(n uint64) distances {
+	if n >= behindRestoring {
+		return distances{toCaughtUp: farBehind, restoring: true, toRestoring: min(n-behindRestoring, farRestoring)}
+	}
+	return distances{toCaughtUp: min(n, farBehind), toSearching: n - min(n, farBehind)}
+}
+
+// distances x
+func (u *catchUp) distances() distances {
+	if u.done && !u.store.LacksAny() {
+		return distances{}
+	}
+	toCaughtUp, toSearching, toRestoring := uint64(farBehind), uint64(farSearch), uint64(farRestoring)
+	for _, l := range u.links.all {
+		peer := &l.catchUp.peer
+		if l.phase == linked && l.catchUp.heardAt != 0 {
+			toCaughtUp = min(toCaughtUp, peer.toCaughtUp+1)
+			if peer.restoring {
+				toRestoring = min(toRestoring, peer.toRestoring+1)
 			}
 		}
 		if l.phase == linked && !l.IsLeaf {
-			search = min(search, l.search+1)
+			toSearching = min(toSearching, peer.toSearching+1)
 		}
 	}
+	d := distances{toCaughtUp: toCaughtUp}
 	switch {
-	case nearest < farBehind:
-		return nearest
-	case e.restoring:
-		return behindRestoring
-	case restoring < behindRestoring+farRestoring:
-		return restoring
-	case !e.searched:
-		return farBehind
+	case toCaughtUp < farBehind:
+	case u.restoring:
+		d.restoring = true
+	case toRestoring < farRestoring:
+		d.restoring, d.toRestoring = true, toRestoring
+	case u.searched:
+		d.toSearching = toSearching
 	}
-	return farBehind + search
+	return d
+}
+
+// report x
+func (u *catchUp) report(l *link) uint64 {
+	l.catchUp.reported = u.distances().encode()
+	return l.catchUp.reported
 }

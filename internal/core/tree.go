@@ -23,9 +23,9 @@ type trees struct {
 	origins       []*origin         // by Slot, nil until looked at
 	grafts        due.List[*origin] // origins, by when to ask for what was advertised
 	delayedPrunes []delayedPrune
-	skew          skew
+	pushDelay     delayEstimate
 	lastLearned   int64  // Mono at which this node got something new last
-	asked         uint64 // grafts sent
+	graftsSent    uint64 // grafts sent
 }
 
 // of returns the place in the tree of an origin of the store, nil for nil.
@@ -55,7 +55,7 @@ func (t *trees) allOrigins() iter.Seq[*origin] {
 }
 
 // life returns the origin of a node and incarnation, nil if it is unknown or only the base has it.
-func (t *trees) life(node, inc uint64) *origin { return t.of(t.store.Origin(node, inc)) }
+func (t *trees) lookup(node, inc uint64) *origin { return t.of(t.store.Origin(node, inc)) }
 
 // newest returns the newest life of a node, nil if none is known or only the base has them.
 func (t *trees) newest(node uint64) *origin { return t.of(t.store.Newest(node)) }
@@ -63,14 +63,14 @@ func (t *trees) newest(node uint64) *origin { return t.of(t.store.Newest(node)) 
 // origin returns the origin of a node and incarnation, and adds it if it is unknown. It returns nil
 // if there are too many origins, or if the incarnation is impossible.
 func (t *trees) origin(node, inc uint64) *origin {
-	if o := t.life(node, inc); o != nil {
+	if o := t.lookup(node, inc); o != nil {
 		return o
 	}
 	if inc >= maxIncarnation {
 		return nil
 	}
-	t.copyLives(node)
-	if o := t.life(node, inc); o != nil {
+	t.copyIncarnations(node)
+	if o := t.lookup(node, inc); o != nil {
 		return o
 	}
 	own := node == t.node && inc == t.inc
@@ -83,15 +83,11 @@ func (t *trees) origin(node, inc uint64) *origin {
 
 // copyLives copies a node's lives from the base, and has each link note how far its peer covers
 // them.
-func (t *trees) copyLives(node uint64) {
+func (t *trees) copyIncarnations(node uint64) {
 	for _, o := range t.store.CopyLives(node) {
 		for _, l := range t.links.all {
-			known := l.peerMarks[o.Index]
-			if l.based {
-				known = o.Covered
-			}
-			if known > 0 {
-				l.at(o.Slot).known = known
+			if known := l.sync.baseMark(o); known > 0 {
+				l.at(o.Slot).raiseKnown(known)
 			}
 		}
 	}
@@ -100,7 +96,7 @@ func (t *trees) copyLives(node uint64) {
 // copied returns an origin by its Index, which is copied from the base if need be.
 func (t *trees) copied(index int32) *origin {
 	if t.store.Copied(index) == nil {
-		t.copyLives(t.store.At(index).ID.Node)
+		t.copyIncarnations(t.store.At(index).ID.Node)
 	}
 	return t.of(t.store.Copied(index))
 }
@@ -117,7 +113,8 @@ func (t *trees) copyAll() {
 func (t *trees) claim(o *origin, from, to uint64) bool {
 	if from <= o.Covered && to > o.Covered {
 		for _, l := range t.links.all {
-			l.moved(o)
+			l.rewindPartial(o)
+			l.sync.markMoving(o)
 		}
 		o.dueAt, t.lastLearned = t.now.Mono, t.now.Mono
 	}
@@ -126,13 +123,13 @@ func (t *trees) claim(o *origin, from, to uint64) bool {
 
 // bridge reports whether l has just joined two parts of the network: nobody else pushes what the
 // peer has.
-func (t *trees) bridge(l *link) bool {
+func (t *trees) isBridge(l *link) bool {
 	return l.Reason == wire.Heal && t.now.Mono-l.UpAt < t.cfg.Timers.Ping/2
 }
 
 // skew is how long pushes come after the first advert: mean and deviation, exponentially weighted
 // (RFC 6298, section 2).
-type skew struct{ mean, dev int64 }
+type delayEstimate struct{ mean, dev int64 }
 
 // delayedPrune is a parent to be pruned.
 type delayedPrune struct {
@@ -155,7 +152,7 @@ type origin struct {
 	parent, alt, alt2 LinkID
 	secondParent      LinkID // the other parent, if Config.Parents is 2
 	former            LinkID // parent before the last graft: it may still push, late
-	tree              bool   // this node knows which links to push to
+	hasTree           bool   // this node knows which links to push to
 	orphan            bool   // there is no parent any more
 	hops              uint32 // links that the newest info has crossed
 	hopsSeq           uint64 // number of that info
@@ -165,7 +162,7 @@ type origin struct {
 	// What was advertised and has not come.
 	want      uint64 // the highest number advertised
 	wantSince int64  // Mono of the first advert of it; 0: the last update came before any advert
-	advs      []advert
+	adverts   []advert
 	graftAt   int64 // Mono at which to send a graft, also in trees.grafts; 0: there is nothing to ask for
 	graftedAt int64 // Mono of the last graft for it; 0: none
 }
@@ -194,12 +191,12 @@ func (o *origin) shortensPathOf(p *perOrigin) bool { return o.hops+2 <= p.hops()
 
 // prefer makes a link the first alternate: the first to be grafted if a parent is lost.
 func (o *origin) prefer(id LinkID) {
-	o.noAlternate(id)
+	o.dropAlternate(id)
 	o.alt, o.alt2 = id, o.alt
 }
 
 // noAlternate removes a link from the two alternates.
-func (o *origin) noAlternate(id LinkID) {
+func (o *origin) dropAlternate(id LinkID) {
 	switch id {
 	case o.alt:
 		o.alt, o.alt2 = o.alt2, 0
@@ -210,27 +207,13 @@ func (o *origin) noAlternate(id LinkID) {
 
 // push queues for l what its peer lacks of o. repair says that the peer has asked for it.
 func (t *trees) push(l *link, o *origin, repair bool) {
-	p := l.of(o)
-	p.put(asRepair, repair || p.is(asRepair) && p.is(inDirty))
-	if !p.is(inDirty) {
-		p.put(inDirty, true)
-		l.dirty = append(l.dirty, o)
-	}
+	l.queuePush(o, repair)
 	t.links.wake(l)
 }
 
 // advertise has l say, within delay, up to where this node covers o.
 func (t *trees) advertise(l *link, o *origin, delay int64) {
-	p := l.of(o)
-	if !p.is(inAdverts) {
-		p.put(inAdverts, true)
-		l.adverts = append(l.adverts, o)
-	}
-	if at := t.now.Mono + delay; l.advertAt == 0 || at < l.advertAt {
-		l.advertAt = at
-		t.links.wake(l)
-	}
-	if delay == 0 {
+	if l.queueAdvert(o, t.now.Mono+delay) || delay == 0 {
 		t.links.wake(l)
 	}
 }
@@ -239,14 +222,14 @@ func (t *trees) advertise(l *link, o *origin, delay int64) {
 // first, which mostly spares the other end its advert. A new origin that is pushed to nobody is
 // advertised at once.
 func (t *trees) advertDelay(l *link, o *origin) int64 {
-	if !o.tree && o.updates <= 1 {
+	if !o.hasTree && o.updates <= 1 {
 		return 0
 	}
 	d := t.cfg.Timers.Advert
 	if t.overlay.IsApart() && l.Latency > 0 {
-		d = share(d, l.Latency, t.cfg.Timers.Graft)
+		d = scale(d, l.Latency, t.cfg.Timers.Graft)
 	}
-	if !l.first() {
+	if !l.advertisesFirst() {
 		d = d * 9 / 4
 	}
 	return d
@@ -254,7 +237,7 @@ func (t *trees) advertDelay(l *link, o *origin) int64 {
 
 // share returns that part of d which some of all is, or d if it is more than all. The product may be
 // longer than 64 bits.
-func share(d, some, all int64) int64 {
+func scale(d, some, all int64) int64 {
 	high, low := bits.Mul64(uint64(d), uint64(min(some, all)))
 	part, _ := bits.Div64(high, low, uint64(all))
 	return int64(part)
@@ -262,37 +245,25 @@ func share(d, some, all int64) int64 {
 
 // prune asks the peer of l to send only adverts of o, or with mode Mute not even these.
 func (t *trees) prune(l *link, o *origin, mode wire.Mode) {
-	p := l.of(o)
-	if _, there := p.pruning(); !there {
-		l.prunes = append(l.prunes, o)
-	}
-	p.setPruning(mode)
+	l.queuePrune(o, mode)
 	t.links.wake(l)
 }
 
 // takeBack prunes the peer of l, and drops a graft that has not been sent.
-func (t *trees) takeBack(l *link, o *origin) {
-	l.of(o).put(wantsGraft, false)
+func (t *trees) cancelGraft(l *link, o *origin) {
+	l.of(o).set(wantsGraft, false)
 	t.prune(l, o, wire.Lazy)
 }
 
 // pull asks the peer of l to push o.
-func (t *trees) pull(l *link, o *origin) {
-	p := l.of(o)
-	p.choose(wire.Lazy)
-	if p.pruned() {
-		p.setPruning(-1)
-	}
-	if !p.is(inGrafts) {
-		l.grafts = append(l.grafts, o)
-	}
-	p.put(inGrafts|wantsGraft, true)
+func (t *trees) queueGraft(l *link, o *origin) {
+	l.queueGraft(o)
 	t.links.wake(l)
 }
 
 // keptAdverts is up to how many members all links carry the adverts of an origin. In larger
 // networks each node keeps backups links open for them.
-const keptAdverts = 100
+const muteAbove = 100
 
 // published pushes or advertises what is new of o to each peer that lacks it. That includes the
 // peer that has sent it, if it lacks an earlier part.
@@ -301,7 +272,7 @@ func (t *trees) published(o *origin) {
 		return
 	}
 	if o == t.self && o.updates == 0 {
-		t.learn(o, nil)
+		t.initTree(o, nil)
 	}
 	o.updates = min(o.updates+1, settledUpdates+1)
 	for _, l := range t.links.all {
@@ -329,17 +300,17 @@ func (t *trees) published(o *origin) {
 // If nothing is, the peer may still be a better parent, or a backup.
 func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	p := l.of(o)
-	if p.told() >= a.To {
-		l.ahead = 0 // the adverts of both ends have crossed: lost frames have made their counts differ
+	if p.advertised() >= a.To {
+		l.out.resetFrameCount() // the adverts of both ends have crossed: lost frames have made their counts differ
 	}
-	p.known = max(p.known, a.To)
+	p.raiseKnown(a.To)
 	p.setHops(a.Hops)
 	if l.id == o.secondParent {
 		o.secondParent = 0 // the peer does not push: it advertises instead
 	}
 	if a.To > o.Covered {
 		delay := t.graftDelay(o, a.To)
-		if a.Pull || t.bridge(l) {
+		if a.Pull || t.isBridge(l) {
 			delay = 0
 		}
 		t.missing(l, o, a.To, a.Hops, delay, t.estimatedPushTime(a))
@@ -362,12 +333,12 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	switch {
 	// If one hop more were allowed, networks that have just met would get more copies. Where some
 	// peers are far, hops say little.
-	case o.orphan && (a.Hops <= o.hops || t.overlay.IsApart()) && t.beside(l, o, a.Hops+1):
+	case o.orphan && (a.Hops <= o.hops || t.overlay.IsApart()) && t.isNotDescendant(l, o, a.Hops+1):
 		t.graft(l, o)
 		return
 	case t.canBeSecond(l, o, a.Hops+1):
 		o.secondParent = l.id
-		t.pull(l, o)
+		t.queueGraft(l, o)
 		return
 	}
 	switch {
@@ -378,7 +349,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	case a.Hops <= o.hops && (!t.links.isUp(o.alt2) || o.pushedBy(o.alt2)):
 		o.alt2 = l.id
 	}
-	if o.updates > 2 && t.overlay.Size() > keptAdverts && p.mode() == wire.Lazy && !p.is(needed) && t.open(o, l) >= backups {
+	if o.updates > 2 && t.overlay.Size() > muteAbove && p.mode() == wire.Lazy && !p.is(needed) && t.lazyLinks(o, l) >= backups {
 		p.setMode(wire.Mute)
 		t.prune(l, o, wire.Mute)
 	}
@@ -387,28 +358,28 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 // pruneIn handles a prune: the peer of l wants only adverts of o, or nothing of it.
 func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 	p := l.of(o)
-	p.put(chosen, true)
+	p.set(chosen, true)
 	switch {
 	case mode == wire.Mute && o.pushedBy(l.id): // a graft has crossed it, and wins
 	case mode == wire.Mute && p.mode() == wire.Lazy:
-		p.put(needed, false)
-		if t.open(o, l) >= backups {
+		p.set(needed, false)
+		if t.lazyLinks(o, l) >= backups {
 			p.setMode(wire.Mute)
 		} else {
 			t.prune(l, o, wire.Lazy)
 		}
 	case mode == wire.Lazy && p.mode() != wire.Lazy:
-		p.put(needed, p.mode() == wire.Mute)
+		p.set(needed, p.mode() == wire.Mute)
 		p.setMode(wire.Lazy)
 		l.cancelPush(o)
-		if max(p.known, p.told()) < o.Covered && !p.is(inDirty) {
+		if max(p.known, p.advertised()) < o.Covered && !p.is(inPushes) {
 			t.advertise(l, o, t.advertDelay(l, o))
 		}
 	}
 }
 
 // open returns the number of links outside the tree of o that carry adverts of it, without but.
-func (t *trees) open(o *origin, but *link) int {
+func (t *trees) lazyLinks(o *origin, but *link) int {
 	n := 0
 	for _, l := range t.links.all {
 		if p := l.of(o); l != but && (t.overlay.IsFar(but.Peer) || !t.overlay.IsFar(l.Peer)) && l.Up && !o.pushedBy(l.id) && p.mode() == wire.Lazy {
@@ -425,10 +396,10 @@ func (t *trees) open(o *origin, but *link) int {
 // passes it on as if the sponsor had written it. While a network assembles, the links that nodes
 // joined through are the tree. Where neither is known, it is advertised with the request to ask for
 // it.
-func (t *trees) learn(o *origin, from *link) {
+func (t *trees) initTree(o *origin, from *link) {
 	eager := func(*link) bool { return false }
 	sponsor := t.newest(o.Sponsor) // nil too if nothing of it has come yet but by the base: then it has no tree
-	o.tree = true
+	o.hasTree = true
 	switch {
 	case t.overlay.IsYoung():
 		eager = func(l *link) bool { return l.Joined }
@@ -436,13 +407,13 @@ func (t *trees) learn(o *origin, from *link) {
 		eager = func(l *link) bool {
 			return o.Sponsor != 0 && (l.Node == o.Sponsor || sponsor != nil && l.of(sponsor).mode() == wire.Eager)
 		}
-		o.tree = o.Sponsor != 0
+		o.hasTree = o.Sponsor != 0
 	case o.Sponsor != 0 && o.Sponsor == t.node && t.self != nil:
 		eager = func(l *link) bool { return l.of(t.self).mode() == wire.Eager }
 	case sponsor != nil && sponsor.Covered > 0 && t.links.isUp(sponsor.parent):
 		eager = func(l *link) bool { return l.of(sponsor).mode() == wire.Eager }
 	default:
-		o.tree = false
+		o.hasTree = false
 	}
 	for _, l := range t.links.all {
 		if !l.Up {
@@ -458,6 +429,6 @@ func (t *trees) learn(o *origin, from *link) {
 		default:
 			p.setMode(wire.Lazy)
 		}
-		p.put(chosen, true)
+		p.set(chosen, true)
 	}
 }

@@ -14,7 +14,7 @@ func (t *trees) graftDelay(o *origin, to uint64) int64 {
 	case o.updates < settledUpdates:
 		g *= 3
 	}
-	g = min(max(g, t.skew.mean+4*t.skew.dev), 20*t.cfg.Timers.Graft)
+	g = min(max(g, t.pushDelay.mean+4*t.pushDelay.dev), 20*t.cfg.Timers.Graft)
 	if to > o.Covered+1 {
 		// Many infos take longer: a hundredth of the wait for each, up to ten thousand.
 		g += int64(min(to-o.Covered, 1e4)) * (t.cfg.Timers.Graft / 100)
@@ -27,7 +27,7 @@ func (t *trees) graftDelay(o *origin, to uint64) int64 {
 
 // patience returns until when the node waits for the answer to its last graft, before it grafts
 // another peer that covers o up to to.
-func (t *trees) patience(o *origin, to uint64) int64 {
+func (t *trees) graftTimeoutAt(o *origin, to uint64) int64 {
 	if o.graftedAt == 0 {
 		return 0
 	}
@@ -40,9 +40,9 @@ func (t *trees) awaitAnswer(o *origin) {
 		return
 	}
 	o.graftedAt = t.now.Mono
-	o.graftAt = t.patience(o, o.want)
-	for _, a := range o.advs {
-		o.graftAt = min(o.graftAt, t.patience(o, a.to))
+	o.graftAt = t.graftTimeoutAt(o, o.want)
+	for _, a := range o.adverts {
+		o.graftAt = min(o.graftAt, t.graftTimeoutAt(o, a.to))
 	}
 	t.grafts.Push(o.graftAt, o)
 }
@@ -50,9 +50,9 @@ func (t *trees) awaitAnswer(o *origin) {
 // graftSent notes that a graft of o has been sent over l, which may have been busy. The wait for
 // the answer starts now.
 func (t *trees) graftSent(l *link, o *origin) {
-	t.asked++
-	if i := slices.IndexFunc(o.advs, func(a advert) bool { return a.link == l.id }); i >= 0 {
-		o.advs[i].grafts++
+	t.graftsSent++
+	if i := slices.IndexFunc(o.adverts, func(a advert) bool { return a.link == l.id }); i >= 0 {
+		o.adverts[i].grafts++
 	}
 	if l.id == o.parent && o.graftedAt != t.now.Mono {
 		t.awaitAnswer(o)
@@ -63,7 +63,7 @@ func (t *trees) graftSent(l *link, o *origin) {
 // peer for it after delay, unless a push comes before.
 func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due int64) {
 	if o.want <= o.Covered {
-		o.wantSince, o.advs = t.now.Mono, o.advs[:0]
+		o.wantSince, o.adverts = t.now.Mono, o.adverts[:0]
 	}
 	o.want = max(o.want, to)
 	if o.Covered > 0 && !t.links.isUp(o.parent) {
@@ -71,18 +71,18 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 	} else if delay > 0 {
 		delay = max(delay, t.graftDelay(o, to))
 	}
-	if i := slices.IndexFunc(o.advs, func(a advert) bool { return a.link == l.id }); i >= 0 {
-		if a := &o.advs[i]; to > a.to {
+	if i := slices.IndexFunc(o.adverts, func(a advert) bool { return a.link == l.id }); i >= 0 {
+		if a := &o.adverts[i]; to > a.to {
 			a.hops = hops
-			if a.grafts >= maxAsked { // else other advertisers come first
+			if a.grafts >= maxGrafts { // else other advertisers come first
 				a.grafts = 0
 			}
 		}
-		o.advs[i].to, o.advs[i].due = to, due
+		o.adverts[i].to, o.adverts[i].due = to, due
 	} else {
-		o.advs = append(o.advs, advert{link: l.id, to: to, hops: hops, due: due})
+		o.adverts = append(o.adverts, advert{link: l.id, to: to, hops: hops, due: due})
 	}
-	if at := max(t.now.Mono+delay, t.patience(o, to), 1); o.graftAt == 0 || at < o.graftAt {
+	if at := max(t.now.Mono+delay, t.graftTimeoutAt(o, to), 1); o.graftAt == 0 || at < o.graftAt {
 		o.graftAt = at
 		t.grafts.Push(at, o)
 	}
@@ -102,12 +102,12 @@ func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 			d = t.now.Mono - max(o.wantSince, o.pushed)
 			o.pushed = t.now.Mono
 		}
-		d = min(d, 2*max(t.cfg.Timers.Graft, t.skew.mean+4*t.skew.dev))
-		t.skew.dev += (abs(d-t.skew.mean) - t.skew.dev) / 4
-		t.skew.mean += (d - t.skew.mean) / 8
+		d = min(d, 2*max(t.cfg.Timers.Graft, t.pushDelay.mean+4*t.pushDelay.dev))
+		t.pushDelay.dev += (abs(d-t.pushDelay.mean) - t.pushDelay.dev) / 4
+		t.pushDelay.mean += (d - t.pushDelay.mean) / 8
 	}
 	if late && o.Covered >= o.want {
-		o.want, o.graftedAt, o.graftAt, o.advs = 0, 0, 0, o.advs[:0]
+		o.want, o.graftedAt, o.graftAt, o.adverts = 0, 0, 0, o.adverts[:0]
 	}
 }
 
@@ -118,7 +118,7 @@ func abs(d int64) int64 { return max(d, -d) }
 const settledUpdates = 4
 
 // maxAsked is how often a node grafts a peer that advertises something and does not send it.
-const maxAsked = 2
+const maxGrafts = 2
 
 // graftDue grafts a peer for each origin whose push has not come in time.
 func (t *trees) graftDue() {
@@ -132,7 +132,7 @@ func (t *trees) graftDue() {
 		}
 		o.graftAt = 0
 		lost := t.dropAdverts(o)
-		if len(o.advs) == 0 {
+		if len(o.adverts) == 0 {
 			o.want, o.graftedAt = 0, 0
 			if lost {
 				t.replaceParent(o)
@@ -140,7 +140,7 @@ func (t *trees) graftDue() {
 			continue
 		}
 		// A peer may advertise far more than there is, so the smallest advert counts.
-		least := slices.MinFunc(o.advs, func(a, b advert) int { return cmp.Compare(a.to, b.to) }).to
+		least := slices.MinFunc(o.adverts, func(a, b advert) int { return cmp.Compare(a.to, b.to) }).to
 		wait := t.graftDelay(o, least)
 		if least > o.Covered+1 {
 			wait *= 4 // all that is on its way in a burst would come twice
@@ -150,8 +150,8 @@ func (t *trees) graftDue() {
 			t.grafts.Push(at, o)
 			continue
 		}
-		a := slices.MinFunc(o.advs, func(a, b advert) int {
-			return cmp.Or(t.waits(a.link, o)-t.waits(b.link, o), cmp.Compare(a.grafts, b.grafts), cmp.Compare(a.hops, b.hops))
+		a := slices.MinFunc(o.adverts, func(a, b advert) int {
+			return cmp.Or(t.graftQueued(a.link, o)-t.graftQueued(b.link, o), cmp.Compare(a.grafts, b.grafts), cmp.Compare(a.hops, b.hops))
 		})
 		old, several := o.parent, o.want > o.Covered+1
 		t.graft(t.links.find(a.link), o)
@@ -166,7 +166,7 @@ func (t *trees) graftDue() {
 }
 
 // waits returns 1 if a graft of o waits for a link, which is up, else 0.
-func (t *trees) waits(id LinkID, o *origin) int {
+func (t *trees) graftQueued(id LinkID, o *origin) int {
 	if t.links.find(id).of(o).is(wantsGraft) {
 		return 1
 	}
@@ -177,12 +177,12 @@ func (t *trees) waits(id LinkID, o *origin) int {
 // empty. The peer of an empty one is no parent any more; lost says that one was.
 func (t *trees) dropAdverts(o *origin) (lost bool) {
 	o.want = 0
-	o.advs = slices.DeleteFunc(o.advs, func(a advert) bool {
+	o.adverts = slices.DeleteFunc(o.adverts, func(a advert) bool {
 		if a.to <= o.Covered || !t.links.isUp(a.link) {
 			return true
 		}
 		parent := a.link == o.parent
-		if a.grafts >= maxAsked && !(parent && o.progress >= o.graftedAt) {
+		if a.grafts >= maxGrafts && !(parent && o.progress >= o.graftedAt) {
 			if parent {
 				lost = t.unparent(a.link, o)
 			}

@@ -8,7 +8,7 @@ import "github.com/grapevine-go/grapevine/internal/wire"
 // unparent removes a link from the parents and alternates of o. The second parent takes the place
 // of the parent. It reports whether the link was that of a parent.
 func (t *trees) unparent(id LinkID, o *origin) bool {
-	o.noAlternate(id)
+	o.dropAlternate(id)
 	switch id {
 	case o.secondParent:
 		o.secondParent = 0
@@ -33,7 +33,7 @@ func (t *trees) noParent(l *link, o *origin) {
 		t.replaceParent(o)
 	}
 	if !o.orphan {
-		t.takeBack(l, o)
+		t.cancelGraft(l, o)
 	}
 }
 
@@ -42,23 +42,23 @@ func (t *trees) noParent(l *link, o *origin) {
 func (t *trees) withdraw(o *origin) {
 	for _, l := range t.links.all {
 		if l.Up && !o.pushedBy(l.id) && l.of(o).is(wantsGraft) {
-			t.takeBack(l, o)
+			t.cancelGraft(l, o)
 		}
 	}
 }
 
 // replaceParent grafts the alternate of o, or else opens links for adverts.
 func (t *trees) replaceParent(o *origin) {
-	t.takeAlternate(o)
+	t.graftAlternate(o)
 	if o.orphan {
-		t.hearOthers(o)
+		t.unmuteBackups(o)
 	}
 }
 
 // takeAlternate grafts the alternate of o, as the parent or as the second one. It reports whether
 // there is one.
-func (t *trees) takeAlternate(o *origin) bool {
-	o.noAlternate(o.parent)
+func (t *trees) graftAlternate(o *origin) bool {
+	o.dropAlternate(o.parent)
 	if !t.links.isUp(o.alt) {
 		return false
 	}
@@ -68,14 +68,14 @@ func (t *trees) takeAlternate(o *origin) bool {
 		t.graft(alt, o)
 	} else {
 		o.secondParent = alt.id
-		t.pull(alt, o)
+		t.queueGraft(alt, o)
 	}
 	return true
 }
 
 // hearOthers opens two mute links for adverts of o, drawn at random. One of the peers may become
 // the parent.
-func (t *trees) hearOthers(o *origin) {
+func (t *trees) unmuteBackups(o *origin) {
 	var drawn [backups]*link
 	n := 0
 	for _, x := range t.links.all {
@@ -107,7 +107,7 @@ func (t *trees) parentLost(l *link) {
 			continue
 		}
 		alone = false
-		if y := t.newest(x.Node); l.parted && y != nil && y.parent == l.id && (beyond == nil || y.hops < t.newest(beyond.Node).hops) {
+		if y := t.newest(x.Node); l.shed && y != nil && y.parent == l.id && (beyond == nil || y.hops < t.newest(beyond.Node).hops) {
 			beyond = x
 		}
 	}
@@ -115,10 +115,10 @@ func (t *trees) parentLost(l *link) {
 		if !t.unparent(l.id, o) || alone {
 			continue
 		}
-		if !t.takeAlternate(o) && o.orphan && beyond != nil && beyond.of(o).mode() != wire.Eager && o.updates < settledUpdates {
+		if !t.graftAlternate(o) && o.orphan && beyond != nil && beyond.of(o).mode() != wire.Eager && o.updates < settledUpdates {
 			t.graft(beyond, o)
 		}
-		t.hearOthers(o)
+		t.unmuteBackups(o)
 	}
 }
 
@@ -141,7 +141,7 @@ func (t *trees) follow(l *link, o *origin) {
 	if o.secondParent == l.id {
 		o.secondParent = 0
 	}
-	if t.lacksSecond(o) && t.links.isUp(o.parent) && t.links.find(o.parent).of(o).mode() != wire.Eager { // else it has grafted this node since
+	if t.needsSecond(o) && t.links.isUp(o.parent) && t.links.find(o.parent).of(o).mode() != wire.Eager { // else it has grafted this node since
 		o.secondParent = o.parent
 	}
 	o.parent = l.id
@@ -158,7 +158,7 @@ func (t *trees) graft(l *link, o *origin) {
 	t.follow(l, o)
 	o.orphan = false
 	t.awaitAnswer(o)
-	t.pull(l, o)
+	t.queueGraft(l, o)
 }
 
 // adopt replaces the parent of o by the peer of l.
@@ -181,24 +181,24 @@ func (t *trees) pruneLater(parent LinkID, o *origin) {
 // unfollow prunes a peer, unless it is a parent again.
 func (t *trees) unfollow(id LinkID, o *origin) {
 	if !o.pushedBy(id) && t.links.isUp(id) {
-		t.takeBack(t.links.find(id), o)
+		t.cancelGraft(t.links.find(id), o)
 	}
 }
 
 // lacksSecond reports whether a second parent of o is wanted and missing.
-func (t *trees) lacksSecond(o *origin) bool {
+func (t *trees) needsSecond(o *origin) bool {
 	return t.cfg.Parents > 1 && o.updates > 2 && !t.links.isUp(o.secondParent)
 }
 
 // canBeSecond reports whether the peer of l is to become the second parent of o, over so many hops.
 func (t *trees) canBeSecond(l *link, o *origin, hops uint32) bool {
-	return t.lacksSecond(o) && !o.orphan && t.beside(l, o, hops)
+	return t.needsSecond(o) && !o.orphan && t.isNotDescendant(l, o, hops)
 }
 
 // beside reports whether the peer of l is no descendant of this node in the tree of o, if the path
 // over l has so many hops. Descendants that this node pushes to have one hop more than this node,
 // all others two or more.
-func (t *trees) beside(l *link, o *origin, hops uint32) bool {
+func (t *trees) isNotDescendant(l *link, o *origin, hops uint32) bool {
 	return o.hopsSeq == o.Covered && hops <= o.hops+2 && l.of(o).mode() != wire.Eager
 }
 
@@ -244,7 +244,7 @@ func (t *trees) prefers(l *link, o *origin, at int64) bool {
 
 // overtake replaces the parent of o by the best of the peers that have advertised what has just
 // come, if one is better.
-func (t *trees) overtake(o *origin, advs []advert) {
+func (t *trees) adoptFastest(o *origin, advs []advert) {
 	var best *link
 	var at int64
 	for _, a := range advs {

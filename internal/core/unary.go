@@ -26,11 +26,11 @@ type exchange struct {
 // the caller gets no place.
 func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	x := &exchange{node: f.NodeID, inc: f.Exchange.Incarnation}
-	l.enter(calling)
+	l.enter(unary)
 	l.exchange = x
 	c.links.wake(l)
-	if why := cmp.Or(l.unwelcome, c.turnDown(x, f)); why != 0 {
-		c.dismiss(l, why)
+	if why := cmp.Or(l.hs.rejection, c.checkRequest(x, f)); why != 0 {
+		c.refuseRequest(l, why)
 		return
 	}
 	if !c.store.Log.On {
@@ -52,13 +52,13 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	if x.caller != nil && x.node != 0 && x.inc != 0 { // else the next one of that name may be another
 		c.store.Log.Via = x.caller.ID
 	}
-	why := c.delta(l, f)
+	why := c.readDeltas(l, f)
 	c.store.Log.Via = 0
 	var at wire.Place
-	at, x.elsewhere = c.placesOf(f.Exchange)
+	at, x.elsewhere = c.cursorsOf(f.Exchange)
 	switch {
 	case why != 0:
-		c.dismiss(l, why)
+		c.refuseRequest(l, why)
 	case x.caller == nil:
 		c.event(Event{Kind: PeerRedirected, Link: l.id, Node: x.node, Addr: f.Addr})
 		x.bye = &wire.Bye{Reason: wire.Busy, Alternates: c.overlay.Alternates(x.node)}
@@ -68,17 +68,17 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 		x.searchedTo = x.sentTo
 		x.claimed = min(at.Claimed, x.sentTo)
 		x.until = c.now.Mono + interval*3/4 + c.rng.Int64N(interval/2+1)
-		c.hurry()
+		c.answerOldest()
 	}
 }
 
 // hurry ends the wait of the exchange that has waited longest, if more wait than there are places:
 // nodes that want to link need the room.
-func (c *Core) hurry() {
+func (c *Core) answerOldest() {
 	var first *link
 	waiting := 0
 	for _, l := range c.links.all {
-		if x := l.exchange; l.phase == calling && x.bye == nil && x.until > c.now.Mono {
+		if x := l.exchange; l.phase == unary && x.bye == nil && x.until > c.now.Mono {
 			if waiting++; first == nil {
 				first = l
 			}
@@ -92,7 +92,7 @@ func (c *Core) hurry() {
 // placesOf returns up to where a caller has got everything from this node in this life, zero if
 // nowhere, and the same for other nodes, the latest first. The answer hands those back: behind a
 // load balancer, each request of a caller may reach another node.
-func (c *Core) placesOf(x *wire.Exchange) (own wire.Place, elsewhere []wire.Place) {
+func (c *Core) cursorsOf(x *wire.Exchange) (own wire.Place, elsewhere []wire.Place) {
 	if x.MaxSeq <= 0 {
 		return own, nil // first contact, whatever else is said
 	}
@@ -114,11 +114,11 @@ func (c *Core) placesOf(x *wire.Exchange) (own wire.Place, elsewhere []wire.Plac
 }
 
 // turnDown returns the reason to refuse a request unread, 0 if there is none.
-func (c *Core) turnDown(x *exchange, f *wire.Frame) wire.Refusal {
+func (c *Core) checkRequest(x *exchange, f *wire.Frame) wire.Refusal {
 	switch newest := c.store.LatestIncarnation(x.node); {
 	case !c.sameCluster(f.Exchange.ClusterID):
 		return wire.OtherCluster
-	case c.left:
+	case c.state.hasLeft():
 		return wire.Leaving
 	case x.node != 0 && x.node == c.node, x.inc != 0 && newest > x.inc:
 		return wire.DuplicateNode
@@ -131,7 +131,7 @@ func (c *Core) turnDown(x *exchange, f *wire.Frame) wire.Refusal {
 }
 
 // dismiss refuses a request.
-func (c *Core) dismiss(l *link, why wire.Refusal) {
+func (c *Core) refuseRequest(l *link, why wire.Refusal) {
 	x := l.exchange
 	c.event(Event{Kind: PeerRefused, Link: l.id, Node: x.node, Refusal: why})
 	x.bye = &wire.Bye{Reason: why}
@@ -142,15 +142,15 @@ func (c *Core) dismiss(l *link, why wire.Refusal) {
 
 // exchange writes the answer if something is new, or if the caller has waited long enough. It
 // reports whether it has.
-func (f *frame) exchange() bool {
+func (f *frameBuilder) exchange() bool {
 	w, l := f.w, f.l
 	x := l.exchange
 	answer := wire.Exchange{ClusterID: w.cluster}
 	if x.bye == nil {
-		if w.now.Mono < x.until && !x.lacks(&w.store.Log) {
+		if w.now.Mono < x.until && !x.hasNews(&w.store.Log) {
 			return false
 		}
-		has, complete := f.news(x)
+		has, complete := f.changes(x)
 		if complete {
 			f.claims(x)
 		}
@@ -164,13 +164,13 @@ func (f *frame) exchange() bool {
 		f.b = wire.AppendBye(f.b, *x.bye)
 	}
 	f.full = false
-	l.endBy(w.now.Mono+w.cfg.Timers.Ping, parting) // the transport ends it before
+	l.closeBy(w.now.Mono+w.cfg.Timers.Ping, parting) // the transport ends it before
 	return true
 }
 
 // lacks reports whether something new has come for the caller. It looks at each entry once, since a
 // request may wait through many steps.
-func (x *exchange) lacks(log *store.Changelog) bool {
+func (x *exchange) hasNews(log *store.Changelog) bool {
 	for _, e := range log.After(x.searchedTo) {
 		if e.Key != nil && e.IsLast() && !x.knows(&e) {
 			return true
@@ -182,17 +182,17 @@ func (x *exchange) lacks(log *store.Changelog) bool {
 
 // news writes the changelog entries that the caller lacks, as far as the frame has room. It returns
 // the number of the last entry that the caller has now, and whether the caller lacks no other.
-func (f *frame) news(x *exchange) (has uint64, complete bool) {
+func (f *frameBuilder) changes(x *exchange) (has uint64, complete bool) {
 	log := &f.w.store.Log
 	has = x.sentTo
 	for _, e := range log.After(x.sentTo) {
 		if e.Key != nil && e.IsLast() {
 			before, entries := len(f.b), f.entries
 			if !x.knows(&e) {
-				f.public(e.Key.Record)
+				f.unaryInfo(e.Key.Record)
 			}
 			f.writers(e.Key)
-			if before > 0 && len(f.b) > f.most {
+			if before > 0 && len(f.b) > f.limit {
 				f.b, f.entries = f.b[:before], entries
 				return has, false
 			}
@@ -213,7 +213,7 @@ func (x *exchange) knows(e *store.Entry) bool {
 }
 
 // public writes an info for a caller, which counts no ages: with the time at which it expires.
-func (f *frame) public(rec *Record) {
+func (f *frameBuilder) unaryInfo(rec *Record) {
 	f.entries++
 	now, body := f.w.now, f.w.bodyOf(rec)
 	expires := int64(0)
@@ -225,7 +225,7 @@ func (f *frame) public(rec *Record) {
 }
 
 // writers writes who else has written the key, as far as the frame has room: for tens of thousands.
-func (f *frame) writers(k *store.Key) {
+func (f *frameBuilder) writers(k *store.Key) {
 	const others = 4 << 10 // bytes of what is in a frame besides
 	for index, seq := range k.Writers() {
 		if len(f.b)+len(k.Name())+others >= f.w.cfg.Limits.Frame {
@@ -242,11 +242,11 @@ func (f *frame) writers(k *store.Key) {
 }
 
 // claims writes up to where the caller covers each origin that has moved since it was told last.
-func (f *frame) claims(x *exchange) {
+func (f *frameBuilder) claims(x *exchange) {
 	log := &f.w.store.Log
 	for _, e := range log.After(x.claimed) {
 		if o := e.Origin; o != nil && e.IsLast() {
-			if f.over() {
+			if f.isFull() {
 				return
 			}
 			f.b = wire.AppendRange(f.b, wire.Range{NodeID: o.ID.Node, Incarnation: o.ID.Incarnation, To: o.Covered})
