@@ -6,191 +6,201 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// DialID names a dial. The core chooses it.
+// DialID identifies an outgoing connection attempt. The core assigns it.
 type DialID uint32
 
-// Kind says what happened.
+// Kind is the type of an [Input].
 type Kind uint8
 
-// The inputs of a core.
+// Input kinds. Each comment names the fields of [Input] that the kind uses.
 const (
 	_            Kind = iota
-	InStart           // the node starts: Incarnation is what its store remembers, 0 for nothing
-	InPersisted       // Outputs.Persist of this Incarnation is durable
-	InDeadline        // Outputs.Next has come
-	InDialed          // dial Dial succeeded: link Link is open
-	InDialFailed      // dial Dial failed; Reason is one of those that dialFailed knows, or 0
-	InAccepted        // a peer opened link Link
-	InFrame           // Frame arrived on Link; Reason is why its sender is refused, if it introduces one that is
-	InBadFrame        // Link has to end for Reason, as after bytes that are no frame
-	InSent            // the frame handed out for Link was sent
-	InDown            // Link has ended: the last input of it
-	InResolved        // the answer to Outputs.Resolve: Addrs, perhaps none
-	InCommand         // Command, of the application
+	InStart           // the node starts; Incarnation is the last one persisted, or 0
+	InPersisted       // Incarnation, requested by Outputs.Persist, is now durable
+	InDeadline        // the deadline in Outputs.Next has passed
+	InDialed          // Dial succeeded and opened Link
+	InDialFailed      // Dial failed; Reason is Busy, Unauthorized or 0 (see Core.dialFailed)
+	InAccepted        // a peer opened Link
+	InFrame           // Frame arrived on Link; a nonzero Reason means that the driver rejects the sender
+	InBadFrame        // Link must be closed for Reason, for example after undecodable bytes
+	InSent            // the pending frame on Link was sent
+	InDown            // Link is closed; no further input refers to it
+	InResolved        // the resolvers returned Addrs, which may be empty, and Others
+	InCommand         // the application submitted Command
 
-	// In place of InStart, for simulations: they begin in the midst of things.
-	InResume // the node goes on with the life Incarnation, all whose writes are in Config.Base
-	InLinked // of a node that was resumed: link Link is there already; Frame is the peer's Hello, that of a dial or an answer
+	// Simulations use the following kinds instead of InStart, to start from an already running cluster.
+	InResume // the node continues as Incarnation, whose writes are all in Config.Base
+	InLinked // a resumed node already has Link; Frame holds the peer's Hello
 )
 
-// Input is one thing that happened.
+// Input is an event that the driver passes to [Core.Step].
 type Input struct {
-	Kind        Kind
-	Waited      int64 // for how long it may have waited for the driver, in nanoseconds
-	More        bool  // another input follows at once: the core sends frames, and sets Next, only then
+	Kind Kind
+	// Waited is an upper bound, in nanoseconds, on how long the input was queued in the driver. The core uses it to
+	// detect that the process is overloaded.
+	Waited int64
+	// More reports that another input follows immediately. The core defers Outputs.Sends and Outputs.Next until an
+	// input without More, so that a batch of inputs produces one frame per link.
+	More        bool
 	Reason      wire.Refusal
 	Link        LinkID
 	Dial        DialID
 	Incarnation uint64
 	Frame       *wire.Frame
 	Addrs       []wire.Addr
-	Others      Others // InResolved
+	Others      Others // set for InResolved
 	Command     *Command
 }
 
-// Op says what the application wants.
+// Op is the operation that a [Command] requests.
 type Op uint8
 
-// The commands of an application.
+// Operations.
 const (
 	_            Op = iota
-	OpAdd           // write Key
+	OpAdd           // write Value under Key
 	OpDelete        // delete Key
-	OpDescriptor    // set the node's ID and gossip Value, its descriptor, under Key
-	OpResolvers     // the resolvers changed, there are Resolvers of them: ask them again if disconnected
-	OpLeave         // delete the own descriptor and tell the peers; answered when they have it
-	OpSync          // answered at once: everything put in before has been taken in
-	OpCatchUp       // the application waits for Core.CaughtUp: look at once, and more often
-	OpDrain         // the last command: answered when the peers have what this node holds
-	OpRename        // OpDescriptor with another ID, where another process keeps that of this node: its links end, and it joins anew
-	OpReplicate     // answered when Replicas peers hold the record of Key
-	OpCancel        // ends the OpReplicate whose N is Cancels
+	OpDescriptor    // set the node ID to Node, and publish the descriptor Value under Key
+	OpResolvers     // the set of resolvers changed; query them again if the node has no peers
+	OpLeave         // delete this node's descriptor; the reply waits until the peers confirm
+	OpSync          // a barrier: the reply shows that all earlier inputs were processed
+	OpCatchUp       // the application is waiting for Core.CaughtUp, so check it more often
+	OpDrain         // prepare to stop; the reply waits until the peers have this node's writes
+	OpRename        // like OpDescriptor, but replace a node ID that another process owns, and rejoin
+	OpReplicate     // the reply waits until Replicas peers hold the record of Key
+	OpCancel        // cancel the OpReplicate command whose N equals Cancels
 )
 
-// Command is a wish of the application. Its result is a [Reply] with the same N.
+// Command is a request from the application. The core responds with a [Reply] that has the same N.
 type Command struct {
 	N     uint64
 	Op    Op
-	Node  uint64 // OpDescriptor, OpRename
+	Node  uint64 // the node ID, for OpDescriptor and OpRename
 	Key   string
 	Value string
-	TTL   int64 // nanoseconds; 0: for ever
+	TTL   int64 // in nanoseconds; zero means that the entry never expires
 
-	Unseen bool // of OpDelete: also if no info stands under Key, since one may be on its way
+	// Unseen makes OpDelete write a tombstone even if Key has no entry here, because one may still be in flight.
+	Unseen bool
 
-	// Of OpAdd and OpDelete: the version that the application gives the write. If it is not newer
-	// than what stands there, nothing is written. The zero Stamp is none: the write replaces
-	// whatever stands there.
+	// Stamp is an optional version that the application assigns to an OpAdd or OpDelete. The write is dropped
+	// unless Stamp is newer than the timestamp of the current record. With the zero Stamp, the write always
+	// replaces the current record.
 	Stamp wire.Stamp
-	Age   int64 // of a write with a Stamp, in nanoseconds; 0: what the Stamp says
+	// Age is how old a write with a Stamp already is, in nanoseconds. If it is zero, the age is derived from Stamp.
+	Age int64
 
-	// At is the stamp that the driver has already shown to readers for a write without a Stamp, in nanoseconds
-	// since 1970. With 0, the core chooses the stamp.
+	// At is the timestamp that the driver has already shown to readers for a write without a Stamp, in Unix
+	// nanoseconds. If it is zero, the core chooses the timestamp.
 	At int64
 
-	Replicas int    // OpReplicate
-	Cancels  uint64 // OpCancel
+	Replicas int    // for OpReplicate, the number of peers that must confirm the write
+	Cancels  uint64 // for OpCancel, the N of the command to cancel
 
-	horizon int64 // of the record to be written
+	// horizon is copied to the Horizon of the new record. Deletions made at or before that wall time do not apply
+	// to the record.
+	horizon int64
 
-	Restored    bool // an earlier life of the node has held what is written: its record is FromBase
-	BeforeStart bool // of OpResolvers: the application has set them before the node started
-	Resolvers   int  // OpResolvers
+	Restored    bool // the write republishes an existing entry, so its record is marked FromBase
+	BeforeStart bool // for OpResolvers, the application set the resolvers before starting the node
+	Resolvers   int  // for OpResolvers, the new number of resolvers
 }
 
-// Reply ends a command.
+// Reply is the result of the [Command] with the same N.
 type Reply struct {
-	N     uint64
-	Err   Problem
-	Peers int // OpLeave: how many have the news; OpReplicate: how many hold the write, or could
+	N   uint64
+	Err Problem
+	// Peers is, for OpLeave, the number of peers that confirmed the departure. For OpReplicate it is the number of
+	// peers that hold the write or, on failure, that could hold it.
+	Peers int
 }
 
-// Problem is why a command was not done. Text has words for each, and problemErrors in package gossip the
-// error that callers get.
+// Problem is the reason why a command failed. A new Problem needs a message in [Problem.Text] and a matching error
+// in package gossip.
 type Problem uint8
 
-// The problems of a command.
+// Results of a command.
 const (
 	OK           Problem = iota
-	NoNodeID             // only a node with an ID publishes
-	NodeIDSet            // the node has another ID
-	LimitReached         // Limits.Infos; or the last of all stamps stands there
-	OtherCluster         // KeyClusterID with another value
-	Left                 // the node has left
-	TooFewPeers          // OpReplicate
+	NoNodeID             // the node cannot write until it has an ID
+	NodeIDSet            // the node already has a different ID
+	LimitReached         // Limits.Infos is reached, or the key has the highest possible timestamp
+	OtherCluster         // the write would change the cluster ID
+	Left                 // the node has left the cluster
+	TooFewPeers          // too few peers confirmed an OpReplicate
 )
 
-// Text says what is wrong, for people.
+// Text returns a human-readable description of p, or "" for OK.
 func (p Problem) Text() string {
 	return map[Problem]string{NoNodeID: "the node has no ID", NodeIDSet: "the node has another ID",
-		LimitReached: "the node holds no more infos", OtherCluster: "the cluster has another ID",
+		LimitReached: "the node has reached its limit on entries", OtherCluster: "the cluster has another ID",
 		Left: "the node has left", TooFewPeers: "too few peers"}[p]
 }
 
-// Outputs are what the driver has to do, field by field from the top. They are valid until the next
-// Step.
+// Outputs lists the effects of one step. The driver must perform them in the order of the fields. The contents are
+// valid until the next call of [Core.Step].
 type Outputs struct {
-	Persist uint64       // make this incarnation durable, then input InPersisted; 0: nothing
-	Sends   []Send       // at most one frame a link, until its InSent
-	Dials   []Dial       // each ends in InDialed or InDialFailed
-	Closes  []Close      // each ends in InDown
-	Resolve bool         // ask the resolvers, then input InResolved
-	Changes []Change     // of infos, in the order they happened
-	Events  []Event      // for operators
-	Links   bool         // the answer of Core.Links has changed
-	Replies []Reply      // commands done
-	Next    int64        // Mono of the next InDeadline; 0: none
-	Fatal   wire.Refusal // not 0: the node cannot go on (DuplicateNode)
-	Rival   wire.Addr    // with Fatal: where the process is that keeps the node's ID
+	Persist uint64       // an incarnation to persist before reporting InPersisted, or 0
+	Sends   []Send       // frames to send; a link gets no further frame until its InSent
+	Dials   []Dial       // addresses to dial; each results in InDialed or InDialFailed
+	Closes  []Close      // links to close; each results in InDown
+	Resolve bool         // query the resolvers, then report InResolved
+	Changes []Change     // changes to entries, in the order in which they happened
+	Events  []Event      // events to log or count
+	Links   bool         // the result of Core.Links has changed
+	Replies []Reply      // results of completed commands
+	Next    int64        // monotonic time at which to report InDeadline, or 0 for no deadline
+	Fatal   wire.Refusal // if nonzero, the reason why the node must stop (always DuplicateNode)
+	Rival   wire.Addr    // with Fatal, the address of the process that owns this node's ID
 }
 
-// Send is a frame for a link. Nobody changes it any more.
+// Send is an encoded frame to be sent over a link. The core never modifies Frame afterwards.
 type Send struct {
 	Link  LinkID
 	Frame []byte
 }
 
-// Dial asks for a link to Addr.
+// Dial asks the driver to open a link to Addr.
 type Dial struct {
 	ID   DialID
 	Addr wire.Addr
 }
 
-// Close asks for the end of a link.
+// Close asks the driver to close a link.
 type Close struct {
 	Link   LinkID
-	Reason wire.Refusal // 0: nobody's fault
+	Reason wire.Refusal // zero for a normal close
 }
 
-// EventKind says what an operator may want to know.
+// EventKind is the type of an [Event].
 type EventKind uint8
 
-// The events of a core.
+// Event kinds. The comments refer to fields of [Event].
 const (
 	_              EventKind = iota
-	LinkUp                   // admitted
-	LinkDown                 // an admitted link has ended
-	DialFailed               // Addr
-	PeerRefused              // this node refused or ended a link, for Refusal
-	PeerRefusedUs            // a peer refused this node, for Refusal
-	PeerRedirected           // this node was full and named others
+	LinkUp                   // a link completed its handshake
+	LinkDown                 // an established link went down
+	DialFailed               // no node answered at Addr
+	PeerRefused              // this node rejected a peer or closed its link, for the reason in Refusal
+	PeerRefusedUs            // a peer rejected this node, for the reason in Refusal
+	PeerRedirected           // this node had no free connection slot and redirected a peer
 	RedirectedUs
-	ClusterAdopted    // Text is the cluster ID
-	InfoRefused       // an info was not taken in: Text is its key
-	IncarnationRaised // a newer incarnation of this node is about
-	ClockAhead        // an info of Node is stamped further ahead than MaxSkew
-	ClockCorrected    // this node's wall clock is wrong: its stamps are corrected by Offset
-	NoSeeds           // the resolvers name nobody but this node
-	LimitHit          // Limits.Infos or Limits.Origins
-	Suspecting        // Node does not answer at Addr: this node tells the others
-	Refuting          // Node suspects this one, which says that it is alive
-	DuplicateID       // another process, at Addr, has the ID of this node, which keeps it
-	StoredTooLarge    // a stored info is over the limits: Text is its key
-	DeletionsEvicted  // Count deletions were forgotten before their time
-	RetentionExceeded // an unknown info, under the key Text, is older than a deletion that the node has collected
+	ClusterAdopted    // the node learned its cluster ID, which is in Text
+	InfoRefused       // a received entry was not stored; Text is its key
+	IncarnationRaised // a newer incarnation of this node ID exists, so the node took a higher one
+	ClockAhead        // an entry from Node has a timestamp more than MaxSkew in the future
+	ClockCorrected    // the local wall clock is wrong, so timestamps are now adjusted by Offset
+	NoSeeds           // the resolvers returned no address other than this node's
+	LimitHit          // Limits.Infos or Limits.Origins was reached; Text says which
+	Suspecting        // Node does not answer at Addr, so this node publishes a suspicion
+	Refuting          // Node suspects this node, which responds with a fresh descriptor
+	DuplicateID       // the process at Addr uses this node's ID; this node keeps the ID
+	StoredTooLarge    // a persisted entry exceeds the size limits; Text is its key
+	DeletionsEvicted  // Count tombstones were evicted before the end of their retention
+	RetentionExceeded // the entry with the key in Text may have been resurrected; see Core.warnIfResurrected
 )
 
-// Event is something an operator may want to know.
+// Event reports something that matters to operators. The driver logs or counts it.
 type Event struct {
 	Kind    EventKind
 	Link    LinkID
@@ -199,37 +209,38 @@ type Event struct {
 	Refusal wire.Refusal
 	Text    string
 	Count   int
-	Offset  int64       // nanoseconds
-	Ending  Ending      // of a LinkDown
-	Reason  wire.Reason // of a PeerRefused that answers a Hello: what the peer wanted the link for
-	Cluster string      // of a PeerRefused or PeerRefusedUs: that of the peer, "" if it did not say
+	Offset  int64       // for ClockCorrected, the correction in nanoseconds
+	Ending  Ending      // for LinkDown, why the link went down
+	Reason  wire.Reason // for a PeerRefused during the handshake, why the peer dialed
+	Cluster string      // for PeerRefused and PeerRefusedUs, the peer's cluster ID, if known
 }
 
-// Ending says why a core has ended an admitted link by itself, where no PeerRefused or
-// PeerRefusedUs says so before.
+// Ending is the reason why an established link went down. If a PeerRefused or PeerRefusedUs event precedes the
+// LinkDown event, that event has the more specific reason.
 type Ending uint8
 
-// The endings of a link.
+// Reasons for a LinkDown event.
 const (
-	Lost     Ending = iota // the core did not end it: the transport reported the end, and knows why
-	Silent                 // nothing arrived for three ping periods
-	Spare                  // one of the two nodes has enough links without it
-	Replaced               // the two nodes have a newer link, or the peer has started again
-	Renamed                // this node takes another ID
+	Lost     Ending = iota // the transport reported that the link is closed
+	Silent                 // no frame arrived for three ping intervals
+	Spare                  // one of the two nodes has enough links without this one
+	Replaced               // a newer link connects the same nodes, or the peer restarted
+	Renamed                // this node is changing its ID
 )
 
-// Others says whether the resolvers name anybody but this node.
+// Others summarizes whether the resolvers returned any node other than this one. A starting node uses it to decide
+// whether it may be the first node of its cluster.
 type Others uint8
 
-// What the resolvers say.
+// Outcomes of a query to the resolvers.
 const (
-	SomeOthers Others = iota // they name others, or cannot say
-	NotYet                   // a name does not exist, and nobody else is named
-	NoOthers                 // all have answered, and name nobody else
-	AllOthers                // all have answered, and name others
+	SomeOthers Others = iota // the result is incomplete or inconclusive, so other nodes may exist
+	NotYet                   // a host name does not exist yet, and no other node was returned
+	NoOthers                 // every resolver responded, and none returned another node
+	AllOthers                // every resolver responded, and at least one returned another node
 )
 
-// What a core says of infos, in the words of its store.
+// Aliases for the types of package store that appear in the API of the core.
 type (
 	LinkID     = store.LinkID
 	Record     = store.Record
@@ -237,29 +248,31 @@ type (
 	ChangeKind = store.ChangeKind
 )
 
-// Compare orders records of one key: the larger one wins, except as [store.Wins] says.
+// Compare orders two records of the same key. The larger record wins a conflict, with the one exception that
+// [store.Wins] describes.
 func Compare(a, b *Record) int { return store.Compare(a, b) }
 
-// Retention returns for how long nodes retain a deletion, in nanoseconds.
+// Retention returns how long nodes retain a tombstone, in nanoseconds.
 func Retention(tombstoneTTL int64) int64 { return store.Retention(tombstoneTTL) }
 
-// FromBase is the link of records that were here at the start: of [Config].Base, and restored ones.
+// FromBase is the value of Record.From for records that the node had at startup, either from [Config].Base or from
+// disk.
 const FromBase = store.FromBase
 
-// The changes that a core tells of.
+// Kinds of [Change].
 const (
 	Added     = store.Added
 	Updated   = store.Updated
 	Refreshed = store.Refreshed
-	Unchanged = store.Unchanged // readers keep what they have: the Record, a descriptor, has yet to take effect
+	Unchanged = store.Unchanged // a new descriptor is stored, but readers keep the old one for now
 	Deleted   = store.Deleted
 	Expired   = store.Expired
 	Moved     = store.Moved
-	Buried    = store.Buried // told of if [Config].Buried is set
+	Buried    = store.Buried // a key without a live entry got a tombstone or expired record; see [Config].Buried
 )
 
-// Now is the time of an input. Mono never goes back; Wall may jump. Both are in nanoseconds, Wall
-// since 1970.
+// Now is the time at which an input is processed, in nanoseconds. Mono is monotonic and never decreases. Wall is
+// Unix time and may jump in either direction.
 type Now struct{ Mono, Wall int64 }
 
 const never = due.Never

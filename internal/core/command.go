@@ -5,7 +5,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// command does what the application asks for.
+// command executes a command of the application. It replies in the same step, unless the command has to wait for
+// peers.
 func (c *Core) command(cmd *Command) {
 	reply := Reply{N: cmd.N}
 	switch cmd.Op {
@@ -41,7 +42,8 @@ func (c *Core) command(cmd *Command) {
 	c.out.Replies = append(c.out.Replies, reply)
 }
 
-// writeFor does a write of the application. What the node writes by itself does not come here: see writeOwn.
+// writeCommand validates and performs a write or deletion that the application requested. The writes that the
+// protocol itself makes use writeOwn instead.
 func (c *Core) writeCommand(cmd *Command) Problem {
 	ks, isVersion := c.current(c.store.Key(cmd.Key)), cmd.Stamp != wire.Stamp{}
 	switch {
@@ -53,7 +55,7 @@ func (c *Core) writeCommand(cmd *Command) Problem {
 		return LimitReached
 	case cmd.Key == syskeys.ClusterID && cmd.Op == OpAdd && !c.sameCluster(cmd.Value):
 		return OtherCluster
-	case ks != nil && ks.Record.Stamp == lastStamp: // only somebody who means harm writes that
+	case ks != nil && ks.Record.Stamp == lastStamp: // only a faulty or malicious peer writes this timestamp
 		return LimitReached
 	case isVersion && cmd.Op == OpAdd:
 		c.writeVersion(ks, cmd, wire.Live)

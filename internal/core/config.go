@@ -5,57 +5,64 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Config is what a core is made of.
+// Config holds the settings of a [Core]. The core applies no defaults except those documented here.
 type Config struct {
 	ClusterID string
-	Node      uint64                // 0: not known yet
-	Name      string                // goes into each Hello, for the people who read the peer's log
-	Addr      wire.Addr             // where peers dial this node
-	Seed      uint64                // of all randomness
-	Instance  uint64                // random, told apart from every other process
-	MaxPeers  int                   // cap of links each way
-	Parents   int                   // peers that push the infos of each origin to this node, 1 or 2; 0: 1
-	OwnInfos  []OwnInfo             // infos this node writes again and again
-	Base      *Base                 // what the node holds from the start; nil: nothing
-	HadStore  bool                  // an earlier life has kept infos on disk, perhaps none
-	Stored    []*Record             // infos from the disk of the node, see restore; the core owns them
-	Collected int64                 // what Core.Collected returned before the restart
-	Memory    func(size int) []byte // returns memory for a frame, perhaps none; nil: each frame gets new memory
-	Buried    bool                  // also tell of deletions and expired records of keys that had no live info
-	Resolvers int                   // how many there are
+	Node      uint64                // the node ID, or 0 if it is not known yet
+	Name      string                // sent in each Hello, so that peers can log it
+	Addr      wire.Addr             // the address at which peers dial this node
+	Seed      uint64                // seeds all random choices
+	Instance  uint64                // a random number that distinguishes this process from all others
+	MaxPeers  int                   // the maximum number of links in each direction
+	Parents   int                   // how many peers push each origin's writes to this node: 1 (the default) or 2
+	OwnInfos  []OwnInfo             // entries that the node publishes and keeps refreshing
+	Base      *Base                 // the initial state of a simulated node, or nil
+	HadStore  bool                  // an earlier incarnation persisted its entries, even if Stored is empty
+	Stored    []*Record             // the records loaded from disk; the core takes ownership
+	Collected int64                 // the result of Core.Collected before the restart
+	Memory    func(size int) []byte // optionally supplies a buffer for each outgoing frame
+	Buried    bool                  // also report tombstones and expired records of keys that had no live entry
+	Resolvers int                   // the initial number of resolvers
 	Limits    Limits
 	Timers    Timers
 
-	Sentinel    int64 // lifetime of a sentinel that nobody chose to keep, in nanoseconds; 0: this node keeps none by default
-	ClusterLife int64 // lifetime of the cluster ID that goes with it
+	// Sentinel is the TTL, in nanoseconds, of the default sentinel, which is written when no node is configured to
+	// write one. If it is zero, this node never writes the default sentinel.
+	Sentinel int64
+	// ClusterLife is the TTL, in nanoseconds, of the cluster ID entry that is refreshed along with the default
+	// sentinel.
+	ClusterLife int64
 }
 
-// OwnInfo is an info that a core writes by itself. It writes those of [Config.OwnInfos] whenever half of their
-// life is over, as long as the node has an ID.
+// OwnInfo is an entry that the core writes without a command from the application. Once the node has an ID, the
+// core refreshes each entry in [Config].OwnInfos when half of its TTL has elapsed.
 type OwnInfo struct {
 	Key, Value string
 	TTL        int64
 }
 
-// Limits bound what a core holds.
+// Limits bounds the memory that a core uses and the size of its messages.
 type Limits struct {
-	Infos   int // keys, as Store.Filled counts them, at which this node writes no new one
-	Spare   int // more of them that it takes from peers: these may have written while they had room
-	Origins int // incarnations of nodes
-	Frame   int // bytes of a frame it makes, and takes
+	// Infos is the number of keys, as counted by Store.Filled, at which the node stops writing new keys.
+	Infos int
+	// Spare is the number of keys above Infos that the node still accepts from peers. Several nodes may write new
+	// keys concurrently while each is just below the limit.
+	Spare   int
+	Origins int // the maximum number of known node incarnations
+	Frame   int // the maximum size of a sent or received frame, in bytes
 
-	Tombstones int // deletions that the node retains; 0: see budget
+	Tombstones int // the maximum number of tombstones; zero selects the defaults in budget
 
-	// Bytes of a key and of a value that the node and its peers take. 0: they take any, and the node does not
-	// tell its peers.
+	// Key and Value are the maximum sizes of a key and of a value, in bytes. If Value is zero, sizes are unlimited
+	// and the node advertises no limits to its peers.
 	Key, Value int
 }
 
-// room returns how many keys there may be, those that peers have written included.
+// capacity returns the maximum number of keys, including those accepted from peers above the local write limit.
 func (l *Limits) capacity() int { return l.Infos + l.Spare }
 
-// budget returns the limits on records that are not live. By default a node holds as many recent deletions
-// as released nodes do, but retains fewer of them: a month of deletions at that rate would take gigabytes.
+// budget returns the limits on tombstones and expired records. By default a node holds as many recent tombstones as
+// earlier releases do, but retains fewer old ones, because a month of deletions at that rate would take gigabytes.
 func (l *Limits) budget() store.Budget {
 	const maxLapsed, maxRetained = 1 << 16, 1 << 17
 	b := store.Budget{Lapsed: min(l.capacity(), maxLapsed), Deletions: l.capacity(), Retained: min(l.capacity(), maxRetained)}
@@ -65,32 +72,44 @@ func (l *Limits) budget() store.Budget {
 	return b
 }
 
-// Retained returns how many deletions a node retains for the whole retention period.
+// Retained returns how many tombstones a node keeps for the whole retention period.
 func (l *Limits) Retained() int { return l.budget().Retained }
 
-// FrameOverhead is how many bytes of a frame may be taken by other things than the key and value of its one
-// large info.
+// FrameOverhead is the number of bytes that a frame with one large entry may need in addition to the key and value.
 const FrameOverhead = 2 * wire.MaxExtra
 
-// hold reports whether peers with the same limits take an info.
+// allow reports whether a peer with these limits would accept the entry b.
 func (l *Limits) allow(b *wire.Body) bool {
 	key, value := len(b.Key()), len(b.Value())
 	return l.Value == 0 || key <= l.Key && value <= l.Value && key+value+FrameOverhead <= l.Frame
 }
 
-// Timers are durations in nanoseconds.
+// Timers holds the intervals and timeouts of the protocol, in nanoseconds.
 type Timers struct {
-	Ping         int64 // an idle link is pinged this often, and ended after three of them without any frame
-	Advert       int64 // an advert waits this long for a payload to ride with
-	Graft        int64 // an advertised info is waited for this long before it is asked for
-	Pace         int64 // a link sends a burst of two frames, then one each Pace; once the network has settled, two
-	Interval     int64 // an exchange without news is answered after about this long, and ten of them without one free the place
-	Resolve      int64 // a node asks its resolvers this often, at most: without a link, or as long as no seed has answered
-	TombstoneTTL int64 // an expired info is remembered this long, and a deletion for its Retention, if there is room
-	MaxSkew      int64 // stamps further ahead do not move the hybrid clock
+	// Ping is the heartbeat interval of an idle link. A link is closed after three intervals without a frame.
+	Ping int64
+	// Advert is how long an announcement may be delayed in the hope of sharing a frame with other data.
+	Advert int64
+	// Graft is how long a node waits for an announced write to be pushed before it requests the write.
+	Graft int64
+	// Pace rate-limits each link. After a burst of two frames, the link sends one frame per Pace, or two once the
+	// membership is stable.
+	Pace int64
+	// Interval is roughly how long a unary request waits for changes before it gets an empty response. A caller
+	// loses its connection slot after ten intervals without a request.
+	Interval int64
+	// Resolve is the minimum time between queries to the resolvers while the node has no link or no seed has
+	// answered.
+	Resolve int64
+	// TombstoneTTL is how long the record of an expired entry is kept. Tombstones are kept longer, for
+	// Retention(TombstoneTTL).
+	TombstoneTTL int64
+	// MaxSkew is how far a received timestamp may be ahead of the local clock and still advance the hybrid logical
+	// clock.
+	MaxSkew int64
 }
 
-// DefaultTombstoneTTL is the TombstoneTTL of real and simulated nodes that set none. Many texts and tests
-// spell it out, as a day or 24 hours, and docs/guide/durability.md has times that follow from it. The constant
-// longLived of package store is a day, too, and must stay one.
+// DefaultTombstoneTTL is the default Timers.TombstoneTTL of real and simulated nodes. If you change it, search the
+// docs and tests for "24 hours" and "a day", and update the times derived from it in docs/guide/durability.md. The
+// constant longLived in package store is also one day, but it is part of the protocol and must not change.
 const DefaultTombstoneTTL = 24 * 3600e9

@@ -6,23 +6,24 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// replicas answers OpReplicate. It asks each peer how far it holds the origin of the awaited record. Marks and
-// adverts would not do, because a full node covers writes that it has not kept. One answer confirms all
-// earlier writes of the origin, so concurrent writers share a question.
+// replicas implements OpReplicate, which waits until enough peers have stored a write. It pings each peer to ask up
+// to which sequence number the peer holds the write's origin. High-water marks and announcements cannot serve as
+// acknowledgments, because a full node advances its marks over writes that it has dropped. One response confirms
+// all earlier writes of the origin, so concurrent writers share a request.
 type replicas struct {
 	*env
 	waits []*replication
-	at    int64 // Mono of the next question, while there are waits
+	at    int64 // monotonic time at which to send the next request, while waits is not empty
 }
 
-// replication is one OpReplicate.
+// replication is an OpReplicate command in progress.
 type replication struct {
 	cmd     *Command
-	target  wire.Mark // the write to be held; zero while no origin stands for the record
-	holders []uint64  // IDs of the peers that have confirmed it
+	target  wire.Mark // the write to be confirmed; zero while the record is only loaded from disk and has no origin
+	holders []uint64  // IDs of the peers that have confirmed the write
 }
 
-// await begins to wait for cmd.
+// await starts waiting for the acknowledgments that cmd asks for.
 func (r *replicas) await(cmd *Command) {
 	r.waits = append(r.waits, &replication{cmd: cmd})
 	for _, l := range r.links.all {
@@ -32,7 +33,7 @@ func (r *replicas) await(cmd *Command) {
 	}
 }
 
-// cancel ends the wait of the command n, if it still waits.
+// cancel fails the command n with TooFewPeers, if it is still waiting.
 func (r *replicas) cancel(n uint64) {
 	if i := slices.IndexFunc(r.waits, func(w *replication) bool { return w.cmd.N == n }); i >= 0 {
 		r.out.Replies = append(r.out.Replies, Reply{N: n, Err: TooFewPeers, Peers: len(r.waits[i].holders)})
@@ -40,7 +41,7 @@ func (r *replicas) cancel(n uint64) {
 	}
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (r *replicas) next() int64 {
 	if len(r.waits) == 0 {
 		return never
@@ -48,7 +49,8 @@ func (r *replicas) next() int64 {
 	return r.at
 }
 
-// due asks the peers that have yet to confirm a write, and ends the waits that are decided.
+// due asks the peers that have not yet confirmed a write, and replies to the commands that have succeeded or can no
+// longer succeed.
 func (r *replicas) due() {
 	if len(r.waits) > 0 {
 		r.at = never
@@ -56,16 +58,16 @@ func (r *replicas) due() {
 	}
 }
 
-// advance does so for one wait, and reports whether it has ended.
+// advance does the work of due for one command, and reports whether it replied.
 func (r *replicas) advance(w *replication) bool {
 	if w.target.NodeID == 0 {
 		if rec := r.store.Record(w.cmd.Key); rec != nil {
 			w.target = wire.Mark{NodeID: rec.Node, Incarnation: rec.Incarnation, Seq: rec.Seq}
-		} else if o := r.store.Origin(r.node, r.inc); o != nil { // the record is already evicted
+		} else if o := r.store.Origin(r.node, r.inc); o != nil { // the record has been evicted, so wait for this node's latest write
 			w.target = wire.Mark{NodeID: r.node, Incarnation: r.inc, Seq: o.Covered}
 		}
 	}
-	var open []*link // to peers that may still confirm it
+	var open []*link // links to the peers that may still confirm the write
 	for _, l := range r.links.all {
 		h, t := l.acks.confirmed, w.target
 		switch {
@@ -91,13 +93,13 @@ func (r *replicas) advance(w *replication) bool {
 	return true
 }
 
-// ask asks the peer of l about the origin of target, unless it was asked too recently.
+// ask asks the peer of l how far it holds the origin of target, unless the link is still backing off.
 func (r *replicas) ask(l *link, target wire.Mark) {
 	if target.NodeID == 0 {
 		return
 	}
 	if r.now.Mono >= l.acks.askAt {
-		l.acks.asked, l.acks.askAt = true, r.now.Mono+r.cfg.Timers.Ping // the question or the answer may be lost
+		l.acks.asked, l.acks.askAt = true, r.now.Mono+r.cfg.Timers.Ping // retry then, in case the request or response is lost
 		if !slices.ContainsFunc(l.out.pings, func(p wire.Ping) bool { return p.Ask && p.Holds.NodeID != 0 }) {
 			l.out.queuePing(wire.Ping{Ask: true, Holds: target})
 			r.links.wake(l)
@@ -106,7 +108,8 @@ func (r *replicas) ask(l *link, target wire.Mark) {
 	r.at = min(r.at, l.acks.askAt)
 }
 
-// pingIn handles a question or an answer. A node that is short of room confirms nothing.
+// pingIn handles a request for an acknowledgment, or the response to one. A node that has dropped entries because
+// it is full confirms nothing.
 func (r *replicas) pingIn(l *link, p *wire.Ping) {
 	if !p.Ask {
 		l.acks.backoff = min(max(2*l.acks.backoff, r.cfg.Timers.Graft), r.cfg.Timers.Ping)
@@ -124,10 +127,10 @@ func (r *replicas) pingIn(l *link, p *wire.Ping) {
 	r.links.wake(l)
 }
 
-// receipt is what a peer has said of the writes that it holds: see replicas.
+// ackState tracks which writes a peer has acknowledged. It belongs to replicas.
 type ackState struct {
-	confirmed wire.Mark // its last answer
-	asked     bool      // a question is unanswered
-	askAt     int64     // Mono from which it may be asked again
-	backoff   int64     // between an answer and the next question; it doubles while answers stay the same
+	confirmed wire.Mark // the origin and sequence number in the peer's last response
+	asked     bool      // a request is outstanding
+	askAt     int64     // monotonic time before which no further request is sent
+	backoff   int64     // delay between a response and the next request; doubles while the peer makes no progress
 }

@@ -6,19 +6,21 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// takeIn stores an info that came over l. If there is no room, it only forwards the info.
+// apply merges an entry of origin o, received over l, into the store. If the store is full, it only relays the
+// entry.
 //
-// A rule that refuses infos here has these traps:
+// Before adding a rule that rejects entries here, consider the following:
 //
-//   - An info names its writer by ID only, and unsigned. The names that gossip.Admission checks are those of
-//     the peer that has brought it.
-//   - The frame's range covers a refused info, too, and the node passes that range on. If only some nodes
-//     refuse the info, as beside earlier releases, nodes differ for good, and their digests need not show it.
-//   - Writes that a frame names without their infos, its standins, do not come here: see Core.delta.
-//   - Stored infos do not come here either, and the core has them without their writers: see Core.restore.
-//   - Writes of this node do not come here. Those of the application pass submit in gossip/writes.go, which
-//     can return an error to the caller, and Core.writeFor. Core.writeAsOwn, Core.defendDeletion and Core.takeOver
-//     write infos of others, or of a former ID. Nodes have to be able to write the keys of syskeys.IsReserved.
+//   - An entry identifies its writer only by an unsigned node ID. gossip.Admission authenticates the peer that
+//     delivered the entry, not the writer.
+//   - The frame's range also includes a rejected entry, and the node forwards that range. If only some nodes reject
+//     the entry, as in a cluster with older releases, replicas diverge permanently, and their digests may not show
+//     it.
+//   - Superseded-write markers bypass this function; see readDeltas.
+//   - So do entries loaded from disk, whose writers are unknown; see restore.
+//   - So do this node's own writes. Those of the application go through writeCommand, and before that through
+//     package gossip, which can return an error to the caller. writeAsOwn, defendDeletion and takeOver republish
+//     the entries of other origins. Every node must remain able to write the reserved keys.
 func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	now := c.now.Mono
 	if in.Key() == syskeys.ClusterID && in.State == wire.Live && !c.sameCluster(in.Value()) {
@@ -39,7 +41,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		c.warnIfResurrected(rec, o)
 	} else if rec.State == wire.Live && k.Record.State != wire.Live && !store.Wins(rec, k.Record) {
 		c.defendDeletion(k, rec, o, l)
-		k = c.store.KeyOf(&in.Body) // the budget may have evicted it
+		k = c.store.KeyOf(&in.Body) // writing the tombstone may have evicted the key
 	}
 	k = c.defendStored(k, rec)
 	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp) > 0) {
@@ -50,7 +52,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		c.relayInfo(in, rec, o, l)
 	default:
 		if passes != nil {
-			c.store.DropPassing(passes) // there is room for it now
+			c.store.DropPassing(passes) // the key was being relayed, but now fits in the store
 		}
 		c.put(k, rec, o)
 		if k == nil && in.Seq <= o.Covered && !o.Lacks(in.Seq-1) && l.exchange == nil {
@@ -68,8 +70,9 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	}
 }
 
-// revive forwards an info of o that came over from, although this node had covered it: the node has collected
-// the deletion (see exchangeAll). Its other peers cover the info too, so no tree would bring it to them.
+// forwardResurrected forwards an entry that arrived over from although it is below this node's high-water mark.
+// That happens when the node has garbage-collected the tombstone that deleted it; see antiEntropy.exchangeAll. The
+// other peers' marks are also past the entry, so normal dissemination would never reach them.
 func (c *Core) forwardResurrected(rec *Record, o *origin, from *link) {
 	if rec.State != wire.Live {
 		return
@@ -82,28 +85,30 @@ func (c *Core) forwardResurrected(rec *Record, o *origin, from *link) {
 	}
 }
 
-// closer notes that a known record also came over fewer hops.
+// noteShorterPath updates the recorded route of an entry that has arrived again over fewer hops.
 func (c *Core) noteShorterPath(k *store.Key, in *wire.Info, l *link) {
 	if in.Hops >= k.Record.Hops || k.Record.From == 0 {
 		return
 	}
 	rec := k.Reroute(in.Hops, l.id)
-	if rec.State == wire.Live && !c.moves.isPending(rec.Key()) { // else readers do not have it
+	if rec.State == wire.Live && !c.moves.isPending(rec.Key()) { // readers do not see deleted entries or delayed descriptors
 		c.out.Changes = append(c.out.Changes, Change{Kind: Moved, Record: rec, Redundant: true})
 	}
 }
 
-// put stores a record under its key, nil if there is none yet, and handles the change.
+// put stores rec, a write of o, and handles the resulting change. k is the existing state of the key, or nil for a
+// new key.
 func (c *Core) put(k *store.Key, rec *Record, o *origin) {
 	c.changed(c.store.Put(k, c.now.Mono, rec, o.Origin))
 }
 
-// expiredAtOnce is how many keys expire handles before the driver takes its next messages. Where more end
-// at one time, the core asks for another step at once, and frames and timers get their turn in between.
+// maxExpiredPerBatch bounds the keys expired per batch of inputs. If more expire at the same time, the core
+// requests an immediate deadline, so that frames and timers are not starved in the meantime.
 const maxExpiredPerBatch = 2048
 
-// expire expires the infos whose time has come, and handles the changes. Some may be left. So code that
-// changes a key calls current first, code that reads one uses liveInfo, and frames get their infos by bodyOf.
+// expire expires entries whose TTL has elapsed, up to maxExpiredPerBatch. Because some may remain, code that
+// modifies a key must call current first, code that reads one must use liveInfo, and frames must encode records
+// with bodyOf.
 func (c *Core) expire() {
 	for ; c.expired < maxExpiredPerBatch && c.store.FirstExpiry() <= c.now.Mono; c.expired++ {
 		ch, old, ok := c.store.Expire(c.now.Mono)
@@ -114,15 +119,16 @@ func (c *Core) expire() {
 	}
 }
 
-// current returns k as it is now, nil if its time is over: expire may not have come to it yet. k may be nil.
+// current expires k if its TTL has elapsed and expire has not processed it yet. It returns k, or nil if k is nil or
+// the key has been removed.
 func (c *Core) current(k *store.Key) *store.Key {
 	k, ch, old := c.store.ExpireKey(c.now.Mono, k)
 	c.changed(ch, old)
 	return k
 }
 
-// changed handles a change of what stands under a key, where old stood before: it reports the
-// change, and acts on keys that mean something to the protocol.
+// changed reports a change of the store to the driver, and reacts to changes of reserved keys. old is the record
+// that was replaced, or nil.
 func (c *Core) changed(ch Change, old *Record) {
 	rec := ch.Record
 	switch ch.Kind {
@@ -132,7 +138,7 @@ func (c *Core) changed(ch Change, old *Record) {
 		if rec.Key() == syskeys.Sentinel {
 			c.sentinel.foundDead()
 		}
-		if c.cfg.Buried || rec.From == FromBase && rec.Node == c.node { // a rewritten deletion is a write of this node
+		if c.cfg.Buried || rec.From == FromBase && rec.Node == c.node { // a republished tombstone is a write of this node, so the driver must see it
 			c.out.Changes = append(c.out.Changes, ch)
 		}
 		return
@@ -145,17 +151,18 @@ func (c *Core) changed(ch Change, old *Record) {
 	own := &c.ownInfos.descriptor
 	if c.suspicions.changed(rec) && own.Key != "" {
 		c.event(Event{Kind: Refuting, Node: rec.Node})
-		own.at = c.now.Mono // written again, it makes the suspicion void
+		own.at = c.now.Mono // a fresh descriptor refutes the suspicion
 	}
 	c.duplicates.idClaimed(rec)
 	switch rec.Key() {
 	case own.Key:
 		c.duplicates.described(rec)
 		if isOwn := rec.Node == c.node && rec.Incarnation == c.inc; !isOwn && rec.Key() != "" {
-			// An earlier life wrote it, when the clock was ahead, or another node did.
+			// This node's descriptor was overwritten, by another node or by an earlier incarnation whose clock was
+			// ahead. Write it again, at most once per ping interval.
 			own.at = max(c.now.Mono, own.wrote+c.cfg.Timers.Ping)
 			if c.duplicates.lostToPredecessor(rec) {
-				own.at = c.now.Mono // peers have not heard yet where this life is
+				own.at = c.now.Mono // do not wait: the peers have not learned this incarnation's address yet
 			}
 		}
 	case syskeys.ClusterID:
@@ -164,13 +171,14 @@ func (c *Core) changed(ch Change, old *Record) {
 		}
 	case syskeys.Sentinel:
 		if rec.State == wire.Live && rec.Value() == DefaultSentinel && rec.From != 0 {
-			c.ownInfos.refreshNow(syskeys.Sentinel) // another node keeps it by default
+			c.ownInfos.refreshNow(syskeys.Sentinel) // replace the default sentinel if this node is configured to write one
 		}
 		c.sentinel.changed(ch.Kind, rec)
 	}
 }
 
-// adoptCluster sets the cluster of a node that has none, and tells its peers that have none either.
+// adoptCluster sets the cluster ID if the node does not have one yet, and passes it on to peers that do not have
+// one either.
 func (c *Core) adoptCluster(id string) {
 	if c.cluster == "" && id != "" {
 		c.cluster = id

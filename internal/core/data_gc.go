@@ -6,26 +6,26 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
-// forgetPings is how often a node looks for origins to forget, in ping periods.
+// gcPings is the time between garbage collection passes, in ping intervals.
 const gcPings = 60
 
-// forgetter frees what this node knows of origins that have ended: lives of nodes all of whose infos are
-// replaced, or expired and forgotten. A node forgets one by itself, since peers that still know the origin
-// do not miss it: see store.Counts.
+// originGC garbage-collects origins: past incarnations whose writes have all been overwritten or have expired and
+// been removed. Each node does this independently. No coordination is needed, because such an origin is not part of
+// the digest; see store.Counts.
 //
-// Releases before this rule show the marks of all origins for ever. As long as a member runs one, nobody
-// forgets an origin.
+// Releases 1 and 2 include every origin in their digests forever. While any member runs one of them, no node
+// collects origins, or the digests would never agree.
 type originGC struct {
 	*env
 	trees  *trees
-	legacy map[uint64]bool // members of such releases
-	at     int64           // Mono of the next look
+	legacy map[uint64]bool // IDs of the members that never collect origins
+	at     int64           // monotonic time of the next regular pass
 
-	pressureAt int64 // Mono from which the node looks earlier, if there is little room
+	pressureAt int64 // monotonic time before which nearing Limits.Origins does not trigger an early pass
 }
 
-// described notes whether a member says in its descriptor that it forgets origins. d is nil if the node is no
-// member any more.
+// described records whether a member's descriptor d says that it collects origins. d is nil if the node is no
+// longer a member.
 func (f *originGC) described(node uint64, d *gossippb.NodeDescriptor) {
 	if node == f.node || d == nil || d.Forgets {
 		delete(f.legacy, node)
@@ -38,8 +38,8 @@ func (f *originGC) described(node uint64, d *gossippb.NodeDescriptor) {
 	f.store.KeepAll(len(f.legacy) > 0)
 }
 
-// due forgets the origins that nobody has needed since the last look. If there is little room for others, it
-// forgets all that nobody needs now, and then the first deletions, to free their origins.
+// due collects the origins that have been unused for two consecutive passes. Close to Limits.Origins, it collects
+// every unused origin immediately, and then evicts the oldest tombstones to free the origins that they refer to.
 func (f *originGC) due() {
 	limit := f.cfg.Limits.Origins
 	isCrowded := f.store.Known() > limit*7/8 && f.now.Mono >= f.pressureAt
@@ -56,14 +56,14 @@ func (f *originGC) due() {
 		for f.store.Known() > limit*3/4 && f.store.Evict(limit/8+1) {
 			f.collectUnused(true)
 		}
-		if f.pressureAt = 0; f.store.Known() > limit*3/4 { // nearly all are needed
+		if f.pressureAt = 0; f.store.Known() > limit*3/4 { // most origins are in use, so do not retry in every step
 			f.pressureAt = f.now.Mono + f.cfg.Timers.Ping/4
 		}
 	}
 }
 
-// forgetUnused forgets the origins that nobody needs, and has needed at the last look. With atOnce, the
-// latter does not matter.
+// collectUnused collects the origins that are unused now and were also unused in the previous pass. If atOnce is
+// true, it ignores the previous pass.
 func (f *originGC) collectUnused(atOnce bool) {
 	for _, o := range f.store.Origins() {
 		if !f.store.CanDrop(o) {
@@ -80,7 +80,7 @@ func (f *originGC) collectUnused(atOnce bool) {
 	}
 }
 
-// inUse reports whether o is a life of this process or of a peer, or a graft or a prune of it is due later.
+// inUse reports whether o is an incarnation of this process or of a linked peer, or has a graft or prune scheduled.
 func (f *originGC) inUse(o *origin) bool {
 	return o.own || o.graftAt != 0 ||
 		slices.ContainsFunc(f.trees.delayedPrunes, func(p delayedPrune) bool { return p.o == o }) ||
@@ -89,8 +89,8 @@ func (f *originGC) inUse(o *origin) bool {
 		})
 }
 
-// forget drops o from the store, the trees and the links, with what waits to be sent about it:
-// peers that know o do not miss that, and the others do not need to know it.
+// collect removes o from the store, the trees and the links. Queued messages about o are discarded, because no peer
+// needs to learn of an origin that has no records.
 func (f *originGC) collect(o *origin) {
 	for _, l := range f.links.all {
 		l.dropQueued(o)

@@ -7,40 +7,42 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A full node keeps its links. It passes on infos for whose keys it has no room, and names them in an event.
-// It counts as one that has not caught up, see env.hopsBehind. Once there is room, it asks its peers for what
-// it lacks.
-
 const (
-	maxRelayBytes  = 16 << 20 // of infos that pass at one time, at most
-	refillPings    = 4        // ping periods between two questions: a link that is silent for so long has ended
-	maxRefillPings = 32       // the longest pause between two rounds: it doubles while something lacks
+	maxRelayBytes  = 16 << 20 // maximum total size of the entries being relayed
+	refillPings    = 4        // ping intervals between two requests; by then a silent link has timed out
+	maxRefillPings = 32       // upper limit of the backoff between rounds of requests, in ping intervals
 )
 
-// passage is what passes through a full node.
+// relay keeps a node useful when it has reached Limits.Infos. A full node cannot store new keys, but it may be an
+// inner node of a broadcast tree. It therefore holds each new entry for one ping interval, long enough to forward
+// it, and then drops it.
+//
+// While it is missing entries, the node tells its peers that it has not caught up; see catchUp.distances. When
+// capacity becomes available, it requests the missing entries from one peer after another.
 type relay struct {
 	*env
 	trees *trees
-	infos []relayedKey // in the order in which their keys came
+	infos []relayedKey // the keys being relayed, oldest first
 
-	askedAt int64           // Mono of the last question for what the node lacks
-	relayed int             // keys that have passed since then
-	backoff int64           // before the next round, in ping periods
-	asked   map[LinkID]bool // links that were asked in this round; nil: there is none
+	askedAt int64           // monotonic time of the last request for missing entries
+	relayed int             // number of keys relayed since that request
+	backoff int64           // delay before the next round of requests, in ping intervals
+	asked   map[LinkID]bool // the links asked in the current round, or nil between rounds
 }
 
-// passing is a key whose infos pass.
+// relayedKey is a key whose entry is forwarded without being stored.
 type relayedKey struct {
 	key *store.Key
-	at  int64 // Mono at which it came
+	at  int64 // monotonic time at which the entry arrived
 }
 
-// due lets infos go that have had the time to pass, and asks a peer for what the node lacks if there is room.
+// due drops the relayed entries that have had time to be forwarded. If the store has free capacity, it requests the
+// entries that were dropped earlier.
 func (p *relay) due() {
 	gone := 0
 	until := p.now.Mono - p.cfg.Timers.Ping
 	for gone < len(p.infos) && (p.store.PassingBytes > maxRelayBytes || p.infos[gone].at <= until) {
-		if k := p.infos[gone].key; p.store.Passing(k.Name()) == k { // else there was room for a later write
+		if k := p.infos[gone].key; p.store.Passing(k.Name()) == k { // false if a later write of the key was stored normally
 			p.store.DropPassing(k)
 		}
 		gone++
@@ -61,7 +63,7 @@ func (p *relay) due() {
 		return
 	}
 	pause := int64(refillPings)
-	if p.asked == nil && room < p.relayed { // the answer would bring what there is no room for, once more
+	if p.asked == nil && room < p.relayed { // most of the response would be dropped again, so back off
 		pause = max(pause, p.backoff)
 	}
 	if p.askedAt == 0 || p.now.Mono-p.askedAt >= pause*p.cfg.Timers.Ping {
@@ -69,7 +71,8 @@ func (p *relay) due() {
 	}
 }
 
-// refill asks the next peer for what the node lacks. Once all were asked in vain, nobody has it any more.
+// refill requests the missing entries from the next peer. If every peer has been asked without result, the entries
+// no longer exist, and the node stops looking for them.
 func (p *relay) refill() {
 	var to *link
 	peers := 0
@@ -104,9 +107,9 @@ func (p *relay) refill() {
 	p.links.wake(to)
 }
 
-// pass holds an info for which there is no room until the peers have it: see passing.go.
+// relayInfo holds an entry that does not fit in the store until it has been forwarded.
 func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link) {
-	if in.Seq > o.Covered { // else it has come again, since there was room for others
+	if in.Seq > o.Covered { // report each entry only once, not again when a refill repeats it
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key()})
 	}
 	p := &c.relay
@@ -116,5 +119,5 @@ func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link) {
 	}
 }
 
-// restartRound x
+// restartRound makes the next refill start again with the first peer.
 func (p *relay) restartRound() { p.asked = nil }

@@ -9,10 +9,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// lastStamp is the highest stamp: nothing can replace an info that has it.
+// lastStamp is the highest possible timestamp. An entry that has it can never be overwritten.
 var lastStamp = wire.Stamp{Wall: math.MaxInt64, Logical: math.MaxInt32}
 
-// write stores the info or deletion of cmd, which replaces what stands there, and publishes it.
+// write performs an ordinary write or deletion, which gets a timestamp newer than the current record, and
+// disseminates it.
 func (c *Core) write(cmd *Command, state wire.State) {
 	k := c.current(c.store.Key(cmd.Key))
 	var old *Record
@@ -28,27 +29,30 @@ func (c *Core) write(cmd *Command, state wire.State) {
 		c.clock.follow(at)
 	case old.From != 0 && old.From != FromBase && !syskeys.IsReserved(cmd.Key) &&
 		(old.State == wire.Live || old.Stamp.Wall <= c.clock.newest.Wall):
-		return // a newer write of a peer has arrived since the call
-	default: // old was there before the call, and the driver did not know it: the write must still replace it
+		return // a newer write from a peer arrived after the application's call, and wins
+	default: // old predates the call but the driver had not seen it, so choose a timestamp that replaces it
 		stamped.Stamp = c.clock.stamp(old)
 	}
 	if state == wire.Tombstone && stamped.Stamp.Wall-c.clock.wall() > c.cfg.Timers.MaxSkew {
-		stamped.horizon = max(c.clock.wall(), 1) // the stamp does not tell when the deletion was made
+		stamped.horizon = max(c.clock.wall(), 1) // the timestamp is in the future, so record the real time of the deletion
 	}
 	c.writeAs(k, &stamped, state, 0)
 }
 
-// writeOwn writes an info that nodes write by themselves.
+// writeOwn writes an entry on behalf of the protocol.
 func (c *Core) writeOwn(k OwnInfo) {
 	c.write(&Command{Key: k.Key, Value: k.Value, TTL: k.TTL}, wire.Live)
 }
 
-// writeAs writes the info or deletion of cmd with its Stamp, which has to win: see store.Wins.
-// age is the age of the write. k is nil if there is nothing under the key. Body.Keep says how long the info
-// that the write replaces may live elsewhere: earlier releases remember the key until then.
+// writeAs stores the entry or tombstone of cmd as this node's next write, and disseminates it. cmd.Stamp must win
+// against the current record; see store.Wins. k is nil for a new key, and age is how old the write already is, in
+// nanoseconds.
+//
+// The record's Keep field says how long the value that it replaces may survive on other nodes. Earlier releases
+// remember the key for that long, so that the old value cannot return.
 func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) {
 	o, born, ttl := c.trees.self, c.now.Mono-age, cmd.TTL
-	keep := int64(0) // from born on
+	keep := int64(0) // relative to born
 	if k != nil {
 		if until := max(k.ShutOutUntil, k.Record.Expires()); until == never {
 			keep = never
@@ -56,7 +60,7 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 			keep = max(0, until-born)
 		}
 	}
-	if state == wire.Tombstone { // earlier releases forget a tombstone when its ttl ends
+	if state == wire.Tombstone { // earlier releases discard a tombstone when its TTL elapses
 		if ttl == 0 {
 			ttl = c.cfg.Timers.TombstoneTTL
 		}
@@ -66,14 +70,14 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 		}
 	} else {
 		if ttl == 0 || keep <= max(ttl, c.cfg.Timers.TombstoneTTL) {
-			keep = 0 // its lifetime, or the time that each expired record stays, is long enough
+			keep = 0 // the record outlives the old value anyway
 		}
-		keep = max(keep, age) // so receivers know how old the info was when it was written
+		keep = max(keep, age) // tells receivers how old the entry was when it was published
 	}
 	horizon := cmd.horizon
 	if state == wire.Tombstone && k != nil && k.Record.State != wire.Tombstone &&
 		k.Record.Horizon >= cmp.Or(horizon, cmd.Stamp.Wall) {
-		horizon = store.After(k.Record.Horizon, 1) // a deletion applies to the value it has seen, whatever the clocks say
+		horizon = store.After(k.Record.Horizon, 1) // a deletion must remove the value that it saw, even if clocks disagree
 	}
 	seq := o.Covered + 1
 	again := k != nil && k.LastWrite(o.Origin) > 0
@@ -90,13 +94,13 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 	c.trees.published(o)
 }
 
-// writeVersion is write for a command with a stamp of the application. It writes nothing if the info
-// loses to what stands there, or is the same.
+// writeVersion performs a write or deletion whose timestamp the application supplied. It publishes nothing if the
+// write loses against the current record or is identical to it.
 func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 	age := cmd.Age
 	switch {
 	case state == wire.Tombstone:
-		age = 0 // it keeps older infos out from now on
+		age = 0 // the tombstone's retention starts now, however old its timestamp is
 	case age == 0:
 		age = max(0, c.clock.wall()-cmd.Stamp.Wall)
 	}
@@ -113,11 +117,12 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 		switch {
 		case order <= 0 && state == wire.Live && c.isOldDeletion(r):
 			versioned.horizon = max(versioned.horizon, r.EndedAt())
-		case order == 0 && state == wire.Tombstone && c.isOldDeletion(r): // a value may have overridden it elsewhere
+		case order == 0 && state == wire.Tombstone && c.isOldDeletion(r): // publish it again, because an import may have overridden it elsewhere
 			c.store.Disown(k)
 		case order < 0, order == 0 && (isSame || r.Node > c.node):
-			// Nothing is sent, but r takes over what the write would have protected: a repeated import still
-			// overrides an old deletion that has yet to arrive, and a deletion still holds after r expires.
+			// The write is not published, but r inherits what the write would have protected: a repeated import
+			// must still override an old deletion that arrives later, and a deletion must still hold after r
+			// expires.
 			if r.State != wire.Tombstone && (order == 0 || state == wire.Tombstone) {
 				body := wire.Body{Stamp: cmd.Stamp, TTL: cmd.TTL, State: state, Horizon: versioned.horizon}
 				c.changed(c.store.Absorb(k, c.now.Mono, &Record{Body: body, Born: c.now.Mono - age}))
@@ -131,49 +136,54 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 	c.writeAs(k, &versioned, state, age)
 }
 
-// isOldDeletion reports whether rec was deleted, or expired, more than Timers.TombstoneTTL ago. Released nodes
-// have collected such a record, so versioned writes take effect over it.
+// isOldDeletion reports whether rec was deleted or expired more than Timers.TombstoneTTL ago. Earlier releases have
+// discarded such a record and accept an older versioned write over it, so this node must do the same.
 func (c *Core) isOldDeletion(rec *Record) bool {
 	return rec.Grave == store.Aged ||
 		rec.State != wire.Live && rec.EndedAt() <= c.clock.wall()-c.cfg.Timers.TombstoneTTL
 }
 
-// Anti-entropy sends a peer only the writes that it does not cover. A record that no origin stands for, or
-// a deletion that a peer covers but has collected, spreads only if some node writes it again as its own.
+// The rest of this file republishes records. Anti-entropy only sends writes above a peer's high-water marks, so two
+// kinds of record would never spread: one loaded from disk, which has no origin, and a tombstone that the peer once
+// had but has garbage-collected. A node spreads them by writing them again as its own.
 
-// again returns the command that writes the info of rec once more, as one of this node.
+// rewriteCommand returns a command that republishes rec unchanged, as a write of this node.
 func rewriteCommand(rec *Record) *Command {
 	return &Command{Key: rec.Key(), Value: rec.Value(), TTL: rec.TTL, Stamp: rec.Stamp, horizon: rec.Horizon, Restored: true}
 }
 
-// defendDeletion handles a live info rec of the origin o, which came over l and loses to the deletion or
-// expired record under k.
+// defendDeletion is called when a live entry rec of origin o arrives over l and loses against the tombstone or
+// expired record of k. If the peer has garbage-collected that tombstone, defendDeletion republishes it, so that the
+// peer drops the stale value and the replicas converge.
 func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 	dead := k.Record
 	switch {
 	case l.exchange != nil || syskeys.IsReserved(k.Name()):
 	case !l.hs.retains && rec.Seq > o.Covered && c.isOldDeletion(dead):
-		// A released node sets no horizon, and its new write may be an acknowledged import.
+		// Earlier releases set no horizon, and this new write may be an acknowledged import. Let it override the
+		// old deletion.
 		rec.Horizon = dead.EndedAt()
 		rec.Body = rec.Body.Encoded()
 	case dead.IsStored() || c.trees.self == nil || c.state.hasLeft() || dead.Stamp.Logical == math.MaxInt32:
-	case store.CompareStamp(rec.Stamp, dead.Stamp) == 0: // a copy of an info that has expired here first
-	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // the peer may not have had it yet
+	case store.CompareStamp(rec.Stamp, dead.Stamp) == 0: // the same entry, which merely expired here first
+	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // the deletion is recent and may not have reached the peer yet
 	default:
 		by := c.trees.origin(dead.Node, dead.Incarnation)
 		if l.of(by).known < dead.Seq || c.isRecent(by.resentAt) {
-			return // the deletion has yet to be sent, or has crossed rec
+			return // the tombstone is still to be sent, or crossed rec in flight
 		}
-		// The peer covers the deletion, so it has collected it. The new tombstone is young, or a peer that is
-		// short of room would evict it before forwarding it, and it must outrank the old one everywhere.
+		// The peer's high-water mark is past the tombstone, so the peer has garbage-collected it. The replacement
+		// gets age zero, so that a peer short of capacity does not evict it before forwarding it, and a higher
+		// timestamp, so that it replaces the old tombstone everywhere.
 		cmd := &Command{Key: dead.Key(), Stamp: dead.Stamp, horizon: dead.EndedAt(), Restored: true}
 		cmd.Stamp.Logical++
 		c.writeAs(k, cmd, wire.Tombstone, 0)
 	}
 }
 
-// defendValue writes the amended record of k again if it has just overridden the deletion rec. The sender of
-// rec covers the value, but has deleted it because its copy had a lower horizon.
+// defendValue republishes the value of k if it has just overridden the deletion rec because this node raised its
+// horizon. The sender of rec had a copy with a lower horizon and deleted it, and anti-entropy would not send it the
+// value again.
 func (c *Core) defendValue(k *store.Key, rec *Record) {
 	if k.Record.State == wire.Live && store.CompareStamp(rec.Stamp, k.Record.Stamp) > 0 && c.trees.self != nil && !c.state.hasLeft() {
 		c.store.Disown(k)
@@ -181,8 +191,9 @@ func (c *Core) defendValue(k *store.Key, rec *Record) {
 	}
 }
 
-// noteLate reports a live info of an unknown key that is older than a deletion which this node has collected.
-// Its sender was out of touch for longer than deletions were retained, so the key may have been deleted.
+// warnIfResurrected reports a RetentionExceeded event if a live entry for an unknown key is older than a tombstone
+// that this node has garbage-collected. Its sender was disconnected for longer than tombstones are retained, so the
+// key may have been deleted in the meantime.
 func (c *Core) warnIfResurrected(rec *Record, o *origin) {
 	t, collected := &c.cfg.Timers, c.store.Collected
 	if rec.Stamp.Wall >= collected || rec.State != wire.Live || c.now.Mono < c.warnAt || syskeys.IsReserved(rec.Key()) {
@@ -196,9 +207,11 @@ func (c *Core) warnIfResurrected(rec *Record, o *origin) {
 	}
 }
 
-// defendStored prepares k, if its record is a stored one, for a write of another origin: rec, or a standin if
-// rec is nil. If the stored record wins, the node writes it as its own. A node without an ID, or whose peers
-// would refuse the record, cannot do so and forgets it.
+// defendStored resolves a conflict between a record loaded from disk and an incoming write: rec, or a
+// superseded-write marker if rec is nil. It returns the updated k.
+//
+// If the record from disk wins, the node publishes it immediately as its own write. If it cannot, because it has no
+// ID or the record exceeds the size limits, it drops the record and returns nil.
 func (c *Core) defendStored(k *store.Key, rec *Record) *store.Key {
 	switch {
 	case k == nil || !k.Record.IsStored() || rec != nil && store.Wins(rec, k.Record):
@@ -208,11 +221,11 @@ func (c *Core) defendStored(k *store.Key, rec *Record) *store.Key {
 		return nil
 	}
 	c.writeAsOwn(k, k.Record)
-	return c.store.Key(k.Name()) // the budget may have evicted it
+	return c.store.Key(k.Name()) // publishing a tombstone may have evicted the key
 }
 
-// writeAsOwn writes the stored record rec of a key as an info of this node, with its stamp and age. An
-// expired record becomes a tombstone.
+// writeAsOwn republishes rec as a write of this node, keeping its timestamp and age. An expired record is published
+// as a tombstone.
 func (c *Core) writeAsOwn(k *store.Key, rec *Record) {
 	cmd := rewriteCommand(rec)
 	if rec.State == wire.Live {

@@ -7,75 +7,89 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// queued is what waits to be sent over a link, and when it may be.
+// outbox holds what is waiting to be sent over a link. It belongs to the writer. Other components add to it through
+// the queue methods in this file, and must then call links.wake.
+//
+// Most queues hold origins, not encoded data, and an origin appears at most once in each. The frame is built only
+// when the link can send it. Memory is therefore bounded even if the peer is slow, and a slow link skips values
+// that have been overwritten in the meantime.
 type outbox struct {
-	busy          bool      // x
-	reintroduce   bool      // x
-	marksRequest  bool      // x
-	lastSent      int64     // x
-	ahead         int32     // frames with infos or adverts that this end has sent, less those it has received
-	advertAt      int64     // Mono at which the adverts are sent at the latest; 0: there are none
-	adverts       []*origin // to be advertised
-	tat           int64     // Mono that the pace reckons with, see writer.paceAllowsAt
-	hello         *wire.Hello
-	bye           *wire.Bye
-	pushes        []*origin // to be pushed
+	busy         bool      // a frame was handed to the driver, and its InSent has not arrived
+	reintroduce  bool      // send a new Hello, because this node's ID, incarnation or cluster ID changed
+	marksRequest bool      // ask the peer for its high-water marks
+	lastSent     int64     // monotonic time at which the last frame was sent
+	ahead        int32     // frames with entries or announcements sent, minus those received; see advertisesFirst
+	advertAt     int64     // deadline for sending the queued announcements, or 0 if the queue is empty
+	adverts      []*origin // origins to announce
+	tat          int64     // theoretical arrival time of the GCRA rate limiter; see writer.paceAllowsAt
+	hello        *wire.Hello
+	bye          *wire.Bye
+	// pushes is a FIFO queue of the origins whose missing writes must be sent to the peer. One origin is sent
+	// completely before the next begins, so an origin that is held back blocks all others.
+	//
+	// Other components read the queue through hasBacklog, and assume that it drains promptly. While it is not
+	// empty, the link keeps scheduling frames, anti-entropy does not compare digests, a shutdown does not ask the
+	// peer for confirmation, and the overlay does not shed the link. The peer also treats a delayed push as a
+	// failed parent and grafts another one. For these reasons, a rate limit on writes belongs at the writing node
+	// and not here.
+	pushes        []*origin
 	pings         []wire.Ping
-	keepalive     bool          // an empty frame is due: this node is alive, and nothing has changed
-	prunes        []*origin     // to be pruned, with the mode in perOrigin
-	grafts        []*origin     // to be grafted
-	marks         marksOut      // all marks
-	requests      []*origin     // to be asked for from their first write on, or from the first that is missing
-	uncovered     []*store.Key  // whose records no mark covers
-	uncoveredNext bool          // the next frame has uncovered, and no ranges
-	repaired      *origin       // whose range the last frame completes, since the peer had grafted this node for it
-	partsSent     uint64        // x
-	redeclare     map[int32]int // x
+	keepalive     bool          // send a frame as a heartbeat even if it is empty
+	prunes        []*origin     // origins to prune; perOrigin has the requested mode
+	grafts        []*origin     // origins to graft
+	marks         marksOut      // progress of sending this node's high-water marks
+	requests      []*origin     // origins whose writes to request once, without changing the tree
+	uncovered     []*store.Key  // keys with out-of-order records, which no high-water mark accounts for
+	uncoveredNext bool          // the next frame carries out-of-order records instead of ranges
+	repaired      *origin       // the origin whose repair the last frame completed, or nil
+	partsSent     uint64        // number of frames sent that belong to multi-frame ranges
+	redeclare     map[int32]int // by origin slot, how many more frames must repeat its declaration
 }
 
-// marksOut says how far the marks have been sent.
+// marksOut is the progress of sending all high-water marks, which may take several frames.
 type marksOut struct {
 	pending bool
-	busy    bool  // leave out new uncovered records: everybody writes, so digests never agree
-	at      int32 // Index of the next origin
+	busy    bool  // writes are arriving constantly, so omit out-of-order records that may still be in flight
+	at      int32 // the Index of the next origin whose mark is to be sent
 }
 
-// part is a range that needs several frames, none of which claims anything but the last. Its origin is
-// the first in queued.dirty.
+// partialRange is a range of writes that is being sent in several frames, of which only the last marks the range as
+// complete. Its origin is the first in outbox.pushes.
 type partialRange struct {
 	o      *origin
-	seq    uint64 // number of the last write that was sent
-	frames uint64 // number of frames sent
+	seq    uint64 // sequence number of the last write sent
+	frames uint64 // number of frames sent so far
 }
 
-// queueHello x
+// queueHello queues the Hello of the handshake. The writer fills in the fields that describe this node.
 func (b *outbox) queueHello(h *wire.Hello) { b.hello = h }
 
-// queueReintroduction x
+// queueReintroduction queues a Hello that tells an established peer about this node's new identity.
 func (b *outbox) queueReintroduction() { b.reintroduce = true }
 
-// queueBye x
+// queueBye queues a Bye, which is sent after all other queued data.
 func (b *outbox) queueBye(why wire.Refusal) { b.bye = &wire.Bye{Reason: why} }
 
-// queuePing x
+// queuePing queues a ping. Each frame carries at most one.
 func (b *outbox) queuePing(p wire.Ping) { b.pings = append(b.pings, p) }
 
-// queueKeepalive x
+// queueKeepalive requests a frame even if there is nothing to send.
 func (b *outbox) queueKeepalive() { b.keepalive = true }
 
-// queueMarks x
+// queueMarks queues all of this node's high-water marks.
 func (b *outbox) queueMarks() { b.marks.pending = true }
 
-// queueMarksAfterCompare x
+// queueMarksAfterCompare is like queueMarks, after a comparison found different digests. busy sets marksOut.busy.
 func (b *outbox) queueMarksAfterCompare(busy bool) { b.marks.pending, b.marks.busy = true, busy }
 
-// queueMarksRequest x
+// queueMarksRequest queues a request for the peer's high-water marks.
 func (b *outbox) queueMarksRequest() { b.marksRequest = true }
 
-// queueUncovered x
+// queueUncovered queues the out-of-order record of k.
 func (b *outbox) queueUncovered(k *store.Key) { b.uncovered = append(b.uncovered, k) }
 
-// queuePush x
+// queuePush queues the writes of o that the peer is missing. repair marks them as filling a gap, so that the peer
+// does not adjust its broadcast tree as it would for a new update.
 func (l *link) queuePush(o *origin, repair bool) {
 	p := l.of(o)
 	p.set(asRepair, repair || p.is(asRepair) && p.is(inPushes))
@@ -85,7 +99,8 @@ func (l *link) queuePush(o *origin, repair bool) {
 	}
 }
 
-// queueAdvert x
+// queueAdvert queues an announcement of o, to be sent by the monotonic time at. It reports whether that moves the
+// link's deadline earlier.
 func (l *link) queueAdvert(o *origin, at int64) (earlier bool) {
 	if p := l.of(o); !p.is(inAdverts) {
 		p.set(inAdverts, true)
@@ -97,7 +112,7 @@ func (l *link) queueAdvert(o *origin, at int64) (earlier bool) {
 	return earlier
 }
 
-// queuePrune x
+// queuePrune queues a request that the peer send o in the given mode, Lazy or Mute.
 func (l *link) queuePrune(o *origin, mode wire.Mode) {
 	p := l.of(o)
 	if _, there := p.pruning(); !there {
@@ -106,7 +121,7 @@ func (l *link) queuePrune(o *origin, mode wire.Mode) {
 	p.setPruning(mode)
 }
 
-// queueGraft x
+// queueGraft queues a request that the peer push o from now on. This node stops pushing o to the peer.
 func (l *link) queueGraft(o *origin) {
 	p := l.of(o)
 	p.choose(wire.Lazy)
@@ -119,41 +134,42 @@ func (l *link) queueGraft(o *origin) {
 	p.set(inGrafts|wantsGraft, true)
 }
 
-// askFor has the next frame ask for all that the peer has of o, or for what this node lacks of it.
+// queueRequest queues a one-time request for the writes of o, starting at the first one that this node had to drop,
+// or at the beginning.
 func (l *link) queueRequest(o *origin) {
 	if !slices.Contains(l.out.requests, o) {
 		l.out.requests = append(l.out.requests, o)
 	}
 }
 
-// sent x
+// sent records that the driver has sent the pending frame, so the link can send another.
 func (b *outbox) sent() { b.busy = false }
 
-// hasBacklog x
+// hasBacklog reports whether writes are waiting to be pushed.
 func (b *outbox) hasBacklog() bool { return len(b.pushes) > 0 }
 
-// countFrame x
+// countFrame records that a frame with entries, ranges or announcements was sent (n is 1) or received (n is -1).
 func (b *outbox) countFrame(n int32) { b.ahead += n }
 
-// resetFrameCount x
+// resetFrameCount forgets the balance of sent and received frames.
 func (b *outbox) resetFrameCount() { b.ahead = 0 }
 
-// pending x
+// pending reports whether anything is queued other than announcements, which may wait. A new queue must be added
+// here, or queuing to it will not schedule a frame.
 func (b *outbox) pending() bool {
 	return b.hasBacklog() || b.hello != nil || b.bye != nil || len(b.pings) > 0 || b.keepalive || b.reintroduce ||
 		b.marks.pending || len(b.uncovered) > 0 || b.marksRequest || len(b.prunes)+len(b.grafts)+len(b.requests) > 0
 }
 
-// answering reports whether the peer has grafted this node for o, and the answer has not been sent
-// completely.
+// isRepairing reports whether the peer asked for missing writes of o and they have not all been sent yet.
 func (l *link) isRepairing(o *origin) bool {
 	p := l.of(o)
 	return p.is(inPushes) && p.is(asRepair) || l.out.busy && l.out.repaired == o
 }
 
-// first reports whether this end of the link advertises first. It is the end that has sent fewer
-// frames, so that a node which pushes much advertises little. If a node joined by the link, it is
-// that node, since the other one may have many such links.
+// advertisesFirst reports whether this end of the link uses the shorter announcement delay. One announcement is
+// enough for both ends, so the end that has sent fewer frames goes first, which balances the load. On a link opened
+// to join the cluster, the joining node goes first, because its contact may have many such links.
 func (l *link) advertisesFirst() bool {
 	if l.Reason == wire.Join || l.out.ahead == 0 {
 		return l.IsDialed
@@ -161,8 +177,8 @@ func (l *link) advertisesFirst() bool {
 	return l.out.ahead < 0
 }
 
-// coversOnly notes that the peer covers o up to seq, and no further. Where this node took it to cover more,
-// the parts of a range that are on their way are not all that it needs.
+// resetKnown records that the peer has the writes of o only up to seq. If this node assumed more, it abandons any
+// partly sent range of o, because that range starts too late.
 func (l *link) resetKnown(o *origin, seq uint64) {
 	p := l.of(o)
 	if l.partial.o == o && seq < p.known {
@@ -172,8 +188,8 @@ func (l *link) resetKnown(o *origin, seq uint64) {
 	l.sync.invalidate()
 }
 
-// cancelPush cancels the push of o over l: the peer gets it elsewhere. o stays in l.dirty until
-// dropCanceled.
+// cancelPush cancels the queued push of o, because the peer receives o from another node. The origin stays in
+// outbox.pushes until dropCanceled is called.
 func (l *link) cancelPush(o *origin) {
 	if p := l.of(o); p.is(inPushes) {
 		p.set(inPushes|asRepair, false)
@@ -183,20 +199,22 @@ func (l *link) cancelPush(o *origin) {
 	}
 }
 
-// dropCanceled removes the canceled pushes from l.dirty, all at once, since one frame may cancel
-// thousands.
+// dropCanceled removes the canceled pushes from the queue. Doing so in one pass avoids quadratic time when one
+// frame cancels thousands of them.
 func (l *link) dropCanceled() {
 	l.out.pushes = slices.DeleteFunc(l.out.pushes, func(o *origin) bool { return !l.of(o).is(inPushes) })
 }
 
-// rewindPartial x
+// rewindPartial must be called before the high-water mark of o advances. A partly sent range may have included
+// out-of-order records above the old mark, and the writes that fill the gap below those records must not be
+// skipped.
 func (l *link) rewindPartial(o *origin) {
 	if l.partial.o == o {
 		l.partial.seq = min(l.partial.seq, o.Covered)
 	}
 }
 
-// dropQueued x
+// dropQueued removes all queued work and per-origin state for o, which is being garbage-collected.
 func (l *link) dropQueued(o *origin) {
 	b := &l.out
 	for _, queue := range []*[]*origin{&b.pushes, &b.adverts, &b.prunes, &b.grafts, &b.requests} {

@@ -7,12 +7,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// frame handles a frame of a peer, section by section.
+// readFrame processes a received frame, section by section. A nonzero rejection is the driver's reason to reject
+// the sender.
 func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 	c.duplicates.noticeSilence(l, f)
 	l.received(c.now.Mono, rejection)
 	if l.phase >= byeSent {
-		return // this frame had been on its way
+		return // the frame was already in flight when this node said Bye
 	}
 	if l.exchange != nil {
 		c.refuse(l, wire.Misbehaved)
@@ -21,7 +22,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 	if f.Hello != nil {
 		c.helloIn(l, f)
 	}
-	if l.phase >= byeSent { // by that Hello
+	if l.phase >= byeSent { // the handshake failed
 		return
 	}
 	if !l.Up {
@@ -66,33 +67,34 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 		c.replicas.pingIn(l, p)
 	}
 	if f.Size == 0 && l.sync.commonDigest == c.store.Digest() {
-		c.sync.postponeComparison(l) // the frame says that the peer has not changed since
+		c.sync.postponeComparison(l) // an empty frame means that the peer's digest is unchanged
 	}
 	if f.Bye != nil {
 		c.byeIn(l, f.Bye.Reason)
 	}
 }
 
-// inbound x
+// inbound is the state needed to decode the frames that arrive on a link. Only the code in this file changes it.
 type inbound struct {
-	origins map[uint64]*origin // x
+	origins map[uint64]*origin // the origin that each node ID refers to, as the peer last declared it
 	parts   partsIn
 }
 
-// dropOrigin x
+// dropOrigin forgets the declaration of o, which is being garbage-collected. The peer declares o again if it has
+// more to say about it.
 func (in *inbound) dropOrigin(o *origin) {
 	if in.origins[o.ID.Node] == o {
 		delete(in.origins, o.ID.Node)
 	}
 }
 
-// partsIn counts the frames of ranges that need several, as they come in.
+// partsIn detects lost frames in a range that is sent in several numbered frames.
 type partsIn struct {
-	last        uint64 // number of the last such frame
-	consecutive uint64 // how many came up to that one without a gap
+	last        uint64 // the number of the last numbered frame received
+	consecutive uint64 // how many numbered frames, ending with that one, arrived without a gap
 }
 
-// take notes a frame, by its number.
+// add records the arrival of the frame with the given number.
 func (p *partsIn) add(part uint64) {
 	if part != p.last+1 {
 		p.consecutive = 0
@@ -101,8 +103,8 @@ func (p *partsIn) add(part uint64) {
 	p.consecutive++
 }
 
-// delta stores the infos of a frame, and then claims the ranges. It claims none if an info ends
-// the link.
+// readDeltas applies the entries of a frame and then its ranges, which advance the high-water marks. If an entry is
+// invalid it returns the reason to close the link, without applying any range.
 func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 	for i := range f.Infos {
 		in := &f.Infos[i]
@@ -121,11 +123,11 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 			return c.unresolved(s.Incarnation)
 		}
 		if s.Seq == 0 {
-			continue // writes are numbered from 1 on
+			continue // sequence numbers start at 1
 		}
 		k := c.defendStored(c.store.Key(s.Key), nil)
 		if k == nil {
-			if c.isFull(s.Key) && o != c.trees.self { // the record that stands there has passed
+			if c.isFull(s.Key) && o != c.trees.self { // the superseding entry was dropped because this node is full
 				c.store.AddLack(o.Origin, s.Seq)
 			}
 			continue
@@ -137,7 +139,7 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 			c.store.PutStandin(k, o.Origin, s.Seq)
 		}
 	}
-	if f.Part != 0 { // a frame that has not come this far counts as lost
+	if f.Part != 0 { // counted only now, so that a frame abandoned above is treated as lost
 		l.in.parts.add(f.Part)
 	}
 	for i := range f.Infos {
@@ -156,7 +158,7 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 	return 0
 }
 
-// rangeClaimed handles a range of a frame.
+// readRange validates one range of a frame and applies it.
 func (c *Core) readRange(l *link, r wire.Range, f *wire.Frame) wire.Refusal {
 	o := c.resolve(l, r.NodeID, r.Incarnation)
 	switch {
@@ -172,14 +174,16 @@ func (c *Core) readRange(l *link, r wire.Range, f *wire.Frame) wire.Refusal {
 	return 0
 }
 
-// rangeIn claims a range that came over l, and learns from it where the tree of o runs.
+// rangeIn handles a range of writes of o that arrived over l. It advances the high-water mark if it can, and
+// updates the broadcast tree of o as Plumtree does: a peer that delivers new writes becomes the parent, and a peer
+// that delivers duplicates is pruned.
 func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 	p := l.of(o)
 	p.raiseKnown(r.To)
 	old, rested := o.Covered, c.isQuiet(o)
-	whole := r.Parts <= l.in.parts.consecutive // else one of its frames was lost, and the range claims nothing
+	whole := r.Parts <= l.in.parts.consecutive // false if one of the range's frames was lost
 	if whole && c.store.FillLack(o.Origin, r.From, r.To) {
-		c.relay.restartRound() // somebody has what this node lacks
+		c.relay.restartRound() // the dropped writes still exist, so all peers are worth asking again
 	}
 	switch {
 	case whole && c.trees.claim(o, r.From, r.To):
@@ -204,7 +208,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		}
 		o.orphan = false
 		if o.parent == l.id {
-			o.hopsSeq = max(o.hopsSeq, o.Covered) // the newest write may have lost its key, and has no hops then
+			o.hopsSeq = max(o.hopsSeq, o.Covered) // the newest write may have been superseded, in which case it carried no hop count
 		}
 		if old == 0 {
 			c.trees.initTree(o, l)
@@ -212,11 +216,11 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		c.trees.published(o)
 	case r.From > old, !whole && r.To > old:
 		if o.pushedBy(l.id) {
-			o.progress = 0 // the parent believes that this node has what lies between, and will not send it
+			o.progress = 0 // the parent assumes that this node has the gap, so waiting for it is pointless
 		}
 		c.trees.missing(l, o, r.To, unknownHops, c.trees.graftDelay(o, r.To), never)
 	case o != c.trees.self && !c.links.isUp(o.parent):
-		if p.mode() != wire.Eager { // else both ends push: the next update shows which is the parent
+		if p.mode() != wire.Eager { // if both ends push to each other, the next update decides which is the parent
 			c.trees.follow(l, o)
 			o.orphan = false
 		}
@@ -225,7 +229,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		canBeSecond := ok && o != c.trees.self && c.trees.canBeSecond(l, o, hops)
 		p.choose(wire.Lazy)
 		if canBeSecond {
-			o.secondParent = l.id // both ends have grafted each other, and this one has given way
+			o.secondParent = l.id // both ends grafted each other, and this end yields
 			break
 		}
 		c.trees.prune(l, o, wire.Lazy)
@@ -234,11 +238,13 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		}
 	}
 	if _, waits := p.pruning(); (waits || p.pruned()) && o.pushedBy(l.id) {
-		c.trees.queueGraft(l, o) // its push has crossed the prune, which may wait for the link still, and was the first
+		// The peer's push crossed our prune and was the first copy to arrive, so the peer is now the parent. Undo
+		// the prune, or no peer might push the next update.
+		c.trees.queueGraft(l, o)
 	}
 }
 
-// hopsOf returns the hops of an info of o in a frame, by its number.
+// hopsOf returns the hop count of write seq of o, and whether the frame contains that write.
 func hopsOf(f *wire.Frame, o *origin, seq uint64) (uint32, bool) {
 	for i := range f.Infos {
 		if in := &f.Infos[i]; in.Seq == seq && in.Node == o.ID.Node {
@@ -248,9 +254,9 @@ func hopsOf(f *wire.Frame, o *origin, seq uint64) (uint32, bool) {
 	return 0, false
 }
 
-// tree handles the adverts, prunes and grafts of a frame.
+// readTreeControl handles the announcements, prunes and grafts of a frame.
 func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
-	said := wire.NoRefusal // of what is passed over
+	said := wire.NoRefusal // becomes undeclared if a section has to be skipped
 	if len(f.Infos)+len(f.Standins)+len(f.Ranges)+len(f.Adverts) > 0 {
 		l.out.countFrame(-1)
 	}
@@ -284,21 +290,22 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 			return said
 		}
 		p := l.of(o)
-		if !o.Lacks(g.From) || p.known <= g.From { // else the peer has got all that this node does not lack
+		if !o.Lacks(g.From) || p.known <= g.From { // do not resend if this node is full and has already sent all that it holds
 			c.resend(l, o, g.From)
 		}
 		if g.Mode == wire.Eager {
-			c.trees.noParent(l, o) // it does not push any more, and is behind this node from now on
+			c.trees.noParent(l, o) // the peer is now a child of this node, so it cannot be the parent
 			p.choose(wire.Eager)
 		}
 	}
 	return said
 }
 
-// resend pushes what o wrote behind from to a peer that has asked for it.
+// resend pushes the writes of o after sequence number from to a peer that requested them.
 func (c *Core) resend(l *link, o *origin, from uint64) {
 	p := l.of(o)
-	// Else it is on its way: the link has just come up, or the answer is long.
+	// Rewind to the requested position, unless the writes are probably still in flight because the link is new or
+	// an earlier repair is still being sent.
 	if from >= p.known || !l.isRepairing(o) && c.now.Mono-l.UpAt >= 4*c.overlay.Latency() {
 		l.resetKnown(o, from)
 	}
@@ -310,8 +317,8 @@ func (c *Core) resend(l *link, o *origin, from uint64) {
 	}
 }
 
-// callerRange claims a range of a caller. No peer can graft a caller, so this node publishes the
-// origin as if it had written it.
+// callerRange applies a range received from a unary caller. Peers cannot graft a caller, so this node becomes the
+// root of the origin's broadcast tree.
 func (c *Core) callerRange(o *origin, r wire.Range) {
 	old := o.Covered
 	if !c.trees.claim(o, r.From, r.To) {
@@ -330,7 +337,8 @@ func (c *Core) callerRange(o *origin, r wire.Range) {
 	c.trees.published(o)
 }
 
-// resolve returns the origin that a section of a frame names, nil if nothing has declared it on l.
+// resolve returns the origin that a frame section refers to. An incarnation of 0 stands for the one that the peer
+// last declared for that node ID. The result is nil if there is no such declaration or the origin cannot be added.
 func (c *Core) resolve(l *link, node, inc uint64) *origin {
 	if inc != 0 {
 		return c.trees.origin(node, inc)
@@ -338,8 +346,8 @@ func (c *Core) resolve(l *link, node, inc uint64) *origin {
 	return l.in.origins[node]
 }
 
-// unresolved returns the reason why resolve has found no origin. If this node has as many as it
-// can, it is Busy.
+// unresolved returns the reason why resolve returned nil: undeclared, Busy if Limits.Origins is reached, or
+// Misbehaved for an invalid incarnation.
 func (c *Core) unresolved(inc uint64) wire.Refusal {
 	switch {
 	case inc == 0:
@@ -350,20 +358,22 @@ func (c *Core) unresolved(inc uint64) wire.Refusal {
 	return wire.Misbehaved
 }
 
-// undeclared means that nothing on the link has declared the node ID of a section: the frame that
-// did was lost. The node treats the section as lost, too. The link stays: a new one would have all
-// origins to declare, and lose some of the declarations again.
+// undeclared means that a section uses a node ID that the peer never declared on this link, so the frame with the
+// declaration must have been lost. The node treats the section as lost too, and lets anti-entropy repair the gap.
+// Closing the link would not help, because a new link would have to declare every origin again and would lose some
+// of those declarations.
 const undeclared wire.Refusal = -1
 
-// heardOf notes that a peer has named a life of a node. It may be a newer one of this node.
+// heardOf is called for each incarnation that a peer mentions. If it is a newer incarnation of this node's own ID,
+// the node raises its incarnation.
 func (c *Core) heardOf(node, inc uint64) {
 	if node == c.node && c.duplicates.heardOf(inc) {
 		c.raiseIncarnation(inc)
 	}
 }
 
-// declared notes which origin a node ID stands for on l. It returns false if there are too many
-// origins.
+// declared records which origin a node ID refers to in the peer's frames. It returns false if the origin cannot be
+// added.
 func (c *Core) declared(l *link, d wire.Origin) bool {
 	o := c.trees.origin(d.NodeID, d.Incarnation)
 	if o == nil {

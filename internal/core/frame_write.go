@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// writer writes the frames of all links.
+// writer builds the outgoing frames of all links from their outboxes, and enforces the rate limit.
 type writer struct {
 	*env
 	trees      *trees
@@ -17,14 +17,14 @@ type writer struct {
 	departure  *departure
 	duplicates *duplicates
 
-	scratch []byte        // a frame while it is written
-	adverts []wire.Advert // of the frame that is being written
-	origins []wire.Origin // likewise
+	scratch []byte        // reusable buffer for the frame being built
+	adverts []wire.Advert // reusable buffer for that frame's announcements
+	origins []wire.Origin // reusable buffer for that frame's origin declarations
 }
 
-// fullFrame returns the size at which a frame for l is full, in bytes. Every transport carries frames of 64
-// KiB. Only a single large info makes a larger frame. A peer may take only smaller ones, but no node takes
-// less than FrameOverhead.
+// frameLimit returns the size, in bytes, at which a frame for l is considered full. It stays below 64 KiB, which
+// every transport can carry, and below half of either node's frame limit. Only a single large entry produces a
+// bigger frame.
 func (w *writer) frameLimit(l *link) int {
 	most := w.cfg.Limits.Frame
 	if l.hs.maxFrame > 0 {
@@ -33,34 +33,33 @@ func (w *writer) frameLimit(l *link) int {
 	return min(60<<10, most/2)
 }
 
-// frame is a frame while it is written.
+// frameBuilder holds one outgoing frame while it is being encoded.
 type frameBuilder struct {
 	w        *writer
 	l        *link
-	limit    int // size at which it is full, in bytes
+	limit    int // size in bytes at which the frame is full
 	b        []byte
-	entries  int             // infos and superseded writes in it
-	full     bool            // it is full, and another one follows at once
-	numbered bool            // it has part of a range that needs several frames
-	reserved int             // bytes to leave for rewritten keys, see reserve
-	keys     map[string]bool // of infos in it that another origin's range may need, too
-	named    []*origin       // origins named by node ID alone, of nodes with several lives
+	entries  int             // number of entries and superseded-write markers written
+	full     bool            // more data is waiting, so the next frame follows without delay
+	numbered bool            // the frame belongs to a multi-frame range and needs a sequence number
+	reserved int             // bytes set aside for rewritten keys; see reserve
+	keys     map[string]bool // keys already written that another origin's range might include again
+	named    []*origin       // origins referred to by node ID alone although the node has several incarnations
 
-	origins     []wire.Origin // declared in it
-	originsSize int           // size of these, in bytes
+	origins     []wire.Origin // the origin declarations that the frame needs
+	originsSize int           // their encoded size in bytes
 }
 
-// over reports whether the frame is full, and notes that another one follows.
+// isFull reports whether the frame has reached its size limit, and if so sets f.full.
 func (f *frameBuilder) isFull() bool {
 	f.full = f.full || f.size() >= f.limit
 	return f.full
 }
 
-// size returns the size of the frame so far, in bytes, with its declarations, which are written
-// last.
+// size returns the current size of the frame in bytes, including the declarations, which are appended last.
 func (f *frameBuilder) size() int { return len(f.b) + f.originsSize }
 
-// declare adds d to the declarations of the frame.
+// declare adds an origin declaration to the frame.
 func (f *frameBuilder) declare(d wire.Origin) {
 	last := uint64(0)
 	if n := len(f.origins); n > 0 {
@@ -70,15 +69,16 @@ func (f *frameBuilder) declare(d wire.Origin) {
 	f.originsSize += wire.OriginSize(d, last)
 }
 
-// hasDeclared reports whether o is the last origin that the frame declares.
+// hasDeclared reports whether the most recent declaration in the frame is for o.
 func (f *frameBuilder) hasDeclared(o *origin) bool {
 	n := len(f.origins)
 	return n > 0 && f.origins[n-1].NodeID == o.ID.Node
 }
 
-// ref returns the incarnation by which the frame names o. It is 0 if the node ID alone stands for
-// o, which the frame declares if need be. Within a frame an ID stands for one life only, since the
-// receiver reads the declarations first.
+// ref returns the incarnation to encode when the frame refers to o, and declares o if necessary. The result is
+// usually 0, which saves nine bytes and stands for the incarnation last declared for the node ID. The receiver
+// reads all declarations first, so within one frame a node ID can stand for only one incarnation; any other is
+// spelled out.
 func (f *frameBuilder) ref(o *origin) uint64 {
 	lives := o.Lives()
 	p := f.l.of(o)
@@ -117,12 +117,14 @@ func (f *frameBuilder) ref(o *origin) uint64 {
 	return 0
 }
 
-// declarations is in how many frames a link says which life of a node its ID stands for, if there
-// are several. If the only such frame were lost, as datagrams are, the receiver would take what the
-// new life writes for the old one's, and pass it on. For the same number of updates, each frame
-// declares an origin: else the receiver would need all marks to find out what was lost.
+// declarations is the number of frames that repeat an origin's declaration, for transports that can lose frames. If
+// a node restarted and the only declaration of its new incarnation were lost, the receiver would attribute the new
+// writes to the old incarnation and spread that error. An origin is also declared with each of its first few
+// updates, because recovering from a missing declaration costs a full exchange of high-water marks.
 const declarations = 3
 
+// info appends the record rec, which origin by wrote. If claims is nonzero, the entry also completes the range of
+// that many writes that ends with it.
 func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
 	inc := f.ref(by)
 	if rec.State != wire.Live && !f.w.isRecent(rec.Taken) {
@@ -132,20 +134,19 @@ func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
 	f.b = wire.AppendClaimingInfo(f.b, f.w.bodyOf(rec), inc, rec.Hops+1, age, claims, f.l.of(by).is(asRepair))
 }
 
-// room reports whether the frame has room for the record of k. An empty frame has.
+// fits reports whether the record of k fits in the frame. The first entry always fits.
 func (f *frameBuilder) fits(k *store.Key) bool {
 	return f.entries == 0 || f.size()+f.reserved+entrySize(k) <= f.limit
 }
 
-// entrySize returns the largest size that entry writes for a key, in bytes.
+// entrySize returns an upper bound on the bytes that frameBuilder.entry writes for k.
 func entrySize(k *store.Key) int {
-	const superseded = 64 // bytes of one without its key
+	const superseded = 64 // size of a superseded-write marker, excluding its key
 	return wire.InfoSize(&k.Record.Body) + len(k.Name()) + superseded
 }
 
-// pace returns the time between two frames of a busy link. It is longer while the network
-// assembles, since then each node has something new for all others, and fuller frames are worth the
-// wait.
+// pace returns the minimum interval between frames on a busy link. It is longer while the cluster is bootstrapping,
+// because every node then has news for every other, and fewer, fuller frames are worth the delay.
 func (w *writer) pace() int64 {
 	if w.overlay.IsSettled() {
 		return w.cfg.Timers.Pace / 2
@@ -153,14 +154,16 @@ func (w *writer) pace() int64 {
 	return w.cfg.Timers.Pace
 }
 
-// paceAllowsAt returns when the pace allows another frame (the virtual scheduling of ITU-T I.371, "GCRA").
+// paceAllowsAt returns when the rate limit allows the next frame on l. It implements the generic cell rate
+// algorithm (GCRA) of ITU-T I.371.
 func (w *writer) paceAllowsAt(l *link) int64 { return l.out.tat - (burst-1)*w.pace() }
 
-// burst is how many frames an idle link sends at once. After that it sends one in each pace, so
-// that a busy link sends fuller frames.
+// burst is the number of frames that an idle link may send back to back. After that it sends one per pace interval,
+// so that a busy link batches its writes.
 const burst = 2
 
-// bodyOf returns what to send of a record: no value if its info has expired.
+// bodyOf returns the form in which rec is sent. If its TTL has elapsed but expire has not processed it yet, the
+// value is omitted.
 func (e *env) bodyOf(rec *Record) *wire.Body {
 	if rec.State != wire.Live || e.now.Mono < rec.Expires() {
 		return &rec.Body
@@ -169,7 +172,8 @@ func (e *env) bodyOf(rec *Record) *wire.Body {
 	return &b
 }
 
-// flush writes a frame of what l has to say, if the link is free and the pace allows it.
+// flush builds and sends one frame for l, if the link has something to send, is not busy and is within its rate
+// limit.
 func (w *writer) flush(l *link) {
 	if l.out.busy || l.phase == closing || !w.state.maySend() || l.Up && l.out.hello == nil && w.now.Mono < w.sendsAt(l) {
 		return
@@ -194,12 +198,12 @@ func (w *writer) flush(l *link) {
 	f.send()
 }
 
-// fill writes all that is pending, as far as the frame has room.
+// fill appends as much of the link's queued data as fits in the frame.
 func (f *frameBuilder) fill() {
 	l := f.l
 	if l.out.reintroduce {
 		l.out.reintroduce = false
-		f.hello(&wire.Hello{}) // tells of a new ID, incarnation or cluster
+		f.hello(&wire.Hello{}) // tells the peer about a new ID, incarnation or cluster ID
 	}
 	was := len(f.b)
 	if !l.out.uncoveredNext {
@@ -212,7 +216,9 @@ func (f *frameBuilder) fill() {
 		f.marks()
 	}
 	f.uncovered()
-	if len(f.b) > was || f.w.now.Mono >= l.out.advertAt { // an advert that rode with a ping would come long before the push
+	// Announcements share a frame with other data, but not with a mere ping. They would then arrive long before the
+	// parent's push and trigger a needless graft.
+	if len(f.b) > was || f.w.now.Mono >= l.out.advertAt {
 		news = f.adverts() || news
 	}
 	if news || f.entries > 0 {
@@ -228,6 +234,7 @@ func (f *frameBuilder) fill() {
 	}
 }
 
+// bye appends the queued Bye, and gives the peer one ping interval to close the link.
 func (f *frameBuilder) bye() {
 	l := f.l
 	f.b = wire.AppendBye(f.b, *l.out.bye)
@@ -239,7 +246,7 @@ func (f *frameBuilder) bye() {
 	l.closeBy(f.w.now.Mono+f.w.cfg.Timers.Ping, next)
 }
 
-// send hands the frame to the driver, unless it is empty.
+// send finishes the frame and hands it to the driver. An empty frame is sent only as a heartbeat.
 func (f *frameBuilder) send() {
 	w, l := f.w, f.l
 	f.b = wire.AppendOrigins(f.b, f.origins...)
@@ -263,7 +270,7 @@ func (f *frameBuilder) send() {
 	w.out.Sends = append(w.out.Sends, Send{l.id, append(memory, f.b...)})
 }
 
-// hello writes h, and adds what this node says of itself.
+// hello fills in the fields of h that describe this node, and appends h to the frame.
 func (f *frameBuilder) hello(h *wire.Hello) {
 	w, l := f.w, f.l
 	h.MinVersion, h.MaxVersion, h.ClusterID = minVersion, maxVersion, w.cluster
@@ -281,11 +288,11 @@ func (f *frameBuilder) hello(h *wire.Hello) {
 	}
 }
 
-// advertSize is the largest size of an advert, in bytes.
+// advertSize is the maximum encoded size of an announcement, in bytes.
 const advertSize = 50
 
-// adverts writes all queued adverts, even those that may wait: a frame goes anyway. It reports
-// whether there are any.
+// adverts appends the queued announcements, including those not yet due, because a frame is being sent anyway. It
+// reports whether it appended any.
 func (f *frameBuilder) adverts() bool {
 	l := f.l
 	l.out.advertAt = 0
@@ -303,7 +310,7 @@ func (f *frameBuilder) adverts() bool {
 			continue
 		}
 		p.setAdvertised(o.Covered)
-		if p.hops() == 0 || p.hops() > o.hops { // else the advert asks to be grafted
+		if p.hops() == 0 || p.hops() > o.hops { // if the peer is closer to the origin than this node, keep the peer's hop count
 			p.setHops(o.hops)
 		}
 		adverts = append(adverts, wire.Advert{
@@ -316,8 +323,8 @@ func (f *frameBuilder) adverts() bool {
 	return len(adverts) > 0
 }
 
-// prunes writes the queued prunes and grafts. Prunes come first, since a graft of the same origin
-// is to win.
+// prunes appends the queued prunes, requests and grafts. Prunes come first, so that a graft of the same origin
+// overrides them.
 func (f *frameBuilder) prunes() {
 	l := f.l
 	done := 0
@@ -362,7 +369,7 @@ func (f *frameBuilder) prunes() {
 	l.out.grafts = slices.Delete(l.out.grafts, 0, done)
 }
 
-// marks writes as many marks as the frame has room for, and the end of marks behind the last one.
+// marks appends as many high-water marks as fit in the frame, and an end marker after the last one.
 func (f *frameBuilder) marks() {
 	w, m := f.w, &f.l.out.marks
 	if m.at == 0 {
@@ -386,11 +393,12 @@ func (f *frameBuilder) marks() {
 	w.sync.exchanged(f.l)
 }
 
-// uncovered writes the queued infos that no mark covers. Nothing is claimed for them.
+// uncovered appends the queued out-of-order records. They belong to no range, so they do not advance the peer's
+// high-water marks.
 func (f *frameBuilder) uncovered() {
 	w, l := f.w, f.l
 	if f.entries > 0 && len(l.out.uncovered) > 0 {
-		f.full = true // the next frame has them, and nothing else with keys
+		f.full = true // defer them to the next frame, which will contain no other entries
 		l.out.uncoveredNext = true
 		return
 	}
@@ -413,9 +421,11 @@ func (f *frameBuilder) uncovered() {
 	l.out.uncovered = slices.Delete(l.out.uncovered, 0, done)
 }
 
-// inquiry writes the question for the peer's marks: a graft of a node that the link has not
-// declared, and that nobody knows. Whoever receives one has missed something, as far as it can
-// tell, and shows its marks behind all that it has to send; so do nodes of the first release.
+// marksRequest appends a request for the peer's high-water marks, if one is queued.
+//
+// The request is encoded as a graft of a node ID that does not exist and was never declared. The receiver concludes
+// that it lost a declaration and responds with its marks. This encoding works with every release, which a new frame
+// section would not.
 func (f *frameBuilder) marksRequest() {
 	if !f.l.out.marksRequest {
 		return

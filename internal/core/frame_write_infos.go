@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// deltas writes the infos that are queued for the link, origin by origin, and claims the ranges
-// that are complete. A range that needs several frames is finished before the next one begins.
+// deltas appends the queued writes, one origin at a time, until the frame is full. An origin that needs several
+// frames is finished before the next one starts.
 func (f *frameBuilder) deltas() {
 	l := f.l
 	l.out.repaired = nil
@@ -25,12 +25,15 @@ func (f *frameBuilder) deltas() {
 	f.w.departure.askDrained(l)
 }
 
-// delta writes what the peer lacks of o, and reports whether all of it has found room.
+// delta appends the writes of o that the peer is missing, followed by the range that they complete. It reports
+// whether everything fit.
 //
-// If it needs several frames, each claims its own part, and carries along the keys that o has
-// written again further on: without them the claim would promise too much. If these are too many,
-// only the last frame claims, for all of them. The frames are numbered then, since one may be lost.
-// Uncovered infos of o go along: one of them may stand for a key of the range.
+// If the writes need several frames, each frame normally completes its own part of the range. A key that o wrote in
+// that part and again later has only its later record, so the frame must include that record too; otherwise the
+// peer's high-water mark would account for a key that the peer does not have. If there are too many such keys, only
+// the last frame completes the range, and the frames are numbered so that the peer can detect a lost one.
+//
+// Out-of-order records of o are sent as well, because one of them may have overwritten a key in the range.
 func (f *frameBuilder) delta(o *origin) bool {
 	l := f.l
 	p := l.of(o)
@@ -41,7 +44,7 @@ func (f *frameBuilder) delta(o *origin) bool {
 	if l.partial.o != o {
 		l.partial = partialRange{o: o}
 	}
-	isShort := o.Lacks(p.known) // then the peer gets what there is, and no claim
+	isShort := o.Lacks(p.known) // this node dropped some of the writes while full, so it cannot complete the range
 	sent := max(p.known, l.partial.seq)
 	from, reserved := sent, f.reserve(o, sent)
 	defer func() { f.reserved = 0 }()
@@ -60,7 +63,7 @@ func (f *frameBuilder) delta(o *origin) bool {
 		}
 		claims := uint64(0)
 		if i == len(writes)-1 && w.Seq == o.Covered && l.partial.frames == 0 && !isShort {
-			claims = o.Covered - p.known // the info says so itself, in three bytes
+			claims = o.Covered - p.known // encode the range in the last entry, which takes only three bytes
 		}
 		if f.entry(o, w, claims) {
 			p.known = o.Covered
@@ -80,9 +83,9 @@ func (f *frameBuilder) delta(o *origin) bool {
 	return true
 }
 
-// breakOff ends a full frame that has only some infos of o: those behind sent, up to seq. They can
-// be claimed if the frame has room for the keys that o has written again behind seq, as reserve
-// says.
+// split ends a full frame that holds only the writes of o after sent and up to seq. If claims is true, the frame
+// has reserved space for the keys that o rewrote after seq, so split appends them and completes the range up to
+// seq. Otherwise the range stays open until a later frame.
 func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 	l := f.l
 	f.full = true
@@ -102,8 +105,8 @@ func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 	}
 }
 
-// reserve leaves room for the keys that o has written again behind seq. It reports whether a part
-// of the range can be claimed with them.
+// reserve sets aside space for the keys that o rewrote after seq. It returns false if there are too many, in which
+// case the frame cannot complete a part of the range.
 func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 	again, all := o.Rewritten(seq)
 	if !all {
@@ -115,15 +118,15 @@ func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 			size += entrySize(w.Key)
 		}
 	}
-	if size > f.limit/16 { // each frame has them
+	if size > f.limit/16 { // every frame of the range repeats them, so limit the overhead
 		return false
 	}
 	f.reserved = size
 	return true
 }
 
-// claim writes that the peer covers o up to to now, provided that it has got all frames of the
-// range.
+// claim appends a range, which tells the peer that it now has every write of o up to to, provided that it received
+// all frames of the range.
 func (f *frameBuilder) claim(o *origin, to uint64) {
 	p := f.l.of(o)
 	r := wire.Range{NodeID: o.ID.Node, Incarnation: f.ref(o), From: p.known, To: to, Repair: p.is(asRepair)}
@@ -135,9 +138,12 @@ func (f *frameBuilder) claim(o *origin, to uint64) {
 	p.known = to
 }
 
-// entry writes the record that stands for the key of w, which o wrote, unless the frame or the peer
-// has it. If the record is that of w, it claims so many writes up to w. It reports whether it has
-// claimed them.
+// entry appends the current record for the key of w, a write of o. If another origin has overwritten the key, it
+// appends a superseded-write marker for w, and the other origin's record unless the peer or the frame already has
+// it.
+//
+// If the record is w itself and claims is nonzero, the entry also completes the range of that many writes that ends
+// at w. The result reports whether it did.
 func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
 	rec, by := w.Key.Record, o
@@ -153,7 +159,7 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 	if f.keys[rec.Key()] {
 		return false
 	}
-	if by != o || w.Seq > o.Covered { // it may be met again
+	if by != o || w.Seq > o.Covered { // another range in this frame may include the same key
 		if f.keys == nil {
 			f.keys = map[string]bool{}
 		}

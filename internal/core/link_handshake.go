@@ -7,19 +7,22 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// handshake is what a link knows of its peer by its Hello.
+// handshakeState holds the progress of a link's handshake and what the peer said about itself in its Hello.
 type handshakeState struct {
-	deadline  int64         // Mono until which the peer has to send its Hello; never: it has
-	dial      *overlay.Dial // the dial that led to this link; nil once the peer has answered the Hello
+	deadline  int64         // when the handshake times out; never once the peer's Hello has arrived
+	dial      *overlay.Dial // the dial that opened the link, until the peer responds to our Hello
 	inc       uint64        // the peer's incarnation
-	cluster   string        // the peer's cluster ID; "": it has none yet
-	rejection wire.Refusal  // why the driver refuses the node that the last frame introduced; 0: it does not
-	maxFrame  int           // size of the largest frame that the peer takes, in bytes; 0: the peer does not say
-	ranked    bool          // the peer says its rank, see duplicates: older releases do not
-	retains   bool          // the peer speaks version 2, see maxVersion
+	cluster   string        // the peer's cluster ID, or "" if it has not learned one yet
+	rejection wire.Refusal  // the driver's reason to reject the sender of the latest frame, or 0
+	maxFrame  int           // the largest frame that the peer accepts, in bytes, or 0 if unknown
+	ranked    bool          // the peer resolves duplicate IDs by rank, unlike releases 1 and 2
+	retains   bool          // the peer supports protocol version 2; see maxVersion
 }
 
-// introduce copies from the Hello of the peer what the link has to remember.
+// introduce records what the peer says about itself in the Hello of f.
+//
+// Copy a new Hello field here if the protocol needs it, and also in Core.reintroduced if it can change on an
+// established link. The event loop of package gossip reads the fields that only the application needs.
 func (l *link) introduce(f *wire.Frame) {
 	h := f.Hello
 	l.Node, l.hs.inc, l.Instance = f.NodeID, h.Incarnation, h.Instance
@@ -27,13 +30,14 @@ func (l *link) introduce(f *wire.Frame) {
 	l.hs.deadline, l.hs.maxFrame, l.hs.retains = never, h.Limits.Frame, h.MaxVersion >= 2
 }
 
-// isLeaf reports whether the peer is a leaf, by its Hello. A peer that this node has dialled is
-// none: it may have other links.
+// isLeaf reports whether the Hello in f comes from a leaf, a client node without an ID. A peer that this node
+// dialed is never treated as a leaf, because it may have other links.
 func (l *link) isLeaf(f *wire.Frame) bool {
 	return !l.IsDialed && (f.Hello.Leaf || f.NodeID == 0)
 }
 
-// helloIn handles a Hello: a question, an answer, or news of a linked peer.
+// helloIn dispatches a Hello, which is a connection request, the response to this node's request, or an update from
+// an established peer.
 func (c *Core) helloIn(l *link, f *wire.Frame) {
 	h := f.Hello
 	switch {
@@ -48,8 +52,7 @@ func (c *Core) helloIn(l *link, f *wire.Frame) {
 	}
 }
 
-// answerHello answers the Hello of a peer that has dialled this node: it admits, redirects or
-// refuses.
+// answerHello responds to the Hello of a peer that dialed this node, by admitting, redirecting or rejecting it.
 func (c *Core) answerHello(l *link, f *wire.Frame) {
 	h := f.Hello
 	l.Reason = h.Reason
@@ -73,14 +76,15 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 		c.event(Event{Kind: PeerRedirected, Link: l.id, Node: l.Node, Addr: l.Addr})
 	default:
 		if h.Reason == wire.Probe {
-			break // the peer wanted nothing else
+			break // a probe expects to be rejected, so there is nothing to report
 		}
 		c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: answer.Refusal, Reason: h.Reason, Cluster: l.hs.cluster})
 	}
-	l.closeBy(c.now.Mono+c.cfg.Timers.Ping, parting) // the end that dialled closes first, if it is alive
+	l.closeBy(c.now.Mono+c.cfg.Timers.Ping, parting) // give the dialer time to read the response and close the link
 }
 
-// judge decides whether a link is admitted, by the Hello f.
+// decideAdmission decides whether to admit the peer that sent the Hello in f. It may close another link to free a
+// connection slot.
 func (c *Core) decideAdmission(l *link, f *wire.Frame) (wire.Verdict, wire.Refusal) {
 	h := f.Hello
 	switch why := c.checkPeer(l, f); {
@@ -99,21 +103,21 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame) (wire.Verdict, wire.Refus
 		return wire.Refused, wire.Busy
 	}
 	if l.IsLeaf && h.Reason != wire.Join {
-		return wire.Refused, wire.Misbehaved // a leaf only joins
+		return wire.Refused, wire.Misbehaved // a leaf may dial only to join
 	}
 	old, wins := c.findDuplicateLink(l)
 	if !wins || c.overlay.IsCrossing(l.Node, l.hs.inc) {
 		return wire.Refused, wire.DuplicateLink
 	}
 	if old != nil && h.Reason >= wire.Join && h.Reason <= wire.Near && (!old.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
-		return wire.Admitted, 0 // in its place
+		return wire.Admitted, 0 // the new link takes over the connection slot of the old one
 	}
 	verdict, refusal, spare := c.overlay.HasRoom(l.Peer, h.Reason)
 	c.shedOneOf(spare)
 	return verdict, refusal
 }
 
-// answered notes that the peer has answered the Hello of this node, and returns the dial that has led there.
+// finishDial completes the dial that opened l, now that the peer has responded to our Hello, and returns the dial.
 func (c *Core) finishDial(l *link, isRefused bool) *overlay.Dial {
 	d := l.hs.dial
 	l.hs.dial = nil
@@ -122,7 +126,7 @@ func (c *Core) finishDial(l *link, isRefused bool) *overlay.Dial {
 	return d
 }
 
-// helloAnswered handles the answer to the Hello of this node.
+// helloAnswered handles the peer's response to the Hello that this node sent after dialing.
 func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 	h := f.Hello
 	l.introduce(f)
@@ -176,7 +180,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 	}
 }
 
-// admit brings l up: it carries infos from now on.
+// admit establishes l, which carries gossip from now on.
 func (c *Core) admit(l *link) {
 	if old, _ := c.findDuplicateLink(l); old != nil {
 		c.replace(old, l)
@@ -195,14 +199,16 @@ func (c *Core) admit(l *link) {
 	c.sentinel.wake()
 }
 
-// adoptedBy adds the origin of the peer, so that an older incarnation of it is refused.
+// addPeerOrigin records the peer's incarnation as a known origin, so that a later connection from an older
+// incarnation of the same node is rejected.
 func (c *Core) addPeerOrigin(l *link) {
 	if l.Node != 0 && l.hs.inc != 0 {
 		c.trees.origin(l.Node, l.hs.inc)
 	}
 }
 
-// joined handles that this node has joined through l.
+// joined is called when this node has joined the cluster through l. The peer becomes the node's contact, and
+// receives the node's own writes eagerly.
 func (c *Core) joined(l *link) {
 	c.overlay.Joined(l.Peer)
 	if c.trees.self != nil {
@@ -217,7 +223,8 @@ func (c *Core) joined(l *link) {
 	}
 }
 
-// announced notes that a linked peer has got an ID, a newer incarnation or a cluster.
+// reintroduced handles a Hello on an established link, which a peer sends when it acquires a node ID, a newer
+// incarnation or a cluster ID.
 func (c *Core) reintroduced(l *link, f *wire.Frame) {
 	h := f.Hello
 	why := c.checkPeer(l, f)
@@ -254,10 +261,12 @@ func (c *Core) reintroduced(l *link, f *wire.Frame) {
 	}
 }
 
-// settle decides which link stays if two nodes have two: that of the newer incarnation, else the
-// one that the lower ID has dialled, else the newer one, since its dialler knows that the older is
-// gone. So both ends agree without a message. It returns the other link, if there is one, and
-// whether l wins.
+// findDuplicateLink returns another established link to the same peer as l, if any, and reports whether l is the
+// one to keep.
+//
+// Both ends apply the same rules, so they agree without exchanging a message. The link to the newer incarnation
+// wins. Otherwise the link that the lower node ID dialed wins. If the same node dialed both, the newer link wins,
+// because a node only dials again when it considers the older link dead.
 func (c *Core) findDuplicateLink(l *link) (other *link, wins bool) {
 	for _, x := range c.links.all {
 		if x == l || !x.Up || !x.IsSame(l.Peer) {
@@ -275,10 +284,11 @@ func (c *Core) findDuplicateLink(l *link) (other *link, wins bool) {
 	return nil, true
 }
 
-// replace ends the link of a pair that lost against l. If another process has begun with the ID of
-// the old link's peer, the old one may be alive: then its link stays, as far as there is room. A
-// process of a release that does not settle who keeps an ID is told instead that it has lost its
-// place.
+// replace disposes of old, which lost against the link l to the same node ID.
+//
+// If l leads to a newer process, that may be a restart or a second process with a duplicate ID. The old process may
+// then still be alive, so its link stays open if there is a free slot, and is challenged to respond. A process of
+// release 1 or 2 cannot resolve duplicate IDs, so it is told that it has been replaced.
 func (c *Core) replace(old, l *link) {
 	if old.hs.inc >= l.hs.inc || old.Node == 0 {
 		c.closeLink(old, 0)
@@ -291,8 +301,8 @@ func (c *Core) replace(old, l *link) {
 	c.sayBye(old, wire.DuplicateNode, Replaced)
 }
 
-// challenge gives the peer of l a ping period to show that it is alive, and has other peers push
-// what came over l.
+// challenge shortens the timeout of l to one ping interval, within which the peer must show that it is alive.
+// Meanwhile, other peers take over as parents for the origins that arrived over l.
 func (c *Core) challenge(l *link) {
 	l.lastRecv = min(l.lastRecv, c.now.Mono-(silentPings-1)*c.cfg.Timers.Ping)
 	if len(l.out.pings) == 0 {
@@ -302,7 +312,7 @@ func (c *Core) challenge(l *link) {
 	c.trees.parentLost(l)
 }
 
-// unfit returns why the node that f introduces is none that this node may link to, 0 if it is one.
+// checkPeer returns the reason to reject the node that sent the Hello in f, or 0 if this node may link to it.
 func (c *Core) checkPeer(l *link, f *wire.Frame) wire.Refusal {
 	switch h := f.Hello; {
 	case h.MinVersion > maxVersion || h.MaxVersion < minVersion:

@@ -5,7 +5,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// addLink adds a link that has just been opened. If a peer has dialled it, the node waits for its Hello.
+// addLink registers a newly opened link and starts its handshake timeout.
 func (c *Core) addLink(id LinkID) *link {
 	l := &link{
 		id: id, Peer: &overlay.Peer{}, lastRecv: c.now.Mono,
@@ -19,7 +19,8 @@ func (c *Core) addLink(id LinkID) *link {
 	return l
 }
 
-// sayBye has l carry nothing more, and tells the peer why. Then the peer closes the link, or this node does.
+// sayBye takes l out of service and queues a Bye with the given reason. The peer is expected to close the link;
+// this node closes it after one ping interval otherwise.
 func (c *Core) sayBye(l *link, bye wire.Refusal, why Ending) {
 	l.closeBy(c.now.Mono+c.cfg.Timers.Ping, parting)
 	l.out.queueBye(bye)
@@ -28,7 +29,7 @@ func (c *Core) sayBye(l *link, bye wire.Refusal, why Ending) {
 	c.detach(l, why)
 }
 
-// end has the driver close a link, behind the frame that is being sent.
+// closeLink asks the driver to close l after any frame that is being sent. why is 0 unless the peer is at fault.
 func (c *Core) closeLink(l *link, why wire.Refusal) {
 	ending := Replaced
 	if c.now.Mono >= l.lastRecv+silentPings*c.cfg.Timers.Ping {
@@ -37,7 +38,7 @@ func (c *Core) closeLink(l *link, why wire.Refusal) {
 	c.closeLinkAs(l, why, ending)
 }
 
-// closeLinkAs x
+// closeLinkAs is like closeLink, with an explicit reason for the LinkDown event.
 func (c *Core) closeLinkAs(l *link, why wire.Refusal, ending Ending) {
 	if l.phase == closing {
 		return
@@ -55,15 +56,15 @@ func (c *Core) closeLinkAs(l *link, why wire.Refusal, ending Ending) {
 	}
 }
 
-// refuse ends a link because of what the peer did, reports it, and does not dial the peer for a
-// while.
+// refuse closes l because the peer is incompatible or violated the protocol. It reports an event and blocks dials
+// to the peer for a while.
 func (c *Core) refuse(l *link, why wire.Refusal) {
 	c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: why, Cluster: l.hs.cluster})
 	c.overlay.Block(l.DialAddr(), l.Node)
 	c.closeLink(l, why)
 }
 
-// down handles the end of a link.
+// down removes a link after the driver has reported it closed.
 func (c *Core) down(id LinkID) {
 	l := c.links.find(id)
 	if l == nil {
@@ -83,7 +84,7 @@ func (c *Core) down(id LinkID) {
 	c.out.Links = true
 }
 
-// detach tells the other parts that a link no longer carries infos.
+// detach notifies the other components that l no longer carries gossip.
 func (c *Core) detach(l *link, why Ending) {
 	c.event(Event{Kind: LinkDown, Link: l.id, Node: l.Node, Addr: l.Addr, Ending: why})
 	c.duplicates.linkClosed(l)
@@ -94,16 +95,17 @@ func (c *Core) detach(l *link, why Ending) {
 	c.overlay.Lost(l.Peer, l.shed)
 }
 
-// unanswered notes the end of a dialled link without an answer to its Hello.
+// unanswered handles a dialed link that closed before the peer responded to our Hello.
 func (c *Core) unanswered(l *link) {
 	d := l.hs.dial
 	l.hs.dial = nil
-	if l.phase != closing { // else this node ended it, and knows why
+	if l.phase != closing { // if this node closed the link itself, the dial did not fail
 		c.event(Event{Kind: DialFailed, Node: d.Node, Addr: d.Addr})
 	}
 	c.noAnswer(d)
 }
 
+// noAnswer records that no node answered the dial d, which may lead to a suspicion of the member at that address.
 func (c *Core) noAnswer(d *overlay.Dial) {
 	c.overlay.End(d)
 	c.overlay.Failed(d)
@@ -114,7 +116,7 @@ func (c *Core) noAnswer(d *overlay.Dial) {
 	c.suspicions.dialFailed(d)
 }
 
-// dialed begins a Hello on the link that a dial has become.
+// dialed starts the handshake on the link that a successful dial opened.
 func (c *Core) dialed(id DialID, lid LinkID) {
 	d := c.overlay.Find(uint32(id))
 	l := c.addLink(lid)
@@ -124,7 +126,7 @@ func (c *Core) dialed(id DialID, lid LinkID) {
 		d = nil
 	}
 	if d == nil {
-		c.closeLink(l, 0) // nobody wants it any more
+		c.closeLink(l, 0) // the link is no longer needed
 		return
 	}
 	l.hs.dial, l.To, l.Reason, l.Node, l.Addr = d, d.Addr, d.Reason, d.Node, d.Addr
@@ -135,8 +137,9 @@ func (c *Core) dialed(id DialID, lid LinkID) {
 	}
 }
 
-// dialFailed notes the end of a dial without a link. Busy says that this node was not able to dial: nobody
-// is suspected for it. Unauthorized says that one end does not trust the other: somebody has answered.
+// dialFailed handles a dial that did not open a link. If why is Busy, this node did not have the resources to dial, so
+// the target is not suspected. If why is Unauthorized, a node answered but authentication failed, which shows that
+// this node is not the last one running.
 func (c *Core) dialFailed(id DialID, why wire.Refusal) {
 	d := c.overlay.Find(uint32(id))
 	if d == nil {
@@ -153,14 +156,14 @@ func (c *Core) dialFailed(id DialID, why wire.Refusal) {
 	c.noAnswer(d)
 }
 
-// resolved notes the answer of the resolvers.
+// resolved passes the addresses that the resolvers returned to the overlay.
 func (c *Core) resolved(addrs []wire.Addr) {
 	if c.overlay.Resolved(addrs) {
 		c.event(Event{Kind: NoSeeds})
 	}
 }
 
-// overlayNext returns when overlayDue has something to do.
+// overlayNext returns the deadline for overlayDue.
 func (c *Core) overlayNext() int64 {
 	if c.state != running {
 		return never
@@ -168,7 +171,8 @@ func (c *Core) overlayNext() int64 {
 	return c.overlay.Next()
 }
 
-// overlayDue does what is due in the overlay.
+// overlayDue runs the timers of the overlay. If the node has too many links, it closes the idle one that carries
+// the fewest broadcast trees.
 func (c *Core) overlayDue() {
 	if c.state != running {
 		return
@@ -187,7 +191,7 @@ func (c *Core) overlayDue() {
 	}
 }
 
-// linkTo returns the link of a peer.
+// linkTo returns the link to p, or nil.
 func (c *Core) linkTo(p *overlay.Peer) *link {
 	for _, l := range c.links.all {
 		if l.Peer == p {
@@ -197,8 +201,8 @@ func (c *Core) linkTo(p *overlay.Peer) *link {
 	return nil
 }
 
-// fewest returns the link to one of the peers that carries least, the first of equal ones; nil if
-// there is no peer.
+// leastLoaded returns the link, among those to peers, for which carries returns the lowest value. The first peer
+// wins a tie. It returns nil if peers is empty.
 func (c *Core) leastLoaded(peers []*overlay.Peer, carries func(*link) int) (which *link) {
 	least := 0
 	for _, p := range peers {
@@ -210,7 +214,7 @@ func (c *Core) leastLoaded(peers []*overlay.Peer, carries func(*link) int) (whic
 	return which
 }
 
-// treesOver returns how many trees run over l.
+// treesOver returns the number of broadcast trees that use l in either direction.
 func (c *Core) treesOver(l *link) (n int) {
 	for o := range c.trees.allOrigins() {
 		if o.pushedBy(l.id) || l.of(o).mode() == wire.Eager {
@@ -220,7 +224,7 @@ func (c *Core) treesOver(l *link) (n int) {
 	return n
 }
 
-// originsOver returns how many origins come over l.
+// originsOver returns the number of origins whose parent is the peer of l.
 func (c *Core) originsOver(l *link) (n int) {
 	for o := range c.trees.allOrigins() {
 		if o.parent == l.id {
@@ -230,23 +234,23 @@ func (c *Core) originsOver(l *link) (n int) {
 	return n
 }
 
-// partFromOne ends the link to one of the peers, which makes room for another: the one that fewest
-// origins come over, so that few nodes are behind it. Origins that write nothing show nobody a
-// better way.
+// shedOneOf closes the link to one of the peers, to free a connection slot. It picks the link over which the fewest
+// origins arrive. A tree is only optimized when its origin writes, so the tree of a quiet origin would keep any
+// detour that closing the link causes.
 func (c *Core) shedOneOf(peers []*overlay.Peer) {
 	if l := c.leastLoaded(peers, c.originsOver); l != nil {
 		c.shedLink(l)
 	}
 }
 
-// partFrom ends a link that this node can do without, and tells the peer that this is nobody's
-// fault.
+// shedLink closes a link that this node no longer needs. The Bye carries no reason, so the peer does not treat it
+// as a failure.
 func (c *Core) shedLink(l *link) {
 	l.shed = true
 	c.sayBye(l, wire.NoRefusal, Spare)
 }
 
-// byeIn x
+// byeIn closes l in response to the peer's Bye.
 func (c *Core) byeIn(l *link, why wire.Refusal) {
 	if why != wire.NoRefusal {
 		c.event(Event{Kind: PeerRefusedUs, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: why})

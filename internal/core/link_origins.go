@@ -2,34 +2,36 @@ package core
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// perOrigin is the state of one origin on one link, in 16 bytes. With ten links and a thousand
-// origins, it is most of the memory of a node.
+// perOrigin is the state of one origin on one link. It is packed into 16 bytes, because with ten links and a
+// thousand origins these values make up most of a node's memory.
 type perOrigin struct {
-	known          uint64 // the peer covers the origin up to here: it has said so, or was sent it
-	advertisedLow  uint32 // see told
+	// known is the peer's high-water mark for the origin, as far as this node knows. The peer either reported it or
+	// was sent the writes up to it.
+	known          uint64
+	advertisedLow  uint32 // the low 32 bits of the value that advertised returns
 	advertisedHigh uint16
-	bits           flags // and above them the mode, what is in link.prunes, and hops
+	bits           flags // the flags, followed by the mode, the prune state and the hop count
 }
 
-// flags are the booleans of a perOrigin.
+// flags holds the boolean state of a perOrigin in its low byte, and three small numbers in its high byte.
 type flags uint16
 
 const (
-	chosen     flags = 1 << iota // mode was chosen
-	inPushes                     // in link.dirty
-	asRepair                     // what is dirty was asked for
-	inAdverts                    // in link.adverts
-	needed                       // the peer has asked for adverts
-	declared                     // the peer knows which incarnation the node ID stands for
-	inGrafts                     // in link.grafts
-	wantsGraft                   // in link.grafts, and still wanted
+	chosen     flags = 1 << iota // the mode was set explicitly and is not the default
+	inPushes                     // the origin is queued in outbox.pushes
+	asRepair                     // the queued push repairs a gap and is not a new update
+	inAdverts                    // the origin is queued in outbox.adverts
+	needed                       // the peer asked for announcements, so the link must not be muted
+	declared                     // the peer was told which incarnation the origin's node ID refers to
+	inGrafts                     // the origin is queued in outbox.grafts
+	wantsGraft                   // the queued graft has not been canceled
 
-	modeShift  = 8  // what this end sends, in two bits
-	pruneShift = 10 // 0: no prune, 1: one for mode Lazy is queued, 2: the peer was pruned, 3: one for mode Mute is queued
-	hopsShift  = 12 // see hops
+	modeShift  = 8  // two bits hold the wire.Mode in which this node sends the origin
+	pruneShift = 10 // two bits: 0 no prune, 1 Lazy prune queued, 2 prune sent, 3 Mute prune queued
+	hopsShift  = 12 // four bits hold the hop count of the last announcement
 )
 
-// raiseKnown x
+// raiseKnown records that the peer has every write of the origin up to seq.
 func (p *perOrigin) raiseKnown(seq uint64) { p.known = max(p.known, seq) }
 
 func (p *perOrigin) is(f flags) bool { return p.bits&f != 0 }
@@ -40,48 +42,49 @@ func (p *perOrigin) set(f flags, on bool) {
 	}
 }
 
-// mode returns what this end sends of the origin: infos, adverts or nothing.
+// mode returns what this node sends the peer about the origin: the writes (Eager), announcements (Lazy) or nothing
+// (Mute).
 func (p *perOrigin) mode() wire.Mode { return wire.Mode(p.bits >> modeShift & 3) }
 
 func (p *perOrigin) setMode(m wire.Mode) { p.bits = p.bits&^(3<<modeShift) | flags(m)<<modeShift }
 
-// choose sets the mode, so that learn leaves it alone.
+// choose sets the mode and marks it as explicit, so that trees.initTree does not override an Eager mode.
 func (p *perOrigin) choose(m wire.Mode) {
 	p.setMode(m)
 	p.bits |= chosen
 }
 
-// pruning returns the mode of a queued prune, if there is one.
+// pruning returns the mode that a queued prune requests. ok is false if no prune is queued.
 func (p *perOrigin) pruning() (m wire.Mode, ok bool) {
 	m = wire.Mode(p.bits>>pruneShift&3) - 1
 	return m, m >= 0 && m != wire.Eager
 }
 
-// setPruning sets the mode of a queued prune; a negative one means that there is none.
+// setPruning records the mode that a queued prune requests. A negative mode clears the prune state.
 func (p *perOrigin) setPruning(m wire.Mode) {
 	p.bits = p.bits&^(3<<pruneShift) | flags(m+1)<<pruneShift
 }
 
-// pruned reports whether the peer was pruned, and not grafted since.
+// pruned reports whether a prune was sent to the peer and no graft has followed it.
 func (p *perOrigin) pruned() bool { return p.bits>>pruneShift&3 == flags(wire.Eager+1) }
 
-// setPruned notes that the peer was pruned.
+// setPruned records that a prune was sent. No prune requests Eager, so that value is free to mean "sent".
 func (p *perOrigin) setPruned() { p.setPruning(wire.Eager) }
 
-// hops returns the hops that were last advertised over the link, 0 if none were.
+// hops returns the hop count in the last announcement on this link, or 0 if there was no announcement.
 func (p *perOrigin) hops() uint32 { return uint32(p.bits >> hopsShift) }
 
-// setHops sets them, up to 15.
+// setHops records the hop count of an announcement, capped at 15 to fit in four bits.
 func (p *perOrigin) setHops(n uint32) {
 	p.bits = p.bits&(1<<hopsShift-1) | flags(min(n, 15))<<hopsShift
 }
 
-// told returns up to where this end has advertised the origin.
+// advertised returns the highest sequence number of the origin that this node has announced to the peer.
 func (p *perOrigin) advertised() uint64 {
 	if to := uint64(p.advertisedHigh)<<32 | uint64(p.advertisedLow); to != wire.MaxSeq-1 {
 		return to
 	}
-	return wire.MaxSeq // it needs 49 bits
+	return wire.MaxSeq // MaxSeq does not fit in 48 bits, so it is stored as MaxSeq-1
 }
 
 func (p *perOrigin) setAdvertised(to uint64) {
@@ -89,9 +92,10 @@ func (p *perOrigin) setAdvertised(to uint64) {
 	p.advertisedHigh, p.advertisedLow = uint16(to>>32), uint32(to)
 }
 
-// of returns the link's state of o.
+// of returns the state of origin o on this link.
 func (l *link) of(o *origin) *perOrigin { return l.at(o.Slot) }
 
+// at returns the state of the origin with the given slot number, allocating its page on first use.
 func (l *link) at(slot int32) *perOrigin {
 	if slot < perPage {
 		if l.page == nil {

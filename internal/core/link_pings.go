@@ -2,46 +2,47 @@ package core
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// pings asks peers whether they are alive and how far they are, and tells them what this node
-// holds.
+// pings sends heartbeats and measures round-trip times. Each ping also carries this node's digest, wall time and
+// catch-up status.
 //
-// It measures how far peers are by the round trip of each Hello that this node dials with and, if
-// some peers seem to be much farther than others, of pings. Then overlay and trees prefer near
-// peers. If all are about equally far, this costs nothing, not even a ping.
+// The handshake of every dialed link provides one round-trip sample. Only if these samples suggest that some peers
+// are much farther away than others does the node measure further with pings, so that the overlay and the trees can
+// prefer nearby peers. A cluster with uniform latency therefore sends no extra pings.
 type pings struct {
 	*env
 	catchUp *catchUp
-	last    uint64 // ID of the last ping that wanted an answer
+	last    uint64 // the ID of the most recent ping that requested a response
 }
 
-// ping returns a ping for l, which says what this node holds.
+// ping returns a ping for l that describes the current state of this node.
 func (p *pings) ping(l *link) wire.Ping {
 	return wire.Ping{Digest: p.store.Digest(), Wall: p.now.Wall / 1e6, HopsBehind: p.catchUp.report(l)}
 }
 
-// request x
+// request returns a new ping for l that requests a response.
 func (p *pings) request(l *link) wire.Ping {
 	p.last++
-	l.ping.askID, l.ping.askAt = 0, p.now.Mono // x
+	l.ping.askID, l.ping.askAt = 0, p.now.Mono // ignore responses to earlier requests from now on
 	request := p.ping(l)
 	request.Ask, request.ID = true, p.last
 	return request
 }
 
-// ask x
+// ask queues a ping that requests a response, and returns its ID.
 func (p *pings) ask(l *link) uint64 {
 	l.out.queuePing(p.request(l))
 	return p.last
 }
 
-// sent x
+// sent starts timing the round trip of a ping that is being written to a frame. Time spent in the outbox must not
+// count as network latency.
 func (p *pings) sent(l *link, ping *wire.Ping) {
 	if ping.Ask && ping.Holds.NodeID == 0 {
 		l.ping.askID, l.ping.askAt = ping.ID, p.now.Mono
 	}
 }
 
-// answer queues the answer to a ping. same says that both ends hold the same.
+// answer queues the response to a ping. same reports whether the two digests were equal.
 func (p *pings) answer(l *link, request *wire.Ping, same bool) {
 	answer := p.ping(l)
 	answer.ID, answer.Same = request.ID, same
@@ -49,11 +50,12 @@ func (p *pings) answer(l *link, request *wire.Ping, same bool) {
 	p.links.wake(l)
 }
 
-// fullPings is how many signs of life a link sends for each full ping, as long as nothing changes.
+// fullPings is the number of heartbeats per full ping while the digest is unchanged. The other heartbeats are empty
+// frames, which saves bandwidth on idle links.
 const fullPings = 4
 
-// check queues a sign of life. It is a ping if the peer may not know what this node holds, else mostly
-// an empty frame. If l has to be measured, the ping asks for an answer.
+// heartbeat queues a heartbeat on l. It is a full ping if the peer may not know this node's current digest, and
+// usually an empty frame otherwise. If the latency of l needs measuring, the ping requests a response.
 func (p *pings) heartbeat(l *link) {
 	if digest := p.store.Digest(); l.ping.digest != digest {
 		l.ping.digest, l.ping.heartbeats = digest, 0
@@ -65,15 +67,15 @@ func (p *pings) heartbeat(l *link) {
 		l.ping.toldFar = p.overlay.IsFar(l.Peer)
 		request.Measure, request.Far = true, l.ping.toldFar
 		l.out.queuePing(request)
-	case p.catchUp.done && l.ping.heartbeats > 2 && l.ping.heartbeats%fullPings != 0: // it takes two to find a difference, see compareIdle
+	case p.catchUp.done && l.ping.heartbeats > 2 && l.ping.heartbeats%fullPings != 0: // compareIdle needs two full pings to detect a difference
 		l.out.queueKeepalive()
 	default:
 		l.out.queuePing(p.ping(l))
 	}
 }
 
-// checkAt returns when to check l: after a ping period without a frame, or to measure it, in any
-// case.
+// heartbeatAt returns when the next heartbeat is due on l: one ping interval after the last frame. A link whose
+// latency needs measuring is pinged every interval even if it is busy.
 func (p *pings) heartbeatAt(l *link) int64 {
 	if !p.needsMeasuring(l) {
 		return l.out.lastSent + p.cfg.Timers.Ping
@@ -81,11 +83,12 @@ func (p *pings) heartbeatAt(l *link) int64 {
 	return min(l.out.lastSent, max(l.UpAt, l.ping.askAt)) + p.cfg.Timers.Ping
 }
 
-// farLasts is after how many ping periods a far peer is measured again: it may only have been slow.
+// remeasurePings is the number of ping intervals after which a distant peer is measured again, in case it was only
+// temporarily slow.
 const remeasurePings = 30
 
-// unsure reports whether l has to be measured: its distance matters and is not certain, or its peer
-// does not know it.
+// needsMeasuring reports whether l needs another round-trip measurement. That is the case in a cluster that may
+// span zones if the latency is uncertain or outdated, or if the peer has not been told the result.
 func (p *pings) needsMeasuring(l *link) bool {
 	if !p.overlay.MayBeApart() {
 		return false
@@ -93,11 +96,12 @@ func (p *pings) needsMeasuring(l *link) bool {
 	return !l.IsSure() || p.overlay.IsFar(l.Peer) != l.ping.toldFar || l.ping.toldFar && p.now.Mono-l.ping.askAt >= remeasurePings*p.cfg.Timers.Ping
 }
 
-// heard handles what a ping of the peer says of distances: it may be a question or an answer. If it
-// answers the last question, heard returns the Mono at which that was sent, else 0.
+// heard updates the heartbeat and latency state of l from a received ping. same reports whether the ping carries
+// this node's digest. If the ping responds to our latest request, heard returns the monotonic time at which the
+// request was sent, and otherwise 0.
 func (p *pings) heard(l *link, ping *wire.Ping, same bool) (asked int64) {
 	if !same {
-		l.ping.heartbeats = 0 // x
+		l.ping.heartbeats = 0 // the digests differ, so send full pings again
 	}
 	if ping.Measure {
 		l.SaysFar = ping.Far
@@ -116,36 +120,37 @@ func (p *pings) heard(l *link, ping *wire.Ping, same bool) (asked int64) {
 	return l.ping.askAt
 }
 
-// measured notes a round trip over l.
+// measured records a round-trip time of trip nanoseconds on l.
 func (p *pings) measured(l *link, trip int64) {
 	l.Measured(trip)
 	p.rescale()
 }
 
-// rescale finds out whether some peers are far.
+// rescale recomputes which peers count as distant.
 func (p *pings) rescale() {
-	p.links.wakeAll() // it changes when links are pinged
+	p.links.wakeAll() // the result affects when each link sends its next ping
 	p.overlay.Rescale()
 }
 
-// measuring is what a link knows of the way to its peer.
+// pingState is the heartbeat and round-trip state of a link. It belongs to pings.
 type pingState struct {
-	askID      uint64 // ID of the last ping that wants an answer; 0: it has been answered, or is still to be sent
-	askAt      int64  // Mono at which that ping was sent
-	toldFar    bool   // this node has told the peer that it is far
-	digest     uint64 // digest of this node at the last sign of life
-	heartbeats int    // signs of life since the digest last changed
+	askID      uint64 // ID of the sent ping whose response is outstanding, or 0
+	askAt      int64  // monotonic time at which that ping was sent
+	toldFar    bool   // the peer was told that this node considers it distant
+	digest     uint64 // this node's digest at the last heartbeat
+	heartbeats int    // number of heartbeats since the digest last changed
 }
 
-// maxPings is how many pings may wait for a link to be free. A node needs two at most.
+// maxPings bounds the pings queued on one link. A correct peer causes at most two.
 const maxPings = 16
 
+// pingIn passes a received ping to each component that uses part of it, and responds if the ping requests that.
 func (c *Core) pingIn(l *link, p *wire.Ping) {
 	same := p.Digest == c.store.Digest()
 	c.clock.record(l, p.Wall, c.pings.heard(l, p, same))
 	c.catchUp.pingIn(l, p, same)
 	if p.Ask && len(l.out.pings) >= maxPings {
-		c.refuse(l, wire.Misbehaved) // x
+		c.refuse(l, wire.Misbehaved) // the peer keeps sending requests without reading the responses
 		return
 	}
 	c.sync.pingIn(l, p, same)

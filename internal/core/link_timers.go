@@ -5,20 +5,19 @@ import (
 	"sort"
 )
 
-// links holds the links of a core, and a timer for each. Each step has to know which link is due,
-// and the links of a large simulation fit in no cache. So the timers stand together, apart from the
-// links, and a step only looks at links that are due or that something has happened to.
+// links holds all links of a core and one timer per link. The timers are in a separate, compact slice, so that a
+// step can find the links that are due without touching the memory of the others.
 type links struct {
-	all    []*link     // by LinkID
-	timers []linkTimer // of the links, in the same order
-	nextAt int64       // the earliest of the timers
-	pace   int64       // the pace that the timers were set by
+	all    []*link     // sorted by LinkID
+	timers []linkTimer // parallel to all
+	nextAt int64       // the earliest time in timers
+	pace   int64       // the value of writer.pace when the timers were computed
 }
 
-// linkTimer is when a link has something to do.
+// linkTimer is the next deadline of one link.
 type linkTimer struct {
 	id LinkID
-	at int64 // Mono, as writer.nextOf says; 0: it has to be set anew
+	at int64 // the result of writer.nextOf, or 0 if it must be recomputed in this step
 }
 
 func (ls *links) add(l *link) {
@@ -31,12 +30,12 @@ func (ls *links) remove(id LinkID) {
 	ls.all, ls.timers = slices.Delete(ls.all, i, i+1), slices.Delete(ls.timers, i, i+1)
 }
 
-// index returns the index of a link, -1 if there is none with that ID.
+// index returns the position of a link in ls.all, or -1 if no link has that ID.
 func (ls *links) index(id LinkID) int {
 	if len(ls.timers) == 0 || id < ls.timers[0].id {
 		return -1
 	}
-	// IDs rise by at least one, and mostly by one: so the link is here, or before.
+	// IDs strictly increase and are usually consecutive, so the link is usually at this offset and never after it.
 	last := min(int(id-ls.timers[0].id), len(ls.timers)-1)
 	i := last
 	if ls.timers[i].id > id {
@@ -48,7 +47,7 @@ func (ls *links) index(id LinkID) int {
 	return i
 }
 
-// find returns a link, nil if there is none with that ID.
+// find returns the link with the given ID, or nil.
 func (ls *links) find(id LinkID) *link {
 	if i := ls.index(id); i >= 0 {
 		return ls.all[i]
@@ -56,7 +55,7 @@ func (ls *links) find(id LinkID) *link {
 	return nil
 }
 
-// isUp reports whether there is a link with that ID, and it carries infos.
+// isUp reports whether the link with the given ID exists and carries gossip.
 func (ls *links) isUp(id LinkID) bool {
 	if id == 0 {
 		return false
@@ -65,25 +64,24 @@ func (ls *links) isUp(id LinkID) bool {
 	return l != nil && l.Up
 }
 
-// wake has this step send what l has to say, and set its timer anew.
+// wake marks l so that the current step sends its queued data and recomputes its timer. Call it after queuing
+// anything on l.
 func (ls *links) wake(l *link) { ls.timers[ls.index(l.id)].at = 0 }
 
-// wakeAll wakes all links.
+// wakeAll calls wake for every link.
 func (ls *links) wakeAll() {
 	for i := range ls.timers {
 		ls.timers[i].at = 0
 	}
 }
 
-// What a link does by the clock. Each of endsAt, checksAt, sendsAt and the fields compareAt and agreeBy says
-// when one thing is due, and never if it is not. linkDue and flush do it.
-
-// nextOf returns when linkDue or flush has something to do for l.
+// nextOf returns the earliest deadline of l: for its timeout, a digest comparison, a heartbeat or the next frame.
+// Each of these is never if it does not apply.
 func (w *writer) nextOf(l *link) int64 {
 	return min(w.closesAt(l), l.sync.compareAt, l.sync.agreeBy, w.heartbeatAt(l), w.sendsAt(l))
 }
 
-// linkDue does what is due on l.
+// linkDue runs the expired timers of l, except for sending frames, which sendDue does at the end of the step.
 func (c *Core) linkDue(l *link) {
 	now := c.now.Mono
 	if now >= c.closesAt(l) {
@@ -101,7 +99,7 @@ func (c *Core) linkDue(l *link) {
 	}
 }
 
-// endsAt returns when to end l.
+// closesAt returns the monotonic time at which l times out.
 func (e *env) closesAt(l *link) int64 {
 	at := int64(never)
 	switch {
@@ -118,22 +116,23 @@ func (e *env) closesAt(l *link) int64 {
 	return at
 }
 
-// checksAt returns when l owes its peer a sign of life.
+// heartbeatAt returns when a heartbeat is due on l, or never if the link cannot send one or is about to send a
+// frame anyway.
 func (w *writer) heartbeatAt(l *link) int64 {
-	if !l.Up || l.out.busy || !w.state.maySend() || len(l.out.pings) > 0 || l.out.keepalive { // there is one already
+	if !l.Up || l.out.busy || !w.state.maySend() || len(l.out.pings) > 0 || l.out.keepalive {
 		return never
 	}
 	return w.pings.heartbeatAt(l)
 }
 
-// sendsAt returns when to write the next frame for l, if there is anything to say.
+// sendsAt returns when the next frame may be written to l, or never if nothing is queued or the link cannot send.
 func (w *writer) sendsAt(l *link) int64 {
 	switch {
 	case l.out.busy || !w.state.maySend():
 		return never
 	case l.phase == unary:
-		return l.exchange.until // or before, once something is new: see flush
-	case !l.Up: // its only frame is written at once
+		return l.exchange.until // flush responds earlier if an entry changes
+	case !l.Up: // handshake and Bye frames are not rate limited; flush writes them immediately
 		return never
 	case l.out.pending():
 		return w.paceAllowsAt(l)
@@ -143,10 +142,12 @@ func (w *writer) sendsAt(l *link) int64 {
 	return never
 }
 
-// linksDue does what is due on all links. As long as nothing is, it looks only at the link that the input is
-// about.
+// linksDue runs the expired timers of all links. In the common case that no timer has expired, it only checks the
+// link about, which the current input refers to.
 func (c *Core) linksDue(about LinkID) {
-	if pace := c.writer.pace(); pace != c.links.pace || !c.state.maySend() || c.store.Log.On { // exchanges look for news in each step
+	// Recompute all timers if the rate limit changed or sending is suspended. Do the same once unary requests are
+	// in use, because they must check for changes in every step.
+	if pace := c.writer.pace(); pace != c.links.pace || !c.state.maySend() || c.store.Log.On {
 		c.links.pace = pace
 		c.links.wakeAll()
 	}
@@ -162,13 +163,13 @@ func (c *Core) linksDue(about LinkID) {
 	}
 	for i, l := range c.links.all {
 		if c.links.timers[i].at <= c.now.Mono {
-			c.links.timers[i].at = 0 // sendDue sets it anew, also if l has nothing to do yet
+			c.links.timers[i].at = 0 // make sendDue recompute the timer, even if linkDue does nothing
 			c.linkDue(l)
 		}
 	}
 }
 
-// sendDue writes the frames of the links that have something to say, and sets their timers.
+// sendDue writes a frame for each woken link that has data to send, and recomputes the timers of the woken links.
 func (w *writer) sendDue() {
 	w.links.nextAt = never
 	for i := range w.links.timers {

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// descriptorOf returns the descriptor in rec, nil if it is none, or one of another node than rec's
-// origin.
+// descriptorOf decodes the node descriptor in rec. It returns nil unless rec is a live, valid descriptor written by
+// the node that it describes.
 func descriptorOf(rec *Record) *gossippb.NodeDescriptor {
 	if rec.State != wire.Live || rec.Key() != syskeys.Descriptor(rec.Node) {
 		return nil
@@ -24,24 +24,24 @@ func descriptorOf(rec *Record) *gossippb.NodeDescriptor {
 	return d
 }
 
-// addressOf returns where a descriptor says that its node can be dialled.
+// addressOf returns the address at which the node with descriptor d can be dialed.
 func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}
 }
 
-// memberOf returns what the overlay knows of a member by its descriptor d, which stands in rec.
+// memberOf returns the overlay's view of the member whose descriptor d is stored in rec.
 func memberOf(rec *Record, d *gossippb.NodeDescriptor, isLost bool) overlay.Member {
 	return overlay.Member{Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, IsLost: isLost}
 }
 
-// memberChanged keeps the members of the overlay in step with the descriptors.
+// memberChanged updates the overlay's member list if rec, which replaces old, is a descriptor or deletes one.
 func (c *Core) memberChanged(rec, old *Record) {
 	if !strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) {
 		return
 	}
 	d := descriptorOf(rec)
 	if d == nil {
-		// The old one may be a stored info, which is of no node.
+		// Take the ID from the key, because old has no Node if it was loaded from disk.
 		if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok && old != nil && old.State == wire.Live {
 			c.overlay.Remove(id)
 			c.gc.described(id, nil)
@@ -54,29 +54,30 @@ func (c *Core) memberChanged(rec, old *Record) {
 	}
 }
 
-// newcomers delays the descriptor of a process that begins with the ID of another one, at another
-// address. The new process may be the node, restarted elsewhere: then its descriptor takes effect after a
-// ping period. Or the earlier process is alive: then it writes its own descriptor again before that, and
-// neither readers nor the overlay of this node see the other address.
+// addressChanges delays a descriptor that moves a node ID to a new process at a different address.
+//
+// Usually the node has restarted elsewhere, and the descriptor takes effect after one ping interval. But the new
+// process may have been started with a duplicate ID by mistake. The original process then rewrites its descriptor
+// within that interval, and neither the application nor the overlay ever sees the wrong address.
 type addressChanges struct {
 	*env
 	suspicions *suspicions
 	pending    []addressChange
 }
 
-// newcomer is a descriptor that stands in the store and has yet to take effect.
+// addressChange is a descriptor that is in the store but has not taken effect yet.
 type addressChange struct {
-	visible *Record // the descriptor of the earlier process, which is in effect
+	visible *Record // the previous descriptor, which readers still see
 	inc     uint64  // the incarnation of the new process
-	at      int64   // Mono at which the descriptor of the new process takes effect
+	at      int64   // monotonic time at which the new descriptor takes effect
 }
 
-// maxNewcomers is how many descriptors are delayed at once. Others take effect at once, so that a peer
-// that invents many does not keep this node busy.
+// maxAddressChanges bounds the number of delayed descriptors, so that a peer that invents many cannot slow this
+// node down. Further ones take effect immediately.
 const maxAddressChanges = 1000
 
-// delay handles a change of a key where old stood before. It reports whether the change has yet to take
-// effect. ch.Kind is then Unchanged, and otherwise says what has changed for readers.
+// delay reports whether ch, which replaces the record old, is an address change that must be delayed. If so, it
+// sets ch.Kind to Unchanged. Otherwise it makes ch.Kind describe the change relative to what readers have seen.
 func (n *addressChanges) delay(ch *Change, old *Record) bool {
 	rec, at := ch.Record, n.now.Mono+n.cfg.Timers.Ping
 	if !strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) {
@@ -102,8 +103,9 @@ func (n *addressChanges) delay(ch *Change, old *Record) bool {
 	return true
 }
 
-// isNewcomer reports whether a peer has sent rec, and rec is the descriptor of another process than old
-// at another address. old may be nil. The new descriptor of a suspected node takes effect at once.
+// isAddressChange reports whether rec is a descriptor received from a peer that replaces old with a different
+// incarnation at a different address. old may be nil. It returns false if the old process is already suspected,
+// because its replacement need not wait.
 func (n *addressChanges) isAddressChange(old, rec *Record) bool {
 	if old == nil || old.Node != rec.Node || old.Incarnation == rec.Incarnation || rec.From == 0 ||
 		len(n.pending) >= maxAddressChanges {
@@ -113,14 +115,14 @@ func (n *addressChanges) isAddressChange(old, rec *Record) bool {
 	return was != nil && is != nil && addressOf(was) != addressOf(is) && !n.suspicions.suspected(old)
 }
 
-// isPending reports whether the descriptor under a key has yet to take effect.
+// isPending reports whether the descriptor stored under key is being delayed.
 func (n *addressChanges) isPending(key string) bool { return n.index(key) >= 0 }
 
 func (n *addressChanges) index(key string) int {
 	return slices.IndexFunc(n.pending, func(p addressChange) bool { return p.visible.Key() == key })
 }
 
-// drop removes the newcomer of a key, if there is one.
+// drop stops delaying the descriptor under key, and returns the pending change if there was one.
 func (n *addressChanges) drop(key string) (p addressChange, ok bool) {
 	i := n.index(key)
 	if i < 0 {
@@ -131,8 +133,8 @@ func (n *addressChanges) drop(key string) (p addressChange, ok bool) {
 	return p, true
 }
 
-// unanswered notes that nobody answers at an address of a node. If that is the address of the earlier
-// process, unanswered returns true, and the descriptor of the new one takes effect in this step.
+// unanswered is called when a dial of node at addr fails. If addr is the old address of a delayed descriptor, the
+// old process is gone: unanswered returns true, and the new descriptor takes effect in this step.
 func (n *addressChanges) unanswered(node uint64, addr wire.Addr) bool {
 	for i := range n.pending {
 		p := &n.pending[i]
@@ -144,7 +146,7 @@ func (n *addressChanges) unanswered(node uint64, addr wire.Addr) bool {
 	return false
 }
 
-// due yields the descriptors that take effect now.
+// due yields the delayed descriptors that take effect now.
 func (n *addressChanges) due(yield func(*Record) bool) {
 	for i := 0; i < len(n.pending); {
 		p := &n.pending[i]
@@ -154,7 +156,7 @@ func (n *addressChanges) due(yield func(*Record) bool) {
 		}
 		rec := n.store.Record(p.visible.Key())
 		if n.isClaimed(rec, p.at-n.cfg.Timers.Ping) {
-			p.at = n.now.Mono + n.cfg.Timers.Ping // the earlier process is alive
+			p.at = n.now.Mono + n.cfg.Timers.Ping // the original process is alive and defends its ID, so keep waiting
 			continue
 		}
 		n.pending = slices.Delete(n.pending, i, i+1)
@@ -164,7 +166,8 @@ func (n *addressChanges) due(yield func(*Record) bool) {
 	}
 }
 
-// isClaimed reports whether another process has claimed the ID of the one that wrote rec since a time.
+// isClaimed reports whether, since the given monotonic time, another process has claimed the node ID against the
+// process that wrote rec.
 func (n *addressChanges) isClaimed(rec *Record, since int64) bool {
 	said := n.liveInfo(syskeys.Claim(rec.Node))
 	if said == nil || said.Taken < since {
@@ -174,7 +177,7 @@ func (n *addressChanges) isClaimed(rec *Record, since int64) bool {
 	return ok && slices.Contains(cl.incarnations, rec.Incarnation)
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (n *addressChanges) next() int64 {
 	at := int64(never)
 	for i := range n.pending {

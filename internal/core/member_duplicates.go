@@ -11,78 +11,84 @@ import (
 )
 
 const (
-	newPings   = 5  // ping periods for which a node counts as new, after its start and after a silence
-	claimPings = 60 // ping periods for which a claim lives
-	maxClaimed = 8  // incarnations that a claim names, at most: the newest
+	newPings   = 5  // ping intervals for which a process counts as new, after starting or being isolated
+	claimPings = 60 // TTL of an ID claim, in ping intervals
+	maxClaimed = 8  // maximum number of competing incarnations listed in an ID claim
 )
 
-// newRank is the bit of a rank that says that the node is new.
+// newRank is the bit that is set in the rank of a new process, so that it loses against every established one.
 const newRank = maxIncarnation
 
-// duplicates decides whether a node keeps its ID when another process has the same one.
+// duplicates decides which process keeps a node ID when several use the same one.
+//
+// Peers cannot tell a duplicate ID from a restart, so they admit the newer process. If the older process is still
+// running, it sees the new incarnation and contests the ID by publishing an idClaim. The process with the lower
+// rank keeps the ID, and the other one stops. All times are monotonic.
 type duplicates struct {
 	*env
 	trees      *trees
-	idSince    uint64 // x
-	newUntil   int64  // x
-	raiseAt    int64  // Mono from which gossip may raise the incarnation again
-	heardAt    int64  // Mono of the last frame over the links that have ended; 0: none has
-	isolated   bool   // no peer has admitted the node since it started, or since a silence
-	contested  bool   // another process uses the ID: answer it in this step
-	clockLate  bool   // the descriptor lost against that of an earlier life, since the clock is behind
-	stopAt     int64  // Mono at which the node ends, since another process keeps the ID; 0: not
+	idSince    uint64 // the incarnation with which this process last came out of isolation
+	newUntil   int64  // the process counts as new until this time
+	raiseAt    int64  // gossip may not raise the incarnation again before this time
+	heardAt    int64  // when the last frame arrived on any link that has since closed, or 0
+	isolated   bool   // no link was established since startup or the last long silence
+	contested  bool   // another process uses this ID, so publish a claim in this step
+	clockLate  bool   // this node's descriptor lost against an earlier incarnation's, so its clock is behind
+	stopAt     int64  // when to stop because the process at owner keeps the ID, or 0
 	owner      wire.Addr
-	reportedAt int64 // Mono at which operators were last told of another process
+	reportedAt int64 // when a DuplicateID event was last reported, for the address in reported
 	reported   wire.Addr
 }
 
-// spread returns an incarnation from inc on, up to a millisecond later. It depends on the process:
-// so two copies of one disk, or two processes that start at one instant, take different ones.
+// jitterIncarnation adds up to about a millisecond to inc. The amount depends on Config.Instance, so that two
+// processes get different incarnations even if they start at the same instant or from copies of one disk.
 func (e *env) jitterIncarnation(inc uint64) uint64 {
 	return min(inc+wire.Hash(e.cfg.Instance, inc)%(1<<20), maxIncarnation-1)
 }
 
-// newOrigin x
+// newOrigin is called just before the node starts writing under a new ID or incarnation.
 func (d *duplicates) newOrigin() {
 	switch {
 	case d.trees.self == nil:
 		d.idSince, d.isolated, d.newUntil = d.inc, d.overlay.Degree() == 0, d.now.Mono+newPings*d.cfg.Timers.Ping
 	case d.isIsolated():
-		d.idSince = d.inc // x
+		d.idSince = d.inc // a process that took the ID during the isolation now has seniority
 	}
 }
 
-// resume x
+// resume treats a resumed, simulated node as the established owner of its ID.
 func (d *duplicates) resume() { d.idSince = d.inc }
 
-// renamed x
+// renamed forgets any conflict over the node's previous ID.
 func (d *duplicates) renamed() { d.stopAt, d.contested, d.clockLate = 0, false, false }
 
-// admitted x
+// admitted records that a link was established, so the node is no longer isolated.
 func (d *duplicates) admitted() { d.isolated = false }
 
-// linkClosed x
+// linkClosed remembers when the peer of l was last heard, for noticeSilence.
 func (d *duplicates) linkClosed(l *link) { d.heardAt = max(d.heardAt, l.lastRecv) }
 
-// heardOf x
+// heardOf is called when a peer mentions incarnation inc of this node's ID. It reports whether the node must raise
+// its incarnation above inc.
 func (d *duplicates) heardOf(inc uint64) (raise bool) {
 	d.contested = d.contested || d.isDuplicate(inc)
 	if raise = inc > d.inc && d.now.Mono >= d.raiseAt; raise {
-		d.raiseAt = d.now.Mono + 1e9 // x
+		d.raiseAt = d.now.Mono + 1e9 // at most once a second, because each raise costs a disk write
 	}
 	return raise
 }
 
-// lostToPredecessor x
+// lostToPredecessor reports whether rec, which replaced this node's descriptor, is the first sign that the local
+// clock is behind that of an earlier incarnation.
 func (d *duplicates) lostToPredecessor(rec *Record) bool {
 	first := rec.Node == d.node && rec.Incarnation < d.idSince && !d.clockLate
 	d.clockLate = d.clockLate || first
 	return first
 }
 
-// rank returns the number by which processes with one ID agree which of them keeps it: that with
-// the lowest. A new node ranks behind all others, and among equals the one that has had the ID for
-// longer comes first.
+// rank returns the seniority of this process. Of several processes with the same ID, the one with the lowest rank
+// keeps it. A new process ranks behind every established one; otherwise the process that has held the ID longer
+// comes first.
 func (d *duplicates) rank() uint64 {
 	if d.now.Mono < d.newUntil {
 		return d.idSince | newRank
@@ -90,26 +96,26 @@ func (d *duplicates) rank() uint64 {
 	return d.idSince
 }
 
-// outranked reports whether the process with that rank and instance keeps the ID, rather than this
-// one.
+// outranked reports whether the process with the given rank and instance takes precedence over this one.
 func (d *duplicates) outranked(rank, instance uint64) bool {
 	return cmp.Or(cmp.Compare(rank, d.rank()), cmp.Compare(instance, d.cfg.Instance)) < 0
 }
 
-// isApart reports whether somebody may have taken the ID while no peer could hear this node. Links
-// that it still has after a silence may be dead ones, until it counts as new no longer.
+// isIsolated reports whether another process may have taken the ID while no peer could hear this node. Links that
+// remain after a long silence may be dead, so they only end the isolation once the process no longer counts as new.
 func (d *duplicates) isIsolated() bool {
 	return d.isolated && (d.now.Mono < d.newUntil || d.overlay.Degree() == 0)
 }
 
-// comesBack notes that peers have ended their links to this node, since they have not heard it: it
-// may have lost its ID.
+// markIsolated records that this node was silent for long enough that its peers timed it out. A replacement may
+// have been started with its ID, so the process counts as new again.
 func (d *duplicates) markIsolated() {
 	d.isolated, d.newUntil = true, d.now.Mono+newPings*d.cfg.Timers.Ping
 }
 
-// noticeSilence looks, before l counts as heard, whether this node was cut off for so long that it may have
-// lost its ID. Another process with that ID is no peer.
+// noticeSilence calls markIsolated if the frame f ends a period in which no peer was heard for a whole link
+// timeout. It must run before l.lastRecv is updated. A Hello from another process with this node's ID does not
+// count as contact with a peer.
 func (d *duplicates) noticeSilence(l *link, f *wire.Frame) {
 	silence := silentPings * d.cfg.Timers.Ping
 	if l.Up && d.now.Mono-l.lastRecv < silence || f.Hello != nil && f.NodeID == d.node && d.node != 0 {
@@ -126,8 +132,8 @@ func (d *duplicates) noticeSilence(l *link, f *wire.Frame) {
 	}
 }
 
-// encounter settles which process ends, where l leads to another one with this node's ID. Released
-// nodes say no rank: they count as nodes that are no longer new, but come last among these.
+// encounter decides which process stops when l leads directly to another process with this node's ID. Releases 1
+// and 2 send no rank; they rank behind established processes and ahead of new ones.
 func (d *duplicates) encounter(l *link, h *wire.Hello) {
 	addr := l.Addr
 	if l.IsDialed && (addr.Address == "" || addr == d.cfg.Addr) {
@@ -140,13 +146,13 @@ func (d *duplicates) encounter(l *link, h *wire.Hello) {
 	d.reportDuplicate(addr)
 }
 
-// end ends the node: the process at addr keeps its ID.
+// stop tells the driver to stop the node, because the process at addr owns its ID.
 func (d *duplicates) stop(addr wire.Addr) {
 	d.out.Fatal, d.out.Rival = wire.DuplicateNode, addr
 }
 
-// reportRival tells operators of another process that uses this node's ID, once in five ping
-// periods. A new node is silent: it is likely the one to end.
+// reportDuplicate emits a DuplicateID event, at most once per newPings ping intervals for the same address. A new
+// process reports nothing, because it is probably the one that will stop.
 func (d *duplicates) reportDuplicate(addr wire.Addr) {
 	if d.now.Mono < d.newUntil {
 		return
@@ -157,8 +163,8 @@ func (d *duplicates) reportDuplicate(addr wire.Addr) {
 	}
 }
 
-// isRival reports whether inc is an incarnation of another process that took this node's ID after
-// this one did.
+// isDuplicate reports whether inc is an incarnation of another process that took this node's ID after this process
+// did.
 func (d *duplicates) isDuplicate(inc uint64) bool {
 	if d.trees.self == nil || inc <= d.idSince {
 		return false
@@ -166,7 +172,8 @@ func (d *duplicates) isDuplicate(inc uint64) bool {
 	return !d.isOwn(inc)
 }
 
-// described handles a descriptor of this node's ID: another process may have written it.
+// described checks whether a descriptor for this node's ID was written by another process, and contests the ID if
+// so.
 func (d *duplicates) described(rec *Record) {
 	if x := descriptorOf(rec); x != nil && rec.Node == d.node && d.isDuplicate(rec.Incarnation) {
 		d.contested = true
@@ -174,7 +181,8 @@ func (d *duplicates) described(rec *Record) {
 	}
 }
 
-// idClaimed handles the claim of another process to this node's ID.
+// idClaimed checks whether rec is another process's claim to this node's ID. If so, this node either contests the
+// claim or stops.
 func (d *duplicates) idClaimed(rec *Record) {
 	if rec.Node != d.node || rec.State != wire.Live || !strings.HasPrefix(rec.Key(), syskeys.ClaimPrefix) ||
 		rec.Key() != syskeys.Claim(d.node) || d.isOwn(rec.Incarnation) {
@@ -188,18 +196,18 @@ func (d *duplicates) idClaimed(rec *Record) {
 	case !slices.ContainsFunc(cl.incarnations, d.isOwn):
 	case !d.clockLate:
 		d.stop(cl.addr)
-	case d.stopAt == 0: // the other process, which logs where this one is, is only now being told
+	case d.stopAt == 0: // stay up briefly, so that the owner receives this node's address and can log it
 		d.stopAt, d.owner = d.now.Mono+d.cfg.Timers.Ping/2, cl.addr
 	}
 }
 
-// isOwn reports whether inc is an incarnation that this process has had.
+// isOwn reports whether inc is a current or former incarnation of this process.
 func (d *duplicates) isOwn(inc uint64) bool {
 	o := d.trees.lookup(d.node, inc)
 	return o != nil && o.own
 }
 
-// next returns when due ends the node.
+// next returns the time at which the node must stop, or never.
 func (d *duplicates) next() int64 {
 	if d.stopAt == 0 {
 		return never
@@ -207,7 +215,7 @@ func (d *duplicates) next() int64 {
 	return d.stopAt
 }
 
-// due ends the node, or yields a claim of its ID to be written, if another process has that, too.
+// due stops the node if stopAt has passed. If the ID was contested in this step, it yields the claim to publish.
 func (d *duplicates) due(yield func(OwnInfo) bool) {
 	if d.now.Mono >= d.next() {
 		d.stop(d.owner)
@@ -234,16 +242,18 @@ func (d *duplicates) due(yield func(OwnInfo) bool) {
 	switch {
 	case rec == nil && !d.mayWriteNewKey(key):
 		d.event(Event{Kind: LimitHit, Node: d.node, Text: "infos"})
-	case rec != nil && rec.Value() == value && d.now.Mono-rec.Taken < d.cfg.Timers.Ping: // said already
+	case rec != nil && rec.Value() == value && d.now.Mono-rec.Taken < d.cfg.Timers.Ping: // the same claim was just published
 	default:
 		yield(OwnInfo{Key: key, Value: value, TTL: claimPings * d.cfg.Timers.Ping})
 	}
 }
 
-// claim is what one process tells the others that have its node ID: that it keeps the ID. As a value, it is
-// "<rank> <instance> <incarnations> <network> <address>". The incarnations are those of other processes that
-// the claiming one has heard of. They prove that it was alive after these processes began: a claim that names
-// no life of the receiver may be that of an earlier, crashed process.
+// idClaim is the statement of one process, to others with the same node ID, that it keeps the ID. It is encoded as
+// "<rank> <instance> <incarnations> <network> <address>".
+//
+// The incarnations are those of the competing processes that the claimant has seen. They prove that the claimant
+// was still alive after those processes started. A claim that lists no incarnation of its reader may be left over
+// from a crashed predecessor, and does not stop the reader.
 type idClaim struct {
 	rank, instance uint64
 	incarnations   []uint64
@@ -263,7 +273,7 @@ func (cl *idClaim) String() string {
 	return string(b) + " " + cl.addr.Network + " " + cl.addr.Address
 }
 
-// parseClaim reads the value of a claim, and reports whether it is one.
+// parseClaim decodes the value of an ID claim. ok is false if it is malformed.
 func parseClaim(s string) (cl idClaim, ok bool) {
 	parts := strings.SplitN(s, " ", 5)
 	if len(parts) != 5 || len(s) > maxClaim {
@@ -283,5 +293,5 @@ func parseClaim(s string) (cl idClaim, ok bool) {
 	return cl, errs == [2]error{}
 }
 
-// maxClaim is the most bytes of a claim that a node reads.
+// maxClaim is the maximum length of a valid ID claim, in bytes.
 const maxClaim = 2 << 10

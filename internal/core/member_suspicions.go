@@ -9,33 +9,34 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Patience is how many ping periods a suspected node has to answer before it counts as failed. That
-// is longer than its neighbours need to notice a silent link, so that trees which the same fault
-// has broken are mended before. It is the value of a suspicion.
+// Patience is the number of ping intervals that a suspected node has to refute the suspicion before it is declared
+// failed. It exceeds the link timeout, so that broadcast trees broken by the same fault are repaired in time to
+// carry the refutation. Each suspicion states the timeout in its value.
 const Patience = 5
 
-// suspicions finds out whether members that links were lost to are alive.
+// suspicions is the failure detector. When a link is lost, it dials the peer again. If that fails, it publishes a
+// suspicion, which the peer can refute by publishing a newer descriptor, as in SWIM.
 type suspicions struct {
 	*env
 	trees  *trees
 	probes []pendingProbe
 }
 
-// pendingProbe is a member to which a link was lost, and which has to be dialled to find out
-// whether it is alive.
+// pendingProbe is a member that must be dialed to find out whether it is alive.
 type pendingProbe struct {
 	node       uint64
-	stamp      int64 // wall time of its descriptor
-	at         int64 // Mono of the next look
-	tries      int   // times there was no room to dial
-	dialed     bool  // its address was dialled, and it has until at to say something
-	lagRetries int   // times that nobody had answered, and this node was late: it may be the reason
+	stamp      int64 // wall time of the descriptor that would be suspected
+	at         int64 // monotonic time of the next action
+	tries      int   // attempts that failed because this node could not start a dial
+	dialed     bool  // the member was dialed, and is suspected unless it responds by at
+	lagRetries int   // retries granted because this node was lagging and may have missed the response
 }
 
-// maxBusyTries is how often a probe waits for room to dial before it is left to other nodes.
+// maxBusyTries is how often a probe is retried when this node cannot start a dial. After that, probing is left to
+// other nodes.
 const maxBusyTries = 3
 
-// descriptorRecord returns the live descriptor of a node, nil if there is none.
+// descriptorRecord returns the record of a node's live descriptor, or nil.
 func (s *suspicions) descriptorRecord(node uint64) *Record {
 	rec := s.liveInfo(syskeys.Descriptor(node))
 	if rec == nil || descriptorOf(rec) == nil {
@@ -44,9 +45,8 @@ func (s *suspicions) descriptorRecord(node uint64) *Record {
 	return rec
 }
 
-// probeLater plans to probe the peer of a lost link, unless it has left, has begun another life, or
-// is linked. Of all nodes that have lost a link to it, one or two probe first, and spare the others
-// the trouble.
+// probeLater schedules a probe of the peer of a lost link, unless the peer has left, has restarted or is still
+// connected over another link.
 func (s *suspicions) probeLater(l *link) {
 	if s.trees.self == nil || s.state.hasLeft() || l.Node == 0 || l.Node == s.node || s.overlay.Linked(l.Node) != nil {
 		return
@@ -58,10 +58,11 @@ func (s *suspicions) probeLater(l *link) {
 	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp.Wall, at: s.probeTime()})
 }
 
-// probeTime returns when to probe a peer: at random, since other nodes have lost it as well.
+// probeTime returns a random time within half a ping interval. All neighbors of a failed node lose their links
+// together; the jitter lets one or two of them probe first, and their suspicion makes the other probes unnecessary.
 func (s *suspicions) probeTime() int64 { return s.now.Mono + s.rng.Int64N(s.cfg.Timers.Ping/2+1) }
 
-// due runs the probes whose time has come, and yields the suspicions to be written.
+// due runs the probes that are due, and yields the suspicions to publish.
 func (s *suspicions) due(yield func(OwnInfo) bool) {
 	for i := 0; i < len(s.probes); {
 		d := &s.probes[i]
@@ -81,8 +82,8 @@ func (s *suspicions) due(yield func(OwnInfo) bool) {
 	}
 }
 
-// probe dials the node once, and suspects it if nobody answers. It reports whether the probe goes
-// on.
+// probe advances d: the first call dials the member, and the next returns a suspicion if the member has not
+// responded. goesOn reports whether the probe is still in progress.
 func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	rec := s.descriptorRecord(d.node)
 	m, _ := s.overlay.Member(d.node)
@@ -94,32 +95,32 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 		if !isDialing {
 			d.lagRetries++
 		}
-		d.at = s.now.Mono + s.cfg.Timers.Ping // its answer may be late, or wait here
+		d.at = s.now.Mono + s.cfg.Timers.Ping // the response may be delayed, or waiting in the local queue
 		return true, OwnInfo{}
 	case d.dialed:
 		return false, s.suspect(rec)
 	}
 	if at := s.overlay.RestsUntil(m.Addr); at > s.now.Mono {
-		d.at = at // it answers, but ends each link at once
+		d.at = at // wait for the dial backoff of an address that accepts links and closes them immediately
 		return true, OwnInfo{}
 	}
-	d.at = s.now.Mono + max(s.cfg.Timers.Ping, 8*s.overlay.Latency()) // four round trips, where dials take long
+	d.at = s.now.Mono + max(s.cfg.Timers.Ping, 8*s.overlay.Latency()) // allow at least four round trips
 	d.dialed = isDialing || s.overlay.Dial(overlay.Dial{
 		Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: wire.Chord,
 	})
-	if !d.dialed && !s.lagging() { // else there is room for one dial at a time
+	if !d.dialed && !s.lagging() { // a lagging node dials one member at a time, so waiting is expected
 		d.tries++
 	}
 	return d.tries < maxBusyTries, OwnInfo{}
 }
 
-// suspected reports whether somebody suspects a descriptor.
+// suspected reports whether any node has published a suspicion of the descriptor rec.
 func (s *suspicions) suspected(rec *Record) bool {
 	return s.liveInfo(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) != nil
 }
 
-// suspect returns a suspicion of a descriptor, which lives a little longer than that; a zero one if
-// there is no room.
+// suspect returns the entry that suspects the descriptor rec. The entry expires shortly after the descriptor does.
+// If the store is full, suspect returns the zero OwnInfo.
 func (s *suspicions) suspect(rec *Record) OwnInfo {
 	if !s.mayWriteNewKey(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) {
 		s.event(Event{Kind: LimitHit, Node: rec.Node, Text: "infos"})
@@ -134,13 +135,12 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 	return OwnInfo{Key: syskeys.Suspicion(rec.Node, rec.Stamp.Wall), Value: strconv.FormatInt(time, 10), TTL: ttl}
 }
 
-// unreached notes that nobody answers a dial of a member, and suspects it soon. That holds even if this
-// node has lost no link to it, since all nodes that had one may have failed with it. But a member that was
-// suspected before in this life is left alone, since perhaps nobody can dial it. And a node without links
-// suspects nobody.
+// dialFailed schedules a suspicion of a member that did not answer the dial x. It does so even if this node had no
+// link to the member, because all of the member's neighbors may have failed with it.
 //
-// A dial that took long, while this node was late, says nothing: the node dials again. Nor does a dial of an
-// earlier life of the member.
+// There are exceptions. A member that was suspected before in this incarnation may simply be unreachable for
+// incoming connections. A node without any link is more likely to be partitioned itself. A dial aimed at an earlier
+// incarnation or address proves nothing. Neither does a slow dial while this node was lagging, which is repeated.
 func (s *suspicions) dialFailed(x *overlay.Dial) {
 	m, is := s.overlay.Member(x.Node)
 	if x.Addr != m.Addr || x.Incarnation != 0 && x.Incarnation != m.Incarnation {
@@ -168,7 +168,8 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 	})
 }
 
-// postpone delays the probe of a node, since this one was not able to dial.
+// postpone delays the probe of a node by one ping interval, because the last dial says nothing about whether the
+// node is alive.
 func (s *suspicions) postpone(node uint64) {
 	for i := range s.probes {
 		if d := &s.probes[i]; d.node == node {
@@ -178,13 +179,13 @@ func (s *suspicions) postpone(node uint64) {
 	}
 }
 
-// heardFrom notes a sign of life of a node, and drops its probe.
+// heardFrom cancels the probe of a node that has shown itself to be alive.
 func (s *suspicions) heardFrom(node uint64) {
 	s.probes = slices.DeleteFunc(s.probes, func(d pendingProbe) bool { return d.node == node })
 }
 
-// changed handles a change of a suspicion. It reports whether to refute it: whether it is about
-// this node's own descriptor.
+// changed tells the overlay about a suspicion that was added or removed; it ignores other keys. It reports whether
+// rec suspects this node's current descriptor and must be refuted.
 func (s *suspicions) changed(rec *Record) (refute bool) {
 	node, _, ok := syskeys.ParseSuspicion(rec.Key())
 	if !ok {
@@ -198,7 +199,7 @@ func (s *suspicions) changed(rec *Record) (refute bool) {
 	return node == s.node && about != nil && rec.State == wire.Live && rec.Key() == syskeys.Suspicion(about.Node, about.Stamp.Wall)
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (s *suspicions) next() int64 {
 	at := int64(never)
 	for _, d := range s.probes {

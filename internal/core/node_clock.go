@@ -8,66 +8,67 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A node whose wall clock is wrong corrects its stamps. It believes the lower median of its peers'
-// clocks and its own, so of two nodes that differ, the one ahead gives in. Only stamps depend on
-// this: lifetimes are counted on the monotonic clock.
+// wallClock is the hybrid logical clock that timestamps this node's writes.
 //
-// Each Hello and Ping shows the wall clock of the peer, as it was when the peer wrote the frame. The frame
-// may have taken any time since, so that clock is ahead of this node's by what it shows, or by more. Only
-// an answer shows by how much at most, since the peer wrote it after the question. So the node asks peers
-// whose clocks seem to be behind.
-
-// wallClock gives the stamps of this node.
+// It also corrects for a wrong local wall clock, which would otherwise make the node win or lose every conflict.
+// The node follows the lower median of its own clock and those of its peers, so if two nodes disagree, the one that
+// is ahead yields. The correction only affects timestamps, because TTLs use the monotonic clock.
+//
+// Each Hello and Ping carries the sender's wall time. The frame spent an unknown time in flight, so it only gives a
+// lower bound on how far the peer's clock is ahead. A response to our own request also gives an upper bound,
+// because the peer wrote it after the request was sent. The node therefore pings any peer whose clock appears to be
+// behind.
 type wallClock struct {
 	*env
 	pings      *pings
-	newest     wire.Stamp // given or seen
-	correction int64      // of the wall clock, for stamps, in nanoseconds
-	correctAt  int64      // Mono at which to correct the wall clock; 0: not
-	jumpedAt   int64      // Mono at which the wall clock last jumped; 0: it has not
+	newest     wire.Stamp // the highest timestamp issued or accepted so far
+	correction int64      // nanoseconds added to the local wall clock
+	correctAt  int64      // monotonic time at which to recompute the correction, or 0
+	jumpedAt   int64      // monotonic time at which the wall clock last jumped, or 0
 }
 
-// wall returns the time for stamps, in nanoseconds since 1970.
+// wall returns the corrected wall time, in Unix nanoseconds.
 func (k *wallClock) wall() int64 { return k.now.Wall + k.correction }
 
-// maxWall is the latest time, in milliseconds since 1970, that a peer may show: the year 2262, as
-// far as nanoseconds reach.
+// maxWall bounds the wall time that a peer may report, in Unix milliseconds. Later times, from the year 2262,
+// overflow an int64 of nanoseconds.
 const maxWall = (1 << 63) / 1_000_000
 
-// FirstTime is the earliest time that a clock shows once it was set: the begin of the year 1990, in
-// nanoseconds since 1970. Simulations begin in 2000, and some of their clocks are behind.
+// FirstTime is the start of 1990, in Unix nanoseconds. A clock that shows an earlier time is assumed never to have
+// been set. The threshold is years before 2000, because simulations start in that year and skew some clocks
+// backward.
 const FirstTime = 631_152_000e9
 
-// record records a clock sample of a peer, in milliseconds since 1970. If it answers a question, asked is
-// the Mono at which this node sent that, else 0.
+// record adds a sample of the peer's wall clock, in Unix milliseconds. If the sample is the response to a request,
+// asked is the monotonic time at which the request was sent, and otherwise 0.
 func (k *wallClock) record(l *link, millis, asked int64) {
 	if millis <= 0 || millis >= maxWall {
-		return // the peer does not say
+		return // the peer sent no usable time
 	}
 	if millis*1e6 < FirstTime && k.now.Wall >= FirstTime {
-		return // nobody has set the clock of the peer, and somebody has set this one
+		return // the peer's clock was never set, so it must not influence ours
 	}
 	offset, slack := millis*1e6-k.now.Wall, k.cfg.Timers.MaxSkew/2
 	l.clock.offsets[l.clock.count%keptOffsets] = offset
 	l.clock.count++
 	least := l.clock.minOffset()
-	if abs(least-l.clock.steady) > slack { // a clock was set, or the latency of the link has changed
+	if abs(least-l.clock.steady) > slack { // a clock was adjusted or the latency changed, so discard older samples
 		l.clock = clockSamples{offsets: [keptOffsets]int64{least}, maxOffset: never, count: 1, steady: least}
 	}
-	if asked != 0 && asked >= k.jumpedAt { // else the process may have been suspended meanwhile
+	if asked != 0 && asked >= k.jumpedAt { // a round trip that spans a clock jump may include a suspension
 		l.clock.maxOffset = offset + k.now.Mono - asked
-		l.clock.askFrom = 4 * l.clock.count // the answer may have been slow by chance, but the link may also be slow
+		l.clock.askFrom = 4 * l.clock.count // back off: one slow response may be an outlier, but the link may always be slow
 	}
 	if l.clock.maxOffset > least+slack && l.clock.count >= l.clock.askFrom {
 		k.ask(l)
 	}
 	if k.correctAt == 0 && (k.correction != 0 || abs(least) > slack) {
-		// By then, a node that has just joined knows all the peers that it is going to have.
+		// Wait one ping interval, so that a node that has just joined has samples from all its peers.
 		k.correctAt = k.now.Mono + k.cfg.Timers.Ping
 	}
 }
 
-// ask asks the peer of l for its clock, unless an answer is on its way.
+// ask pings the peer of l for its wall time, unless a response is already expected.
 func (k *wallClock) ask(l *link) {
 	if len(l.out.pings) == 0 && (l.ping.askID == 0 || k.now.Mono-l.ping.askAt >= silentPings*k.cfg.Timers.Ping) {
 		k.pings.ask(l)
@@ -75,11 +76,12 @@ func (k *wallClock) ask(l *link) {
 	}
 }
 
-// offset returns how far the peer's wall clock is ahead of this node's. If the samples allow several offsets,
-// it prefers the correction or 0, whichever is lower: stamps that are ahead do more harm than those behind.
+// offset estimates how far the peer's wall clock is ahead of the local one, in nanoseconds. If the samples are
+// consistent with both the current correction and zero, it returns the lower of the two, because timestamps in the
+// future do more harm than timestamps in the past.
 //
-// Errors of up to half of MaxSkew are left alone, since stamps differ by as much in any case. A correction
-// ends only below half of that, so that a clock at the limit does not waver.
+// Offsets up to half of MaxSkew are ignored. An existing correction is only dropped below a quarter of MaxSkew;
+// this hysteresis keeps a clock near the threshold from flapping.
 func (k *wallClock) offset(l *link) int64 {
 	slack := k.cfg.Timers.MaxSkew / 2
 	switch {
@@ -93,11 +95,11 @@ func (k *wallClock) offset(l *link) int64 {
 	return l.clock.minOffset()
 }
 
-// jumped handles a jump of the wall clock, as the monotonic one shows it: the clock was set, or the
-// process suspended. The samples are worthless now, and the node pings its peers for new ones.
+// jumped handles a jump of the wall clock relative to the monotonic clock, which means that the clock was adjusted
+// or the process was suspended. All samples are invalid afterwards, so the node pings its peers for new ones.
 func (k *wallClock) jumped() {
 	k.jumpedAt, k.correctAt = k.now.Mono, k.now.Mono+k.cfg.Timers.Ping
-	if k.correction > 0 { // the clock may have been set right, and stamps that are ahead do more harm than those behind
+	if k.correction > 0 { // the jump may have fixed the clock, and the old correction would then put timestamps in the future
 		k.correction = 0
 		k.event(Event{Kind: ClockCorrected, Node: k.node})
 	}
@@ -110,7 +112,7 @@ func (k *wallClock) jumped() {
 	}
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (k *wallClock) next() int64 {
 	if k.correctAt == 0 {
 		return never
@@ -118,12 +120,12 @@ func (k *wallClock) next() int64 {
 	return k.correctAt
 }
 
-// due sets the correction of the wall clock.
+// due recomputes the correction as the lower median of the clock offsets of all peers and of this node.
 func (k *wallClock) due() {
 	if k.now.Mono < k.next() {
 		return
 	}
-	lost := k.correctAt == k.jumpedAt+k.cfg.Timers.Ping // the samples from before are worthless
+	lost := k.correctAt == k.jumpedAt+k.cfg.Timers.Ping // a clock jump invalidated the basis of the current correction
 	k.correctAt = 0
 	var room [64]int64
 	offsets := append(room[:0], 0)
@@ -133,7 +135,7 @@ func (k *wallClock) due() {
 		}
 	}
 	if len(offsets) == 1 && !lost {
-		return // there is no peer to ask: the correction stays
+		return // without samples from peers, keep the current correction
 	}
 	slices.Sort(offsets)
 	wrong := offsets[(len(offsets)-1)/2]
@@ -141,12 +143,13 @@ func (k *wallClock) due() {
 		return
 	}
 	k.correction = wrong
-	k.newest.Wall = min(k.newest.Wall, k.wall()) // if the clock was ahead, its next stamps are lower; those of a key still rise
+	// If the clock was ahead, move the hybrid clock back. The timestamps of any one key still increase; see stamp.
+	k.newest.Wall = min(k.newest.Wall, k.wall())
 	k.event(Event{Kind: ClockCorrected, Node: k.node, Offset: wrong})
 }
 
-// follow has the stamps of this node follow one that it has seen, unless that is too far ahead of its
-// clock: then follow returns true.
+// follow advances the hybrid clock to a timestamp that the node has seen. If s is more than MaxSkew in the future,
+// follow ignores it and returns true, so that one bad clock cannot drag the whole cluster forward.
 func (k *wallClock) follow(s wire.Stamp) (ahead bool) {
 	if store.CompareStamp(s, k.newest) <= 0 {
 		return false
@@ -158,13 +161,14 @@ func (k *wallClock) follow(s wire.Stamp) (ahead bool) {
 	return false
 }
 
-// stamp returns the stamp for a write that replaces old, which may be nil. If the stamp of old is
-// ahead of the hybrid clock, the new one follows it, but the clock does not.
+// stamp returns the timestamp for a write that replaces old, which may be nil. If old is ahead of the hybrid clock,
+// the result is just after old's timestamp, but the clock itself does not advance that far.
 func (k *wallClock) stamp(old *Record) wire.Stamp {
 	k.newest = wire.Stamp{Wall: max(k.wall(), k.newest.Wall+1)}
 	s := k.newest
 	if old != nil && store.CompareStamp(s, old.Stamp) <= 0 {
-		// The wall time has to be a new one, since suspicions name a descriptor by it.
+		// Increment the wall time rather than the logical counter, because a suspicion identifies a descriptor by
+		// its wall time alone.
 		if s = (wire.Stamp{Wall: old.Stamp.Wall + 1}); old.Stamp.Wall == math.MaxInt64 {
 			s = wire.Stamp{Wall: old.Stamp.Wall, Logical: old.Stamp.Logical + 1}
 		}
@@ -172,26 +176,26 @@ func (k *wallClock) stamp(old *Record) wire.Stamp {
 	return s
 }
 
-// clockSamples are what a link knows of the peer's wall clock: how far it is ahead of this node's, in
-// nanoseconds. The zero value stands for a clock that is right.
+// clockSamples holds measurements of how far a peer's wall clock is ahead of the local one, in nanoseconds. The
+// zero value describes a clock that agrees with ours. It belongs to wallClock.
 type clockSamples struct {
-	offsets   [keptOffsets]int64 // by the last few frames, as if they had taken no time
-	maxOffset int64              // by the last answer, as if it had taken the whole round trip; never: unknown
+	offsets   [keptOffsets]int64 // lower bounds from recent frames, assuming zero latency
+	maxOffset int64              // upper bound from the last response, or never if unknown
 
-	count   int   // how many frames have shown about the same offset
-	steady  int64 // that offset
-	askFrom int   // value of timed from which the node asks
+	count   int   // number of consecutive samples with about the same offset
+	steady  int64 // the offset at the start of that series
+	askFrom int   // do not ping the peer for an upper bound until count reaches this value
 }
 
-// keptOffsets is how many clock samples of a peer are kept: now and then, one comes late.
+// keptOffsets is the number of clock samples kept per peer, so that one delayed frame does not skew the estimate.
 const keptOffsets = 3
 
-// minOffset returns how far the peer's wall clock is ahead at least, by the frame that was fastest.
+// minOffset returns the best lower bound on the peer's clock offset, which comes from the least delayed frame.
 func (s *clockSamples) minOffset() int64 {
 	return slices.Max(s.offsets[:min(s.count, keptOffsets)])
 }
 
-// allows reports whether the peer's wall clock may be ahead by offset, give or take slack.
+// allows reports whether the samples are consistent with the given clock offset, within slack nanoseconds.
 func (s *clockSamples) allows(offset, slack int64) bool {
 	least := s.minOffset()
 	return least <= offset+slack && offset-slack <= max(least, s.maxOffset)

@@ -7,43 +7,43 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// departure is how a node goes. Leave tells the network that it will not come back. Before a node
-// only stops, it drains: its peers get what it holds and they lack, and say that it has arrived.
-// Only then does the driver close the links, since a link that ends takes with it what is still on
-// its way.
+// departure implements graceful shutdown. A node either leaves, which tells the cluster that it will not return, or
+// drains before it stops. In both cases it pushes the writes that its peers are missing and waits until they
+// confirm receipt. Only then does the driver close the links, because closing a link discards any data still in
+// flight.
 type departure struct {
 	*env
 	trees    *trees
 	pings    *pings
-	leaving  *pendingLeave // nil: no Leave waits
-	draining *pendingDrain // nil: no drain waits
+	leaving  *pendingLeave // nil unless an OpLeave is in progress
+	draining *pendingDrain // nil unless an OpDrain is in progress
 }
 
-// pendingLeave is a Leave that waits for peers.
+// pendingLeave is an OpLeave command that is waiting for peers to confirm.
 type pendingLeave struct {
-	n     uint64 // the command
-	peers int    // that have everything
+	n     uint64 // the N of the command
+	peers int    // number of peers that have confirmed
 }
 
-// pendingDrain is a drain that waits for peers.
+// pendingDrain is an OpDrain command that is waiting for peers to confirm.
 type pendingDrain struct {
-	n uint64 // the command
+	n uint64 // the N of the command
 }
 
-// sent notes that all of o has been sent over l, or is being sent. The peer has to say that it has
-// come if it is the last that this node writes.
+// sent is called when all writes of o have been written to frames for l. If o is this node, any outstanding request
+// for confirmation predates these writes, so it has to be repeated.
 func (d *departure) sent(l *link, o *origin) {
 	if o != d.trees.self {
 		return
 	}
 	if d.leaving != nil {
-		l.drain.pending = l.phase == linked // it may be a new link
+		l.drain.pending = l.phase == linked // the link may have come up after the leave began
 	}
-	l.drain.pingID = 0 // whatever was asked before, this came later
+	l.drain.pingID = 0
 }
 
-// leave waits until all peers have what this node holds, and its last write. It reports whether
-// there is no peer.
+// leave starts handling the OpLeave command n. It returns true if there is no peer to wait for; otherwise the reply
+// is sent when all peers have confirmed.
 func (d *departure) leave(n uint64) (done bool) {
 	d.leaving = &pendingLeave{n: n}
 	if d.flushPeers() {
@@ -53,8 +53,8 @@ func (d *departure) leave(n uint64) (done bool) {
 	return true
 }
 
-// drain begins a drain, and reports whether there is nothing to wait for: no peer, or one that has
-// just shown the same marks.
+// drain starts handling the OpDrain command n. It returns true if there is nothing to wait for, because the node
+// has no peer or because one peer is known to have the same digest.
 func (d *departure) drain(n uint64) (done bool) {
 	digest := d.store.Digest()
 	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.sync.commonDigest == digest }) {
@@ -68,8 +68,8 @@ func (d *departure) drain(n uint64) (done bool) {
 	return true
 }
 
-// handOver has each origin that this node holds sent to a peer at least, and asks all peers whether they have
-// what is on its way to them. It reports whether there is a peer.
+// flushPeers makes sure that the writes of every origin reach at least one peer, and asks every peer to confirm
+// what it was sent. It reports whether there is any peer.
 func (d *departure) flushPeers() bool {
 	var first *link
 	for _, l := range d.links.all {
@@ -83,7 +83,7 @@ func (d *departure) flushPeers() bool {
 	for o := range d.trees.allOrigins() {
 		gets := func(l *link) bool { return l.drain.pending && (l.of(o).known >= o.Covered || l.of(o).is(inPushes)) }
 		if o.Covered > 0 && !slices.ContainsFunc(d.links.all, gets) {
-			d.trees.push(first, o, true) // it has only been advertised
+			d.trees.push(first, o, true) // no peer has these writes or is about to receive them
 		}
 	}
 	for _, l := range d.links.all {
@@ -92,8 +92,8 @@ func (d *departure) flushPeers() bool {
 	return true
 }
 
-// askDrained asks the peer of a link that drains whether it has everything, once nothing is left to
-// be sent.
+// askDrained pings the peer of a draining link once all queued writes have been sent. Links preserve order, so the
+// response confirms that the writes arrived.
 func (d *departure) askDrained(l *link) {
 	if l.drain.pending && l.drain.pingID == 0 && !l.out.hasBacklog() {
 		l.drain.pingID = d.pings.ask(l)
@@ -101,7 +101,7 @@ func (d *departure) askDrained(l *link) {
 	}
 }
 
-// confirmed records that the peer of l has everything. A node that leaves then ends the link.
+// confirmed records that the peer of l has received everything. If this node is leaving, it then says Bye on l.
 func (d *departure) confirmed(l *link) {
 	if d.leaving != nil && l.drain.pending {
 		d.leaving.peers++
@@ -112,7 +112,8 @@ func (d *departure) confirmed(l *link) {
 	d.drained(l)
 }
 
-// drained records that the peer of l has everything, or is gone. The last such peer ends the wait.
+// drained stops waiting for l, because its peer has confirmed or the link is down. After the last such link, it
+// replies to the pending commands.
 func (d *departure) drained(l *link) {
 	l.drain.pending = false
 	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.drain.pending }) {
@@ -127,14 +128,14 @@ func (d *departure) drained(l *link) {
 	d.leaving, d.draining = nil, nil
 }
 
-// farewell is how far a node that leaves or stops has come with telling its peer.
+// drainState is the progress of a graceful shutdown on one link. It belongs to departure.
 type drainState struct {
-	pending bool   // this node leaves or stops, and the peer may still lack something
-	pingID  uint64 // ID of the ping that asks whether the peer has everything; 0: there still is something to send
+	pending bool   // the shutdown is waiting for this peer to confirm
+	pingID  uint64 // ID of the ping that requests the confirmation, or 0 while writes remain to be sent
 }
 
-// leave deletes the descriptor of this node and pushes that to each peer. It reports whether there
-// is no peer to wait for.
+// leave handles the OpLeave command n: it deletes this node's descriptor and pushes the tombstone to every peer. It
+// returns true if there is no peer to wait for.
 func (c *Core) leave(n uint64) bool {
 	if c.state.hasLeft() || c.trees.self == nil || c.ownInfos.descriptor.Key == "" {
 		c.state.on(onLeave)

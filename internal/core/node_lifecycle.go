@@ -8,27 +8,33 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// runState x
+// runState is the life cycle state of a node. It determines whether the node may send frames and whether it may
+// write.
+//
+// A node never sends under an incarnation that is not durable. After a crash it could otherwise reuse that
+// incarnation for different writes, which peers would discard as duplicates.
+//
+// Whether the node's data is up to date is independent of this state; see catchUp.done and restorePhase.
 type runState uint8
 
 const (
-	created        runState = iota // x
-	persisting                     // x
-	running                        // x
-	leftPersisting                 // x
-	left                           // x
+	created        runState = iota // waiting for InStart
+	persisting                     // waiting for InPersisted; the node may write, but sends nothing
+	running                        // normal operation
+	leftPersisting                 // the node has left, but cannot tell its peers before InPersisted
+	left                           // the node has left; it still sends, but accepts no writes or new links
 )
 
-// runEvent x
+// runEvent is an event that changes the runState.
 type runEvent uint8
 
 const (
-	onPersist   runEvent = iota // x
-	onPersisted                 // x
-	onLeave                     // x
+	onPersist   runEvent = iota // the node took a new incarnation or ID, which the driver must persist
+	onPersisted                 // the driver persisted the current incarnation, or a simulation resumed the node
+	onLeave                     // the application asked the node to leave the cluster
 )
 
-// transitions x
+// transitions gives the next runState for each state and event. Leaving is final.
 var transitions = [...][3]runState{
 	created:        {onPersist: persisting, onPersisted: running, onLeave: leftPersisting},
 	persisting:     {onPersist: persisting, onPersisted: running, onLeave: leftPersisting},
@@ -37,38 +43,41 @@ var transitions = [...][3]runState{
 	left:           {onPersist: leftPersisting, onPersisted: left, onLeave: left},
 }
 
+// on applies the event e. It is the only way in which a runState changes.
 func (s *runState) on(e runEvent) { *s = transitions[*s][e] }
 
 func (s runState) started() bool { return s != created }
 func (s runState) maySend() bool { return s == running || s == left }
 func (s runState) hasLeft() bool { return s >= leftPersisting }
 
-// identity x
+// identity is how this node is known to its peers.
 type identity struct {
-	node    uint64 // x
-	inc     uint64 // x
-	cluster string // x
+	node    uint64 // the node ID, or 0 if it has not been set
+	inc     uint64 // the incarnation, or 0 before InStart
+	cluster string // the cluster ID, or "" until it is learned from a peer
 }
 
-// persist x
+// persist asks the driver to persist the current incarnation, and suspends sending until it has.
 func (c *Core) persist() {
 	c.state.on(onPersist)
 	c.out.Persist = c.inc
 }
 
-// start begins life under an incarnation newer than the one remembered.
+// start handles InStart. The first incarnation is the wall time, or one more than the persisted incarnation,
+// remembered, if that is higher.
 func (c *Core) start(remembered uint64) {
 	c.loadBase()
 	c.restore()
-	const latest = maxIncarnation - 1<<32 // for a clock that is centuries ahead: there is room for what comes after it
+	const latest = maxIncarnation - 1<<32 // leave headroom for later incarnations if the clock is centuries ahead
 	c.newIncarnation(max(uint64(min(max(c.now.Wall, 1), latest)), min(remembered, maxIncarnation-2)+1))
 	c.adoptSelf()
 	c.catchUp.begin()
 }
 
+// persisted handles InPersisted, after which the node may send and dial.
 func (c *Core) persisted(inc uint64) {
 	if inc != c.inc {
-		return // the incarnation was raised meanwhile, and is being stored
+		return // the incarnation was raised in the meantime, so wait for the newer one
 	}
 	c.state.on(onPersisted)
 	for _, l := range c.links.all {
@@ -77,26 +86,26 @@ func (c *Core) persisted(inc uint64) {
 	c.overlay.Start()
 }
 
-// live sets the ID and incarnation of this node.
+// setIdentity sets the ID and incarnation of this node.
 func (c *Core) setIdentity(node, inc uint64) {
 	c.node, c.inc = node, inc
 	c.store.SetSelf(node, inc)
 }
 
-// beginLife begins another life of the node, and has the driver make it durable.
+// newIncarnation switches to an incarnation of at least inc and asks the driver to persist it.
 func (c *Core) newIncarnation(inc uint64) {
 	c.setIdentity(c.node, c.jitterIncarnation(inc))
 	c.persist()
 }
 
-// adoptSelf has the node write as the origin of its ID and incarnation, and write again what it
-// keeps.
+// adoptSelf makes the current ID and incarnation the origin of this node's writes, and republishes the node's own
+// entries under that origin. It does nothing until both are known.
 func (c *Core) adoptSelf() {
 	if c.node == 0 || c.inc == 0 {
 		return
 	}
 	if inc := c.store.LatestIncarnation(c.node); inc >= c.inc && inc < maxIncarnation-1 && (c.trees.self == nil || inc != c.trees.self.ID.Incarnation) {
-		c.newIncarnation(inc + 1) // the ID is new to this process, but not to its peers
+		c.newIncarnation(inc + 1) // peers already know this ID with an incarnation at least as high
 	}
 	c.duplicates.newOrigin()
 	c.trees.self = c.trees.origin(c.node, c.inc)
@@ -105,8 +114,8 @@ func (c *Core) adoptSelf() {
 	c.sentinel.wake()
 }
 
-// raise takes an incarnation newer than seen, which an earlier life of this node or another process
-// has used.
+// raiseIncarnation switches to an incarnation above seen, which an earlier run of this node or another process has
+// used. Peers would otherwise reject this node as outdated.
 func (c *Core) raiseIncarnation(seen uint64) {
 	if seen < c.inc || seen >= maxIncarnation-1 || c.state.hasLeft() {
 		return
@@ -119,7 +128,8 @@ func (c *Core) raiseIncarnation(seen uint64) {
 	}
 }
 
-// setDescriptor gives the node its ID, tells the peers, and writes the descriptor.
+// setDescriptor handles OpDescriptor. It sets the node ID if the node has no ID yet, tells the peers, and publishes
+// the descriptor.
 func (c *Core) setDescriptor(cmd *Command) Problem {
 	switch {
 	case c.state.hasLeft():
@@ -144,10 +154,10 @@ func (c *Core) setDescriptor(cmd *Command) Problem {
 	return OK
 }
 
-// rename gives the node another ID and descriptor, since another process keeps the ID that it had.
+// rename handles OpRename, which gives the node a new ID and descriptor because another process owns the old ID.
 //
-// Peers refuse an ID that changes on a link. So rename ends all links. The node sends nothing until
-// the driver has made Outputs.Persist durable, which it does behind the new ID, and then joins anew.
+// Peers reject an ID that changes on an established link, so rename closes all links. The node rejoins after
+// InPersisted, which the driver reports only once the new ID is durable too.
 func (c *Core) rename(cmd *Command) Problem {
 	if c.state.hasLeft() {
 		return Left
@@ -166,7 +176,7 @@ func (c *Core) rename(cmd *Command) Problem {
 		if _, ok := c.moves.drop(former); ok {
 			c.out.Changes = append(c.out.Changes, Change{Kind: Updated, Record: rec})
 		}
-		c.memberChanged(rec, nil) // the former ID is that of a peer now
+		c.memberChanged(rec, nil) // the old ID now belongs to another member
 	}
 	for o := range c.trees.allOrigins() {
 		if o.own && o != c.trees.self {
@@ -176,10 +186,9 @@ func (c *Core) rename(cmd *Command) Problem {
 	return OK
 }
 
-// takeOver writes the infos of a former life of this process again, as those of the present one.
-// They keep their age and their exact stamp: a higher one could undo a deletion of that version.
-// The descriptor and the claims of the former ID are left to
-// the process that keeps it.
+// takeOver republishes the entries that this process wrote under a former ID or incarnation, so that they belong to
+// its current origin. The entries keep their age and their exact timestamp, because a higher timestamp could
+// override a deletion of that version. Descriptors and ID claims are left to the process that owns the former ID.
 func (c *Core) takeOver(former *origin) {
 	for _, w := range slices.Clone(former.After(0)) {
 		if !w.IsLast(former.Origin) || !former.Wrote(w.Key) {

@@ -2,27 +2,29 @@ package core
 
 import "github.com/grapevine-go/grapevine/internal/core/store"
 
-// ownInfos writes the descriptor of this node and the infos of Config.OwnInfos, and writes them again when
-// half of their lives is over.
+// ownInfos publishes this node's descriptor and the entries in Config.OwnInfos, and refreshes each when half of its
+// TTL has elapsed.
 type ownInfos struct {
 	*env
 	trees      *trees
-	descriptor ownInfo // without a Key: there is none
+	descriptor ownInfo // its Key is empty while the node has no descriptor
 	others     []ownInfo
 }
 
-// ownInfo is one of them.
+// ownInfo is an entry that ownInfos refreshes, with its schedule.
 type ownInfo struct {
 	OwnInfo
-	at    int64 // Mono of the next turn; 0: not yet
-	wrote int64 // Mono of the last one
+	at    int64 // monotonic time of the next refresh
+	wrote int64 // monotonic time of the last refresh
 }
 
-// descriptorPeriod returns how often a node writes its descriptor in a network of n: hourly, or
-// less often in a large network, so that all nodes together write two a second at most.
+// descriptorPeriod returns how often a node refreshes its descriptor in a cluster of n nodes, in nanoseconds. The
+// period is one hour, or longer in a very large cluster, so that all nodes together write at most two descriptors
+// per second.
 func descriptorPeriod(n int) int64 { return max(3600e9, int64(n)*1e9/2) }
 
-// due yields the infos to be written.
+// due yields the entries that must be written now. If several nodes refresh the same key and value, only the one
+// with the lowest ID writes it.
 func (w *ownInfos) due(yield func(OwnInfo) bool) {
 	if w.trees.self == nil || w.state.hasLeft() {
 		return
@@ -41,7 +43,7 @@ func (w *ownInfos) due(yield func(OwnInfo) bool) {
 		}
 		k.at = store.After(w.now.Mono, k.TTL/2)
 		if left := w.lowerWriterTTL(k); left > k.TTL/2 {
-			// Whatever the lower ID has promised, it may be gone by the next turn.
+			// A node with a lower ID refreshed the entry. Check again within half a TTL, in case that node fails.
 			k.at = w.now.Mono + min(left-k.TTL/2, k.TTL/2)
 		} else if !yield(k.OwnInfo) {
 			return
@@ -49,7 +51,7 @@ func (w *ownInfos) due(yield func(OwnInfo) bool) {
 	}
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (w *ownInfos) next() int64 {
 	at := int64(never)
 	if w.trees.self == nil || w.state.hasLeft() {
@@ -64,8 +66,8 @@ func (w *ownInfos) next() int64 {
 	return at
 }
 
-// lowerKeeper returns for how long the info will live that a node with a lower ID keeps under the
-// same key, 0 if none does.
+// lowerWriterTTL returns the remaining TTL of k's entry if a node with a lower ID wrote it with the same value, and
+// otherwise 0.
 func (w *ownInfos) lowerWriterTTL(k *ownInfo) int64 {
 	rec := w.store.Record(k.Key)
 	if rec == nil || rec.Node >= w.node || rec.Value() != k.Value {
@@ -74,7 +76,7 @@ func (w *ownInfos) lowerWriterTTL(k *ownInfo) int64 {
 	return w.remaining(k.Key)
 }
 
-// renew has all of them written in this step.
+// renew schedules all entries to be written in the current step.
 func (w *ownInfos) renew() {
 	w.descriptor.at = w.now.Mono
 	for i := range w.others {
@@ -82,7 +84,7 @@ func (w *ownInfos) renew() {
 	}
 }
 
-// insist has a node that was told to keep a key write it in this step.
+// refreshNow schedules key to be written in the current step, if it is in Config.OwnInfos.
 func (w *ownInfos) refreshNow(key string) {
 	for i := range w.others {
 		if k := &w.others[i]; k.Key == key {
@@ -91,7 +93,7 @@ func (w *ownInfos) refreshNow(key string) {
 	}
 }
 
-// ownInfosDue writes what is due of the own infos.
+// ownInfosDue writes the node's own entries that are due for a refresh.
 func (c *Core) ownInfosDue() {
 	for k := range c.ownInfos.due {
 		c.writeOwn(k)

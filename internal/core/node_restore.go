@@ -5,62 +5,63 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// restorePhase is how far a node has come with its stored infos.
+// restorePhase is the progress of republishing the entries loaded from disk. A node that loaded any goes from
+// restoreWaits to restoreWrites to nothingStored.
 type restorePhase uint8
 
 const (
-	nothingStored restorePhase = iota // there are none, or all are written
-	restoreWaits                      // the network may have newer ones
-	restoreWrites                     // the node writes what the network lacks, a part at a time
+	nothingStored restorePhase = iota // nothing was loaded, or everything has been republished
+	restoreWaits                      // waiting to catch up, because peers may have newer entries
+	restoreWrites                     // republishing, in batches, the entries that the cluster is missing
 )
 
-// restorer writes stored infos as those of the node.
+// restorer republishes the entries that the node loaded from disk, [Config].Stored.
+//
+// Local readers see these entries from the start. Peers may hold the same or newer ones, so the node sends nothing
+// about them until it has caught up, or until it is clear that there is no node to catch up from. It then writes,
+// as its own, each entry that has not been superseded.
 type restorer struct {
 	*env
 	phase   restorePhase
-	records []*Record // that may have to be written, in that order
-	at      int64     // Mono of the next part, in the phase restoreWrites
+	records []*Record // the records still to be considered, in order
+	at      int64     // monotonic time of the next batch, in phase restoreWrites
 }
 
-// next returns when the next part is due.
+// next returns when the next batch is due.
 func (r *restorer) next() int64 {
 	if r.phase != restoreWrites || r.state.hasLeft() {
-		return never // the step in which the node has caught up begins to write
+		return never // restoreDue writes the first batch in the step that ends the wait
 	}
 	return r.at
 }
 
-// begin begins to write.
+// begin starts republishing.
 func (r *restorer) begin() { r.phase, r.at = restoreWrites, r.now.Mono }
 
-// A node that starts holds what its disk had, [Config].Stored, before it has a link. Its peers may have
-// the same, or newer infos, so it tells them nothing of it until it has caught up. It stops waiting if nobody
-// answers, or if all nodes have just started. It then writes the infos that nobody has replaced, as its own.
-
 const (
-	// restoredAtOnce is how many stored infos a node writes between two pauses, and restorePause is how
-	// long one takes. It lets the infos come that other nodes restore.
+	// A node republishes restoreBatch entries and then pauses for restorePause nanoseconds. The pause lets it
+	// receive the entries that other nodes are republishing, so that it can skip them.
 	restoreBatch = 256
 	restorePause = 2e6
 )
 
-// restore puts the infos of Config.Stored in, as the node starts. Their Node is 0, Born is a Mono of this
-// life, and the node later writes them as its own in the order of the list.
+// restore loads Config.Stored into the store at startup. The records must have a zero Node, and a Born time on the
+// current monotonic clock. They are later republished in the order of the slice.
 func (c *Core) restore() {
 	c.restorer.records, c.cfg.Stored = c.cfg.Stored, nil
 	skipped := 0
 	for _, rec := range c.restorer.records {
 		switch {
 		case c.store.KeyOf(&rec.Body) != nil:
-			continue // Config.Base has it, or it is there twice
+			continue // the key is in Config.Base, or appears twice
 		}
-		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.capacity() { // peers may have filled the spare room
+		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.capacity() { // the limit includes Limits.Spare, which peers may have filled before the restart
 			skipped++
 			continue
 		}
 		rec.Taken = c.now.Mono
 		if rec.State == wire.Live && rec.Expires() < c.now.Mono {
-			rec.Born = c.now.Mono - rec.TTL // it ends now: what it has replaced may be on other disks
+			rec.Born = c.now.Mono - rec.TTL // treat it as expiring now, so that it still suppresses older values on other disks
 		}
 		c.changed(c.store.PutStored(c.now.Mono, rec), nil)
 		c.restorer.phase = restoreWaits
@@ -73,7 +74,8 @@ func (c *Core) restore() {
 	}
 }
 
-// restoreDue writes the next part of the stored infos, if the node may.
+// restoreDue republishes the next batch of persisted entries, once the node has caught up or has no node to catch
+// up from.
 func (c *Core) restoreDue() {
 	r := &c.restorer
 	if r.phase == restoreWaits && c.trees.self != nil &&
@@ -87,20 +89,20 @@ func (c *Core) restoreDue() {
 		rec := r.records[0]
 		k := c.current(c.store.KeyOf(&rec.Body))
 		switch {
-		case k == nil: // it was forgotten
+		case k == nil: // the record has been garbage-collected
 			continue
 		case k.Record.IsStored() && k.Record.State == wire.Expired:
-			continue // perhaps only by a wrong clock; defendStored uses what is left of it
+			continue // the expiry may be due to a wrong clock; defendStored publishes it if a conflict arises
 		case !k.Record.IsStored() && !store.Wins(rec, k.Record):
-			continue // the network has it, or a newer one
-		case c.trees.self == nil: // a node without an ID writes nothing
+			continue // the cluster already has this entry or a newer one
+		case c.trees.self == nil: // a node without an ID cannot write
 			continue
-		case !c.cfg.Limits.allow(&rec.Body): // it was written with higher limits; readers of this node keep it
+		case !c.cfg.Limits.allow(&rec.Body): // it was written under higher limits, so only local readers see it
 			c.event(Event{Kind: StoredTooLarge, Node: c.node, Text: rec.Key()})
 			continue
 		}
 		if k.Record.IsStored() {
-			rec = k.Record // it may have inherited something
+			rec = k.Record // the store's copy may have inherited a horizon in a conflict
 		}
 		c.writeAsOwn(k, rec)
 		written++

@@ -6,42 +6,43 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// DefaultSentinel is the value of a sentinel that is kept because nobody chose to.
+// DefaultSentinel is the value of the sentinel when no node is configured to write it.
 const DefaultSentinel = "by default"
 
-// sentinel is what a node knows of the sentinel, a key by which nodes notice that they are cut off.
+// sentinel tracks the sentinel key, which one node refreshes periodically. A node on which the key expires knows
+// that it is partitioned from the writer.
 //
-// If nobody has chosen to keep one, the live node with the lowest ID does, and renews the cluster
-// ID with it. Nodes cannot know who is alive: each takes its turn some time after those with lower
-// IDs, unless one of them has written it. A sentinel that a node was told to keep is left to that
-// node: once it has expired, it is missing.
+// If no node is configured to write the sentinel, the live node with the lowest ID writes a default one, and
+// refreshes the cluster ID along with it. Nodes cannot know for certain who is alive, so each waits longer the more
+// members have lower IDs, and writes only if none of those has. No node takes over a configured sentinel, because
+// its absence is the signal.
 type sentinel struct {
 	*env
 	trees *trees
 
-	seen       bool // a live one has been here, or what is left of one
-	configured bool // the last one was somebody's choice
-	alive      bool // it is here now
+	seen       bool // the node has seen a sentinel, live or not
+	configured bool // the last sentinel came from a node that is configured to write it
+	alive      bool // a live sentinel is in the store
 	writer     uint64
-	since      int64 // Mono at which it came to be as it is, as far as turns go
-	at         int64 // Mono of the next look at whose turn it is; 0: it is not for this node to keep one
+	since      int64 // monotonic time at which the sentinel last appeared, disappeared or changed its writer
+	at         int64 // monotonic time at which to check whether to write it, or 0 if this node never does
 }
 
-// Parts of the lifetime of a sentinel.
+// Delays before a node takes over the default sentinel. The first two are divisors of its TTL.
 const (
-	graceParts = 10     // so long nobody takes anything over: whoever chose to keep one comes first
-	delayParts = 20     // so much later each next node does, the second, the fourth, the eighth
-	maxDelay   = 3600e9 // an hour, at most: so the delays of all nodes do not overflow
+	graceParts = 10     // no node takes over for TTL/graceParts, so that a configured writer goes first
+	delayParts = 20     // each doubling of the number of lower IDs adds TTL/delayParts
+	maxDelay   = 3600e9 // caps that step at one hour, so that the sum cannot overflow
 )
 
-// changed handles a change of the sentinel.
+// changed updates the state after the sentinel entry has changed.
 func (s *sentinel) changed(kind ChangeKind, rec *Record) {
 	s.seen = true
 	switch kind {
 	case Deleted, Expired:
 		s.alive, s.since = false, s.now.Mono
 		if kind == Expired {
-			s.overlay.LookUpSoon() // there may be somebody who still sees it
+			s.overlay.LookUpSoon() // look for seeds, which may be on the other side of a partition
 		}
 	case Added, Updated, Refreshed:
 		chosen := rec.Value() != DefaultSentinel
@@ -53,16 +54,16 @@ func (s *sentinel) changed(kind ChangeKind, rec *Record) {
 	s.schedule()
 }
 
-// buried notes that a peer has sent an expired or deleted sentinel, and this node has never had a
-// live one. It counts as chosen, since nobody can tell any more.
+// foundDead records that a peer sent an expired or deleted sentinel. If the node has never seen a live one, it
+// cannot tell who wrote it, and assumes that it was configured.
 func (s *sentinel) foundDead() { s.configured, s.seen = s.configured || !s.seen, true }
 
-// keepsByDefault reports whether this node may have to keep the sentinel by default.
+// mayWriteDefault reports whether this node is a candidate for writing the default sentinel.
 func (s *sentinel) mayWriteDefault() bool {
 	return s.cfg.Sentinel != 0 && s.trees.self != nil && !s.state.hasLeft() && !s.configured && (!s.overlay.HasResolvers() || s.overlay.Degree() > 0)
 }
 
-// turn returns when this node writes the sentinel if no node has a lower ID.
+// turn returns when this node would write the sentinel if it had the lowest ID.
 func (s *sentinel) turn() int64 {
 	life := s.cfg.Sentinel
 	switch {
@@ -74,7 +75,7 @@ func (s *sentinel) turn() int64 {
 	return s.since + life/graceParts
 }
 
-// look sets the time at which due checks whose turn it is.
+// schedule sets the time at which due next checks whether to write the sentinel.
 func (s *sentinel) schedule() {
 	s.at = 0
 	if s.mayWriteDefault() {
@@ -82,7 +83,7 @@ func (s *sentinel) schedule() {
 	}
 }
 
-// wake starts to look after the sentinel, if this node may have to keep it now.
+// wake starts the timer if this node has just become a candidate for writing the default sentinel.
 func (s *sentinel) wake() {
 	if s.at == 0 {
 		if !s.alive {
@@ -92,15 +93,16 @@ func (s *sentinel) wake() {
 	}
 }
 
-// stagger returns how much later a node takes its turn if so many have lower IDs.
+// stagger returns the extra delay of a node that has before members with lower IDs. The delay grows by step each
+// time that number doubles, and linearly in between.
 func stagger(before int, step int64) int64 {
 	n := uint64(before) + 1
 	log := bits.Len64(n) - 1
 	return int64(log)*step + int64((n-1<<log)*uint64(step)>>log)
 }
 
-// due yields the sentinel to be written if it is this node's turn, and the cluster ID if half of
-// its life is over.
+// due yields the default sentinel if it is this node's turn to write it. It then also yields the cluster ID entry
+// if half of that entry's TTL has elapsed.
 func (s *sentinel) due(yield func(OwnInfo) bool) {
 	if s.now.Mono < s.next() {
 		return
@@ -117,13 +119,13 @@ func (s *sentinel) due(yield func(OwnInfo) bool) {
 		s.at = at
 		return
 	}
-	s.at = s.now.Mono + s.cfg.Sentinel/2 // changed sets it anew, unless a hostile peer wrote the last stamp
+	s.at = s.now.Mono + s.cfg.Sentinel/2 // a fallback: changed resets the timer unless the write loses to a bogus timestamp
 	if yield(OwnInfo{Key: syskeys.Sentinel, Value: DefaultSentinel, TTL: s.cfg.Sentinel}) && s.cluster != "" && s.remaining(syskeys.ClusterID) <= s.cfg.ClusterLife/2 {
 		yield(OwnInfo{Key: syskeys.ClusterID, Value: s.cluster, TTL: s.cfg.ClusterLife})
 	}
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (s *sentinel) next() int64 {
 	if s.at == 0 {
 		return never

@@ -7,19 +7,19 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Base is what cores can begin with instead of with nothing: all that one has held, or a list of
-// infos. It is immutable, and any number of cores share it. A core that begins with one is as if
-// its first link had told it, but that nobody has become the parent of an origin's tree; it says
-// nothing of it in its Changes.
+// Base is an initial state for simulated nodes. It is immutable, so thousands of cores can share one copy.
+//
+// A core that starts from a Base behaves as if it had received the entries from its first peer, except that its
+// broadcast trees have no parents yet and it reports no Changes for the entries.
 type Base struct {
 	*store.Base
-	at      Now           // when it was as it is
-	clock   wire.Stamp    // newest one given or seen
-	members *overlay.Base // all of them; the nodes that begin with it are among them
+	at      Now           // the time at which the snapshot was taken
+	clock   wire.Stamp    // the highest timestamp issued or seen at that time
+	members *overlay.Base // all members, including the nodes that start from this base
 }
 
-// NewBase returns a base of live infos with different keys. For each origin in the list, the list has
-// all writes of that origin up to the highest Seq. The times of the records count from at.
+// NewBase returns a base that contains the given live records, whose keys must be distinct. For each origin,
+// records must include every write up to the highest sequence number. Times in the records are relative to at.
 func NewBase(at Now, records []Record) *Base {
 	b := &Base{Base: store.NewBase(records), at: at}
 	for _, rec := range records {
@@ -31,7 +31,7 @@ func NewBase(at Now, records []Record) *Base {
 	return b
 }
 
-// addMembers adds the members whose descriptors are in the base, and which of them are suspected.
+// addMembers derives the members, and whether each is suspected, from the entries in the base.
 func (b *Base) addMembers() {
 	var members []overlay.Member
 	for _, rec := range b.Live() {
@@ -43,22 +43,22 @@ func (b *Base) addMembers() {
 	b.members = overlay.NewBase(members)
 }
 
-// Members lists the nodes whose descriptors are live in the base, in the order of the ring.
+// Members returns the IDs of the nodes with a live descriptor in the base, in ring order.
 func (b *Base) Members() []uint64 { return b.members.Nodes() }
 
-// Degree returns how many links a node wants in a network of n.
+// Degree returns the target number of links per node in a cluster of n nodes.
 func Degree(n int) int { return overlay.Degree(n) }
 
-// Base returns what the core holds now, for others to begin with, or for another life of the same
-// node.
+// Base returns a snapshot of the core's entries, from which other cores or a later incarnation of this node can
+// start.
 func (c *Core) Base() *Base {
 	b := &Base{Base: c.store.Snapshot(c.now.Mono), at: c.now, clock: c.clock.newest}
 	b.addMembers()
 	return b
 }
 
-// begin takes up the base, if there is one. What has expired since it was made, the next step
-// finds.
+// loadBase initializes the core from Config.Base, if that is set. Entries that have expired since the snapshot are
+// removed by the next call of expire.
 func (c *Core) loadBase() {
 	b := c.cfg.Base
 	if b == nil {
@@ -87,7 +87,8 @@ func (c *Core) loadBase() {
 	}
 }
 
-// resume goes on with a life that the base knows everything of.
+// resume handles InResume. The node continues as incarnation inc, whose writes are all in the base, as if it had
+// been running and caught up all along.
 func (c *Core) resume(inc uint64) {
 	c.state.on(onPersisted)
 	c.catchUp.resume()
@@ -109,7 +110,7 @@ func (c *Core) resume(inc uint64) {
 	c.sentinel.wake()
 }
 
-// resumed takes in a link of a node that was resumed.
+// resumed handles InLinked, which gives a resumed node an established link without a handshake.
 func (c *Core) resumed(id LinkID, f *wire.Frame) {
 	l, h := c.addLink(id), f.Hello
 	l.IsDialed, l.Reason = h.Verdict == wire.Admitted, h.Reason

@@ -6,20 +6,21 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Deletions returns how many keys of deleted and expired infos the node remembers.
+// Deletions returns the number of tombstones and expired records that the node holds.
 func (c *Core) Deletions() int { return c.store.Buried() }
 
-// Tombstones returns how many of these count as deletions, and not as merely expired.
+// Tombstones returns the number of records that count against Limits.Tombstones. Unlike [Core.Deletions], it
+// excludes entries that merely expired.
 func (c *Core) Tombstones() int { return c.store.Deletions() }
 
-// Graves iterates over the records of deleted and expired infos. It may yield a record twice.
+// Graves iterates over the tombstones and expired records. It may yield a record twice.
 func (c *Core) Graves() iter.Seq[*Record] { return c.store.Graves() }
 
-// Collected returns the wall time of the newest deletion that the node has forgotten, or 0.
+// Collected returns the wall time of the newest deletion that the node has garbage-collected, or 0.
 func (c *Core) Collected() int64 { return c.store.Collected }
 
-// NewestStamp returns the wall time of the hybrid clock, which the stamp of the next write must exceed, and
-// what the node adds to its wall clock for stamps.
+// NewestStamp returns the wall time of the hybrid logical clock, which the next write's timestamp must exceed, and
+// the correction that the node adds to its wall clock. Both are in nanoseconds.
 func (c *Core) NewestStamp() (newest, correction int64) {
 	return c.clock.newest.Wall, c.clock.correction
 }
@@ -29,16 +30,16 @@ type LinkInfo struct {
 	Link        LinkID
 	Node        uint64
 	Incarnation uint64
-	Addr        wire.Addr // what the peer advertises
+	Addr        wire.Addr // the peer's advertised address
 	Dialed      bool
 	Reason      wire.Reason
 	Admitted    bool
-	Caller      bool  // no link, but a place held by unary exchanges; Link is 0
-	RoundTrip   int64 // ns, the shortest measured; 0: none was
+	Caller      bool  // the peer is a unary caller that holds a connection slot; Link is 0
+	RoundTrip   int64 // the shortest measured round trip in nanoseconds, or 0
 }
 
-// Links lists the links in order of LinkID, those that are not up included, and behind them the
-// callers, which take part by unary exchanges. The slice is the caller's.
+// Links returns all links in order of LinkID, including those that are not established, followed by the unary
+// callers. The caller owns the slice.
 func (c *Core) Links() []LinkInfo {
 	infos := make([]LinkInfo, 0, len(c.links.all))
 	for _, l := range c.links.all {
@@ -56,15 +57,15 @@ func (c *Core) Links() []LinkInfo {
 	return infos
 }
 
-// Grafts returns how many requests for announced infos the node has sent.
+// Grafts returns the number of grafts that the node has sent.
 func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 
-// CaughtUp reports whether the node holds what its network held when it joined. Once true, it
-// stays true.
+// CaughtUp reports whether the node has all entries that the cluster had when the node joined. Once true, it stays
+// true.
 func (c *Core) CaughtUp() bool { return c.catchUp.done }
 
-// Alone reports whether nobody answers this node: it has no link, and has tried each address that the
-// resolvers name twice, or has looked for others for five seconds.
+// Alone reports whether the node has no link and has stopped expecting one: either every seed failed to answer two
+// dials, or five seconds have passed since startup.
 func (c *Core) Alone() bool {
 	u := &c.catchUp
 	if !u.state.started() || c.overlay.Degree() > 0 {
@@ -73,29 +74,28 @@ func (c *Core) Alone() bool {
 	return c.now.Mono-u.began >= bootstrapTimeout || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsMute()
 }
 
-// Restored reports whether everything that was stored is written, or has turned out to be replaced. A node
-// without an ID writes nothing, and so has nothing to wait for.
+// Restored reports whether every entry loaded from disk has been republished or superseded. It is also true for a
+// node that cannot write, because it has no ID or has left.
 func (c *Core) Restored() bool {
 	return c.restorer.phase == nothingStored || c.trees.self == nil || c.state.hasLeft()
 }
 
-// This file shows the state of a core to tests and simulations. Drivers do not need it.
+// The rest of this file exposes state to tests and simulations. A production driver does not need it.
 
-// OriginInfo is what a node knows of one origin: one life of a node.
+// OriginInfo describes an origin, which is one incarnation of a node, as this node sees it.
 type OriginInfo struct {
 	Node, Incarnation uint64
-	Covered           uint64 // every write up to this one is held or covered
-	Parent            LinkID // link that its writes come over; 0: none
-	Second            LinkID // the other one, where there are to be two
+	Covered           uint64 // the high-water mark: the node has every write up to it, or a newer one of the same key
+	Parent            LinkID // the link over which the origin's writes are pushed, or 0
+	Second            LinkID // the second such link if Config.Parents is 2, or 0
 }
 
-// Origins calls yield for each origin that is known, in the order in which they became so, until it
-// returns false.
+// Origins iterates over the known origins, in the order in which the node learned of them.
 func (c *Core) Origins(yield func(OriginInfo) bool) {
 	for i := range c.store.Indexes() {
 		o := c.store.At(i)
 		if o.ID.Node == 0 {
-			continue // it was dropped
+			continue // this origin was garbage-collected
 		}
 		info := OriginInfo{Node: o.ID.Node, Incarnation: o.ID.Incarnation, Covered: o.Covered}
 		if c.store.Copied(i) != nil {
@@ -107,16 +107,15 @@ func (c *Core) Origins(yield func(OriginInfo) bool) {
 	}
 }
 
-// Digest returns what the node tells of its marks.
+// Digest returns the hash that the node sends in pings. Nodes with equal digests hold the same entries.
 func (c *Core) Digest() uint64 { return c.store.Digest() }
 
-// Record returns what stands under key, expired records and tombstones included; nil: nothing.
+// Record returns the record of key, which may be a tombstone or an expired record, or nil if the key is unknown.
 func (c *Core) Record(key string) *Record {
 	return c.store.Record(key)
 }
 
-// Records calls yield for what stands under each key, expired records and tombstones included, in no
-// order, until it returns false.
+// Records iterates over all records, including tombstones and expired records, in unspecified order.
 func (c *Core) Records(yield func(*Record) bool) {
 	for k := range c.store.Keys() {
 		if !yield(c.store.Record(k.Name())) {
@@ -125,11 +124,11 @@ func (c *Core) Records(yield func(*Record) bool) {
 	}
 }
 
-// Incarnation returns the incarnation the core writes under, 0 before InStart.
+// Incarnation returns the node's current incarnation, or 0 before InStart.
 func (c *Core) Incarnation() uint64 { return c.inc }
 
-// Backlog returns the length of the longest queue of origins that wait for the link: there are no
-// others.
+// Backlog returns the length of the longest per-origin queue in the outbox of a link. Tests use it to check that
+// the queues are bounded.
 func (c *Core) Backlog(id LinkID) int {
 	l := c.links.find(id)
 	if l == nil {

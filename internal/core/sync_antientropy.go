@@ -7,52 +7,53 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// antiEntropy compares what both ends of a link hold, and pushes, offers or requests what one end
-// lacks. It repairs what the trees have missed.
+// antiEntropy repairs what the broadcast trees miss. It compares the state of the two ends of a link, and pushes,
+// announces or requests the writes that one end is missing.
 //
-// Pings show digests. A busy link sends no pings, and the digests of its ends differ as long as
-// somebody writes. After a while without equal digests, the link compares them on purpose. If they
-// differ each time, it compares marks (marks.go).
+// The comparison has two levels. Pings carry a digest, a hash of the node's state, which is enough on an idle link.
+// A busy link sends no pings, and its digests differ whenever a write is in flight. If the digests have not agreed
+// for a while, the node therefore compares them explicitly a few times. If they still differ, it sends its version
+// vector: the high-water mark of every origin.
 type antiEntropy struct {
 	*env
 	trees *trees
 	pings *pings
 }
 
-// A link compares after leastPause ping periods at first. The pause doubles, up to mostPause, each
-// time that marks have shown nothing missing. Where there are many origins, it is one ping period
-// for each markShare of them at least, so that marks cost a link about a hundred bytes in a ping
-// period.
+// A link first compares digests after minSyncPings ping intervals. The interval doubles, up to maxSyncPings, each
+// time an exchange of marks finds nothing missing. It is also at least one ping interval per marksPerPing origins,
+// which limits the marks to about 100 bytes per link and ping interval.
 const (
 	minSyncPings = 4
 	maxSyncPings = 32
 	marksPerPing = 8
 )
 
-// postponeComparison postpones the next comparison of l. Its caller has found that both ends hold the same,
-// or that what one end lacks is on its way. The end that dialled compares first.
+// postponeComparison restarts the timer for the next comparison on l. Call it when both ends are known to agree, or
+// when the difference is already being repaired. The end that dialed has the shorter timer, so that only one end
+// compares.
 func (s *antiEntropy) postponeComparison(l *link) {
-	marks := min(int64(s.store.Marks()), 1<<16) // so that a day for each fits
+	marks := min(int64(s.store.Marks()), 1<<16) // capped so that the product below cannot overflow
 	l.sync.backoff = max(l.sync.backoff, minSyncPings*s.cfg.Timers.Ping, marks*s.cfg.Timers.Ping/marksPerPing)
 	l.sync.agreeBy = s.now.Mono + l.sync.backoff
 	if !l.IsDialed {
-		l.sync.agreeBy += l.sync.backoff // a peer of an earlier release leaves it to this end
+		l.sync.agreeBy += l.sync.backoff // the accepting end is a fallback, because older releases may not compare
 	}
 }
 
-// disagree starts a comparison of l, whose ends have not shown equal digests for a while.
+// disagree starts a comparison on l, whose digests have not agreed for a whole interval.
 func (s *antiEntropy) disagree(l *link) {
 	s.postponeComparison(l)
-	if !l.out.hasBacklog() && len(l.out.uncovered) == 0 && l.sync.compareAt == never { // else there is more to come already
+	if !l.out.hasBacklog() && len(l.out.uncovered) == 0 && l.sync.compareAt == never { // with data still queued, the digests are bound to differ
 		l.sync.compares = 0
 		s.compare(l)
 	}
 }
 
-// exchanged notes that marks were exchanged over l.
+// exchanged records that a full set of high-water marks was sent or received on l, and backs off.
 func (s *antiEntropy) exchanged(l *link) {
 	if !l.Up {
-		return // a joiner's Hello has them, and all else follows from that
+		return // the marks were part of a joining node's Hello, not of a repair
 	}
 	if l.sync.marked {
 		l.sync.backoff = min(2*l.sync.backoff, maxSyncPings*s.cfg.Timers.Ping)
@@ -61,24 +62,25 @@ func (s *antiEntropy) exchanged(l *link) {
 	s.postponeComparison(l)
 }
 
-// lacked notes that one end of l lacked something that is not new: there may be more, so the next
-// comparison comes soon.
+// foundGap resets the backoff of l after one end turned out to be missing an old write, because more may be
+// missing.
 func (s *antiEntropy) foundGap(l *link) {
 	l.sync.backoff = 0
 	s.postponeComparison(l)
 }
 
-// rests reports whether coverage of o has not moved for half a ping period: its last updates have
-// arrived by now.
+// isQuiet reports whether the high-water mark of o has not advanced for half a ping interval. Its latest writes
+// should have reached every peer by then.
 func (e *env) isQuiet(o *origin) bool { return e.now.Mono-o.MovedAt >= e.cfg.Timers.Ping/2 }
 
-// moving reports whether the peer of l sends marks because the digests never agree, since everybody
-// writes. New updates that it lacks are then on their way, not lost.
+// isBusy reports whether the peer of l is sending marks because constant writes keep the digests from agreeing.
+// Recent writes that it is missing are then probably in flight rather than lost.
 func (s *antiEntropy) isBusy(l *link) bool {
 	return l.sync.marked && l.sync.askedAt != 0 && s.now.Mono-l.sync.askedAt < s.cfg.Timers.Ping
 }
 
-// equal notes that both ends of l hold the same. It does so once, as long as nothing changes.
+// equal records that both ends of l have the same digest. It skips the per-origin work if it has already been done
+// for this digest.
 func (s *antiEntropy) equal(l *link) {
 	s.postponeComparison(l)
 	if digest := s.store.Digest(); l.sync.equalDoneFor != digest {
@@ -87,7 +89,8 @@ func (s *antiEntropy) equal(l *link) {
 	}
 }
 
-// equalSince notes that both ends held the same before coverage moved from the numbers in since.
+// equalSince records that both ends of l had the same digest at an earlier moment. since holds the high-water marks
+// at that moment, by origin Index, for the origins that have advanced since.
 func (s *antiEntropy) equalSince(l *link, since map[int32]uint64) {
 	s.postponeComparison(l)
 	l.sync.hasBase = s.store.HasBase()
@@ -98,19 +101,20 @@ func (s *antiEntropy) equalSince(l *link, since map[int32]uint64) {
 		}
 		p := l.of(o)
 		if p.raiseKnown(covered); max(p.known, p.advertised()) < o.Covered {
-			s.trees.advertise(l, o, s.trees.advertDelay(l, o)) // it came before the link was up
+			s.trees.advertise(l, o, s.trees.advertDelay(l, o)) // the write arrived before the link was established
 		}
 	}
 }
 
-// compare asks the peer whether it holds the same.
+// compare pings the peer of l to ask whether it has the same digest.
 func (s *antiEntropy) compare(l *link) {
 	l.sync.compareID = s.pings.ask(l)
 	l.sync.since = map[int32]uint64{}
 	s.links.wake(l)
 }
 
-// answered handles the answer to compare.
+// answered handles the response to compare. If the digests differed, it tries again shortly while writes are still
+// arriving, and otherwise sends the high-water marks.
 func (s *antiEntropy) answered(l *link, same bool) {
 	since := l.sync.since
 	l.sync.compareID, l.sync.since = 0, nil
@@ -126,9 +130,9 @@ func (s *antiEntropy) answered(l *link, same bool) {
 	}
 }
 
-// compareIdle compares digests on an idle link, as a last resort where trees have lost something. If two
-// pings in a row show different digests, and neither end has changed in between, the end that dialled sends
-// its marks. If that does not help, as where one end is full, it does so less and less often.
+// compareIdle checks the digest in an unsolicited ping. If two consecutive pings show the same mismatch, no write
+// in flight can explain it, so the end that dialed sends its high-water marks. It backs off if that does not help,
+// as when one end is full.
 func (s *antiEntropy) compareIdle(l *link, p *wire.Ping, same bool) {
 	if same {
 		s.postponeComparison(l)
@@ -155,48 +159,51 @@ func (s *antiEntropy) compareIdle(l *link, p *wire.Ping, same bool) {
 	l.sync.lastPeerDigest, l.sync.lastOwnDigest = p.Digest, s.store.Digest()
 }
 
-// maxCompares is how often a new link compares digests, while infos are still coming, before it
-// sends marks. By then the trees have brought what was on its way.
+// maxCompares is how often a link compares digests, while writes are still arriving, before it sends high-water
+// marks. By then the trees should have delivered whatever was in flight.
 const maxCompares = 3
 
-// comparison is how far the two ends of a link have come with comparing what they hold.
+// syncState is the anti-entropy state of a link. It belongs to antiEntropy. All times are monotonic.
 type syncState struct {
-	since          map[int32]uint64 // x
-	hasBase        bool             // x
-	compareAt      int64            // Mono at which to compare digests; never: not
-	compares       int              // comparisons in a row that found a difference
-	compareID      uint64           // ID of the ping that asks whether digests are equal; 0: none waits for an answer
-	helloDigest    uint64           // digest in this node's Hello
-	lastPeerDigest uint64           // digest in the peer's last ping, if it was not this node's; 0: it was
+	// since is non-nil while a digest comparison is outstanding. For each origin that has advanced in the meantime,
+	// it holds the high-water mark at the start of the comparison, by origin Index.
+	since          map[int32]uint64
+	hasBase        bool             // in simulations, the peer is known to have everything in the shared base
+	compareAt      int64            // when to retry the digest comparison, or never
+	compares       int              // number of consecutive comparisons that found a difference
+	compareID      uint64           // ID of the ping whose response is awaited, or 0
+	helloDigest    uint64           // the digest that this node sent in its Hello
+	lastPeerDigest uint64           // the peer's digest in its last ping, if it differed from ours, or 0
 	lastOwnDigest  uint64           // this node's digest at that time
-	equalDoneFor   uint64           // digest for which equal has done its work; 0: the peer has turned out to lack something since
-	commonDigest   uint64           // digest that both ends had in common last; 0: none yet
-	peerMarks      map[int32]uint64 // marks of the peer by the Index of their origin, until the last one is here
-	diverged       []*origin        // both ends cover these, and hold different infos of them: see exchangeAll
-	uneven         bool             // one end covers more of some origin than the other
-	wasUneven      bool             // the last comparison of marks was uneven, and exchangeAll waits for this one
-	nextMarksAt    int64            // Mono before which marks of the peer are passed over
-	resendMarksAt  int64            // Mono before which no marks are sent because a frame was lost
-	foreign        bool             // the marks in the first frames name other origins than the joining node
-	bulk           bool             // once the peer's marks are here, all that it lacks is pushed
+	equalDoneFor   uint64           // the digest for which equal last updated the per-origin state, or 0
+	commonDigest   uint64           // the last digest that both ends were seen to share, or 0
+	peerMarks      map[int32]uint64 // the peer's high-water marks by origin Index, while they are being received
+	diverged       []*origin        // origins with equal marks but different entries at the two ends; see exchangeAll
+	uneven         bool             // some origin has different marks at the two ends in the current exchange
+	wasUneven      bool             // exchangeAll was skipped in the previous exchange because it was uneven
+	nextMarksAt    int64            // a full set of marks that arrives before this time is not compared
+	resendMarksAt  int64            // rate-limits resendMarks
+	foreign        bool             // the joining node already had writes of other origins when it sent its Hello
+	bulk           bool             // when the peer's marks are complete, push everything that it is missing
 
-	agreeBy     int64     // Mono at which to compare digests, unless they turn out to be equal before
-	backoff     int64     // time from one comparison to the next
+	agreeBy     int64     // when to start a comparison, unless the digests agree before then
+	backoff     int64     // the current interval between comparisons
 	marked      bool      // marks have been exchanged on this link
-	askedAt     int64     // Mono at which the peer last asked to compare digests
-	idleAt      int64     // Mono at which the idle link last sent marks
-	idlePair    [2]uint64 // digests of both ends at that time
-	idleBackoff int64     // time until the idle link may send marks again; 0: the ends have agreed since
-	uncoveredTo int64     // uncovered records that came before this Mono have been queued for the peer
+	askedAt     int64     // when the peer last requested a digest comparison
+	idleAt      int64     // when compareIdle last sent marks
+	idlePair    [2]uint64 // the peer's digest and ours at that time
+	idleBackoff int64     // the delay before compareIdle may send marks again; 0 once the digests agree
+	uncoveredTo int64     // out-of-order records that arrived before this time have been queued for the peer
 }
 
-// stop x
+// stop cancels the comparison timers of a link that is not carrying gossip.
 func (s *syncState) stop() { s.compareAt, s.agreeBy = never, never }
 
-// invalidate x
+// invalidate records that the peer turned out to be missing writes, so that the next call of equal is not skipped.
 func (s *syncState) invalidate() { s.equalDoneFor = 0 }
 
-// markMoving x
+// markMoving must be called before the high-water mark of o advances. It remembers the old mark for any outstanding
+// comparison.
 func (s *syncState) markMoving(o *origin) {
 	if s.since == nil {
 		return
@@ -206,7 +213,7 @@ func (s *syncState) markMoving(o *origin) {
 	}
 }
 
-// recordMark x
+// recordMark stores the peer's high-water mark for the origin with the given Index.
 func (s *syncState) recordMark(index int32, seq uint64) {
 	if s.peerMarks == nil {
 		s.peerMarks = map[int32]uint64{}
@@ -214,7 +221,7 @@ func (s *syncState) recordMark(index int32, seq uint64) {
 	s.peerMarks[index] = seq
 }
 
-// baseMark x
+// baseMark returns the peer's high-water mark for an origin in a simulation's shared base, or 0 if it is unknown.
 func (s *syncState) baseMark(o *store.Origin) uint64 {
 	if s.hasBase {
 		return o.Covered
@@ -222,14 +229,15 @@ func (s *syncState) baseMark(o *store.Origin) uint64 {
 	return s.peerMarks[o.Index]
 }
 
-// dropOrigin x
+// dropOrigin removes all references to o, which is being garbage-collected.
 func (s *syncState) dropOrigin(o *origin) {
 	s.diverged = slices.DeleteFunc(s.diverged, func(x *origin) bool { return x == o })
 	delete(s.since, o.Index)
 	delete(s.peerMarks, o.Index)
 }
 
-// helloSent x
+// helloSent is called when this node sends its Hello on a link that it dialed. The handshake doubles as a digest
+// comparison, so helloSent remembers the state that the Hello describes.
 func (s *antiEntropy) helloSent(l *link, why wire.Reason) {
 	l.sync.helloDigest = s.store.Digest()
 	l.sync.foreign = s.store.Marks() > 1 || s.store.Marks() == 1 && (s.trees.self == nil || s.trees.self.Covered == 0)
@@ -238,7 +246,8 @@ func (s *antiEntropy) helloSent(l *link, why wire.Reason) {
 	}
 }
 
-// accepted x
+// accepted starts synchronizing a link that the peer dialed. same reports whether the peer's Hello had this node's
+// digest.
 func (s *antiEntropy) accepted(l *link, same bool) {
 	if l.Reason == wire.Join {
 		l.sync.bulk = true
@@ -247,29 +256,29 @@ func (s *antiEntropy) accepted(l *link, same bool) {
 	}
 }
 
-// dialed x
+// dialed starts synchronizing a link that this node dialed. digest is the one in the peer's response.
 func (s *antiEntropy) dialed(l *link, digest uint64) {
 	since := l.sync.since
 	l.sync.since = nil
 	switch {
 	case l.Reason == wire.Join:
 		if l.sync.bulk = l.sync.foreign; !l.sync.bulk {
-			s.pushAll(l) // x
+			s.pushAll(l) // the peer will send no marks, and is missing only what arrived after our Hello
 		}
 		s.trees.graftOrphans(l)
 	case digest == l.sync.helloDigest:
 		s.equalSince(l, since)
 	case l.Reason == wire.Heal:
-		l.out.queueMarks() // x
+		l.out.queueMarks() // a partition has healed, so the two sides are likely to differ
 	default:
 		s.compareSoon(l)
 	}
 }
 
-// compareSoon x
+// compareSoon schedules a digest comparison for when the writes now in flight should have arrived.
 func (s *antiEntropy) compareSoon(l *link) { l.sync.compareAt = s.now.Mono + 4*s.cfg.Timers.Graft }
 
-// due x
+// due runs the comparison timers of l.
 func (s *antiEntropy) due(l *link) {
 	if s.now.Mono >= l.sync.compareAt {
 		l.sync.compareAt = never
@@ -280,7 +289,7 @@ func (s *antiEntropy) due(l *link) {
 	}
 }
 
-// pingIn x
+// pingIn handles the digest in a received ping. same reports whether it equals this node's digest.
 func (s *antiEntropy) pingIn(l *link, p *wire.Ping, same bool) {
 	if same {
 		l.sync.commonDigest = p.Digest
@@ -300,7 +309,8 @@ func (s *antiEntropy) pingIn(l *link, p *wire.Ping, same bool) {
 	}
 }
 
-// resendMarks x
+// resendMarks sends all high-water marks after a lost frame was detected, at most once per ping interval. From the
+// marks the peer learns what to resend, and it declares those origins again.
 func (s *antiEntropy) resendMarks(l *link) {
 	if s.now.Mono >= l.sync.resendMarksAt {
 		l.sync.resendMarksAt = s.now.Mono + s.cfg.Timers.Ping
@@ -309,9 +319,9 @@ func (s *antiEntropy) resendMarks(l *link) {
 	}
 }
 
-// marksIn handles marks: up to where the peer covers each origin. The node asks for what it lacks.
-// Once it has all marks, it offers what the peer lacks. It returns the reason to refuse the peer,
-// if there is one.
+// marksIn handles a batch of the peer's high-water marks, and requests the writes that this node is missing. After
+// the last batch, for which end is true, it also offers the writes that the peer is missing. It returns the reason
+// to close the link, or 0.
 func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, end bool) wire.Refusal {
 	moving := s.isBusy(l)
 	for _, m := range marks {
@@ -330,7 +340,7 @@ func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, end bool) wire.Refusal
 	return 0
 }
 
-// markIn handles one mark.
+// markIn handles one of the peer's high-water marks. moving is the result of isBusy.
 func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 	l.sync.foreign = l.sync.foreign || m.NodeID != l.Node || m.Incarnation != l.hs.inc
 	b := s.store.OnlyInBase(m.NodeID, m.Incarnation)
@@ -348,7 +358,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 		o.Sponsor = m.Sponsor
 	}
 	p := l.of(o)
-	p.set(declared, false) // the peer may have missed the declaration
+	p.set(declared, false) // the peer may have missed the origin's declaration
 	l.sync.recordMark(o.Index, m.Seq)
 	p.raiseKnown(m.Seq)
 	l.sync.uneven = l.sync.uneven || m.Seq != o.Covered
@@ -362,33 +372,35 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 	delay := 2 * s.cfg.Timers.Graft
 	switch {
 	case l.Joined:
-		delay *= 4 // the peer pushes it once it has the marks of this node
+		delay *= 4 // the peer will push the writes unasked when it has this node's marks
 	case s.trees.isBridge(l):
 		delay = 0
-	case moving && !s.isQuiet(o): // the update is on its way
+	case moving && !s.isQuiet(o): // the writes are probably in flight
 		delay = s.cfg.Timers.Ping / 2
 	}
 	s.trees.missing(l, o, m.Seq, unknownHops, delay, never)
 	return 0
 }
 
-// holdsOthers reports whether a peer that shows the mark m holds other infos of its origin than this node,
-// whose Index it has.
+// hasDiverged reports whether the peer's mark m shows that it holds different long-lived entries of an origin than
+// this node does. index is the origin's Index.
 func (s *antiEntropy) hasDiverged(index int32, m wire.Mark) bool {
 	return m.Lasting != 0 && !s.store.LacksAny() &&
 		(m.Lasting != s.store.Lasting(index)+1 || !s.store.Holds(index))
 }
 
-// shows reports whether the peer of l is shown the mark of an origin, given by its Index. A released peer
-// collects aged deletions on arrival, so it would request an origin that has nothing else without end. It gets
-// them only once, when it joins, so that they remove its stale values.
+// sendsMark reports whether the peer of l is sent the high-water mark of the origin with the given Index.
+//
+// An origin with nothing but aged tombstones is hidden from earlier releases. They discard such tombstones on
+// arrival, so they would request the origin again forever. They receive the tombstones only once, when they join,
+// so that they still delete their stale values.
 func (e *env) sendsMark(l *link, index int32) bool {
 	return e.store.Counts(index) || l.hs.retains && e.store.Holds(index)
 }
 
-// exchangeAll has both ends of l send all that they hold of o, though both cover it. One of them has
-// collected a deletion that the other never got. The value then spreads again (see Core.revive), unless some
-// node still has the deletion (see Core.defendDeletion).
+// exchangeAll makes both ends of l send every record of o, although their high-water marks are equal. It is needed
+// when one end has garbage-collected a tombstone that the other never received. The deleted value then spreads
+// again (see Core.forwardResurrected), unless some node still has the tombstone (see Core.defendDeletion).
 func (s *antiEntropy) exchangeAll(l *link, o *origin) {
 	l.resetKnown(o, 0)
 	l.of(o).set(declared, false)
@@ -396,14 +408,15 @@ func (s *antiEntropy) exchangeAll(l *link, o *origin) {
 	l.queueRequest(o)
 }
 
-// allMarksIn offers what the peer lacks, now that all of its marks are here.
+// allMarksIn offers the peer the writes that it is missing, once all of its high-water marks have arrived.
 func (s *antiEntropy) allMarksIn(l *link, moving bool) {
 	s.queueUncovered(l, moving)
 	s.exchanged(l)
 	if l.sync.bulk {
 		l.sync.bulk = false
 		s.pushAll(l)
-		// A peer that holds more than its own infos may hold some that nobody on this side has.
+		// A joining peer that has writes of other origins may come from another partition, so send our marks to
+		// learn what it has.
 		if l.sync.foreign && !l.IsDialed {
 			l.out.queueMarks()
 			s.trees.graftOrphans(l)
@@ -415,7 +428,7 @@ func (s *antiEntropy) allMarksIn(l *link, moving bool) {
 			continue
 		}
 		o := s.trees.copied(i)
-		// If the peer shows less than it was sent, frames were lost or are on their way.
+		// A mark below what the peer was sent means that frames were lost or are in flight.
 		l.sync.uneven = l.sync.uneven || l.sync.peerMarks[i] < o.Covered
 		if seq := l.sync.peerMarks[i]; seq < o.Covered && (!moving || s.isQuiet(o)) {
 			if moving {
@@ -425,7 +438,7 @@ func (s *antiEntropy) allMarksIn(l *link, moving bool) {
 		}
 	}
 	l.sync.wasUneven = l.sync.uneven && !l.sync.wasUneven
-	if !l.sync.wasUneven { // else one end may only lack a deletion, which comes now
+	if !l.sync.wasUneven { // uneven marks may just mean that a tombstone is on its way, so wait one more exchange
 		for _, o := range l.sync.diverged {
 			s.exchangeAll(l, o)
 		}
@@ -433,9 +446,9 @@ func (s *antiEntropy) allMarksIn(l *link, moving bool) {
 	l.sync.hasBase = s.store.HasBase()
 }
 
-// compared reports whether to compare all marks of the peer, which costs a look at all origins. A
-// peer sends them when a link comes up and when two pings in a row differ, so twice in half a ping
-// period is too often.
+// mayCompareMarks rate-limits the processing of full sets of marks, each of which takes a scan of all origins. A
+// correct peer sends them only when a link comes up or after two mismatched pings, so one set per half ping
+// interval is enough.
 func (s *antiEntropy) mayCompareMarks(l *link) bool {
 	if s.now.Mono < l.sync.nextMarksAt {
 		return false
@@ -444,29 +457,29 @@ func (s *antiEntropy) mayCompareMarks(l *link) bool {
 	return true
 }
 
-// offer pushes or advertises again what o wrote behind seq.
+// offer pushes or announces the writes of o after seq again, depending on the link's mode.
 func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	p := l.of(o)
 	if o.Lacks(seq) && p.known >= o.Covered {
-		return // the peer has got what there is
+		return // this node is full and has already sent everything that it holds
 	}
 	l.resetKnown(o, min(p.known, seq))
 	p.setAdvertised(min(p.advertised(), seq))
-	p.set(declared, false) // perhaps the peer has missed that
+	p.set(declared, false) // the peer may have missed the origin's declaration
 	switch p.mode() {
 	case wire.Eager:
 		s.trees.push(l, o, true)
 	case wire.Mute:
 		p.setMode(wire.Lazy)
-		s.trees.prune(l, o, wire.Lazy) // both ends agree on what is open
+		s.trees.prune(l, o, wire.Lazy) // unmute the peer's end too, because both ends must agree
 		fallthrough
 	default:
 		s.trees.advertise(l, o, 0)
 	}
 }
 
-// pushAll pushes all that the peer lacks. Origins that it does not know are pushed to it from then
-// on.
+// pushAll pushes every write that the peer of l is missing. This node also becomes the peer's parent for each
+// origin that the peer did not know.
 func (s *antiEntropy) pushAll(l *link) {
 	for i := range s.store.Indexes() {
 		if !s.store.Holds(i) || s.store.Copied(i) == nil && l.sync.baseMark(s.store.At(i)) >= s.store.At(i).Covered {
@@ -478,7 +491,7 @@ func (s *antiEntropy) pushAll(l *link) {
 			continue
 		}
 		if p.known == 0 {
-			s.trees.noParent(l, o) // it was grafted before its marks were here
+			s.trees.noParent(l, o) // the peer may have been grafted before its marks showed that it has nothing
 			p.choose(wire.Eager)
 		}
 		s.trees.push(l, o, true)
@@ -486,9 +499,9 @@ func (s *antiEntropy) pushAll(l *link) {
 	l.sync.hasBase = s.store.HasBase()
 }
 
-// queueUncovered queues the uncovered records for the peer, by origin, in order, but those that the peer has
-// sent. If moving is true, it also leaves out those that the peer has got, and those that may be on their
-// way.
+// queueUncovered queues the out-of-order records for the peer of l, except those that came from that peer.
+// High-water marks do not account for these records, so they accompany each exchange of marks. If moving is true,
+// it omits the records that were queued before and those recent enough to still be in flight.
 func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	if len(l.out.uncovered) > 0 {
 		return

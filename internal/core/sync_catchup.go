@@ -6,46 +6,48 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A node has caught up when it holds what its network held when it joined. It learns that from a peer that
-// has caught up itself: both show the same digest, or, where writers never rest, the peer has shown its marks
-// and this node covers them. Pings say how far the nearest node is that has caught up.
+// catchUp determines when a starting node has caught up, which means that it has all entries that the cluster had
+// when the node joined.
 //
-// Users see that the node has caught up once its stored infos are written, too: joining.check in
-// gossip/joining.go publishes that. The type snapshot in gossip/gossip.go says how to publish a number.
+// Normally the node learns this from a peer that has caught up itself. Either their digests are equal or, if
+// constant writes keep the digests from agreeing, the node has reached all high-water marks that the peer sent on
+// request.
 //
-// A node does not know how much it still lacks. A mark counts writes and not infos, no frame says how many
-// infos a peer holds (see wire.Frame), and package store counts infos from the disk like all others.
+// When all nodes start at the same time, there is no such peer. Pings therefore carry distances, from which every
+// node can tell that no reachable node has caught up, has seeds left to try, or has entries on disk left to
+// publish. The nodes then only need to agree with their peers.
 //
-// Nodes that all start at once have nobody to catch up from. They know that as soon as each of them
-// has tried all addresses that its resolvers name. So while nobody is in sight who has caught up, and
-// an application waits, pings say how far the nearest node is that still has addresses to try, or stored
-// infos to write: what only one of them has on disk, the others have to hold as well.
-
-// catchUp is what a node knows of that.
+// The node cannot tell how much data it is still missing. High-water marks count writes rather than entries, and no
+// frame says how many entries a peer holds. Package gossip reports readiness to the application only after the
+// entries from disk have been republished as well.
 type catchUp struct {
 	*env
-	pings        *pings
-	done         bool  // x
-	searched     bool  // x
-	restoring    bool  // x
-	pollInterval int64 // pause between two looks, since the application waits for it; 0: it does not
+	pings *pings
+	// done reports that the node has caught up. Once the node is running, it never goes back to false.
+	done         bool
+	searched     bool  // the node has tried every seed, and some application is waiting to hear that
+	restoring    bool  // the node has entries from disk left to publish
+	pollInterval int64 // time between checks while the application is waiting, or 0 if it is not
 	others       Others
-	began        int64 // Mono of the start
-	checkAt      int64 // Mono of the next look
+	began        int64 // monotonic time at which the node started
+	checkAt      int64 // monotonic time of the next check
 
-	noneAhead  bool  // this node has peers, and nobody in sight has caught up
-	answeredAt int64 // Mono at which a peer last answered a dial, or a link ended; 0: neither has happened
+	noneAhead  bool  // the node has peers, and no node within farBehind hops has caught up
+	answeredAt int64 // monotonic time at which a peer last answered a dial or lost its link, or 0
 }
 
-// begin is called when the node starts.
+// begin is called when the node starts. A node without resolvers has no cluster to join, so it has caught up
+// immediately.
 func (u *catchUp) begin() {
 	u.began, u.checkAt = u.now.Mono, u.now.Mono+u.cfg.Timers.Ping
 	u.done = !u.overlay.HasResolvers()
 }
 
-// await has the node look soon whether it has caught up, since the application waits. The
-// application may then stop the next node of a rolling restart. So a node with an ID first leaves
-// the others time to hear of its address. A leaf, which nobody dials, does not.
+// await makes the node check more often, because the application is waiting for it to catch up.
+//
+// In a rolling restart, the application may stop the next node as soon as this one is ready. A node with an ID
+// therefore delays the first check, so that its address has time to spread. A leaf node need not, because it is
+// never dialed.
 func (u *catchUp) await() {
 	u.pollInterval = u.cfg.Timers.Graft
 	if u.node != 0 {
@@ -54,7 +56,7 @@ func (u *catchUp) await() {
 	u.checkAt = min(u.checkAt, u.now.Mono+u.pollInterval)
 }
 
-// named records whether the resolvers name other nodes.
+// resolved records the outcome of a query to the resolvers. A node that has no other node to contact has caught up.
 func (u *catchUp) resolved(others Others) {
 	u.others = others
 	if others == NoOthers && !u.overlay.HasSeeds() && u.overlay.Degree() == 0 {
@@ -62,23 +64,24 @@ func (u *catchUp) resolved(others Others) {
 	}
 }
 
-// expectPeers x
+// expectPeers withdraws the conclusion of begin, because the application added resolvers before it started the
+// node.
 func (u *catchUp) expectPeers() { u.done = false }
 
-// resume x
+// resume marks a resumed, simulated node as caught up.
 func (u *catchUp) resume() { u.done = true }
 
-// sawPeer x
+// sawPeer records evidence that another node was running until now; see isSoleSurvivor.
 func (u *catchUp) sawPeer() { u.answeredAt = u.now.Mono }
 
-// setRestoring x
+// setRestoring records whether the node has entries from disk left to publish.
 func (u *catchUp) setRestoring(restoring bool) { u.restoring = restoring }
 
-// checkSoon x
+// checkSoon brings the next check forward.
 func (u *catchUp) checkSoon() { u.checkAt = min(u.checkAt, u.now.Mono+2*u.cfg.Timers.Graft) }
 
-// pingIn records how far the peer of l is behind, as its ping says. same is true if the peer had the
-// digest of this node.
+// pingIn records the catch-up status in a ping from the peer of l. same reports whether the ping has this node's
+// digest.
 func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 	if u.done {
 		return
@@ -86,7 +89,8 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 	was, s := l.catchUp.peer, &l.catchUp
 	s.peer, s.heardAt = decodeDistances(p.HopsBehind), u.now.Mono
 	if was.restoring && !s.peer.restoring {
-		// x
+		// More entries from disk have been published since the two nodes last compared their state, so that
+		// comparison is obsolete.
 		s.syncedAt, s.target, s.targetAt = 0, nil, 0
 		u.checkSoon()
 	}
@@ -95,11 +99,11 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 		u.done = p.HopsBehind == 0
 	}
 	if u.state.started() && s.peer.toSearching > 0 && (!u.searched || u.distances().encode() > l.catchUp.reported) {
-		u.checkSoon() // others wait for this node to count on
+		u.checkSoon() // other nodes are waiting for this node's updated distances
 	}
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (u *catchUp) next() int64 {
 	if u.done || !u.state.started() {
 		return never
@@ -107,7 +111,8 @@ func (u *catchUp) next() int64 {
 	return u.checkAt
 }
 
-// due looks whether the node has caught up, and asks the peers what it takes to know that.
+// due checks whether the node has caught up, and asks the peers for the pings or high-water marks that it needs in
+// order to tell.
 func (u *catchUp) due() {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	if now < u.next() {
@@ -162,14 +167,15 @@ func (u *catchUp) due() {
 	}
 }
 
-// isAsked reports whether the application of this node, or that of a peer, waits to hear that nobody has
-// addresses to try.
+// isAsked reports whether an application, here or on a nearby node, is waiting to learn that all seeds have been
+// tried.
 func (u *catchUp) isAsked() bool {
 	return u.pollInterval != 0 || slices.ContainsFunc(u.links.all, func(l *link) bool { return l.catchUp.peer.toSearching > 0 })
 }
 
-// count tells the peers at once that the nearest node which has addresses to try is farther than they know,
-// or that nobody close has infos to write from its disk any more.
+// reportChanges pings the peers immediately if this node's encoded distances, behind, have changed in a way that
+// may let them finish: the nearest node with seeds left to try is farther away than they were told, or no nearby
+// node is restoring any more.
 func (u *catchUp) reportChanges(behind uint64) {
 	for _, l := range u.links.all {
 		isNews := behind > farBehind && l.catchUp.reported < behind ||
@@ -181,20 +187,20 @@ func (u *catchUp) reportChanges(behind uint64) {
 	}
 }
 
-// knowsOnlyItself reports whether a node without links has found nobody but itself: other nodes may wait
-// for it to be ready before they start, or before the resolvers name them.
+// knowsOnlyItself reports whether the resolvers lead to no node but this one. Such a node must not wait forever,
+// because the other nodes may not start, or not appear in DNS, until it is ready.
 func (u *catchUp) knowsOnlyItself() bool {
 	return u.others == NotYet || u.others == NoOthers || u.overlay.LeadsOnlyHere()
 }
 
-// isLast reports whether a node without links is the last one of its network, as far as it can tell, and
-// has what there is.
+// isSoleSurvivor reports whether a restarted node with persisted entries has had no contact with any peer for
+// soleSurvivorTimeout, and so assumes that it holds all remaining data.
 func (u *catchUp) isSoleSurvivor() bool {
 	return u.cfg.HadStore && u.now.Mono-max(u.began, u.answeredAt) >= soleSurvivorTimeout
 }
 
-// askMarks asks peers that are so far behind for their marks, where digests have not agreed for
-// some time: one peer that has caught up is enough, else all have to be asked.
+// askMarks requests high-water marks from the peers whose distance to a caught-up node is behind, if their digests
+// have not agreed with ours for a while. One caught-up peer is enough. If no peer has caught up, all are asked.
 func (u *catchUp) askMarks(behind uint64) {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	for _, l := range u.links.all {
@@ -213,50 +219,53 @@ func (u *catchUp) askMarks(behind uint64) {
 }
 
 const (
-	// unmet is how long a node looks for one that has caught up, until it takes itself for the
-	// first of its network. It does so earlier if nobody has an address left to try.
+	// bootstrapTimeout is how long, in nanoseconds, a node searches for a caught-up peer before concluding that it
+	// is among the first nodes of the cluster. It concludes that earlier if no node has seeds left to try.
 	bootstrapTimeout = 5e9
 
-	// lonely is for how long a node that stores infos looks for others after a restart, until it takes itself
-	// for the last one that is left: what it has is all that there is. Any other node goes on looking: the
-	// others may only be out of reach, and have what it lacks.
+	// soleSurvivorTimeout is how long, in nanoseconds, a restarted node with persisted entries searches for peers
+	// before concluding that it is the only node left. A node without persisted entries searches indefinitely,
+	// because the others may merely be unreachable and it has no data of its own.
 	soleSurvivorTimeout = 60e9
 )
 
-// sight is what a node that has not caught up knows of a peer, by its pings: see env.hopsBehind.
+// catchUpState is what a node that is catching up knows about one peer. It belongs to catchUp. All times are
+// monotonic.
 type catchUpState struct {
-	peer        distances          // x
-	reported    uint64             // what the last ping to the peer said
-	heardAt     int64              // Mono of the peer's last ping; 0: there was none, and hopsBehind says nothing
-	syncedAt    int64              // Mono at which this node last held what the peer did; 0: never
-	target      map[*origin]uint64 // marks that this node asked for and does not cover yet: no measure of progress; nil: it has not asked
-	targetAt    int64              // Mono at which the last of these marks came; 0: not yet
-	requestedAt int64              // Mono at which this node last asked for them
+	peer     distances // the distances in the peer's last ping
+	reported uint64    // the encoded distances in our last ping to the peer
+	heardAt  int64     // when the peer's last ping arrived; while it is 0, peer is not valid
+	syncedAt int64     // when this node was last known to have everything that the peer had, or 0
+	// target holds the peer's high-water marks that this node has not reached yet. It is nil until the node
+	// requests them. Its size does not tell how much data is missing.
+	target      map[*origin]uint64
+	targetAt    int64 // when the last of the requested marks arrived, or 0 until then
+	requestedAt int64 // when this node last requested the marks
 }
 
-// addTarget x
+// addTarget records a high-water mark of the peer that this node has not reached, if it is part of a requested set.
 func (s *catchUpState) addTarget(o *origin, seq uint64) {
 	if s.target != nil && s.targetAt == 0 {
 		s.target[o] = seq
 	}
 }
 
-// targetComplete x
+// targetComplete records that the last of the requested high-water marks has arrived.
 func (s *catchUpState) targetComplete(now int64) {
 	if s.target != nil {
 		s.targetAt = now
 	}
 }
 
-// dropOrigin x
+// dropOrigin stops waiting for o, which is being garbage-collected.
 func (s *catchUpState) dropOrigin(o *origin) { delete(s.target, o) }
 
-// coversMarks reports whether this node covers all the marks that it has asked the peer for.
+// reachedTarget reports whether this node has reached all the high-water marks that it requested from the peer.
 func (s *catchUpState) reachedTarget() bool {
 	if s.targetAt == 0 {
 		return false
 	}
-	for o, seq := range s.target { // order: none, each is looked at
+	for o, seq := range s.target { // order: irrelevant, because every element is visited
 		if o.Covered >= seq {
 			delete(s.target, o)
 		}
@@ -265,28 +274,33 @@ func (s *catchUpState) reachedTarget() bool {
 }
 
 const (
-	// farBehind is how many links away a node that has caught up is out of sight. When the last one
-	// goes, its neighbours count up to this, a step in each ping period.
+	// farBehind is the hop count that stands for infinity in distances.toCaughtUp. When the last caught-up node
+	// disappears, its neighbors count up to this value, as in distance-vector routing.
 	farBehind = 8
 
-	// farSearch is how many links away a node that still has addresses to try is out of sight.
+	// farSearch is the hop count that stands for infinity in distances.toSearching.
 	farSearch = 8
 
-	// behindRestoring is how far a node is behind that has yet to write infos from its disk, and farRestoring is
-	// how many links away such a node is out of sight.
+	// behindRestoring is the encoded value at which distances.toRestoring starts, and farRestoring is the hop count
+	// that stands for infinity in that field.
 	behindRestoring = farBehind + farSearch + 1
 	farRestoring    = 3
 )
 
-// distances x
+// distances is the catch-up status that a node sends in each ping. Each distance is a number of links, and is 0 if
+// the sender itself is the node in question. A field is only meaningful if the fields above it have found no node.
 type distances struct {
-	toCaughtUp  uint64 // x
-	restoring   bool   // x
-	toRestoring uint64 // x
-	toSearching uint64 // x
+	toCaughtUp  uint64 // to the nearest node that has caught up, or farBehind
+	restoring   bool   // a nearby node has entries from disk left to publish
+	toRestoring uint64 // to that node, if restoring is true
+	toSearching uint64 // to the nearest node that has seeds left to try, or farSearch
 }
 
-// encode x
+// encode packs d into the single number Ping.HopsBehind:
+//
+//   - 0 to 7: toCaughtUp
+//   - 8 to 16: farBehind plus toSearching
+//   - 17 to 19: behindRestoring plus toRestoring
 func (d distances) encode() uint64 {
 	if d.restoring {
 		return behindRestoring + d.toRestoring
@@ -294,7 +308,7 @@ func (d distances) encode() uint64 {
 	return d.toCaughtUp + d.toSearching
 }
 
-// decodeDistances x
+// decodeDistances is the inverse of distances.encode.
 func decodeDistances(n uint64) distances {
 	if n >= behindRestoring {
 		return distances{toCaughtUp: farBehind, restoring: true, toRestoring: min(n-behindRestoring, farRestoring)}
@@ -302,7 +316,8 @@ func decodeDistances(n uint64) distances {
 	return distances{toCaughtUp: min(n, farBehind), toSearching: n - min(n, farBehind)}
 }
 
-// distances x
+// distances computes this node's distances from its own state and the last ping of each peer. A full node that has
+// dropped entries does not count as caught up.
 func (u *catchUp) distances() distances {
 	if u.done && !u.store.LacksAny() {
 		return distances{}
@@ -333,7 +348,7 @@ func (u *catchUp) distances() distances {
 	return d
 }
 
-// report x
+// report returns the encoded distances for a ping on l, and remembers what the peer was told.
 func (u *catchUp) report(l *link) uint64 {
 	l.catchUp.reported = u.distances().encode()
 	return l.catchUp.reported

@@ -10,25 +10,25 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// trees keeps this node's place in the tree of each origin. The infos of an origin spread along its
-// tree: one peer, the parent, pushes them to this node, which pushes them on to others. Peers
-// outside the tree only advertise them. If an advertised info does not come in time, the node
-// grafts an advertiser: it asks that peer to push the origin from then on.
+// trees maintains this node's position in the broadcast tree of each origin, following Plumtree. One peer, the
+// parent, pushes the origin's writes to this node, which pushes them on to its children. Links outside the tree
+// only carry announcements (adverts). If an announced write does not arrive in time, the node grafts the announcer,
+// which means that it asks that peer to become its parent. A peer that pushes duplicates is pruned, which means
+// that it is asked to announce instead.
 //
-// trees queues prunes, grafts, adverts and pushes at the links, see write_frame.go. It sends
-// nothing itself.
+// trees only queues messages in the outboxes of the links. The writer sends them.
 type trees struct {
 	*env
-	self          *origin           // nil without an ID
-	origins       []*origin         // by Slot, nil until looked at
-	grafts        due.List[*origin] // origins, by when to ask for what was advertised
+	self          *origin           // this node's current origin, or nil while it has no ID
+	origins       []*origin         // indexed by store.Origin.Slot, and filled in on first use
+	grafts        due.List[*origin] // origins ordered by their graftAt deadline
 	delayedPrunes []delayedPrune
 	pushDelay     delayEstimate
-	lastLearned   int64  // Mono at which this node got something new last
-	graftsSent    uint64 // grafts sent
+	lastLearned   int64  // monotonic time at which any high-water mark last advanced
+	graftsSent    uint64 // total number of grafts sent
 }
 
-// of returns the place in the tree of an origin of the store, nil for nil.
+// of returns the tree state for an origin of the store, creating it if necessary. It returns nil if o is nil.
 func (t *trees) of(o *store.Origin) *origin {
 	if o == nil {
 		return nil
@@ -36,14 +36,14 @@ func (t *trees) of(o *store.Origin) *origin {
 	for int(o.Slot) >= len(t.origins) {
 		t.origins = append(t.origins, nil)
 	}
-	if x := t.origins[o.Slot]; x == nil || x.Origin != o { // another one had the slot, and was forgotten
+	if x := t.origins[o.Slot]; x == nil || x.Origin != o { // the slot may have belonged to an origin that was garbage-collected
 		t.origins[o.Slot] = &origin{Origin: o}
 	}
 	return t.origins[o.Slot]
 }
 
-// allOrigins iterates over the origins that are not only in the base, in the order in which they
-// became known.
+// allOrigins iterates over the origins in the order in which they became known. It skips those that exist only in a
+// simulation's shared base.
 func (t *trees) allOrigins() iter.Seq[*origin] {
 	return func(yield func(*origin) bool) {
 		for _, o := range t.store.Origins() {
@@ -54,14 +54,15 @@ func (t *trees) allOrigins() iter.Seq[*origin] {
 	}
 }
 
-// life returns the origin of a node and incarnation, nil if it is unknown or only the base has it.
+// lookup returns the origin with the given node ID and incarnation, or nil if it is unknown or exists only in the
+// base.
 func (t *trees) lookup(node, inc uint64) *origin { return t.of(t.store.Origin(node, inc)) }
 
-// newest returns the newest life of a node, nil if none is known or only the base has them.
+// newest returns the latest incarnation of a node, or nil if the node is unknown or exists only in the base.
 func (t *trees) newest(node uint64) *origin { return t.of(t.store.Newest(node)) }
 
-// origin returns the origin of a node and incarnation, and adds it if it is unknown. It returns nil
-// if there are too many origins, or if the incarnation is impossible.
+// origin is like lookup, but adds the origin if it is unknown. It returns nil if the incarnation is invalid or
+// Limits.Origins is reached.
 func (t *trees) origin(node, inc uint64) *origin {
 	if o := t.lookup(node, inc); o != nil {
 		return o
@@ -81,8 +82,8 @@ func (t *trees) origin(node, inc uint64) *origin {
 	return t.of(t.store.AddOrigin(node, inc))
 }
 
-// copyLives copies a node's lives from the base, and has each link note how far its peer covers
-// them.
+// copyIncarnations copies all origins of a node out of a simulation's shared base, so that they can be modified,
+// and initializes each link's state for them.
 func (t *trees) copyIncarnations(node uint64) {
 	for _, o := range t.store.CopyLives(node) {
 		for _, l := range t.links.all {
@@ -93,7 +94,7 @@ func (t *trees) copyIncarnations(node uint64) {
 	}
 }
 
-// copied returns an origin by its Index, which is copied from the base if need be.
+// copied returns the origin with the given Index, first copying it out of the base if necessary.
 func (t *trees) copied(index int32) *origin {
 	if t.store.Copied(index) == nil {
 		t.copyIncarnations(t.store.At(index).ID.Node)
@@ -101,15 +102,15 @@ func (t *trees) copied(index int32) *origin {
 	return t.of(t.store.Copied(index))
 }
 
-// copyAll copies all origins from the base.
+// copyAll copies every origin out of the base.
 func (t *trees) copyAll() {
 	for i := range t.store.Indexes() {
 		t.copied(i)
 	}
 }
 
-// claim notes that this node covers the writes of o behind from, up to to. It reports whether
-// Covered moved.
+// claim records that this node has the writes of o in the range (from, to]. It reports whether the high-water mark
+// advanced, which it does not if there is a gap before the range.
 func (t *trees) claim(o *origin, from, to uint64) bool {
 	if from <= o.Covered && to > o.Covered {
 		for _, l := range t.links.all {
@@ -121,81 +122,84 @@ func (t *trees) claim(o *origin, from, to uint64) bool {
 	return t.store.Claim(t.now.Mono, o.Origin, from, to)
 }
 
-// bridge reports whether l has just joined two parts of the network: nobody else pushes what the
-// peer has.
+// isBridge reports whether l has just healed a partition. No other peer will push what that peer announces, so
+// there is no reason to wait before grafting it.
 func (t *trees) isBridge(l *link) bool {
 	return l.Reason == wire.Heal && t.now.Mono-l.UpAt < t.cfg.Timers.Ping/2
 }
 
-// skew is how long pushes come after the first advert: mean and deviation, exponentially weighted
-// (RFC 6298, section 2).
+// delayEstimate tracks how long a push takes to arrive after the first announcement of the same write. Like TCP's
+// round-trip estimator (RFC 6298, section 2), it holds an exponentially weighted mean and deviation, in
+// nanoseconds.
 type delayEstimate struct{ mean, dev int64 }
 
-// delayedPrune is a parent to be pruned.
+// delayedPrune schedules the pruning of a former parent of o; see pruneLater.
 type delayedPrune struct {
 	at   int64
 	link LinkID
 	o    *origin
 }
 
-// origin is one life of a node: what the store knows of its writes, and this node's place in its
-// tree.
+// origin is one incarnation of a node as a source of writes. It extends the store's view of those writes with this
+// node's position in the origin's broadcast tree. All times are monotonic.
 type origin struct {
 	*store.Origin
-	own      bool  // a life of this process
-	progress int64 // Mono at which a parent sent an info of it last
-	pushed   int64 // Mono of the last push that moved Covered and came after an advert
-	resentAt int64 // Mono at which a deletion of it that was not news was last sent: see Core.defendDeletion
-	unused   bool  // the node could have forgotten it when it looked last, see forgetter
+	own      bool  // the origin is a current or former incarnation of this process
+	progress int64 // when a parent last sent one of its entries
+	pushed   int64 // when a push last delivered a write that had already been announced
+	resentAt int64 // when one of its old tombstones was last sent; see Core.defendDeletion
+	unused   bool  // the previous garbage collection pass found it unused
 
-	// The tree. The parent pushes updates. The alternates could, over as few hops.
+	// parent is the link over which the origin's writes are pushed. alt and alt2 are backup parents, which are no
+	// farther from the origin than this node.
 	parent, alt, alt2 LinkID
-	secondParent      LinkID // the other parent, if Config.Parents is 2
-	former            LinkID // parent before the last graft: it may still push, late
-	hasTree           bool   // this node knows which links to push to
-	orphan            bool   // there is no parent any more
-	hops              uint32 // links that the newest info has crossed
-	hopsSeq           uint64 // number of that info
-	dueAt             int64  // Mono at which the newest update came, or would have from a parent chosen since
-	updates           uint32 // how often Covered has moved, counted up to settledUpdates+1
+	secondParent      LinkID // an additional parent, if Config.Parents is 2
+	former            LinkID // the parent before the last graft, whose pushes may still arrive
+	hasTree           bool   // this node knows which peers to push the origin's writes to
+	orphan            bool   // the parent was lost and has not been replaced
+	hops              uint32 // number of links that the newest write crossed to get here
+	hopsSeq           uint64 // sequence number of the write that hops refers to
+	dueAt             int64  // when the newest write arrived, or would have arrived from the current parent
+	updates           uint32 // how often the high-water mark has advanced, capped at settledUpdates+1
 
-	// What was advertised and has not come.
-	want      uint64 // the highest number advertised
-	wantSince int64  // Mono of the first advert of it; 0: the last update came before any advert
+	// The remaining fields track writes that were announced but have not arrived.
+	want      uint64 // the highest sequence number announced
+	wantSince int64  // when the first such announcement arrived, or 0 if the last write was not announced first
 	adverts   []advert
-	graftAt   int64 // Mono at which to send a graft, also in trees.grafts; 0: there is nothing to ask for
-	graftedAt int64 // Mono of the last graft for it; 0: none
+	graftAt   int64 // when to graft an announcer, or 0 if nothing is missing
+	graftedAt int64 // when the outstanding graft was sent, or 0
 }
 
-// Compare orders origins as they became known.
+// Compare orders origins by when they became known.
 func (o *origin) Compare(x *origin) int { return cmp.Compare(o.Index, x.Index) }
 
-// advert says that a peer covers an origin up to a number.
+// advert records a peer's announcement that it has every write of an origin up to the sequence number to.
 type advert struct {
 	link   LinkID
 	to     uint64
 	hops   uint32
-	grafts uint8 // number of grafts to the peer that brought nothing
-	due    int64 // Mono at which a push of it would have come; never: the peer does not say
+	grafts uint8 // number of grafts sent to the peer without result
+	due    int64 // when the write would have arrived had the peer pushed it, or never if unknown
 }
 
-// maxIncarnation is later than any clock shows. A node that heard of an incarnation close to it
-// would have none left to take.
+// maxIncarnation is an exclusive upper bound on incarnations, far beyond any real clock reading. Without it, a peer
+// could report an incarnation so high that the node could not pick a higher one.
 const maxIncarnation = 1 << 62
 
-// pushedBy reports whether a link is that of a parent.
+// pushedBy reports whether the link id leads to a parent of o.
 func (o *origin) pushedBy(id LinkID) bool { return id == o.parent || id == o.secondParent }
 
-// shortensPathOf reports whether the path over this node would be shorter for a peer that gets no adverts.
+// shortensPathOf reports whether the peer with state p would be fewer hops from the origin with this node as its
+// parent. Such a peer is sent an announcement even if the link is muted.
 func (o *origin) shortensPathOf(p *perOrigin) bool { return o.hops+2 <= p.hops() }
 
-// prefer makes a link the first alternate: the first to be grafted if a parent is lost.
+// prefer makes the link id the first backup parent, to be grafted if the parent is lost.
 func (o *origin) prefer(id LinkID) {
 	o.dropAlternate(id)
 	o.alt, o.alt2 = id, o.alt
 }
 
-// noAlternate removes a link from the two alternates.
+// dropAlternate removes the link id from the backup parents.
 func (o *origin) dropAlternate(id LinkID) {
 	switch id {
 	case o.alt:
@@ -205,22 +209,23 @@ func (o *origin) dropAlternate(id LinkID) {
 	}
 }
 
-// push queues for l what its peer lacks of o. repair says that the peer has asked for it.
+// push queues the writes of o that the peer of l is missing. repair is true if they fill a gap and false for a new
+// update.
 func (t *trees) push(l *link, o *origin, repair bool) {
 	l.queuePush(o, repair)
 	t.links.wake(l)
 }
 
-// advertise has l say, within delay, up to where this node covers o.
+// advertise queues an announcement of this node's high-water mark for o, to be sent on l within delay nanoseconds.
 func (t *trees) advertise(l *link, o *origin, delay int64) {
 	if l.queueAdvert(o, t.now.Mono+delay) || delay == 0 {
 		t.links.wake(l)
 	}
 }
 
-// advertDelay returns how long an advert may wait for infos to go with. One end of a link goes
-// first, which mostly spares the other end its advert. A new origin that is pushed to nobody is
-// advertised at once.
+// advertDelay returns how long an announcement of o may wait to share a frame with other data. The two ends of a
+// link use different delays, so that the first announcement usually makes the second unnecessary. A new origin
+// without a tree is announced immediately, because no node pushes it.
 func (t *trees) advertDelay(l *link, o *origin) int64 {
 	if !o.hasTree && o.updates <= 1 {
 		return 0
@@ -235,38 +240,38 @@ func (t *trees) advertDelay(l *link, o *origin) int64 {
 	return d
 }
 
-// share returns that part of d which some of all is, or d if it is more than all. The product may be
-// longer than 64 bits.
+// scale returns d * min(some, all) / all, using a 128-bit product to avoid overflow.
 func scale(d, some, all int64) int64 {
 	high, low := bits.Mul64(uint64(d), uint64(min(some, all)))
 	part, _ := bits.Div64(high, low, uint64(all))
 	return int64(part)
 }
 
-// prune asks the peer of l to send only adverts of o, or with mode Mute not even these.
+// prune asks the peer of l to stop pushing o. With mode Lazy the peer still sends announcements; with Mute it sends
+// nothing.
 func (t *trees) prune(l *link, o *origin, mode wire.Mode) {
 	l.queuePrune(o, mode)
 	t.links.wake(l)
 }
 
-// takeBack prunes the peer of l, and drops a graft that has not been sent.
+// cancelGraft prunes the peer of l, and drops any graft of o that is still queued for it.
 func (t *trees) cancelGraft(l *link, o *origin) {
 	l.of(o).set(wantsGraft, false)
 	t.prune(l, o, wire.Lazy)
 }
 
-// pull asks the peer of l to push o.
+// queueGraft asks the peer of l to push o from now on. Unlike graft, it does not change the parent.
 func (t *trees) queueGraft(l *link, o *origin) {
 	l.queueGraft(o)
 	t.links.wake(l)
 }
 
-// keptAdverts is up to how many members all links carry the adverts of an origin. In larger
-// networks each node keeps backups links open for them.
+// muteAbove is the cluster size up to which every link outside a tree carries announcements. In a larger cluster, a
+// node keeps only a few such links per origin (see backups) and mutes the rest to save bandwidth.
 const muteAbove = 100
 
-// published pushes or advertises what is new of o to each peer that lacks it. That includes the
-// peer that has sent it, if it lacks an earlier part.
+// published disseminates the new writes of o: it pushes them on eager links and announces them on lazy links. It
+// skips peers that are known to have them, but not the sender if the sender is missing earlier writes.
 func (t *trees) published(o *origin) {
 	if o.Covered == 0 {
 		return
@@ -296,17 +301,18 @@ func (t *trees) published(o *origin) {
 	}
 }
 
-// advertIn handles an advert. If something is missing, the node waits for its parent, then grafts.
-// If nothing is, the peer may still be a better parent, or a backup.
+// advertIn handles an announcement. If it names writes that this node is missing, the node waits for the parent to
+// push them and then grafts the announcer. Otherwise the announcer is considered as a better parent or as a backup
+// parent.
 func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	p := l.of(o)
 	if p.advertised() >= a.To {
-		l.out.resetFrameCount() // the adverts of both ends have crossed: lost frames have made their counts differ
+		l.out.resetFrameCount() // both ends announced first, so lost frames must have skewed their counts
 	}
 	p.raiseKnown(a.To)
 	p.setHops(a.Hops)
 	if l.id == o.secondParent {
-		o.secondParent = 0 // the peer does not push: it advertises instead
+		o.secondParent = 0 // a peer that announces has stopped pushing
 	}
 	if a.To > o.Covered {
 		delay := t.graftDelay(o, a.To)
@@ -325,14 +331,16 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 			return
 		}
 	} else if o.hopsSeq == o.Covered && a.Hops+2 <= o.hops {
-		// The path over l is shorter. A descendant would advertise more hops than this node has.
+		// The path through the peer is shorter. This cannot create a cycle, because a descendant of this node would
+		// report more hops, not fewer.
 		o.hops = a.Hops + 1
 		t.adopt(l, o, o.dueAt)
 		return
 	}
 	switch {
-	// If one hop more were allowed, networks that have just met would get more copies. Where some
-	// peers are far, hops say little.
+	// Reattach only through a peer that is no farther from the origin than this node. Allowing one extra hop causes
+	// more duplicate deliveries after a partition heals. Skip that check in a multi-zone cluster, where the hop
+	// count says little about latency.
 	case o.orphan && (a.Hops <= o.hops || t.overlay.IsApart()) && t.isNotDescendant(l, o, a.Hops+1):
 		t.graft(l, o)
 		return
@@ -343,7 +351,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	}
 	switch {
 	case l.id == o.alt || l.id == o.alt2:
-	case p.mode() == wire.Eager: // the peer would be a descendant, once it loses its other parent
+	case p.mode() == wire.Eager: // this node pushes to the peer, so using it as a backup parent could form a cycle
 	case a.Hops <= o.hops && (!t.links.isUp(o.alt) || o.pushedBy(o.alt)):
 		o.alt = l.id
 	case a.Hops <= o.hops && (!t.links.isUp(o.alt2) || o.pushedBy(o.alt2)):
@@ -355,12 +363,13 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	}
 }
 
-// pruneIn handles a prune: the peer of l wants only adverts of o, or nothing of it.
+// pruneIn handles a prune, in which the peer of l asks to receive only announcements of o (Lazy) or nothing at all
+// (Mute).
 func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 	p := l.of(o)
 	p.set(chosen, true)
 	switch {
-	case mode == wire.Mute && o.pushedBy(l.id): // a graft has crossed it, and wins
+	case mode == wire.Mute && o.pushedBy(l.id): // our graft crossed the prune and takes precedence
 	case mode == wire.Mute && p.mode() == wire.Lazy:
 		p.set(needed, false)
 		if t.lazyLinks(o, l) >= backups {
@@ -378,7 +387,8 @@ func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 	}
 }
 
-// open returns the number of links outside the tree of o that carry adverts of it, without but.
+// lazyLinks returns the number of links, other than but, that carry announcements of o and do not lead to a parent.
+// If but leads to a nearby peer, only nearby peers count.
 func (t *trees) lazyLinks(o *origin, but *link) int {
 	n := 0
 	for _, l := range t.links.all {
@@ -389,16 +399,16 @@ func (t *trees) lazyLinks(o *origin, but *link) int {
 	return n
 }
 
-// learn decides to whom an origin that was unknown until now is pushed; from is nil if it is this
-// node.
+// initTree chooses the peers to which a previously unknown origin is pushed. from is the link over which its first
+// write arrived, or nil if the write entered the cluster at this node.
 //
-// A stranger's tree is its sponsor's: the node it joined through hears it first, and everybody
-// passes it on as if the sponsor had written it. While a network assembles, the links that nodes
-// joined through are the tree. Where neither is known, it is advertised with the request to ask for
-// it.
+// A new origin borrows the tree of its contact node (Sponsor), which is the first to receive its writes. That
+// avoids flooding the cluster for each node that joins. While the cluster is bootstrapping, the links through which
+// nodes joined serve as the tree. If neither is available, the origin is announced with a flag that asks peers to
+// graft immediately.
 func (t *trees) initTree(o *origin, from *link) {
 	eager := func(*link) bool { return false }
-	sponsor := t.newest(o.Sponsor) // nil too if nothing of it has come yet but by the base: then it has no tree
+	sponsor := t.newest(o.Sponsor) // nil also if the contact is known only from the base, and so has no tree
 	o.hasTree = true
 	switch {
 	case t.overlay.IsYoung():
@@ -423,7 +433,7 @@ func (t *trees) initTree(o *origin, from *link) {
 		switch {
 		case l == from || o.pushedBy(l.id):
 			p.setMode(wire.Lazy)
-		case p.is(chosen) && p.mode() == wire.Eager: // it was asked for already
+		case p.is(chosen) && p.mode() == wire.Eager: // the peer has already grafted this node
 		case eager(l):
 			p.setMode(wire.Eager)
 		default:

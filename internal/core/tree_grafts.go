@@ -5,7 +5,9 @@ import (
 	"slices"
 )
 
-// graftDelay returns how long the node waits for a push of o up to to, once it is advertised.
+// graftDelay returns how long to wait for the parent to push the writes of o up to to, after another peer has
+// announced them. Grafting too early makes the writes arrive twice, so the delay adapts to how late pushes have
+// recently been.
 func (t *trees) graftDelay(o *origin, to uint64) int64 {
 	g := t.cfg.Timers.Graft
 	switch {
@@ -16,17 +18,17 @@ func (t *trees) graftDelay(o *origin, to uint64) int64 {
 	}
 	g = min(max(g, t.pushDelay.mean+4*t.pushDelay.dev), 20*t.cfg.Timers.Graft)
 	if to > o.Covered+1 {
-		// Many infos take longer: a hundredth of the wait for each, up to ten thousand.
+		// A large batch takes longer to transfer: add 1% of the base delay per write, for up to 10,000 writes.
 		g += int64(min(to-o.Covered, 1e4)) * (t.cfg.Timers.Graft / 100)
 	}
-	if t.lagging() { // pushes may wait here
+	if t.lagging() { // the push may already be waiting in the local queue
 		g = max(g, 5*t.cfg.Timers.Ping)
 	}
 	return g
 }
 
-// patience returns until when the node waits for the answer to its last graft, before it grafts
-// another peer that covers o up to to.
+// graftTimeoutAt returns when to give up on the outstanding graft for the writes of o up to to, and try another
+// announcer. It returns 0 if no graft is outstanding.
 func (t *trees) graftTimeoutAt(o *origin, to uint64) int64 {
 	if o.graftedAt == 0 {
 		return 0
@@ -34,7 +36,7 @@ func (t *trees) graftTimeoutAt(o *origin, to uint64) int64 {
 	return o.graftedAt + 2*t.graftDelay(o, to) + 2*t.overlay.Latency()
 }
 
-// awaitAnswer starts the wait for the answer to a graft of o.
+// awaitAnswer starts the timeout for a graft of o, if writes are still missing.
 func (t *trees) awaitAnswer(o *origin) {
 	if o.want <= o.Covered {
 		return
@@ -47,8 +49,8 @@ func (t *trees) awaitAnswer(o *origin) {
 	t.grafts.Push(o.graftAt, o)
 }
 
-// graftSent notes that a graft of o has been sent over l, which may have been busy. The wait for
-// the answer starts now.
+// graftSent is called when a graft of o is written to a frame for l. It restarts the timeout, because the graft may
+// have been queued for a while.
 func (t *trees) graftSent(l *link, o *origin) {
 	t.graftsSent++
 	if i := slices.IndexFunc(o.adverts, func(a advert) bool { return a.link == l.id }); i >= 0 {
@@ -59,22 +61,22 @@ func (t *trees) graftSent(l *link, o *origin) {
 	}
 }
 
-// missing notes that the peer of l covers o up to to, and this node does not. The node grafts a
-// peer for it after delay, unless a push comes before.
+// missing records that the peer of l has the writes of o up to to, and that this node does not. Unless they are
+// pushed within delay nanoseconds, the node grafts one of the peers that have them.
 func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due int64) {
 	if o.want <= o.Covered {
 		o.wantSince, o.adverts = t.now.Mono, o.adverts[:0]
 	}
 	o.want = max(o.want, to)
 	if o.Covered > 0 && !t.links.isUp(o.parent) {
-		delay = 0 // nobody is going to push it
+		delay = 0 // without a parent there is no push to wait for
 	} else if delay > 0 {
 		delay = max(delay, t.graftDelay(o, to))
 	}
 	if i := slices.IndexFunc(o.adverts, func(a advert) bool { return a.link == l.id }); i >= 0 {
 		if a := &o.adverts[i]; to > a.to {
 			a.hops = hops
-			if a.grafts >= maxGrafts { // else other advertisers come first
+			if a.grafts >= maxGrafts { // the peer has announced something new, so it gets another chance
 				a.grafts = 0
 			}
 		}
@@ -88,13 +90,16 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 	}
 }
 
-// arrived notes that coverage of o has moved from was. A push updates the skew; one that came
-// before any advert counts as 0. Pushes along trees that are still being learned do not count:
-// those trees are mended step by step, and each node would wait longer than the one before it.
+// arrived is called after the high-water mark of o has advanced from was. It cancels the graft timer if nothing is
+// missing any more.
+//
+// If the parent pushed the writes, arrived also updates the push delay estimate; a push that preceded every
+// announcement counts as zero delay. The first few updates of an origin are excluded. Their tree is still being
+// repaired hop by hop, and counting them would make each node wait longer than the node before it.
 func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 	late := o.want > was
 	if !late {
-		o.wantSince = 0 // it was that of an earlier update
+		o.wantSince = 0 // the time referred to an earlier update
 	}
 	if pushed && o.updates >= settledUpdates {
 		d := int64(0)
@@ -113,14 +118,14 @@ func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 
 func abs(d int64) int64 { return max(d, -d) }
 
-// settledUpdates is the number of updates after which the tree of an origin is settled. Nodes wait
-// longer for the first ones, since these run along a tree that is still being learned.
+// settledUpdates is the number of updates after which an origin's tree is considered stable. Nodes wait longer for
+// the earlier updates, which travel along a tree that is still forming.
 const settledUpdates = 4
 
-// maxAsked is how often a node grafts a peer that advertises something and does not send it.
+// maxGrafts is how often a node grafts a peer that announces writes but does not deliver them.
 const maxGrafts = 2
 
-// graftDue grafts a peer for each origin whose push has not come in time.
+// graftDue grafts an announcer for each origin whose announced writes have not arrived in time.
 func (t *trees) graftDue() {
 	for {
 		at, o, ok := t.grafts.Pop(t.now.Mono)
@@ -139,14 +144,15 @@ func (t *trees) graftDue() {
 			}
 			continue
 		}
-		// A peer may advertise far more than there is, so the smallest advert counts.
+		// Base the wait on the smallest announcement, because a faulty peer may announce far more writes than
+		// exist.
 		least := slices.MinFunc(o.adverts, func(a, b advert) int { return cmp.Compare(a.to, b.to) }).to
 		wait := t.graftDelay(o, least)
 		if least > o.Covered+1 {
-			wait *= 4 // all that is on its way in a burst would come twice
+			wait *= 4 // grafting during a burst would duplicate everything in flight
 		}
 		if at := o.progress + wait; at > t.now.Mono && t.links.isUp(o.parent) {
-			o.graftAt = at // the parent is still sending
+			o.graftAt = at // the parent is still making progress
 			t.grafts.Push(at, o)
 			continue
 		}
@@ -157,7 +163,7 @@ func (t *trees) graftDue() {
 		t.graft(t.links.find(a.link), o)
 		switch {
 		case old == a.link:
-		case several: // the parent is not late, but lacks them, too: what it gets later would come twice
+		case several: // the old parent is missing the writes too, and would later push duplicates
 			t.unfollow(old, o)
 		case t.links.isUp(old):
 			t.pruneLater(old, o)
@@ -165,7 +171,8 @@ func (t *trees) graftDue() {
 	}
 }
 
-// waits returns 1 if a graft of o waits for a link, which is up, else 0.
+// graftQueued returns 1 if a graft of o is still queued on the established link id, and otherwise 0, for use as a
+// sort key.
 func (t *trees) graftQueued(id LinkID, o *origin) int {
 	if t.links.find(id).of(o).is(wantsGraft) {
 		return 1
@@ -173,8 +180,8 @@ func (t *trees) graftQueued(id LinkID, o *origin) int {
 	return 0
 }
 
-// dropAdverts drops the adverts of o that have been met, and those that grafts have shown to be
-// empty. The peer of an empty one is no parent any more; lost says that one was.
+// dropAdverts discards the announcements of o that are satisfied, whose link is down, or whose sender failed to
+// deliver after maxGrafts grafts. If that sender was the parent, it is removed as parent and lost is true.
 func (t *trees) dropAdverts(o *origin) (lost bool) {
 	o.want = 0
 	o.adverts = slices.DeleteFunc(o.adverts, func(a advert) bool {
@@ -194,13 +201,13 @@ func (t *trees) dropAdverts(o *origin) (lost bool) {
 	return lost
 }
 
-// due sends the grafts and prunes whose time has come.
+// due queues the grafts and prunes whose timers have expired.
 func (t *trees) due() {
 	t.graftDue()
 	t.pruneDue()
 }
 
-// next returns when due has something to do.
+// next returns the deadline for due.
 func (t *trees) next() int64 {
 	at := t.grafts.First()
 	for _, r := range t.delayedPrunes {
@@ -209,6 +216,7 @@ func (t *trees) next() int64 {
 	return at
 }
 
+// pruneDue prunes the former parents whose grace period has ended.
 func (t *trees) pruneDue() {
 	t.delayedPrunes = slices.DeleteFunc(t.delayedPrunes, func(r delayedPrune) bool {
 		if r.at > t.now.Mono {

@@ -2,11 +2,10 @@ package core
 
 import "github.com/grapevine-go/grapevine/internal/wire"
 
-// What a node does when a parent no longer pushes an origin: it asks an alternate, or waits for
-// adverts.
+// This file chooses the parent in each broadcast tree, and replaces a parent that is lost.
 
-// unparent removes a link from the parents and alternates of o. The second parent takes the place
-// of the parent. It reports whether the link was that of a parent.
+// unparent removes the link id from the parents and backup parents of o, promoting the second parent if there is
+// one. It reports whether the link led to a parent.
 func (t *trees) unparent(id LinkID, o *origin) bool {
 	o.dropAlternate(id)
 	switch id {
@@ -21,12 +20,12 @@ func (t *trees) unparent(id LinkID, o *origin) bool {
 	return true
 }
 
-// noParent notes that the peer of l does not push o: it has grafted this node, or has nothing of o.
-// If it was the parent, the node finds another one. A graft to the peer is taken back, sent or not,
-// unless nobody else pushes.
+// noParent records that the peer of l does not push o, because it has grafted this node or has no writes of o. If
+// the peer was the parent, the node looks for another. Any graft of the peer is canceled, unless no other parent
+// was found.
 func (t *trees) noParent(l *link, o *origin) {
 	wasSecond := l.id == o.secondParent
-	if !t.unparent(l.id, o) || wasSecond && t.node >= l.Node { // if both have grafted each other as the second parent, one of them gets it
+	if !t.unparent(l.id, o) || wasSecond && t.node >= l.Node { // if two nodes graft each other as second parent, the node IDs break the tie
 		return
 	}
 	if !wasSecond {
@@ -37,8 +36,8 @@ func (t *trees) noParent(l *link, o *origin) {
 	}
 }
 
-// withdraw cancels the grafts of o that still wait for their links, but those to its parents. It
-// sends prunes instead: a link may have been mute, and is open for adverts now.
+// withdraw cancels the grafts of o that are still queued, except those to its parents. It sends a Lazy prune in
+// place of each, because the link may have been muted and now carries announcements again.
 func (t *trees) withdraw(o *origin) {
 	for _, l := range t.links.all {
 		if l.Up && !o.pushedBy(l.id) && l.of(o).is(wantsGraft) {
@@ -47,7 +46,8 @@ func (t *trees) withdraw(o *origin) {
 	}
 }
 
-// replaceParent grafts the alternate of o, or else opens links for adverts.
+// replaceParent grafts a backup parent of o. If it has no backup, it unmutes some links so that announcements can
+// reveal a new parent.
 func (t *trees) replaceParent(o *origin) {
 	t.graftAlternate(o)
 	if o.orphan {
@@ -55,8 +55,8 @@ func (t *trees) replaceParent(o *origin) {
 	}
 }
 
-// takeAlternate grafts the alternate of o, as the parent or as the second one. It reports whether
-// there is one.
+// graftAlternate grafts the first backup parent of o, as the parent if o has lost its parent and otherwise as the
+// second parent. It reports whether a backup was available.
 func (t *trees) graftAlternate(o *origin) bool {
 	o.dropAlternate(o.parent)
 	if !t.links.isUp(o.alt) {
@@ -73,8 +73,8 @@ func (t *trees) graftAlternate(o *origin) bool {
 	return true
 }
 
-// hearOthers opens two mute links for adverts of o, drawn at random. One of the peers may become
-// the parent.
+// unmuteBackups asks for announcements of o on up to two muted links, chosen at random by reservoir sampling. One
+// of these peers may then become the parent.
 func (t *trees) unmuteBackups(o *origin) {
 	var drawn [backups]*link
 	n := 0
@@ -94,12 +94,12 @@ func (t *trees) unmuteBackups(o *origin) {
 	}
 }
 
-// parentLost asks the alternate of each origin that came over l, which has ended, to push it.
-// Without an alternate the origin is an orphan until a peer advertises it.
+// parentLost grafts a backup parent for each origin that was pushed over l, which is no longer usable. An origin
+// without a backup has no parent until some peer announces it.
 func (t *trees) parentLost(l *link) {
-	// Only if one end has parted from l, not after a crash: its peer still has all that came over
-	// l, and so has any peer whose own infos came over l. The nearest such peer can be the parent
-	// of origins that write little, which nobody advertises soon.
+	// If l was shed deliberately, its peer is still alive and still receives the same origins. So does any other
+	// peer whose own writes arrived over l. The closest such peer, beyond, becomes the parent of the origins that
+	// rarely write, for which no announcement would arrive soon.
 	var beyond *link
 	alone := true
 	for _, x := range t.links.all {
@@ -122,8 +122,8 @@ func (t *trees) parentLost(l *link) {
 	}
 }
 
-// graftOrphans grafts the peer of a new link for the origins that have no parent, but those that
-// are pushed to it.
+// graftOrphans grafts the peer of a new link for every origin that has lost its parent, unless this node pushes
+// that origin to the peer.
 func (t *trees) graftOrphans(l *link) {
 	for o := range t.allOrigins() {
 		if o.orphan && o != t.self && l.of(o).mode() != wire.Eager && t.store.Counts(o.Index) {
@@ -132,8 +132,8 @@ func (t *trees) graftOrphans(l *link) {
 	}
 }
 
-// follow makes the peer of l the parent of o, and stops pushing o to it. The old parent becomes the
-// second one, if two are wanted and there is no second one.
+// follow makes the peer of l the parent of o, and stops pushing o to it. The old parent becomes the second parent
+// if one is needed.
 func (t *trees) follow(l *link, o *origin) {
 	if o.parent == l.id {
 		return
@@ -141,7 +141,7 @@ func (t *trees) follow(l *link, o *origin) {
 	if o.secondParent == l.id {
 		o.secondParent = 0
 	}
-	if t.needsSecond(o) && t.links.isUp(o.parent) && t.links.find(o.parent).of(o).mode() != wire.Eager { // else it has grafted this node since
+	if t.needsSecond(o) && t.links.isUp(o.parent) && t.links.find(o.parent).of(o).mode() != wire.Eager { // an old parent that has since grafted this node no longer pushes
 		o.secondParent = o.parent
 	}
 	o.parent = l.id
@@ -161,7 +161,8 @@ func (t *trees) graft(l *link, o *origin) {
 	t.queueGraft(l, o)
 }
 
-// adopt replaces the parent of o by the peer of l.
+// adopt replaces the parent of o with the peer of l, which offers a better path. at is when the newest write would
+// have arrived over that path.
 func (t *trees) adopt(l *link, o *origin, at int64) {
 	old := o.parent
 	o.dueAt = at
@@ -172,42 +173,43 @@ func (t *trees) adopt(l *link, o *origin, at int64) {
 	}
 }
 
-// pruneLater prunes a parent that was replaced, once the new one has had time to answer, so that
-// nothing on its way is lost.
+// pruneLater prunes a replaced parent after the new one has had time to start pushing, so that no write is missed
+// in between.
 func (t *trees) pruneLater(parent LinkID, o *origin) {
 	t.delayedPrunes = append(t.delayedPrunes, delayedPrune{t.now.Mono + t.cfg.Timers.Graft*5/2, parent, o})
 }
 
-// unfollow prunes a peer, unless it is a parent again.
+// unfollow prunes the former parent id, unless it has become a parent again.
 func (t *trees) unfollow(id LinkID, o *origin) {
 	if !o.pushedBy(id) && t.links.isUp(id) {
 		t.cancelGraft(t.links.find(id), o)
 	}
 }
 
-// lacksSecond reports whether a second parent of o is wanted and missing.
+// needsSecond reports whether this node should have a second parent for o and does not.
 func (t *trees) needsSecond(o *origin) bool {
 	return t.cfg.Parents > 1 && o.updates > 2 && !t.links.isUp(o.secondParent)
 }
 
-// canBeSecond reports whether the peer of l is to become the second parent of o, over so many hops.
+// canBeSecond reports whether the peer of l should become the second parent of o, given the hop count of the path
+// through it.
 func (t *trees) canBeSecond(l *link, o *origin, hops uint32) bool {
 	return t.needsSecond(o) && !o.orphan && t.isNotDescendant(l, o, hops)
 }
 
-// beside reports whether the peer of l is no descendant of this node in the tree of o, if the path
-// over l has so many hops. Descendants that this node pushes to have one hop more than this node,
-// all others two or more.
+// isNotDescendant reports whether the peer of l is certainly not below this node in the tree of o, so that grafting
+// it cannot form a cycle. hops is the length of the path through the peer. A direct child is recognized by its
+// eager link, and the path through any deeper descendant is at least three hops longer than this node's.
 func (t *trees) isNotDescendant(l *link, o *origin, hops uint32) bool {
 	return o.hopsSeq == o.Covered && hops <= o.hops+2 && l.of(o).mode() != wire.Eager
 }
 
-// backups is how many links besides the tree stay open for the adverts of an origin, in a large
-// network.
+// backups is the number of links outside an origin's tree that keep carrying its announcements in a large cluster.
 const backups = 2
 
-// heldFor returns for how long this node has had the newest update of o, in microseconds plus one,
-// as adverts say it. 0 means nothing: distances do not matter here.
+// heldFor returns the Held field for an announcement of o: the microseconds since this node received the newest
+// write, plus one. It returns 0, which omits the field, if latency does not affect the choice of parents in this
+// cluster.
 func (t *trees) heldFor(o *origin) uint64 {
 	if !t.overlay.IsApart() && !t.overlay.IsMeasured() {
 		return 0
@@ -215,8 +217,8 @@ func (t *trees) heldFor(o *origin) uint64 {
 	return uint64(t.now.Mono-o.MovedAt)/1e3 + 1
 }
 
-// estimatedPushTime returns when an advertised update would have come if the peer had pushed it; never if
-// the advert does not say.
+// estimatedPushTime returns the monotonic time at which an announced write would have arrived if the announcer had
+// pushed it, or never if the announcement does not say.
 func (t *trees) estimatedPushTime(a wire.Advert) int64 {
 	if a.Held == 0 || a.Held > maxHeld {
 		return never
@@ -224,13 +226,15 @@ func (t *trees) estimatedPushTime(a wire.Advert) int64 {
 	return t.now.Mono - int64(a.Held-1)*1e3
 }
 
-// maxHeld is the longest time, in microseconds, that an advert may say.
+// maxHeld is the largest valid Advert.Held, in microseconds.
 const maxHeld = 1 << 40
 
-// prefers reports whether the peer of l would be a better parent of o, if its push would have come
-// at the given time. The earlier push wins, with a quarter of the latency of the link on top: so a
-// near parent may be a little later than a far one. The peer must have had the update before this
-// node, else it could be a descendant.
+// prefers reports whether, in a multi-zone cluster, the peer of l would be a better parent of o than the current
+// one. at is when the peer's push would have arrived.
+//
+// The earlier push wins after adding a quarter of each link's latency as a penalty, so a nearby parent may be
+// slightly later than a distant one. The peer must have received the write before this node did; otherwise it could
+// be a descendant.
 func (t *trees) prefers(l *link, o *origin, at int64) bool {
 	if !t.overlay.IsApart() || at == never || l.Latency == 0 || o == t.self || o.parent == l.id || !t.links.isUp(o.parent) {
 		return false
@@ -242,8 +246,8 @@ func (t *trees) prefers(l *link, o *origin, at int64) bool {
 	return o.dueAt-at+(p.Latency-l.Latency)/4 > max(1e6, min(p.Latency, l.Latency)/4)
 }
 
-// overtake replaces the parent of o by the best of the peers that have advertised what has just
-// come, if one is better.
+// adoptFastest switches the parent of o to the best of the peers that announced the write that has just arrived, if
+// one of them is better than the current parent.
 func (t *trees) adoptFastest(o *origin, advs []advert) {
 	var best *link
 	var at int64

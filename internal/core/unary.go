@@ -9,21 +9,22 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// exchange is the state of a unary exchange: a link whose first frame is a request, and whose last
-// one is the answer. Places are numbers in the changelog.
+// exchange is the state of a unary exchange, with which a client that has no link gossips by request and response.
+// The core treats it as a link that carries one frame in each direction. The offsets are positions in the store's
+// changelog.
 type exchange struct {
 	node, inc  uint64
-	caller     *overlay.Caller // nil: there is no room for the caller
-	sentTo     uint64          // place up to which the caller lacks nothing
-	claimed    uint64          // place up to which the caller was told what it covers
-	searchedTo uint64          // place up to which nothing is worth an answer
-	until      int64           // Mono at which the request is answered in any case
-	bye        *wire.Bye       // the answer, if the caller is refused or sent elsewhere
-	elsewhere  []wire.Place    // places of the caller on other nodes
+	caller     *overlay.Caller // nil if no connection slot is free for the caller
+	sentTo     uint64          // offset up to which the caller has every entry
+	claimed    uint64          // offset up to which the caller has been sent the complete ranges
+	searchedTo uint64          // offset up to which hasNews found nothing for the caller
+	until      int64           // monotonic time at which to respond even if nothing has changed
+	bye        *wire.Bye       // non-nil if the response rejects or redirects the caller
+	elsewhere  []wire.Place    // the caller's changelog offsets on other nodes
 }
 
-// exchangeIn handles a request. flush writes the answer. What the request brings is stored even if
-// the caller gets no place.
+// exchangeIn handles a unary request; writer.flush sends the response. The entries in the request are applied even
+// if the caller is redirected because no connection slot is free.
 func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	x := &exchange{node: f.NodeID, inc: f.Exchange.Incarnation}
 	l.enter(unary)
@@ -49,7 +50,7 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	for _, s := range f.Standins {
 		c.heardOf(s.NodeID, s.Incarnation)
 	}
-	if x.caller != nil && x.node != 0 && x.inc != 0 { // else the next one of that name may be another
+	if x.caller != nil && x.node != 0 && x.inc != 0 { // an anonymous caller cannot be recognized in its next request
 		c.store.Log.Via = x.caller.ID
 	}
 	why := c.readDeltas(l, f)
@@ -72,8 +73,8 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	}
 }
 
-// hurry ends the wait of the exchange that has waited longest, if more wait than there are places:
-// nodes that want to link need the room.
+// answerOldest responds early to the longest-waiting request if more than MaxPeers requests are waiting, so that
+// long polls do not crowd out nodes that want to link.
 func (c *Core) answerOldest() {
 	var first *link
 	waiting := 0
@@ -89,12 +90,12 @@ func (c *Core) answerOldest() {
 	}
 }
 
-// placesOf returns up to where a caller has got everything from this node in this life, zero if
-// nowhere, and the same for other nodes, the latest first. The answer hands those back: behind a
-// load balancer, each request of a caller may reach another node.
+// cursorsOf splits the cursor of a request into the caller's offset at this incarnation of this node, which is zero
+// if it has no such offset, and its offsets at other nodes, most recent first. The response returns the latter
+// unchanged, because behind a load balancer each request may reach a different node.
 func (c *Core) cursorsOf(x *wire.Exchange) (own wire.Place, elsewhere []wire.Place) {
 	if x.MaxSeq <= 0 {
-		return own, nil // first contact, whatever else is said
+		return own, nil // a first request, so ignore the cursor
 	}
 	at := x.Cursor
 	all := append([]wire.Place{{NodeID: at.NodeID, Incarnation: at.Incarnation, MaxSeq: x.MaxSeq, Claimed: at.Claimed}}, at.Elsewhere...)
@@ -113,7 +114,7 @@ func (c *Core) cursorsOf(x *wire.Exchange) (own wire.Place, elsewhere []wire.Pla
 	return own, elsewhere
 }
 
-// turnDown returns the reason to refuse a request unread, 0 if there is none.
+// checkRequest returns the reason to reject a unary request without applying it, or 0.
 func (c *Core) checkRequest(x *exchange, f *wire.Frame) wire.Refusal {
 	switch newest := c.store.LatestIncarnation(x.node); {
 	case !c.sameCluster(f.Exchange.ClusterID):
@@ -125,12 +126,12 @@ func (c *Core) checkRequest(x *exchange, f *wire.Frame) wire.Refusal {
 	case slices.ContainsFunc(f.Infos, func(in wire.Info) bool { return in.Incarnation == 0 }),
 		slices.ContainsFunc(f.Ranges, func(r wire.Range) bool { return r.Incarnation == 0 }),
 		slices.ContainsFunc(f.Standins, func(s wire.Standin) bool { return s.Incarnation == 0 }):
-		return wire.Misbehaved // nothing on this link has declared what a node ID stands for
+		return wire.Misbehaved // a unary request has no declarations, so each section needs an incarnation
 	}
 	return 0
 }
 
-// dismiss refuses a request.
+// refuseRequest prepares a response that rejects the unary request on l.
 func (c *Core) refuseRequest(l *link, why wire.Refusal) {
 	x := l.exchange
 	c.event(Event{Kind: PeerRefused, Link: l.id, Node: x.node, Refusal: why})
@@ -140,8 +141,8 @@ func (c *Core) refuseRequest(l *link, why wire.Refusal) {
 	}
 }
 
-// exchange writes the answer if something is new, or if the caller has waited long enough. It
-// reports whether it has.
+// exchange appends the response to a unary request, if there are changes for the caller or the request has waited
+// long enough. It reports whether it did.
 func (f *frameBuilder) exchange() bool {
 	w, l := f.w, f.l
 	x := l.exchange
@@ -164,12 +165,12 @@ func (f *frameBuilder) exchange() bool {
 		f.b = wire.AppendBye(f.b, *x.bye)
 	}
 	f.full = false
-	l.closeBy(w.now.Mono+w.cfg.Timers.Ping, parting) // the transport ends it before
+	l.closeBy(w.now.Mono+w.cfg.Timers.Ping, parting) // a fallback: the transport normally closes the link first
 	return true
 }
 
-// lacks reports whether something new has come for the caller. It looks at each entry once, since a
-// request may wait through many steps.
+// hasNews reports whether the changelog has a change that the caller has not seen. It resumes where the previous
+// call stopped, because it runs in every step while the request waits.
 func (x *exchange) hasNews(log *store.Changelog) bool {
 	for _, e := range log.After(x.searchedTo) {
 		if e.Key != nil && e.IsLast() && !x.knows(&e) {
@@ -180,8 +181,8 @@ func (x *exchange) hasNews(log *store.Changelog) bool {
 	return false
 }
 
-// news writes the changelog entries that the caller lacks, as far as the frame has room. It returns
-// the number of the last entry that the caller has now, and whether the caller lacks no other.
+// changes appends as many of the changes that the caller is missing as fit in the frame. It returns the changelog
+// offset that the caller has then reached, and whether that is the end of the log.
 func (f *frameBuilder) changes(x *exchange) (has uint64, complete bool) {
 	log := &f.w.store.Log
 	has = x.sentTo
@@ -202,7 +203,8 @@ func (f *frameBuilder) changes(x *exchange) (has uint64, complete bool) {
 	return log.Last, true
 }
 
-// knows reports whether the caller has written or brought the record of an entry, or is not to have it.
+// knows reports whether the record of e should be left out of the response: the caller wrote or delivered it, or it
+// was loaded from disk and is not published yet.
 func (x *exchange) knows(e *store.Entry) bool {
 	rec := e.Key.Record
 	if rec.IsStored() {
@@ -212,21 +214,23 @@ func (x *exchange) knows(e *store.Entry) bool {
 	return own || e.Via != 0 && x.caller != nil && e.Via == x.caller.ID
 }
 
-// public writes an info for a caller, which counts no ages: with the time at which it expires.
+// unaryInfo appends a record for a unary caller. Such callers do not track the age of entries, so the record also
+// carries its expiry as a wall time.
 func (f *frameBuilder) unaryInfo(rec *Record) {
 	f.entries++
 	now, body := f.w.now, f.w.bodyOf(rec)
 	expires := int64(0)
 	left := rec.Expires() - now.Mono
 	if body.State == wire.Live && rec.Expires() != never && left <= never-now.Wall {
-		expires = now.Wall + left // Past the year 2262 it has no stamp, as if it were for ever.
+		expires = now.Wall + left // an expiry after the year 2262 would overflow, and is sent as no expiry
 	}
 	f.b = wire.AppendPublicInfo(f.b, body, rec.Incarnation, rec.Hops+1, max(0, now.Mono-rec.Born), expires)
 }
 
-// writers writes who else has written the key, as far as the frame has room: for tens of thousands.
+// writers appends a superseded-write marker for each other origin that has written k, up to the maximum frame size,
+// which allows tens of thousands.
 func (f *frameBuilder) writers(k *store.Key) {
-	const others = 4 << 10 // bytes of what is in a frame besides
+	const others = 4 << 10 // bytes reserved for the rest of the frame
 	for index, seq := range k.Writers() {
 		if len(f.b)+len(k.Name())+others >= f.w.cfg.Limits.Frame {
 			return
@@ -241,7 +245,8 @@ func (f *frameBuilder) writers(k *store.Key) {
 	}
 }
 
-// claims writes up to where the caller covers each origin that has moved since it was told last.
+// claims appends a complete range for each origin whose high-water mark has advanced since the caller was last
+// told.
 func (f *frameBuilder) claims(x *exchange) {
 	log := &f.w.store.Log
 	for _, e := range log.After(x.claimed) {
