@@ -89,7 +89,7 @@ debian() {
 race() {
 	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle=on -count=1 -timeout=20m "$@")
 	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|internal/acceptance|gossiptest/sim)(/|$)'
-	local several='Lookahead|Production|Seeds|Traces|^TestPut|Replica|^TestWaitStored'
+	local several='Production|Seeds|Traces|^TestPut|Replica|^TestWaitStored'
 	together race_most "idly race_simulator" "idly race_others" # a test waits or takes one processor, for the most part
 }
 race_most() { go list ./... | grep -Ev "$single" | xargs "${tests[@]}"; }
