@@ -268,7 +268,7 @@ const (
 	Deleted   = store.Deleted
 	Expired   = store.Expired
 	Moved     = store.Moved
-	Buried    = store.Buried // a key without a live entry got a tombstone or expired record; see [Config].Buried
+	Buried    = store.AddedDead // a key without a live entry got a tombstone or expired record; see [Config].Buried
 )
 
 // Now is the time at which an input is processed, in nanoseconds. Mono is monotonic and never decreases. Wall is

@@ -90,7 +90,7 @@ func TestBaseHoldsWhatFirstLinkWouldTell(t *testing.T) {
 				t.Errorf("%q came over link %d when told and link %d with the base, want 1 and FromBase", key, want.From, got.From)
 			}
 			got.From, got.Taken, want.From, want.Taken = 0, 0, 0, 0 // a base is as old as the last step before it
-			got.Grave, want.Grave = 0, 0                            // it depends on the TombstoneTTL, which history shortens
+			got.Class, want.Class = 0, 0                            // it depends on the TombstoneTTL, which history shortens
 			if got != want {
 				t.Errorf("%q is %q, want %q", key, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want))
 			}

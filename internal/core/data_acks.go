@@ -120,7 +120,7 @@ func (r *replicas) pingIn(l *link, p *wire.Ping) {
 		return
 	}
 	answer := wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}
-	if o := r.store.Origin(answer.NodeID, answer.Incarnation); o != nil && !o.Lacks(0) && r.store.PassingBytes == 0 {
+	if o := r.store.Origin(answer.NodeID, answer.Incarnation); o != nil && !o.HasMissingAfter(0) && r.store.RelayedBytes == 0 {
 		answer.Seq = o.Covered
 	}
 	l.out.queuePing(wire.Ping{Holds: answer})

@@ -35,7 +35,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	}
 	rec := &Record{
 		Body: in.Body, Incarnation: o.ID.Incarnation, Hops: in.Hops, From: l.id,
-		Born: now - min(in.Age, store.Longest), Taken: now,
+		Born: now - min(in.Age, store.MaxDuration), Taken: now,
 	}
 	if k == nil {
 		c.warnIfResurrected(rec, o)
@@ -47,15 +47,15 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp) > 0) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
-	switch passes := c.store.Passing(in.Key()); {
+	switch passes := c.store.Relayed(in.Key()); {
 	case k == nil && rec.State == wire.Live && c.isFull(in.Key()):
 		c.relayInfo(in, rec, o, l)
 	default:
 		if passes != nil {
-			c.store.DropPassing(passes) // the key was being relayed, but now fits in the store
+			c.store.DropRelayed(passes) // the key was being relayed, but now fits in the store
 		}
 		c.put(k, rec, o)
-		if k == nil && in.Seq <= o.Covered && !o.Lacks(in.Seq-1) && l.exchange == nil {
+		if k == nil && in.Seq <= o.Covered && !o.HasMissingAfter(in.Seq-1) && l.exchange == nil {
 			c.forwardResurrected(rec, o, l)
 		}
 		if k != nil && k.Record.Amended {
@@ -134,7 +134,7 @@ func (c *Core) changed(ch Change, old *Record) {
 	switch ch.Kind {
 	case store.Unchanged:
 		return
-	case store.Buried:
+	case store.AddedDead:
 		if rec.Key() == syskeys.Sentinel {
 			c.sentinel.foundDead()
 		}

@@ -41,9 +41,9 @@ type relayedKey struct {
 func (p *relay) due() {
 	gone := 0
 	until := p.now.Mono - p.cfg.Timers.Ping
-	for gone < len(p.infos) && (p.store.PassingBytes > maxRelayBytes || p.infos[gone].at <= until) {
-		if k := p.infos[gone].key; p.store.Passing(k.Name()) == k { // false if a later write of the key was stored normally
-			p.store.DropPassing(k)
+	for gone < len(p.infos) && (p.store.RelayedBytes > maxRelayBytes || p.infos[gone].at <= until) {
+		if k := p.infos[gone].key; p.store.Relayed(k.Name()) == k { // false if a later write of the key was stored normally
+			p.store.DropRelayed(k)
 		}
 		gone++
 	}
@@ -51,7 +51,7 @@ func (p *relay) due() {
 		clear(p.infos[:gone])
 		p.infos = p.infos[gone:]
 	}
-	if !p.store.LacksAny() {
+	if !p.store.HasMissing() {
 		if len(p.infos) == 0 {
 			p.backoff, p.asked = 0, nil
 		}
@@ -87,10 +87,10 @@ func (p *relay) refill() {
 		return
 	}
 	for o := range p.trees.allOrigins() {
-		switch _, lacks := o.LacksFrom(); {
+		switch _, lacks := o.MissingFrom(); {
 		case !lacks:
 		case to == nil:
-			p.store.FillLack(o.Origin, 0, math.MaxUint64)
+			p.store.FillMissing(o.Origin, 0, math.MaxUint64)
 		default:
 			to.queueRequest(o)
 		}
@@ -113,7 +113,7 @@ func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link) {
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key()})
 	}
 	p := &c.relay
-	if k, isNew := c.store.PutPassing(rec, o.Origin); isNew {
+	if k, isNew := c.store.PutRelayed(rec, o.Origin); isNew {
 		p.infos = append(p.infos, relayedKey{k, c.now.Mono})
 		p.relayed++
 	}

@@ -54,7 +54,7 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 	o, born, ttl := c.trees.self, c.now.Mono-age, cmd.TTL
 	keep := int64(0) // relative to born
 	if k != nil {
-		if until := max(k.ShutOutUntil, k.Record.Expires()); until == never {
+		if until := max(k.RejectOlderUntil, k.Record.Expires()); until == never {
 			keep = never
 		} else {
 			keep = max(0, until-born)
@@ -90,7 +90,7 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 	}
 	c.put(k, rec, o)
 	c.trees.claim(o, o.Covered, seq)
-	c.store.Tidy()
+	c.store.Flush()
 	c.trees.published(o)
 }
 
@@ -139,7 +139,7 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 // isOldDeletion reports whether rec was deleted or expired more than Timers.TombstoneTTL ago. Earlier releases have
 // discarded such a record and accept an older versioned write over it, so this node must do the same.
 func (c *Core) isOldDeletion(rec *Record) bool {
-	return rec.Grave == store.Aged ||
+	return rec.Class == store.Aged ||
 		rec.State != wire.Live && rec.EndedAt() <= c.clock.wall()-c.cfg.Timers.TombstoneTTL
 }
 
@@ -200,7 +200,7 @@ func (c *Core) warnIfResurrected(rec *Record, o *origin) {
 		return
 	}
 	isImport := rec.Horizon > collected-t.TombstoneTTL
-	isJoining := !c.catchUp.done || c.now.Mono-c.catchUp.began < bootstrapTimeout || o.Lacks(0)
+	isJoining := !c.catchUp.done || c.now.Mono-c.catchUp.began < bootstrapTimeout || o.HasMissingAfter(0)
 	if !isImport && !isJoining && c.now.Mono-rec.Born > t.TombstoneTTL {
 		c.warnAt = c.now.Mono + t.TombstoneTTL/24
 		c.event(Event{Kind: RetentionExceeded, Node: rec.Node, Text: rec.Key()})

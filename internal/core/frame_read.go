@@ -128,12 +128,12 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 		k := c.defendStored(c.store.Key(s.Key), nil)
 		if k == nil {
 			if c.isFull(s.Key) && o != c.trees.self { // the superseding entry was dropped because this node is full
-				c.store.AddLack(o.Origin, s.Seq)
+				c.store.AddMissing(o.Origin, s.Seq)
 			}
 			continue
 		}
 		if s.Keep > 0 {
-			k.ShutOutUntil = max(k.ShutOutUntil, store.After(c.now.Mono, s.Keep))
+			k.RejectOlderUntil = max(k.RejectOlderUntil, store.After(c.now.Mono, s.Keep))
 		}
 		if o != c.trees.self {
 			c.store.PutStandin(k, o.Origin, s.Seq)
@@ -154,7 +154,7 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 			return why
 		}
 	}
-	c.store.Tidy()
+	c.store.Flush()
 	return 0
 }
 
@@ -182,7 +182,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 	p.raiseKnown(r.To)
 	old, rested := o.Covered, c.isQuiet(o)
 	whole := r.Parts <= l.in.parts.consecutive // false if one of the range's frames was lost
-	if whole && c.store.FillLack(o.Origin, r.From, r.To) {
+	if whole && c.store.FillMissing(o.Origin, r.From, r.To) {
 		c.relay.restartRound() // the dropped writes still exist, so all peers are worth asking again
 	}
 	switch {
@@ -190,7 +190,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		if r.Repair && rested {
 			c.sync.foundGap(l)
 		}
-		if c.overlay.IsApart() && len(o.adverts) > 0 {
+		if c.overlay.IsMultiZone() && len(o.adverts) > 0 {
 			defer c.trees.adoptFastest(o, slices.Clone(o.adverts))
 		}
 		waited := o.graftedAt != 0
@@ -290,7 +290,7 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 			return said
 		}
 		p := l.of(o)
-		if !o.Lacks(g.From) || p.known <= g.From { // do not resend if this node is full and has already sent all that it holds
+		if !o.HasMissingAfter(g.From) || p.known <= g.From { // do not resend if this node is full and has already sent all that it holds
 			c.resend(l, o, g.From)
 		}
 		if g.Mode == wire.Eager {

@@ -80,7 +80,7 @@ func (f *frameBuilder) hasDeclared(o *origin) bool {
 // reads all declarations first, so within one frame a node ID can stand for only one incarnation; any other is
 // spelled out.
 func (f *frameBuilder) ref(o *origin) uint64 {
-	lives := o.Lives()
+	lives := o.Incarnations()
 	p := f.l.of(o)
 	if len(lives) > 1 {
 		other := func(x *origin) bool { return x != o && x.ID.Node == o.ID.Node }
@@ -148,7 +148,7 @@ func entrySize(k *store.Key) int {
 // pace returns the minimum interval between frames on a busy link. It is longer while the cluster is bootstrapping,
 // because every node then has news for every other, and fewer, fuller frames are worth the delay.
 func (w *writer) pace() int64 {
-	if w.overlay.IsSettled() {
+	if w.overlay.IsStable() {
 		return w.cfg.Timers.Pace / 2
 	}
 	return w.cfg.Timers.Pace
@@ -347,7 +347,7 @@ func (f *frameBuilder) prunes() {
 		if f.isFull() {
 			break
 		}
-		from, _ := o.LacksFrom()
+		from, _ := o.MissingFrom()
 		g := wire.Graft{NodeID: o.ID.Node, Incarnation: f.ref(o), From: from, Mode: wire.Lazy}
 		f.b = wire.AppendGraft(f.b, g)
 		done++
@@ -382,8 +382,8 @@ func (f *frameBuilder) marks() {
 		if w.sendsMark(f.l, m.at) {
 			o := w.store.At(m.at)
 			mark := wire.Mark{NodeID: o.ID.Node, Incarnation: o.ID.Incarnation, Seq: o.Covered, Sponsor: o.Sponsor}
-			if f.l.Up && !w.store.LacksAny() {
-				mark.Lasting = w.store.Lasting(m.at) + 1
+			if f.l.Up && !w.store.HasMissing() {
+				mark.Lasting = w.store.LongLivedHash(m.at) + 1
 			}
 			f.b = wire.AppendMark(f.b, mark)
 		}
@@ -413,7 +413,7 @@ func (f *frameBuilder) uncovered() {
 			break
 		}
 		done++
-		if o := k.Uncovered(); o != nil {
+		if o := k.OutOfOrder(); o != nil {
 			f.entries++
 			f.info(k.Record, w.trees.of(o), 0)
 		}

@@ -44,7 +44,7 @@ func (f *frameBuilder) delta(o *origin) bool {
 	if l.partial.o != o {
 		l.partial = partialRange{o: o}
 	}
-	isShort := o.Lacks(p.known) // this node dropped some of the writes while full, so it cannot complete the range
+	isShort := o.HasMissingAfter(p.known) // this node dropped some of the writes while full, so it cannot complete the range
 	sent := max(p.known, l.partial.seq)
 	from, reserved := sent, f.reserve(o, sent)
 	defer func() { f.reserved = 0 }()
@@ -149,7 +149,7 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 	rec, by := w.Key.Record, o
 	if rec.Seq != w.Seq || !o.Wrote(w.Key) {
 		f.b = wire.AppendStandin(f.b, wire.Standin{
-			Key: rec.Key(), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq, Keep: w.Key.ShutsOutOlderFor(f.w.now.Mono),
+			Key: rec.Key(), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq, Keep: w.Key.RejectsOlderFor(f.w.now.Mono),
 		})
 		if by = f.w.trees.origin(rec.Node, rec.Incarnation); f.l.of(by).known >= rec.Seq {
 			return false

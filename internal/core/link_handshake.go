@@ -112,7 +112,7 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame) (wire.Verdict, wire.Refus
 	if old != nil && h.Reason >= wire.Join && h.Reason <= wire.Near && (!old.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
 		return wire.Admitted, 0 // the new link takes over the connection slot of the old one
 	}
-	verdict, refusal, spare := c.overlay.HasRoom(l.Peer, h.Reason)
+	verdict, refusal, spare := c.overlay.DecideAdmission(l.Peer, h.Reason)
 	c.shedOneOf(spare)
 	return verdict, refusal
 }
@@ -257,7 +257,7 @@ func (c *Core) reintroduced(l *link, f *wire.Frame) {
 	}
 	if was && !l.IsLeaf {
 		c.sentinel.wake()
-		c.shedOneOf(c.overlay.Grown(l.Peer))
+		c.shedOneOf(c.overlay.LeafGotID(l.Peer))
 	}
 }
 

@@ -90,10 +90,10 @@ const remeasurePings = 30
 // needsMeasuring reports whether l needs another round-trip measurement. That is the case in a cluster that may
 // span zones if the latency is uncertain or outdated, or if the peer has not been told the result.
 func (p *pings) needsMeasuring(l *link) bool {
-	if !p.overlay.MayBeApart() {
+	if !p.overlay.MayBeMultiZone() {
 		return false
 	}
-	return !l.IsSure() || p.overlay.IsFar(l.Peer) != l.ping.toldFar || l.ping.toldFar && p.now.Mono-l.ping.askAt >= remeasurePings*p.cfg.Timers.Ping
+	return !l.IsDistanceKnown() || p.overlay.IsFar(l.Peer) != l.ping.toldFar || l.ping.toldFar && p.now.Mono-l.ping.askAt >= remeasurePings*p.cfg.Timers.Ping
 }
 
 // heard updates the heartbeat and latency state of l from a received ping. same reports whether the ping carries

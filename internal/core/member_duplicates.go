@@ -228,7 +228,7 @@ func (d *duplicates) due(yield func(OwnInfo) bool) {
 		return
 	}
 	cl := idClaim{rank: d.rank(), instance: d.cfg.Instance, addr: d.cfg.Addr}
-	lives := d.trees.self.Lives()
+	lives := d.trees.self.Incarnations()
 	for i := len(lives) - 1; i >= 0 && len(cl.incarnations) < maxClaimed && lives[i].ID.Incarnation > d.idSince; i-- {
 		if !d.trees.of(lives[i]).own {
 			cl.incarnations = append(cl.incarnations, lives[i].ID.Incarnation)

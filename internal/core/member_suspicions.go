@@ -100,7 +100,7 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	case d.dialed:
 		return false, s.suspect(rec)
 	}
-	if at := s.overlay.RestsUntil(m.Addr); at > s.now.Mono {
+	if at := s.overlay.BackoffUntil(m.Addr); at > s.now.Mono {
 		d.at = at // wait for the dial backoff of an address that accepts links and closes them immediately
 		return true, OwnInfo{}
 	}

@@ -113,7 +113,7 @@ func (s *sentinel) due(yield func(OwnInfo) bool) {
 	}
 	at := s.turn()
 	if !s.alive || s.writer != s.node {
-		at += stagger(s.overlay.Below(s.node), min(s.cfg.Sentinel/delayParts, maxDelay))
+		at += stagger(s.overlay.CountLowerIDs(s.node), min(s.cfg.Sentinel/delayParts, maxDelay))
 	}
 	if at > s.now.Mono {
 		s.at = at

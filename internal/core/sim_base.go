@@ -68,10 +68,10 @@ func (c *Core) loadBase() {
 	if b.clock.Wall-c.clock.wall() <= c.cfg.Timers.MaxSkew {
 		c.clock.newest = b.clock
 	}
-	for _, id := range b.Uncovered() {
+	for _, id := range b.OutOfOrder() {
 		c.trees.origin(id.Node, id.Incarnation)
 	}
-	c.store.Tidy()
+	c.store.Flush()
 	if c.overlay.Begin(b.members) {
 		c.trees.lastLearned = c.now.Mono
 	}

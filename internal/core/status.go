@@ -7,14 +7,14 @@ import (
 )
 
 // Deletions returns the number of tombstones and expired records that the node holds.
-func (c *Core) Deletions() int { return c.store.Buried() }
+func (c *Core) Deletions() int { return c.store.NumDead() }
 
 // Tombstones returns the number of records that count against Limits.Tombstones. Unlike [Core.Deletions], it
 // excludes entries that merely expired.
 func (c *Core) Tombstones() int { return c.store.Deletions() }
 
 // Graves iterates over the tombstones and expired records. It may yield a record twice.
-func (c *Core) Graves() iter.Seq[*Record] { return c.store.Graves() }
+func (c *Core) Graves() iter.Seq[*Record] { return c.store.DeadRecords() }
 
 // Collected returns the wall time of the newest deletion that the node has garbage-collected, or 0.
 func (c *Core) Collected() int64 { return c.store.Collected }
@@ -71,7 +71,7 @@ func (c *Core) Alone() bool {
 	if !u.state.started() || c.overlay.Degree() > 0 {
 		return false
 	}
-	return c.now.Mono-u.began >= bootstrapTimeout || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsMute()
+	return c.now.Mono-u.began >= bootstrapTimeout || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsUnreachable()
 }
 
 // Restored reports whether every entry loaded from disk has been republished or superseded. It is also true for a

@@ -385,8 +385,8 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 // hasDiverged reports whether the peer's mark m shows that it holds different long-lived entries of an origin than
 // this node does. index is the origin's Index.
 func (s *antiEntropy) hasDiverged(index int32, m wire.Mark) bool {
-	return m.Lasting != 0 && !s.store.LacksAny() &&
-		(m.Lasting != s.store.Lasting(index)+1 || !s.store.Holds(index))
+	return m.Lasting != 0 && !s.store.HasMissing() &&
+		(m.Lasting != s.store.LongLivedHash(index)+1 || !s.store.Holds(index))
 }
 
 // sendsMark reports whether the peer of l is sent the high-water mark of the origin with the given Index.
@@ -460,7 +460,7 @@ func (s *antiEntropy) mayCompareMarks(l *link) bool {
 // offer pushes or announces the writes of o after seq again, depending on the link's mode.
 func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	p := l.of(o)
-	if o.Lacks(seq) && p.known >= o.Covered {
+	if o.HasMissingAfter(seq) && p.known >= o.Covered {
 		return // this node is full and has already sent everything that it holds
 	}
 	l.resetKnown(o, min(p.known, seq))
@@ -511,12 +511,12 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 		from, to = l.sync.uncoveredTo, s.now.Mono-s.cfg.Timers.Ping/2
 	}
 	for _, o := range s.store.Origins() {
-		if !o.HasUncovered() {
+		if !o.HasOutOfOrder() {
 			continue
 		}
 		for _, w := range o.After(o.Covered) {
 			k := w.Key
-			if !w.IsLast(o) || k.Uncovered() != o || k.Record.From == l.id {
+			if !w.IsLast(o) || k.OutOfOrder() != o || k.Record.From == l.id {
 				continue
 			}
 			if !moving || k.Record.Taken >= from && k.Record.Taken < to {

@@ -190,7 +190,7 @@ func (u *catchUp) reportChanges(behind uint64) {
 // knowsOnlyItself reports whether the resolvers lead to no node but this one. Such a node must not wait forever,
 // because the other nodes may not start, or not appear in DNS, until it is ready.
 func (u *catchUp) knowsOnlyItself() bool {
-	return u.others == NotYet || u.others == NoOthers || u.overlay.LeadsOnlyHere()
+	return u.others == NotYet || u.others == NoOthers || u.overlay.SeedsLeadToSelf()
 }
 
 // isSoleSurvivor reports whether a restarted node with persisted entries has had no contact with any peer for
@@ -319,7 +319,7 @@ func decodeDistances(n uint64) distances {
 // distances computes this node's distances from its own state and the last ping of each peer. A full node that has
 // dropped entries does not count as caught up.
 func (u *catchUp) distances() distances {
-	if u.done && !u.store.LacksAny() {
+	if u.done && !u.store.HasMissing() {
 		return distances{}
 	}
 	toCaughtUp, toSearching, toRestoring := uint64(farBehind), uint64(farSearch), uint64(farRestoring)

@@ -85,7 +85,7 @@ func (t *trees) origin(node, inc uint64) *origin {
 // copyIncarnations copies all origins of a node out of a simulation's shared base, so that they can be modified,
 // and initializes each link's state for them.
 func (t *trees) copyIncarnations(node uint64) {
-	for _, o := range t.store.CopyLives(node) {
+	for _, o := range t.store.CopyIncarnations(node) {
 		for _, l := range t.links.all {
 			if known := l.sync.baseMark(o); known > 0 {
 				l.at(o.Slot).raiseKnown(known)
@@ -231,7 +231,7 @@ func (t *trees) advertDelay(l *link, o *origin) int64 {
 		return 0
 	}
 	d := t.cfg.Timers.Advert
-	if t.overlay.IsApart() && l.Latency > 0 {
+	if t.overlay.IsMultiZone() && l.Latency > 0 {
 		d = scale(d, l.Latency, t.cfg.Timers.Graft)
 	}
 	if !l.advertisesFirst() {
@@ -325,7 +325,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	if o == t.self || o.parent == l.id || a.To < o.Covered {
 		return
 	}
-	if at := t.estimatedPushTime(a); t.overlay.IsApart() && at != never {
+	if at := t.estimatedPushTime(a); t.overlay.IsMultiZone() && at != never {
 		if t.prefers(l, o, at) {
 			t.adopt(l, o, at)
 			return
@@ -341,7 +341,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	// Reattach only through a peer that is no farther from the origin than this node. Allowing one extra hop causes
 	// more duplicate deliveries after a partition heals. Skip that check in a multi-zone cluster, where the hop
 	// count says little about latency.
-	case o.orphan && (a.Hops <= o.hops || t.overlay.IsApart()) && t.isNotDescendant(l, o, a.Hops+1):
+	case o.orphan && (a.Hops <= o.hops || t.overlay.IsMultiZone()) && t.isNotDescendant(l, o, a.Hops+1):
 		t.graft(l, o)
 		return
 	case t.canBeSecond(l, o, a.Hops+1):
@@ -411,7 +411,7 @@ func (t *trees) initTree(o *origin, from *link) {
 	sponsor := t.newest(o.Sponsor) // nil also if the contact is known only from the base, and so has no tree
 	o.hasTree = true
 	switch {
-	case t.overlay.IsYoung():
+	case t.overlay.IsBootstrapping():
 		eager = func(l *link) bool { return l.Joined }
 	case o == t.self:
 		eager = func(l *link) bool {

@@ -211,7 +211,7 @@ const backups = 2
 // write, plus one. It returns 0, which omits the field, if latency does not affect the choice of parents in this
 // cluster.
 func (t *trees) heldFor(o *origin) uint64 {
-	if !t.overlay.IsApart() && !t.overlay.IsMeasured() {
+	if !t.overlay.IsMultiZone() && !t.overlay.IsMeasured() {
 		return 0
 	}
 	return uint64(t.now.Mono-o.MovedAt)/1e3 + 1
@@ -236,7 +236,7 @@ const maxHeld = 1 << 40
 // slightly later than a distant one. The peer must have received the write before this node did; otherwise it could
 // be a descendant.
 func (t *trees) prefers(l *link, o *origin, at int64) bool {
-	if !t.overlay.IsApart() || at == never || l.Latency == 0 || o == t.self || o.parent == l.id || !t.links.isUp(o.parent) {
+	if !t.overlay.IsMultiZone() || at == never || l.Latency == 0 || o == t.self || o.parent == l.id || !t.links.isUp(o.parent) {
 		return false
 	}
 	p := t.links.find(o.parent)

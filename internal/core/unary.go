@@ -38,7 +38,7 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 		c.trees.copyAll()
 		c.store.StartLog(c.inc)
 	}
-	x.caller = c.overlay.Seat(x.node, x.inc, f.Addr)
+	x.caller = c.overlay.AdmitCaller(x.node, x.inc, f.Addr)
 	for i := range f.Infos {
 		in := &f.Infos[i]
 		in.Hops = max(in.Hops, 1)
@@ -240,7 +240,7 @@ func (f *frameBuilder) writers(k *store.Key) {
 			continue
 		}
 		f.b = wire.AppendStandin(f.b, wire.Standin{
-			Key: k.Name(), NodeID: o.ID.Node, Incarnation: o.ID.Incarnation, Seq: seq, Keep: k.ShutsOutOlderFor(f.w.now.Mono),
+			Key: k.Name(), NodeID: o.ID.Node, Incarnation: o.ID.Incarnation, Seq: seq, Keep: k.RejectsOlderFor(f.w.now.Mono),
 		})
 	}
 }

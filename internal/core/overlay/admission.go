@@ -15,16 +15,16 @@ const chordReserve = 8
 // unconditionally.
 func joinDegree(d int) int { return max(6, d+3) }
 
-// HasRoom decides whether to admit, redirect or refuse an incoming link that the peer p has dialed for the reason
+// DecideAdmission decides whether to admit, redirect or refuse an incoming link that the peer p has dialed for the reason
 // why. If spare is not empty, the new link is admitted in place of another, and the caller must close the link to
 // one of the peers in spare.
-func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refusal wire.Refusal, spare []*Peer) {
+func (o *Overlay) DecideAdmission(p *Peer, why wire.Reason) (verdict wire.Verdict, refusal wire.Refusal, spare []*Peer) {
 	degree, d := o.Degree(), degreeOf(o.Size())
 	hasRoom := o.Incoming() < o.cfg.MaxPeers
 	switch why {
 	case wire.Join:
 		counted := degree
-		if !o.IsSettled() {
+		if !o.IsStable() {
 			counted += o.leaves() // in a new cluster, a leaf node is likely to get an ID soon
 		}
 		// Admit a seed even above the target degree. Every other node joins through the seeds, so they should be
@@ -36,7 +36,7 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 		// Evict another link if possible, so that the degree stays the same. Otherwise exceed the target degree, up
 		// to MaxPeers. A peer that joins repeatedly can displace random links, which are simply dialed again, but
 		// not ring links or links that this node dialed.
-		if o.IsSettled() {
+		if o.IsStable() {
 			if spare, ok := o.makeRoom(p); ok || hasRoom || o.evictCaller() {
 				return wire.Admitted, 0, spare
 			}
@@ -57,7 +57,7 @@ func (o *Overlay) HasRoom(p *Peer, why wire.Reason) (verdict wire.Verdict, refus
 	case wire.Chord, wire.Near:
 		_, hopeful := o.countDials()
 		most := d + 2
-		if o.IsSettled() {
+		if o.IsStable() {
 			most = min(most, maxKeptDegree(d)) // a link beyond this limit would only be closed again
 		}
 		if o.Incoming() < o.cfg.MaxPeers-o.cfg.MaxPeers/chordReserve && degree+hopeful < most {
@@ -85,12 +85,12 @@ func (o *Overlay) makeRoom(p *Peer) (spare []*Peer, ok bool) {
 	return spare, len(spare) > 0
 }
 
-// Grown must be called when the leaf node p has acquired an ID. From then on, its link counts toward the degree as
-// if p had just joined. If the degree is now too high, Grown returns candidates for eviction, and the caller must
+// LeafGotID must be called when the leaf node p has acquired an ID. From then on, its link counts toward the degree as
+// if p had just joined. If the degree is now too high, LeafGotID returns candidates for eviction, and the caller must
 // close the link to one of them.
-func (o *Overlay) Grown(p *Peer) (spare []*Peer) {
+func (o *Overlay) LeafGotID(p *Peer) (spare []*Peer) {
 	p.NodeAt = o.now
-	if o.IsSettled() && o.Degree() > joinDegree(degreeOf(o.Size())) {
+	if o.IsStable() && o.Degree() > joinDegree(degreeOf(o.Size())) {
 		return o.replaceableFor(p)
 	}
 	return nil

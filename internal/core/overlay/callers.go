@@ -21,9 +21,9 @@ func (o *Overlay) Changed() bool {
 	return is
 }
 
-// Seat finds or allocates the connection slot of a request/response client, and returns the client. It returns nil
+// AdmitCaller finds or allocates the connection slot of a request/response client, and returns the client. It returns nil
 // if all slots are taken. All clients without a node ID share one slot.
-func (o *Overlay) Seat(node, inc uint64, addr wire.Addr) *Caller {
+func (o *Overlay) AdmitCaller(node, inc uint64, addr wire.Addr) *Caller {
 	i := slices.IndexFunc(o.callers, func(k *Caller) bool { return k.Node == node })
 	if i >= 0 && o.callers[i].Incarnation == inc {
 		k := o.callers[i]

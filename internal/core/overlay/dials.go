@@ -24,9 +24,9 @@ func (o *Overlay) historyOf(addr wire.Addr) *history {
 	return h
 }
 
-// RestsUntil returns the time until which addr is in backoff because its recent links closed right after they were
+// BackoffUntil returns the time until which addr is in backoff because its recent links closed right after they were
 // established. It returns 0 if they did not.
-func (o *Overlay) RestsUntil(addr wire.Addr) int64 {
+func (o *Overlay) BackoffUntil(addr wire.Addr) int64 {
 	if h := o.history[addr]; h != nil && h.shortLinks > 0 {
 		return h.backoffUntil
 	}

@@ -31,7 +31,7 @@
 //   - Input. The core decodes every descriptor that changes and calls [Overlay.SetMember] for other nodes.
 //     Simulated nodes can bypass that and start from a [Base].
 //   - Dialing. dialChords picks members at random, or near ones through dialNear.
-//   - Admission. [Overlay.HasRoom] may run before the peer's descriptor has arrived. [Overlay.Alternates] chooses
+//   - Admission. [Overlay.DecideAdmission] may run before the peer's descriptor has arrived. [Overlay.Alternates] chooses
 //     where other nodes are redirected.
 //   - Eviction candidates. eviction.go lists them. If there are no candidates, a node at capacity refuses even ring
 //     links.
@@ -39,7 +39,7 @@
 //     chooses the far link that a near one replaces. Either end can close a link, so a link lasts only if both ends
 //     want it.
 //   - Broadcast trees. The core also uses round-trip times to choose parents: see the callers of [Overlay.IsFar]
-//     and [Overlay.IsApart].
+//     and [Overlay.IsMultiZone].
 package overlay
 
 import (
@@ -230,15 +230,15 @@ func (o *Overlay) maintainIn(d int64) {
 // link latency.
 const settledAfter = 50
 
-// IsSettled reports whether the cluster is stable, meaning that no new member has arrived for settledAfter link
+// IsStable reports whether the cluster is stable, meaning that no new member has arrived for settledAfter link
 // latencies.
-func (o *Overlay) IsSettled() bool {
+func (o *Overlay) IsStable() bool {
 	return o.lastNew != 0 && o.now-o.lastNew >= settledAfter*o.Latency()
 }
 
-// IsYoung reports whether the cluster appears to be bootstrapping: members have been arriving in quick succession
+// IsBootstrapping reports whether the cluster appears to be bootstrapping: members have been arriving in quick succession
 // ever since the first one.
-func (o *Overlay) IsYoung() bool { return o.bootstrapping }
+func (o *Overlay) IsBootstrapping() bool { return o.bootstrapping }
 
 // Sponsor returns the ID of the contact node through which this node joined, or 0 if it has not joined through a
 // peer.

@@ -191,12 +191,12 @@ func TestFullNodeAdmitsOnlyJoins(t *testing.T) {
 	}
 	n.at(n.now + 10*time.Second)
 	p := &overlay.Peer{Node: 20, Instance: 20, Addr: addr(20)}
-	if verdict, refusal, _ := n.HasRoom(p, wire.Chord); verdict != wire.Refused || refusal != wire.Busy {
-		t.Errorf("HasRoom(Chord) = %v, %v, want Refused, Busy", verdict, refusal)
+	if verdict, refusal, _ := n.DecideAdmission(p, wire.Chord); verdict != wire.Refused || refusal != wire.Busy {
+		t.Errorf("DecideAdmission(Chord) = %v, %v, want Refused, Busy", verdict, refusal)
 	}
-	verdict, _, spare := n.HasRoom(p, wire.Join)
+	verdict, _, spare := n.DecideAdmission(p, wire.Join)
 	if verdict != wire.Admitted || !slices.Equal(spare, chords) {
-		t.Errorf("HasRoom(Join) = %v, evicting %v, want Admitted, evicting a random link", verdict, spare)
+		t.Errorf("DecideAdmission(Join) = %v, evicting %v, want Admitted, evicting a random link", verdict, spare)
 	}
 }
 
@@ -251,12 +251,12 @@ func TestNearPeerReplacesFarthest(t *testing.T) {
 		peers = append(peers, p)
 	}
 	n.Rescale()
-	if !n.IsApart() || n.IsFar(peers[0]) || !n.IsFar(peers[2]) {
-		t.Errorf("multi-zone: %t; the peer at 1 ms is far: %t; the one at 40 ms: %t; want true, false, true", n.IsApart(), n.IsFar(peers[0]), n.IsFar(peers[2]))
+	if !n.IsMultiZone() || n.IsFar(peers[0]) || !n.IsFar(peers[2]) {
+		t.Errorf("multi-zone: %t; the peer at 1 ms is far: %t; the one at 40 ms: %t; want true, false, true", n.IsMultiZone(), n.IsFar(peers[0]), n.IsFar(peers[2]))
 	}
-	verdict, _, spare := n.HasRoom(&overlay.Peer{Node: 9, Instance: 9, Addr: addr(9)}, wire.Near)
+	verdict, _, spare := n.DecideAdmission(&overlay.Peer{Node: 9, Instance: 9, Addr: addr(9)}, wire.Near)
 	if verdict != wire.Admitted || !slices.Equal(spare, peers[4:5]) {
-		t.Errorf("HasRoom(Near) = %v, evicting %v, want Admitted, evicting the farthest peer", verdict, spare)
+		t.Errorf("DecideAdmission(Near) = %v, evicting %v, want Admitted, evicting the farthest peer", verdict, spare)
 	}
 }
 

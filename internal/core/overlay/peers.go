@@ -103,16 +103,16 @@ func (o *Overlay) IsFar(p *Peer) bool {
 	return p.Trips >= minTrips && isMuchFarther(p.Latency, o.scale.near)
 }
 
-// IsSure reports whether enough pings have been measured to classify p as near or far.
-func (p *Peer) IsSure() bool { return p.Trips >= minTrips }
+// IsDistanceKnown reports whether enough pings have been measured to classify p as near or far.
+func (p *Peer) IsDistanceKnown() bool { return p.Trips >= minTrips }
 
-// IsApart reports whether the cluster appears to span several zones, because some peers are far and others are
+// IsMultiZone reports whether the cluster appears to span several zones, because some peers are far and others are
 // near. Only then does latency affect the choice of links and parents.
-func (o *Overlay) IsApart() bool { return o.scale.multiZone }
+func (o *Overlay) IsMultiZone() bool { return o.scale.multiZone }
 
-// MayBeApart reports whether this node should measure its links with pings, because their latencies differ widely
+// MayBeMultiZone reports whether this node should measure its links with pings, because their latencies differ widely
 // or because a peer has started to measure.
-func (o *Overlay) MayBeApart() bool { return o.scale.maybeMultiZone || o.scale.peerMeasures }
+func (o *Overlay) MayBeMultiZone() bool { return o.scale.maybeMultiZone || o.scale.peerMeasures }
 
 // IsMeasured reports whether any peer has ever sent a ping to measure its latency to this node.
 func (o *Overlay) IsMeasured() bool { return o.scale.peerMeasures }
@@ -140,7 +140,7 @@ func (o *Overlay) Rescale() {
 		if s.minLatency == 0 || p.Latency < s.minLatency {
 			s.minLatency = p.Latency
 		}
-		if p.IsSure() && (s.near == 0 || p.Longest < s.near) {
+		if p.IsDistanceKnown() && (s.near == 0 || p.Longest < s.near) {
 			s.near = p.Longest
 		}
 	}

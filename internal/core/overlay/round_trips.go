@@ -16,7 +16,7 @@ func (o *Overlay) probeDistance() {
 	if o.scale.multiZone && o.tooFar() == nil || !o.scale.multiZone && !isFarToSome() {
 		return
 	}
-	if o.now < o.probeAt || !o.IsSettled() || o.isPending(wire.Probe) || o.isPending(wire.Near) {
+	if o.now < o.probeAt || !o.IsStable() || o.isPending(wire.Probe) || o.isPending(wire.Near) {
 		return
 	}
 	o.failedProbes++

@@ -45,8 +45,8 @@ const (
 // HasSeeds reports whether the resolvers have returned any address other than this node's own.
 func (o *Overlay) HasSeeds() bool { return len(o.seeds) > 0 }
 
-// LeadsOnlyHere reports whether there is at least one seed, and dialing each seed has led back to this node.
-func (o *Overlay) LeadsOnlyHere() bool {
+// SeedsLeadToSelf reports whether there is at least one seed, and dialing each seed has led back to this node.
+func (o *Overlay) SeedsLeadToSelf() bool {
 	isHere := func(a wire.Addr) bool { h := o.history[a]; return o.self != 0 && h != nil && h.node == o.self }
 	return len(o.seeds) > 0 && !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !isHere(a) })
 }
@@ -59,8 +59,8 @@ func (o *Overlay) HasTriedSeeds() bool {
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isUnreachable(a, 1) })
 }
 
-// AreSeedsMute reports whether every seed has failed to respond to its last two dials.
-func (o *Overlay) AreSeedsMute() bool {
+// AreSeedsUnreachable reports whether every seed has failed to respond to its last two dials.
+func (o *Overlay) AreSeedsUnreachable() bool {
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !o.isUnreachable(a, 2) })
 }
 

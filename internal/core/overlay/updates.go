@@ -8,8 +8,8 @@ func (o *Overlay) Member(node uint64) (m Member, ok bool) {
 	return m, false
 }
 
-// Below returns the number of live members whose ID is lower than node.
-func (o *Overlay) Below(node uint64) int {
+// CountLowerIDs returns the number of live members whose ID is lower than node.
+func (o *Overlay) CountLowerIDs(node uint64) int {
 	n := 0
 	for m := range o.members.all() {
 		if m.Node < node && !m.IsLost {

@@ -19,7 +19,7 @@ func TestBaseIsEquivalentToWrites(t *testing.T) {
 			for _, w := range writes[:20] {
 				n.put(w)
 			}
-			n.Tidy()
+			n.Flush()
 			return n
 		}
 		base := tell().Snapshot(now)
@@ -60,8 +60,8 @@ func TestBaseIsEquivalentToWrites(t *testing.T) {
 // wantSame fails the test if a store that started from a Base differs from one that received every write.
 func wantSame(t *testing.T, seed uint64, when string, begun, told *node) {
 	t.Helper()
-	begun.Tidy()
-	told.Tidy()
+	begun.Flush()
+	told.Flush()
 	if got, want := begun.contents(), told.contents(); got != want {
 		t.Fatalf("seed %d, %s: the store with a base holds\n%s\nwant\n%s", seed, when, got, want)
 	}
@@ -90,6 +90,6 @@ func TestNewBaseIsASnapshot(t *testing.T) {
 	}
 	n.Claim(now, n.origin(2, 1), 0, 2)
 	n.Claim(now, n.origin(3, 1), 0, 3)
-	n.Tidy()
+	n.Flush()
 	wantSame(t, 0, "from a list", newNodeFrom(store.NewBase(records)), newNodeFrom(n.Snapshot(now)))
 }

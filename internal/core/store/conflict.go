@@ -38,7 +38,7 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 			horizon = max(horizon, loser.Horizon)
 		}
 		// After winner expires, it must go on rejecting older values for as long as loser would have. In legacy
-		// mode, Key.ShutOutUntil does that instead.
+		// mode, Key.RejectOlderUntil does that instead.
 		if winner.TTL != 0 && !s.keepsAll && !s.outlasts(winner, keep) {
 			if need := s.protectionNeeded(loser, born); s.outlasts(winner, need) && s.Retains(winner.Key()) {
 				keep = need
@@ -85,7 +85,7 @@ func (s *Store) isRedundant(old, rec *Record) bool {
 	// A tombstone does not age while its node is down, so a copy from a peer may be much older than the copy on
 	// disk. In that case the corrected age is worth persisting.
 	if rec.State != wire.Live {
-		return old.Born-rec.Born < s.tombstoneTTL/24 && (old.Grave == Lapsed) == (rec.Grave == Lapsed)
+		return old.Born-rec.Born < s.tombstoneTTL/24 && (old.Class == Lapsed) == (rec.Class == Lapsed)
 	}
 	return old.TTL == rec.TTL && old.Value() == rec.Value() && s.outlasts(old, old.Keep) == s.outlasts(rec, rec.Keep)
 }

@@ -43,7 +43,7 @@ func TestAfterListsLastWrites(t *testing.T) {
 		w.node, w.wall = 2, int64(w.seq)
 		n.put(w)
 	}
-	n.Tidy()
+	n.Flush()
 	o := n.origin(2, 1)
 	for after, want := range []string{"3c 4b 5a", "3c 4b 5a", "3c 4b 5a", "4b 5a", "5a", ""} {
 		if got := writesAfter(o, uint64(after)); got != want {

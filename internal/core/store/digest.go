@@ -13,15 +13,15 @@ import (
 //     the current value of its key, but no high-water mark accounts for it. This happens when only a part of a
 //     range has arrived, or when the record was sent with the range of another origin.
 
-// Digest returns a hash of the store's contents as of the last Tidy. Replicas with equal digests are in sync.
+// Digest returns a hash of the store's contents as of the last Flush. Replicas with equal digests are in sync.
 func (s *Store) Digest() uint64 { return wire.Hash(s.hash, uint64(s.marks)) }
 
 // Marks returns the number of origins whose high-water marks are part of the digest. See [Store.Counts].
 func (s *Store) Marks() int { return s.marks }
 
-// Tidy completes the work that Put and Claim defer: it sorts writes that arrived out of order and brings the digest
+// Flush completes the work that Put and Claim defer: it sorts writes that arrived out of order and brings the digest
 // up to date. Calling it once per batch is cheaper than doing that work for every record.
-func (s *Store) Tidy() {
+func (s *Store) Flush() {
 	for _, o := range s.unsorted {
 		o.sort()
 	}
@@ -81,12 +81,12 @@ func (s *Store) hashKey(k *Key) {
 
 // isDigested reports whether r contributes to the digest while it is out of order. Expired records and aged
 // tombstones never do.
-func (r *Record) isDigested() bool { return r.State != wire.Expired && r.Grave != Aged }
+func (r *Record) isDigested() bool { return r.State != wire.Expired && r.Class != Aged }
 
 // outOfOrderHash returns the term that an out-of-order record contributes to the digest.
 func outOfOrderHash(rec *Record) uint64 { return wire.Hash(rec.Node, rec.Incarnation, rec.Seq, 1) }
 
-// recheckLater makes Tidy rehash k once the high-water mark of o reaches the sequence number of k's record.
+// recheckLater makes Flush rehash k once the high-water mark of o reaches the sequence number of k's record.
 func (o *Origin) recheckLater(k *Key) {
 	if len(o.recheck) > 2*len(o.outOfOrder)+64 {
 		o.recheck.Keep(func(x due.Item[*Key]) bool {
@@ -96,8 +96,8 @@ func (o *Origin) recheckLater(k *Key) {
 	o.recheck.Push(int64(k.Record.Seq), k)
 }
 
-// HasUncovered reports whether the store holds records of o that are above its high-water mark.
-func (o *Origin) HasUncovered() bool { return len(o.outOfOrder) > 0 }
+// HasOutOfOrder reports whether the store holds records of o that are above its high-water mark.
+func (o *Origin) HasOutOfOrder() bool { return len(o.outOfOrder) > 0 }
 
 // recount updates the digest terms of the origins that recountLater has queued.
 func (s *Store) recount() {

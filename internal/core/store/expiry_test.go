@@ -66,7 +66,7 @@ func TestChangeKinds(t *testing.T) {
 		{write{value: "b"}, store.Updated},
 		{write{value: "b"}, store.Refreshed},
 		{write{deletes: true, ttl: 10}, store.Deleted},
-		{write{deletes: true, ttl: 10}, store.Buried},
+		{write{deletes: true, ttl: 10}, store.AddedDead},
 		{write{value: "b"}, store.Added},
 		{write{value: "older", wall: -100}, store.Unchanged},
 	} {

@@ -27,10 +27,10 @@ type Budget struct {
 
 // classOf returns the garbage-collection class of a record that is about to be stored. An expired record that
 // replaced an entry with a longer TTL has in effect deleted that entry, so it is retained like a tombstone.
-func (s *Store) classOf(r *Record) Grave {
+func (s *Store) classOf(r *Record) GCClass {
 	switch {
 	case r.State == wire.Live:
-		return NoGrave
+		return NotDead
 	case r.State == wire.Tombstone, s.outlasts(r, r.Keep) && s.Retains(r.Key()):
 		return Recent
 	}
@@ -42,7 +42,7 @@ func (s *Store) classOf(r *Record) Grave {
 func (s *Store) scheduleGC(k *Key, at int64) {
 	k.collectAt = max(at, 1)
 	s.schedule(k)
-	class := k.Record.Grave
+	class := k.Record.Class
 	q := &s.dead[class]
 	if len(*q) > 2*s.classCount[class]+64 {
 		q.Keep(func(x due.Item[*Key]) bool { return isCurrent(class, x) })
@@ -64,38 +64,38 @@ func over(n, limit int) bool { return limit > 0 && n > limit }
 
 // isCurrent reports whether x, an item of Store.dead[class], is still valid. An item becomes stale when its key is
 // rewritten, rescheduled or removed.
-func isCurrent(class Grave, x due.Item[*Key]) bool {
-	return x.Value.collectAt == x.At && x.Value.Record.Grave == class
+func isCurrent(class GCClass, x due.Item[*Key]) bool {
+	return x.Value.collectAt == x.At && x.Value.Record.Class == class
 }
 
 // collect handles the dead record of k when its deadline, at, has passed. A recent tombstone becomes an aged one,
 // and any other record is garbage-collected, unless legacy mode still needs it.
 func (s *Store) collect(now, at int64, k *Key) {
 	old := k.Record
-	until := old.RememberedUntil(now, Retention(s.tombstoneTTL))
+	until := old.RetainedUntil(now, Retention(s.tombstoneTTL))
 	if old.State == wire.Expired {
 		until = min(until, After(old.Born, old.Keep))
 	}
 	switch {
-	case s.keepsAll && k.ShutOutUntil > at && old.Grave != Aged:
-		s.scheduleGC(k, min(k.ShutOutUntil, After(at, s.tombstoneTTL)))
-	case old.Grave == Recent && until > now && !s.keepsAll && s.Retains(k.Name()):
+	case s.keepsAll && k.RejectOlderUntil > at && old.Class != Aged:
+		s.scheduleGC(k, min(k.RejectOlderUntil, After(at, s.tombstoneTTL)))
+	case old.Class == Recent && until > now && !s.keepsAll && s.Retains(k.Name()):
 		rec := *old
-		rec.Grave, k.Record = Aged, &rec
+		rec.Class, k.Record = Aged, &rec
 		s.replaced(old, &rec)
 		s.rehash = append(s.rehash, k)
 		s.scheduleGC(k, until)
 	default:
 		s.release(k)
 	}
-	for q := &s.dead[old.Grave]; len(*q) > 0 && !isCurrent(old.Grave, (*q)[0]); {
+	for q := &s.dead[old.Class]; len(*q) > 0 && !isCurrent(old.Class, (*q)[0]); {
 		q.Pop(due.Never) // a stale item would keep its removed key in memory
 	}
 }
 
 // release garbage-collects the dead record of k. If the record was a deletion, it advances Collected.
 func (s *Store) release(k *Key) {
-	if r := k.Record; r.Grave != Lapsed && s.Retains(r.Key()) {
+	if r := k.Record; r.Class != Lapsed && s.Retains(r.Key()) {
 		s.Collected = max(s.Collected, min(r.Stamp.Wall, r.EndedAt()))
 	}
 	s.remove(k)
@@ -106,7 +106,7 @@ func (s *Store) release(k *Key) {
 //
 // If spareLast is true, evict skips a record that is the last of its origin. Evicting that record would remove the
 // origin from the digest, and a peer with a larger budget would then resend the origin's records forever.
-func (s *Store) evict(class Grave, spareLast bool) bool {
+func (s *Store) evict(class GCClass, spareLast bool) bool {
 	for !s.keepsAll {
 		at, k, ok := s.dead[class].Pop(due.Never)
 		switch {
@@ -142,7 +142,7 @@ func (s *Store) Evict(n int) bool {
 		s.dead[Lapsed].Push(x.At, x.Value)
 	}
 	s.spared = nil
-	for _, class := range [...]Grave{Lapsed, Aged, Recent} {
+	for _, class := range [...]GCClass{Lapsed, Aged, Recent} {
 		evicted := 0
 		for evicted < n && s.evict(class, false) {
 			evicted++
@@ -157,9 +157,9 @@ func (s *Store) Evict(n int) bool {
 // Deletions returns the number of records that are retained as deletions, both recent and aged.
 func (s *Store) Deletions() int { return s.classCount[Recent] + s.classCount[Aged] }
 
-// Graves iterates over the tombstones and expired records, except those that came from a Base. It may yield a
+// DeadRecords iterates over the tombstones and expired records, except those that came from a Base. It may yield a
 // record twice.
-func (s *Store) Graves() iter.Seq[*Record] {
+func (s *Store) DeadRecords() iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
 		for _, q := range append(s.dead[:], s.spared) {
 			for _, x := range q {
@@ -178,7 +178,7 @@ func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 		rec.Body = rec.Body.Expired()
 	}
 	old := k.Record
-	rec.Grave = s.classOf(rec)
+	rec.Class = s.classOf(rec)
 	k.Record, k.collectAt = rec, 0
 	s.replaced(old, rec)
 	if old == nil {
@@ -187,7 +187,7 @@ func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 	if rec.State == wire.Live {
 		s.schedule(k)
 	} else {
-		s.scheduleGC(k, rec.RememberedUntil(now, s.tombstoneTTL))
+		s.scheduleGC(k, rec.RetainedUntil(now, s.tombstoneTTL))
 	}
 }
 

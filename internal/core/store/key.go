@@ -16,9 +16,9 @@ import (
 // that the origin wrote in that range, even if another origin has overwritten the key since.
 type Key struct {
 	Record *Record // the current record; never nil
-	// ShutOutUntil is the monotonic time until which an overwritten entry of this key may still be live on another
+	// RejectOlderUntil is the monotonic time until which an overwritten entry of this key may still be live on another
 	// node. In legacy mode, a dead record is not garbage-collected before then.
-	ShutOutUntil int64
+	RejectOlderUntil int64
 
 	// collectAt is the monotonic time at which the dead record is aged or garbage-collected. It is 0 while the
 	// record is live, and -1 once the key has been removed.
@@ -128,18 +128,18 @@ func (w *writers) remove(origin int32) {
 	}
 }
 
-// ShutsOutOlderFor returns how many nanoseconds after now the key must still reject older writes. [due.Never] means
+// RejectsOlderFor returns how many nanoseconds after now the key must still reject older writes. [due.Never] means
 // forever.
-func (k *Key) ShutsOutOlderFor(now int64) int64 {
-	if k.ShutOutUntil == due.Never {
+func (k *Key) RejectsOlderFor(now int64) int64 {
+	if k.RejectOlderUntil == due.Never {
 		return due.Never
 	}
-	return max(0, k.ShutOutUntil-now)
+	return max(0, k.RejectOlderUntil-now)
 }
 
-// Uncovered returns the origin of the key's record if the record is above that origin's high-water mark. Otherwise
+// OutOfOrder returns the origin of the key's record if the record is above that origin's high-water mark. Otherwise
 // it returns nil.
-func (k *Key) Uncovered() *Origin { return k.outOfOrderIn }
+func (k *Key) OutOfOrder() *Origin { return k.outOfOrderIn }
 
 // Writers iterates over the origins that have written the key. It yields the Index of each origin and the sequence
 // number of its latest write to the key.

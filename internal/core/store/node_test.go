@@ -35,10 +35,10 @@ type write struct {
 func newNodeFrom(b *store.Base) *node {
 	n := newNode()
 	n.Begin(b, 0)
-	for _, id := range b.Uncovered() { // the digest needs these origins
-		n.CopyLives(id.Node)
+	for _, id := range b.OutOfOrder() { // the digest needs these origins
+		n.CopyIncarnations(id.Node)
 	}
-	n.Tidy()
+	n.Flush()
 	return n
 }
 
@@ -54,7 +54,7 @@ func (n *node) Expire(now int64) (change store.Change, old *store.Record, ok boo
 
 // origin returns the given origin, adding it if it is unknown.
 func (n *node) origin(id, inc uint64) *store.Origin {
-	n.CopyLives(id)
+	n.CopyIncarnations(id)
 	if o := n.Origin(id, inc); o != nil {
 		return o
 	}
@@ -86,7 +86,7 @@ func (n *node) contents() string {
 	for k := range n.Keys() {
 		r := n.Record(k.Name())
 		lines = append(lines, fmt.Sprintf("%s=%q: write %d of %d/%d, state %d, expires %d, keeps out until %d",
-			r.Key(), r.Value(), r.Seq, r.Node, r.Incarnation, r.State, r.Expires(), max(k.ShutOutUntil, r.Expires())))
+			r.Key(), r.Value(), r.Seq, r.Node, r.Incarnation, r.State, r.Expires(), max(k.RejectOlderUntil, r.Expires())))
 	}
 	for i := range int32(n.Known()) {
 		if o := n.At(i); o.Covered > 0 {

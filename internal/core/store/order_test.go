@@ -48,10 +48,10 @@ func TestArrivalOrderDoesNotMatter(t *testing.T) {
 					n.put(writes[rng.IntN(len(writes))])
 				}
 				if rng.IntN(4) == 0 {
-					n.Tidy()
+					n.Flush()
 				}
 			}
-			n.Tidy()
+			n.Flush()
 		}
 		if got, want := b.contents(), a.contents(); got != want {
 			t.Fatalf("seed %d: one store holds\n%s\nthe other\n%s", seed, got, want)
@@ -76,7 +76,7 @@ func TestDigestShowsEachDifference(t *testing.T) {
 		for _, w := range writes {
 			n.put(w)
 		}
-		n.Tidy()
+		n.Flush()
 		return n.Digest()
 	}
 	names := map[uint64]string{}
@@ -102,13 +102,13 @@ func TestDigestAfterClaim(t *testing.T) {
 		late.put(write{node: 2, seq: seq, key: fmt.Sprint("k", seq)})
 		atOnce.put(write{node: 2, seq: seq, key: fmt.Sprint("k", seq), claims: true})
 	}
-	late.Tidy()
-	atOnce.Tidy()
+	late.Flush()
+	atOnce.Flush()
 	if late.Digest() == atOnce.Digest() {
 		t.Error("before Claim, the digest already equals that of a store with the complete range")
 	}
 	late.Claim(now, late.origin(2, 1), 0, 3)
-	late.Tidy()
+	late.Flush()
 	if got, want := late.Digest(), atOnce.Digest(); got != want {
 		t.Errorf("after the claim, the digest is %x, want %x", got, want)
 	}

@@ -38,13 +38,13 @@ type Origin struct {
 	// writes lists the origin's latest write to each key, sorted by sequence number. It may also contain obsolete
 	// writes: see Write.IsLast.
 	writes []Write
-	late   []Write // writes that arrived out of order, until Tidy merges them into writes
+	late   []Write // writes that arrived out of order, until Flush merges them into writes
 	stale  int     // number of obsolete elements in writes
 	rewritten
 
 	// outOfOrder holds, by name, the keys whose current record is a write of this origin above Covered.
 	outOfOrder map[string]*Key
-	// recheck orders the keys of outOfOrder by sequence number, so that Tidy can find those that Covered has
+	// recheck orders the keys of outOfOrder by sequence number, so that Flush can find those that Covered has
 	// reached.
 	recheck    due.List[*Key]
 	isAdvanced bool   // whether the origin is listed in Store.advanced
@@ -87,8 +87,8 @@ func (n *incarnations) find(inc uint64) (i int, ok bool) {
 	})
 }
 
-// Lives returns all known incarnations of o's node, oldest first. The caller must not modify the slice.
-func (o *Origin) Lives() []*Origin { return o.incarnations.all }
+// Incarnations returns all known incarnations of o's node, oldest first. The caller must not modify the slice.
+func (o *Origin) Incarnations() []*Origin { return o.incarnations.all }
 
 // Wrote reports whether o wrote the current record of k.
 func (o *Origin) Wrote(k *Key) bool {
@@ -256,7 +256,7 @@ func (s *Store) CanDrop(o *Origin) bool {
 // Drop garbage-collects an origin for which [Store.CanDrop] returned true. The caller must not use o afterward. Its
 // Index and Slot may be reused for another origin.
 func (s *Store) Drop(o *Origin) {
-	s.Tidy()
+	s.Flush()
 	for _, w := range o.writes {
 		w.Key.removeWriter(o)
 	}

@@ -8,12 +8,12 @@ import "github.com/grapevine-go/grapevine/internal/wire"
 //
 // The origin's high-water mark advances as usual, so later writes keep flowing through the node. But the node must
 // not tell a peer that a range is complete if it has discarded a write in that range. The store therefore tracks
-// the discarded writes as missing (see [Origin.Lacks]), and the core requests them again when capacity becomes
+// the discarded writes as missing (see [Origin.HasMissingAfter]), and the core requests them again when capacity becomes
 // available.
 
-// PutPassing makes rec, a write of o, available for forwarding without storing it permanently. It returns the
+// PutRelayed makes rec, a write of o, available for forwarding without storing it permanently. It returns the
 // record's key. isNew is false if another write of the same key is already being relayed.
-func (s *Store) PutPassing(rec *Record, o *Origin) (k *Key, isNew bool) {
+func (s *Store) PutRelayed(rec *Record, o *Origin) (k *Key, isNew bool) {
 	k = s.relayed[rec.Key()]
 	if isNew = k == nil; isNew {
 		if s.relayed == nil {
@@ -26,25 +26,25 @@ func (s *Store) PutPassing(rec *Record, o *Origin) (k *Key, isNew bool) {
 		s.addWrite(o, Write{rec.Seq, k})
 	}
 	if isNew || Compare(rec, k.Record) > 0 {
-		s.PassingBytes -= k.size()
+		s.RelayedBytes -= k.size()
 		k.Record = rec
-		s.PassingBytes += k.size()
+		s.RelayedBytes += k.size()
 	}
 	return k, isNew
 }
 
-// Passing returns the named key if it is being relayed without being stored. Otherwise it returns nil.
-func (s *Store) Passing(name string) *Key { return s.relayed[name] }
+// Relayed returns the named key if it is being relayed without being stored. Otherwise it returns nil.
+func (s *Store) Relayed(name string) *Key { return s.relayed[name] }
 
-// DropPassing discards a key that was being relayed, and records its writes as missing.
-func (s *Store) DropPassing(k *Key) {
+// DropRelayed discards a key that was being relayed, and records its writes as missing.
+func (s *Store) DropRelayed(k *Key) {
 	delete(s.relayed, k.Name())
-	s.PassingBytes -= k.size()
+	s.RelayedBytes -= k.size()
 	k.collectAt = -1
 	for index, seq := range k.Writers() {
 		o := s.Copied(index)
 		o.stale++
-		s.AddLack(o, seq)
+		s.AddMissing(o, seq)
 		o.compact()
 	}
 }
@@ -57,8 +57,8 @@ func (k *Key) size() int {
 	return wire.InfoSize(&k.Record.Body)
 }
 
-// AddLack records that write seq of origin o was not stored because the node was at capacity.
-func (s *Store) AddLack(o *Origin, seq uint64) {
+// AddMissing records that write seq of origin o was not stored because the node was at capacity.
+func (s *Store) AddMissing(o *Origin, seq uint64) {
 	if o.missing.to == 0 {
 		s.originsMissing++
 		o.missing.from = seq - 1
@@ -67,9 +67,9 @@ func (s *Store) AddLack(o *Origin, seq uint64) {
 	s.recountLater(o, &o.tally)
 }
 
-// FillLack records that all writes of o in (from, to] have been received, which may shrink the range of writes that
+// FillMissing records that all writes of o in (from, to] have been received, which may shrink the range of writes that
 // were discarded at capacity. It reports whether that range shrank.
-func (s *Store) FillLack(o *Origin, from, to uint64) bool {
+func (s *Store) FillMissing(o *Origin, from, to uint64) bool {
 	switch {
 	case o.missing.to == 0 || from > o.missing.from || to <= o.missing.from:
 		return false
@@ -83,13 +83,13 @@ func (s *Store) FillLack(o *Origin, from, to uint64) bool {
 	return true
 }
 
-// LacksAny reports whether any write that was discarded at capacity is still missing.
-func (s *Store) LacksAny() bool { return s.originsMissing > 0 }
+// HasMissing reports whether any write that was discarded at capacity is still missing.
+func (s *Store) HasMissing() bool { return s.originsMissing > 0 }
 
-// Lacks reports whether a write of o with a sequence number above seq was discarded at capacity and is still
+// HasMissingAfter reports whether a write of o with a sequence number above seq was discarded at capacity and is still
 // missing.
-func (o *Origin) Lacks(seq uint64) bool { return o.missing.to > seq }
+func (o *Origin) HasMissingAfter(seq uint64) bool { return o.missing.to > seq }
 
-// LacksFrom returns the sequence number after which the writes of o must be requested again, because some were
+// MissingFrom returns the sequence number after which the writes of o must be requested again, because some were
 // discarded at capacity. ok is false if no write is missing.
-func (o *Origin) LacksFrom() (seq uint64, ok bool) { return o.missing.from, o.missing.to > 0 }
+func (o *Origin) MissingFrom() (seq uint64, ok bool) { return o.missing.from, o.missing.to > 0 }

@@ -11,7 +11,7 @@ package store
 
 // PutStored adds a record that was restored from disk. Its key must not be in the store yet.
 func (s *Store) PutStored(now int64, rec *Record) Change {
-	s.setRecord(now, &Key{ShutOutUntil: rejectOlderUntil(rec)}, rec)
+	s.setRecord(now, &Key{RejectOlderUntil: rejectOlderUntil(rec)}, rec)
 	return Change{Kind: kindOf(rec, nil), Record: rec, Redundant: true}
 }
 

@@ -20,14 +20,14 @@ func TestStoredRecords(t *testing.T) {
 		want store.ChangeKind
 	}{
 		{stored("lives", 5, 0, now), store.Added}, {stored("dropped", 5, 0, now), store.Added},
-		{stored("over", 5, 10, now-10), store.Buried},
+		{stored("over", 5, 10, now-10), store.AddedDead},
 	} {
 		if got := n.PutStored(now, tt.rec); got.Kind != tt.want {
 			t.Errorf("%s causes a change of kind %d, want %d", tt.rec.Key(), got.Kind, tt.want)
 		}
 	}
 	n.DropStored(n.Key("dropped"))
-	n.Tidy()
+	n.Flush()
 	if n.Len() != 2 || n.Record("dropped") != nil {
 		t.Errorf("%d keys are there, want 2 without the dropped one", n.Len())
 	}
@@ -40,7 +40,7 @@ func TestStoredRecords(t *testing.T) {
 	if change, _ := n.put(write{node: 1, seq: 1, key: "lives", value: "v", wall: 5}); change.Kind != store.Moved {
 		t.Errorf("the same info from its origin causes a change of kind %d, want %d", change.Kind, store.Moved)
 	}
-	if left := n.Key("over"); left.Record.RememberedUntil(now, maxTTL) != now+maxTTL {
-		t.Errorf("the expired record is garbage-collected at %d, want %d", left.Record.RememberedUntil(now, maxTTL), now+maxTTL)
+	if left := n.Key("over"); left.Record.RetainedUntil(now, maxTTL) != now+maxTTL {
+		t.Errorf("the expired record is garbage-collected at %d, want %d", left.Record.RetainedUntil(now, maxTTL), now+maxTTL)
 	}
 }

@@ -25,7 +25,7 @@ func (o *Origin) After(seq uint64) []Write {
 }
 
 // addWrite adds w to the writes of o. Writes nearly always arrive in order. One that does not is set aside until
-// the next Tidy.
+// the next Flush.
 func (s *Store) addWrite(o *Origin, w Write) {
 	o.compact()
 	if n := len(o.writes); n == 0 || o.writes[n-1].Seq < w.Seq {

@@ -61,7 +61,7 @@ func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool
 		return rec.State != wire.Tombstone || rec.TTL == 0 || age < rec.TTL
 	}
 	rec.Born -= c.runTime - from.uptime
-	return rec.RememberedUntil(now.Mono, c.tombstoneTTL) > now.Mono
+	return rec.RetainedUntil(now.Mono, c.tombstoneTTL) > now.Mono
 }
 
 // isLaterInLegacy reports whether rec, which comes from a legacy chunk, replaces old, which comes from a chunk with

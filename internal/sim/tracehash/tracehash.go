@@ -55,7 +55,7 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 	}
 	for _, c := range o.Changes {
 		r := c.Record
-		h = mix(h, pack(c.Kind, r.Grave)|flags(c.Redundant, r.Amended, r.Again)<<16, Identity(r), pack(r.Hops, r.From),
+		h = mix(h, pack(c.Kind, r.Class)|flags(c.Redundant, r.Amended, r.Again)<<16, Identity(r), pack(r.Hops, r.From),
 			uint64(r.Born), uint64(r.Taken), uint64(r.Keep), uint64(r.Horizon))
 	}
 	for i := range o.Events {
