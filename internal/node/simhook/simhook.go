@@ -1,29 +1,30 @@
-// Package simhook defines optional interfaces by which a simulated clock replaces decisions of the Go
-// scheduler: when the goroutines of a node start, and in which order calls of the application enter
-// it. Such a clock can also trace the inputs and outputs of the node's core.
+// Package simhook defines optional interfaces through which a simulated clock makes a node deterministic. Such a
+// clock decides, in place of the Go scheduler, when the node's goroutines start, in which order the application's
+// calls reach the node, and how inputs are batched. It can also trace the inputs and outputs of the node's core.
 package simhook
 
 import "github.com/grapevine-go/grapevine/internal/core"
 
-// Scheduler is an optional interface of a clock.Clock. A node with such a clock starts all its
-// goroutines by Go.
+// Scheduler is an optional interface of a clock.Clock. A node with such a clock starts all its goroutines with the
+// Go method.
 //
-// The methods are safe for concurrent use. Go and Post do not call f before they return, so their
-// caller may hold a lock that f takes.
+// The methods are safe for concurrent use. Go and Post never call f synchronously, so the caller may hold a lock
+// that f acquires.
 type Scheduler interface {
-	// Go runs f on a new goroutine at some later time. It is the n-th goroutine of this name that
-	// the node starts.
+	// Go runs f on a new goroutine at some later time. name and n identify the goroutine: it is the n-th that the
+	// node starts with this name.
 	Go(name string, n uint64, f func())
 
-	// Post runs f soon. It passes a command to the node without waiting for a result. f must not block.
+	// Post schedules f, which passes a command to the node. Post does not wait for f, and f must not block.
 	//
-	// Commands take effect in call order, whichever goroutines post them. what, key and value describe
-	// the command. With them, a Scheduler can give a fixed order to concurrent commands whose callers cannot
-	// observe it: "sync", "catch up" and "gossip" may be delayed, and two "register" may change places.
+	// Commands take effect in call order, whichever goroutines post them. The arguments what, key and value
+	// describe the command. They let the Scheduler put concurrent commands in a fixed order where the callers
+	// cannot tell the difference: "sync", "catch up" and "gossip" may be delayed, and two "register" commands may
+	// be swapped.
 	Post(what, key, value string, f func())
 
-	// Gate blocks until it is the caller's turn to return from a call that has waited. what describes the
-	// call.
+	// Gate blocks until the Scheduler lets the caller proceed. A blocking method of the node calls it just before
+	// returning, so that callers resume in a deterministic order. what names the method.
 	Gate(what string)
 }
 
@@ -37,16 +38,18 @@ type Batcher interface {
 	More(flush func()) bool
 }
 
-// Of returns the Scheduler of a clock, nil if the clock has none.
+// Of returns clock as a Scheduler, or nil if it does not implement the interface.
 func Of(clock any) Scheduler {
 	s, _ := clock.(Scheduler)
 	return s
 }
 
-// Times is an optional interface of a clock.Clock whose wall time can jump while its monotonic time
-// does not. Only package time can create a time.Time that shows this.
+// Times is an optional interface of a clock.Clock whose wall time can jump independently of its monotonic time.
+// Clock.Now cannot report such a jump, because only package time can create a time.Time whose two readings
+// disagree.
 type Times interface {
-	// Times returns the time in nanoseconds: mono since an arbitrary instant, wall since the Unix epoch.
+	// Times returns the monotonic time, in nanoseconds since an arbitrary instant, and the wall time, in
+	// nanoseconds since the Unix epoch.
 	Times() (mono, wall int64)
 }
 
@@ -55,6 +58,6 @@ type Tracer interface {
 	// Begin is called before the node starts, with the configuration of its core.
 	Begin(cfg core.Config)
 
-	// Step is called by the node's loop after each step of its core. It must not keep its arguments.
+	// Step is called by the node's event loop after each step of the core. It must not retain its arguments.
 	Step(now core.Now, in *core.Input, out *core.Outputs)
 }

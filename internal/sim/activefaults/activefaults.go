@@ -8,11 +8,11 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// Set is a schedule with the state of its faults. It must be used from one goroutine at a time.
+// A Set holds the faults of a schedule and tracks which of them are active. It is not safe for concurrent use.
 type Set struct {
 	faults fault.Schedule
 	active []bool
-	off    []bool // phase of a flapping fault without effect
+	off    []bool // whether a flapping fault is in the phase where it has no effect
 	groups []int
 }
 
@@ -46,8 +46,8 @@ func (l *Set) End(i int) bool {
 	return was
 }
 
-// Toggle switches the effect of the i-th fault, a Flap or ResolverFlap, on or off. It reports whether
-// the fault is active.
+// Toggle switches the effect of the i-th fault, which must be a Flap or ResolverFlap, on or off. It reports whether
+// the fault is still active.
 func (l *Set) Toggle(i int) bool {
 	l.off[i] = !l.off[i]
 	return l.active[i]
@@ -56,8 +56,8 @@ func (l *Set) Toggle(i int) bool {
 // Any reports whether any fault is active.
 func (l *Set) Any() bool { return slices.Contains(l.active, true) }
 
-// Each calls f for each active fault of a kind that affects the node, or for all of that kind if
-// node is -1. A fault without nodes affects all nodes.
+// Each calls f for each active fault of kind k that affects the node, or for all active faults of kind k if node is
+// -1. A fault that lists no nodes affects all nodes.
 func (l *Set) Each(k fault.Kind, node int, f func(*fault.Fault)) {
 	for i := range l.faults {
 		x := &l.faults[i]
@@ -67,19 +67,19 @@ func (l *Set) Each(k fault.Kind, node int, f func(*fault.Fault)) {
 	}
 }
 
-// Has reports whether there is any such fault.
+// Has reports whether an active fault of kind k affects the node, or any node if node is -1.
 func (l *Set) Has(k fault.Kind, node int) (has bool) {
 	l.Each(k, node, func(*fault.Fault) { has = true })
 	return has
 }
 
-// Most returns the greatest Amount of these faults, 0 if there are none.
+// Most returns the largest Amount among the active faults of kind k that affect the node, or 0 if there are none.
 func (l *Set) Most(k fault.Kind, node int) (amount float64) {
 	l.Each(k, node, func(f *fault.Fault) { amount = max(amount, f.Amount) })
 	return amount
 }
 
-// Least returns the smallest Amount of these faults, 0 if there are none.
+// Least returns the smallest Amount among the active faults of kind k that affect the node, or 0 if there are none.
 func (l *Set) Least(k fault.Kind, node int) (amount float64) {
 	l.Each(k, node, func(f *fault.Fault) {
 		if amount == 0 || f.Amount < amount {
@@ -89,15 +89,15 @@ func (l *Set) Least(k fault.Kind, node int) (amount float64) {
 	return amount
 }
 
-// Sum returns the sum of their Amounts.
+// Sum returns the total Amount of the active faults of kind k that affect the node.
 func (l *Set) Sum(k fault.Kind, node int) (amount float64) {
 	l.Each(k, node, func(f *fault.Fault) { amount += f.Amount })
 	return amount
 }
 
-// Parts combines all active partitions and flaps in a network with the given number of nodes. It
-// returns the number of the part for each node. Parts are numbered in the order of their first
-// nodes. The slice is valid until the next call.
+// Parts combines all active Partition and Flap faults, and returns the group of each of the given number of nodes.
+// Two nodes are in the same group if no fault separates them. Groups are numbered from 0 in the order of their
+// first nodes. The result is valid until the next call.
 func (l *Set) Parts(nodes int) []int {
 	l.groups = l.groups[:0]
 	for range nodes {
@@ -130,17 +130,17 @@ func renumber(groups []int) {
 	}
 }
 
-// Network is what faults of the network affect.
+// Network is a simulated network to which a Set can apply its faults.
 type Network interface {
-	Heal() // ends all cuts
+	Heal() // removes the partition and all one-way blocks
 	Partition(part func(node int) int)
 	OneWay(from, to []int)
 	SetLoss(stream, datagram float64)
 	Slow(node int, factor float64)
-	SetBandwidth(node int, rate float64) // 0: unlimited
+	SetBandwidth(node int, rate float64) // in bytes per second, or 0 for no limit
 }
 
-// Cut replaces all cuts in a network by those of the active faults.
+// Cut replaces the partition and one-way blocks of n with those of the active faults.
 func (l *Set) Cut(n Network, nodes int) {
 	parts := l.Parts(nodes)
 	n.Heal()
@@ -148,8 +148,8 @@ func (l *Set) Cut(n Network, nodes int) {
 	l.Each(fault.OneWay, -1, func(f *fault.Fault) { n.OneWay(f.Nodes, f.To) })
 }
 
-// Disturb sets losses, latencies and bandwidths to those of the active faults. The network loses the given
-// shares of frames without any fault.
+// Disturb sets the loss rates, latency factors and bandwidths of n according to the active faults. stream and
+// datagram are the loss rates that the network has when no fault is active.
 func (l *Set) Disturb(n Network, nodes int, stream, datagram float64) {
 	n.SetLoss(max(stream, l.Most(fault.Loss, -1)), max(datagram, l.Most(fault.Datagrams, -1)))
 	for i := range nodes {

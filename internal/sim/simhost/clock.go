@@ -12,11 +12,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
 )
 
-// Clock is the clock of a run, and its scheduler. The time of a World begins at the time of the bubble.
+// Clock is the clock and the scheduler of a run. It starts at the time that the synctest bubble had when the World
+// was created.
 //
-// A node reads its monotonic and its wall clock by Times. Other callers use Now, whose time.Time
-// cannot show a wall clock that was set back next to a monotonic clock that was not. So Now stands
-// still until the wall clock has caught up.
+// A gossip node reads the monotonic and wall clocks separately, with Times. Other callers use Now. A time.Time
+// cannot represent a wall clock that was set back while the monotonic clock kept going, so after such a jump Now
+// stands still until the wall clock has caught up.
 type Clock struct{ r *Run }
 
 var (
@@ -58,7 +59,7 @@ func (c Clock) Begin(cfg core.Config) {
 	}
 }
 
-// Step logs an input of a core and its output.
+// Step adds one step of a core to the log and reports it to Options.OnStep.
 func (c Clock) Step(now core.Now, in *core.Input, out *core.Outputs) {
 	r := c.r
 	r.w.mu.Lock()
@@ -86,9 +87,9 @@ func (c Clock) Now() time.Time {
 type timer struct {
 	r         *Run
 	id        uint64
-	scheduled uint64 // number of times it was scheduled
+	scheduled uint64 // number of calls to schedule; only the latest event fires the timer
 	f         func()
-	at        int64 // due time by the host's monotonic clock
+	at        int64 // due time on the host's monotonic clock
 	armed     bool
 }
 
@@ -116,7 +117,7 @@ func (t *timer) Reset(d time.Duration) bool {
 	return was
 }
 
-// clear stops the timer, and reports whether it was armed. mu is held.
+// clear stops the timer and reports whether it was armed. The caller must hold World.mu.
 func (t *timer) clear() bool {
 	was := t.armed
 	if was {
@@ -126,7 +127,7 @@ func (t *timer) clear() bool {
 	return was
 }
 
-// set arms the timer to fire in d. mu is held.
+// set arms the timer to fire after d. The caller must hold World.mu.
 func (t *timer) set(d time.Duration) {
 	if t.r.dead {
 		return
@@ -138,7 +139,7 @@ func (t *timer) set(d time.Duration) {
 	t.schedule()
 }
 
-// schedule queues an event at the time at which the timer is due, given the clock's current rate.
+// schedule queues an event for the time at which the timer is due, given the current drift of the host's clock.
 func (t *timer) schedule() {
 	t.scheduled++
 	turn, net := t.scheduled, t.r.w.net
@@ -150,7 +151,7 @@ func (t *timer) schedule() {
 	})
 }
 
-// setClock sets the clocks of a host, and reschedules its timers. mu is held.
+// setClock sets the offset and drift of a host's clock and reschedules its timers. The caller must hold w.mu.
 func (w *World) setClock(host int, offset time.Duration, drift float64) {
 	w.net.SetClock(host, offset, drift)
 	if r := w.hosts[host].run; r != nil {

@@ -6,7 +6,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// driver finishes blocked calls when the network reports events. Its methods are called with World.mu held.
+// driver implements simnet.Driver. It unblocks the calls that wait for network events. Its methods are called with
+// World.mu held.
 type driver World
 
 func (d *driver) run(host int) *Run { return d.hosts[host].run }
@@ -21,7 +22,7 @@ func (d *driver) Dialed(host int, dial uint64, id simnet.ID) {
 	k := r.endpoint.dials[dial]
 	delete(r.endpoint.dials, dial)
 	c := r.newConn(id)
-	if k.over || r.endpoint.closed && k.port == nil { // the caller has given up
+	if k.over || r.endpoint.closed && k.port == nil { // the dial was canceled, or the transport was closed
 		c.shut()
 		return
 	}
@@ -51,7 +52,7 @@ func (d *driver) Accepted(host int, id simnet.ID) {
 	delete(d.ports, c.link)
 	l := e.listenerAt(port)
 	switch way, _ := d.net.Direction(host, id); {
-	case way.Stream && l == nil, !way.Stream && (e.closed || len(e.listeners) > 0 && !e.links): // unwanted
+	case way.Stream && l == nil, !way.Stream && (e.closed || len(e.listeners) > 0 && !e.links): // nothing accepts this connection
 		c.shut()
 	case way.Stream:
 		c.startStream(1, port)
@@ -100,7 +101,7 @@ func (d *driver) Down(host int, id simnet.ID, broken bool) {
 	c.onEnd()
 }
 
-// transmit sends a frame on a link, subject to Options.Rule. mu is held.
+// transmit sends a frame on a link, after letting Options.Rule drop or delay it. The caller must hold w.mu.
 func (w *World) transmit(c *conn, frame []byte) {
 	host, drop, late := c.run.host.id, false, time.Duration(0)
 	if w.opts.Rule != nil {

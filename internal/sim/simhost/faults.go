@@ -10,14 +10,16 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// Lifecycle starts and stops the runs of hosts for faults.
+// A Lifecycle stops and starts hosts when faults such as fault.Crash begin and end.
 type Lifecycle interface {
-	Crash(host int, silence, wipe bool) // end the host's run, if it is up
-	Start(host int)                     // start the next run, unless another fault keeps the host down
+	// Crash stops the host if it is up. With silence, its peers are not notified. With wipe, its store is erased.
+	Crash(host int, silence, wipe bool)
+	// Start starts the host again. It is called when no fault keeps the host down any more.
+	Start(host int)
 }
 
-// Schedule adds a fault that begins and ends at its times. Faults that begin at the same instant do
-// so in the order of the calls.
+// Schedule adds a fault that begins at f.At and lasts for f.For. Faults that begin at the same instant begin in the
+// order in which they were scheduled.
 func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 	w.Locked(func() {
 		i := w.faults.Add(f)
@@ -25,7 +27,7 @@ func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 	})
 }
 
-// beginFault starts a fault. mu is held.
+// beginFault starts the i-th fault and schedules its end. The caller must hold w.mu.
 func (w *World) beginFault(i int, life Lifecycle) {
 	f := w.faults.Fault(i)
 	w.faults.Begin(i)
@@ -49,7 +51,7 @@ func (w *World) beginFault(i int, life Lifecycle) {
 	w.net.After(f.For, func() { w.endFault(i, life) })
 }
 
-// flap applies a flapping fault, and schedules its next change until the fault ends.
+// flap applies the current phase of a flapping fault, and schedules the next phase unless the fault ends first.
 func (w *World) flap(i int) {
 	w.applyFaults()
 	f := w.faults.Fault(i)
@@ -61,7 +63,7 @@ func (w *World) flap(i int) {
 	}
 }
 
-// endFault ends a fault. mu is held.
+// endFault ends the i-th fault. The caller must hold w.mu.
 func (w *World) endFault(i int, life Lifecycle) {
 	f := w.faults.Fault(i)
 	w.faults.End(i)
@@ -86,10 +88,11 @@ func (w *World) endFault(i int, life Lifecycle) {
 	}
 }
 
-// async calls f as an event of its own, with nothing locked.
+// async schedules a separate event that calls f on a new goroutine, so that f runs without w.mu.
 func (w *World) async(f func()) { w.net.After(0, func() { go f() }) }
 
-// updateSynced makes stores remember what a crash leaves while a fault.StoreLost concerns them.
+// updateSynced takes a snapshot of each store that a fault.StoreLost has begun to affect, and drops the snapshots
+// of unaffected stores. A crash rolls a store back to its snapshot.
 func (w *World) updateSynced() {
 	for _, h := range w.hosts {
 		switch lost := w.faults.Has(fault.StoreLost, h.id); {
@@ -101,9 +104,9 @@ func (w *World) updateSynced() {
 	}
 }
 
-// ApplyFaults applies all active faults to a network, on top of the loss that it has without faults.
-// With resets, links that lost something to a cut end once it is healed. The caller applies faults
-// of clocks and paused hosts.
+// ApplyFaults applies the active network faults in a to n. stream and datagram are the loss rates that the network
+// has when no fault is active. If resets is true, links that lost data to a partition are broken once the partition
+// heals. The caller must apply faults of the hosts themselves, such as clock changes and pauses.
 func ApplyFaults(n *simnet.Net, a *activefaults.Set, hosts int, stream, datagram float64, resets bool) {
 	a.Cut(n, hosts)
 	if resets {
@@ -142,7 +145,7 @@ func (w *World) applyFaults() {
 	}
 }
 
-// SetLoss sets the share of frames that the network loses without any fault.
+// SetLoss sets the loss rates that the network has when no fault is active; see [simnet.Net.SetLoss].
 func (w *World) SetLoss(stream, datagram float64) {
 	w.lock()
 	defer w.unlock()

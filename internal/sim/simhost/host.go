@@ -13,48 +13,50 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// Host is a simulated machine. Its goroutines run one after the other.
+// Host is a simulated machine. The World wakes its goroutines one at a time.
 type Host struct {
 	w     *World
 	id    int
-	store *store // survives runs
+	store *store // persists across restarts
 	run   *Run   // nil if the host is down
-	runs  []*Run // runs that have not ended
+	runs  []*Run // runs whose function has not returned yet, including crashed runs
 
-	trace   uint64        // hash of the inputs and outputs of its cores
-	lastNow time.Duration // latest time returned by Clock.Now, since the start of the World
+	trace   uint64        // hash of the inputs and outputs of the gossip nodes on this host
+	lastNow time.Duration // latest time that Clock.Now returned, measured from the start of the World
 
-	// Effects of active faults.
+	// The remaining fields hold the effects of the active faults.
 	down   int // number of faults that keep the host down
 	offset time.Duration
 	drift  float64
 	paused bool
-	busy   float64 // seconds that an event takes
+	busy   float64 // processor time of each event, in seconds
 }
 
-// Run is one run of a host, from its start to its end or crash.
+// A Run is one simulated process on a host, from its start until it exits or crashes.
 type Run struct {
 	w    *World
 	host *Host
-	n    int // number among the runs of the host, from 1
+	n    int // 1 for the first run of the host, 2 for the next, and so on
 	ctx  context.Context
 	stop context.CancelFunc
-	done chan struct{} // closed when the function of the run has returned
+	done chan struct{} // closed when the function passed to Host.Start has returned
 
 	// World.mu guards the following fields.
-	begun      bool // the function of the run was called
-	dead       bool // the run has ended or crashed; its goroutines have no effect any more
-	ended      bool // the function has returned, or will never be called
-	err        error
-	joins      []func()       // called when the function has returned, for Join
-	timers     []*timer       // pending
-	starting   []*func()      // goroutines that have not started yet
-	delayed    []*delayedTask // calls of delay that are still pending
-	writes     []*write       // writes to the store in progress
-	posts      []*post        // pending calls of Post, in call order; one task is scheduled while there are any
+	begun    bool // the function passed to Host.Start has been called
+	dead     bool // the run was halted or has crashed, so its goroutines have no further effect
+	ended    bool // the function passed to Host.Start has returned, or will never be called
+	err      error
+	joins    []func()       // callbacks of Join, called when ended is set
+	timers   []*timer       // armed timers
+	starting []*func()      // goroutines that have not started yet
+	delayed  []*delayedTask // pending tasks of the delay method
+	writes   []*write       // store writes in progress
+	// posts holds the pending calls of Post, in call order. While it is not empty, exactly one task is scheduled to
+	// run the next post.
+	posts      []*post
 	timersMade uint64
-	waiting    []*call // blocked calls
-	turns      uint64  // number of turns taken
+	waiting    []*call // blocked calls, which fail if the run crashes
+	turns      uint64  // number of calls that takeTurn has executed
 	queued     map[callKey][]*queuedCall
 	endpoint   endpoint
 }
@@ -62,9 +64,9 @@ type Run struct {
 // Name returns the name of a host, such as "n0".
 func Name(host int) string { return "n" + strconv.Itoa(host) }
 
-// Start starts a run of a host that is down. It calls f on a goroutine of the run; goroutines started from
-// there belong to the run as well. The run is over when f has returned. The run's context is cancelled when
-// the run should end. If the world has been stopped, Start does not return but ends the goroutine.
+// Start starts a new run on a host that is down, and calls f on a new goroutine. Goroutines that f starts also
+// belong to the run. f should return when the run's context is canceled. If the World has been stopped, Start calls
+// runtime.Goexit.
 func (h *Host) Start(f func(r *Run) error) *Run {
 	w := h.w
 	w.lock()
@@ -90,7 +92,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 	return r
 }
 
-// end records that the function of the run has returned. mu is held.
+// end records that the run's function has returned err. The caller must hold World.mu.
 func (r *Run) end(err error) {
 	r.ended, r.err = true, err
 	h := r.host
@@ -102,10 +104,10 @@ func (r *Run) end(err error) {
 	r.joins = nil
 }
 
-// errExited is the error of a run whose function ended its goroutine.
+// errExited is the result of a run whose function called runtime.Goexit.
 var errExited = errors.New("called runtime.Goexit")
 
-// Count returns the number of runs that the host has started, and of its links.
+// Count returns how many times the host has been started, and how many open links it has.
 func (h *Host) Count() (runs, links int) {
 	h.w.lock()
 	defer h.w.mu.Unlock()
@@ -113,41 +115,41 @@ func (h *Host) Count() (runs, links int) {
 	return h.w.net.Boots(h.id), links
 }
 
-// Run returns the current run of the host, nil if it is down.
+// Run returns the current run of the host, or nil if the host is down.
 func (h *Host) Run() *Run {
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
 	return h.run
 }
 
-// withLabels calls f with the profiler label of the run on the current goroutine.
+// withLabels sets the run's profiler labels on the current goroutine and calls f.
 func (r *Run) withLabels(f func()) {
 	pprof.SetGoroutineLabels(r.ctx)
 	f()
 }
 
-// Context returns a context that is cancelled when the run should end.
+// Context returns a context that is canceled when the run should stop.
 func (r *Run) Context() context.Context { return r.ctx }
 
-// Number returns the number of the run among those of its host, from 1.
+// Number returns 1 for the first run of a host, 2 for the next, and so on.
 func (r *Run) Number() int { return r.n }
 
-// Ended reports whether the function of the run has returned, and its error.
+// Ended reports whether the run's function has returned and, if so, its error.
 func (r *Run) Ended() (bool, error) {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	return r.ended, r.err
 }
 
-// Done returns a channel that is closed when the function of the run has returned.
+// Done returns a channel that is closed when the run's function has returned.
 func (r *Run) Done() <-chan struct{} { return r.done }
 
-// End cancels the context of the run. Join waits for the run to end.
+// End asks the run to stop by canceling its context. Use Join to wait for it.
 func (r *Run) End() { r.stop() }
 
-// Join waits until the function of the run has returned, closes what it left open, and returns its
-// error. Goroutines that wait for the same run continue one after the other, in the order of their
-// calls. If the world is stopped, Join ends the goroutine.
+// Join waits until the run's function has returned, closes any connections that it left open, and returns its
+// error. Goroutines that wait for the same run resume one at a time, in call order. If the World is stopped, Join
+// calls runtime.Goexit.
 func (r *Run) Join() error {
 	r.w.block(false, func(done func()) {
 		over := func() {
@@ -166,8 +168,8 @@ func (r *Run) Join() error {
 	return err
 }
 
-// Crash ends the run like the crash of a process: links break, the store keeps what survives a crash, and
-// nothing that its goroutines still do has an effect. With silence, peers are not notified.
+// Crash simulates a crash of the process. Its links close, the store keeps only what would survive a crash, and its
+// goroutines have no further effect. If silence is true, peers are not notified.
 func (r *Run) Crash(silence bool) {
 	w := r.w
 	w.lock()
@@ -198,14 +200,14 @@ func (h *Host) Silence() {
 	}
 }
 
-// Halt closes what a run has left open. Its function must have returned.
+// Halt closes any connections that the run left open. The run's function must have returned.
 func (r *Run) Halt() {
 	r.w.lock()
 	defer r.w.unlock()
 	r.halt()
 }
 
-// halt is Halt. mu is held.
+// halt implements Halt. The caller must hold World.mu.
 func (r *Run) halt() {
 	if !r.dead {
 		r.disconnect()
@@ -213,8 +215,8 @@ func (r *Run) halt() {
 	}
 }
 
-// disconnect ends the links and streams of a process that has ended. It first sends what the process has
-// written to streams, as the kernel does. mu is held.
+// disconnect closes the links and streams of a process that has exited. Like a kernel, it first sends the data that
+// is still buffered in streams. The caller must hold World.mu.
 func (r *Run) disconnect() {
 	for _, id := range slices.Sorted(maps.Keys(r.endpoint.conns)) {
 		if c := r.endpoint.conns[id]; c.stream != nil && len(c.stream.out) > 0 {
@@ -224,7 +226,7 @@ func (r *Run) disconnect() {
 	r.w.net.Crash(r.host.id)
 }
 
-// kill ends the run. mu is held.
+// kill marks the run as dead, fails its blocked calls and cancels its context. The caller must hold World.mu.
 func (r *Run) kill() {
 	r.dead = true
 	if r.host.run == r {
@@ -237,7 +239,7 @@ func (r *Run) kill() {
 		c.finish(errDead)
 	}
 	for _, b := range r.starting {
-		go r.withLabels(*b) // somebody may wait for them
+		go r.withLabels(*b) // start it anyway, because another goroutine may be waiting for it
 	}
 	r.waiting, r.timers, r.starting, r.delayed, r.writes, r.queued = nil, nil, nil, nil, nil, nil
 	for _, c := range r.endpoint.conns {
@@ -246,14 +248,14 @@ func (r *Run) kill() {
 		}
 	}
 	for _, p := range r.posts {
-		go p.f() // it has no effect any more, but its caller may wait for an answer
+		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}
 	r.posts = nil
 	r.stop()
 }
 
-// task calls f in d, with mu held, unless the run has ended by then. Tasks of the same class and
-// instant are ordered by a hash of name and number.
+// task schedules f to run after d with World.mu held, unless the run is dead by then. Tasks with the same class and
+// instant are ordered by a hash of name and n.
 func (r *Run) task(d time.Duration, c simnet.Class, name string, n uint64, f func()) {
 	r.w.net.Task(d, c, r.host.id, simnet.NameKey(name, n), func() {
 		r.w.log.nameStep(name)
@@ -261,18 +263,18 @@ func (r *Run) task(d time.Duration, c simnet.Class, name string, n uint64, f fun
 	})
 }
 
-// delayedTask is a pending call of the method delay.
+// delayedTask is a task that Run.delay has scheduled and that has not run yet.
 type delayedTask struct {
 	at   time.Duration
 	name string
 	f    func()
 }
 
-// delay is task with number 0, for tasks that may share a name. Of those due at the same instant,
-// the one that was scheduled first is called first.
+// delay is like task, but allows several pending tasks with the same name. If they are due at the same instant,
+// they run in the order in which they were scheduled.
 func (r *Run) delay(d time.Duration, c simnet.Class, name string, f func()) {
 	r.delayed = append(r.delayed, &delayedTask{r.w.net.Now() + d, name, f})
-	r.task(d, c, name, 0, func() { // the queue cannot tell tasks of one name apart
+	r.task(d, c, name, 0, func() { // the event queue cannot order tasks with equal keys, so pick the earliest here
 		next := -1
 		for i, l := range r.delayed {
 			if l.name == name && (next < 0 || l.at < r.delayed[next].at) {
@@ -289,7 +291,7 @@ func (r *Run) delay(d time.Duration, c simnet.Class, name string, f func()) {
 func (r *Run) Go(name string, n uint64, f func()) {
 	r.w.lock()
 	defer r.w.unlock()
-	if r.dead { // the order no longer matters
+	if r.dead { // a dead run has no effect, so scheduling order does not matter
 		go r.withLabels(f)
 		return
 	}
@@ -300,7 +302,7 @@ func (r *Run) Go(name string, n uint64, f func()) {
 	})
 }
 
-// Gate implements simhook.Scheduler: it returns when it is the caller's turn.
+// Gate implements simhook.Scheduler. It blocks until the World wakes the caller in a step of its own.
 func (r *Run) Gate(what string) {
 	_ = r.takeTurn(context.Background(), simnet.Leave, what+"\x00\x00", 0, func(*call) bool { return true })
 }

@@ -7,19 +7,21 @@ import (
 	"syscall"
 )
 
-// Listener accepts streams dialled to a port of a run. World.mu guards its fields.
+// Listener is a net.Listener that accepts the streams dialed to one port of a run. World.mu guards its fields.
 type Listener struct {
 	r       *Run
-	port    int     // 0: all ports that have no listener of their own
+	port    int     // 0 for the listener that serves all ports without their own listener
 	backlog []*conn // streams that Accept has not returned yet
 	accepts []*call // blocked calls of Accept
 }
 
 var _ net.Listener = (*Listener)(nil)
 
-// Listen makes the run accept streams to a port until the Listener is closed, or with port 0, those to all
-// ports without a listener of their own. The run then accepts links only if Accept of its Transport was
-// called, so that a link to a host that only listens ends at once.
+// Listen accepts streams on a port until the Listener is closed. Port 0 stands for all ports that have no listener
+// of their own.
+//
+// While a run has a listener, it accepts links only if Transport.Accept has been called. A link to a host that only
+// serves streams is therefore closed immediately.
 func (r *Run) Listen(port int) (*Listener, error) {
 	r.w.lock()
 	defer r.w.unlock()
@@ -31,7 +33,7 @@ func (r *Run) Listen(port int) (*Listener, error) {
 	return l, nil
 }
 
-// listenerAt returns the listener of a port, nil if there is none. mu is held.
+// listenerAt returns the listener that serves a port, or nil if there is none. The caller must hold World.mu.
 func (e *endpoint) listenerAt(port int) *Listener {
 	if l := e.listeners[port]; l != nil {
 		return l
@@ -39,7 +41,7 @@ func (e *endpoint) listenerAt(port int) *Listener {
 	return e.listeners[0]
 }
 
-// add takes in a stream. mu is held.
+// add queues an incoming stream and wakes one blocked Accept. The caller must hold World.mu.
 func (l *Listener) add(c *conn) {
 	l.backlog = append(l.backlog, c)
 	if takers := l.accepts; len(takers) > 0 {
@@ -48,14 +50,16 @@ func (l *Listener) add(c *conn) {
 	}
 }
 
-// open reports whether Close was not called. mu is held.
+// open reports whether the listener has not been closed. The caller must hold World.mu.
 func (l *Listener) open() bool { return l.r.endpoint.listeners[l.port] == l }
 
 // Addr returns the address of the host, with the port if there is one.
 func (l *Listener) Addr() net.Addr { return atPort(Addr(l.r.host.id), l.port) }
 
-// Accept returns the next stream. Any number of goroutines may call it at once. After a crash it waits until
-// the application has closed the Listener or ended, since some servers end the process if Accept fails.
+// Accept returns the next incoming stream. It is safe for concurrent use.
+//
+// After a simulated crash, Accept does not fail until the application closes the Listener or returns. Some servers
+// exit the process when Accept fails, which would terminate the test.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		if c, err := l.next(); c != nil || err != nil {
@@ -64,7 +68,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// next waits for a stream. It returns nil if another goroutine has taken it.
+// next waits for an incoming stream. It returns nil, nil if another goroutine took the stream first.
 func (l *Listener) next() (net.Conn, error) {
 	w := l.r.w
 	err := l.r.await("accept", uint64(l.port), func(k *call) bool {
@@ -97,7 +101,7 @@ func (l *Listener) next() (net.Conn, error) {
 	return c.stream, nil
 }
 
-// Close makes Accept return an error, and closes the streams that it has not returned.
+// Close makes Accept return an error, and closes the streams that have not been accepted yet.
 func (l *Listener) Close() error {
 	w := l.r.w
 	w.lock()

@@ -10,20 +10,21 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// Log records all steps of a World in order: enough of each to compare two runs, and the names of tasks.
+// Log records all steps of a World in order. It keeps enough of each step to compare two simulations and to
+// describe where they differ.
 type Log struct {
 	steps []step
 	hash  uint64
-	races map[int]bool // see markRace
+	races map[int]bool // steps during which several goroutines called Post on one node
 	count atomic.Int64 // len(steps), for concurrent readers
 }
 
-// step is an event, and what it caused.
+// step records one event and its effects.
 type step struct {
 	simnet.Event
-	name  string // of its task; "" if it has none
-	cores uint64 // hash of what the cores did
-	raced bool   // it executes a post whose position the Go scheduler may have decided
+	name  string // name of the task, or empty if the event is not a task
+	cores uint64 // hash of the inputs and outputs of the cores during this step
+	raced bool   // the step ran a Post call whose order may depend on the Go scheduler
 }
 
 func (l *Log) record(h simnet.Event) {
@@ -34,7 +35,7 @@ func (l *Log) record(h simnet.Event) {
 
 func (l *Log) nameStep(name string) { l.steps[len(l.steps)-1].name = name }
 
-// markRace records that several goroutines have posted to one node after the given number of steps.
+// markRace records that several goroutines called Post on one node when the log had the given number of steps.
 func (l *Log) markRace(steps int) {
 	if l.races == nil {
 		l.races = make(map[int]bool)
@@ -42,7 +43,8 @@ func (l *Log) markRace(steps int) {
 	l.races[steps] = true
 }
 
-// namePost describes the current step, which executes a post that was called after the given number of steps.
+// namePost names the current step after the Post call that it runs. steps is the length that the log had when Post
+// was called.
 func (l *Log) namePost(name string, steps int) {
 	s := &l.steps[len(l.steps)-1]
 	s.name, s.raced = name, l.races[steps]
@@ -59,13 +61,13 @@ func (l *Log) addCoreHash(hash uint64) {
 // Hash returns a hash of all steps.
 func (l *Log) Hash() uint64 { return l.hash }
 
-// Steps is Len for concurrent use.
+// Steps is like Len, but safe for concurrent use.
 func (l *Log) Steps() int { return int(l.count.Load()) }
 
 // Len returns the number of steps.
 func (l *Log) Len() int { return len(l.steps) }
 
-// Diff describes the first step in which two runs differ. It returns "" if there is none.
+// Diff describes the first step in which two logs differ. It returns "" if they are equal.
 func (l *Log) Diff(m *Log) string {
 	for i := range max(len(l.steps), len(m.steps)) {
 		a, b := l.describe(i), m.describe(i)
@@ -88,8 +90,9 @@ func (l *Log) Diff(m *Log) string {
 	return ""
 }
 
-// DiffersByRace reports whether the first step in which two runs differ executes one of several calls that
-// different goroutines made to one node during a single step. The Go scheduler may have ordered those calls.
+// DiffersByRace reports whether the first difference between two logs may be due to the Go scheduler. That is the
+// case if the differing step runs one of several calls that different goroutines made to the same node during a
+// single step.
 func (l *Log) DiffersByRace(m *Log) bool {
 	for i := range min(len(l.steps), len(m.steps)) {
 		if s, t := l.steps[i], m.steps[i]; s != t {
@@ -99,8 +102,8 @@ func (l *Log) DiffersByRace(m *Log) bool {
 	return false
 }
 
-// DiffFrames returns the hashes of the frames in the first step in which two runs differ. They are 0 if
-// the runs differ in more than the bytes of a frame.
+// DiffFrames returns the hashes of the two frames if the first difference between two logs is only in the bytes of
+// a frame. Otherwise it returns zeros.
 func (l *Log) DiffFrames(m *Log) (first, second uint64) {
 	for i := range min(len(l.steps), len(m.steps)) {
 		if s, t := l.steps[i], m.steps[i]; s != t {
@@ -125,7 +128,7 @@ func (l *Log) describe(i int) string {
 	return text
 }
 
-// Write is a write or deletion by a node of a host.
+// Write records that the gossip node on a host wrote or deleted a key.
 type Write struct {
 	At         time.Duration
 	Host       int
@@ -133,7 +136,7 @@ type Write struct {
 	Deleted    bool
 }
 
-// Writes returns the latest write of each host to each key, in order of time.
+// Writes returns the latest write by each host to each key, oldest first.
 func (l *Log) Writes() (writes []Write) {
 	type writer struct {
 		host int

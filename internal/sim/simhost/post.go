@@ -7,20 +7,21 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// post is a call of Post that waits for its turn.
+// post is a call of Run.Post that has not been executed yet.
 type post struct {
 	what      string
-	name      string // what, key and value
-	goroutine string // ID of the caller
-	step      int    // number of steps before the call
+	name      string // the arguments what, key and value, joined by NUL bytes
+	goroutine string // ID of the calling goroutine
+	step      int    // length of the log when Post was called
 	f         func()
 }
 
-// waits reports whether the caller only waits for an answer, so that a delay is invisible to it.
+// waits reports whether the post only waits for a reply and changes nothing, so that delaying it cannot be
+// observed.
 func (p *post) waits() bool { return p.what == "sync" || p.what == "catch up" || p.what == "gossip" }
 
-// concurrent reports whether different goroutines made the two calls during one step. The calls may have
-// raced, or a mutex may have ordered them: the World cannot tell which.
+// concurrent reports whether different goroutines made the two calls during the same step. The World cannot tell
+// whether such calls raced or were ordered by a mutex.
 func (p *post) concurrent(q *post) bool { return p.step == q.step && p.goroutine != q.goroutine }
 
 // mayOvertake reports whether p may run before q, which was called earlier, without a caller noticing.
@@ -28,7 +29,8 @@ func (p *post) mayOvertake(q *post) bool {
 	return p.concurrent(q) && (q.waits() || p.what == "register" && q.what == "register")
 }
 
-// sortsBefore is the fixed order of posts that may run in either order: waits last, and otherwise by name.
+// sortsBefore defines a fixed order for posts that may run in either order. Posts that only wait come last, and
+// ties are broken by name.
 func (p *post) sortsBefore(q *post) bool {
 	if p.waits() != q.waits() {
 		return q.waits()
@@ -37,7 +39,7 @@ func (p *post) sortsBefore(q *post) bool {
 }
 
 // Post implements simhook.Scheduler. The posts of a run are executed in call order, one per step. To keep seeds
-// reproducible, concurrent posts get a fixed order where no caller can observe the change.
+// reproducible, concurrent posts are put in a fixed order wherever no caller can observe the reordering.
 func (r *Run) Post(what, key, value string, f func()) {
 	w := r.w
 	w.lock()
@@ -56,8 +58,8 @@ func (r *Run) Post(what, key, value string, f func()) {
 	}
 }
 
-// schedulePost schedules the next pending post. The task has a constant name, because its position among
-// other tasks must not depend on which goroutine has called first. mu is held.
+// schedulePost schedules a task that runs the next pending post. The task has a constant name because its position
+// among other tasks must not depend on which goroutine called Post first. The caller must hold World.mu.
 func (r *Run) schedulePost() {
 	r.task(0, simnet.Enter, "post", 0, func() {
 		p := r.takePost()
@@ -69,7 +71,7 @@ func (r *Run) schedulePost() {
 	})
 }
 
-// takePost removes and returns the post to execute next. mu is held.
+// takePost removes and returns the post to execute next. The caller must hold World.mu.
 func (r *Run) takePost() *post {
 	next := 0
 	for i, p := range r.posts {

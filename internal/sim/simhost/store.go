@@ -15,21 +15,25 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// store holds the stored values of a host. World.mu guards it.
+// store is the simulated disk of a host. World.mu guards it.
 type store struct {
 	values map[string][]byte
-	synced map[string][]byte // values that survive a crash during a fault.StoreLost; nil: all of values do
+	// synced is the snapshot that a crash rolls values back to during a fault.StoreLost. It is nil at all other
+	// times.
+	synced map[string][]byte
 }
 
 func newStore() *store { return &store{values: make(map[string][]byte)} }
 
 // write is a Put in progress.
 type write struct {
-	call  *call // the blocked Put; if it is over, nothing is written
+	call  *call // the blocked Put; if it has finished early, the value is not written
 	key   string
 	value []byte
 }
 
+// crashStore applies the active store faults at a crash. A StoreLost fault discards recent writes, and a StoreTorn
+// fault leaves half of each write in progress.
 func (r *Run) crashStore() {
 	s := r.host.store
 	if s.synced != nil {
@@ -58,13 +62,13 @@ type Store struct{ r *Run }
 
 var _ storage.Store = Store{}
 
-// Store returns the run's access to the store of its host.
+// Store returns the store of the run's host.
 func (r *Run) Store() Store { return Store{r} }
 
 var errStore = errors.New("the disk has failed")
 
-// ask makes a call to the store or the resolver, at its turn and unless ctx has ended. The call is registered
-// by begin, and answered by an event of the given class, after the time that a fault of kind slow takes.
+// ask performs one request to the store or the resolver, unless ctx is done. It calls begin when the request
+// starts. It calls answer in an event of class c, after the delay that active faults of kind slow impose.
 func (r *Run) ask(ctx context.Context, name string, c simnet.Class, slow fault.Kind, begin func(*call), answer func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -80,7 +84,8 @@ func (r *Run) ask(ctx context.Context, name string, c simnet.Class, slow fault.K
 	})
 }
 
-// call runs f on the store. wr is the write in progress meanwhile, or nil.
+// call runs f on the store as one simulated request. For a Put, wr describes the write, so that a crash can tear
+// it. Otherwise wr is nil.
 func (s Store) call(ctx context.Context, what, key string, wr *write, f func(*store)) error {
 	r := s.r
 	err := r.ask(ctx, what+" "+key, simnet.Stored, fault.StoreSlow, func(k *call) {
@@ -147,7 +152,7 @@ func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
 	return addrs, nil
 }
 
-// seeds returns the hosts that the host's resolver returns. mu is held.
+// seeds returns the hosts that the resolver of the given host currently reports. The caller must hold w.mu.
 func (w *World) seeds(host int) []int {
 	if w.faults.Has(fault.ResolverStale, host) {
 		return w.stale

@@ -19,21 +19,23 @@ const (
 	streamChunk  = 32 << 10  // maximum number of bytes in one frame
 )
 
-// Stream is one end of a byte stream between two hosts. Its bytes travel as frames do on a link. Unlike calls
-// on a link, Read and Write do not wait for a turn, since their callers may hold a lock.
+// Stream is a net.Conn between two simulated hosts. Its data travels in frames on a link. Unlike the methods of a
+// link, Read and Write do not wait for a step of their own, because their callers may hold a lock.
 type Stream struct {
 	c       *conn
 	link    int
 	side    int
-	port    int       // that was dialled; 0: none
-	changed sync.Cond // signals any change of the stream; uses World.mu, which guards the fields below
+	port    int       // target port of the dial, or 0 if none was given
+	changed sync.Cond // signaled on every change; its lock is World.mu, which guards the fields below
 
-	out      []byte // written, but not sent yet
+	out      []byte // data that has been written but not yet sent
 	busy     bool   // a chunk is being sent
 	inFlight int    // bytes sent, but not yet read at the other end
 	closed   bool   // Close was called
 
-	writesBegun, writesDone int // numbers of calls of Write, which end in the order in which they began
+	// writesBegun and writesDone count the calls of Write. They make concurrent calls complete in the order in
+	// which they began.
+	writesBegun, writesDone int
 
 	reading, writing deadline
 }
@@ -42,7 +44,7 @@ var _ net.Conn = (*Stream)(nil)
 
 // deadline is a read or write deadline.
 type deadline struct {
-	at    time.Time // zero: none
+	at    time.Time // zero if no deadline is set
 	timer *time.Timer
 }
 
@@ -59,7 +61,7 @@ func (l *deadline) set(t time.Time, f func()) {
 	}
 }
 
-// startStream makes c one end of a stream to a port.
+// startStream makes c the given side of a new stream to a port.
 func (c *conn) startStream(side, port int) {
 	w := c.run.w
 	s := &Stream{c: c, link: c.link, side: side, port: port}
@@ -70,7 +72,7 @@ func (c *conn) startStream(side, port int) {
 	w.streams[s.link] = ends
 }
 
-// Stream dials a port of a host, 0 for the listener of all ports.
+// Stream dials a port on another host. Port 0 reaches the listener that serves all ports.
 func (r *Run) Stream(ctx context.Context, to transport.Addr, port int) (*Stream, error) {
 	c, err := r.Transport().dial(ctx, to, &port)
 	if err != nil {
@@ -79,11 +81,11 @@ func (r *Run) Stream(ctx context.Context, to transport.Addr, port int) (*Stream,
 	return c.stream, nil
 }
 
-// unusable reports whether the run is over or the stream is closed at this end. mu is held, as for all
-// methods below.
+// unusable reports whether the run is dead or this end of the stream is closed. The caller must hold World.mu.
 func (s *Stream) unusable() bool { return s.closed || s.c.run.dead }
 
-// push sends the next chunk, or closes the link if all is sent and Close was called.
+// push sends the next chunk of buffered data. If the buffer is empty and Close has been called, it closes the link.
+// The caller must hold World.mu.
 func (s *Stream) push() {
 	c := s.c
 	if s.busy || c.closed || c.ended || c.run.dead {
@@ -108,8 +110,8 @@ func (s *Stream) onSent() {
 	s.push()
 }
 
-// Write copies all of b into the send buffer, and blocks while it is full. Concurrent calls copy one after
-// the other.
+// Write copies all of b into the send buffer, and blocks while the buffer is full. Concurrent writes are not
+// interleaved.
 func (s *Stream) Write(b []byte) (n int, err error) {
 	w := s.c.run.w
 	w.lock()
@@ -147,7 +149,7 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 	}
 }
 
-// wait blocks until something changes, and lets the world continue meanwhile.
+// wait releases World.mu and blocks until the stream changes. The simulation continues in the meantime.
 func (s *Stream) wait() {
 	w := s.c.run.w
 	if w.dueEarly() {
@@ -190,7 +192,7 @@ func (s *Stream) Read(b []byte) (n int, err error) {
 	}
 }
 
-// Close ends the stream after everything written has been sent.
+// Close closes the stream once all buffered data has been sent.
 func (s *Stream) Close() error {
 	w := s.c.run.w
 	w.lock()
@@ -215,16 +217,17 @@ func (s *Stream) Close() error {
 func (s *Stream) LocalAddr() net.Addr  { return s.addr(Addr(s.c.run.host.id), s.side) }
 func (s *Stream) RemoteAddr() net.Addr { return s.addr(s.c.peer, 1-s.side) }
 
-// addr returns the address of one side. The side that dialled a port has a port of its own.
+// addr returns the address of one side of the stream. If a port was dialed, the dialing side gets an ephemeral
+// port.
 func (s *Stream) addr(host transport.Addr, side int) net.Addr {
-	const first, count = 49152, 1 << 14 // as the IANA recommends
+	const first, count = 49152, 1 << 14 // IANA's range of ephemeral ports
 	if side == 0 && s.port != 0 {
 		return atPort(host, first+s.link%count)
 	}
 	return atPort(host, s.port)
 }
 
-// atPort returns the address of a port, or that of the host for port 0.
+// atPort returns the address host:port, or host alone if port is 0.
 func atPort(host transport.Addr, port int) transport.Addr {
 	if port == 0 {
 		return host
@@ -262,14 +265,14 @@ func (s *Stream) wake() {
 	s.changed.Broadcast()
 }
 
-// A stream asks a host that has fallen silent whether it still knows the stream, as Go's TCP does by default.
+// Keepalive settings. Like a TCP connection in Go by default, a stream probes a peer that has stopped responding.
 const (
 	keepAlive      = 15 * time.Second
 	keepAliveTries = 10
 )
 
-// awaitReset has the other end of s notice that the run of s has ended without a word: once the host answers
-// again, or after the last try.
+// awaitReset simulates the keepalive probes that the other end of s sends after the host of s has crashed silently.
+// The other end sees a reset once that host is reachable again, or after the given number of probes.
 func (s *Stream) awaitReset(tries int) {
 	w := s.c.run.w
 	w.net.After(keepAlive, func() {

@@ -39,13 +39,13 @@ var (
 // endpoint is the transport state of a run. World.mu guards its fields.
 type endpoint struct {
 	run       *Run
-	closed    bool // Transport.Close was called, which does not concern streams
+	closed    bool // Transport.Close was called; streams are not affected
 	backlog   []*conn
 	accept    *call
 	conns     map[simnet.ID]*conn
 	dials     map[uint64]*call
 	dialsMade uint64            // number of dials so far
-	listeners map[int]*Listener // accept streams, by port
+	listeners map[int]*Listener // stream listeners, by port
 	links     bool              // Transport.Accept was called
 }
 
@@ -155,8 +155,8 @@ func (t Transport) Close() error {
 	return nil
 }
 
-// failRace reports that two goroutines are in a call that package transport allows only one at a time.
-// mu is held.
+// failRace fails the simulation because two goroutines are concurrently in a method that the transport contract
+// allows only one goroutine to call at a time. The caller must hold w.mu.
 func (w *World) failRace(r *Run, call, of string) {
 	w.net.Fail(fmt.Errorf("two goroutines of %s are in %s of one %s, and one at a time may be", Name(r.host.id), call, of))
 }
@@ -171,15 +171,15 @@ type conn struct {
 	recv    *call
 	send    *call
 	closing *call
-	stream  *Stream // the stream it carries; nil for a link
-	closed  bool    // by this end
-	ended   bool    // the network has reported the end of the link
-	broken  bool    // neither end closed the link
+	stream  *Stream // nil unless the link carries a byte stream
+	closed  bool    // this end has closed the link
+	ended   bool    // the network has reported that the link is down
+	broken  bool    // the link went down without either end closing it
 }
 
 var _ transport.Link = (*conn)(nil)
 
-// newConn creates the conn of a new link. mu is held.
+// newConn creates the run's end of a new link. The caller must hold World.mu.
 func (r *Run) newConn(id simnet.ID) *conn {
 	way, _ := r.w.net.Direction(r.host.id, id)
 	c := &conn{run: r, id: id, link: way.Link, peer: Addr(way.To)}
@@ -254,7 +254,7 @@ func (c *conn) Close() error {
 		return nil
 	}
 	k := c.closing
-	if k == nil { // a second Close shares this turn: two turns could not be told apart
+	if k == nil { // concurrent calls share one task, because two tasks would have the same key
 		k = newCall()
 		c.closing = k
 		r.register(k)
@@ -268,7 +268,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// shut closes the link, once. mu is held.
+// shut closes the link unless it is closed already. The caller must hold World.mu.
 func (c *conn) shut() {
 	if c.closed {
 		return
@@ -279,7 +279,7 @@ func (c *conn) shut() {
 	}
 }
 
-// onEnd handles the end of the link. mu is held.
+// onEnd unblocks pending calls after the link has gone down. The caller must hold World.mu.
 func (c *conn) onEnd() {
 	c.ended = true
 	if c.stream != nil {
@@ -288,7 +288,7 @@ func (c *conn) onEnd() {
 	if c.recv != nil {
 		c.recv.finish(nil)
 	}
-	if k := c.send; k != nil { // at a turn of its own, so that Recv and Send do not return at once
+	if k := c.send; k != nil { // use a separate step, so that Recv and Send do not return concurrently
 		c.run.task(0, simnet.Leave, "send", uint64(c.id), func() { k.finish(c.endError()) })
 	}
 }

@@ -10,18 +10,18 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// call is a blocked call.
+// call is an operation, such as a dial or a send, on which a goroutine is blocked.
 type call struct {
 	done chan struct{}
 	over bool
 	err  error
-	end  *simnet.ID // of a dial: receives the ID of the link
-	port *int       // of a dial: the port of a stream; nil for a link
+	end  *simnet.ID // for a dial, receives the ID of the new link
+	port *int       // for a dial, the target port of a stream, or nil for a link
 }
 
 func newCall() *call { return &call{done: make(chan struct{})} }
 
-// finish ends a call. Only the first finish has an effect. mu is held.
+// finish unblocks the caller with the given error. Later calls of finish do nothing. The caller must hold World.mu.
 func (c *call) finish(err error) {
 	if !c.over {
 		if c.over = true; err != nil {
@@ -31,28 +31,28 @@ func (c *call) finish(err error) {
 	}
 }
 
-// callKey is the class and name shared by calls that only their goroutines can tell apart.
+// callKey groups queued calls that have the same class and name. Within a group, calls are ordered by goroutine ID.
 type callKey struct {
 	class simnet.Class
 	key   uint64
 }
 
-// queuedCall is a call that waits for its turn.
+// queuedCall is a call that is waiting in takeTurn for the World to execute it.
 type queuedCall struct {
 	*call
 	f         func(*call) (over bool)
-	identify  chan struct{} // closed to request the goroutine ID, if several calls share a name
-	goroutine uint64        // goroutine ID; 0: not known yet
-	turn      uint64        // number among the turns of the run; 0: still waiting
+	identify  chan struct{} // closed to ask the caller for its goroutine ID, which is slow to obtain
+	goroutine uint64        // ID of the calling goroutine, or 0 if it is not known yet
+	turn      uint64        // position among the executed calls of the run, or 0 while the call is waiting
 }
 
-// takeTurn blocks until it is the call's turn, and runs f. If f returns false, takeTurn then blocks
-// until the call is finished. The end of ctx finishes the call at a turn of its own. If ctx ends
-// before the call's turn, f is not run.
+// takeTurn blocks until the World executes the call in a step of its own, called its turn, and runs f in that step.
+// If f returns false, takeTurn keeps blocking until the call is finished. If ctx is done before the turn, f is not
+// run. If ctx is done later, the call is finished in a separate step.
 //
-// If several goroutines make calls of the same name, with number 0, they take turns in the order in which
-// they were started, unless the goroutine that starts them moves to another processor meanwhile. Of other
-// calls, no two with the same name and number may wait at once.
+// If n is not zero, at most one call with the same name and n may be waiting at a time. If n is zero, calls with
+// the same name run in the order of their goroutine IDs. That is the order in which the goroutines were started,
+// unless the goroutine that started them moved to another processor in between.
 func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint64, f func(*call) (over bool)) error {
 	t := &queuedCall{call: newCall(), f: f}
 	if ctx.Done() != nil {
@@ -95,7 +95,8 @@ func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint6
 	return t.err
 }
 
-// scheduleCall schedules one of the calls that share a name. mu is held.
+// scheduleCall schedules a task that executes one of the queued calls with the given key. The caller must hold
+// World.mu.
 func (r *Run) scheduleCall(same callKey, name string) {
 	r.task(0, same.class, name, 0, func() {
 		calls := r.queued[same]
@@ -105,7 +106,7 @@ func (r *Run) scheduleCall(same callKey, name string) {
 					close(t.identify)
 				}
 			}
-			r.scheduleCall(same, name) // once the goroutines have set their IDs
+			r.scheduleCall(same, name) // try again after the goroutines have reported their IDs
 			return
 		}
 		first := slices.MinFunc(calls, func(a, b *queuedCall) int { return cmp.Compare(a.goroutine, b.goroutine) })
@@ -118,17 +119,18 @@ func (r *Run) scheduleCall(same callKey, name string) {
 	})
 }
 
-// execute runs a call at its turn. mu is held.
+// execute runs a queued call when its turn has come. The caller must hold World.mu.
 func (r *Run) execute(t *queuedCall) {
 	r.turns++
 	t.turn = r.turns
-	if t.err != nil || t.f(t.call) { // an error means that the context ended before the turn
+	if t.err != nil || t.f(t.call) { // t.err is set if the context was done before the turn
 		t.finish(nil)
 	}
 }
 
-// await blocks until something can be received. If f returns true, it is there already, and the
-// call returns at its next turn. Otherwise the call returns when it is finished.
+// await blocks until there is something to receive, such as a frame or a connection. f is called with World.mu held
+// and reports whether something is available already; if so, await returns in a later step at the same instant.
+// Otherwise f must store the call, and await returns when the call is finished.
 func (r *Run) await(name string, n uint64, f func(*call) (there bool)) error {
 	k := newCall()
 	r.w.lock()
@@ -146,7 +148,7 @@ func (r *Run) await(name string, n uint64, f func(*call) (there bool)) error {
 	return k.err
 }
 
-// register registers a blocked call, so that the end of the run finishes it. mu is held.
+// register records a blocked call, so that it can be unblocked if the run crashes. The caller must hold World.mu.
 func (r *Run) register(k *call) {
 	if len(r.waiting) >= 32 && len(r.waiting) == cap(r.waiting) {
 		r.waiting = slices.DeleteFunc(r.waiting, func(c *call) bool { return c.over })

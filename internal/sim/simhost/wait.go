@@ -6,24 +6,25 @@ import (
 	"time"
 )
 
-// Sleep returns in d, after all events due up to and including that instant. Goroutines that sleep
-// until the same instant return in the order of their calls, each once everything caused by the
-// previous one has happened. If the world is stopped, Sleep does not return but ends the goroutine.
+// Sleep blocks for d of virtual time, and returns after all events up to and including that instant have run.
+// Goroutines that sleep until the same instant resume in call order, each after the events that the previous
+// goroutine caused. If the World is stopped, Sleep calls runtime.Goexit.
 func (w *World) Sleep(d time.Duration) {
 	w.block(false, func(done func()) { w.net.Last(d, done) })
 }
 
-// waiter is a goroutine that waits for something to happen.
+// waiter is a goroutine that is blocked in Change, Watch or Settle.
 type waiter struct {
 	since time.Duration
 	done  func()
 }
 
-// Change returns at the end of the next instant at which something happens, once all events of that instant
-// are done, or after d if nothing happens. Waiting goroutines return one after the other, as in Sleep.
+// Change blocks until the next instant at which any event runs, but for at most d. It returns after all events of
+// that instant have run. Waiting goroutines resume one at a time, as in Sleep.
 func (w *World) Change(d time.Duration) { w.change(d, false) }
 
-// Watch is Change for an observer that does not count as a waiting part of the test.
+// Watch is like Change, but is meant for background observers. The World does not count the caller when it checks
+// whether the test is stuck.
 func (w *World) Watch(d time.Duration) { w.change(d, true) }
 
 func (w *World) change(d time.Duration, onlooker bool) {
@@ -41,7 +42,8 @@ func (w *World) change(d time.Duration, onlooker bool) {
 	})
 }
 
-// Settle returns at the end of this instant, after the goroutines in Change.
+// Settle blocks until all events of the current instant have run, and the goroutines that were already waiting in
+// Change have resumed.
 func (w *World) Settle() {
 	w.block(false, func(done func()) {
 		w.waiters = append(w.waiters, waiter{-1, done})
@@ -49,11 +51,11 @@ func (w *World) Settle() {
 	})
 }
 
-// releaseWaiters releases all goroutines that began to wait at an earlier instant, and reports whether
-// there were any. mu is held.
+// releaseWaiters schedules the wake-up of all goroutines that began to wait before now, and reports whether there
+// were any. The caller must hold w.mu.
 func (w *World) releaseWaiters(now time.Duration) (any bool) {
 	w.waiters = slices.DeleteFunc(w.waiters, func(a waiter) bool {
-		if a.since == now { // released once an instant: its own actions are no news to it
+		if a.since == now { // wake a waiter at most once per instant, or its own actions would keep waking it
 			return false
 		}
 		w.net.Last(0, a.done)
@@ -63,8 +65,8 @@ func (w *World) releaseWaiters(now time.Duration) (any bool) {
 	return any
 }
 
-// block blocks until the function done, which it passes to begin, is called. Both are called with
-// mu held. If the world is stopped, block does not return but ends the goroutine.
+// block calls begin with a function done, and blocks until done is called. Both begin and done must run with w.mu
+// held. If the World is stopped, block calls runtime.Goexit.
 func (w *World) block(onlooker bool, begin func(done func())) {
 	c := make(chan struct{})
 	w.lock()

@@ -1,14 +1,15 @@
-// Package simhost runs the goroutines of simulated hosts one step at a time, in a testing/synctest bubble.
+// Package simhost runs the goroutines of simulated hosts deterministically, one step at a time, inside a
+// testing/synctest bubble.
 //
-// Each host has a transport, a store, a resolver and a clock, on one simulated network of internal/sim/simnet. A
-// goroutine that blocks in one of their calls, or reaches a point where its order relative to another
-// goroutine matters, waits as a task of the network. The World executes one task or event, waits until every
-// goroutine of the bubble is blocked again, and continues with the next. So the Go scheduler never decides
-// which goroutine comes first. A seed gives the same run every time, on any number of processors, with or
-// without the race detector, as long as goroutines share only what one hands to another.
+// Each host has a transport, a store, a resolver and a clock, all backed by one network from package simnet. When a
+// goroutine blocks in one of their methods, or reaches a point where its order relative to other goroutines
+// matters, it is parked as a task in the network's event queue. The World runs one event, waits until every
+// goroutine in the bubble is blocked again, and then runs the next event. The Go scheduler therefore never decides
+// which goroutine goes first. A seed produces the same simulation every time, on any number of processors and with
+// or without the race detector, as long as goroutines share only data that they explicitly pass to each other.
 //
-// For the technique and its limits, see guidobattiston.com/posts/dst-go (2026) and J. Aten on
-// golang-nuts (12 October 2025).
+// For the technique and its limits, see guidobattiston.com/posts/dst-go (2026) and J. Aten on golang-nuts (12
+// October 2025).
 package simhost
 
 import (
@@ -25,26 +26,26 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// Options configure a World. There are no defaults.
+// Options configure a World. Zero fields are not replaced by defaults.
 type Options struct {
-	Net      simnet.Options // without Driver, Watcher and OnEvent
+	Net      simnet.Options // the World sets Driver, Watcher and OnEvent itself
 	MaxFrame int            // maximum size of a frame, in bytes
-	MaxSteps int            // maximum number of steps, after which the world is stopped
-	Resets   bool           // end links that lost something to a cut once the cut is healed
+	MaxSteps int            // number of steps after which the simulation fails
+	Resets   bool           // whether links that lost data to a partition break when it heals
 
-	// Rule says whether to lose a frame that is being sent, and how long to delay it. It is called with mu
-	// held; nil lets all frames pass.
+	// Rule, if not nil, decides for each frame that is sent whether to drop it and how long to delay it. It is
+	// called with the World locked.
 	Rule func(from, to int, frame []byte) (drop bool, late time.Duration)
 
-	// Seeds returns the hosts that resolvers return. It is called with mu held.
+	// Seeds returns the hosts whose addresses the simulated resolvers report. It is called with the World locked.
 	Seeds func() []int
 
-	// OnCore is called with the configuration of each gossip node's core. OnStep is called after
-	// each step of a core, with mu held.
+	// OnCore, if not nil, is called with the core's configuration whenever a gossip node starts. OnStep, if not
+	// nil, is called after each step of a core, with the World locked.
 	OnCore func(host, run int, cfg core.Config)
 	OnStep func(host, run int, now core.Now, in *core.Input, out *core.Outputs)
 
-	// OnFrame is called with mu held when a frame is sent, received or lost.
+	// OnFrame, if not nil, is called when a frame is sent, received or lost. It is called with the World locked.
 	OnFrame func(p FrameEvent)
 }
 
@@ -54,35 +55,35 @@ type FrameEvent struct {
 	From, To int
 	Link     int
 	Frame    []byte
-	Stream   bool   // Frame is a chunk of a byte stream
+	Stream   bool   // whether Frame is a chunk of a byte stream
 	Fate     string // "sent", "recv", or the reason for the loss
 }
 
-// World is a set of simulated hosts with their goroutines. It is created, used and ended in one
+// World is a set of simulated hosts and their goroutines. It must be created, used and stopped within a single
 // synctest bubble.
 type World struct {
 	opts  Options
 	start time.Time
 	kick  chan struct{} // wakes runUntil
 
-	// mu guards the following fields and all hosts. Step holds it while events happen.
+	// mu guards the following fields and all hosts. It is held while an event runs.
 	mu       sync.Mutex
 	net      *simnet.Net
 	hosts    []*Host
 	faults   *activefaults.Set
-	stale    []int // hosts that resolvers return during a fault.ResolverStale
+	stale    []int // the outdated seeds that resolvers return during a fault.ResolverStale
 	log      Log
-	streams  map[int][2]*Stream // both ends, by link
-	ports    map[int]int        // that were dialled, by the link of a stream that has not arrived yet
+	streams  map[int][2]*Stream // the two ends of each stream, by link number
+	ports    map[int]int        // target port of each stream that is dialed but not yet accepted, by link number
 	returned bool               // the function passed to Run has returned
-	sleeping int                // number of goroutines of the test that are blocked in block
-	activeAt int                // number of steps when the last of them returned
+	sleeping int                // number of test goroutines that are waiting in the block method
+	activeAt int                // length of the log when a test goroutine was last known to be active
 	stopped  bool               // Stop or Abandon was called
-	shutdown bool               // End was called: no host is paused any more
-	wakeAt   time.Duration      // when runUntil looks for due events again
-	sleepers []chan struct{}    // closed when the goroutine in block may continue
-	waiters  []waiter           // goroutines in Change, Watch or Settle, in the order of their calls
-	timeout  time.Duration      // when the first of them returns even if nothing happens; 0: none
+	shutdown bool               // End was called, so pause and overload faults no longer apply
+	wakeAt   time.Duration      // time at which the sleeping runUntil will next check for events
+	sleepers []chan struct{}    // one channel for each goroutine in the block method, closed to wake it
+	waiters  []waiter           // goroutines in Change, Watch or Settle, in call order
+	timeout  time.Duration      // earliest time at which a waiter times out, or 0 if none is scheduled
 	err      error
 }
 
@@ -106,7 +107,7 @@ func (w *World) grow(hosts int) {
 	}
 }
 
-// Grow adds hosts.
+// Grow adds the given number of hosts, which start out down.
 func (w *World) Grow(hosts int) {
 	w.lock()
 	defer w.unlock()
@@ -129,7 +130,7 @@ func (w *World) SetMaxSteps(n int) { w.Locked(func() { w.opts.MaxSteps = n }) }
 // SetModel sets the latencies of links.
 func (w *World) SetModel(m simnet.Model) { w.Locked(func() { w.net.SetModel(m) }) }
 
-// Locked calls f with mu held, so that it can change what the functions of Options read.
+// Locked calls f with the World locked, so that f can safely modify data that the callbacks in Options read.
 func (w *World) Locked(f func()) {
 	w.lock()
 	defer w.unlock()
@@ -146,16 +147,17 @@ func (w *World) Host(i int) *Host {
 // Now returns the virtual time since New.
 func (w *World) Now() time.Duration { return time.Since(w.start) }
 
-// Log returns the steps so far. It must not be read during a step, except by Log.Steps.
+// Log returns the log of all steps so far. While a step is running, only [Log.Steps] may be called on it.
 func (w *World) Log() *Log { return &w.log }
 
-// lock locks mu and advances the network to the time of the bubble.
+// lock acquires w.mu and advances the network's time to that of the synctest bubble.
 func (w *World) lock() {
 	w.mu.Lock()
 	w.net.Advance(time.Since(w.start))
 }
 
-// unlock unlocks mu, and wakes runUntil if an event is due earlier than it expects.
+// unlock releases w.mu. It wakes runUntil if the caller has scheduled an event earlier than runUntil planned to
+// wake up.
 func (w *World) unlock() {
 	early := w.dueEarly()
 	w.mu.Unlock()
@@ -164,7 +166,7 @@ func (w *World) unlock() {
 	}
 }
 
-// wakeUp makes runUntil check its condition, and look for events, again.
+// wakeUp makes runUntil check its condition and the event queue again.
 func (w *World) wakeUp() {
 	select {
 	case w.kick <- struct{}{}:
@@ -172,17 +174,17 @@ func (w *World) wakeUp() {
 	}
 }
 
-// dueEarly reports whether an event is due before runUntil looks for the next. mu is held.
+// dueEarly reports whether an event is due before runUntil plans to wake up. The caller must hold w.mu.
 func (w *World) dueEarly() bool {
 	at, ok := w.net.Next()
 	return ok && (at < w.wakeAt || w.net.Ready())
 }
 
-// errEndless is returned if the world exceeds MaxSteps.
+// errEndless is returned if the simulation exceeds Options.MaxSteps.
 var errEndless = errors.New("the run does not end")
 
-// Run calls f on a new goroutine and executes events until f has returned. It returns early with
-// the first error of the simulation itself.
+// Run calls f on a new goroutine and runs events until f has returned. If the simulation itself fails, for example
+// by exceeding MaxSteps, Run returns that error early.
 func (w *World) Run(f func()) error {
 	go func() {
 		defer w.wake(func() { w.returned = true })
@@ -202,9 +204,9 @@ func (w *World) wake(f func()) {
 // Stop makes Run return before the next event.
 func (w *World) Stop() { w.wake(func() { w.stopped = true }) }
 
-// End ends all runs, one after the other, as if each process had been told to stop. If a run does not end
-// within limit, End calls hangs with its host, and then halts the run. End first ends each fault.Pause, and
-// lets no new one begin, since a paused host cannot stop.
+// End shuts down the hosts one at a time, by canceling each run's context and waiting for the run to return. If a
+// run does not return within limit, End calls hangs with its host and then halts the run. Because a paused host
+// cannot shut down, End first lifts all fault.Pause faults and ignores later ones.
 func (w *World) End(limit time.Duration, hangs func(host int)) {
 	w.wake(func() {
 		w.shutdown = true
@@ -226,8 +228,9 @@ func (w *World) End(limit time.Duration, hangs func(host int)) {
 	}
 }
 
-// Abandon ends everything at once: nothing that goroutines still do has an effect. It returns the hosts whose
-// run does not end within limit, and whether the function passed to Run is still running.
+// Abandon crashes all hosts immediately, so that their goroutines have no further effect, and waits up to limit for
+// them to return. It returns the hosts whose runs have not returned by then, and whether the function passed to Run
+// is still running.
 func (w *World) Abandon(limit time.Duration) (hung []int, body bool) {
 	w.wake(func() {
 		w.stopped = true
@@ -266,10 +269,10 @@ func (w *World) runUntil(done func() bool) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	stepped := false // an event was executed at this instant
-	idle := false    // no event has happened for a day
+	idle := false    // no event has run for a day of virtual time
 	for {
 		synctest.Wait()
-		select { // all goroutines are blocked, so an earlier wake-up is outdated
+		select { // discard a stale wake-up, because the state is about to be checked anyway
 		case <-w.kick:
 		default:
 		}
@@ -308,7 +311,8 @@ func (w *World) runUntil(done func() bool) error {
 	}
 }
 
-// check returns the error of the simulation itself, if any. mu is held.
+// check returns an error if the simulation has failed, is stuck, or has exceeded MaxSteps. The caller must hold
+// w.mu.
 func (w *World) check() error {
 	switch {
 	case w.err != nil:
@@ -323,8 +327,9 @@ func (w *World) check() error {
 	return w.err
 }
 
-// testSleeps reports whether the test is in time.Sleep, which the World cannot observe otherwise. It
-// also restarts the count of steps, since looking at all stacks is slow. mu is held.
+// testSleeps reports whether the test is blocked in time.Sleep, which the World can detect only by inspecting
+// goroutine stacks. That is slow, so testSleeps also resets activeAt to postpone the next inspection. The caller
+// must hold w.mu.
 func (w *World) testSleeps() bool {
 	w.activeAt = w.log.Len()
 	for _, g := range goroutines.All() {
@@ -336,13 +341,13 @@ func (w *World) testSleeps() bool {
 	return false
 }
 
-// After calls f on a new goroutine in d, with nothing locked. Functions due at the same instant are
-// called in the order of the calls of After.
+// After calls f on a new goroutine after d, without the World locked. Functions that are due at the same instant
+// are called in the order in which they were scheduled.
 func (w *World) After(d time.Duration, f func()) {
 	w.Locked(func() { w.net.After(d, func() { go f() }) })
 }
 
-// Break ends all links between two hosts, and returns their number.
+// Break breaks all links between hosts a and b, and returns how many there were.
 func (w *World) Break(a, b int) (links int) {
 	w.Locked(func() { links = w.net.Break(a, b) })
 	return links

@@ -2,16 +2,17 @@ package simnet
 
 import "time"
 
-// SetLoss sets the share of frames that are lost from now on. A stream sends a lost frame again: it
-// arrives four mean latencies later, eight if it is lost twice, and so on. All later frames in that
-// direction of the link wait for it. A lost datagram is gone, and its link stays up.
+// SetLoss sets the fractions of frames that are lost from now on.
+//
+// A stream loss is retransmitted: the frame arrives four mean latencies late for each time that it is lost, and
+// later frames in that direction wait for it. A datagram loss is permanent, and the link stays up.
 func (n *Net) SetLoss(stream, datagram float64) { n.opts.Loss, n.opts.DatagramLoss = stream, datagram }
 
-// Loss returns the shares of frames that are lost now.
+// Loss returns the current loss rates; see [Net.SetLoss].
 func (n *Net) Loss() (stream, datagram float64) { return n.opts.Loss, n.opts.DatagramLoss }
 
-// Slow multiplies the latency of all frames sent from now on to or from the host by factor; 1
-// restores the normal latency. Dials take no longer.
+// Slow multiplies the latency of all later frames to or from the host by factor. A factor of 1 restores the normal
+// latency. Dials are not slowed.
 func (n *Net) Slow(host int, factor float64) {
 	if factor == 1 {
 		factor = 0
@@ -19,16 +20,16 @@ func (n *Net) Slow(host int, factor float64) {
 	n.hosts[host].slow = factor
 }
 
-// Partition splits the network: host i belongs to part(i). It replaces an earlier partition, and
-// keeps one-way cuts.
+// Partition splits the network so that host i is in group part(i). It replaces any earlier partition, but keeps the
+// blocks set by OneWay.
 func (n *Net) Partition(part func(host int) int) {
 	for i := range n.hosts {
 		n.hosts[i].part = int32(part(i))
 	}
 }
 
-// OneWay stops all frames from each host of from to each host of to, but not in the other
-// direction. It adds to earlier cuts and to a partition.
+// OneWay drops all frames from the hosts in from to the hosts in to, but not in the opposite direction. It applies
+// in addition to earlier calls and to any partition.
 func (n *Net) OneWay(from, to []int) {
 	for _, i := range from {
 		n.hosts[i].cutsFrom.add(n.cuts)
@@ -39,7 +40,7 @@ func (n *Net) OneWay(from, to []int) {
 	n.cuts++
 }
 
-// cutSet is a set of one-way cuts, one bit each.
+// cutSet is a bit set with one bit for each call of OneWay.
 type cutSet []uint64
 
 func (c *cutSet) add(n int) {
@@ -58,8 +59,8 @@ func (c cutSet) share(other cutSet) bool {
 	return false
 }
 
-// Heal ends the partition and all one-way cuts. A link that lost something to a cut stays dead: in
-// both directions if both were cut, otherwise in the direction that was cut.
+// Heal removes the partition and all one-way blocks. A link that has lost data to them stays dead in each direction
+// that was blocked; see [Net.Reset].
 func (n *Net) Heal() {
 	for i := range n.hosts {
 		h := &n.hosts[i]
@@ -68,9 +69,8 @@ func (n *Net) Heal() {
 	n.cuts = 0
 }
 
-// Reset ends, as broken and at both ends, each link that lost something to a cut and whose hosts
-// can reach each other again in both directions. This is what TCP does: the hosts retransmit, and
-// are answered by a reset.
+// Reset breaks every link that lost data to a partition and whose hosts can reach each other again. Both ends are
+// notified. This models TCP, where a host retransmits and gets a reset in reply.
 func (n *Net) Reset() {
 	for i := range n.links {
 		l := &n.links[i]
@@ -81,8 +81,8 @@ func (n *Net) Reset() {
 	}
 }
 
-// Break ends each link between two hosts as broken, at both ends, after what is in flight. It
-// returns the number of these links.
+// Break breaks every link between hosts a and b, and returns the number of such links. Both ends are notified after
+// the frames in flight have arrived.
 func (n *Net) Break(a, b int) (links int) {
 	for i := range n.links {
 		l := &n.links[i]
@@ -102,20 +102,20 @@ func (n *Net) Reaches(from, to int) bool {
 	return a.up && b.up && n.reaches(a, b)
 }
 
-// Disorder is the share of datagrams that links duplicate or reorder, against the transport contract.
+// Disorder holds the fractions of frames that links duplicate or reorder, in violation of the transport contract.
 type Disorder struct {
-	Duplicate float64 // arrive twice
-	Reorder   float64 // arrive one latency late, after frames sent later
+	Duplicate float64 // fraction of frames that arrive twice
+	Reorder   float64 // fraction of frames that arrive one latency late, so that later frames overtake them
 }
 
 // SetDisorder sets the duplication and reordering of frames sent from now on.
 func (n *Net) SetDisorder(s Disorder) { n.opts.disorder = s }
 
-// burst is the duration of a loss burst, see SetBursts.
+// burst is the duration of a loss burst; see SetBursts.
 const burst = 50 * time.Millisecond
 
-// SetBursts makes streams lose everything they send during bursts of 50 ms, which take up the given
-// share of time. Lost data is sent again.
+// SetBursts makes the network lose every frame during random 50 ms bursts, which cover the given fraction of the
+// time. The lost frames are retransmitted.
 func (n *Net) SetBursts(share float64) { n.opts.bursts = share }
 
 // bursting reports whether a loss burst is in progress.
@@ -123,14 +123,15 @@ func (n *Net) bursting() bool {
 	return n.opts.bursts > 0 && chance(Hash(n.opts.Seed, saltBurst, uint64(n.now/int64(burst))), n.opts.bursts)
 }
 
-// SetBandwidth limits what the host sends from now on to rate bytes a second, one frame after the
-// other; 0 removes the limit.
+// SetBandwidth limits the host's outgoing traffic to rate bytes per second, shared by all its links. A rate of 0
+// removes the limit.
 func (n *Net) SetBandwidth(host int, rate float64) {
 	h := &n.hosts[host]
 	h.bandwidth, h.freeAt = rate, max(h.freeAt, n.now)
 }
 
-// departure returns when a frame of the given size has left its host.
+// departure reserves bandwidth for a frame of the given size, and returns the time at which its last byte leaves
+// the host.
 func (n *Net) departure(h *host, bytes int) int64 {
 	if h.bandwidth == 0 {
 		return n.now
@@ -142,7 +143,7 @@ func (n *Net) departure(h *host, bytes int) int64 {
 // Pause freezes a host: its events are postponed until Resume.
 func (n *Net) Pause(host int) { n.hosts[host].paused = true }
 
-// Resume ends a pause.
+// Resume ends a pause and schedules the postponed events for the current instant.
 func (n *Net) Resume(host int) {
 	h := &n.hosts[host]
 	h.paused = false

@@ -5,34 +5,34 @@ import (
 	"time"
 )
 
-// ID identifies a link at one of its hosts, within one run of the host. IDs start at 1.
+// ID identifies a link at one of its two hosts. IDs restart at 1 each time the host boots.
 type ID uint32
 
 // host is one simulated machine. Everything except its links survives a crash.
 type host struct {
 	id       int32
-	boots    uint32 // number of runs so far; identifies the current run
-	part     int32  // its part of the partition
-	cutsFrom cutSet // one-way cuts that stop frames from this host
-	cutsTo   cutSet // one-way cuts that stop frames to this host
+	boots    uint32 // number of calls to Boot, which identifies the current run
+	part     int32  // group of the host in the current partition
+	cutsFrom cutSet // one-way blocks that drop frames from this host
+	cutsTo   cutSet // one-way blocks that drop frames to this host
 	clock    clock
-	slow     float64 // factor for the latency of all frames to and from it; 0 means 1
+	slow     float64 // latency factor for frames to and from this host; 0 is treated as 1
 	up       bool
-	silent   bool // neither sends nor receives anything
+	silent   bool // the host is a black hole, which neither sends nor receives
 	refs     []ref
-	lastID   ID // ID given to a link
+	lastID   ID // most recently assigned link ID
 
 	paused    bool
 	postponed []event    // events postponed until Resume
-	processor *processor // nil: its events take no time
-	work      int64      // for how long an event occupies the processor
-	bandwidth float64    // bandwidth in bytes a second; 0: unlimited
-	freeAt    int64      // when all frames sent so far have left
+	processor *processor // nil if the host's events take no time
+	work      int64      // processor time of each event, in nanoseconds
+	bandwidth float64    // outgoing bytes per second, or 0 for no limit
+	freeAt    int64      // time at which all frames sent so far will have left the host
 
 	batch     batch
-	dials     uint32 // number of dials in all runs
-	deadline  int64  // time passed to SetDeadline, by the host's monotonic clock; 0: none
-	scheduled int64  // time of its earliest queued evDeadline; 0: none
+	dials     uint32 // number of dials since the host was created
+	deadline  int64  // monotonic time passed to SetDeadline, or 0 if no deadline is set
+	scheduled int64  // time of the earliest queued evDeadline, or 0 if none is queued
 }
 
 // ref is a host's reference to a link.
@@ -41,7 +41,7 @@ type ref struct {
 	link int32
 	side uint8
 	peer int32
-	dial uint32 // of the link
+	dial uint32 // copy of link.dial
 }
 
 func (h *host) ref(id ID) (ref, bool) {
@@ -53,7 +53,7 @@ func (h *host) ref(id ID) (ref, bool) {
 	return ref{}, false
 }
 
-// Boot starts a run of a host that is down.
+// Boot starts a host that is down.
 func (n *Net) Boot(host int) {
 	h := &n.hosts[host]
 	h.boots++
@@ -61,14 +61,14 @@ func (n *Net) Boot(host int) {
 	h.up, h.silent, h.lastID = true, false, 0
 }
 
-// Boots returns the number of runs that the host has started.
+// Boots returns how many times the host has been booted.
 func (n *Net) Boots(host int) int { return int(n.hosts[host].boots) }
 
-// Up reports whether the host runs: it was booted, and has not crashed or fallen silent since.
+// Up reports whether the host has been booted and has not crashed or been silenced since.
 func (n *Net) Up(host int) bool { return n.hosts[host].up }
 
-// StartAll schedules Driver.Start for each host at a random instant within the given time, if the
-// host is then down.
+// StartAll schedules a call of Driver.Start for each host at a random time within the given duration. Hosts that
+// are up by then are skipped.
 func (n *Net) StartAll(within time.Duration) {
 	for i := range n.hosts {
 		at := n.now
@@ -79,8 +79,8 @@ func (n *Net) StartAll(within time.Duration) {
 	}
 }
 
-// Crash ends the run of a host that is up. Its peers see their links end. The driver gets no more
-// events of that run.
+// Crash stops a running host. Its peers see their links close. The host's pending events are not delivered to the
+// driver.
 func (n *Net) Crash(host int) {
 	h := &n.hosts[host]
 	for _, r := range h.refs {
@@ -90,8 +90,8 @@ func (n *Net) Crash(host int) {
 	h.halt()
 }
 
-// Silence ends the run of a host, if it is up, without telling its peers. Dials to it time out
-// until EndSilence or the next run.
+// Silence turns a host into a black hole: the host stops, if it is up, and its peers are not notified. Dials to it
+// time out until the next call of EndSilence or Boot.
 func (n *Net) Silence(host int) {
 	h := &n.hosts[host]
 	h.silent = true
@@ -101,10 +101,10 @@ func (n *Net) Silence(host int) {
 	h.halt()
 }
 
-// EndSilence ends the silence of a host that is down: dials to it are refused from now on.
+// EndSilence makes a silenced host refuse dials instead of ignoring them. The host stays down.
 func (n *Net) EndSilence(host int) { n.hosts[host].silent = false }
 
-// halt ends a run. The caller takes care of the links.
+// halt marks the host as down. The caller must close its links first.
 func (h *host) halt() { h.up, h.refs, h.deadline, h.scheduled = false, nil, 0, 0 }
 
 // Links calls f for each open link of the host.
@@ -123,7 +123,7 @@ func (n *Net) Direction(host int, l ID) (Direction, bool) {
 	return n.links[r.link].direction(r.side), true
 }
 
-// Flag requests a call of Watcher.LinkDown when the link ends at this host.
+// Flag requests a call of Watcher.LinkDown when link l goes down at this host.
 func (n *Net) Flag(host int, l ID) {
 	if r, ok := n.hosts[host].ref(l); ok {
 		n.links[r.link].ends[r.side].watched = true
@@ -133,7 +133,8 @@ func (n *Net) Flag(host int, l ID) {
 // Mono returns the host's monotonic time, in nanoseconds.
 func (n *Net) Mono(host int) int64 { return n.hosts[host].clock.now(n.now) }
 
-// Offset returns how far the host's wall clock, counted from New, is ahead of its monotonic clock.
+// Offset returns how many nanoseconds the host's wall clock, measured from the creation of the Net, is ahead of its
+// monotonic clock.
 func (n *Net) Offset(host int) int64 { return n.hosts[host].clock.offset }
 
 // When returns the first instant at which the host's monotonic clock shows at least mono.
@@ -141,16 +142,16 @@ func (n *Net) When(host int, mono int64) time.Duration {
 	return time.Duration(n.hosts[host].clock.when(mono))
 }
 
-// SetDeadline schedules Driver.Deadline for the moment at which the host's monotonic clock shows at
-// least mono. It replaces the previous deadline; 0 cancels it.
+// SetDeadline schedules a call of Driver.Deadline for the time when the host's monotonic clock reaches mono. It
+// replaces the previous deadline. A mono of 0 cancels the deadline.
 func (n *Net) SetDeadline(host int, mono int64) {
 	h := &n.hosts[host]
 	h.deadline = mono
 	n.scheduleDeadline(h)
 }
 
-// scheduleDeadline makes sure that an event is queued at or before the host's deadline. Events that
-// turn out to be early or superfluous have no effect.
+// scheduleDeadline ensures that an event is queued at or before the host's deadline. Queued events are never
+// removed, so onDeadline ignores those that turn out to be early or obsolete.
 func (n *Net) scheduleDeadline(h *host) {
 	if h.deadline == 0 {
 		return
@@ -179,16 +180,17 @@ func (n *Net) onDeadline(h *host, at int64) {
 	n.scheduleDeadline(h)
 }
 
-// clock is the clock of a host. It shows mono at the instant at, and continues from there at its own rate.
+// clock is the clock of a host. Its monotonic reading was mono at network time at, and it has run at its own rate
+// since then.
 type clock struct {
 	at, mono int64
-	rate     int64 // nanoseconds gained each second
-	offset   int64 // lead of the wall clock over the monotonic clock
+	rate     int64 // drift, in nanoseconds gained per second
+	offset   int64 // nanoseconds by which the wall clock is ahead of the monotonic clock
 }
 
 const perSecond = int64(time.Second)
 
-// now returns the monotonic time that the clock shows at an instant.
+// now returns the clock's monotonic reading at network time at.
 func (c *clock) now(at int64) int64 {
 	d := at - c.at
 	if c.rate != 0 {
@@ -215,8 +217,8 @@ func (c *clock) when(mono int64) int64 {
 	return at
 }
 
-// SetClock sets the host's wall clock ahead of the network's time by offset, and makes both of its
-// clocks gain drift seconds each second. The wall clock jumps; the monotonic clock does not.
+// SetClock sets the host's wall clock to the network's time plus offset. From now on, the wall clock and the
+// monotonic clock both gain drift seconds per second. Only the wall clock jumps.
 func (n *Net) SetClock(host int, offset time.Duration, drift float64) {
 	h := &n.hosts[host]
 	mono := h.clock.now(n.now)

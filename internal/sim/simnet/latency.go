@@ -9,14 +9,15 @@ import (
 // Spread is the distribution of a link's latencies around its mean. Options.Jitter sets the width.
 type Spread uint8
 
-// The distributions. The mean of each is the latency of the link.
+// Latency distributions. The mean of each is the mean latency of the link.
 const (
-	Uniform Spread = iota // uniform, within Jitter times the mean on either side
-	// at least 1-Jitter times the mean, plus an exponential tail; the standard deviation is Jitter
-	// times the mean
+	// Uniform draws latencies within Jitter times the mean on either side of the mean.
+	Uniform Spread = iota
+	// Exponential draws a fixed 1-Jitter times the mean plus an exponential tail. The standard deviation is Jitter
+	// times the mean.
 	Exponential
-	// log-normal, from 0 on with a heavier tail; the standard deviation is Jitter times the mean,
-	// and Jitter may exceed 1
+	// LogNormal has no minimum and a heavier tail than Exponential. The standard deviation is Jitter times the
+	// mean, and Jitter may exceed 1.
 	LogNormal
 )
 
@@ -31,7 +32,7 @@ func (n *Net) distance(from, to int32) int64 {
 	return int64(d)
 }
 
-// dialTime returns the duration of a dial from one host to another.
+// dialTime returns how many nanoseconds a dial from one host to another takes.
 func (n *Net) dialTime(from, to int32) int64 {
 	d := int64(n.opts.DialLatency)
 	if n.opts.Distance == nil {
@@ -40,10 +41,11 @@ func (n *Net) dialTime(from, to int32) int64 {
 	return int64(float64(d) * (float64(n.distance(from, to)) / float64(n.opts.Latency)))
 }
 
-// path identifies one direction of a link. Each path has random draws of its own.
+// path identifies one direction of a link. It is hashed into random draws, so that each direction has its own
+// random sequence.
 type path struct {
-	pair uint64 // dialling and dialled host
-	dial uint64 // number of the dial, and the direction
+	pair uint64 // the dialing host and the dialed host
+	dial uint64 // the number of the dial and the sending side
 }
 
 func (l *link) path(side uint8) path {
@@ -54,8 +56,8 @@ func pathOf(from, to int32, dial uint32, side uint8) path {
 	return path{pair: uint64(from)<<32 | uint64(to), dial: uint64(dial)<<1 | uint64(side)}
 }
 
-// latency draws the latency of the k-th frame of a path around the given mean. The result is the
-// same to the last bit on every machine: log2 and exp2 replace functions of package math that may
+// latency draws the latency of the k-th frame on path p, in nanoseconds, around the given mean. To get identical
+// results on every machine, it uses log2 and exp2 instead of the functions in package math, whose results may
 // differ between platforms.
 func (n *Net) latency(mean int64, p path, k uint32) int64 {
 	d, wide := mean, int64(n.opts.Jitter*float64(mean))
@@ -83,29 +85,29 @@ func (n *Net) resent(p path, k uint32) (times int64) {
 }
 
 const (
-	maxResent  = 64 // maximum number of losses of one frame
-	resendTime = 4  // delay of a retransmission, in mean latencies
+	maxResent  = 64 // maximum number of retransmissions of one frame
+	resendTime = 4  // delay of one retransmission, as a multiple of the mean latency
 )
 
-// dropped draws whether the k-th frame of a path, a datagram, is lost.
+// dropped draws whether the k-th frame on path p is lost permanently under DatagramLoss.
 func (n *Net) dropped(p path, k uint32) bool {
 	return chance(Hash(n.opts.Seed, saltDatagram, p.pair, p.dial, uint64(k)), n.opts.DatagramLoss)
 }
 
-// chance turns the random number h into true with the given probability.
+// chance maps the random number h to a boolean that is true with the given probability.
 func chance(h uint64, probability float64) bool { return h>>11 < uint64(probability*(1<<53)) }
 
 // logNormal draws log-normally distributed factors with mean 1.
 type logNormal struct {
-	sigma float64     // standard deviation of the logarithm to base 2
-	shift float64     // mean of that logarithm
+	sigma float64     // standard deviation of the factor's base-2 logarithm
+	shift float64     // mean of the factor's base-2 logarithm
 	roots [33]float64 // 2 to the power of 1, 1/2, 1/4, 1/8, ...
 }
 
 // newLogNormal returns a source of factors with the given standard deviation.
 func newLogNormal(deviation float64) *logNormal {
 	square := min(1+float64(deviation*deviation), 1<<20)
-	variance := math.Ln2 * (float64(log2(uint64(square*(1<<40))))/(1<<32) - 40) // of the natural logarithm
+	variance := math.Ln2 * (float64(log2(uint64(square*(1<<40))))/(1<<32) - 40) // variance of the natural logarithm
 	l := &logNormal{sigma: math.Sqrt(variance) * math.Log2E, shift: -variance / 2 * math.Log2E}
 	l.roots[0] = 2
 	for i := 1; i < len(l.roots); i++ {
@@ -114,7 +116,7 @@ func newLogNormal(deviation float64) *logNormal {
 	return l
 }
 
-// factor draws the factor for the k-th frame of a path, by the polar method.
+// factor draws the latency factor for the k-th frame on path p, using the Marsaglia polar method.
 func (l *logNormal) factor(seed uint64, p path, k uint32) float64 {
 	for i := uint64(0); ; i++ {
 		h := Hash(seed, saltLatency, p.pair, p.dial, uint64(k), i)
@@ -141,7 +143,7 @@ func (l *logNormal) exp2(x float64) float64 {
 	return math.Ldexp(f, int(whole))
 }
 
-// log2 returns the logarithm of h to base 2, times 1<<32. h must not be 0.
+// log2 returns the base-2 logarithm of h as a fixed-point number with 32 fractional bits. h must not be 0.
 func log2(h uint64) uint64 {
 	whole := bits.Len64(h) - 1
 	m, r := h<<(63-whole), uint64(whole)
@@ -157,7 +159,7 @@ func log2(h uint64) uint64 {
 	return r
 }
 
-// The purposes of random numbers, hashed right after the seed. Drivers use other values.
+// Salts for [Hash], one for each kind of random draw. Drivers must use other values.
 const (
 	saltStart uint64 = iota + 3
 	saltLatency
@@ -169,14 +171,15 @@ const (
 	saltBatch
 )
 
-// Mix folds v into h.
+// Mix adds the value v to the hash h.
 func Mix(h, v uint64) uint64 {
 	hi, lo := bits.Mul64(h^0x9e3779b97f4a7c15, v^0xe7037ed1a0b428db)
 	return hi ^ lo ^ h<<1
 }
 
-// Hash returns a random number derived from the seed and words, which say what it is for. So every host, link
-// and frame has its own source of randomness, and one more draw in one place changes no other draw.
+// Hash returns a pseudorandom number derived from the seed and from words that identify the draw, such as a salt, a
+// host and a frame number. Because there is no generator state, adding a draw in one place does not change any
+// other draw.
 func Hash(seed uint64, words ...uint64) uint64 {
 	h := Mix(seed, 0x8ebc6af09c88c6e3)
 	for _, w := range words {
@@ -187,13 +190,13 @@ func Hash(seed uint64, words ...uint64) uint64 {
 	return h ^ h>>29
 }
 
-// Below turns the random number h into a number from 0 to n-1.
+// Below maps the random number h to the range [0, n).
 func Below(h uint64, n int64) int64 {
 	hi, _ := bits.Mul64(h, uint64(n))
 	return int64(hi)
 }
 
-// MixBytes folds a string or its bytes into h.
+// MixBytes adds a string or byte slice to the hash h.
 func MixBytes[T string | []byte](h uint64, b T) uint64 {
 	h = Mix(h, uint64(len(b)))
 	for ; len(b) >= 8; b = b[8:] {
@@ -210,5 +213,5 @@ func MixBytes[T string | []byte](h uint64, b T) uint64 {
 	return Mix(h, last)
 }
 
-// NameKey returns the key of the n-th task with this name.
+// NameKey returns a key for [Net.Task] that identifies the n-th task with the given name.
 func NameKey(name string, n uint64) uint64 { return Mix(MixBytes(0, name), n) }

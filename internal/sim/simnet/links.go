@@ -6,12 +6,16 @@ import (
 	"time"
 )
 
-// link is a connection of two hosts. Side 0 dialled it, side 1 accepted it.
+// link is a connection between two hosts. Side 0 is the host that dialed, and side 1 is the host that accepted.
 type link struct {
-	dial   uint32 // how many times side 0's host has dialled side 1's; identifies the link among theirs
-	refs   int32  // number of queued events that refer to the link, plus sides that are not down
-	num    uint32 // numbered over the whole Net
-	stream bool   // carries a byte stream: losses are sent again
+	// dial counts the dials from the host of side 0 to the host of side 1, up to and including this link. It tells
+	// apart links between the same two hosts.
+	dial uint32
+	// refs is the number of queued events that refer to the link, plus the number of sides that are not down. The
+	// link is freed when it reaches zero.
+	refs   int32
+	num    uint32 // number of the link, unique within the Net
+	stream bool   // whether the link carries a byte stream, whose losses are always retransmitted
 	ends   [2]end
 }
 
@@ -21,23 +25,23 @@ type end struct {
 	id          ID
 	state       state
 	busy        bool   // a frame was passed to Send and has not left the host yet
-	closing     bool   // Close was called while busy
-	endSent     bool   // the end of the link is on its way to the other side
-	broken      bool   // that end counts as broken: see sendEnd
-	watched     bool   // call Watcher.LinkDown when the link ends here
-	cut         bool   // something sent from here was lost to a cut, so nothing more arrives
-	sent        uint32 // number of frames sent from here
-	latency     int64  // mean latency of frames sent from here
-	lastArrival int64  // arrival time of the last thing sent from here
+	closing     bool   // Close was called while a frame was being sent
+	endSent     bool   // the other side needs no further close notification
+	broken      bool   // the other side will see the link as broken rather than closed
+	watched     bool   // Watcher.LinkDown is called when this end goes down
+	cut         bool   // a partition dropped data sent from this end, so later frames are dropped too
+	sent        uint32 // number of frames sent from this end
+	latency     int64  // mean latency of frames sent from this end, in nanoseconds
+	lastArrival int64  // latest arrival time of anything sent from this end; keeps frames in order
 }
 
 // state is the state of one end of a link.
 type state uint8
 
 const (
-	opening state = iota // the host does not know the link yet
+	opening state = iota // the driver has not been told about the link yet
 	open
-	closing // the driver has closed the link; Driver.Down is still due
+	closing // the driver has closed the link, and Driver.Down has not been called yet
 	down
 )
 
@@ -45,7 +49,7 @@ func (l *link) direction(side uint8) Direction {
 	return Direction{Link: int(l.num), From: int(l.ends[side].host), To: int(l.ends[1-side].host), Stream: l.stream}
 }
 
-// newLink returns the index of a new link dialled by host from.
+// newLink creates a link that host from has dialed, and returns its index in n.links.
 func (n *Net) newLink(from, to int32, dial uint32) int32 {
 	n.linksMade++
 	l := link{dial: dial, refs: 2, num: n.linksMade, ends: [2]end{
@@ -61,7 +65,7 @@ func (n *Net) newLink(from, to int32, dial uint32) int32 {
 	return int32(len(n.links) - 1)
 }
 
-// release drops one reference to a link and frees it after the last.
+// release drops one reference to link i, and frees the link if no references remain.
 func (n *Net) release(i int32) {
 	l := &n.links[i]
 	if l.refs--; l.refs == 0 {
@@ -85,8 +89,8 @@ func (n *Net) scheduleAtEnd(at int64, c Class, i int32, side uint8, k uint32, fr
 	n.schedule(newEvent(at, c, l.ends[side].host, l.ends[1-side].host, lo, n.payloads.put(payload{frame: frame, link: i, side: side})))
 }
 
-// arrival returns when the k-th thing sent from one end arrives at the other: after a random latency
-// plus late, but not before anything sent earlier.
+// arrival returns the time at which the k-th message from one side of a link reaches the other side. The message
+// takes a random latency plus late nanoseconds, but never overtakes an earlier message.
 func (n *Net) arrival(l *link, side uint8, k uint32, late int64) int64 {
 	e := &l.ends[side]
 	d := late + n.latency(e.latency, l.path(side), k)
@@ -109,8 +113,8 @@ func (n *Net) linkReaches(l *link, side uint8) bool {
 	return n.reaches(&n.hosts[l.ends[side].host], &n.hosts[l.ends[1-side].host])
 }
 
-// endDirection ends one direction of a link: nothing more sent from that side arrives. If the other
-// direction is cut too, it ends as well.
+// endDirection marks one direction of a link as dead after a partition has dropped data, so that nothing more from
+// that side is delivered. If the opposite direction is blocked too, it is marked as well.
 func (n *Net) endDirection(l *link, side uint8) {
 	l.ends[side].cut = true
 	if !n.linkReaches(l, 1-side) {
@@ -118,12 +122,12 @@ func (n *Net) endDirection(l *link, side uint8) {
 	}
 }
 
-// noHost replaces the host index when an address belongs to no host.
+// noHost is the host index of an address that belongs to no host.
 const noHost = -1
 
-// Dial starts a dial. The driver chooses the number dial, and gets it back in Dialed or DialFailed.
-// Whether the other host answers is decided after DialLatency. A negative host does not exist, and
-// the dial fails at once.
+// Dial starts a dial from host to the host numbered to. The driver chooses the identifier dial and gets it back in
+// Dialed or DialFailed. Whether the target answers is decided after DialLatency. If to is negative, the dial fails
+// immediately.
 func (n *Net) Dial(host int, dial uint64, to int) {
 	h := &n.hosts[host]
 	h.dials++
@@ -139,7 +143,7 @@ func (n *Net) Dial(host int, dial uint64, to int) {
 // onDialed completes a dial, or schedules its failure.
 func (n *Net) onDialed(h *host, v payload) {
 	to := &n.hosts[v.link]
-	if n.waited > int64(n.opts.DialTimeout)-n.dialTime(h.id, to.id) { // the host has given up meanwhile
+	if n.waited > int64(n.opts.DialTimeout)-n.dialTime(h.id, to.id) { // the dial timed out while waiting for the processor
 		n.opts.Driver.DialFailed(int(h.id), v.num)
 		return
 	}
@@ -151,7 +155,7 @@ func (n *Net) onDialed(h *host, v payload) {
 	pair := uint64(h.id)<<32 | uint64(to.id)
 	n.dials[pair]++
 	dial := n.dials[pair]
-	if !to.up { // the host refuses: one round trip
+	if !to.up { // connection refused, which takes one round trip
 		trip := n.latency(n.distance(h.id, to.id), pathOf(h.id, to.id, dial, 0), 0) +
 			n.latency(n.distance(to.id, h.id), pathOf(h.id, to.id, dial, 1), 0)
 		n.task(n.now+trip, evDialFailed, h, 0, uint64(v.nth), v)
@@ -172,7 +176,7 @@ func (n *Net) openEnd(h *host, i int32, side uint8) ID {
 	return h.lastID
 }
 
-// Link connects two hosts by a link that counts as long established. The driver is not notified.
+// Link connects two hosts immediately, as if the link had been open for a long time. It does not notify the driver.
 func (n *Net) Link(from, to int) (dialed, accepted ID) {
 	a, b := &n.hosts[from], &n.hosts[to]
 	pair := uint64(a.id)<<32 | uint64(b.id)
@@ -181,7 +185,7 @@ func (n *Net) Link(from, to int) (dialed, accepted ID) {
 	return n.openEnd(a, i, 0), n.openEnd(b, i, 1)
 }
 
-// onOpen handles the arrival of a dialled link at the other host.
+// onOpen handles a connection request that arrives at the dialed host.
 func (n *Net) onOpen(h *host, v payload) {
 	defer n.release(v.link)
 	l := &n.links[v.link]
@@ -197,12 +201,13 @@ func (n *Net) onOpen(h *host, v payload) {
 	}
 }
 
-// Send sends a frame, and keeps the slice. The frame leaves at once, or when SetBandwidth allows. Then
-// Driver.Sent is called; until then no other frame may be sent on the link, unless it carries a byte stream.
-// A violation is recorded in Err.
+// Send sends a frame on a link. It retains the slice, so the caller must not modify it. The frame leaves the host
+// immediately, or as soon as the limit of SetBandwidth allows, and then Driver.Sent is called. Sending another
+// frame on the link before that is an error, reported by Err, unless the link carries a byte stream.
 func (n *Net) Send(host int, id ID, frame []byte) { n.SendLate(host, id, frame, 0, false) }
 
-// SendLate is Send with an extra delay, which also holds up all later frames, or with the loss of the frame.
+// SendLate is like Send, but delays the frame by an additional late, which also holds up later frames. If lost is
+// true, the frame is dropped.
 func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost bool) {
 	h := &n.hosts[host]
 	r, ok := h.ref(id)
@@ -229,7 +234,7 @@ func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost b
 		return
 	}
 	p, k := l.path(r.side), e.sent-1
-	if lost && l.stream { // a stream sends it again
+	if lost && l.stream { // a stream retransmits the frame
 		late, lost = late+time.Duration(resendTime*e.latency), false
 	}
 	if lost {
@@ -250,8 +255,8 @@ func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost b
 		delay += times * resendTime * e.latency
 	}
 	before := e.lastArrival
-	// The first frame draws the same latency as the opening of its link. If sent at once, both
-	// arrive together.
+	// The first frame uses the same latency draw as the connection request, so the two arrive together if they are
+	// sent at the same instant.
 	at := n.arrival(l, r.side, k, delay)
 	if s := n.opts.disorder; s != (Disorder{}) && !l.stream {
 		if chance(Hash(n.opts.Seed, saltDuplicate, p.pair, p.dial, uint64(k)), s.Duplicate) {
@@ -264,23 +269,22 @@ func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost b
 	n.scheduleAtEnd(at, evFrame, r.link, 1-r.side, e.sent, frame)
 }
 
-// Stream makes the link carry a byte stream: lost data is sent again, and nothing arrives twice or
-// out of order.
+// Stream marks the link as a byte stream: lost data is retransmitted, and nothing is duplicated or reordered.
 func (n *Net) Stream(host int, id ID) {
 	if r, ok := n.hosts[host].ref(id); ok {
 		n.links[r.link].stream = true
 	}
 }
 
-// SkipFrame counts a frame that was delivered without the network, so that the next frame draws its
-// latency as if this one had been sent here.
+// SkipFrame counts a frame that was delivered outside the simulated network. Later frames then get the same random
+// draws as if the frame had been passed to Send.
 func (n *Net) SkipFrame(host int, id ID) {
 	if r, ok := n.hosts[host].ref(id); ok {
 		n.links[r.link].ends[r.side].sent++
 	}
 }
 
-// duplicateBit is set in the frame number of a duplicate.
+// duplicateBit is set in the frame number of a duplicated frame, to give its event a distinct key.
 const duplicateBit = 1 << 31
 
 func (n *Net) dropFrame(l *link, side uint8, frame []byte, why DropReason) {
@@ -302,7 +306,7 @@ func (n *Net) onSent(v payload) {
 	}
 }
 
-// accepts reports whether the driver gets a frame that arrives now at one end of a link.
+// accepts reports whether a frame that arrives now at the given side of a link is delivered to the driver.
 func (n *Net) accepts(l *link, side uint8) bool {
 	return n.linkReaches(l, 1-side) && l.ends[side].state == open && !l.ends[1-side].cut
 }
@@ -317,7 +321,7 @@ func (n *Net) onFrame(h *host, v payload) {
 	case !n.linkReaches(l, 1-v.side):
 		n.endDirection(l, 1-v.side)
 		n.dropFrame(l, 1-v.side, v.frame, Cut)
-	case e.state == down: // the sender learns that the link is gone
+	case e.state == down: // reply with a reset, so that the sender learns that the link is gone
 		n.dropFrame(l, 1-v.side, v.frame, NoReceiver)
 		n.sendEnd(v.link, v.side, true)
 	case l.ends[1-v.side].cut:
@@ -327,8 +331,8 @@ func (n *Net) onFrame(h *host, v payload) {
 	}
 }
 
-// Close ends a link, after the frame that is being sent, if any. Driver.Down follows before time
-// advances. Closing a link that is not open is recorded in Err.
+// Close closes a link once the frame that is being sent, if any, has left the host. Driver.Down is called at that
+// instant. Closing a link that is not open is an error, reported by Err.
 func (n *Net) Close(host int, id ID) {
 	h := &n.hosts[host]
 	r, ok := h.ref(id)
@@ -349,11 +353,11 @@ func (n *Net) closeEnd(i int32, side uint8) {
 	n.sendEnd(i, side, false)
 }
 
-// sendEnd sends the end of a link to the other side, once.
+// sendEnd notifies the other side that the link has closed, unless it has been notified already.
 //
-// The other side sees a closed link if Close or Crash ended it. It sees a broken link if Break or
-// Reset ended it. It also sees a broken link if it sent something to a host whose run had ended
-// unnoticed: silently, behind a cut, or before the link was established.
+// broken is false for Close and Crash. It is true for Break and Reset, and when the other side has sent something
+// to a host that no longer knows the link. That happens if the host crashed silently, during a partition, or before
+// the link was established.
 func (n *Net) sendEnd(i int32, side uint8, broken bool) {
 	l := &n.links[i]
 	e := &l.ends[side]
@@ -372,7 +376,7 @@ func (n *Net) onEnd(h *host, v payload) {
 	defer n.release(v.link)
 	l := &n.links[v.link]
 	e := &l.ends[v.side]
-	if e.state == open && !n.linkReaches(l, 1-v.side) { // it does not learn of the end
+	if e.state == open && !n.linkReaches(l, 1-v.side) { // a partition drops the close notification
 		n.endDirection(l, 1-v.side)
 		l.ends[1-v.side].endSent = false
 		return

@@ -1,11 +1,14 @@
-// Package simnet simulates a network of hosts in virtual time: an event queue, the links between
-// hosts, and the faults of both. A [Driver] runs the hosts themselves, as state machines that it
-// steps or as goroutines that block.
+// Package simnet simulates a network of hosts in virtual time. It provides an event queue, links between hosts, and
+// faults of both hosts and links. A [Driver] runs the hosts themselves, either as state machines or as goroutines.
 //
-// A Net belongs to one goroutine at a time. It is deterministic. Events due at the same instant
-// happen in the order of their keys or, with [Options.Explore], in an order derived from the seed,
-// never in the order in which they were queued. The random draws for a frame depend only on the
-// seed, the two hosts, the link, and the frame's number on that link.
+// A run of a host lasts from one call of Boot until the host crashes or is silenced. A cut is a partition or a
+// one-way block between hosts. A link normally retransmits lost frames, as TCP does. Datagram faults make it drop,
+// duplicate or reorder frames instead.
+//
+// A Net is deterministic and not safe for concurrent use. Events that are due at the same instant run in the order
+// of their keys or, with [Options.Explore], in an order derived from the seed. The order in which they were queued
+// does not matter. The random draws for a frame depend only on the seed, the two hosts, the link, and the frame's
+// number on that link.
 package simnet
 
 import (
@@ -15,12 +18,14 @@ import (
 	"time"
 )
 
-// Options describe a network. There are no defaults.
+// Options configure a Net. Zero fields are not replaced by defaults.
 type Options struct {
-	Hosts   int
-	Seed    uint64
-	Explore bool // order events of the same instant by the seed instead of by key
-	Instant bool // allow a latency of 0; otherwise it is at least 1 ns
+	Hosts int
+	Seed  uint64
+	// Explore shuffles the events of each instant with the seed, instead of ordering them by key.
+	Explore bool
+	// Instant allows a latency of zero. Otherwise every frame takes at least 1 ns.
+	Instant bool
 	Model
 
 	// Batch is the longest time for which a batch of inputs stays open; see
@@ -32,41 +37,50 @@ type Options struct {
 
 	Driver  Driver
 	Watcher Watcher     // may be nil
-	OnEvent func(Event) // nil; called before each event
+	OnEvent func(Event) // if not nil, called before each event
 
 	disorder Disorder
 	bursts   float64
 }
 
-// Driver runs the hosts. Step calls its methods one after the other. They may call methods of Net.
+// A Driver runs the hosts. [Net.Step] calls its methods one at a time, and they may call methods of the Net.
 type Driver interface {
-	Start(host int)                     // at the random instant chosen by StartAll
-	Deadline(host int)                  // the time passed to SetDeadline has come
-	Dialed(host int, dial uint64, l ID) // a Dial has succeeded
-	DialFailed(host int, dial uint64)   // a Dial has failed
-	Accepted(host int, l ID)            // another host has dialled this one
-	Frame(host int, l ID, frame []byte) // a frame has arrived
-	Sent(host int, l ID)                // the frame passed to Send has left the host; the next may be sent
-	Down(host int, l ID, broken bool)   // broken unless one end closed it or announced its crash
+	// Start is called at the random instant that StartAll chose for the host.
+	Start(host int)
+	// Deadline is called when the time passed to SetDeadline is reached.
+	Deadline(host int)
+	// Dialed reports that a dial succeeded and opened link l.
+	Dialed(host int, dial uint64, l ID)
+	// DialFailed reports that a dial was refused or timed out.
+	DialFailed(host int, dial uint64)
+	// Accepted reports that another host has opened link l to this host.
+	Accepted(host int, l ID)
+	// Frame delivers a frame that arrived on link l.
+	Frame(host int, l ID, frame []byte)
+	// Sent reports that the frame passed to Send has left the host, so the next frame may be sent on l.
+	Sent(host int, l ID)
+	// Down reports that link l is down. broken is false if either host closed the link or crashed, and true if the
+	// link was reset.
+	Down(host int, l ID, broken bool)
 }
 
 // Watcher is notified of what happens to frames and links. It must not change the network.
 type Watcher interface {
 	FrameSent(w Direction, frame []byte)
 	FrameLost(w Direction, frame []byte, why DropReason)
-	LinkDown(w Direction) // only for links marked by Flag
+	LinkDown(w Direction) // called only for links marked with Net.Flag
 }
 
-// DropReason is the reason for which a frame was lost.
+// DropReason says why a frame was lost.
 type DropReason uint8
 
-// The reasons.
+// Reasons for losing a frame.
 const (
-	Cut           DropReason = iota // a cut separates the hosts, or one of them is silent
-	LinkBroken                      // an earlier frame was lost to a cut, which ended this direction
+	Cut           DropReason = iota // the hosts are partitioned, or one of them is silenced
+	LinkBroken                      // a partition dropped an earlier frame in this direction of the link
 	NoReceiver                      // the receiver no longer has the link
 	RandomLoss                      // random datagram loss
-	DroppedByRule                   // the sender passed lost to SendLate
+	DroppedByRule                   // SendLate was called with lost set to true
 )
 
 // String returns the reason in a few words, for reports.
@@ -75,41 +89,41 @@ func (w DropReason) String() string {
 		NoReceiver: "nobody there", RandomLoss: "loss", DroppedByRule: "rule"}[w]
 }
 
-// Direction is a link in one direction, as the host From sees it.
+// Direction describes one direction of a link, from host From to host To.
 type Direction struct {
-	Link     int // numbered over the whole Net
+	Link     int // number of the link, unique within the Net
 	From, To int
-	Stream   bool // carries a byte stream
+	Stream   bool // whether the link carries a byte stream
 }
 
-// Counts are totals.
+// Counts holds the totals of a Net since it was created.
 type Counts struct {
-	Dials  int // attempts
+	Dials  int // dials attempted
 	Lost   int // frames that never arrived
-	Resent int // losses of frames that were then sent again
+	Resent int // retransmissions of lost frames
 }
 
 // Net simulates hosts, their links and their virtual time.
 type Net struct {
 	opts   Options
-	normal *logNormal // draws latencies if Spread is LogNormal, else nil
+	normal *logNormal // latency source if Spread is LogNormal, otherwise nil
 
 	now      int64
-	due      queue // events of later instants
-	ready    queue // events of the current instant; they precede all of due
+	due      queue // events scheduled for a later instant
+	ready    queue // events scheduled for the current instant, which run before any event in due
 	payloads payloadStore
 	hosts    []host
-	calls    uint64 // calls of After and Last, to number their events
+	calls    uint64 // number of calls to After and Last, used to order their events
 
 	links     []link
 	freeLinks []int32
-	linksMade uint32            // number of links ever made
-	dials     map[uint64]uint32 // number of links ever made, by dialling and dialled host
+	linksMade uint32            // number of links created so far
+	dials     map[uint64]uint32 // number of dials that reached their target, for each ordered pair of hosts
 	cuts      int               // number of active one-way cuts
 
-	waited int64 // for how long the current event has waited for its host's processor
+	waited int64 // nanoseconds that the current event spent waiting for its host's processor
 	counts Counts
-	budget int // number of events still allowed at this instant
+	budget int // events still allowed at this instant before a livelock is reported
 	err    error
 }
 
@@ -134,17 +148,17 @@ func (n *Net) Grow(hosts int) {
 	n.budget += eventsPerHost * hosts
 }
 
-// Model sets the latencies of links opened, and frames sent, from now on.
+// Model describes the latencies of the network.
 type Model struct {
 	Latency     time.Duration
 	Spread      Spread
 	Jitter      float64
 	DialLatency time.Duration
 	DialTimeout time.Duration
-	Distance    func(from, to int) time.Duration // nil: Latency
+	Distance    func(from, to int) time.Duration // mean latency between two hosts; if nil, Latency is used
 }
 
-// SetModel replaces the latencies that Options set.
+// SetModel replaces the latency model. Existing links keep their mean latency.
 func (n *Net) SetModel(m Model) {
 	if n.opts.Model, n.normal = m, nil; m.Spread == LogNormal {
 		n.normal = newLogNormal(m.Jitter)
@@ -157,12 +171,12 @@ func (n *Net) Now() time.Duration { return time.Duration(n.now) }
 // Counts returns the totals so far.
 func (n *Net) Counts() Counts { return n.counts }
 
-// Err returns the first error: a driver broke a rule, or events keep causing events at the same
-// instant without end. No event happens after an error.
+// Err returns the first error of the simulation: either a driver misused a link, or events kept causing new events
+// without time advancing. No event runs after an error.
 func (n *Net) Err() error { return n.err }
 
-// Held returns the number of links and events that the network holds. Both are 0 if all links are
-// down and nothing is in flight.
+// Held returns the numbers of links and queued events that the Net holds, so that tests can detect leaks. Both are
+// 0 if all links are down and nothing is in flight.
 func (n *Net) Held() (links, events int) {
 	return len(n.links) - len(n.freeLinks), len(n.due.events) + len(n.ready.events)
 }
@@ -174,7 +188,7 @@ func (n *Net) Fail(err error) {
 	}
 }
 
-// Next returns the time of the next event, and false if there is none.
+// Next returns the time of the next event. It returns false if no event is queued.
 func (n *Net) Next() (at time.Duration, ok bool) {
 	switch {
 	case len(n.ready.events) > 0:
@@ -190,24 +204,24 @@ func (n *Net) Ready() bool {
 	return len(n.ready.events) > 0 || len(n.due.events) > 0 && n.due.events[0].at <= n.now
 }
 
-// Advance advances the time to at. The caller makes sure that no event is due before.
+// Advance moves the time forward to at. The caller must ensure that no event is due earlier.
 func (n *Net) Advance(at time.Duration) {
 	if int64(at) > n.now {
 		n.now, n.budget = int64(at), n.eventLimit()
 	}
 }
 
-// Refill resets the limit on the number of events at this instant.
+// Refill resets the count of events at this instant, which is used to detect livelock.
 func (n *Net) Refill() { n.budget = n.eventLimit() }
 
-// eventsPerHost is how much each host adds to eventLimit.
+// eventsPerHost is the number of events that each host may cause at one instant.
 const eventsPerHost = 10_000
 
 // eventLimit returns the maximum number of events at one instant.
 func (n *Net) eventLimit() int { return eventsPerHost * (1 + len(n.hosts)) }
 
-// Step executes the next event that is due up to until. If there is none, it advances the time to
-// until and returns false. After an error it only returns false.
+// Step runs the next event that is due at or before until, and returns true. If there is no such event, it advances
+// the time to until and returns false. After an error it does nothing and returns false.
 func (n *Net) Step(until time.Duration) bool {
 	if n.err != nil {
 		return false
@@ -232,38 +246,39 @@ func (n *Net) Step(until time.Duration) bool {
 	return true
 }
 
-// instantAfter returns the instant d from now, without overflow.
+// instantAfter returns the time d from now, in nanoseconds, saturating on overflow.
 func (n *Net) instantAfter(d time.Duration) int64 {
 	return n.now + min(int64(max(d, 0)), math.MaxInt64-n.now)
 }
 
-// After schedules f to run in d, before all other events of that instant. Functions due at the same
-// instant run in the order of the calls of After.
+// After schedules f to run after d, before all other events of that instant. Functions that are due at the same
+// instant run in the order in which they were scheduled.
 func (n *Net) After(d time.Duration, f func()) {
 	n.calls++
 	n.schedule(newEvent(n.instantAfter(d), evCall, 0, 0, n.calls, n.payloads.put(payload{call: f})))
 }
 
-// Last schedules f to run in d, after all other events of that instant. Functions due at the same instant run
-// in the order of the calls of Last, each once the events caused by the previous one are done.
+// Last schedules f to run after d, once all other events of that instant are done. Functions that are due at the
+// same instant run in the order in which they were scheduled, and each waits for the events that the previous
+// function caused.
 func (n *Net) Last(d time.Duration, f func()) {
 	n.calls++
 	n.due.push(newEvent(n.instantAfter(d), evLast, 0, 0, n.calls, n.payloads.put(payload{call: f})))
 }
 
-// Task schedules f to run at a host in d, unless the host's current run has ended by then. Tasks of
-// the same class, host and instant run in ascending order of their keys.
+// Task schedules f to run on a host after d. The task is dropped if the host crashes first. Tasks with the same
+// class, host and instant run in ascending order of their keys.
 func (n *Net) Task(d time.Duration, c Class, host int, key uint64, f func()) {
 	n.task(n.instantAfter(d), c, &n.hosts[host], 0, key, payload{call: f})
 }
 
-// task schedules an event that is dropped if the host's current run ends first.
+// task schedules an event that is dropped if the host crashes or restarts before it is due.
 func (n *Net) task(at int64, c Class, h *host, peer int32, key uint64, l payload) {
 	l.boot = h.boots
 	n.schedule(newEvent(at, c, h.id, peer, key, n.payloads.put(l)))
 }
 
-// schedule queues e. An event of the past happens now.
+// schedule queues e. If its time has already passed, it runs at the current instant.
 func (n *Net) schedule(e event) {
 	if e.at <= n.now {
 		e.at = n.now
@@ -274,7 +289,7 @@ func (n *Net) schedule(e event) {
 }
 
 func (n *Net) execute(e event) {
-	if e.class() == evCall || e.class() == evLast { // these belong to no host
+	if e.class() == evCall || e.class() == evLast { // events of After and Last belong to no host
 		n.payloads.take(e.payload).call()
 		return
 	}
@@ -304,7 +319,7 @@ func (n *Net) execute(e event) {
 		n.onEnd(h, l)
 	case evSent:
 		n.onSent(l)
-	default: // events bound to one run of the host
+	default: // tasks, which are dropped if the host has crashed since they were scheduled
 		if !h.up || h.boots != l.boot {
 			return
 		}

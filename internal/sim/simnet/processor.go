@@ -4,15 +4,16 @@ import "time"
 
 // processor runs the events of its hosts one at a time, in the order in which they become due.
 type processor struct {
-	freeAt  int64   // when it has done all work so far
-	waiting []event // became due before that
-	resumes bool    // the event that is being executed is the first of these
+	freeAt  int64   // time at which the processor finishes its current work
+	waiting []event // events that became due while the processor was busy, oldest first
+	resumes bool    // the event being executed is waiting[0], so it must not be queued again
 }
 
-// handshake is how many times the work of another event it takes to open a link or to give up a dial.
+// handshake is the processor time that opening a link or failing a dial takes, as a multiple of the time of any
+// other event.
 const handshake = 12
 
-// ShareProcessor gives the hosts one processor in common. By default, each has one of its own.
+// ShareProcessor makes the hosts share one processor. By default, each host has its own.
 func (n *Net) ShareProcessor(hosts []int) {
 	p := &processor{}
 	for _, i := range hosts {
@@ -20,8 +21,8 @@ func (n *Net) ShareProcessor(hosts []int) {
 	}
 }
 
-// SetWork makes each later event of the host occupy its processor for d. Events that become due meanwhile
-// wait until it is free, in order. Functions of After and Last neither wait nor take time.
+// SetWork makes each later event of the host occupy its processor for d. Events that become due while the processor
+// is busy wait in order. Functions passed to After and Last neither wait nor take time.
 func (n *Net) SetWork(host int, d time.Duration) {
 	h := &n.hosts[host]
 	if h.work = int64(d); h.processor == nil {
@@ -29,15 +30,15 @@ func (n *Net) SetWork(host int, d time.Duration) {
 	}
 }
 
-// Waited returns for how long the current event has waited for its host's processor.
+// Waited returns how long the current event waited for its host's processor.
 func (n *Net) Waited() time.Duration { return time.Duration(n.waited) }
 
-// takes reports whether an event of h can happen now. If not, it is queued.
+// takes reports whether the processor of h can run e now. If it cannot, e is queued.
 func (n *Net) takes(h *host, e event) bool {
 	p := h.processor
 	if p.resumes || p.freeAt <= n.now && len(p.waiting) == 0 {
 		p.resumes = false
-		if e.class() != evDeadline { // see onDeadline
+		if e.class() != evDeadline { // onDeadline charges only for deadlines that are still valid
 			h.works(n.now, e.class())
 		}
 		return true
@@ -48,7 +49,7 @@ func (n *Net) takes(h *host, e event) bool {
 	return false
 }
 
-// works occupies the processor of h with an event.
+// works charges the processor of h for one event of class c.
 func (h *host) works(now int64, c Class) {
 	if h.work == 0 {
 		return
@@ -60,13 +61,13 @@ func (h *host) works(now int64, c Class) {
 	h.processor.freeAt = max(h.processor.freeAt, now) + d
 }
 
-// resume executes the first event that waits for p. Those behind it follow one by one, since a driver may
-// have to wait for its goroutines after each event.
+// resume runs the first event that is waiting for p, and schedules itself again if more are waiting. It runs only
+// one event per call because a driver may have to wait for its goroutines after each event.
 func (n *Net) resume(p *processor) {
 	e := p.waiting[0]
 	n.waited, p.resumes = n.now-e.at, true
 	n.execute(e)
-	n.waited, p.resumes = 0, false // a paused host has not taken it
+	n.waited, p.resumes = 0, false // resumes is still set if the host is paused
 	if p.waiting = p.waiting[1:]; len(p.waiting) > 0 {
 		n.After(time.Duration(p.freeAt-n.now), func() { n.resume(p) })
 	}

@@ -5,37 +5,38 @@ import (
 	"time"
 )
 
-// Class is the kind of an event. Events of the same instant happen in the order of their classes.
+// Class is the kind of an event. Events at the same instant run in the order of their classes.
 type Class uint8
 
-// The classes. Drivers schedule the exported ones with Task.
+// Event classes. Drivers schedule events of the exported classes with [Net.Task].
 const (
-	evCall       Class = iota // a function of After runs
+	evCall       Class = iota // a function passed to After runs
 	evStart                   // a host starts
 	Begin                     // a goroutine starts
 	Enter                     // a command enters a node
 	Leave                     // a blocked call returns
-	evDeadline                // the time passed to SetDeadline has come
+	evDeadline                // the time passed to SetDeadline is reached
 	Timer                     // a timer fires
 	Stored                    // a storage operation completes
 	Resolved                  // the resolver answers
-	Out                       // a call leaves the host: send, dial, store, resolve
+	Out                       // the host starts an operation: a send, dial, store access or lookup
 	evSent                    // a frame has left the host
 	evDialed                  // a dial succeeds
 	evDialFailed              // a dial has failed
-	evOpen                    // a dialled link arrives at the other host
+	evOpen                    // a connection request arrives at the dialed host
 	evFrame                   // a frame arrives
-	evEnd                     // a link ends at one host
-	evLast                    // a function of Last runs
-	evBatchEnd                // an open batch of inputs has to end; see Net.More
+	evEnd                     // a link goes down at one host
+	evLast                    // a function passed to Last runs
+	evBatchEnd                // an open batch of inputs times out; see Net.More
 )
 
-// event is an entry of a queue. Its position depends on what it is, never on when it was queued:
-// the key (hi, lo) consists of class, host, peer, dial, side and number.
+// event is an entry of the event queue. Events at the same instant are ordered by the key (hi, lo), which encodes
+// the class, host, peer, dial, side and frame number. The order therefore never depends on when an event was
+// queued.
 type event struct {
 	at      int64
 	hi, lo  uint64
-	payload int32 // index in Net.payloads; -1: none
+	payload int32 // index in Net.payloads, or -1 if the event has no payload
 }
 
 func newEvent(at int64, c Class, host, peer int32, lo uint64, payload int32) event {
@@ -58,8 +59,8 @@ func (e *event) before(f *event) bool {
 // Event describes an event to Options.OnEvent.
 type Event struct {
 	At  time.Duration
-	Key [2]uint64 // unique among the events of its instant
-	Sum uint64    // hash of the frame's bytes, 0 if there is no frame
+	Key [2]uint64 // identifies the event among those at the same instant
+	Sum uint64    // hash of the frame's bytes, or 0 if there is no frame
 }
 
 func (n *Net) describe(e *event) Event {
@@ -92,10 +93,11 @@ func (h Event) String() string {
 	return fmt.Sprintf("n%d: %s", e.host(), s)
 }
 
-// queue is a priority queue of events: a 4-ary heap.
+// queue is a priority queue of events, implemented as a 4-ary heap.
 type queue struct {
 	events []event
-	seed   uint64 // 0: order events of one instant by key; otherwise by a hash of key and seed
+	// seed, if not zero, shuffles the events of each instant. If it is zero, they are ordered by key.
+	seed uint64
 }
 
 // before reports whether e comes before f.
@@ -109,11 +111,11 @@ func (q *queue) before(e, f *event) bool {
 	return e.before(f)
 }
 
-// fixedOrder reports whether the order of e is fixed even with a seed, as After and Last promise.
+// fixedOrder reports whether e is exempt from shuffling. After and Last promise a fixed order.
 func (e *event) fixedOrder() bool { return e.class() <= evStart || e.class() == evLast }
 
-// shuffleKey returns the hash by which e is ordered among events of its instant. Everything that
-// arrives at one end of a link has the same hash, so it stays in order.
+// shuffleKey returns the hash that orders e among the events of its instant. All arrivals at one end of a link get
+// the same hash, so shuffling does not reorder them.
 func (q *queue) shuffleKey(e *event) uint64 {
 	if e.class() >= evOpen {
 		return Hash(q.seed, uint64(e.at), e.hi&(1<<56-1), e.lo>>32)
@@ -167,14 +169,14 @@ func (q *queue) pop() event {
 	return first
 }
 
-// payload holds the data of an event besides its key. Unused fields are zero.
+// payload holds the data of an event that is not part of its key. Unused fields are zero.
 type payload struct {
 	frame []byte
-	num   uint64 // of a dial, the number chosen by the driver
-	link  int32  // index of the link; of a dial, the dialled host
-	nth   uint32 // of a dial, its number among the dials of its host
-	boot  uint32 // run of the host at which it happens
-	side  uint8  // side of the link at which it happens
+	num   uint64 // for a dial, the identifier that the driver chose
+	link  int32  // index of the link or, for a dial, of the target host
+	nth   uint32 // for a dial, its position among all dials of its host
+	boot  uint32 // value of host.boots when the task was scheduled
+	side  uint8  // side of the link at which the event happens
 	call  func()
 }
 
