@@ -17,37 +17,40 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Weather applies the faults of a [Sim] to transports passed to [Wrap], whose links may use real sockets or
-// anything else. The transports of a Weather are its nodes, numbered from 0 in the order of Wrap. A transport
-// whose address was wrapped before, for example that of a restarted process, is the same node.
+// Weather is a fault injector for real transports. It applies the network faults of a [Sim] to transports passed to
+// [Wrap], whose links may use real sockets or anything else. The wrapped transports are its nodes, numbered from 0
+// in the order of the calls to Wrap. A transport with an address that was wrapped before, for example that of a
+// restarted process, counts as the same node.
 //
 // # Effects
 //
-// Without faults, rules and Network, frames pass unchanged. Otherwise frames are lost and delayed
-// by the same code as in a Sim. The fate of a frame depends only on the seed, the link and the
-// frame's number on it, so another fault does not change the others. The latency of the real
-// transports is added to that, and is not reproducible.
+// Frames pass unchanged while there is no active fault, no rule and no network model. Otherwise they are dropped
+// and delayed by the same code as in a Sim. What happens to a frame depends only on the seed, the link and the
+// frame's number on that link, so adding a fault does not change the effects of the others. The latency of the real
+// transports comes on top, and is not reproducible.
 //
-// A cut loses everything that is sent or in flight. Since links must not lose frames while they are
-// up, nothing more arrives on such a link in that direction, and the link ends when the cut does. A
-// dial fails after the DialTimeout of the [NetworkModel]. Faults may overlap; an effect lasts until
-// the last fault that causes it has ended. fault.Datagrams, Duplicate and Reorder, the Drop of a
-// rule, and DatagramLoss break the contract of links. Use them for transports that promise less.
+// A partition drops every frame that is sent across it or already in flight. Because a link must not lose frames
+// while it is up, nothing more arrives in that direction of the link, and the link closes when the partition heals.
+// A dial across a partition fails after the DialTimeout of the [NetworkModel]. Faults may overlap, and an effect
+// lasts until the last fault that causes it has ended.
+//
+// Some settings deliberately violate the contract of a link: fault.Datagrams, fault.Duplicate, fault.Reorder, rules
+// that drop frames, and DatagramLoss. Use them to model transports with weaker guarantees.
 //
 // # Affected links
 //
-// The transport that has dialled a link applies the faults to both directions, if the dialled transport was
-// wrapped as well. All other links are unaffected. A Weather adds nothing to what is sent over the wire. For
-// a fault that begins, a frame counts as in flight until the real transport has it.
+// A link is affected only if the transports at both ends are wrapped. The transport that dialed the link applies
+// the faults to both directions. A Weather adds nothing to the data on the wire. When a fault begins, a frame
+// counts as in flight until it has been handed to the real transport.
 //
 // # Time
 //
-// Times are measured from NewWeather, on the clock in its options. In a testing/synctest bubble
-// that is the bubble's time. On a manual [Clock], everything happens during its Advance. Do not use
-// Wrap with [Run]: a Sim has these faults already, and cannot replay those of a Weather.
+// Times are measured from the call to NewWeather, on the clock in its options. In a testing/synctest bubble, the
+// default clock is the bubble's. With a manual [Clock], all delayed effects happen during Advance. Do not use Wrap
+// with [Run]: a Sim has these faults already, and cannot replay the faults of a Weather.
 //
-// All methods are safe for concurrent use. Functions passed to Rule are called one at a time, and
-// must not call methods of the Weather.
+// All methods are safe for concurrent use. Functions passed to Rule are called one at a time, and must not call
+// methods of the Weather.
 type Weather struct {
 	clock clock.Clock
 	seed  uint64
@@ -58,32 +61,31 @@ type Weather struct {
 	nodes       map[transport.Addr]int
 	dials       map[uint64]*wrappedDial
 	dialed      uint64
-	ends        map[endOf]*wrappedLink
-	links       map[int]*wrappedLink // links by number in net
+	ends        map[linkEnd]*wrappedLink
+	links       map[int]*wrappedLink // by their link number in net
 	faults      *activefaults.Set
 	schedule    fault.Schedule
 	rules       frameRules
-	model       bool // Network was called, so there are latencies
+	model       bool // whether Network has been called to set latencies
 	stream      float64
 	datagram    float64
-	alarm       agenda.Alarm // for the next event of net
+	alarm       agenda.Alarm // fires when the next simulated event is due
 	afterUnlock []func()     // functions to call after unlocking mu
 }
 
 // WeatherOptions configure a Weather. The zero value is ready for use.
 type WeatherOptions struct {
 	Clock clock.Clock // clock for latencies and faults; nil means clock.System()
-	Seed  uint64      // determines the fate of frames, and the faults of Chaos
+	Seed  uint64      // seed for the random effects on frames and for the faults that Chaos generates
 }
 
-// NewWeather returns a Weather without faults. Nil opts mean the zero WeatherOptions. A Weather
-// need not be closed.
+// NewWeather returns a Weather with no faults. If opts is nil, it uses the defaults. A Weather need not be closed.
 func NewWeather(opts *WeatherOptions) *Weather {
 	opts = cmp.Or(opts, &WeatherOptions{})
 	w := &Weather{
 		clock: cmp.Or(opts.Clock, clock.System()), seed: opts.Seed,
 		nodes: make(map[transport.Addr]int), dials: make(map[uint64]*wrappedDial),
-		ends: make(map[endOf]*wrappedLink), links: make(map[int]*wrappedLink), faults: activefaults.New(nil),
+		ends: make(map[linkEnd]*wrappedLink), links: make(map[int]*wrappedLink), faults: activefaults.New(nil),
 	}
 	w.start = w.clock.Now()
 	w.net = simnet.New(simnet.Options{
@@ -93,7 +95,7 @@ func NewWeather(opts *WeatherOptions) *Weather {
 	return w
 }
 
-// Network adds latencies and losses to those of the real transports from now on. See [Sim.Network].
+// Network adds the latency and loss of m to those of the real transports from now on. See [Sim.Network].
 func (w *Weather) Network(m NetworkModel) {
 	m.check()
 	w.lock()
@@ -104,10 +106,12 @@ func (w *Weather) Network(m NetworkModel) {
 	w.applyFaults()
 }
 
-// Faults schedules faults at their times, measured from NewWeather. They may overlap. If a fault
-// has already begun, the rest of it happens. Faults panics if a fault is invalid for the existing
-// nodes, or does not affect the network (see [fault.Kind.OfNetwork]). It also panics for Slow,
-// Loss, Burst and Reorder before a call of Network, since they depend on its latencies.
+// Faults schedules faults, which may overlap. Their times are measured from the call to NewWeather. If a fault's
+// start time has passed, the remainder of the fault is applied.
+//
+// Faults panics if a fault is invalid for the nodes wrapped so far, or is not a network fault (see
+// [fault.Kind.OfNetwork]). It also panics for Slow, Loss, Burst and Reorder faults unless Network has been called,
+// because their effects are multiples of the simulated latency.
 func (w *Weather) Faults(faults ...fault.Fault) {
 	w.lock()
 	defer w.unlock()
@@ -125,14 +129,14 @@ func (w *Weather) Faults(faults ...fault.Fault) {
 	}
 }
 
-// Chaos schedules faults that are drawn from the seed. If c.Kinds is nil, it uses kinds that do not
-// break the contract of links, and those that depend on latencies only after a call of Network.
+// Chaos schedules random faults generated from the seed. If c.Kinds is nil, it uses only kinds that respect the
+// contract of a link. Kinds that depend on latency are included only if Network has been called.
 func (w *Weather) Chaos(c fault.Chaos) { w.Faults(w.draw(c)...) }
 
-// draw returns the faults of Chaos. It panics if c is invalid, or there are fewer than two nodes.
+// draw generates the faults for Chaos. It panics if c is invalid or there are fewer than two nodes.
 func (w *Weather) draw(c fault.Chaos) fault.Schedule {
 	w.mu.Lock()
-	defer w.mu.Unlock() // also after a panic: the cleanups of the test close the transports
+	defer w.mu.Unlock() // must unlock on a panic too, because test cleanups close the transports
 	if c.Kinds == nil {
 		c.Kinds = []fault.Kind{fault.Partition, fault.OneWay, fault.Flap, fault.Bandwidth}
 		if w.model {
@@ -142,8 +146,8 @@ func (w *Weather) draw(c fault.Chaos) fault.Schedule {
 	return c.Schedule(len(w.nodes), simnet.Hash(w.seed, saltFaults, uint64(len(w.schedule))))
 }
 
-// Begin starts a fault now, and ignores its At and For. The fault lasts until the first call of
-// end. Begin panics under the same conditions as Faults.
+// Begin starts a fault immediately, ignoring its At and For fields. The fault lasts until end is first called.
+// Begin panics under the same conditions as [Weather.Faults].
 func (w *Weather) Begin(f fault.Fault) (end func()) {
 	w.lock()
 	defer w.unlock()
@@ -170,10 +174,10 @@ func (w *Weather) Rule(f func(p *Packet) Verdict) (remove func()) {
 	}
 }
 
-// Now returns the time since NewWeather.
+// Now returns the time elapsed since the call to NewWeather.
 func (w *Weather) Now() time.Duration { return w.clock.Now().Sub(w.start) }
 
-// String returns a description for failed tests: the seed, the time, the active faults, and all
+// String describes the Weather for a test failure message. It lists the seed, the time, the active faults and all
 // scheduled faults.
 func (w *Weather) String() string {
 	w.lock()
@@ -186,25 +190,25 @@ func (w *Weather) String() string {
 		}
 	}
 	if len(w.schedule) > 0 {
-		b.WriteString("  faults asked for:\n" + indent(strings.TrimRight(w.schedule.String(), "\n"), "    "))
+		b.WriteString("  scheduled faults:\n" + indent(strings.TrimRight(w.schedule.String(), "\n"), "    "))
 	}
 	return b.String()
 }
 
-// check panics if a fault is not possible. mu is held.
+// check panics if the Weather cannot apply f. The caller must hold w.mu.
 func (w *Weather) check(caller string, f *fault.Fault) {
 	err := f.Check(len(w.nodes))
 	switch {
 	case err != nil:
 		panic(fmt.Sprintf("gossiptest: %s: %v", caller, err))
 	case !f.Kind.OfNetwork():
-		panic(fmt.Sprintf("gossiptest: %s: %v is not a fault of the network", caller, f))
+		panic(fmt.Sprintf("gossiptest: %s: %v is not a network fault", caller, f))
 	case !w.model && slices.Contains([]fault.Kind{fault.Slow, fault.Loss, fault.Burst, fault.Reorder}, f.Kind):
-		panic(fmt.Sprintf("gossiptest: %s: %v is measured in latencies, and there are none without Network", caller, f))
+		panic(fmt.Sprintf("gossiptest: %s: %v depends on simulated latency: call Weather.Network first", caller, f))
 	}
 }
 
-// beginFault starts a fault. mu is held.
+// beginFault starts the i-th fault. The caller must hold w.mu.
 func (w *Weather) beginFault(i int) {
 	w.faults.Begin(i)
 	w.applyFaults()
@@ -213,7 +217,7 @@ func (w *Weather) beginFault(i int) {
 	}
 }
 
-// flap schedules the next change of a flapping fault.
+// flap toggles the i-th fault at the given interval until the fault ends.
 func (w *Weather) flap(i int, every time.Duration) {
 	w.net.After(every, func() {
 		if w.faults.Toggle(i) {
@@ -223,21 +227,21 @@ func (w *Weather) flap(i int, every time.Duration) {
 	})
 }
 
-// endFault ends a fault. mu is held.
+// endFault ends the i-th fault. The caller must hold w.mu.
 func (w *Weather) endFault(i int) {
 	w.faults.End(i)
 	w.applyFaults()
 }
 
-// applyFaults applies all active faults to the network. mu is held.
+// applyFaults applies all active faults to the simulated network. The caller must hold w.mu.
 func (w *Weather) applyFaults() {
 	simhost.ApplyFaults(w.net, w.faults, len(w.nodes), w.stream, w.datagram, true)
 }
 
-// inactive reports whether frames can pass unchanged. mu is held.
+// inactive reports whether nothing currently drops or delays frames. The caller must hold w.mu.
 func (w *Weather) inactive() bool { return !w.model && len(w.rules) == 0 && !w.faults.Any() }
 
-// lock locks mu and executes everything that is due.
+// lock acquires w.mu and runs all simulated events that are due.
 func (w *Weather) lock() {
 	w.mu.Lock()
 	w.run()
@@ -252,7 +256,8 @@ func (w *Weather) run() {
 	}
 }
 
-// unlock executes everything that is due, sets the alarm for the rest, and unlocks mu.
+// unlock runs all simulated events that are due, sets the alarm for the next event, and releases w.mu. It then
+// calls the functions in afterUnlock.
 func (w *Weather) unlock() {
 	w.run()
 	w.arm()
@@ -264,14 +269,14 @@ func (w *Weather) unlock() {
 	}
 }
 
-// arm sets the alarm for the next event.
+// arm sets the alarm for the next simulated event.
 func (w *Weather) arm() {
 	if at, ok := w.net.Next(); ok {
 		w.alarm.Set(w.clock, w.start.Add(at), at-w.Now(), w.ring)
 	}
 }
 
-// ring is called by the alarm.
+// ring runs the events that are due when the alarm fires.
 func (w *Weather) ring() {
 	w.lock()
 	w.alarm.Fired()

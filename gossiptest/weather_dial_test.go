@@ -16,12 +16,12 @@ import (
 )
 
 func TestWrapDial(t *testing.T) {
-	inWeather(t, nil, func(t *testing.T, s *stormy) {
+	inWeather(t, nil, func(t *testing.T, s *faultyLink) {
 		end := s.w.Begin(fault.Fault{Kind: fault.OneWay, Nodes: []int{1}, To: []int{0}})
 		begin := time.Now()
 		l, err := s.ts[0].Dial(t.Context(), s.ts[1].Addr())
 		if l != nil || err == nil || time.Since(begin) != time.Second {
-			t.Errorf("Dial across a cut: %v, %v after %v, want an error after 1s", l, err, time.Since(begin))
+			t.Errorf("Dial across a partition: %v, %v after %v, want an error after 1s", l, err, time.Since(begin))
 		}
 		end()
 		connect(t, s.ts[0], s.ts[1])
@@ -36,8 +36,9 @@ func (s slowDial) Dial(ctx context.Context, to transport.Addr) (transport.Link, 
 	return s.Transport.Dial(ctx, to)
 }
 
-// TestWrapDialAcrossShortCut has a link lost before the real link exists.
-func TestWrapDialAcrossShortCut(t *testing.T) {
+// TestWrapDialAcrossShortPartition checks a partition that breaks the simulated link
+// before the real dial has completed.
+func TestWrapDialAcrossShortPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, w := memnet.New(nil, nil), gossiptest.NewWeather(nil)
 		w.Network(gossiptest.NetworkModel{Latency: 50 * time.Millisecond, Jitter: -1})
@@ -54,9 +55,9 @@ func TestWrapDialAcrossShortCut(t *testing.T) {
 	})
 }
 
-// TestWrapClosedWhileDialling closes a transport that has just created the link for which a Dial is
+// TestWrapClosedWhileDialing closes a transport that has just created the link for which a Dial is
 // waiting.
-func TestWrapClosedWhileDialling(t *testing.T) {
+func TestWrapClosedWhileDialing(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		model *gossiptest.NetworkModel
@@ -89,7 +90,7 @@ func TestWrapClosedWhileDialling(t *testing.T) {
 				}()
 				l, err := tr.Dial(t.Context(), far)
 				if l != nil || !errors.Is(err, transport.ErrClosed) || !strings.HasPrefix(err.Error(), "dial far from nobody: ") {
-					t.Errorf("Dial = link %t, %v; want no link, and an ErrClosed of dial far from nobody", l != nil, err)
+					t.Errorf("Dial = link %t, %v; want no link and an ErrClosed that names both addresses", l != nil, err)
 				}
 				if !closed {
 					t.Error("the real link is still open")

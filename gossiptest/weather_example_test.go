@@ -9,8 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
 
-// A partition between two transports, which could also use real sockets. It loses what is sent, so the
-// link ends together with the partition.
+// This example partitions two transports, which could also use real sockets. The
+// partition drops a frame, so the link closes when the partition heals.
 func ExampleWrap() {
 	n := memnet.New(nil, nil)
 	w := gossiptest.NewWeather(nil)

@@ -11,45 +11,48 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// maxFlight is the number of frames that may be in flight in one direction of a link before Send blocks.
-const maxFlight = 64
+// maxInFlight is the number of frames that may be in flight in one direction of a link before Send blocks.
+const maxInFlight = 64
 
-// wrappedLink is the dialling end of a link that was dialled through a wrapped transport. It consists of the
-// real link and one in the simulated network. Frames cross the simulated link before they are sent on the
-// real one, and after they are received from it. Weather.mu guards its fields.
+// wrappedLink is a link that was dialed through a wrapped transport. It pairs the real link with a link in the
+// simulated network. Outgoing frames cross the simulated link before they are sent on the real link, and incoming
+// frames cross it after they have been received.
+//
+// The near end of the simulated link belongs to the dialer. The far end stands in for the peer, and is connected to
+// the real link. Weather.mu guards all fields.
 type wrappedLink struct {
 	w          *Weather
 	from       *wrapped
-	inner      transport.Link // nil until Dial has succeeded
-	closeInner bool           // close inner as soon as it is set
+	inner      transport.Link // the real link; nil until the real dial has succeeded
+	closeInner bool           // whether to close inner as soon as it is set
 	number     int            // number of the simulated link
 	out, in    path
-	sending    *path     // path on which transmit is sending a frame
-	changed    sync.Cond // signals any change
+	sending    *path     // direction in which transmit is currently sending, or nil
+	changed    sync.Cond // signaled whenever a field changes
 
-	open       bool // the simulated link has reached the other end
-	endedThere bool // the simulated link has ended at the other end
-	hungUp     bool // hangUp was called
-	closed     bool // closed at this end by Close
-	ended      bool // ended at this end for another reason
-	cause      error
-	// error of the real link when it refused a frame; pump will learn of its end after the frames
-	// received before
+	open    bool // the far end has accepted the simulated link
+	farDown bool // the far end of the simulated link is down
+	hungUp  bool // hangUp has closed the far end
+	closed  bool // Close was called
+	ended   bool // the near end went down without a call to Close
+	cause   error
+	// sendErr is the error with which the real link rejected a frame. Send returns it immediately, whereas Recv
+	// first returns the frames that were received earlier.
 	sendErr error
 
-	inbox     [][]byte // frames that have arrived at this end
-	outbox    [][]byte // frames that have arrived at the other end, to be sent on the real link
-	pumping   bool     // sendOutbox is running
-	bypassing bool     // a Send bypasses the simulated network
+	inbox     [][]byte // frames that have reached the near end and are waiting for Recv
+	outbox    [][]byte // frames that have reached the far end and are waiting to be sent on the real link
+	pumping   bool     // a sendOutbox goroutine is running
+	bypassing bool     // Send is writing directly to the real link
 }
 
 // path is one direction of a link.
 type path struct {
-	host   int // the sender
-	id     simnet.ID
-	to     int
-	busy   bool // a frame is being sent
-	flight int  // number of frames in flight, including those in outbox
+	host     int // index of the sending node
+	id       simnet.ID
+	to       int
+	busy     bool // a frame is being sent
+	inFlight int  // number of frames in flight, including those in outbox
 }
 
 func newWrappedLink(d *wrappedDial, id simnet.ID) *wrappedLink {
@@ -89,7 +92,8 @@ func (l *wrappedLink) Peer() transport.Peer { return l.inner.Peer() }
 
 func (l *wrappedLink) over() bool { return l.closed || l.ended }
 
-// wait executes everything that is due, or blocks until something changes.
+// wait blocks until the link changes. If functions are queued in afterUnlock, it runs them and returns instead, so
+// the caller must check its condition in a loop.
 func (l *wrappedLink) wait() {
 	w := l.w
 	w.arm()
@@ -101,15 +105,15 @@ func (l *wrappedLink) wait() {
 	l.changed.Wait()
 }
 
-// canBypass reports whether frames can bypass the simulated network. A link that has lost a frame
-// never can again.
-func (l *wrappedLink) canBypass(p *path) bool { return l.w.inactive() && l.open && p.flight == 0 }
+// canBypass reports whether frames in direction p may skip the simulated network. They may if no fault or delay
+// applies and no earlier frame is still in flight.
+func (l *wrappedLink) canBypass(p *path) bool { return l.w.inactive() && l.open && p.inFlight == 0 }
 
 // transmit sends a frame through the simulated network.
 func (l *wrappedLink) transmit(p *path, frame []byte) {
 	drop, late := l.w.rules.apply(p.host, p.to, frame)
 	p.busy = true
-	p.flight++
+	p.inFlight++
 	l.sending = p
 	l.w.net.SendLate(p.host, p.id, frame, late, drop)
 	l.sending = nil
@@ -119,7 +123,7 @@ func (l *wrappedLink) transmit(p *path, frame []byte) {
 func (l *wrappedLink) Send(frame []byte) error {
 	w := l.w
 	w.lock()
-	for !l.over() && l.sendErr == nil && (l.out.busy || l.out.flight >= maxFlight) {
+	for !l.over() && l.sendErr == nil && (l.out.busy || l.out.inFlight >= maxInFlight) {
 		l.wait()
 	}
 	switch {
@@ -172,7 +176,7 @@ func (l *wrappedLink) endError(operation string) error {
 }
 
 func (l *wrappedLink) frameDone(p *path) {
-	p.flight = max(p.flight-1, 0) // a duplicated frame is counted twice
+	p.inFlight = max(p.inFlight-1, 0) // a duplicated frame is reported twice, so do not go below zero
 	l.changed.Broadcast()
 }
 
@@ -192,30 +196,31 @@ func (l *wrappedLink) close() {
 	if !l.ended {
 		l.w.net.Close(l.out.host, l.out.id)
 	}
-	if l.bypassing || !l.open || l.ended { // a Send is blocked, or the other end will not report the end
+	if l.bypassing || !l.open || l.ended { // close the real link now if a Send is blocked on it, or if no far-end event will close it
 		l.shutInner()
 	}
 	l.changed.Broadcast()
 }
 
-// pump sends received frames through the simulated network until the real link has ended.
+// pump receives frames from the real link and forwards them through the simulated network, until the real link
+// fails.
 func (l *wrappedLink) pump(inner transport.Link) {
 	w := l.w
 	for {
 		frame, err := inner.Recv()
 		w.lock()
-		for !l.over() && !l.endedThere && (!l.open || l.in.busy || l.in.flight+len(l.inbox) >= maxFlight) {
+		for !l.over() && !l.farDown && (!l.open || l.in.busy || l.in.inFlight+len(l.inbox) >= maxInFlight) {
 			l.wait()
 		}
 		switch {
-		case l.over() || l.endedThere || l.hungUp:
+		case l.over() || l.farDown || l.hungUp:
 		case err != nil:
 			l.hangUp(err)
 		default:
 			frame = bytes.Clone(frame) // the next Recv may reuse the slice
 			if l.canBypass(&l.in) {
 				w.net.SkipFrame(l.in.host, l.in.id)
-				l.arrivedHere(frame)
+				l.arrivedNear(frame)
 			} else {
 				l.transmit(&l.in, frame)
 			}
@@ -227,20 +232,20 @@ func (l *wrappedLink) pump(inner transport.Link) {
 	}
 }
 
-// hangUp ends the simulated link from the other end.
+// hangUp closes the far end of the simulated link. Once the near end notices, Send and Recv return cause.
 func (l *wrappedLink) hangUp(cause error) {
 	l.cause, l.hungUp = cause, true
 	l.w.net.Close(l.in.host, l.in.id)
 }
 
-// arrivedHere adds a frame that has arrived at this end.
-func (l *wrappedLink) arrivedHere(frame []byte) {
+// arrivedNear queues a frame that has reached the near end for Recv.
+func (l *wrappedLink) arrivedNear(frame []byte) {
 	l.inbox = append(l.inbox, frame)
 	l.changed.Broadcast()
 }
 
-// arrivedThere adds a frame that has crossed the simulated network to the other end.
-func (l *wrappedLink) arrivedThere(frame []byte) {
+// arrivedFar queues a frame that has reached the far end for sending on the real link.
+func (l *wrappedLink) arrivedFar(frame []byte) {
 	l.outbox = append(l.outbox, frame)
 	if !l.pumping {
 		l.pumping = true
@@ -248,12 +253,12 @@ func (l *wrappedLink) arrivedThere(frame []byte) {
 	}
 }
 
-// sendOutbox sends these frames on the real link.
+// sendOutbox sends the frames in outbox on the real link.
 func (l *wrappedLink) sendOutbox() {
 	w := l.w
 	w.lock()
 	defer w.unlock()
-	for len(l.outbox) > 0 && !l.endedThere {
+	for len(l.outbox) > 0 && !l.farDown {
 		frame := l.outbox[0]
 		l.outbox = slices.Delete(l.outbox, 0, 1)
 		w.unlock()
@@ -264,14 +269,14 @@ func (l *wrappedLink) sendOutbox() {
 		case err == nil:
 		case !errors.Is(err, transport.ErrFrameTooLarge):
 			l.sendErr = err
-		case !l.endedThere && !l.hungUp:
-			l.hangUp(fmt.Errorf("%w: a frame that was delayed: %w", transport.ErrClosed, err))
+		case !l.farDown && !l.hungUp:
+			l.hangUp(fmt.Errorf("%w: send of a delayed frame failed: %w", transport.ErrClosed, err))
 		}
 	}
 	l.pumping = false
 }
 
-// onLost records that a frame will not arrive.
+// onLost records that the simulated network has dropped a frame sent by node from.
 func (l *wrappedLink) onLost(from int) {
 	p := l.sending
 	if p == nil {
@@ -282,8 +287,8 @@ func (l *wrappedLink) onLost(from int) {
 	l.frameDone(p)
 }
 
-// onEndHere handles the end of the simulated link at this end.
-func (l *wrappedLink) onEndHere() {
+// onNearDown is called when the near end of the simulated link goes down.
+func (l *wrappedLink) onNearDown() {
 	if !l.closed {
 		l.ended = true
 		l.shutInner()
@@ -291,16 +296,16 @@ func (l *wrappedLink) onEndHere() {
 	l.release()
 }
 
-// onEndThere handles the end of the simulated link at the other end.
-func (l *wrappedLink) onEndThere() {
-	l.endedThere = true
+// onFarDown is called when the far end of the simulated link goes down.
+func (l *wrappedLink) onFarDown() {
+	l.farDown = true
 	l.shutInner()
 	l.release()
 }
 
 func (l *wrappedLink) release() {
 	l.changed.Broadcast()
-	if l.over() && l.endedThere {
+	if l.over() && l.farDown {
 		delete(l.w.links, l.number)
 	}
 }

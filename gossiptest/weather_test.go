@@ -52,18 +52,18 @@ func receive(t *testing.T, l transport.Link, want ...string) {
 
 func passAll(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{} }
 
-// stormy is a link between two nodes of a Weather, in a bubble.
-type stormy struct {
+// faultyLink is a link between two nodes of a Weather, inside a synctest bubble.
+type faultyLink struct {
 	w         *gossiptest.Weather
 	ts        []transport.Transport
 	near, far transport.Link
 }
 
-func inWeather(t *testing.T, model *gossiptest.NetworkModel, f func(t *testing.T, s *stormy)) {
+func inWeather(t *testing.T, model *gossiptest.NetworkModel, f func(t *testing.T, s *faultyLink)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New(nil, nil)
-		s := &stormy{w: gossiptest.NewWeather(&gossiptest.WeatherOptions{Seed: 7})}
+		s := &faultyLink{w: gossiptest.NewWeather(&gossiptest.WeatherOptions{Seed: 7})}
 		if model != nil {
 			s.w.Network(*model)
 		}
@@ -96,26 +96,26 @@ func TestWrapFaults(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		model *gossiptest.NetworkModel
-		do    func(t *testing.T, s *stormy)
+		do    func(t *testing.T, s *faultyLink)
 		near  []string // frames received there within 10 s
 		far   []string
 	}{
-		{name: "none", do: func(t *testing.T, s *stormy) {
+		{name: "none", do: func(t *testing.T, s *faultyLink) {
 			send(t, s.near, "a")
 			send(t, s.far, "b")
 		}, near: []string{"b at 0s"}, far: []string{"a at 0s"}},
-		{name: "latency", model: &gossiptest.NetworkModel{Latency: 50 * time.Millisecond, Jitter: -1}, do: func(t *testing.T, s *stormy) {
+		{name: "latency", model: &gossiptest.NetworkModel{Latency: 50 * time.Millisecond, Jitter: -1}, do: func(t *testing.T, s *faultyLink) {
 			send(t, s.near, "a")
 			send(t, s.far, "b")
-		}, near: []string{"b at 100ms"}, far: []string{"a at 50ms"}}, // the end of the link arrives together with a
-		{name: "slow", model: &gossiptest.NetworkModel{Latency: 50 * time.Millisecond, Jitter: -1}, do: func(t *testing.T, s *stormy) {
+		}, near: []string{"b at 100ms"}, far: []string{"a at 50ms"}}, // the close notification arrives together with "a"
+		{name: "slow", model: &gossiptest.NetworkModel{Latency: 50 * time.Millisecond, Jitter: -1}, do: func(t *testing.T, s *faultyLink) {
 			end := s.w.Begin(fault.Fault{Kind: fault.Slow, Nodes: []int{1}, Amount: 4})
 			send(t, s.near, "a")
 			end()
 			time.Sleep(time.Second)
 			send(t, s.near, "b")
 		}, far: []string{"a at 200ms", "b at 1.05s"}},
-		{name: "a rule delays", do: func(t *testing.T, s *stormy) {
+		{name: "a rule delays", do: func(t *testing.T, s *faultyLink) {
 			remove := s.w.Rule(func(p *gossiptest.Packet) (v gossiptest.Verdict) {
 				if p.From == 0 && p.To == 1 && string(p.Frame) == "a" {
 					v.Late = time.Second
@@ -123,37 +123,37 @@ func TestWrapFaults(t *testing.T) {
 				return v
 			})
 			send(t, s.near, "a")
-			send(t, s.near, "b") // not before a
+			send(t, s.near, "b") // must not overtake "a"
 			time.Sleep(2 * time.Second)
 			remove()
 			send(t, s.near, "a")
 		}, far: []string{"a at 1s", "b at 1s", "a at 2s"}},
-		{name: "a rule that is removed", do: func(t *testing.T, s *stormy) {
+		{name: "a rule that is removed", do: func(t *testing.T, s *faultyLink) {
 			remove := s.w.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Late: time.Second} })
 			send(t, s.near, "a")
 			send(t, s.far, "c")
-			synctest.Wait() // it has arrived, and is delayed here
+			synctest.Wait() // the real link has delivered the frame, and the Weather delays it
 			remove()
-			send(t, s.near, "b") // not before a
+			send(t, s.near, "b") // must not overtake "a"
 			send(t, s.far, "d")
 		}, near: []string{"c at 1s", "d at 1s"}, far: []string{"a at 1s", "b at 1s"}},
-		{name: "a rule drops", do: func(t *testing.T, s *stormy) {
+		{name: "a rule drops", do: func(t *testing.T, s *faultyLink) {
 			s.w.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Drop: p.From == 1} })
 			send(t, s.near, "a")
 			send(t, s.far, "b")
 		}, far: []string{"a at 0s"}},
-		{name: "partition", do: func(t *testing.T, s *stormy) {
+		{name: "partition", do: func(t *testing.T, s *faultyLink) {
 			s.w.Faults(fault.Fault{Kind: fault.Partition, At: time.Second, For: 3 * time.Second, Nodes: []int{1}})
 			send(t, s.near, "a")
 			time.Sleep(2 * time.Second)
 			send(t, s.near, "b")
 		}, near: []string{"end at 4s"}, far: []string{"a at 0s", "end at 4s"}},
-		{name: "a partition that nothing notices", do: func(t *testing.T, s *stormy) {
+		{name: "a partition that nothing notices", do: func(t *testing.T, s *faultyLink) {
 			s.w.Faults(fault.Fault{Kind: fault.Partition, At: time.Second, For: 3 * time.Second, Nodes: []int{1}})
 			time.Sleep(5 * time.Second)
 			send(t, s.near, "b")
 		}, far: []string{"b at 5s"}},
-		{name: "partition of what is on its way", model: &gossiptest.NetworkModel{Latency: 500 * time.Millisecond, Jitter: -1}, do: func(t *testing.T, s *stormy) {
+		{name: "partition of what is on its way", model: &gossiptest.NetworkModel{Latency: 500 * time.Millisecond, Jitter: -1}, do: func(t *testing.T, s *faultyLink) {
 			send(t, s.near, "a")
 			send(t, s.far, "b")
 			time.Sleep(400 * time.Millisecond)
@@ -161,48 +161,48 @@ func TestWrapFaults(t *testing.T) {
 			time.Sleep(200 * time.Millisecond)
 			end()
 		}, near: []string{"end at 1.1s"}, far: []string{"end at 1.1s"}},
-		{name: "one way", do: func(t *testing.T, s *stormy) {
+		{name: "one way", do: func(t *testing.T, s *faultyLink) {
 			end := s.w.Begin(fault.Fault{Kind: fault.OneWay, Nodes: []int{1}, To: []int{0}})
 			send(t, s.near, "a")
 			send(t, s.far, "b")
 			time.Sleep(time.Second)
 			end()
 		}, near: []string{"end at 1s"}, far: []string{"a at 0s", "end at 1s"}},
-		{name: "faults that overlap", do: func(t *testing.T, s *stormy) {
+		{name: "faults that overlap", do: func(t *testing.T, s *faultyLink) {
 			one := s.w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}})
 			two := s.w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}})
 			send(t, s.near, "a")
 			time.Sleep(time.Second)
 			one()
-			one() // once is enough
+			one() // a second call has no effect
 			time.Sleep(time.Second)
 			two()
 		}, near: []string{"end at 2s"}, far: []string{"end at 2s"}},
-		{name: "bandwidth", do: func(t *testing.T, s *stormy) {
+		{name: "bandwidth", do: func(t *testing.T, s *faultyLink) {
 			s.w.Begin(fault.Fault{Kind: fault.Bandwidth, Nodes: []int{0}, Amount: 2})
 			send(t, s.near, "a")
 			send(t, s.near, "b")
 			send(t, s.far, "c")
 		}, near: []string{"c at 1s"}, far: []string{"a at 500ms", "b at 1s"}},
-		{name: "a partition does not flap", do: func(t *testing.T, s *stormy) {
+		{name: "a partition does not flap", do: func(t *testing.T, s *faultyLink) {
 			end := s.w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}, Every: time.Second})
 			time.Sleep(1500 * time.Millisecond)
 			send(t, s.near, "a")
 			time.Sleep(time.Second)
 			end()
 		}, near: []string{"end at 2.5s"}, far: []string{"end at 2.5s"}},
-		{name: "duplicates", do: func(t *testing.T, s *stormy) {
+		{name: "duplicates", do: func(t *testing.T, s *faultyLink) {
 			s.w.Begin(fault.Fault{Kind: fault.Duplicate, Amount: 1})
 			send(t, s.near, "a")
 			send(t, s.far, "b")
 		}, near: []string{"b at 0s", "b at 0s"}, far: []string{"a at 0s", "a at 0s"}},
-		{name: "out of order", model: &gossiptest.NetworkModel{Latency: time.Second, Jitter: -1}, do: func(t *testing.T, s *stormy) {
+		{name: "out of order", model: &gossiptest.NetworkModel{Latency: time.Second, Jitter: -1}, do: func(t *testing.T, s *faultyLink) {
 			end := s.w.Begin(fault.Fault{Kind: fault.Reorder, Amount: 1})
 			send(t, s.near, "a")
 			end()
 			send(t, s.near, "b")
 		}, far: []string{"b at 1s", "a at 2s"}},
-		{name: "flapping", do: func(t *testing.T, s *stormy) {
+		{name: "flapping", do: func(t *testing.T, s *faultyLink) {
 			end := s.w.Begin(fault.Fault{Kind: fault.Flap, Nodes: []int{0}, Every: time.Second})
 			defer end()
 			time.Sleep(1500 * time.Millisecond)
@@ -213,7 +213,7 @@ func TestWrapFaults(t *testing.T) {
 		}, near: []string{"end at 3s"}, far: []string{"a at 1.5s", "end at 3s"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inWeather(t, c.model, func(t *testing.T, s *stormy) {
+			inWeather(t, c.model, func(t *testing.T, s *faultyLink) {
 				var near, far []string
 				listen(s.near, &near)
 				listen(s.far, &far)
@@ -228,9 +228,9 @@ func TestWrapFaults(t *testing.T) {
 	}
 }
 
-// TestWrapCloseUnblocksSend closes a link behind a cut, during a Send.
+// TestWrapCloseUnblocksSend checks that Close unblocks a Send on a partitioned link.
 func TestWrapCloseUnblocksSend(t *testing.T) {
-	inWeather(t, nil, func(t *testing.T, s *stormy) {
+	inWeather(t, nil, func(t *testing.T, s *faultyLink) {
 		over := false
 		go func() {
 			for s.near.Send([]byte("a")) == nil {
@@ -288,7 +288,7 @@ func TestWrapFateDependsOnSeed(t *testing.T) {
 	if got, want := run(1, 0, which), slices.Delete(slices.Clone(first), 1, 2); !slices.Equal(got, want) {
 		t.Errorf("without frame %s, %q arrives, want %q", which, got, want)
 	}
-	later := func(s []string) []string { // those from the tenth on
+	later := func(s []string) []string { // the frames from number 10 on
 		return slices.DeleteFunc(slices.Clone(s), func(note string) bool { return strings.Index(note, " ") < 2 })
 	}
 	if got, want := later(run(1, 10, "")), later(first); !slices.Equal(got, want) || len(got) == 0 {
@@ -332,7 +332,7 @@ func TestWeatherRefuses(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%v is accepted", &f)
+					t.Errorf("invalid fault %v was accepted", &f)
 				}
 			}()
 			w.Faults(f)
@@ -356,8 +356,8 @@ func TestWeatherRefuses(t *testing.T) {
 	}
 }
 
-// TestWrapUnderGossip cuts off one of three nodes, which must afterwards receive what was written
-// meanwhile.
+// TestWrapUnderGossip partitions one of three nodes, and checks that it catches up
+// after the partition heals.
 func TestWrapUnderGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, w := memnet.New(nil, nil), gossiptest.NewWeather(nil)
@@ -378,7 +378,7 @@ func TestWrapUnderGossip(t *testing.T) {
 			t.Errorf("on the same side: %v", err)
 		}
 		if _, err := nodes[2].GetInfo("k"); err == nil {
-			t.Error("the isolated node has received the info")
+			t.Error("the isolated node has received the entry")
 		}
 		heal()
 		time.Sleep(10 * time.Second)
@@ -388,8 +388,8 @@ func TestWrapUnderGossip(t *testing.T) {
 	})
 }
 
-// TestWrapSendAfterEnd checks that Send reports that the other end has gone, even before Recv does,
-// and that frames sent before can still be received.
+// TestWrapSendAfterEnd checks that Send reports a closed peer even before Recv does,
+// and that frames that the peer sent earlier can still be received.
 func TestWrapSendAfterEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := gossiptest.NewWeather(nil)

@@ -10,16 +10,18 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Wrap returns tr with the faults of w. The result keeps the contract of package transport as well
-// as tr does, unless w breaks it, with two exceptions: a delayed frame that turns out to be too
-// large ends its link, and closing a link loses the frames that w is delaying. Closing the result
-// closes tr. Do not use or close tr itself any more.
+// Wrap returns a transport that behaves like tr, but is subject to the faults of w. Closing the result closes tr.
+// The caller must no longer use or close tr directly.
 //
 //	w := gossiptest.NewWeather(nil)
 //	a, b := gossiptest.Wrap(listen(t), w), gossiptest.Wrap(listen(t), w)
 //	heal := w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}})
 //	...
 //	heal()
+//
+// Unless a fault deliberately violates the contract of package transport, the result satisfies that contract if tr
+// does, with two exceptions. If tr rejects a delayed frame as too large, the link closes. Closing a link drops the
+// frames that w is still delaying.
 func Wrap(tr transport.Transport, w *Weather) transport.Transport {
 	w.lock()
 	defer w.unlock()
@@ -35,26 +37,26 @@ func Wrap(tr transport.Transport, w *Weather) transport.Transport {
 	return &wrapped{Transport: tr, w: w, node: node, closing: make(chan struct{})}
 }
 
-// wrapped is a transport with the faults of a Weather. Weather.mu guards its fields.
+// wrapped is the transport that Wrap returns. Weather.mu guards its fields.
 type wrapped struct {
 	transport.Transport
 	w       *Weather
 	node    int
 	closed  bool
 	closing chan struct{}
-	links   []*wrappedLink // dialled from here and not closed
+	links   []*wrappedLink // links that this transport has dialed and not yet closed
 }
 
-// wrappedDial is a dial that is still travelling through the simulated network.
+// wrappedDial is a dial in progress in the simulated network. The real dial starts only after it has succeeded.
 type wrappedDial struct {
 	from      *wrapped
 	to        int
 	done      chan struct{}
-	link      *wrappedLink // nil: nobody answered
-	abandoned bool         // the caller has given up
+	link      *wrappedLink // set before done is closed; nil if the dial timed out
+	abandoned bool         // Dial has already returned an error
 }
 
-var errNoAnswer = errors.New("nobody answers")
+var errDialTimeout = errors.New("connection timed out")
 
 func (t *wrapped) MaxFrame() int { return transport.MaxFrame(t.Transport) }
 
@@ -75,7 +77,7 @@ func (t *wrapped) Dial(ctx context.Context, to transport.Addr) (transport.Link, 
 	select {
 	case <-d.done:
 		if d.link == nil {
-			err = errNoAnswer
+			err = errDialTimeout
 		}
 	case <-ctx.Done():
 		err = ctx.Err()
@@ -120,19 +122,19 @@ func (t *wrapped) Close() error {
 	return t.Transport.Close()
 }
 
-// endOf identifies one end of a link in the simulated network.
-type endOf struct {
+// linkEnd identifies one end of a link in the simulated network.
+type linkEnd struct {
 	host int
 	id   simnet.ID
 }
 
-// weatherDriver handles the events of a Weather's simulated network, with mu held.
+// weatherDriver handles the events of a Weather's simulated network. Its methods are called with Weather.mu held.
 type weatherDriver Weather
 
 func (d *weatherDriver) Start(int)    {}
 func (d *weatherDriver) Deadline(int) {}
 
-// number returns the number of the link to which an end belongs.
+// number returns the network-wide number of the link that host knows as id.
 func (d *weatherDriver) number(host int, id simnet.ID) int {
 	way, _ := d.net.Direction(host, id)
 	return way.Link
@@ -143,7 +145,7 @@ func (d *weatherDriver) Dialed(host int, dial uint64, id simnet.ID) {
 	delete(d.dials, dial)
 	l := newWrappedLink(k, id)
 	l.number = d.number(host, id)
-	d.ends[endOf{host, id}], d.links[l.number] = l, l
+	d.ends[linkEnd{host, id}], d.links[l.number] = l, l
 	k.link = l
 	if k.abandoned {
 		l.close()
@@ -159,33 +161,33 @@ func (d *weatherDriver) DialFailed(host int, dial uint64) {
 
 func (d *weatherDriver) Accepted(host int, id simnet.ID) {
 	l := d.links[d.number(host, id)]
-	d.ends[endOf{host, id}] = l
+	d.ends[linkEnd{host, id}] = l
 	l.in.id, l.open = id, true
 	l.changed.Broadcast()
 }
 
 func (d *weatherDriver) Frame(host int, id simnet.ID, frame []byte) {
-	if l := d.ends[endOf{host, id}]; l.isNear(host, id) {
+	if l := d.ends[linkEnd{host, id}]; l.isNear(host, id) {
 		l.frameDone(&l.in)
-		l.arrivedHere(frame)
+		l.arrivedNear(frame)
 	} else {
-		l.arrivedThere(frame)
+		l.arrivedFar(frame)
 	}
 }
 
 func (d *weatherDriver) Sent(host int, id simnet.ID) {
-	l := d.ends[endOf{host, id}]
+	l := d.ends[linkEnd{host, id}]
 	l.path(host, id).busy = false
 	l.changed.Broadcast()
 }
 
 func (d *weatherDriver) Down(host int, id simnet.ID, _ bool) {
-	l := d.ends[endOf{host, id}]
-	delete(d.ends, endOf{host, id})
+	l := d.ends[linkEnd{host, id}]
+	delete(d.ends, linkEnd{host, id})
 	if l.isNear(host, id) {
-		l.onEndHere()
+		l.onNearDown()
 	} else {
-		l.onEndThere()
+		l.onFarDown()
 	}
 }
 

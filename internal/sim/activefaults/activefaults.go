@@ -1,5 +1,5 @@
 // Package activefaults keeps track of the active faults in a schedule, and combines their effects.
-// Faults may overlap, and several of the same kind may be active at once.
+// Faults may overlap, and several of the same kind may be active together.
 package activefaults
 
 import (
@@ -73,13 +73,13 @@ func (l *Set) Has(k fault.Kind, node int) (has bool) {
 	return has
 }
 
-// Most returns the largest Amount among the active faults of kind k that affect the node, or 0 if there are none.
+// Most returns the largest Amount among the active faults of kind k that affect the node, or 0 if no such fault is active.
 func (l *Set) Most(k fault.Kind, node int) (amount float64) {
 	l.Each(k, node, func(f *fault.Fault) { amount = max(amount, f.Amount) })
 	return amount
 }
 
-// Least returns the smallest Amount among the active faults of kind k that affect the node, or 0 if there are none.
+// Least returns the smallest Amount among the active faults of kind k that affect the node, or 0 if no such fault is active.
 func (l *Set) Least(k fault.Kind, node int) (amount float64) {
 	l.Each(k, node, func(f *fault.Fault) {
 		if amount == 0 || f.Amount < amount {

@@ -34,7 +34,7 @@ func TestFaults(t *testing.T) {
 	l.Toggle(flap)
 	want("with the flap off", 0, 1, 2, 3, 3)
 	if !l.End(0) || l.End(0) {
-		t.Error("End does not say whether the fault lasted")
+		t.Error("End must return true for an active fault and false afterward")
 	}
 	want("with the second", 0, 1, 1, 0, 0)
 	l.Begin(2)
@@ -46,6 +46,6 @@ func TestFaults(t *testing.T) {
 		}
 	}
 	if l.Sum(fault.Slow, 1) != 5 || l.Least(fault.Slow, 1) != 2 || l.Most(fault.Loss, 3) != 0.1 || l.Has(fault.Slow, 0) || !l.Any() {
-		t.Error("what faults come to is wrong")
+		t.Error("the combined amounts of the active faults are wrong")
 	}
 }

@@ -88,7 +88,7 @@ func network(t *testing.T, n int, seed uint64, span time.Duration) func(w *simho
 // traces that it prints with and without the race detector. GRAPEVINE_FULL=1 adds larger networks.
 func TestReplay(t *testing.T) {
 	type size struct {
-		nodes, runs, races int // races replaces runs with -race or -short
+		nodes, runs, races int // races is the number of runs under -race or -short
 		span               time.Duration
 	}
 	sizes := []size{{5, 50, 5, 30 * time.Second}}

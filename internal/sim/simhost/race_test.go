@@ -2,5 +2,5 @@
 
 package simhost_test
 
-// raceEnabled is true where the race detector makes everything many times slower.
+// raceEnabled reports whether the race detector is on, which slows simulations down many times.
 const raceEnabled = true

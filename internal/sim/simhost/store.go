@@ -65,11 +65,11 @@ var _ storage.Store = Store{}
 // Store returns the store of the run's host.
 func (r *Run) Store() Store { return Store{r} }
 
-var errStore = errors.New("the disk has failed")
+var errStore = errors.New("simulated disk failure")
 
-// ask performs one request to the store or the resolver, unless ctx is done. It calls begin when the request
+// request performs one request to the store or the resolver, unless ctx is done. It calls begin when the request
 // starts. It calls answer in an event of class c, after the delay that active faults of kind slow impose.
-func (r *Run) ask(ctx context.Context, name string, c simnet.Class, slow fault.Kind, begin func(*call), answer func() error) error {
+func (r *Run) request(ctx context.Context, name string, c simnet.Class, slow fault.Kind, begin func(*call), answer func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (r *Run) ask(ctx context.Context, name string, c simnet.Class, slow fault.K
 // it. Otherwise wr is nil.
 func (s Store) call(ctx context.Context, what, key string, wr *write, f func(*store)) error {
 	r := s.r
-	err := r.ask(ctx, what+" "+key, simnet.Stored, fault.StoreSlow, func(k *call) {
+	err := r.request(ctx, what+" "+key, simnet.Stored, fault.StoreSlow, func(k *call) {
 		if wr != nil {
 			wr.call = k
 			r.writes = append(slices.DeleteFunc(r.writes, func(w *write) bool { return w.call.over }), wr)
@@ -127,14 +127,14 @@ func (s Store) Delete(ctx context.Context, key string) error {
 	return s.call(ctx, "delete", key, nil, func(t *store) { delete(t.values, key) })
 }
 
-var errResolver = errors.New("the name server does not answer")
+var errResolver = errors.New("simulated DNS failure")
 
 // Resolver returns the resolver of the run.
 func (r *Run) Resolver() resolver.Resolver { return resolver.Func(r.resolve) }
 
 func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
 	w, host := r.w, r.host.id
-	err = r.ask(ctx, "resolve", simnet.Resolved, fault.ResolverSlow, func(*call) {}, func() error {
+	err = r.request(ctx, "resolve", simnet.Resolved, fault.ResolverSlow, func(*call) {}, func() error {
 		switch {
 		case w.faults.Has(fault.ResolverError, host):
 			return errResolver

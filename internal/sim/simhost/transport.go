@@ -31,9 +31,9 @@ func (w *World) hostAt(a transport.Addr) (int, bool) {
 
 var (
 	errDead   = fmt.Errorf("%w: the process has crashed", transport.ErrClosed)
-	errFailed = errors.New("nobody answers")
-	errFarEnd = fmt.Errorf("%w: ended at the other end", transport.ErrClosed)
-	errBroken = fmt.Errorf("%w: broken on the way", transport.ErrClosed)
+	errFailed = errors.New("connection refused or timed out")
+	errFarEnd = fmt.Errorf("%w: the peer closed the link", transport.ErrClosed)
+	errBroken = fmt.Errorf("%w: the link was reset", transport.ErrClosed)
 )
 
 // endpoint is the transport state of a run. World.mu guards its fields.
@@ -199,7 +199,7 @@ func (c *conn) Send(frame []byte) error {
 		over := c.closed || c.ended || r.dead
 		w.mu.Unlock()
 		if !over {
-			return c.wrap("send to", fmt.Errorf("%w: %d bytes, over %d", transport.ErrFrameTooLarge, len(frame), limit))
+			return c.wrap("send to", fmt.Errorf("%w: %d bytes, limit is %d", transport.ErrFrameTooLarge, len(frame), limit))
 		}
 	}
 	err := r.takeTurn(context.Background(), simnet.Out, "send", uint64(c.id), func(k *call) bool {

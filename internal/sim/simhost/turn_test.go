@@ -24,8 +24,9 @@ func repeats(t *testing.T, n, hosts int, seed uint64, f func(w *simhost.World)) 
 	return repeatsOn(t, 2, n, hosts, seed, f)
 }
 
-// repeatsOn is repeats with up to procs processors. Tests of identical calls need one: each processor has
-// numbers of its own for new goroutines, and a busy machine may move the goroutine that starts them.
+// repeatsOn is like repeats, but uses up to procs processors. Tests that depend on the order of
+// goroutine IDs need a single processor: each processor allocates IDs from its own range, and on a busy
+// machine the goroutine that starts the others may move between processors.
 func repeatsOn(t *testing.T, procs, n, hosts int, seed uint64, f func(w *simhost.World)) (first *simhost.Log) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
@@ -107,12 +108,12 @@ func TestSameCallsRunInOrderOfGoroutines(t *testing.T) {
 	}
 }
 
-// TestCancelledDialsAreDeterministic cancels the contexts of identical dials, before their turn or
+// TestCanceledDialsAreDeterministic cancels the contexts of identical dials, before their turn or
 // while they wait.
-func TestCancelledDialsAreDeterministic(t *testing.T) {
+func TestCanceledDialsAreDeterministic(t *testing.T) {
 	for seed := range uint64(2) {
 		repeatsOn(t, 1, 40, 2, seed, func(w *simhost.World) {
-			// Nobody answers, so dials fail after a second, or when their contexts end.
+			// The target is silent, so dials fail after a second or when they are canceled.
 			client := w.Host(1).Start(func(r *simhost.Run) error {
 				w.Host(0).Start(func(r *simhost.Run) error { <-r.Context().Done(); return nil }).Crash(true)
 				ctx, cancel := context.WithTimeout(r.Context(), 100*ms)
@@ -134,7 +135,7 @@ func TestCancelledDialsAreDeterministic(t *testing.T) {
 						}
 					})
 				}
-				r.Post("cancel", "", "", cancelNow) // at its turn, when they all wait for theirs
+				r.Post("cancel", "", "", cancelNow) // runs while all dials are still waiting for their turn
 				wg.Wait()
 				return nil
 			})
@@ -173,7 +174,7 @@ func TestConcurrentClosesShareTurn(t *testing.T) {
 							t.Error(err)
 						}
 						if err := l.Send(nil); !errors.Is(err, transport.ErrClosed) {
-							t.Errorf("Send behind Close: %v", err)
+							t.Errorf("Send after Close: %v", err)
 						}
 					})
 				}
@@ -197,7 +198,7 @@ func TestConcurrentClosesShareTurn(t *testing.T) {
 		t.Errorf("%d steps with one Close, and %d with five more", one, got)
 	}
 	if got := steps(4, 0); got != one+3 { // three more Sends
-		t.Errorf("%d steps with one Close and Send, and %d with four at once, want %d", one, got, one+3)
+		t.Errorf("%d steps with one Close and Send, and %d with four concurrent ones, want %d", one, got, one+3)
 	}
 }
 
@@ -268,7 +269,7 @@ func TestCommutingPostsAreReproducible(t *testing.T) {
 func TestCrashBeforeRunBegins(t *testing.T) {
 	inWorld(t, 1, 1, func(w *simhost.World) {
 		r := w.Host(0).Start(func(*simhost.Run) error {
-			t.Error("the function is called")
+			t.Error("the function of the crashed run was called")
 			return nil
 		})
 		r.Crash(false)
@@ -327,13 +328,13 @@ func TestFlapStopsAtItsEnd(t *testing.T) {
 		w.Schedule(fault.Fault{Kind: fault.Flap, At: ms, For: 100 * ms, Every: 30 * ms, Nodes: []int{0}}, nil)
 		w.Sleep(time.Second)
 	}).Len()
-	if want := 1 + 3 + 1 + 1; steps != want { // the begin, the changes at 31, 61 and 91 ms, the end, and Sleep
+	if want := 1 + 3 + 1 + 1; steps != want { // the start, the toggles at 31, 61 and 91 ms, the end, and Sleep
 		t.Errorf("%d steps, want %d", steps, want)
 	}
 }
 
 // TestSleepReturnsAfterDueEvents checks that Sleep returns after everything due at that instant:
-// timers of package time, timers that these set to fire at once, and their effects on other hosts.
+// timers of package time, zero-delay timers that they start, and their effects on other hosts.
 func TestSleepReturnsAfterDueEvents(t *testing.T) {
 	for seed := range uint64(4) {
 		repeats(t, 20, 2, seed, func(w *simhost.World) {

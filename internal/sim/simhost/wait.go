@@ -27,8 +27,8 @@ func (w *World) Change(d time.Duration) { w.change(d, false) }
 // whether the test is stuck.
 func (w *World) Watch(d time.Duration) { w.change(d, true) }
 
-func (w *World) change(d time.Duration, onlooker bool) {
-	w.block(onlooker, func(done func()) {
+func (w *World) change(d time.Duration, background bool) {
+	w.block(background, func(done func()) {
 		now := w.net.Now()
 		w.waiters = append(w.waiters, waiter{now, done})
 		if at := now + d; w.timeout == 0 || at < w.timeout {
@@ -67,7 +67,7 @@ func (w *World) releaseWaiters(now time.Duration) (any bool) {
 
 // block calls begin with a function done, and blocks until done is called. Both begin and done must run with w.mu
 // held. If the World is stopped, block calls runtime.Goexit.
-func (w *World) block(onlooker bool, begin func(done func())) {
+func (w *World) block(background bool, begin func(done func())) {
 	c := make(chan struct{})
 	w.lock()
 	if w.stopped {
@@ -75,12 +75,12 @@ func (w *World) block(onlooker bool, begin func(done func())) {
 		runtime.Goexit()
 	}
 	w.sleepers = append(w.sleepers, c)
-	if !onlooker {
+	if !background {
 		w.sleeping++
 	}
 	begin(func() {
 		w.sleepers = slices.DeleteFunc(w.sleepers, func(other chan struct{}) bool { return other == c })
-		if !onlooker {
+		if !background {
 			w.sleeping--
 			w.activeAt = w.log.Len()
 		}

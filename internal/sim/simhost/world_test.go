@@ -104,7 +104,7 @@ func TestStoreSurvivesCrash(t *testing.T) {
 				t.Errorf("after the crash: %q, %v", v, err)
 			}
 			if _, err := r.Store().Get(r.Context(), "other"); !errors.Is(err, storage.ErrNotFound) {
-				t.Errorf("what is not there: %v", err)
+				t.Errorf("Get of a missing key: %v", err)
 			}
 			return nil
 		})
@@ -115,7 +115,7 @@ func TestStoreSurvivesCrash(t *testing.T) {
 }
 
 // TestSleepAfterUnknownSleep checks that Sleep is exact after a time.Sleep, which the world cannot
-// observe, and while an event of much later is due.
+// observe, even while a much later event is queued.
 func TestSleepAfterUnknownSleep(t *testing.T) {
 	inWorld(t, 1, 1, func(w *simhost.World) {
 		for range 2 {
@@ -145,8 +145,8 @@ func TestSleepForDays(t *testing.T) {
 	}
 }
 
-// TestSleepBesideManyGoroutines checks that the World finds a test in time.Sleep among 2 MiB of stacks.
-func TestSleepBesideManyGoroutines(t *testing.T) {
+// TestSleepAmongManyGoroutines checks that the World finds a test in time.Sleep among 2 MiB of stacks.
+func TestSleepAmongManyGoroutines(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	end := make(chan struct{})

@@ -2,8 +2,8 @@ package simnet
 
 import "testing"
 
-// TestClockWhenReturnsFirstInstant checks that when returns the first instant at which the clock
-// shows a time.
+// TestClockWhenReturnsFirstInstant checks that clock.when returns the earliest
+// instant at which the clock reaches a given reading.
 func TestClockWhenReturnsFirstInstant(t *testing.T) {
 	for _, rate := range []int64{0, 1, -1, 333_333_333, -499_999_999, 500_000_000, 1_000_000_000} {
 		c := clock{at: 1_000_003, mono: 77, rate: rate}

@@ -50,7 +50,7 @@ func (c *cutSet) add(n int) {
 	(*c)[n/64] |= 1 << (n % 64)
 }
 
-func (c cutSet) share(other cutSet) bool {
+func (c cutSet) intersects(other cutSet) bool {
 	for i := range min(len(c), len(other)) {
 		if c[i]&other[i] != 0 {
 			return true

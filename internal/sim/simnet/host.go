@@ -171,7 +171,7 @@ func (n *Net) onDeadline(h *host, at int64) {
 	h.scheduled = 0
 	if h.reached(n.now) {
 		if h.processor != nil {
-			h.works(n.now, evDeadline)
+			h.charge(n.now, evDeadline)
 		}
 		h.deadline = 0
 		n.opts.Driver.Deadline(int(h.id))

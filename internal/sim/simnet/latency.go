@@ -27,7 +27,7 @@ func (n *Net) distance(from, to int32) int64 {
 	}
 	d := n.opts.Distance(int(from), int(to))
 	if d < 0 {
-		panic(fmt.Sprintf("simnet: Options.Distance from n%d to n%d is %v, want no negative one", from, to, d))
+		panic(fmt.Sprintf("simnet: Options.Distance from n%d to n%d is %v, must not be negative", from, to, d))
 	}
 	return int64(d)
 }

@@ -105,7 +105,7 @@ func (n *Net) arrival(l *link, side uint8, k uint32, late int64) int64 {
 
 // reaches reports whether host a can currently reach host b.
 func (n *Net) reaches(a, b *host) bool {
-	return !a.silent && !b.silent && a.part == b.part && !a.cutsFrom.share(b.cutsTo)
+	return !a.silent && !b.silent && a.part == b.part && !a.cutsFrom.intersects(b.cutsTo)
 }
 
 // linkReaches reports whether one end of a link can currently reach the other.

@@ -85,8 +85,8 @@ const (
 
 // String returns the reason in a few words, for reports.
 func (w DropReason) String() string {
-	return [...]string{Cut: "cut", LinkBroken: "link broken by a cut",
-		NoReceiver: "nobody there", RandomLoss: "loss", DroppedByRule: "rule"}[w]
+	return [...]string{Cut: "cut", LinkBroken: "link broken by a partition",
+		NoReceiver: "link closed at the receiver", RandomLoss: "loss", DroppedByRule: "rule"}[w]
 }
 
 // Direction describes one direction of a link, from host From to host To.
@@ -299,7 +299,7 @@ func (n *Net) execute(e event) {
 			h.postponed = append(h.postponed, e)
 			return
 		}
-		if h.processor != nil && !n.takes(h, e) {
+		if h.processor != nil && !n.tryRun(h, e) {
 			return
 		}
 	}

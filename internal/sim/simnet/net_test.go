@@ -10,8 +10,8 @@ import (
 
 const ms = time.Millisecond
 
-// script is a driver that keeps a log. It sends frames 1 to until on a link, each once the last one
-// has left.
+// script is a Driver that logs its events. It sends frames numbered from 1 to until
+// on a link, each as soon as the previous frame has left.
 type script struct {
 	n         *Net
 	log       []string
@@ -57,7 +57,7 @@ func run(n *Net, d time.Duration) {
 	}
 }
 
-// TestStreamLossDelaysLaterFrames checks that a lost frame arrives as late as its draws say, and
+// TestStreamLossDelaysLaterFrames checks that a lost frame is delayed by its retransmissions, and
 // holds up all later frames.
 func TestStreamLossDelaysLaterFrames(t *testing.T) {
 	n, s := scripted(Options{Hosts: 2, Seed: 5, Loss: 0.2})
@@ -104,7 +104,7 @@ func TestExploreOrdersTasksBySeed(t *testing.T) {
 		t.Errorf("explored: %v, and backwards %v", first, order(1, true, true))
 	}
 	if slices.Equal(first, order(2, true, false)) || slices.IsSorted(first) {
-		t.Errorf("seeds 1 and 2 have one order: %v", first)
+		t.Errorf("seeds 1 and 2 give the same order: %v", first)
 	}
 	slices.Sort(first)
 	if !slices.Equal(first, sorted) {
@@ -112,7 +112,7 @@ func TestExploreOrdersTasksBySeed(t *testing.T) {
 	}
 }
 
-// TestAfterKeepsOrder checks that functions of After run in the order of its calls, even with
+// TestAfterKeepsOrder checks that functions passed to After run in call order, even with
 // Explore.
 func TestAfterKeepsOrder(t *testing.T) {
 	n, _ := scripted(Options{Hosts: 1, Explore: true})
@@ -154,7 +154,7 @@ func TestExploreKeepsLinksInOrder(t *testing.T) {
 // TestTaskOfEarlierRunIsDropped checks that a task does not outlive the run of its host.
 func TestTaskOfEarlierRunIsDropped(t *testing.T) {
 	n, _ := scripted(Options{Hosts: 1})
-	n.Task(ms, Timer, 0, 0, func() { t.Error("the task of an earlier run happens") })
+	n.Task(ms, Timer, 0, 0, func() { t.Error("a task scheduled before the restart was run") })
 	n.Crash(0)
 	n.Boot(0)
 	run(n, time.Second)
@@ -190,14 +190,14 @@ func TestOneWayCutsNamedPairsOnly(t *testing.T) {
 	}
 }
 
-// TestBrokenOrClosedLink checks which links a host sees as broken: those whose other end neither
-// closed them nor announced a crash.
+// TestBrokenOrClosedLink checks which links a host sees as broken: those that went down
+// without the peer calling Close or Crash.
 func TestBrokenOrClosedLink(t *testing.T) {
 	cut := func(n *Net) { n.Partition(func(host int) int { return host }) }
 	for _, tt := range []struct {
 		name string
 		do   func(n *Net, near, far ID)
-		want []string // at host 0
+		want []string // events logged by host 0
 	}{
 		{name: "closed", do: func(n *Net, _, far ID) { n.Close(1, far) }, want: []string{"10ms n0 down 1"}},
 		{name: "crash", do: func(n *Net, _, _ ID) { n.Crash(1) }, want: []string{"10ms n0 down 1"}},

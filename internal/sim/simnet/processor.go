@@ -9,9 +9,9 @@ type processor struct {
 	resumes bool    // the event being executed is waiting[0], so it must not be queued again
 }
 
-// handshake is the processor time that opening a link or failing a dial takes, as a multiple of the time of any
+// handshakeCost is the processor time that opening a link or failing a dial takes, as a multiple of the time of any
 // other event.
-const handshake = 12
+const handshakeCost = 12
 
 // ShareProcessor makes the hosts share one processor. By default, each host has its own.
 func (n *Net) ShareProcessor(hosts []int) {
@@ -33,13 +33,13 @@ func (n *Net) SetWork(host int, d time.Duration) {
 // Waited returns how long the current event waited for its host's processor.
 func (n *Net) Waited() time.Duration { return time.Duration(n.waited) }
 
-// takes reports whether the processor of h can run e now. If it cannot, e is queued.
-func (n *Net) takes(h *host, e event) bool {
+// tryRun reports whether the processor of h can run e now. If it cannot, e is queued.
+func (n *Net) tryRun(h *host, e event) bool {
 	p := h.processor
 	if p.resumes || p.freeAt <= n.now && len(p.waiting) == 0 {
 		p.resumes = false
 		if e.class() != evDeadline { // onDeadline charges only for deadlines that are still valid
-			h.works(n.now, e.class())
+			h.charge(n.now, e.class())
 		}
 		return true
 	}
@@ -49,14 +49,14 @@ func (n *Net) takes(h *host, e event) bool {
 	return false
 }
 
-// works charges the processor of h for one event of class c.
-func (h *host) works(now int64, c Class) {
+// charge occupies the processor of h with one event of class c.
+func (h *host) charge(now int64, c Class) {
 	if h.work == 0 {
 		return
 	}
 	d := h.work
 	if c == evDialed || c == evDialFailed || c == evOpen {
-		d *= handshake
+		d *= handshakeCost
 	}
 	h.processor.freeAt = max(h.processor.freeAt, now) + d
 }

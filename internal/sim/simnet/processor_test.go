@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestWorkDelaysEvents checks that events wait in order while their processor is busy, also for events of
-// the host that shares it, and that the other hosts are on time.
+// TestWorkDelaysEvents checks that the events of hosts that share a processor wait in order
+// while it is busy, and that other hosts are not delayed.
 func TestWorkDelaysEvents(t *testing.T) {
 	n, s := scripted(Options{Hosts: 4})
 	n.ShareProcessor([]int{0, 1})
@@ -31,7 +31,7 @@ func TestWorkDelaysEvents(t *testing.T) {
 	}
 }
 
-// TestWorkOfDials checks that a link takes more work than a frame to open, and that a dial fails if it waits
+// TestWorkOfDials checks that opening a link costs more processor time than a frame, and that a dial fails if it waits
 // for too long.
 func TestWorkOfDials(t *testing.T) {
 	n, s := scripted(Options{Hosts: 2})
@@ -49,7 +49,7 @@ func TestWorkOfDials(t *testing.T) {
 	}
 }
 
-// TestPausedHostLeavesProcessor checks that a paused host does not keep the others on its processor waiting.
+// TestPausedHostLeavesProcessor checks that a paused host does not block other hosts on its processor.
 func TestPausedHostLeavesProcessor(t *testing.T) {
 	n, s := scripted(Options{Hosts: 2})
 	n.ShareProcessor([]int{0, 1})

@@ -74,7 +74,7 @@ func (n *Net) describe(e *event) Event {
 var classes = [...]string{
 	evCall: "call", evStart: "start", Begin: "begin", Enter: "enter", Leave: "leave", evDeadline: "deadline", Timer: "timer",
 	Stored: "stored", Resolved: "resolved", Out: "out", evSent: "sent", evDialed: "dialed", evDialFailed: "dial failed",
-	evOpen: "accepted", evFrame: "frame", evEnd: "link ends", evBatchEnd: "batch ends", evLast: "call, last,",
+	evOpen: "accepted", evFrame: "frame", evEnd: "link down", evBatchEnd: "batch ends", evLast: "end-of-instant call",
 }
 
 // Host returns the host of the event.
