@@ -2,14 +2,16 @@ package archtest
 
 import "slices"
 
-// checkImports holds the imports of p against its rule. Tests may import what they like, but where they stand for
-// a user's.
+// checkImports checks the imports of p against its rule. Tests may import anything, except that the tests of a
+// Public package must not import the internal packages of the library.
 func (m *module) checkImports(p *pkg) {
 	for _, f := range p.files {
 		for _, spec := range f.syntax.Imports {
 			importPath := pathOf(spec)
 			dir, ours := m.dirOf(importPath)
 			switch {
+			case ours && p.rule.Public && ownsInternal(p.dir, dir):
+				// An example may be split into internal packages of its own, like any user's program.
 			case f.test:
 				if p.rule.Public && ours && internal(dir) {
 					m.report(spec.Pos(), "tests of package %s must not import %s: they stand for a user's", p.dir, dir)
@@ -33,8 +35,8 @@ func (m *module) checkImports(p *pkg) {
 	}
 }
 
-// supportsTests reports whether packages under r may import importPath, one of testSupport, outside their tests.
-// The wildcard of Libs is no permission.
+// supportsTests reports whether packages under r may import importPath, which is listed in testSupport, outside
+// their tests. The wildcard in Libs does not grant this permission.
 func (r *Rule) supportsTests(importPath string) bool {
 	if standard(importPath) {
 		return r.Testing

@@ -5,24 +5,31 @@ import (
 	"strings"
 )
 
-// Rule says what the packages that match a pattern may do.
+// A Rule restricts what the packages that match a pattern may import and do.
 //
-// Patterns are directories relative to the root of the module. A segment "*" stands for any one segment, and "..." at
-// the end for any number of segments, none included. Where packages that may be imported are listed, wildcards do not
-// reach into internal packages, and "./..." stands for the directory that the rule's own pattern matched, without its
-// "/...", and everything below.
+// Patterns are directories relative to the module root. The segment "*" matches any one segment, and a trailing "..."
+// matches zero or more segments. In Module, wildcards do not match internal packages, and "./..." matches the
+// directory that the rule's own pattern matched (without its "/...") and everything below it.
 type Rule struct {
-	Package string   // pattern of the packages that the rule is for
-	Module  []string // patterns of the packages of the module that they may import
-	Libs    []string // packages of other modules that they may import, with everything below; "*" for any
-	Std     []string // packages of the standard library that they may import; nil for any
-	Testing bool     // test support is not only for their tests
-	Public  bool     // they stand for a user of the module: their tests import no internal package either
-	Pure    bool     // no goroutines, no channels, no clock, no chance, no order of maps, no panics on input
-	Sealed  bool     // no exported signature names an internal type of the module
+	Package string   // pattern of the packages that the rule applies to
+	Module  []string // patterns of the packages in this module that they may import
+	Libs    []string // packages of other modules that they may import, including subpackages; "*" allows all
+	Std     []string // standard library packages that they may import; nil allows all
+	Testing bool     // whether non-test files may import test support, such as package testing
+
+	// Public marks packages that must use the library as a user would: not even their tests may import its
+	// internal packages. They may import internal packages of their own.
+	Public bool
+
+	// Pure marks deterministic packages. They must not use goroutines, channels, the clock, global randomness or
+	// map iteration order, and must not panic on bad input.
+	Pure bool
+
+	// Sealed marks packages whose exported signatures must not mention an internal type of the module.
+	Sealed bool
 }
 
-// find returns the first of rules whose pattern matches dir, and the directory that "./..." stands for there.
+// find returns the first rule whose pattern matches dir, and the directory that "./..." refers to in that rule.
 func find(rules []Rule, dir string) (rule *Rule, root string) {
 	for i := range rules {
 		if match(rules[i].Package, dir) {
@@ -34,7 +41,7 @@ func find(rules []Rule, dir string) (rule *Rule, root string) {
 	return nil, ""
 }
 
-// allowed reports whether a package under rule, found at root, may import the package of the module at dir.
+// allowed reports whether a package under r may import the package in dir. root is the directory that find returned.
 func (r *Rule) allowed(root, dir string) bool {
 	return slices.ContainsFunc(r.Module, func(pattern string) bool {
 		if pattern == "./..." {
@@ -61,14 +68,21 @@ func match(pattern, dir string) bool {
 // internal reports whether path has a segment "internal".
 func internal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
 
-// below reports whether the import path is one of roots or below one. The root "*" is above everything.
+// ownsInternal reports whether dir is an internal package of the program that contains importer, as
+// examples/a/internal/x is for examples/a. The module's top-level internal directory belongs to no such program.
+func ownsInternal(importer, dir string) bool {
+	owner, _, nested := strings.Cut(dir+"/", "/internal/")
+	return nested && !internal(owner) && below(importer, []string{owner})
+}
+
+// below reports whether the import path is one of roots or a subpackage of one. The root "*" matches every path.
 func below(path string, roots []string) bool {
 	return slices.ContainsFunc(roots, func(root string) bool {
 		return root == "*" || path == root || strings.HasPrefix(path, root+"/")
 	})
 }
 
-// testSupport lists what only tests and the test kit import.
+// testSupport lists the packages that only tests and the test kit may import.
 var testSupport = []string{
 	"testing",
 	"net/http/httptest",
