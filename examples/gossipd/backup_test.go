@@ -2,17 +2,14 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"path/filepath"
+	"net"
 	"strings"
 	"testing"
 	"time"
 	"unicode/utf16"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/cli"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // TestBackup moves the infos of one cluster to another, and then back into the first one, which has changed.
@@ -120,7 +117,7 @@ func TestImportAfterDelete(t *testing.T) {
 	run := func(in string, args ...string) (out, notes string) {
 		t.Helper()
 		var stdout, stderr strings.Builder
-		root := rootCommand()
+		root := cli.NewCommand("test")
 		root.SetArgs(append([]string{"--api", api}, args...))
 		root.SetIn(strings.NewReader(in))
 		root.SetOut(&stdout)
@@ -185,32 +182,16 @@ func TestImportTwoBackupsAfterDelete(t *testing.T) {
 	}
 }
 
-// TestAnswerEndsEarly loses gossipd in the middle of a long answer.
-func TestAnswerEndsEarly(t *testing.T) {
-	api := "unix:" + filepath.Join(t.TempDir(), "api")
-	l, err := listenAPI(api, transport.Listen)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, `[{"key":"a","text":"1"}`)
-		http.NewResponseController(w).Flush()
-		panic(http.ErrAbortHandler)
-	})}}
-	server.Start()
-	defer server.Close()
-	for _, args := range []string{"export", "list", "list --json"} {
-		if _, err := gossipd(t, api, "", strings.Fields(args)...); !strings.Contains(errorText(err), "unexpected EOF") {
-			t.Errorf("gossipd %s = %v, want an error", args, err)
-		}
-	}
-}
-
 // TestNodeThatIsNotReady asks a node that has not found its network, and so may lack keys, what depends on
 // them.
 func TestNodeThatIsNotReady(t *testing.T) {
 	t.Parallel()
-	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--seeds="+hosts[1]+":1")
+	silent, err := net.Listen("tcp", hosts[1]+":0") // a seed that never responds
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--seeds="+silent.Addr().String())
 	p.start()
 	p.want("", "put", "job:1", "x")
 	backup := write(t, t.TempDir(), "backup", `{"key":"color","text":"red"}`+"\n"+`{"infos":1}`)

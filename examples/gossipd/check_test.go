@@ -1,10 +1,8 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -167,40 +165,5 @@ func TestNameServer(t *testing.T) {
 	want := "on " + server + ": no such host"
 	if out, _ := p.ask("check", "--wait=1s"); !strings.Contains(out, want) {
 		t.Errorf("check prints %q, want %q", out, want)
-	}
-}
-
-// TestSlips reads settings that work, though people may not have meant them so.
-func TestSlips(t *testing.T) {
-	const punctuation, address = "punctuation mark", "other machines cannot dial this node"
-	for _, c := range []struct{ cluster, listen, seeds, keep, want string }{
-		{cluster: "demo"},
-		{cluster: "demo-1", listen: "127.0.0.1:7946", seeds: "127.0.0.1:7947"},
-		{cluster: "demo,", want: punctuation},
-		{cluster: `"demo"`, want: punctuation},
-		{cluster: "demo\r", want: punctuation},
-		{cluster: "demo", keep: "config: user:", want: "write a comma between"},
-		{cluster: "demo", keep: "config:,user:"},
-		{cluster: "demo", listen: "127.0.0.1:7946", seeds: "10.0.0.1:7946", want: address},
-		{cluster: "demo", listen: ":7946", seeds: "10.0.0.1:7946"},
-	} {
-		var logs strings.Builder
-		s := settings{cluster: c.cluster, name: "a", listen: c.listen, store: t.TempDir(), logFormat: "JSON"}
-		if err := errors.Join(s.seeds.Set(c.seeds), s.keep.Set(c.keep)); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := s.config(&logs); err != nil {
-			t.Errorf("%+v: error %v, want nil", c, err)
-		}
-		if !strings.Contains(logs.String(), c.want) || (logs.Len() == 0) != (c.want == "") {
-			t.Errorf("%+v: the log is %q, want %q in it", c, &logs, c.want)
-		}
-	}
-	s := settings{trustedOrigins: []string{"https://ops.example/"}, keep: []string{"config:*", "user:", "*"}}
-	if got := s.origins(); got[0] != "https://ops.example" {
-		t.Errorf("trusted origins are %q, want no slash at the end", got)
-	}
-	if got, want := s.prefixes(), []string{"config:", "user:", ""}; !slices.Equal(got, want) {
-		t.Errorf("%q keep the prefixes %q, want %q", s.keep, got, want)
 	}
 }

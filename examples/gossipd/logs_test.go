@@ -1,11 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
-	"io"
-	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -14,62 +11,6 @@ import (
 	"testing"
 	"time"
 )
-
-// TestLogWriterCountsDroppedLines logs more than may wait while nobody reads. Each line is read later, or counted.
-func TestLogWriterCountsDroppedLines(t *testing.T) {
-	r, w := io.Pipe()
-	l := newLogWriter(w)
-	log := slog.New(slog.NewTextHandler(l, nil))
-	l.reportDropped(log)
-	const all = 3 * waitingLines
-	for range all {
-		log.Info("news")
-	}
-	read, dropped := 0, 0
-	for lines := bufio.NewScanner(r); dropped == 0 && lines.Scan(); {
-		if _, n, ok := strings.Cut(lines.Text(), "nobody read them in time\" lines="); ok {
-			fmt.Sscan(n, &dropped)
-			continue
-		}
-		read++
-	}
-	if read < waitingLines || read+dropped != all {
-		t.Errorf("of %d lines, %d are read and %d counted as dropped", all, read, dropped)
-	}
-	log.Info("last")
-	go l.close()
-	if line, err := bufio.NewReader(r).ReadString('\n'); !strings.Contains(line, "last") {
-		t.Errorf("after that, the log has %q, %v, want its last line", line, err)
-	}
-}
-
-// brokenPipe fails the first writes, as a pipe without a reader does, and keeps the text of all others.
-type brokenPipe struct {
-	strings.Builder
-	fails int
-}
-
-func (p *brokenPipe) Write(line []byte) (int, error) {
-	if p.fails--; p.fails >= 0 {
-		return 0, syscall.EPIPE
-	}
-	return p.Builder.Write(line)
-}
-
-// TestLogWriterCountsFailedLines logs while the reader of the log starts again.
-func TestLogWriterCountsFailedLines(t *testing.T) {
-	pipe := &brokenPipe{fails: 2}
-	l := newLogWriter(pipe)
-	log := slog.New(slog.NewTextHandler(l, nil))
-	l.reportDropped(log)
-	for i := range 3 {
-		log.Info(fmt.Sprint("line ", i))
-	}
-	l.close()
-	if text := pipe.String(); !strings.Contains(text, "line 2") || !strings.Contains(text, "in time\" lines=2\n") {
-		t.Errorf("of three lines, two cannot be written, and the log has %q", text)
-	}
-}
 
 // TestServerErrors has the control API run out of files. What net/http says about that is in the log, as the
 // log wants it.

@@ -5,8 +5,17 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
+	"io"
+	"math/big"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +27,13 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/cli"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // TestMain builds gossipd for the tests that run it as a process, with the race detector if these
@@ -211,4 +227,159 @@ func nameServer(t *testing.T, records map[string][]string) string {
 		serving.Wait()
 	})
 	return conn.LocalAddr().String()
+}
+
+// fetch sends "METHOD PATH" to the control API. Of a watch, it reads only the first event.
+func (p *process) fetch(request, body string) (*http.Response, string) {
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequestWithContext(p.t.Context(), method, "http://localhost"+path, strings.NewReader(body))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(p.api, "--api=unix:"))
+		},
+	}}
+	resp, err := client.Do(req)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	var text []byte
+	if strings.HasPrefix(path, "/v1/watch") {
+		text, err = bufio.NewReader(resp.Body).ReadBytes('\n')
+	} else {
+		text, err = io.ReadAll(resp.Body)
+	}
+	if err != nil {
+		p.t.Fatalf("%s: %v", request, err)
+	}
+	return resp, string(text)
+}
+
+func get(t *testing.T, url string) string {
+	t.Helper()
+	resp, err := http.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// newNode returns the node "web-1" with its members. cfg has what else is special about it.
+func newNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, *members.View) {
+	t.Helper()
+	tr, err := streamtransport.Listen("127.0.0.1:0", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.ClusterID, cfg.Name, cfg.Transport = "demo", "web-1", tr
+	g, err := gossip.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	view, err := members.New(g, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g, view
+}
+
+// startNode runs the node "web-1" and returns the address of its control API.
+func startNode(t *testing.T, cfg gossip.Config) string {
+	t.Helper()
+	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	control, err := transport.Listen(api)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g, view := newNode(t, cfg)
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- (&server.Server{Node: g, Config: cfg, Members: view}).Serve(ctx, control) }()
+	t.Cleanup(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Errorf("serve = %v, want nil", err)
+		}
+	})
+	if len(cfg.Resolvers) == 0 { // else the test decides when there are others
+		if err := g.WaitCaughtUp(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return api
+}
+
+// gossipd runs a gossipd command in this process and returns its standard output.
+func gossipd(t *testing.T, api, in string, args ...string) (string, error) {
+	t.Helper()
+	var out strings.Builder
+	root := cli.NewCommand("test")
+	root.SetArgs(append([]string{"--api", api}, args...))
+	root.SetIn(strings.NewReader(in))
+	root.SetOut(&out)
+	root.SetErr(io.Discard)
+	err := root.ExecuteContext(t.Context())
+	return out.String(), err
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// abandon leaves the file of a socket, as a crash does.
+func abandon(t *testing.T, path string) {
+	t.Helper()
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.(*net.UnixListener).SetUnlinkOnClose(false)
+	l.Close()
+}
+
+// certify writes ca.pem, node.pem and node.key to a folder. The certificate of the node is valid for
+// these DNS names.
+func certify(t *testing.T, dir string, names ...string) {
+	t.Helper()
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test"}, DNSNames: names,
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, dir, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})))
+	write(t, dir, "node.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})))
+	write(t, dir, "node.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
+}
+
+// write writes a file to a folder and returns its path.
+func write(t *testing.T, dir, name, text string) string {
+	t.Helper()
+	path := filepath.Join(dir, name)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

@@ -1,14 +1,10 @@
 package main
 
 import (
-	"bufio"
-	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -200,36 +196,6 @@ func (r *recorder) command(p *process, stdin, args string) {
 		facts = append(facts, fmt.Sprintf("stdout %q", out))
 	}
 	r.record(p, "gossipd "+args, facts...)
-}
-
-// fetch sends "METHOD PATH" to the control API. Of a watch, it reads only the first event.
-func (p *process) fetch(request, body string) (*http.Response, string) {
-	method, path, _ := strings.Cut(request, " ")
-	req, err := http.NewRequestWithContext(p.t.Context(), method, "http://localhost"+path, strings.NewReader(body))
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(p.api, "--api=unix:"))
-		},
-	}}
-	resp, err := client.Do(req)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	var text []byte
-	if strings.HasPrefix(path, "/v1/watch") {
-		text, err = bufio.NewReader(resp.Body).ReadBytes('\n')
-	} else {
-		text, err = io.ReadAll(resp.Body)
-	}
-	if err != nil {
-		p.t.Fatalf("%s: %v", request, err)
-	}
-	return resp, string(text)
 }
 
 // request records the response to "METHOD PATH".

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -141,5 +142,72 @@ func TestStartAtOnce(t *testing.T) {
 			t.Errorf("with the same %s, the other one has exit status %d, want 0: %s", c.same, winner.code, winner.out)
 		}
 		stop[loser.process]()
+	}
+}
+
+// TestWrongFlags gives a node several flags that it cannot read. A start and a check name all of them.
+func TestWrongFlags(t *testing.T) {
+	t.Parallel()
+	for _, c := range []string{"run", "run --check"} {
+		args := c + " --max-keys a --max-value b --log-level=loud --keep-id=maybe --dns-server ns.example --listen 7946"
+		out, err := command(t, append(strings.Fields(args), "--api=unix:"+t.TempDir()+"/api")...).CombinedOutput()
+		if err == nil {
+			t.Errorf("gossipd %s = nil, want an error", args)
+		}
+		for _, want := range []string{`"--max-keys" flag: this is no whole number`, `"--max-value" flag: "b" is no size`,
+			`"--log-level" flag: `, `"--keep-id" flag: this is neither true nor false`, `"--dns-server" flag: `, "no cluster: "} {
+			if strings.Count(string(out), want) != 1 {
+				t.Errorf("gossipd %s prints %s, want %q in it once", args, out, want)
+			}
+		}
+	}
+}
+
+// TestSocketDeleted deletes the folder with the socket of the control API, as systemd does when a user logs
+// out. The socket is back with its folder, and goes with the node.
+func TestSocketDeleted(t *testing.T) {
+	t.Parallel()
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
+	p.start()
+	p.want("ready", "check", "--wait=1m")
+	file := strings.TrimPrefix(p.api, "--api=unix:")
+	for range 2 {
+		if err := os.RemoveAll(filepath.Dir(file)); err != nil {
+			t.Fatal(err)
+		}
+		if out, code := p.ask("check"); code != 1 {
+			t.Errorf("check without the socket: exit status %d, %q, want 1", code, out)
+		}
+		if err := os.Mkdir(filepath.Dir(file), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		p.want("ready", "check", "--wait=1m")
+	}
+	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the new socket is %v, %v, want mode 600", info, err)
+	}
+	if code := p.end(syscall.SIGTERM); code != 0 {
+		t.Errorf("exit status after SIGTERM is %d, want 0", code)
+	}
+	if _, err := os.Stat(file); err == nil {
+		t.Error("the socket is there after the end of the node")
+	}
+}
+
+// TestChoiceIsLogged starts a node at all addresses of this machine, and at one.
+func TestChoiceIsLogged(t *testing.T) {
+	t.Parallel()
+	for listen, want := range map[string]bool{":0": true, "127.0.0.1:0": false} {
+		dir := t.TempDir()
+		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+listen, "--store="+dir)
+		p.start()
+		p.want("ready", "check", "--wait=1m")
+		p.end(syscall.SIGTERM)
+		if log := p.logs.text.String(); strings.Contains(log, "for another one, set --advertise") != want {
+			t.Errorf("with --listen=%s, the log is %s, want the choice: %t", listen, log, want)
+		}
+		if _, err := os.Stat(dir + "/chosen-address"); err == nil && !want {
+			t.Errorf("with --listen=%s, the node remembers a choice", listen)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/cli"
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
@@ -22,7 +23,7 @@ func TestTerminal(t *testing.T) {
 		if _, err := gossipd(t, api, value, "put", "color", "-"); err != nil {
 			t.Fatal(err)
 		}
-		root := rootCommand()
+		root := cli.NewCommand("test")
 		root.SetArgs([]string{"--api", api, "get", "color"})
 		root.SetOut(terminal)
 		if err := root.ExecuteContext(t.Context()); err != nil {

@@ -3,12 +3,11 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
-	"net/http"
-	"net/http/httptest"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/storage"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // TestWritesSurvive kills a node right after it has said that a write is stored. Meanwhile, another node that
@@ -78,7 +76,7 @@ func TestNotStored(t *testing.T) {
 	disk := &fullDisk{Store: new(storage.Memory)}
 	api := startNode(t, gossip.Config{Store: disk, KeepInfos: []string{"config:"}})
 	_, err := gossipd(t, api, "", "put", "config:color", "red", "--stored=1ms")
-	if want := errNotStored.Error(); !strings.Contains(errorText(err), want) {
+	if want := "the write counts, but is not on disk yet"; !strings.Contains(errorText(err), want) {
 		t.Errorf("gossipd put --stored = %v, want %q in it", err, want)
 	}
 	if out, err := gossipd(t, api, "", "get", "config:color"); out != "red" || err != nil {
@@ -114,25 +112,130 @@ func TestNodeIsFull(t *testing.T) {
 	}
 }
 
-// TestOlderGossipd writes through a running gossipd of before --stored, --default and --replicas, as after an upgrade.
-func TestOlderGossipd(t *testing.T) {
-	api := "unix:" + filepath.Join(t.TempDir(), "api")
-	l, err := listenAPI(api, transport.Listen)
-	if err != nil {
-		t.Fatal(err)
+// TestReplicas kills a node as soon as it has confirmed that a peer holds its writes.
+func TestReplicas(t *testing.T) {
+	t.Parallel()
+	port := freePort(t)
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":"+port,
+		"--store="+t.TempDir(), "--keep=*")
+	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+hosts[1]+":"+port, "--seeds="+hosts[0]+":"+port)
+	a.start()
+	b.start()
+	a.follow("members", "--watch")("joined b")
+	a.want("ready", "check", "--wait=30s")
+	const jobs = 1024 + 10 // more than the server deletes in one batch
+	var lines strings.Builder
+	for i := range jobs {
+		fmt.Fprintf(&lines, `{"key":"job:%d","text":"x"}`+"\n"+`{"key":"task:%[1]d","text":"x"}`+"\n", i)
 	}
-	mux := http.NewServeMux()
-	mux.HandleFunc("PUT /v1/info", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}\n") })
-	mux.HandleFunc("GET /", http.NotFound) // any other method: 405, as from the live page
-	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: mux}}
-	server.Start()
-	defer server.Close()
-	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
-		t.Errorf("gossipd put = %v, want nil", err)
-	}
-	for _, option := range []string{"--stored", "--default", "--replicas=1"} {
-		if _, err := gossipd(t, api, "", "put", option, "color", "red"); !errors.Is(err, errOlder) {
-			t.Errorf("gossipd put %s = %v, want errOlder", option, err)
+	a.want("", "import", write(t, t.TempDir(), "backup", lines.String()))
+
+	for _, args := range []string{
+		"put unconfirmed x", "put --default unconfirmed y", "put old x", "delete old", "delete --prefix task:",
+		"delete old", "delete --prefix task:", // a retry finds no key, and is not confirmed either
+	} {
+		out, code := a.ask(append(strings.Fields(args), "--replicas=2", "--timeout=1h")...)
+		if code != 1 || !strings.Contains(out, "too few peers") {
+			t.Errorf("gossipd %s --replicas=2: exit status %d, %q, want 1 and too few peers", args, code, out)
 		}
 	}
+	for _, args := range []string{
+		"put color red", "put --stored size 1", "delete --stored size", "put --default shape round",
+		"put --default shape square", "put --default color blue", "put --default --stored unconfirmed y",
+	} {
+		a.want("", append(strings.Fields(args), "--replicas=1", "--timeout=1m")...)
+	}
+	a.want(fmt.Sprintln(jobs), "delete", "--prefix=job:", "--stored", "--replicas=1", "--timeout=1m")
+	a.end(os.Kill)
+	for key, value := range map[string]string{"color": "red", "shape": "round", "unconfirmed": "x"} {
+		b.want(value, "get", key)
+	}
+	if out, _ := b.ask("list", "--keys-only"); out != "color\nshape\nunconfirmed\n" {
+		t.Errorf("the peer has the keys %q, want color, shape and unconfirmed", out)
+	}
+}
+
+// TestRefusalsOfOtherClients has one client update a key of a full node while the new keys of another client
+// are refused. Each client must get the result of its own writes.
+func TestRefusalsOfOtherClients(t *testing.T) {
+	api := startNode(t, gossip.Config{
+		Store: new(storage.Memory), KeepInfos: []string{"config:"}, Limits: gossip.Limits{Infos: 10},
+	})
+	for i := range 10 {
+		gossipd(t, api, "", "put", fmt.Sprint("config:", i), "x") // the last ones are refused
+	}
+	var wg sync.WaitGroup
+	for key, accepted := range map[string]bool{"config:0": true, "config:new": false} {
+		wg.Go(func() {
+			for range 20 {
+				_, err := gossipd(t, api, "", "put", "--stored=1m", key, "y")
+				if accepted && err != nil || !accepted && !strings.Contains(errorText(err), "--max-keys") {
+					t.Errorf("gossipd put --stored %s = %v, want accepted: %t", key, err, accepted)
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+func TestTombstoneSettings(t *testing.T) {
+	t.Parallel()
+	file := write(t, t.TempDir(), "gossipd.yaml", "tombstone-ttl: 1h\nmax-tombstones: 2\n")
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--config="+file)
+	p.start()
+	p.want("ready", "check", "--wait=30s")
+	for _, key := range []string{"color", "job:1", "job:2", "job:3"} {
+		p.want("", "put", key, "x")
+	}
+	p.want("3", "delete", "--prefix=job:")
+	_, text := p.fetch("GET /metrics", "")
+	for _, want := range []string{"\ngrapevine_tombstones_limit 2\n", "\ngrapevine_retention_exceeded_total 0\n"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the metrics lack %q", want)
+		}
+	}
+	line := fmt.Sprintf(`{"key":"old","text":"x","written":%q}`, time.Now().Add(-2*time.Hour).Format(time.RFC3339))
+	p.want("1 old keys were not here", "import", write(t, t.TempDir(), "backup", line))
+
+	for _, name := range []string{"--tombstone-ttl=-1h", "--tombstone-ttl=soon", "--max-tombstones=-1"} {
+		out, code := p.ask("run", "--check", "--cluster=test", name)
+		if flag, _, _ := strings.Cut(name, "="); code != 78 || !strings.Contains(out, flag) {
+			t.Errorf("gossipd run %s: exit status %d, %q, want 78 and the flag", name, code, out)
+		}
+	}
+}
+
+// TestLimits writes values and keys up to the limits of two nodes.
+func TestLimits(t *testing.T) {
+	t.Parallel()
+	port := freePort(t)
+	start := func(host, name string) *process {
+		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+host+":"+port, "--seeds="+hosts[0]+":"+port,
+			"--max-value=5MiB", "--max-keys=20")
+		p.start()
+		return p
+	}
+	a, b := start(hosts[0], "a"), start(hosts[1], "b")
+	b.want("ready", "check", "--wait=30s")
+	changes := b.follow("watch", "config:")
+	for _, c := range []struct {
+		bytes int
+		want  string
+	}{{5 << 20, ""}, {5<<20 + 1, "too large"}} {
+		put := command(t, "put", "config:big", "-", a.api)
+		put.Stdin = strings.NewReader(strings.Repeat("x", c.bytes))
+		if out, err := put.CombinedOutput(); !strings.Contains(string(out), c.want) || (err == nil) != (c.want == "") {
+			t.Errorf("put of %d bytes: %v, %q, want %q", c.bytes, err, out, c.want)
+		}
+	}
+	changes("added config:big = xxx")
+	for i := range 21 {
+		if out, code := a.ask("put", fmt.Sprint("config:", i), "x"); code != 0 {
+			if !strings.Contains(out, "limit") {
+				t.Errorf("put of too many keys: %q, want the limit", out)
+			}
+			return
+		}
+	}
+	t.Error("a node with --max-keys=20 takes more than 20 keys")
 }

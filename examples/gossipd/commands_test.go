@@ -1,0 +1,187 @@
+package main
+
+import (
+	"bytes"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/cli"
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+func TestCommands(t *testing.T) {
+	api := startNode(t, gossip.Config{})
+	for _, c := range []struct {
+		args string
+		in   string
+		want string // in the output
+		err  string // in the error
+	}{
+		{args: "check --wait 10s", want: "ready\n"},
+		{args: "check --json", want: `"ready":true`},
+		{args: "put color red"},
+		{args: "get color", want: "red"},
+		{args: "put color -", in: "two\nlines"},
+		{args: "get color", want: "two\nlines"},
+		{args: "get color --json", want: `{"key":"color","text":"two\nlines","raw_bytes":"dHdvCmxpbmVz",`},
+		{args: "put raw - --ttl 1h", in: "\xff\x00"},
+		{args: "list", want: "KEY     VALUE          EXPIRES     WRITTEN BY\ncolor   \"two\\nlines\"   never       web-1\nraw     (2 bytes)      in 1h0m0s   web-1\n"},
+		{args: "list c --json", want: `[{"key":"color",`},
+		{args: "list nothing --json", want: "[]\n"},
+		{args: "list node:", want: "node:"},
+		{args: "explain color", want: "written by web-1, "},
+		{args: "status", want: "cluster   demo\n"},
+		{args: "__complete get c", want: "color\n:4\n"},
+		{args: "delete color"},
+		{args: "get color", err: "no such key: color"},
+		{args: "delete color", err: "no such key: color"},
+		{args: "put job:1 x"},
+		{args: "put job:2 x"},
+		{args: "list --keys-only", want: "job:1\njob:2\nraw\n"},
+		{args: "list --keys-only job: --json", want: `["job:1","job:2"]`},
+		{args: "delete --prefix job:", want: "2\n"},
+		{args: "delete --prefix job:", want: "0\n"},
+		{args: "delete --prefix=", err: "gossipd delete --all"},
+		{args: "delete --prefix node:", err: "the network itself uses this key"},
+		{args: "delete --prefix job: raw", err: "write only one of them"},
+		{args: "delete --prefix job: --stored", err: "nothing was written"},
+		{args: "list", want: "\nraw "},
+		{args: "delete --all", want: "1\n"},
+		{args: "list node:", want: "node:"},
+		{args: "put color blue --default", err: "write it without --default"},
+		{args: "get color", err: "no such key: color"},
+		{args: "put --default size 1"},
+		{args: "put --default size 2"},
+		{args: "get size", want: "1"},
+		{args: "explain size", want: "written by web-1, as a default\n"},
+		{args: "put size 3"},
+		{args: "put --default size 1"},
+		{args: "get size", want: "3"},
+		{args: "put --default width 1 --ttl 1h", err: "leave out its ttl"},
+		{args: "put --stored width 1", err: "does not keep the key on disk: nothing was written"},
+		{args: "get width", err: "no such key: width"},
+		{args: "put --stored 5s width 1", err: "and a limit as in --stored=1m"},
+		{args: "bar web-9 sold"},
+		{args: "list barred:", want: "   sold   "},
+		{args: "unbar web-9"},
+		{args: "list barred: --json", want: "[]\n"},
+		{args: "put offset -5", err: "write -- before a value that begins with a dash, or see"},
+		{args: "put offset -- -5"},
+		{args: "get offset", want: "-5"},
+		{args: "check --wait -1s", want: "ready\n"},
+		{args: "put node:1 x", err: "the network itself uses this key"},
+		{args: "delete sentinel", err: "the network itself uses this key"},
+		{args: "put big -", in: strings.Repeat("x", 1<<20+1), err: "over 1048576: write less, or start all nodes with a larger --max-value"},
+		{args: "get big", err: "no such key"},
+		{args: "put home @home"}, // there is no such file
+		{args: "get home", want: "@home"},
+		{args: "put home @.", err: "read .: is a directory"},
+		{args: "import .", err: "read .: is a directory"},
+		{args: "put home -", in: "@away"},
+		{args: "get home", want: "@away"},
+		{args: "put color", err: "write gossipd put KEY VALUE"},
+		{args: "putt color red", err: `no command is called "putt"`},
+		{args: "rm color", err: `no command is called "rm": write delete`},
+		{args: "list --jsno", err: `see "gossipd list --help"`},
+	} {
+		out, err := gossipd(t, api, c.in, strings.Fields(c.args)...)
+		if !strings.Contains(out, c.want) || c.want == "" && out != "" {
+			t.Errorf("gossipd %s prints %q, want %q in it", c.args, out, c.want)
+		}
+		if text := errorText(err); !strings.Contains(text, c.err) || c.err == "" && text != "" {
+			t.Errorf("gossipd %s: error %q, want %q in it", c.args, text, c.err)
+		}
+	}
+}
+
+// TestOutputError prints to a file that takes nothing, like one on a full disk.
+func TestOutputError(t *testing.T) {
+	out, err := os.Open(write(t, t.TempDir(), "out", "")) // for reading only
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	root := cli.NewCommand("test")
+	root.SetArgs([]string{"--api", startNode(t, gossip.Config{}), "list"})
+	root.SetOut(out)
+	if err := root.ExecuteContext(t.Context()); err == nil {
+		t.Error("gossipd list = nil, want the error of its output")
+	}
+}
+
+// TestPages reads what people and Prometheus look at.
+func TestPages(t *testing.T) {
+	api := startNode(t, gossip.Config{})
+	if _, err := gossipd(t, api, "", "check", "--wait", "10s"); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{
+		"/":           "This node is well, and alone.",
+		"/state.json": `"ok"`,
+		"/metrics":    "grapevine_caught_up 1\n",
+	} {
+		p := &process{t: t, api: "--api=" + api}
+		if resp, body := p.fetch("GET "+path, ""); resp.StatusCode != http.StatusOK || !strings.Contains(body, want) {
+			t.Errorf("GET %s: status %d, %.200q, want 200 and %q in it", path, resp.StatusCode, body, want)
+		}
+	}
+}
+
+// TestPutMissingFile gives put the names of files that are not there. A path is an error, and the key keeps
+// its value. Other texts are values, as in old scripts.
+func TestPutMissingFile(t *testing.T) {
+	t.Parallel()
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
+	p.start()
+	p.want("", "put", "cert", "good")
+	for _, path := range []string{t.TempDir() + "/cert", "cert.pem", "../node"} {
+		out, code := p.ask("put", "cert", "@"+path)
+		if code != 1 || !strings.Contains(out, "no such file") || !strings.Contains(out, `pipe it to "gossipd put KEY -"`) {
+			t.Errorf("put cert @%s: exit status %d, %q, want 1 and how to write the text itself", path, code, out)
+		}
+	}
+	p.want("good", "get", "cert")
+	for _, text := range []string{"@daily", "@every 1.5h", "@platform/team"} {
+		p.want("the value is the text "+text, "put", "cert", text)
+		p.want(text, "get", "cert")
+	}
+}
+
+// TestClosedPipe prints to a program that has ended, as head does. Commands end without a word, as others do.
+func TestClosedPipe(t *testing.T) {
+	t.Parallel()
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
+	p.start()
+	for _, args := range []string{"list", "export", "status --json"} {
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Close()
+		cmd := command(t, append(strings.Fields(args), p.api)...)
+		var text bytes.Buffer
+		cmd.Stdout, cmd.Stderr = w, &text
+		cmd.Run()
+		w.Close()
+		if cmd.ProcessState.Success() || text.Len() > 0 {
+			t.Errorf("gossipd %s to a closed pipe: %v, %q, want a failure without a word", args, cmd.ProcessState, &text)
+		}
+	}
+}
+
+// TestExactID reads the ID of a node as text, in all objects that have one.
+func TestExactID(t *testing.T) {
+	api := startNode(t, gossip.Config{NodeID: 1<<63 + 1})
+	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range []string{"get color", "list", "explain color", "status", "members"} {
+		out, err := gossipd(t, api, "", append(strings.Fields(args), "--json")...)
+		if want := `"node_id_str":"` + strconv.FormatUint(1<<63+1, 10) + `"`; err != nil || !strings.Contains(out, want) {
+			t.Errorf("gossipd %s --json prints %q, %v, want %s", args, out, err, want)
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package cli
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// gossipd runs a gossipd command in this process and returns its standard output.
+func gossipd(t *testing.T, api, in string, args ...string) (string, error) {
+	t.Helper()
+	var out strings.Builder
+	root := NewCommand("test")
+	root.SetArgs(append([]string{"--api", api}, args...))
+	root.SetIn(strings.NewReader(in))
+	root.SetOut(&out)
+	root.SetErr(io.Discard)
+	err := root.ExecuteContext(t.Context())
+	return out.String(), err
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+func TestNoAnswer(t *testing.T) {
+	for _, args := range []string{"get color", "put color red", "check", "watch"} {
+		_, err := gossipd(t, "unix:"+filepath.Join(t.TempDir(), "api"), "", strings.Fields(args)...)
+		if !errors.Is(err, errNoResponse) {
+			t.Errorf("gossipd %s = %v, want errNoAnswer", args, err)
+		}
+	}
+}
+
+// TestSilence calls a gossipd that takes connections and does not answer, like one that was stopped by
+// SIGSTOP.
+func TestSilence(t *testing.T) {
+	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	l, err := transport.Listen(api)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c := &client{address: &api, timeout: time.Millisecond}
+	for method, path := range map[string]string{http.MethodGet: "/v1/infos", http.MethodPut: "/v1/info"} {
+		_, err := c.call(t.Context(), method, path, nil, nil)
+		if !errors.Is(err, errNoResponse) || !strings.Contains(err.Error(), "it hangs: see its log") {
+			t.Errorf("%s %s = %v, want errNoAnswer, and that gossipd hangs", method, path, err)
+		}
+	}
+}
+
+// TestAnswerEndsEarly loses gossipd in the middle of a long answer.
+func TestAnswerEndsEarly(t *testing.T) {
+	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	l, err := transport.Listen(api)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `[{"key":"a","text":"1"}`)
+		http.NewResponseController(w).Flush()
+		panic(http.ErrAbortHandler)
+	})}}
+	server.Start()
+	defer server.Close()
+	for _, args := range []string{"export", "list", "list --json"} {
+		if _, err := gossipd(t, api, "", strings.Fields(args)...); !strings.Contains(errorText(err), "unexpected EOF") {
+			t.Errorf("gossipd %s = %v, want an error", args, err)
+		}
+	}
+}
+
+// TestOlderGossipd writes through a running gossipd of before --stored, --default and --replicas, as after an upgrade.
+func TestOlderGossipd(t *testing.T) {
+	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	l, err := transport.Listen(api)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("PUT /v1/info", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}\n") })
+	mux.HandleFunc("GET /", http.NotFound) // any other method: 405, as from the live page
+	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: mux}}
+	server.Start()
+	defer server.Close()
+	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
+		t.Errorf("gossipd put = %v, want nil", err)
+	}
+	for _, option := range []string{"--stored", "--default", "--replicas=1"} {
+		if _, err := gossipd(t, api, "", "put", option, "color", "red"); !errors.Is(err, errOldDaemon) {
+			t.Errorf("gossipd put %s = %v, want errOlder", option, err)
+		}
+	}
+}
+
+// TestPrintKey prints keys that would take more than a line, or look like such a one.
+func TestPrintKey(t *testing.T) {
+	for key, want := range map[string]string{
+		"größe 1":  "größe 1\n",
+		"a\nb":     `"a\nb"` + "\n",
+		"a\u0085b": `"a\u0085b"` + "\n",
+		"a\u2028b": `"a\u2028b"` + "\n",
+		`"a"`:      `"\"a\""` + "\n",
+	} {
+		var out strings.Builder
+		if printKey(&out, key); out.String() != want {
+			t.Errorf("printKey(%q) prints %q, want %q", key, &out, want)
+		}
+	}
+}
+
+func TestSuggestions(t *testing.T) {
+	for args, want := range map[string]string{
+		"run --clutser=demo":  "--clutser: write --cluster, or see",
+		"run -cluster demo":   "write --cluster, or see",
+		"run --tls-c=a":       "write --tls-ca or --tls-cert, or see",
+		"put --tll=1d a b":    `write --ttl, or see "gossipd put --help"`,
+		"run --frobnicate":    `--frobnicate: see "gossipd run --help"`,
+		"membres":             `"membres": write members, or see "gossipd --help"`,
+		"frobnicate":          `"frobnicate": see "gossipd --help"`,
+		"run --max-value=big": "write one such as 512KiB or 4MiB",
+	} {
+		if _, err := gossipd(t, "unix:none", "", strings.Fields(args)...); !strings.Contains(errorText(err), want) {
+			t.Errorf("gossipd %s: error %q, want %q in it", args, errorText(err), want)
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+)
+
+func printTable(w io.Writer, rows [][]string) {
+	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	for _, cells := range rows {
+		fmt.Fprintln(t, strings.Join(cells, "\t"))
+	}
+	t.Flush()
+}
+
+// printKey prints a key in a line. One that would take more, or begins with a quote, becomes a JSON string.
+func printKey(w io.Writer, key string) {
+	breaks := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) }
+	if strings.HasPrefix(key, `"`) || strings.ContainsFunc(key, breaks) {
+		api.WriteLine(w, key)
+		return
+	}
+	fmt.Fprintln(w, key)
+}
+
+func printChange(w io.Writer, i api.Info) {
+	if i.Event == "deleted" || i.Event == "expired" {
+		fmt.Fprintf(w, "%s %s\n", i.Event, api.Printable(i.Key))
+		return
+	}
+	fmt.Fprintf(w, "%s %s = %s\n", i.Event, api.Printable(i.Key), abbreviate(i.RawBytes))
+}
+
+func printExplanation(w io.Writer, e api.Explanation) {
+	fmt.Fprintf(w, "%s = %s\n", api.Printable(e.Key), abbreviate(e.RawBytes))
+	written := ago(e.Written)
+	if e.Written.Equal(api.DefaultVersion) {
+		written = "as a default"
+	}
+	fmt.Fprintf(w, "written by %s, %s\n", nodeLabel(e.NodeID, e.Node), written)
+	if e.Peer != "" {
+		fmt.Fprintf(w, "came from %s, %s, links crossed: %d\n", e.Peer, ago(e.Taken), e.Hops)
+	}
+	fmt.Fprintf(w, "expires: %s\n", expires(e.Info))
+}
+
+func printMembers(w io.Writer, members []api.Member) {
+	rows := [][]string{{"NODE", "ADDRESS", "STATE", "SINCE"}}
+	for _, m := range members {
+		rows = append(rows, []string{nodeLabel(m.NodeID, m.Name), api.Printable(m.Address), m.State, ago(m.Since)})
+	}
+	printTable(w, rows)
+}
+
+func printMemberChange(w io.Writer, m api.Member) {
+	fmt.Fprintf(w, "%s %s at %s\n", m.Event, nodeLabel(m.NodeID, m.Name), api.Printable(m.Address))
+}
+
+func printStatus(w io.Writer, s api.Status) {
+	ready := "yes"
+	if !s.Ready {
+		reason, _, _ := strings.Cut(s.Reason, ": ") // rows below have the details
+		ready = "no: " + reason
+	}
+	rows := [][]string{{"node", nodeLabel(s.NodeID, s.Name)}, {"cluster", api.Printable(s.Cluster)},
+		{"version", cmp.Or(s.Version, "older than this command")}, {"ready", ready}}
+	if s.Partitioned {
+		rows = append(rows, []string{"partitioned", "yes: this node is cut off from others"})
+	}
+	if s.StoreError != "" {
+		rows = append(rows, []string{"not stored", s.StoreError + ": check the disk"})
+	}
+	for _, l := range s.Links {
+		rows = append(rows, []string{"link to", l})
+	}
+	for _, f := range s.Failures {
+		rows = append(rows, []string{"no link", f})
+	}
+	printTable(w, rows)
+}
+
+func nodeLabel(id uint64, name string) string {
+	if name != "" {
+		return name
+	}
+	return strconv.FormatUint(id, 10)
+}
+
+func abbreviate(value []byte) string {
+	if !utf8.Valid(value) {
+		return fmt.Sprintf("(%d bytes)", len(value))
+	}
+	text := string(value)
+	if first := fmt.Sprintf("%.60s", text); first != text {
+		return api.Printable(first) + "…"
+	}
+	return api.Printable(text)
+}
+
+func expires(i api.Info) string {
+	if i.Expires.IsZero() {
+		return "never"
+	}
+	return "in " + roundDuration(time.Until(i.Expires)).String()
+}
+
+func ago(t time.Time) string { return roundDuration(time.Since(t)).String() + " ago" }
+
+// about rounds d for people: to minutes from an hour on, else to seconds.
+func roundDuration(d time.Duration) time.Duration {
+	if minutes := d.Round(time.Minute); minutes >= time.Hour {
+		return minutes
+	}
+	return d.Round(time.Second)
+}

@@ -1,0 +1,138 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// read returns the flags of "gossipd run" that a config file with this text sets beside args.
+func read(t *testing.T, text string, args ...string) (string, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "gossipd.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := new(cobra.Command)
+	new(Settings).AddFlags(cmd)
+	var set []string
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := readConfig(path, cmd.Flags()); err != nil {
+			return err
+		}
+		cmd.Flags().Visit(func(f *pflag.Flag) { set = append(set, f.Name+"="+f.Value.String()) })
+		return nil
+	}
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetArgs(args)
+	err := cmd.Execute()
+	slices.Sort(set)
+	return strings.Join(set, " "), err
+}
+
+// utf16LE is what Notepad saves as "Unicode".
+func utf16LE(s string) string {
+	var b strings.Builder
+	for _, u := range utf16.Encode([]rune("\ufeff" + s)) {
+		b.WriteByte(byte(u))
+		b.WriteByte(byte(u >> 8))
+	}
+	return b.String()
+}
+
+func TestConfig(t *testing.T) {
+	const plain = "cluster: demo\nseeds:\n  - a:1\n  - b:1\n"
+	const want = "cluster=demo seeds=a:1,b:1"
+	for _, c := range []struct {
+		name, text, want string
+		args             []string
+	}{
+		{name: "plain", text: plain, want: want},
+		{name: "byte-order mark", text: "\ufeff" + plain, want: want},
+		{name: "Windows", text: strings.ReplaceAll(plain, "\n", "\r\n"), want: want},
+		{name: "UTF-16", text: utf16LE(plain), want: want},
+		{name: "tabs", text: "cluster:\tdemo\t\nseeds:\n\t- a:1\n\t- b:1", want: want},
+		{name: "non-breaking spaces", text: strings.ReplaceAll(plain, " ", "\u00a0"), want: want},
+		{name: "quotes", text: "cluster: 'demo'\nseeds: [\"a:1\", b:1]", want: want},
+		{name: "typographic quotes", text: "cluster: “demo”\nseeds: [a:1, b:1]", want: want},
+		{name: "one seed", text: "seeds: a:1", want: "seeds=a:1"},
+		{name: "number", text: "name: 007", want: "name=007"},
+		{name: "empty setting", text: "cluster: demo\nname:\n", want: "cluster=demo"},
+		{name: "only comments", text: "# cluster: demo\n", want: ""},
+		{name: "prefixes", text: "keep:\n  - config:\n  - silence: # two\n", want: "keep=config:,silence:"},
+		{name: "prefixes without dashes", text: "keep:\n  config:\n  silence:\n", want: "keep=config:,silence:"},
+		{name: "prefixes in brackets", text: "keep: [config:, silence:]", want: "keep=config:,silence:"},
+		{name: "one prefix", text: "keep: config:  # one\r\ncluster: demo", want: "cluster=demo keep=config:"},
+		{name: "prefixes with a comma", text: "keep: config:, silence:", want: "keep=config:,silence:"},
+		{name: "lines", text: "keep: |\n  config:\n\n  silence:\r\n", want: "keep=config:,silence:"},
+		{name: "lines of a flag", text: "cluster: demo", args: []string{"--seeds=a:1\nb:1\n"}, want: "cluster=demo seeds=a:1,b:1"},
+		{name: "two flags", text: "cluster: demo", args: []string{"--seeds=a:1, b:1", "--seeds=c:1"}, want: "cluster=demo seeds=a:1,b:1,c:1"},
+		{name: "a space before the port", text: "seeds:\n- db.example: 7946", want: "seeds=db.example:7946"},
+		{name: "alias", text: "name: &n a\ncluster: *n", want: "cluster=a name=a"},
+		{name: "a colon behind a backslash", text: `store: C:\new:`, want: `store=C:\new:`},
+		{name: "any port", text: "metrics: :9946\nlisten: 10.0.0.1:7946", want: "listen=10.0.0.1:7946 metrics=:9946"},
+		{name: "yes", text: "keep-id: yes", want: "keep-id=true"},
+		{name: "size", text: "max-value: 4 MiB\nmax-keys: 5", want: "max-keys=5 max-value=4194304"},
+		{name: "zeros before a number", text: "max-keys: 0100", want: "max-keys=100"},
+		{name: "flags win", text: plain, args: []string{"--seeds=c:1"}, want: "cluster=demo seeds=c:1"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if got, err := read(t, c.text, c.args...); got != c.want || err != nil {
+				t.Errorf("config %q sets %q, %v, want %q", c.text, got, err, c.want)
+			}
+		})
+	}
+}
+
+func TestConfigErrors(t *testing.T) {
+	for _, c := range []struct {
+		name, text string
+		want       []string
+	}{
+		{name: "unknown", text: "# x\nclutser: demo", want: []string{`gossipd.yaml:2: no setting is called "clutser"`}},
+		{name: "twice", text: "name: a\nname: b", want: []string{"gossipd.yaml:2: name is set in line 1 already"}},
+		{name: "switch", text: "keep-id: 7", want: []string{"gossipd.yaml:1: keep-id: ", "flag: this is neither true nor false: write true or false"}},
+		{name: "number", text: "max-keys: 1e6", want: []string{"gossipd.yaml:1: max-keys: ", "flag: this is no whole number: write number"}},
+		{name: "no setting", text: "check: true", want: []string{"gossipd.yaml:1: --check is for the command line only: delete this line"}},
+		{name: "list", text: "name: [a]", want: []string{"gossipd.yaml:1: name: write one value"}},
+		{name: "all at once", text: "x: 1\nlog-level: loud", want: []string{"gossipd.yaml:1: ", "gossipd.yaml:2: log-level: "}},
+		{name: "other format", text: "cluster = demo", want: []string{`gossipd.yaml:1: write settings as "name: value"`}},
+		{name: "two documents", text: "name: a\n---\ncluster: b", want: []string{`gossipd.yaml: two documents: delete the line "---"`}},
+		{name: "endless", text: "seeds: &a [*a]", want: []string{"gossipd.yaml:1: seeds: ", "contains itself"}},
+		{name: "no YAML", text: "name: {a", want: []string{"gossipd.yaml: yaml: line "}},
+		{name: "a pattern", text: "tls-names: *.gossip.example", want: []string{"a value that begins with a sign in quotation marks"}},
+		{name: "Markdown", text: "```yaml\nname: a\n```", want: []string{"gossipd.yaml:1: delete this line"}},
+		{name: "code page", text: "name: a\n# f\xfcr", want: []string{"gossipd.yaml:2: these characters are not UTF-8"}},
+		{name: "UTF-16 without mark", text: utf16LE("name: a")[2:], want: []string{"gossipd.yaml:1: these characters are not UTF-8"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			_, err := read(t, c.text)
+			for _, want := range c.want {
+				if err == nil || !strings.Contains(err.Error(), want) {
+					t.Errorf("config %q: error %v, want %q in it", c.text, err, want)
+				}
+			}
+		})
+	}
+}
+
+// TestSample checks that gossipd.yaml names only settings that exist.
+func TestSample(t *testing.T) {
+	sample, err := os.ReadFile("../../gossipd.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := strings.NewReplacer("# tls", "tls", "# -", "-").Replace(string(sample)) // with what is commented out
+	const want = "cluster=demo keep=config: listen=10.0.0.1:7946 name=web-1 " +
+		"seeds=10.0.0.1:7946,gossip.example:7946,srv=_gossip._tcp.example,file=/etc/gossipd.seeds store=/var/lib/gossipd " +
+		"tls-ca=/etc/gossipd/ca.pem tls-cert=/etc/gossipd/node.pem tls-key=/etc/gossipd/node.key"
+	if got, err := read(t, all); got != want || err != nil {
+		t.Errorf("sample sets %q, %v, want %q", got, err, want)
+	}
+}

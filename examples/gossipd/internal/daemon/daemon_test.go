@@ -1,0 +1,160 @@
+package daemon
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// TestListenAPI listens on a socket file that a crashed process has left. On a socket in use,
+// listenAPI fails.
+func TestListenAPI(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "api")
+	abandon(t, path)
+	l, err := listenAPI("unix:"+path, transport.Listen)
+	if err != nil {
+		t.Fatalf("listenAPI of an abandoned socket = %v, want nil", err)
+	}
+	defer l.Close()
+	if second, err := listenAPI("unix:"+path, transport.Listen); err == nil {
+		second.Close()
+		t.Error("listenAPI of a socket in use = nil, want an error")
+	}
+	if _, err := listenAPI("unix:"+filepath.Dir(path), tryListen); !strings.Contains(errorText(err), "is no socket: correct --api") {
+		t.Errorf("listenAPI of a folder = %v, want an error that says so", err)
+	}
+}
+
+// abandon leaves the file of a socket, as a crash does.
+func abandon(t *testing.T, path string) {
+	t.Helper()
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.(*net.UnixListener).SetUnlinkOnClose(false)
+	l.Close()
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// TestLastChoice starts on a machine whose addresses have changed. Where the node cannot choose, it takes the
+// last address, if the machine still has it.
+func TestLastChoice(t *testing.T) {
+	network := func(addresses ...string) (all []net.Addr) {
+		for _, a := range addresses {
+			all = append(all, &net.IPNet{IP: net.ParseIP(a), Mask: net.CIDRMask(24, 32)})
+		}
+		return all
+	}
+	const public, vpn = "203.0.113.5", "10.8.0.2"
+	listening := &net.TCPAddr{IP: net.IPv6unspecified, Port: 7946}
+	for _, c := range []struct {
+		name, listen, advertise, chosen string
+		now                             []net.Addr
+		want                            string // "": none
+	}{
+		{name: "VPN", listen: ":7946", chosen: public, now: network(vpn, public), want: public + ":7946"},
+		{name: "moved", listen: ":7946", chosen: public, now: network(vpn, "203.0.113.6")},
+		{name: "no network", listen: ":7946", chosen: "127.0.0.1", now: network("127.0.0.1", public, vpn)},
+		{name: "--listen", listen: public + ":7946", chosen: public, now: network(vpn, public)},
+		{name: "--advertise", listen: ":7946", advertise: public + ":1", chosen: public, now: network(vpn, public)},
+	} {
+		s := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise, Store: t.TempDir()}}
+		s.recordAddress(transport.MakeAddr("tcp", c.chosen+":7946"), network(c.chosen), slog.New(slog.DiscardHandler))
+		if last, ok := s.lastAddress(listening, c.now); last.String() != c.want || ok != (c.want != "") {
+			t.Errorf("%s: the last choice is %q, %t, want %q", c.name, last, ok, c.want)
+		}
+	}
+}
+
+// TestNobodyCanDial gives a node a loopback address. The log warns unless the settings ask for that address.
+func TestNobodyCanDial(t *testing.T) {
+	for _, c := range []struct {
+		listen, advertise, chosen string
+		warns                     bool
+	}{
+		{listen: "web5:7946", chosen: "127.0.1.1:7946", warns: true}, // by /etc/hosts
+		{listen: ":7946", chosen: "127.0.0.1:7946", warns: true},
+		{listen: "localhost:7946", chosen: "127.0.0.1:7946"},
+		{listen: "127.0.0.1:7946", chosen: "127.0.0.1:7946"},
+		{listen: ":7946", advertise: "127.0.0.1:7946", chosen: "127.0.0.1:7946"},
+		{listen: "web5:7946", chosen: "10.0.0.5:7946"},
+	} {
+		s, log := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise}}, new(strings.Builder)
+		s.recordAddress(transport.MakeAddr("tcp", c.chosen), nil, slog.New(slog.NewTextHandler(log, nil)))
+		if strings.Contains(log.String(), "other machines cannot dial") != c.warns {
+			t.Errorf("%+v: the log is %q", c, log)
+		}
+	}
+}
+
+// TestLogWriterCountsDroppedLines logs more than may wait while nobody reads. Each line is read later, or counted.
+func TestLogWriterCountsDroppedLines(t *testing.T) {
+	r, w := io.Pipe()
+	l := NewLogWriter(w)
+	log := slog.New(slog.NewTextHandler(l, nil))
+	l.reportDropped(log)
+	const all = 3 * maxQueuedLines
+	for range all {
+		log.Info("news")
+	}
+	read, dropped := 0, 0
+	for lines := bufio.NewScanner(r); dropped == 0 && lines.Scan(); {
+		if _, n, ok := strings.Cut(lines.Text(), "nobody read them in time\" lines="); ok {
+			fmt.Sscan(n, &dropped)
+			continue
+		}
+		read++
+	}
+	if read < maxQueuedLines || read+dropped != all {
+		t.Errorf("of %d lines, %d are read and %d counted as dropped", all, read, dropped)
+	}
+	log.Info("last")
+	go l.Close()
+	if line, err := bufio.NewReader(r).ReadString('\n'); !strings.Contains(line, "last") {
+		t.Errorf("after that, the log has %q, %v, want its last line", line, err)
+	}
+}
+
+// brokenPipe fails the first writes, as a pipe without a reader does, and keeps the text of all others.
+type brokenPipe struct {
+	strings.Builder
+	fails int
+}
+
+func (p *brokenPipe) Write(line []byte) (int, error) {
+	if p.fails--; p.fails >= 0 {
+		return 0, syscall.EPIPE
+	}
+	return p.Builder.Write(line)
+}
+
+// TestLogWriterCountsFailedLines logs while the reader of the log starts again.
+func TestLogWriterCountsFailedLines(t *testing.T) {
+	pipe := &brokenPipe{fails: 2}
+	l := NewLogWriter(pipe)
+	log := slog.New(slog.NewTextHandler(l, nil))
+	l.reportDropped(log)
+	for i := range 3 {
+		log.Info(fmt.Sprint("line ", i))
+	}
+	l.Close()
+	if text := pipe.String(); !strings.Contains(text, "line 2") || !strings.Contains(text, "in time\" lines=2\n") {
+		t.Errorf("of three lines, two cannot be written, and the log has %q", text)
+	}
+}
