@@ -78,21 +78,21 @@ func TestImportDamaged(t *testing.T) {
 		{name: "empty lines", text: "\n" + a + "\n" + b + end + "\n"},
 		{name: "no last line break", text: strings.TrimSpace(a + b + end)},
 		{name: "two backups", text: a + b + end + a + b + end},
-		{name: "another alphabet", text: a + "{\"key\":\"b\",\"text\":\"\xfc\"}\n" + end, err: "line 2: these characters are not UTF-8"},
+		{name: "another alphabet", text: a + "{\"key\":\"b\",\"text\":\"\xfc\"}\n" + end, err: "line 2: invalid UTF-8"},
 		{name: "some of its lines", text: a + b},
-		{name: "cut in a line", text: a + b[:10], err: "line 2: this is only a part"},
-		{name: "a line is missing", text: a + end, err: "line 2: there were 2 infos, and here are 1"},
+		{name: "cut in a line", text: a + b[:10], err: "line 2: incomplete line"},
+		{name: "a line is missing", text: a + end, err: "line 2: the trailer lists 2 entries, but found 1"},
 		{name: "an array", text: "[" + a + "," + b + "]", err: "line 1: "},
-		{name: "two in a line", text: strings.TrimSpace(a) + b + end, err: "line 1: more than a JSON object"},
+		{name: "two in a line", text: strings.TrimSpace(a) + b + end, err: "line 1: unexpected data after the JSON object"},
 		{name: "a spreadsheet", text: `"{""key"":""a"",""text"":""1""}"` + "\n" + b + end, err: "line 1: "},
 		{name: "a misspelt field", text: a + `{"key":"b","text":"2","expire":"2026-01-01T00:00:00Z"}` + "\n" + end, err: `line 2: json: unknown field "expire"`},
-		{name: "another time", text: a + `{"key":"b","text":"2","written":"1/2/2026"}` + "\n" + end, err: "write a time such as 2026-"},
-		{name: "a wrong end", text: a + b + `{"infos":"2"}`, err: "line 3: infos is a string"},
-		{name: "no value", text: a + `{"key":"b"}` + "\n" + end, err: "line 2: write either text or raw_bytes"},
-		{name: "a key of the network", text: a + `{"key":"node:1","text":"x"}` + "\n" + end, err: "line 2: the network itself uses this key"},
+		{name: "another time", text: a + `{"key":"b","text":"2","written":"1/2/2026"}` + "\n" + end, err: "use a time such as 2026-"},
+		{name: "a wrong end", text: a + b + `{"infos":"2"}`, err: "line 3: infos must not be a JSON string"},
+		{name: "no value", text: a + `{"key":"b"}` + "\n" + end, err: `line 2: exactly one of "text" and "raw_bytes"`},
+		{name: "a key of the network", text: a + `{"key":"node:1","text":"x"}` + "\n" + end, err: "line 2: the key is reserved for internal use"},
 		{name: "a large value", text: a + `{"key":"b","text":"` + strings.Repeat("x", 1<<20+1) + "\"}\n" + end, err: "line 2: "},
 		{name: "no backup", text: strings.Repeat("x\n", 1000), err: "line 10: "},
-		{name: "nothing", err: "there is nothing to import"},
+		{name: "nothing", err: "nothing to import"},
 	} {
 		if _, err := gossipd(t, api, "", "delete", "--all"); err != nil {
 			t.Fatal(err)
@@ -132,7 +132,7 @@ func TestImportAfterDelete(t *testing.T) {
 	backup, _ := run("", "export")
 	run("", "delete", "config:mode")
 	run("", "put", "other", "new")
-	const deleted, cut = "add --undelete", "the file was cut"
+	const deleted, cut = "add --undelete", "the file is truncated"
 	if _, notes := run(backup, "import"); !strings.Contains(notes, deleted) || strings.Contains(notes, cut) {
 		t.Errorf("after a delete, import notes %q, want only %q", notes, deleted)
 	}
@@ -158,7 +158,7 @@ func TestImportOldBackup(t *testing.T) {
 		lines := fmt.Sprintf(`{"key":"old-%d","text":"x","written":"2026-01-05T00:00:00Z"}
 {"key":"young-%[1]d","text":"x","written":%q}
 {"infos":2}`, key, time.Now().Add(-time.Hour).Format(time.RFC3339))
-		const forgotten = "1 old keys were not here"
+		const forgotten = "Restored 1 old keys"
 		out, code := p.ask("import", write(t, t.TempDir(), "backup", lines))
 		if code != 0 || strings.Contains(out, forgotten) != want {
 			t.Errorf("import %d prints %q, exit status %d; want %q in it: %t", key, out, code, forgotten, want)
@@ -198,10 +198,10 @@ func TestNodeThatIsNotReady(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"export color", `{"infos":0}`},
 		{"export", "keys may be missing"},
-		{"import --undelete " + backup, "may lack keys"},
-		{"delete color", "may lack keys"},
-		{"delete --prefix job:", "1 deleted, and maybe not all: "},
-		{"unbar b", "may lack keys"},
+		{"import --undelete " + backup, "may be missing keys"},
+		{"delete color", "may be missing keys"},
+		{"delete --prefix job:", "deleted 1 keys, but there may be more: "},
+		{"unbar b", "may be missing keys"},
 	} {
 		if out, code := p.ask(strings.Fields(c.args)...); code != 1 || !strings.Contains(out, c.want) {
 			t.Errorf("gossipd %s: exit status %d, %q, want 1 and %q", c.args, code, out, c.want)

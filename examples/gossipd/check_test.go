@@ -32,7 +32,7 @@ func TestCheck(t *testing.T) {
 	address, store := hosts[0]+":"+freePort(t), filepath.Join(t.TempDir(), "store")
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+address, "--store="+store, "--keep=config:")
 	check := append([]string{"--check"}, p.args[1:len(p.args)-1]...)
-	want := `this would be node "a" at ` + address + `, in cluster "test"`
+	want := `would start node "a" at ` + address + ` in cluster "test"`
 	p.want(want, append([]string{"run"}, check...)...)
 	if _, err := os.Stat(store); err == nil {
 		t.Errorf("a check creates %s", store)
@@ -63,19 +63,19 @@ func TestCheckErrors(t *testing.T) {
 	out, err := gossipd(t, "unix:"+dir+"/nix/api", "", append([]string{"run", "--check"}, args...)...)
 	lines := strings.Split(errorText(err), "\n")
 	for _, want := range []string{
-		`gossipd.yaml:1: no setting is called "clutser": write cluster, or see "gossipd run --help"`,
+		`gossipd.yaml:1: unknown setting "clutser": did you mean cluster? Otherwise, see "gossipd run --help"`,
 		"gossipd.yaml:3: log-level: ",
-		"--advertise: address 10.0.0.1: missing port in address: write HOST:PORT",
-		`"a:1:1": too many colons in address: correct --seeds`,
-		`seeds: line 3: "10.0.0.2": missing port in address: correct this file of --seeds`,
+		"--advertise: address 10.0.0.1: missing port in address: use HOST:PORT",
+		`"a:1:1": too many colons in address: check --seeds`,
+		`seeds: line 3: "10.0.0.2": missing port in address: a --seeds file must have one HOST:PORT per line`,
 		"--trusted-origins: ",
 		`--tls-names: "[": `,
-		"/nix.key: no such file or directory: correct --tls-ca, --tls-cert or --tls-key",
-		"/nix/store: no such file or directory: create the folder above it, or correct --store",
-		"/nix/api: bind: no such file or directory: create the folder, or correct --api",
-		"99999: invalid port: correct --metrics",
-		"198.51.100.1:7946: bind: cannot assign requested address: this machine does not have the address: correct --listen",
-		"--max-value is over 64MiB",
+		"/nix.key: no such file or directory: check --tls-ca, --tls-cert and --tls-key",
+		"/nix/store: no such file or directory: create the parent directory, or check --store",
+		"/nix/api: bind: no such file or directory: create the directory, or check --api",
+		"99999: invalid port: check --metrics",
+		"198.51.100.1:7946: bind: cannot assign requested address: the address does not belong to this machine: check --listen",
+		"--max-value exceeds 64MiB",
 	} {
 		found := 0
 		for i, line := range lines {
@@ -96,7 +96,7 @@ func TestCheckErrors(t *testing.T) {
 // TestCheckVerdict checks settings that a start accepts, warns of, or refuses.
 func TestCheckVerdict(t *testing.T) {
 	dir := t.TempDir()
-	const well, warned, twice = "All is well: this would be", "See the warnings: this would be", " have the same port"
+	const well, warned, twice = "Configuration OK: would start", "Configuration has warnings: would start", " use the same port"
 	for _, c := range []struct{ args, want string }{
 		{args: "--listen=:7946 --api=:8000 --metrics=:9946", want: well},
 		{args: "--listen=127.0.0.1:7946 --metrics=127.0.0.2:7946", want: well},
@@ -125,11 +125,11 @@ func TestCheckCertificate(t *testing.T) {
 	for _, c := range []struct{ args, ca, want string }{
 		{args: "--advertise=node.test:7946", ca: dir},
 		{args: "--tls-server-name=node.test", ca: dir},
-		{args: "--advertise=db.test:7946", ca: dir, want: "x509: certificate is valid for node.test, not db.test: correct the certificate"},
+		{args: "--advertise=db.test:7946", ca: dir, want: "x509: certificate is valid for node.test, not db.test: check the certificate"},
 		{args: "--advertise=node.test:7946", ca: other, want: "x509: certificate signed by unknown authority"},
 		{args: "--tls-names=*st --name=test --advertise=node.test:7946", ca: dir},
-		{args: "--tls-names=db --name=test --advertise=node.test:7946", ca: dir, want: `node.pem is for ["test"], and --tls-names admits ["db"]`},
-		{args: "--tls-names=* --advertise=node.test:7946", ca: dir, want: `other nodes would refuse "a"`},
+		{args: "--tls-names=db --name=test --advertise=node.test:7946", ca: dir, want: `node.pem is valid for ["test"], and --tls-names admits ["db"]`},
+		{args: "--tls-names=* --advertise=node.test:7946", ca: dir, want: `other nodes would reject "a"`},
 	} {
 		_, err := gossipd(t, "unix:"+dir+"/api", "", append([]string{"run", "--check", "--cluster=demo", "--name=a",
 			"--tls-ca=" + c.ca + "/ca.pem", "--tls-cert=" + dir + "/node.pem", "--tls-key=" + dir + "/node.key"}, strings.Fields(c.args)...)...)
@@ -150,7 +150,7 @@ func TestWrongCertificateIsLogged(t *testing.T) {
 		p.start()
 		p.want("ready", "check", "--wait=1m")
 		p.end(syscall.SIGTERM)
-		if log := p.logs.text.String(); strings.Contains(log, "other nodes would refuse this one") != warns {
+		if log := p.logs.text.String(); strings.Contains(log, "other nodes would reject this node") != warns {
 			t.Errorf("with --tls-server-name=%s, the log is %s, want a warning: %t", serverName, log, warns)
 		}
 	}

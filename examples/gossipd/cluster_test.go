@@ -96,9 +96,9 @@ func TestBar(t *testing.T) {
 		c.logs.text.Reset()
 	}
 
-	a.want("is no member now", "bar", "d", "misspelt")
+	a.want("is not a current member", "bar", "d", "misspelt")
 	for _, args := range [][]string{{"bar", "", "unset"}, {"unbar", ""}, {"forget", ""}} {
-		if out, code := a.ask(args...); code != 1 || !strings.Contains(out, "no node: give its name or ID") {
+		if out, code := a.ask(args...); code != 1 || !strings.Contains(out, "no node specified: provide its name or ID") {
 			t.Errorf("gossipd %q: exit status %d, %q, want 1 and the reason", args, code, out)
 		}
 	}
@@ -117,7 +117,7 @@ func TestBar(t *testing.T) {
 
 	a.want("ready", "check", "--wait=30s")
 	a.want("", "unbar", "c")
-	if out, code := a.ask("unbar", "c"); code != 1 || !strings.Contains(out, "not barred") {
+	if out, code := a.ask("unbar", "c"); code != 1 || !strings.Contains(out, "not banned") {
 		t.Errorf("unbar of a node that is not barred: exit status %d, %q, want 1 and the reason", code, out)
 	}
 	c.start()
@@ -197,7 +197,7 @@ func TestLeaveAndForget(t *testing.T) {
 	watch("failed a ")
 	b.want("", "forget", "a")
 	watch("forgotten a ")
-	b.want("c has left, and goes from the list within ", "forget", "c")
+	b.want("c has left and will be removed from the member list within ", "forget", "c")
 }
 
 // TestAllStopAtOnce stops all nodes at once. When two of them start again, their name server does not know the

@@ -45,8 +45,8 @@ func TestCommands(t *testing.T) {
 		{args: "delete --prefix job:", want: "2\n"},
 		{args: "delete --prefix job:", want: "0\n"},
 		{args: "delete --prefix=", err: "gossipd delete --all"},
-		{args: "delete --prefix node:", err: "the network itself uses this key"},
-		{args: "delete --prefix job: raw", err: "write only one of them"},
+		{args: "delete --prefix node:", err: "the key is reserved for internal use"},
+		{args: "delete --prefix job: raw", err: "either a key or a prefix, not both"},
 		{args: "delete --prefix job: --stored", err: "nothing was written"},
 		{args: "list", want: "\nraw "},
 		{args: "delete --all", want: "1\n"},
@@ -60,21 +60,21 @@ func TestCommands(t *testing.T) {
 		{args: "put size 3"},
 		{args: "put --default size 1"},
 		{args: "get size", want: "3"},
-		{args: "put --default width 1 --ttl 1h", err: "leave out its ttl"},
-		{args: "put --stored width 1", err: "does not keep the key on disk: nothing was written"},
+		{args: "put --default width 1 --ttl 1h", err: "omit the TTL"},
+		{args: "put --stored width 1", err: "does not persist the key: nothing was written"},
 		{args: "get width", err: "no such key: width"},
-		{args: "put --stored 5s width 1", err: "and a limit as in --stored=1m"},
+		{args: "put --stored 5s width 1", err: "to give --stored a timeout, use --stored=1m"},
 		{args: "bar web-9 sold"},
 		{args: "list barred:", want: "   sold   "},
 		{args: "unbar web-9"},
 		{args: "list barred: --json", want: "[]\n"},
-		{args: "put offset -5", err: "write -- before a value that begins with a dash, or see"},
+		{args: "put offset -5", err: "put -- before a value that starts with a dash, or see"},
 		{args: "put offset -- -5"},
 		{args: "get offset", want: "-5"},
 		{args: "check --wait -1s", want: "ready\n"},
-		{args: "put node:1 x", err: "the network itself uses this key"},
-		{args: "delete sentinel", err: "the network itself uses this key"},
-		{args: "put big -", in: strings.Repeat("x", 1<<20+1), err: "over 1048576: write less, or start all nodes with a larger --max-value"},
+		{args: "put node:1 x", err: "the key is reserved for internal use"},
+		{args: "delete sentinel", err: "the key is reserved for internal use"},
+		{args: "put big -", in: strings.Repeat("x", 1<<20+1), err: "over 1048576: use a smaller value, or start all nodes with a larger --max-value"},
 		{args: "get big", err: "no such key"},
 		{args: "put home @home"}, // there is no such file
 		{args: "get home", want: "@home"},
@@ -82,9 +82,9 @@ func TestCommands(t *testing.T) {
 		{args: "import .", err: "read .: is a directory"},
 		{args: "put home -", in: "@away"},
 		{args: "get home", want: "@away"},
-		{args: "put color", err: "write gossipd put KEY VALUE"},
-		{args: "putt color red", err: `no command is called "putt"`},
-		{args: "rm color", err: `no command is called "rm": write delete`},
+		{args: "put color", err: "usage: gossipd put KEY VALUE"},
+		{args: "putt color red", err: `unknown command "putt"`},
+		{args: "rm color", err: `unknown command "rm": did you mean delete?`},
 		{args: "list --jsno", err: `see "gossipd list --help"`},
 	} {
 		out, err := gossipd(t, api, c.in, strings.Fields(c.args)...)
@@ -145,7 +145,7 @@ func TestPutMissingFile(t *testing.T) {
 	}
 	p.want("good", "get", "cert")
 	for _, text := range []string{"@daily", "@every 1.5h", "@platform/team"} {
-		p.want("the value is the text "+text, "put", "cert", text)
+		p.want("storing the literal value "+text, "put", "cert", text)
 		p.want(text, "get", "cert")
 	}
 }

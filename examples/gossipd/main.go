@@ -1,6 +1,6 @@
-// Command gossipd runs a gossip node as a program of its own, beside programs in any language. Its
-// other commands write, read and watch infos through a running gossipd. README.md begins with three
-// nodes on one machine.
+// Command gossipd runs a Grapevine node as a standalone daemon, so that programs in any language can use the
+// replicated key-value store. "gossipd run" starts a node. The other subcommands write, read and watch entries
+// through the HTTP control API of a running node. See README.md for a quick start.
 package main
 
 import (
@@ -15,10 +15,11 @@ func main() {
 	os.Exit(cli.Main(version(build)))
 }
 
-// release is the version of a build that has recorded none. The Dockerfile sets it.
+// release is the version to report if the binary has no version control information. The Dockerfile sets it with
+// -ldflags=-X=main.release=VERSION.
 var release = "unknown: it was built without version control"
 
-// version names the commits of gossipd and of the library, as far as the build has recorded them.
+// version returns the versions of gossipd and of the Grapevine library, as recorded in the build information.
 func version(build *debug.BuildInfo) string {
 	if build == nil || build.Main.Version == "" || build.Main.Version == "(devel)" {
 		return release
@@ -28,5 +29,6 @@ func version(build *debug.BuildInfo) string {
 			return build.Main.Version + ", with Grapevine " + module.Version
 		}
 	}
-	return build.Main.Version + ", with Grapevine of the same commit" // go.work replaces it by that of the clone
+	// In a clone of the repository, go.work replaces the library with the local copy.
+	return build.Main.Version + ", with Grapevine of the same commit"
 }

@@ -25,27 +25,27 @@ func TestRunErrors(t *testing.T) {
 		args string
 		want []string
 	}{
-		{"", []string{"no cluster: choose a name and give it to all nodes with --cluster"}},
+		{"", []string{"--cluster is required: choose a name and use it on all nodes"}},
 		{"--cluster=demo --keep=a: --advertise=b --log-format=xml", []string{ // all at once
-			"--advertise: ", "write HOST:PORT", "--keep needs a folder: give one with --store", `--log-format is "xml": choose text or json`,
+			"--advertise: ", "use HOST:PORT", "--keep requires --store", `invalid --log-format "xml": use text or json`,
 		}},
-		{"--cluster=demo --seeds=a:1;b:1", []string{`"a:1;b:1": too many colons in address: correct --seeds, with a comma between two`}},
+		{"--cluster=demo --seeds=a:1;b:1", []string{`"a:1;b:1": too many colons in address: check --seeds, and separate multiple seeds with commas`}},
 		{"--cluster=demo --dns-server=ns.example", []string{"not an ip:port", `see "gossipd run --help"`}},
-		{"--cluster=demo --tls-names=a", []string{"--tls-names needs TLS"}},
-		{"--cluster=demo --tls-server-name=a", []string{"--tls-server-name needs TLS"}},
-		{"--cluster=demo --keep-id --tls-names=a", []string{"--keep-id needs a folder", "--tls-names has the name of a node say its ID"}},
+		{"--cluster=demo --tls-names=a", []string{"--tls-names requires TLS"}},
+		{"--cluster=demo --tls-server-name=a", []string{"--tls-server-name requires TLS"}},
+		{"--cluster=demo --keep-id --tls-names=a", []string{"--keep-id requires --store", "--tls-names derives the node ID from the name"}},
 		{"--cluster=demo --tls-cert=a.pem", []string{"TLS needs three files"}},
-		{"--cluster=demo --store=" + file, []string{file, "give this node a folder of its own with --store"}},
-		{"--cluster=demo --listen=" + used.Addr().String(), []string{"give this gossipd another --listen, or end the program that uses the address"}},
-		{"--cluster=demo --listen=7946", []string{"missing port in address: correct --listen: write HOST:PORT or :PORT"}},
-		{"--cluster=demo --listen=127.0.0.1:0 --metrics=" + used.Addr().String(), []string{"give this gossipd another --metrics, or end the program"}},
-		{"--cluster=demo --listen=127.0.0.1:0 --api-group=nix!", []string{"unknown group nix!: create the group, or correct --api-group"}},
-		{"--cluster=demo --max-keys=1e6", []string{"flag: this is no whole number: see"}},
-		{"--cluster=demo --config=nix.yaml", []string{"nix.yaml", "correct --config"}},
-		{"demo", []string{"write gossipd run"}},
+		{"--cluster=demo --store=" + file, []string{file, "--store must be a directory"}},
+		{"--cluster=demo --listen=" + used.Addr().String(), []string{"choose another --listen address, or stop the program that is using this one"}},
+		{"--cluster=demo --listen=7946", []string{"missing port in address: check --listen: use HOST:PORT or :PORT"}},
+		{"--cluster=demo --listen=127.0.0.1:0 --metrics=" + used.Addr().String(), []string{"choose another --metrics address, or stop the program"}},
+		{"--cluster=demo --listen=127.0.0.1:0 --api-group=nix!", []string{"unknown group nix!: create the group, or check --api-group"}},
+		{"--cluster=demo --max-keys=1e6", []string{"flag: not an integer: see"}},
+		{"--cluster=demo --config=nix.yaml", []string{"nix.yaml", "check --config"}},
+		{"demo", []string{`unexpected argument "demo"`}},
 	} {
 		for _, run := range []string{"run", "run --check"} {
-			if run != "run" && strings.Contains(c.want[0], "or end the program") {
+			if run != "run" && strings.Contains(c.want[0], "or stop the program") {
 				continue // only a start finds out
 			}
 			args := append(strings.Fields(run), strings.Fields(c.args)...)
@@ -104,9 +104,9 @@ func TestExitStatus(t *testing.T) {
 func TestStartAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ same, want string }{
-		{"--store=", "give this node a folder of its own with --store"},
-		{"--api=", "give this gossipd another --api"},
-		{"--listen=", "give this gossipd another --listen"},
+		{"--store=", "give this node its own --store directory"},
+		{"--api=", "choose another --api"},
+		{"--listen=", "choose another --listen"},
 	} {
 		dir := t.TempDir()
 		value := map[string]string{
@@ -154,8 +154,8 @@ func TestWrongFlags(t *testing.T) {
 		if err == nil {
 			t.Errorf("gossipd %s = nil, want an error", args)
 		}
-		for _, want := range []string{`"--max-keys" flag: this is no whole number`, `"--max-value" flag: "b" is no size`,
-			`"--log-level" flag: `, `"--keep-id" flag: this is neither true nor false`, `"--dns-server" flag: `, "no cluster: "} {
+		for _, want := range []string{`"--max-keys" flag: not an integer`, `"--max-value" flag: invalid size "b"`,
+			`"--log-level" flag: `, `"--keep-id" flag: not true or false`, `"--dns-server" flag: `, "--cluster is required"} {
 			if strings.Count(string(out), want) != 1 {
 				t.Errorf("gossipd %s prints %s, want %q in it once", args, out, want)
 			}
@@ -203,7 +203,7 @@ func TestChoiceIsLogged(t *testing.T) {
 		p.start()
 		p.want("ready", "check", "--wait=1m")
 		p.end(syscall.SIGTERM)
-		if log := p.logs.text.String(); strings.Contains(log, "for another one, set --advertise") != want {
+		if log := p.logs.text.String(); strings.Contains(log, "set --advertise to override") != want {
 			t.Errorf("with --listen=%s, the log is %s, want the choice: %t", listen, log, want)
 		}
 		if _, err := os.Stat(dir + "/chosen-address"); err == nil && !want {

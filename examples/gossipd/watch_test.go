@@ -86,7 +86,7 @@ func TestExecOverRestart(t *testing.T) {
 	}
 	want("added k:deleted 0", "added k:same 0", "added k:updated 0", "added k:written-again 0")
 	a.end(os.Kill)
-	want("gossipd: gossipd has stopped: the watch goes on once it is back and ready")
+	want("gossipd: the daemon has stopped; the watch will resume when it is ready again")
 	b.want("", "delete", "k:deleted")
 	b.want("", "put", "k:updated", "1")
 	b.want("", "put", "k:written-again", "0")

@@ -48,8 +48,8 @@ func TestWritesSurvive(t *testing.T) {
 
 	a.end(syscall.SIGTERM)
 	for _, c := range []struct{ args, want string }{
-		{"--cluster=other --name=a", "write --cluster test, or give this node another --store. If the folder is new, you may delete it"},
-		{"--cluster=test --name=c", "write --name a, or --keep-id "},
+		{"--cluster=other --name=a", "use --cluster test, or choose another --store. If the directory was created by mistake, delete it"},
+		{"--cluster=test --name=c", "use --name a, or --keep-id "},
 	} {
 		args := append(strings.Fields(c.args), "--listen="+hosts[0]+":0", store, "--keep=config:")
 		if out, code := a.ask(append([]string{"run"}, args...)...); code != 78 || !strings.Contains(out, c.want) {
@@ -76,7 +76,7 @@ func TestNotStored(t *testing.T) {
 	disk := &fullDisk{Store: new(storage.Memory)}
 	api := startNode(t, gossip.Config{Store: disk, KeepInfos: []string{"config:"}})
 	_, err := gossipd(t, api, "", "put", "config:color", "red", "--stored=1ms")
-	if want := "the write counts, but is not on disk yet"; !strings.Contains(errorText(err), want) {
+	if want := "the write was accepted but is not on disk yet"; !strings.Contains(errorText(err), want) {
 		t.Errorf("gossipd put --stored = %v, want %q in it", err, want)
 	}
 	if out, err := gossipd(t, api, "", "get", "config:color"); out != "red" || err != nil {
@@ -195,7 +195,7 @@ func TestTombstoneSettings(t *testing.T) {
 		}
 	}
 	line := fmt.Sprintf(`{"key":"old","text":"x","written":%q}`, time.Now().Add(-2*time.Hour).Format(time.RFC3339))
-	p.want("1 old keys were not here", "import", write(t, t.TempDir(), "backup", line))
+	p.want("Restored 1 old keys", "import", write(t, t.TempDir(), "backup", line))
 
 	for _, name := range []string{"--tombstone-ttl=-1h", "--tombstone-ttl=soon", "--max-tombstones=-1"} {
 		out, code := p.ask("run", "--check", "--cluster=test", name)

@@ -1,3 +1,8 @@
+// Package api defines what the gossipd command-line client and the daemon share: the JSON bodies of the control API,
+// the syntax of its addresses and parameters, and how keys are displayed.
+//
+// An entry (a key and its value) is called an info in the routes and JSON fields. Scripts depend on the JSON
+// encoding of these types, so fields must not be renamed or removed.
 package api
 
 import (
@@ -18,107 +23,122 @@ import (
 )
 
 const (
-	Host     = "gossipd" // host name in requests to the control API, wherever that listens
-	MaxValue = 64 << 20  // bytes: the largest limit that a node may have
+	// Host is the host name that the gossipd client sends in its requests, regardless of where the API listens.
+	Host = "gossipd"
+	// MaxValue is the upper bound for --max-value, in bytes.
+	MaxValue = 64 << 20
 )
 
-const DefaultTimeout = 10 * time.Second // for acknowledgements
+// DefaultTimeout is how long a write waits for acknowledgments if the request specifies no timeout.
+const DefaultTimeout = 10 * time.Second
 
-// defaultVersion is older than all other writes. So a default loses to them on every node, in whatever order
-// they arrive.
+// DefaultVersion is the timestamp of values written by "put --default". It is older than any ordinary write, so a
+// default loses every conflict, regardless of the order in which the writes reach a node.
 var DefaultVersion = time.Unix(1, 0)
 
+// ErrNotFound reports that the requested key does not exist.
 var ErrNotFound = errors.New("no such key")
 
-// failure is the body of a response that has another status than 200.
+// Failure is the body of an error response.
 type Failure struct {
 	Error string `json:"error"`
 }
 
+// Info describes an entry, or a change to an entry in a watch stream.
 type Info struct {
-	Event     string    `json:"event,omitempty"` // of a watch: added, updated, deleted, expired or replayed
-	Time      time.Time `json:"time,omitzero"`   // of that event
+	// Event and Time are set only in watch streams. Event is "added", "updated", "deleted" or "expired", or
+	// "replayed" to mark the end of the initial entries. Time is when the event occurred.
+	Event     string    `json:"event,omitempty"`
+	Time      time.Time `json:"time,omitzero"`
 	Key       string    `json:"key"`
-	Text      string    `json:"text,omitempty"`               // the value, if it is UTF-8
-	RawBytes  []byte    `json:"raw_bytes"`                    // the value in base64
-	NodeID    uint64    `json:"node_id"`                      // of the node that wrote it
-	Node      string    `json:"node,omitempty"`               // its name
-	NodeIDStr uint64    `json:"node_id_str,string,omitempty"` // jq and JavaScript round NodeID
+	Text      string    `json:"text,omitempty"`               // the value, if it is valid UTF-8
+	RawBytes  []byte    `json:"raw_bytes"`                    // the value, encoded as base64 in JSON
+	NodeID    uint64    `json:"node_id"`                      // ID of the node that wrote the entry
+	Node      string    `json:"node,omitempty"`               // name of the node that wrote the entry
+	NodeIDStr uint64    `json:"node_id_str,string,omitempty"` // NodeID as a string, because jq and JavaScript round large numbers
 	Written   time.Time `json:"written"`
-	Expires   time.Time `json:"expires,omitzero"` // left out: never
+	Expires   time.Time `json:"expires,omitzero"` // omitted if the entry never expires
 }
 
+// Explanation describes an entry and how it reached the responding node.
 type Explanation struct {
 	Info
-	Hops  int       `json:"hops"`           // links crossed; 0: written here
-	Peer  string    `json:"peer,omitempty"` // that sent it
-	Taken time.Time `json:"taken,omitzero"` // when it came
+	Hops  int       `json:"hops"`           // number of network hops from the writer; 0 for a local write
+	Peer  string    `json:"peer,omitempty"` // the peer that sent the entry to this node
+	Taken time.Time `json:"taken,omitzero"` // when this node received the entry
 }
 
-// written is the response to a write. It echoes the acknowledgements, so that a client can detect an older
-// gossipd, which ignores parameters that it does not know.
+// Written is the response to a write. It echoes the acknowledgments that the request asked for, so that a client
+// can detect an older gossipd, which silently ignores unknown parameters.
 type Written struct {
-	Stored   bool `json:"stored,omitempty"`   // the write is on the disk of this node
-	Replicas int  `json:"replicas,omitempty"` // at least this many linked peers hold the write
+	Stored   bool `json:"stored,omitempty"`   // the write is on this node's disk
+	Replicas int  `json:"replicas,omitempty"` // at least this many directly connected peers have the write
 }
 
+// Deletion is the response to a request that deletes all keys with a prefix.
 type Deletion struct {
 	Written
 	Deleted int `json:"deleted"`
 }
 
-// imported counts what has become of the infos in a backup.
+// Imported is the response to an import. It counts the entries of the backup by outcome.
 type Imported struct {
-	Written int `json:"written"` // also counts those that were there already
-	Newer   int `json:"newer"`   // changed since, and left so
-	Deleted int `json:"deleted"` // deleted since, and left so
-	Expired int `json:"expired"` // passed over
+	Written int `json:"written"` // restored, or already present with the same version
+	Newer   int `json:"newer"`   // skipped because the cluster has a newer value
+	Deleted int `json:"deleted"` // skipped because the key was deleted after the entry was written
+	Expired int `json:"expired"` // skipped because the entry has expired
 
-	// Forgotten counts written keys that are older than --tombstone-ttl and were missing from a non-empty
-	// cluster. They may have been deleted, because an import overrides deletions of that age.
+	// Forgotten counts the restored keys that may have been deleted on purpose: they were missing from a non-empty
+	// cluster, and are older than --tombstone-ttl, after which a deletion no longer blocks an import.
 	Forgotten int `json:"forgotten,omitempty"`
 
-	NoEnd bool `json:"no_end,omitempty"` // the last line of a backup is missing
+	// NoEnd reports that the backup has no trailer line, so it may be truncated.
+	NoEnd bool `json:"no_end,omitempty"`
 }
 
+// String returns the summary that "gossipd import" prints.
 func (i Imported) String() string {
 	return fmt.Sprintf("written: %d, newer ones that stayed: %d, deleted since: %d, expired: %d",
 		i.Written, i.Newer, i.Deleted, i.Expired)
 }
 
+// Member describes a cluster member, or a membership change in a watch stream.
 type Member struct {
-	Event     string    `json:"event,omitempty"` // of a watch: joined, suspected, failed, ...
+	Event     string    `json:"event,omitempty"` // set only in watch streams: "joined", "suspected", "failed" and so on
 	NodeID    uint64    `json:"node_id"`
 	NodeIDStr uint64    `json:"node_id_str,string,omitempty"`
 	Name      string    `json:"name,omitempty"`
 	Address   string    `json:"address"`
-	State     string    `json:"state"` // alive, suspect, failed or left; in a list, also barred
+	State     string    `json:"state"` // "alive", "suspect", "failed" or "left"; /v1/members also reports "barred"
 	Since     time.Time `json:"since"`
 }
 
-// forgotten is the answer about a member that is still on the list, and goes by itself.
+// Forgotten is the response to a request to forget a member. It is empty if the member was removed. Otherwise, it
+// says when the member will drop off the member list automatically.
 type Forgotten struct {
-	State       string    `json:"state,omitempty"` // left, or failed long ago
+	State       string    `json:"state,omitempty"` // "left" or "failed"
 	ListedUntil time.Time `json:"listed_until,omitzero"`
 }
 
+// Status describes the state of the responding node.
 type Status struct {
 	NodeID      uint64   `json:"node_id"`
 	NodeIDStr   uint64   `json:"node_id_str,string,omitempty"`
 	Name        string   `json:"name,omitempty"`
 	Cluster     string   `json:"cluster"`
-	Version     string   `json:"version,omitempty"` // of the gossipd that runs
-	Ready       bool     `json:"ready"`             // it holds what its network held when it joined
-	Reason      string   `json:"reason,omitempty"`  // why it is not ready
-	Partitioned bool     `json:"partitioned"`       // it is cut off from others
+	Version     string   `json:"version,omitempty"` // version of the running daemon
+	Ready       bool     `json:"ready"`             // whether the node has caught up with the cluster after joining
+	Reason      string   `json:"reason,omitempty"`  // why the node is not ready
+	Partitioned bool     `json:"partitioned"`       // whether the node is partitioned from other nodes
 	Links       []string `json:"links"`
-	Failures    []string `json:"failures"`              // why it has no link
-	StoreError  string   `json:"store_error,omitempty"` // why it cannot write to its --store
+	Failures    []string `json:"failures"`              // failed attempts to connect to other nodes
+	StoreError  string   `json:"store_error,omitempty"` // why the node cannot write to its --store directory
 }
 
 var longUnits = regexp.MustCompile(`([0-9.]+)([dw])`)
 
-// parseDuration parses what time.ParseDuration does, and days and weeks of 24 and 168 hours.
+// ParseDuration is like [time.ParseDuration], but ignores spaces and also accepts the units "d" (24 hours) and "w"
+// (7 days).
 func ParseDuration(text string) (time.Duration, error) {
 	hours := longUnits.ReplaceAllStringFunc(strings.ReplaceAll(text, " ", ""), func(part string) string {
 		n, err := strconv.ParseFloat(part[:len(part)-1], 64)
@@ -130,12 +150,12 @@ func ParseDuration(text string) (time.Duration, error) {
 	})
 	d, err := time.ParseDuration(hours)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no duration: write one such as 30s, 10m, 12h, 7d or 2w", text)
+		return 0, fmt.Errorf("invalid duration %q: use a value such as 30s, 10m, 12h, 7d or 2w", text)
 	}
 	return d, nil
 }
 
-// durationOf returns a parameter such as 10m, or 0 if there is none.
+// DurationParam parses the named query parameter as a duration. It returns 0 if the parameter is absent.
 func DurationParam(q url.Values, name string) (time.Duration, error) {
 	if !q.Has(name) {
 		return 0, nil
@@ -143,16 +163,18 @@ func DurationParam(q url.Values, name string) (time.Duration, error) {
 	return ParseDuration(q.Get(name))
 }
 
-// readValue reads all of r, or returns an error if that is larger than a value may be.
+// ReadValue reads a value from r until EOF. It returns an error that wraps [gossip.ErrTooLarge] if the value is
+// longer than [MaxValue].
 func ReadValue(r io.Reader) ([]byte, error) {
 	value, err := io.ReadAll(io.LimitReader(r, MaxValue+1))
 	if len(value) > MaxValue {
-		return nil, fmt.Errorf("%w: a value may have %d bytes", gossip.ErrTooLarge, MaxValue)
+		return nil, fmt.Errorf("%w: the maximum value size is %d bytes", gossip.ErrTooLarge, MaxValue)
 	}
 	return value, err
 }
 
-// writeLine writes v as JSON in ASCII, which survives every editor and code page.
+// WriteLine writes v as one line of JSON. It escapes all non-ASCII characters, so that the output survives editors
+// and shells that use another encoding.
 func WriteLine(w io.Writer, v any) error {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -172,7 +194,8 @@ func WriteLine(w io.Writer, v any) error {
 	return err
 }
 
-// plain quotes text that would break a table or change the terminal.
+// Printable returns s in a form that is safe to print in a terminal. It quotes s if s is empty or contains
+// non-printable characters.
 func Printable(s string) string {
 	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return strconv.Quote(s)

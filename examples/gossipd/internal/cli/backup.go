@@ -17,13 +17,14 @@ import (
 func exportCommand(c *client) *cobra.Command {
 	return &cobra.Command{
 		Use:   "export [PREFIX]",
-		Short: "Write the keys that begin with PREFIX, with values and times, as a backup",
-		Long: `Write the keys that begin with PREFIX, with values and times, as a backup for "gossipd import".
-Keys of the network itself are not in it, and neither is who is barred.
+		Short: "Write a backup of the keys that start with PREFIX to standard output",
+		Long: `Write a backup of the keys that start with PREFIX to standard output, for use with "gossipd import".
+The backup does not include reserved keys or bans.
 
-Each line is a JSON object: key, text (or raw_bytes in base64, if the value is large or not UTF-8), written,
-and expires if it does. The last line has only their number: without it, the backup was cut. If this node has not
-caught up with its network, export writes what there is, and fails.`,
+Each line is a JSON object with the fields "key", "text" (or "raw_bytes" in base64, if the value is large or not
+UTF-8), "written" and, if the key has a TTL, "expires". The last line is a trailer with the number of entries;
+if it is missing, the backup is truncated. If this node has not caught up with the cluster, export writes the
+keys that the node has and then fails.`,
 		Example: `  gossipd export >backup.jsonl`,
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -35,7 +36,7 @@ caught up with its network, export writes what there is, and fails.`,
 				return err
 			}
 			if !before.Ready {
-				return errors.New("keys may be missing: this node was not ready: " + before.Reason)
+				return errors.New("keys may be missing because this node was not ready: " + before.Reason)
 			}
 			return nil
 		},
@@ -47,17 +48,18 @@ func importCommand(c *client) *cobra.Command {
 	var prefix string
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
-		Short: "Write the keys of a backup, from a file or standard input",
-		Long: `Write the keys of a backup from "gossipd export" into a new or running cluster.
+		Short: "Restore a backup from a file or standard input",
+		Long: `Restore a backup made by "gossipd export" into a new or running cluster.
 
-Each key counts as written when it was, and expires when it would have. So a newer value stays, and a key that
-was deleted since stays deleted, unless the deletion is older than --tombstone-ttl of "gossipd run" (a day by
-default). --undelete also restores keys that were deleted more recently. --overwrite does that, too, and replaces
-newer values. In a line that you change by hand, delete "written": the value then counts as new.
+Each key keeps its original write time and expiration time. An import therefore does not replace newer values,
+and does not restore keys that were deleted after the backup, unless the deletion is older than the daemon's
+--tombstone-ttl (one day by default). --undelete also restores keys that were deleted more recently. --overwrite
+does the same and also replaces newer values. If you edit a line by hand, remove its "written" field, so that
+the value is treated as a new write.
 
-If lines are damaged or missing, import names them and exits with status 1. The others count. You may import a
-backup again, or some of its lines without the last one, which counts them. So a backup that was cut before its
-last line is no error: import only warns.`,
+If lines are invalid or missing, import restores all other lines, reports the problems and exits with status 1.
+It is safe to import a backup twice. You can also import selected lines if you leave out the trailer, so a
+missing trailer only causes a warning, even though it may mean that the backup is truncated.`,
 		Example: `  gossipd import backup.jsonl
   gossipd import --undelete --prefix config: backup.jsonl
   ssh node-1 gossipd export config: | gossipd import`,
@@ -83,21 +85,21 @@ last line is no error: import only warns.`,
 				return fmt.Errorf("%w: %w", errStopped, err)
 			}
 			if done.NoEnd {
-				cmd.PrintErrln("The last line of a backup is missing: unless you left it out, the file was cut, and keys are missing, too")
+				cmd.PrintErrln("The backup has no trailer line. Unless you removed it, the file is truncated and keys are missing")
 			}
 			if done.Deleted > 0 {
-				cmd.PrintErrln("Deleted keys stay deleted: add --undelete to bring them back")
+				cmd.PrintErrln("Some keys were skipped because they have been deleted: add --undelete to restore them")
 			}
 			if done.Forgotten > 0 {
-				cmd.PrintErrf("%d old keys were not here: any that were deleted more than --tombstone-ttl "+
-					"(a day by default) ago are back\n", done.Forgotten)
+				cmd.PrintErrf("Restored %d old keys that were missing. They may have been deleted on purpose more than "+
+					"--tombstone-ttl (one day by default) ago\n", done.Forgotten)
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), done)
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&undelete, "undelete", false, "bring back deleted keys")
-	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace newer values, and bring back deleted keys")
-	cmd.Flags().StringVar(&prefix, "prefix", "", "import only the keys that begin with it")
+	cmd.Flags().BoolVar(&undelete, "undelete", false, "restore deleted keys")
+	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace newer values and restore deleted keys")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "import only the keys that start with this prefix")
 	return cmd
 }

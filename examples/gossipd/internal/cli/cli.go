@@ -1,3 +1,5 @@
+// Package cli implements the gossipd command line. The "run" subcommand starts a daemon, and all other subcommands
+// are clients of a running daemon's control API.
 package cli
 
 import (
@@ -23,10 +25,12 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/daemon"
 )
 
+// Main runs the command given by os.Args and returns the process exit status.
 func Main(version string) int {
 	ctx, stderr, root := context.Background(), daemon.NewLogWriter(os.Stderr), NewCommand(version)
 	if cmd, _, err := root.Find(os.Args[1:]); err == nil && slices.Contains([]string{"run", "watch", "members"}, cmd.Name()) {
-		ctx = daemon.SignalContext() // which ends all others at once
+		// Only these long-running commands shut down gracefully. A signal kills the others immediately.
+		ctx = daemon.SignalContext()
 	}
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
@@ -35,12 +39,14 @@ func Main(version string) int {
 	}
 	stderr.Close()
 	if errors.Is(context.Cause(ctx), daemon.ErrHangup) {
-		return 128 + int(syscall.SIGHUP) // as a shell has it; systemd starts a node again that ends with it
+		// Follow the shell convention for death by signal. systemd treats this status as a failure and restarts the
+		// node, which makes SIGHUP reload the configuration.
+		return 128 + int(syscall.SIGHUP)
 	}
 	return exitStatus(err)
 }
 
-// exitStatus returns what a command ends with. 78 is EX_CONFIG of sysexits.h, which systemd shows as CONFIG.
+// exitStatus returns the exit status for a command's error. Status 78 is EX_CONFIG in sysexits.h.
 func exitStatus(err error) int {
 	switch {
 	case err == nil:
@@ -53,15 +59,21 @@ func exitStatus(err error) int {
 	return 1
 }
 
+// NewCommand returns the root command with all its subcommands. version is what --version prints.
 func NewCommand(version string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "gossipd",
-		Short: "Keep keys and values the same on every machine of a cluster",
-		Long: `gossipd keeps keys and values the same on every machine of a cluster.
+		Short: "Replicate keys and values to every machine in a cluster",
+		Long: `gossipd is an eventually consistent key-value store that is replicated to every machine in a cluster.
 
-"gossipd run" is a node. The other commands talk to a running one over its control API.
-Exit status: 0 for success, 3 if there is no such key, 78 if "gossipd run" has a wrong setting or its node is
-barred, so that another start would fail, too, 129 after SIGHUP, and 1 for any other failure.`,
+"gossipd run" starts a node. The other commands talk to a running node through its control API.
+
+Exit status:
+  0    success
+  3    the key does not exist
+  78   "gossipd run" is misconfigured or the node is banned; restarting will not help
+  129  stopped by SIGHUP
+  1    any other failure`,
 		Args: func(root *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return config.CommandError(root, args[0])
@@ -73,7 +85,7 @@ barred, so that another start would fail, too, 129 after SIGHUP, and 1 for any o
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	address := root.PersistentFlags().String("api", api.DefaultAddress(), "address of the control API: unix:PATH or HOST:PORT; default from $GOSSIPD_API")
+	address := root.PersistentFlags().String("api", api.DefaultAddress(), "control API address, unix:PATH or HOST:PORT; $GOSSIPD_API overrides the default")
 	root.SetFlagErrorFunc(config.FlagError)
 	root.AddCommand(runCommand(address, version))
 	root.AddCommand(clientCommands(&client{address: address, timeout: time.Minute})...)
@@ -85,25 +97,28 @@ func runCommand(address *string, version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run a node until SIGTERM or SIGINT",
-		Long: `Run a node until SIGTERM or SIGINT. It then hands its last writes to the others. These list it as "left",
-and as alive once it runs again, so the signal does for a restart and for a goodbye. A second one ends it at
-once. SIGHUP does the same with exit status 129: systemd then starts it again, with its new settings.
+		Long: `Run a node until SIGTERM or SIGINT.
 
-A config file has the same settings as the flags: "cluster: demo" for --cluster demo. Flags win. Relative
-paths count from the folder in which gossipd starts.
+On either signal, the node sends its pending writes to its peers and leaves the cluster. Other nodes list it
+as "left" until it runs again, so use the same signal to restart a node or to remove it. A second signal kills
+the process immediately. SIGHUP also stops the node, but with exit status 129, so that systemd restarts it
+with the current configuration.
 
---seeds takes these, with commas between them. Give all nodes the same ones:
-  10.0.0.1:7946              a node
+Settings can also come from a config file: "cluster: demo" is equivalent to --cluster demo. Flags override the
+file. Relative paths are resolved against the working directory.
+
+--seeds takes a comma-separated list of the following. Use the same list on all nodes.
+  10.0.0.1:7946              the address of a node
   db.example:7946            all addresses of a DNS name
-  srv=_gossip._tcp.example   the hosts and ports of SRV records
-  file=/etc/gossipd.seeds    a file with one of the first two in each line
+  srv=_gossip._tcp.example   the hosts and ports in DNS SRV records
+  file=/etc/gossipd.seeds    a file with one HOST:PORT per line
   lb=lb.example:7946         a TCP load balancer in front of the nodes
-  http-lb=lb.example/peers   an HTTP server that names nodes`,
+  http-lb=lb.example/peers   an HTTP endpoint that lists nodes`,
 		Example: `  gossipd run --cluster demo --name a
   gossipd run --cluster demo --name b --listen 127.0.0.1:7947 --seeds 127.0.0.1:7946 --api unix:b.sock`,
 		Args: func(_ *cobra.Command, more []string) error {
 			if len(more) > 0 {
-				return config.Error{Err: fmt.Errorf("write gossipd run [flags], without %q: commas separate the values of a flag", more[0])}
+				return config.Error{Err: fmt.Errorf("unexpected argument %q: gossipd run takes only flags; separate multiple values with commas", more[0])}
 			}
 			return nil
 		},
@@ -112,9 +127,11 @@ paths count from the folder in which gossipd starts.
 			if d.CheckOnly {
 				return d.Check(*address, cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // the node goes on without the reader of its log
+			// Handle SIGPIPE so that the node keeps running if the process that reads its log exits.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 			err := d.Run(cmd.Context(), *address, cmd.ErrOrStderr())
-			if errors.As(err, new(*net.AddrError)) { // no address, whatever the network is like
+			// A malformed address will not become valid on a retry, so report a configuration error.
+			if errors.As(err, new(*net.AddrError)) {
 				err = config.Error{Err: err}
 			}
 			return err
@@ -130,7 +147,7 @@ func clientCommands(c *client) []*cobra.Command {
 		listCommand(c),
 		watchCommand(c),
 		{
-			Use: "explain KEY", Short: "Say who wrote a key, and how it came to this node",
+			Use: "explain KEY", Short: "Show which node wrote a key and how it reached this node",
 			Args: args(1, 1), ValidArgsFunction: c.completeKey,
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return show(cmd, c, "/v1/explain", url.Values{"key": args}, printExplanation)
@@ -138,7 +155,7 @@ func clientCommands(c *client) []*cobra.Command {
 		},
 		membersCommand(c),
 		{
-			Use: "status", Short: "Show the state of this node and its links", Args: args(0, 0),
+			Use: "status", Short: "Show the status of this node and its connections", Args: args(0, 0),
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				return show(cmd, c, "/v1/status", nil, printStatus)
 			},
@@ -146,7 +163,7 @@ func clientCommands(c *client) []*cobra.Command {
 		checkCommand(c),
 	}
 	for _, cmd := range readers {
-		cmd.Flags().BoolVar(&c.json, "json", false, "print JSON, for scripts")
+		cmd.Flags().BoolVar(&c.json, "json", false, "print the output as JSON")
 	}
 	return append(readers,
 		putCommand(c), deleteCommand(c), exportCommand(c), importCommand(c),
@@ -154,23 +171,26 @@ func clientCommands(c *client) []*cobra.Command {
 	)
 }
 
+// args returns a validator that requires between min and max positional arguments.
 func args(min, max int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if f := cmd.Flags().Lookup("stored"); f != nil && f.Changed && len(args) > max {
-			return fmt.Errorf("write %s, and a limit as in --stored=1m", cmd.UseLine())
+			return fmt.Errorf("usage: %s; to give --stored a timeout, use --stored=1m", cmd.UseLine())
 		}
 		if len(args) < min || len(args) > max {
-			return errors.New("write " + cmd.UseLine())
+			return errors.New("usage: " + cmd.UseLine())
 		}
 		return nil
 	}
 }
 
+// show sends a GET request and prints each JSON value in the response, using print unless --json is set.
 func show[T any](cmd *cobra.Command, c *client, path string, query url.Values, print func(io.Writer, T)) error {
 	return getJSON(cmd.Context(), c, path, query, func(v T) error { return output(cmd, c, v, print) })
 }
 
-// follow calls each with every value of the response to a GET until the user or gossipd ends it.
+// follow sends a GET request and calls each for every value in the streamed response. It returns nil if the user
+// interrupts the command, and an error if the daemon ends the stream.
 func follow[T any](cmd *cobra.Command, c *client, path string, query url.Values, each func(T) error) error {
 	err := getJSON(cmd.Context(), c, path, query, each)
 	switch {
@@ -182,7 +202,7 @@ func follow[T any](cmd *cobra.Command, c *client, path string, query url.Values,
 	return err
 }
 
-// copy prints the response to a GET as it is.
+// copy sends a GET request and copies the response body to standard output.
 func (c *client) copy(cmd *cobra.Command, path string, query url.Values) error {
 	resp, err := c.call(cmd.Context(), http.MethodGet, path, query, nil)
 	if err != nil {
@@ -190,17 +210,19 @@ func (c *client) copy(cmd *cobra.Command, path string, query url.Values) error {
 	}
 	defer resp.Body.Close()
 	if _, err := io.Copy(cmd.OutOrStdout(), resp.Body); err != nil {
-		return fmt.Errorf("the output is not complete: %w", err)
+		return fmt.Errorf("output is incomplete: %w", err)
 	}
 	return nil
 }
 
+// output writes v to standard output, as JSON if --json is set and using print otherwise.
 func output[T any](cmd *cobra.Command, c *client, v T, print func(io.Writer, T)) error {
 	if c.json {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(v)
 	}
 	var text bytes.Buffer
 	print(&text, v)
-	_, err := text.WriteTo(cmd.OutOrStdout()) // may be a file on a full disk
+	// Printing to a buffer first lets us report write errors, such as a full disk, in one place.
+	_, err := text.WriteTo(cmd.OutOrStdout())
 	return err
 }

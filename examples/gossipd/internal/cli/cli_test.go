@@ -54,7 +54,7 @@ func TestSilence(t *testing.T) {
 	c := &client{address: &api, timeout: time.Millisecond}
 	for method, path := range map[string]string{http.MethodGet: "/v1/infos", http.MethodPut: "/v1/info"} {
 		_, err := c.call(t.Context(), method, path, nil, nil)
-		if !errors.Is(err, errNoResponse) || !strings.Contains(err.Error(), "it hangs: see its log") {
+		if !errors.Is(err, errNoResponse) || !strings.Contains(err.Error(), "appears to be hung: check its log") {
 			t.Errorf("%s %s = %v, want errNoAnswer, and that gossipd hangs", method, path, err)
 		}
 	}
@@ -122,14 +122,14 @@ func TestPrintKey(t *testing.T) {
 
 func TestSuggestions(t *testing.T) {
 	for args, want := range map[string]string{
-		"run --clutser=demo":  "--clutser: write --cluster, or see",
-		"run -cluster demo":   "write --cluster, or see",
-		"run --tls-c=a":       "write --tls-ca or --tls-cert, or see",
-		"put --tll=1d a b":    `write --ttl, or see "gossipd put --help"`,
+		"run --clutser=demo":  "--clutser: did you mean --cluster? Otherwise, see",
+		"run -cluster demo":   "did you mean --cluster? Otherwise, see",
+		"run --tls-c=a":       "did you mean --tls-ca or --tls-cert? Otherwise, see",
+		"put --tll=1d a b":    `did you mean --ttl? Otherwise, see "gossipd put --help"`,
 		"run --frobnicate":    `--frobnicate: see "gossipd run --help"`,
-		"membres":             `"membres": write members, or see "gossipd --help"`,
+		"membres":             `"membres": did you mean members? Otherwise, see "gossipd --help"`,
 		"frobnicate":          `"frobnicate": see "gossipd --help"`,
-		"run --max-value=big": "write one such as 512KiB or 4MiB",
+		"run --max-value=big": "use a value such as 512KiB or 4MiB",
 	} {
 		if _, err := gossipd(t, "unix:none", "", strings.Fields(args)...); !strings.Contains(errorText(err), want) {
 			t.Errorf("gossipd %s: error %q, want %q in it", args, errorText(err), want)

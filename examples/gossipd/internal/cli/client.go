@@ -20,18 +20,21 @@ import (
 )
 
 var (
-	errNoResponse = errors.New("no gossipd answers")
-	errStopped    = errors.New("gossipd has stopped")
-	errOldDaemon  = errors.New("the running gossipd is older than this command or option: restart it")
+	errNoResponse = errors.New("no response from gossipd")
+	errStopped    = errors.New("the daemon has stopped")
+	errOldDaemon  = errors.New("the running gossipd is too old for this command or option: restart it to upgrade")
 )
 
+// A client sends requests to the control API of a running daemon.
 type client struct {
-	address *string       // its address, once flags are parsed
-	json    bool          // print JSON
-	timeout time.Duration // how long gossipd may take to begin an answer, besides what the request asks for
+	address *string // points to the value of --api, which is set when flags are parsed
+	json    bool    // whether --json is set
+	// timeout is how long to wait for the response headers, in addition to any wait that the request itself asks
+	// for.
+	timeout time.Duration
 }
 
-// ask calls each with every JSON value of the response to a GET.
+// getJSON sends a GET request and calls each for every JSON value in the response.
 func getJSON[T any](ctx context.Context, c *client, path string, query url.Values, each func(T) error) error {
 	resp, err := c.call(ctx, http.MethodGet, path, query, nil)
 	if err != nil {
@@ -52,7 +55,8 @@ func getJSON[T any](ctx context.Context, c *client, path string, query url.Value
 	}
 }
 
-// infos calls each with every info of a list, which may be larger than the memory.
+// infos calls each for every entry that /v1/infos returns. It decodes one entry at a time, because the whole list
+// may not fit in memory.
 func (c *client) infos(ctx context.Context, query url.Values, each func(api.Info)) error {
 	resp, err := c.call(ctx, http.MethodGet, "/v1/infos", query, nil)
 	if err != nil {
@@ -60,7 +64,7 @@ func (c *client) infos(ctx context.Context, query url.Values, each func(api.Info
 	}
 	defer resp.Body.Close()
 	list := json.NewDecoder(resp.Body)
-	for _, err = list.Token(); err == nil && list.More(); { // behind the bracket
+	for _, err = list.Token(); err == nil && list.More(); { // the first token is the opening bracket
 		var i api.Info
 		if err = list.Decode(&i); err == nil {
 			each(i)
@@ -84,14 +88,14 @@ func (c *client) do(ctx context.Context, method, path string, query url.Values, 
 	return resp.Body.Close()
 }
 
-// ackFlags are the flags with which put and delete request acknowledgements.
+// ackFlags holds the --stored, --timeout and --replicas flags, which make put and delete wait for acknowledgments.
 type ackFlags struct {
 	stored, timeout time.Duration
 	replicas        config.Count
 }
 
-// write changes a key, or deletes several and returns their number. It returns an error unless the response
-// confirms the requested acknowledgements.
+// write sends a put or delete request. For a deletion by prefix, it returns the number of deleted keys. It returns
+// an error unless the response confirms the acknowledgments in want.
 func (c *client) write(
 	ctx context.Context, method, path string, query url.Values, body io.Reader, want ackFlags,
 ) (deleted int, err error) {
@@ -117,7 +121,7 @@ func (c *client) write(
 		return 0, fmt.Errorf("%w: %w", errStopped, err)
 	}
 	if want.stored != 0 && !d.Stored {
-		return 0, fmt.Errorf("%w. The write counts, but may not be on disk yet", errOldDaemon)
+		return 0, fmt.Errorf("%w. It accepted the write, which may not be on disk yet", errOldDaemon)
 	}
 	if d.Replicas < int(want.replicas) {
 		return 0, fmt.Errorf("%w. It accepted the write, but did not wait for replicas", errOldDaemon)
@@ -125,8 +129,8 @@ func (c *client) write(
 	return d.Deleted, nil
 }
 
-// call sends a request and returns the response, or an error if its status is not 200. The caller
-// closes its body.
+// call sends a request and returns the response, or an error if the status is not 200. The caller must close the
+// response body.
 func (c *client) call(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
 	target := api.FindAddress(*c.address, "/run/user")
 	network, address, err := api.SplitAddress(target)
@@ -137,35 +141,37 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("User-Agent", "gossipd") // see fail
-	patience := c.timeout
+	// The server sends plain-text errors to Go's default User-Agent, for the sake of older clients.
+	req.Header.Set("User-Agent", "gossipd")
+	timeout := c.timeout
 	for _, name := range []string{"wait", "stored", "timeout"} {
 		d, _ := api.DurationParam(query, name)
-		patience += d
+		timeout += d
 	}
 	if method != http.MethodGet && (path == "/v1/infos" || path == "/v1/backup") {
-		patience = 0 // without end: there may be any number of keys
+		timeout = 0 // no timeout, because a bulk write can involve any number of keys
 	}
 	h := &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true, ResponseHeaderTimeout: patience,
+		DisableKeepAlives: true, ResponseHeaderTimeout: timeout,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, address)
 		},
 	}}
 	resp, err := h.Do(req)
 	if err != nil {
-		var cause *url.Error // repeats the request
+		// Unwrap url.Error, which only adds the method and URL to the message.
+		var cause *url.Error
 		if errors.As(err, &cause) {
 			err = cause.Err
 		}
-		if errors.As(err, new(*fs.PathError)) { // of the body
+		if errors.As(err, new(*fs.PathError)) { // reading the local file for the request body failed
 			return nil, err
 		}
-		advice := `start "gossipd run", or give its --api`
+		advice := `start a node with "gossipd run", or set --api to its address`
 		if errors.Is(err, fs.ErrPermission) {
-			advice = "call it as the user who runs gossipd, or start that with --api-group"
+			advice = "run this command as the same user as the daemon, or start the daemon with --api-group"
 		} else if errors.Is(err, context.DeadlineExceeded) {
-			advice = "it hangs: see its log, or restart it"
+			advice = "the daemon appears to be hung: check its log, or restart it"
 		}
 		return nil, fmt.Errorf("%w at %s: %w: %s", errNoResponse, target, err, advice)
 	}
@@ -179,22 +185,23 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	}
 	switch {
 	case resp.StatusCode == http.StatusNotFound && query.Has("key"):
-		return nil, fmt.Errorf("%w: %s: \"gossipd list\" shows all", api.ErrNotFound, api.Printable(query.Get("key")))
+		return nil, fmt.Errorf("%w: %s: run \"gossipd list\" to see all keys", api.ErrNotFound, api.Printable(query.Get("key")))
 	case resp.StatusCode == http.StatusNotFound, resp.StatusCode == http.StatusMethodNotAllowed:
-		return nil, errOldDaemon // this gossipd has no such path
+		return nil, errOldDaemon // the running daemon does not have this route
 	}
 	var f api.Failure
-	if json.Unmarshal(text, &f) != nil { // older ones answer with text
+	if json.Unmarshal(text, &f) != nil { // older daemons send errors as plain text
 		f.Error = strings.TrimSpace(string(text))
 	}
 	return nil, errors.New(f.Error)
 }
 
-// ready returns the status of the node once it is ready, or after wait. Until then, gossipd may
-// still be starting.
+// ready returns the node's status as soon as the node is ready or wait has elapsed. It retries if the daemon does
+// not respond, because the daemon may still be starting.
 func (c *client) ready(ctx context.Context, wait time.Duration) (s api.Status, err error) {
 	end := time.Now().Add(max(0, wait))
-	ctx, cancel := context.WithDeadline(ctx, end.Add(5*time.Second)) // a gossipd that does not answer is not ready
+	// Give up shortly after the wait ends, so that a hung daemon cannot block a health check.
+	ctx, cancel := context.WithDeadline(ctx, end.Add(5*time.Second))
 	defer cancel()
 	for {
 		query := url.Values{"wait": {max(0, time.Until(end)).String()}}
@@ -210,6 +217,7 @@ func (c *client) ready(ctx context.Context, wait time.Duration) (s api.Status, e
 	}
 }
 
+// completeKey provides shell completion for a key argument.
 func (c *client) completeKey(cmd *cobra.Command, args []string, prefix string) (keys []string, _ cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp

@@ -24,8 +24,8 @@ func getCommand(c *client) *cobra.Command {
 	return &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
-		Long: `Print the value of a key, byte for byte. On a terminal, a line break follows if the value has none at its
-end.`,
+		Long: `Print the value of a key, byte for byte. If the output is a terminal and the value does not end with a
+newline, one is added.`,
 		Example: `  color=$(gossipd get color)
   gossipd get logo >logo.png`,
 		Args:              args(1, 1),
@@ -54,10 +54,11 @@ func listCommand(c *client) *cobra.Command {
 	var keysOnly bool
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
-		Short: "List the keys that begin with PREFIX",
-		Long: `List the keys that begin with PREFIX.
+		Short: "List the keys that start with PREFIX",
+		Long: `List the keys that start with PREFIX.
 
---keys-only prints one key a line. A key that has control characters or begins with " is a JSON string there.`,
+--keys-only prints one key per line. A key that contains control characters or starts with a double quote is
+printed as a JSON string.`,
 		Example: `  gossipd list --keys-only job: | while IFS= read -r key; do gossipd explain "$key"; done`,
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -82,7 +83,7 @@ func listCommand(c *client) *cobra.Command {
 			return output(cmd, c, rows, printTable)
 		},
 	}
-	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print only the keys, one a line")
+	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print only the keys, one per line")
 	return cmd
 }
 
@@ -92,21 +93,24 @@ func putCommand(c *client) *cobra.Command {
 	var isDefault bool
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
-		Short: "Set a key on all nodes; the VALUE - is standard input, @FILE a file",
-		Long: `Set a key on all nodes. The VALUE - is standard input, and @FILE the content of a file. If there is no such
-file, a path such as @/etc/cert or @cert.pem is an error; for other names, the value is that text itself, and
-the command says so. Write -- before a value that begins with a dash.
+		Short: "Set a key on all nodes",
+		Long: `Set a key on all nodes.
 
-Scripts set defaults with --default. It changes nothing where the key has a value, and loses to every value
-that this node has not heard of yet. "gossipd get KEY || gossipd put KEY VALUE" would replace such a value on
-all nodes, right after a start. If the key was deleted or expired within the last --tombstone-ttl (a day),
---default fails: only a put without it sets the key again. After that time, the default applies again.
+If VALUE is -, the value is read from standard input. If it is @FILE, the value is read from that file. A
+missing file is an error if the name looks like a path, such as @/etc/cert or @cert.pem. Otherwise the argument
+is used literally, with a warning. Put -- before a value that starts with a dash.
 
-Without --stored, the command returns once this node has the value in memory. The other nodes get it a moment
-later. Keys of --keep are on disk within two seconds: if all nodes crash before that, the value is lost.
+Use --default to set default values from scripts. It never replaces an existing value, even one that has not
+reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: on a node that has just started,
+it can overwrite the value on all nodes.) If the key was deleted or expired within --tombstone-ttl (one day by
+default), --default fails, and only a plain put can set the key. After that period, --default works again.
 
---replicas waits until that many directly linked peers hold the value in memory, so that it survives the loss
-of this node. It fails immediately if too few peers are linked. A failure does not undo the write.`,
+Without --stored, the command returns as soon as this node has the value in memory. Other nodes receive it
+shortly afterward. Keys that match --keep are written to disk within two seconds. If all nodes crash before
+then, the value is lost.
+
+--replicas waits until that many directly connected peers have the value in memory, so that it survives the loss
+of this node. It fails immediately if too few peers are connected. A failure does not undo the write.`,
 		Example: `  gossipd put color red
   gossipd put logo @logo.png
   gossipd put --stored --replicas 2 config:color red
@@ -126,13 +130,14 @@ of this node. It fails immediately if too few peers are linked. A failure does n
 			return err
 		},
 	}
-	cmd.Flags().Var((*config.Duration)(&ttl), "ttl", "lifetime, such as 10m or 7d; 0: until somebody deletes the key")
-	cmd.Flags().BoolVar(&isDefault, "default", false, "set the key only if nobody else has, on any node")
+	cmd.Flags().Var((*config.Duration)(&ttl), "ttl", "time to live, such as 10m or 7d (default: never expires)")
+	cmd.Flags().BoolVar(&isDefault, "default", false, "set the key only if it has no value on any node")
 	want.add(cmd)
 	return cmd
 }
 
-// valueOf returns the value that an argument stands for.
+// valueOf returns the value for the VALUE argument of put: standard input for "-", the contents of a file for
+// "@FILE", and otherwise the argument itself.
 func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	if arg == "-" {
 		return api.ReadValue(cmd.InOrStdin())
@@ -143,11 +148,12 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) && isPath(path) {
-		return nil, fmt.Errorf("%w: nothing was written. If the value is this text, pipe it to "+
+		return nil, fmt.Errorf("%w: nothing was written. To store this text literally, pipe it to "+
 			"\"gossipd put KEY -\"", err)
 	}
-	if errors.Is(err, fs.ErrNotExist) { // scripts of commit 6246d848 set texts such as @daily
-		cmd.PrintErrf("there is no file %s: the value is the text %s\n", api.Printable(path), api.Printable(arg))
+	// Release 2 had no @FILE syntax, so existing scripts may pass literal values such as @daily.
+	if errors.Is(err, fs.ErrNotExist) {
+		cmd.PrintErrf("File %s does not exist; storing the literal value %s\n", api.Printable(path), api.Printable(arg))
 		return api.ReadValue(strings.NewReader(arg))
 	}
 	if err != nil {
@@ -157,8 +163,8 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	return api.ReadValue(f)
 }
 
-// isPath reports whether text is hardly meant as anything but the path of a file: it is absolute, begins with a
-// dot, or has an extension. Others are names, such as platform/team.
+// isPath reports whether text is almost certainly meant as a file path: it is absolute, starts with a dot, or has
+// an extension and no spaces. Text such as "platform/team" does not count.
 func isPath(text string) bool {
 	return filepath.IsAbs(text) || strings.HasPrefix(text, ".") || filepath.Ext(text) != "" && !strings.Contains(text, " ")
 }
@@ -169,9 +175,9 @@ func deleteCommand(c *client) *cobra.Command {
 	var want ackFlags
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
-		Short: "Delete a key, or all with a prefix, on all nodes",
-		Long: `Delete a key on all nodes. --prefix deletes all keys that begin with PREFIX, and prints how many.
-Keys of the network itself stay. If --stored or --replicas fails, the deletion is not undone.`,
+		Short: "Delete a key, or all keys with a prefix, on all nodes",
+		Long: `Delete a key on all nodes. --prefix deletes all keys that start with PREFIX and prints how many it deleted.
+Reserved keys are never deleted. If --stored or --replicas fails, the deletion is not undone.`,
 		Example: `  gossipd delete color
   gossipd delete --prefix job:`,
 		ValidArgsFunction: c.completeKey,
@@ -185,7 +191,7 @@ Keys of the network itself stay. If --stored or --replicas fails, the deletion i
 				return err
 			}
 			if len(keys) > 0 {
-				return errors.New("a key and a prefix: write only one of them")
+				return errors.New("specify either a key or a prefix, not both")
 			}
 			query := url.Values{"prefix": {prefix}, "all": {strconv.FormatBool(all)}}
 			n, err := c.write(cmd.Context(), http.MethodDelete, "/v1/infos", query, nil, want)
@@ -196,17 +202,18 @@ Keys of the network itself stay. If --stored or --replicas fails, the deletion i
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that begin with `PREFIX`")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that start with `PREFIX`")
 	cmd.Flags().BoolVar(&all, "all", false, "delete all keys")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "all")
 	want.add(cmd)
 	return cmd
 }
 
+// add registers the acknowledgment flags with cmd.
 func (f *ackFlags) add(cmd *cobra.Command) {
-	cmd.Flags().Var(&f.replicas, "replicas", "return once this `number` of linked peers have the change in memory")
+	cmd.Flags().Var(&f.replicas, "replicas", "wait until this `number` of connected peers have the change in memory")
 	cmd.Flags().Var((*config.Duration)(&f.timeout), "timeout", "how long to wait for --replicas (default 10s)")
 	cmd.Flags().Var((*config.Duration)(&f.stored), "stored",
-		"return once this node has the change on disk, or fail after a `limit`; for keys of --keep")
+		"wait up to `timeout` until this node has the change on disk; the key must match --keep")
 	cmd.Flags().Lookup("stored").NoOptDefVal = api.DefaultTimeout.String()
 }

@@ -20,11 +20,13 @@ import (
 
 func barCommand(c *client) *cobra.Command {
 	return &cobra.Command{
-		Use:   "bar NODE WHY",
-		Short: "Shut a node out for good, by its name or ID",
-		Long: `Shut a node out for good, by its name or ID, for example because its machine was stolen.
-Its gossipd stops and logs WHY. All others refuse it until "gossipd unbar NODE", also after a restart of all nodes
-if these have a --store. "gossipd list barred:" shows who is barred, by ID, and why.`,
+		Use:   "bar NODE REASON",
+		Short: "Ban a node from the cluster, by name or ID",
+		Long: `Ban a node from the cluster, by name or ID, for example because its machine was stolen.
+
+The banned daemon logs REASON and exits. Other nodes reject it until you run "gossipd unbar NODE". The ban
+survives a restart of the whole cluster if the nodes have a --store. "gossipd list barred:" shows the IDs of
+banned nodes and the reasons.`,
 		Args: args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := c.do(cmd.Context(), http.MethodPut, "/v1/bar", url.Values{"node": args[:1]}, strings.NewReader(args[1]))
@@ -33,12 +35,12 @@ if these have a --store. "gossipd list barred:" shows who is barred, by ID, and 
 			}
 			err = getJSON(cmd.Context(), c, "/v1/members", nil, func(all []api.Member) error {
 				if !slices.ContainsFunc(all, func(m api.Member) bool { return m.Name == args[0] || strconv.FormatUint(m.NodeID, 10) == args[0] }) {
-					cmd.PrintErrf("%s is barred, but is no member now. If you meant another node, see \"gossipd members\"\n", api.Printable(args[0]))
+					cmd.PrintErrf("%s is now banned, but is not a current member. If you meant another node, see \"gossipd members\"\n", api.Printable(args[0]))
 				}
 				return nil
 			})
 			if errors.Is(err, errNoResponse) || errors.Is(err, errStopped) {
-				cmd.PrintErrln("This gossipd has stopped: it was the barred node")
+				cmd.PrintErrln("The daemon has stopped because it was the banned node")
 				return nil
 			}
 			return err
@@ -48,8 +50,8 @@ if these have a --store. "gossipd list barred:" shows who is barred, by ID, and 
 
 func unbarCommand(c *client) *cobra.Command {
 	return &cobra.Command{
-		Use: "unbar NODE", Short: "Let a barred node in again", Args: args(1, 1),
-		Long: "Let a barred node in again. Its gossipd has stopped: start it afterwards.",
+		Use: "unbar NODE", Short: "Lift the ban on a node", Args: args(1, 1),
+		Long: "Lift the ban on a node. Its daemon exited when it was banned, so start it again afterward.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.do(cmd.Context(), http.MethodDelete, "/v1/bar", url.Values{"node": args}, nil)
 		},
@@ -60,7 +62,7 @@ func membersCommand(c *client) *cobra.Command {
 	var watch bool
 	cmd := &cobra.Command{
 		Use:   "members",
-		Short: "List the nodes: alive, suspect, failed, left or barred",
+		Short: "List the members and their states: alive, suspect, failed, left or barred",
 		Args:  args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
@@ -71,7 +73,7 @@ func membersCommand(c *client) *cobra.Command {
 			return show(cmd, c, "/v1/members", nil, printMembers)
 		},
 	}
-	cmd.Flags().BoolVar(&watch, "watch", false, "print the nodes, then each change")
+	cmd.Flags().BoolVar(&watch, "watch", false, "print the members, then each membership change")
 	return cmd
 }
 
@@ -79,9 +81,9 @@ func checkCommand(c *client) *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Succeed if this node is ready, for probes and rolling restarts",
-		Long: `Succeed if this node is ready: it holds what its network held when it joined.
-Otherwise, print the reason in a line and exit with status 1.`,
+		Short: "Check whether this node is ready, for probes and rolling restarts",
+		Long: `Check whether this node is ready, which means that it has caught up with the data that the cluster held
+when it joined. If it is not, print the reason and exit with status 1.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := c.ready(cmd.Context(), wait)
@@ -101,16 +103,18 @@ Otherwise, print the reason in a line and exit with status 1.`,
 			return nil
 		},
 	}
-	cmd.Flags().Var((*config.Duration)(&wait), "wait", "how long to wait until it is ready, such as 30s")
+	cmd.Flags().Var((*config.Duration)(&wait), "wait", "how long to wait for the node to become ready, such as 30s")
 	return cmd
 }
 
 func leaveCommand(c *client) *cobra.Command {
 	return &cobra.Command{
-		Use: "leave", Short: "Stop this node for good", Args: args(0, 0),
-		Long: `Stop this node for good. Its gossipd ends with exit status 0, so that systemd does not start it again
-until the next boot: write "systemctl disable gossipd", too. Kubernetes and Docker may start it at once:
-there, remove the pod or the container instead.`,
+		Use: "leave", Short: "Leave the cluster and stop the daemon", Args: args(0, 0),
+		Long: `Leave the cluster and stop the daemon.
+
+The daemon exits with status 0, so systemd does not restart it until the next boot. To remove the node
+permanently, also run "systemctl disable gossipd". Kubernetes and Docker may restart the daemon immediately,
+so remove the pod or container instead.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.do(cmd.Context(), http.MethodPost, "/v1/leave", nil, nil)
 		},
@@ -119,9 +123,9 @@ there, remove the pod or the container instead.`,
 
 func forgetCommand(c *client) *cobra.Command {
 	return &cobra.Command{
-		Use: "forget NODE", Short: "Take a failed node off the list, by its name or ID", Args: args(1, 1),
-		Long: `Take a failed node off the list that all nodes have, by its name or ID, if it will not come back.
-If it does, it is a member again. To shut it out, write gossipd bar.`,
+		Use: "forget NODE", Short: "Remove a failed node from the member list, by name or ID", Args: args(1, 1),
+		Long: `Remove a failed node from the member list on all nodes, by name or ID. Use this for a node that will not
+come back. If it does come back, it rejoins the cluster; to prevent that, use "gossipd bar".`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			resp, err := c.call(cmd.Context(), http.MethodPost, "/v1/forget", url.Values{"node": args}, nil)
 			if err != nil {
@@ -133,7 +137,7 @@ If it does, it is a member again. To shut it out, write gossipd bar.`,
 				return fmt.Errorf("%w: %w", errStopped, err)
 			}
 			if f.State != "" {
-				cmd.PrintErrf("%s has %s, and goes from the list within %v\n",
+				cmd.PrintErrf("%s has %s and will be removed from the member list within %v\n",
 					api.Printable(args[0]), f.State, time.Until(f.ListedUntil).Round(time.Minute))
 			}
 			return nil

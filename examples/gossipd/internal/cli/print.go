@@ -22,7 +22,8 @@ func printTable(w io.Writer, rows [][]string) {
 	t.Flush()
 }
 
-// printKey prints a key in a line. One that would take more, or begins with a quote, becomes a JSON string.
+// printKey prints key on a single line. If the key contains control characters or line separators, or starts with a
+// double quote, it is printed as a JSON string.
 func printKey(w io.Writer, key string) {
 	breaks := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) }
 	if strings.HasPrefix(key, `"`) || strings.ContainsFunc(key, breaks) {
@@ -48,7 +49,7 @@ func printExplanation(w io.Writer, e api.Explanation) {
 	}
 	fmt.Fprintf(w, "written by %s, %s\n", nodeLabel(e.NodeID, e.Node), written)
 	if e.Peer != "" {
-		fmt.Fprintf(w, "came from %s, %s, links crossed: %d\n", e.Peer, ago(e.Taken), e.Hops)
+		fmt.Fprintf(w, "received from %s, %s, hops: %d\n", e.Peer, ago(e.Taken), e.Hops)
 	}
 	fmt.Fprintf(w, "expires: %s\n", expires(e.Info))
 }
@@ -68,13 +69,13 @@ func printMemberChange(w io.Writer, m api.Member) {
 func printStatus(w io.Writer, s api.Status) {
 	ready := "yes"
 	if !s.Ready {
-		reason, _, _ := strings.Cut(s.Reason, ": ") // rows below have the details
+		reason, _, _ := strings.Cut(s.Reason, ": ") // drop the details, which the "no link" rows repeat
 		ready = "no: " + reason
 	}
 	rows := [][]string{{"node", nodeLabel(s.NodeID, s.Name)}, {"cluster", api.Printable(s.Cluster)},
-		{"version", cmp.Or(s.Version, "older than this command")}, {"ready", ready}}
+		{"version", cmp.Or(s.Version, "unknown (the daemon is older than this client)")}, {"ready", ready}}
 	if s.Partitioned {
-		rows = append(rows, []string{"partitioned", "yes: this node is cut off from others"})
+		rows = append(rows, []string{"partitioned", "yes: this node cannot reach the rest of the cluster"})
 	}
 	if s.StoreError != "" {
 		rows = append(rows, []string{"not stored", s.StoreError + ": check the disk"})
@@ -88,6 +89,7 @@ func printStatus(w io.Writer, s api.Status) {
 	printTable(w, rows)
 }
 
+// nodeLabel returns the node's name, or its ID if it has no name.
 func nodeLabel(id uint64, name string) string {
 	if name != "" {
 		return name
@@ -95,6 +97,7 @@ func nodeLabel(id uint64, name string) string {
 	return strconv.FormatUint(id, 10)
 }
 
+// abbreviate formats a value for a table: the first 60 characters of text, or the size of binary data.
 func abbreviate(value []byte) string {
 	if !utf8.Valid(value) {
 		return fmt.Sprintf("(%d bytes)", len(value))
@@ -115,7 +118,7 @@ func expires(i api.Info) string {
 
 func ago(t time.Time) string { return roundDuration(time.Since(t)).String() + " ago" }
 
-// about rounds d for people: to minutes from an hour on, else to seconds.
+// roundDuration rounds d for display: to minutes if it is an hour or more, and to seconds otherwise.
 func roundDuration(d time.Duration) time.Duration {
 	if minutes := d.Round(time.Minute); minutes >= time.Hour {
 		return minutes

@@ -23,17 +23,17 @@ func watchCommand(c *client) *cobra.Command {
 	var command string
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
-		Short: "Print the keys that begin with PREFIX, then each change, or run a command for each",
-		Long: `Print the keys that begin with PREFIX, then each change: added, updated, deleted or expired.
+		Short: "Watch the keys that start with PREFIX, and print each change or run a command",
+		Long: `Print the keys that start with PREFIX, then each change: added, updated, deleted or expired.
 
---exec runs a command with sh for each of them, one after the other. It finds GOSSIPD_KEY, GOSSIPD_EVENT and
-GOSSIPD_TIME in its environment, and the value on standard input; with --json, the object that watch --json
-prints. If the command fails, watch says so and goes on with the next change. While it runs, changes wait, and
-of a key that changes often, it may see only the last value. At a signal, watch lets it finish.
+--exec runs a shell command for each event, one at a time. The command gets GOSSIPD_KEY, GOSSIPD_EVENT and
+GOSSIPD_TIME in its environment, and the value on standard input (with --json, the event as a JSON object). If
+the command fails, watch reports the failure and continues. Changes are queued while the command runs, so it may
+see only the latest value of a key that changes often. On a signal, watch waits for the command to finish.
 
-When gossipd stops, watch exits with status 1. The next one begins with all keys again, as "added", and does not
-tell which were deleted meanwhile. With --exec, it waits for gossipd instead, and then runs the command for
-what has changed; keys that have expired count as deleted.`,
+If the daemon stops, watch exits with status 1. A new watch reports all keys as "added" again, and does not
+report keys that were deleted in between. With --exec, watch instead waits for the daemon to come back and then
+runs the command for whatever changed. Keys that expired in between are reported as deleted.`,
 		Example: `  gossipd watch --exec 'echo "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY" >>changes.log' config:
   gossipd watch --exec 'cat >motd' motd`,
 		Args: args(0, 1),
@@ -51,11 +51,11 @@ what has changed; keys that have expired count as deleted.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&command, "exec", "", "run `COMMAND` for each key and change")
+	cmd.Flags().StringVar(&command, "exec", "", "run `COMMAND` for each existing key and each change")
 	return cmd
 }
 
-// exec runs a command for a change, and waits for it.
+// exec runs the --exec command for one change and waits for it to exit.
 func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
 	in := i.RawBytes
 	if c.json {
@@ -64,32 +64,33 @@ func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
 			return err
 		}
 	}
-	// A terminal sends Ctrl-C to the command, too.
+	// The terminal sends Ctrl-C and hangups to the child as well. Ignore them there, so that it can finish.
 	p := exec.Command("sh", "-c", `trap "" INT HUP; `+command)
-	changed := cmp.Or(i.Time, i.Written) // older nodes do not say Time
+	changed := cmp.Or(i.Time, i.Written) // older daemons do not set Time
 	p.Env = append(os.Environ(),
 		"GOSSIPD_KEY="+i.Key, "GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+changed.Format(time.RFC3339Nano))
 	p.Stdin, p.Stdout, p.Stderr = bytes.NewReader(in), cmd.OutOrStdout(), os.Stderr
 	return p.Run()
 }
 
-// settle is how long a node that was restarted may lack keys that others have. One without --seeds counts as
-// ready before they have found it again.
+// resyncDelay is how long to wait after a daemon restart before reporting missing keys as deleted. A node without
+// --seeds reports that it is ready before its peers have reconnected and sent it their keys.
 const resyncDelay = 5 * time.Second
 
-// resume calls each for every key with a prefix and every change, as a watch does, and goes on when gossipd
-// was restarted. It then passes only what has changed meanwhile.
+// resume watches the keys with the given prefix and calls each for every existing key and every change. If the
+// daemon restarts, resume reconnects and reports only what changed in the meantime.
 func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Info) error) error {
-	values := make(map[string][sha256.Size]byte) // that each has got, by key
+	values := make(map[string][sha256.Size]byte) // hash of the last reported value of each key
 	query := url.Values{"prefix": prefixes, "mark": {"true"}}
-	for first, settled := true, false; ; first = false {
-		ctx, again := context.WithCancel(cmd.Context())
-		missing := maps.Clone(values) // those that gossipd has not shown since this watch began
+	for first, resyncing := true, false; ; first = false {
+		ctx, reconnect := context.WithCancel(cmd.Context())
+		// missing holds the previously reported keys that the daemon has not yet sent on this connection.
+		missing := maps.Clone(values)
 		err := getJSON(ctx, c, "/v1/watch", query, func(i api.Info) error {
 			switch i.Event {
 			case "replayed":
-				if len(missing) > 0 && !settled {
-					time.AfterFunc(resyncDelay, again)
+				if len(missing) > 0 && !resyncing {
+					time.AfterFunc(resyncDelay, reconnect)
 					return nil
 				}
 				for _, key := range slices.Sorted(maps.Keys(missing)) {
@@ -116,18 +117,19 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 			}
 			return each(i)
 		})
-		settled = ctx.Err() != nil
-		again()
+		resyncing = ctx.Err() != nil
+		reconnect()
 		switch {
 		case cmd.Context().Err() != nil:
 			return nil
-		case settled:
+		case resyncing:
 			continue
 		case err != nil && !errors.Is(err, errStopped) && (first || !errors.Is(err, errNoResponse)):
 			return err
 		}
-		cmd.PrintErrln("gossipd: gossipd has stopped: the watch goes on once it is back and ready")
-		for s := (api.Status{}); !s.Ready; s, _ = c.ready(cmd.Context(), 0) { // before that, it may lack keys
+		cmd.PrintErrln("gossipd: the daemon has stopped; the watch will resume when it is ready again")
+		// Wait until the node has caught up. Before then, keys that it has not received would look deleted.
+		for s := (api.Status{}); !s.Ready; s, _ = c.ready(cmd.Context(), 0) {
 			select {
 			case <-cmd.Context().Done():
 				return nil

@@ -16,45 +16,48 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
+// ReadFile applies the config file named by --config, if any, to flags. Errors are reported later by
+// [Settings.NodeConfig], together with all other configuration errors.
 func (s *Settings) ReadFile(flags *pflag.FlagSet) {
 	if s.file != "" {
 		s.fileErr = readConfig(s.file, flags)
 	}
 }
 
-// readConfig reads a YAML file and sets the flag of each key, unless the command line has set it.
-// The error lists every problem with its line.
+// readConfig reads a YAML file and sets the flag named by each key, unless that flag was set on the command line.
+// The returned error lists every problem with its line number.
 func readConfig(path string, flags *pflag.FlagSet) error {
 	makeStrict(flags)
 	data, err := readText(path)
 	if err != nil {
-		return fmt.Errorf("%w: correct --config", err)
+		return fmt.Errorf("%w: check --config", err)
 	}
 	for i, line := range bytes.Split(data, []byte("\n")) {
 		if !utf8.Valid(line) || bytes.ContainsRune(line, 0) {
-			return fmt.Errorf("%s:%d: these characters are not UTF-8: save the file as UTF-8", path, i+1)
+			return fmt.Errorf("%s:%d: invalid UTF-8: save the file as UTF-8", path, i+1)
 		}
-		if bytes.HasPrefix(line, []byte("```")) { // of Markdown
-			return fmt.Errorf("%s:%d: delete this line, which is not YAML", path, i+1)
+		if bytes.HasPrefix(line, []byte("```")) { // a code fence pasted from Markdown
+			return fmt.Errorf("%s:%d: remove this Markdown code fence", path, i+1)
 		}
 	}
-	// YAML refuses tabs that indent, and the non-breaking spaces of web pages.
+	// YAML does not allow tabs for indentation, or the non-breaking spaces that come with text copied from web
+	// pages. Replace both with ordinary spaces.
 	data = []byte(strings.NewReplacer("\t", "  ", "\u00a0", " ").Replace(string(data)))
 	data = endsInColon.ReplaceAll(data, []byte(`$1'$2'$3`))
 	var doc, second yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	if err := decoder.Decode(&doc); err == io.EOF { // only comments
+	if err := decoder.Decode(&doc); err == io.EOF { // the file is empty or has only comments
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("%s: %w: write settings as \"name: value\", one a line, and a value that begins with a sign "+
-			"in quotation marks", path, err)
+		return fmt.Errorf("%s: %w: use one \"name: value\" setting per line, and quote values that start with "+
+			"a special character", path, err)
 	}
 	if decoder.Decode(&second) != io.EOF {
-		return fmt.Errorf("%s: two documents: delete the line \"---\" between them", path)
+		return fmt.Errorf("%s: multiple YAML documents: remove the \"---\" separator", path)
 	}
 	settings := doc.Content[0]
 	if settings.Kind != yaml.MappingNode {
-		return fmt.Errorf("%s:%d: write settings as \"name: value\", one a line", path, settings.Line)
+		return fmt.Errorf("%s:%d: use one \"name: value\" setting per line", path, settings.Line)
 	}
 	var errs []error
 	given := make(map[string]bool)
@@ -66,12 +69,12 @@ func readConfig(path string, flags *pflag.FlagSet) error {
 		flag := flags.Lookup(name)
 		switch {
 		case name == "config" || name == "check" || name == "help":
-			errs = append(errs, fmt.Errorf("%s:%d: --%s is for the command line only: delete this line", path, key.Line, name))
+			errs = append(errs, fmt.Errorf("%s:%d: --%s is only valid on the command line: remove this line", path, key.Line, name))
 		case flag == nil:
-			errs = append(errs, fmt.Errorf("%s:%d: no setting is called %q: %ssee \"gossipd run --help\"",
+			errs = append(errs, fmt.Errorf("%s:%d: unknown setting %q: %ssee \"gossipd run --help\"",
 				path, key.Line, name, suggest(name, flagNamesOf(flags, ""))))
 		case lines[name] != 0:
-			errs = append(errs, fmt.Errorf("%s:%d: %s is set in line %d already: delete one of them", path, key.Line, name, lines[name]))
+			errs = append(errs, fmt.Errorf("%s:%d: %s is already set on line %d: remove one of them", path, key.Line, name, lines[name]))
 		case !given[name]:
 			if err := setFlag(flags, flag, value); err != nil {
 				errs = append(errs, fmt.Errorf("%s:%d: %s: %w", path, value.Line, name, err))
@@ -82,20 +85,20 @@ func readConfig(path string, flags *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// endsInColon finds settings such as "keep: config:", which YAML refuses without quotation marks.
+// endsInColon matches settings whose value ends in a colon, such as "keep: config:". YAML rejects such values
+// unless they are quoted.
 var endsInColon = regexp.MustCompile(`(?m)^([ \w-]+: +)([^-\s"'#&*!|>\[{][^'#\n]*:)( *(?: #.*)?)$`)
 
-// set gives a flag the value of a setting, or each one of a list. An empty setting leaves the
-// default.
+// setFlag sets flag to a YAML value, or to each item of a YAML list. An empty value keeps the default.
 func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
-	if err := value.Decode(new(any)); err != nil { // an alias contains itself, for example
-		return fmt.Errorf("%w: write the value itself", err)
+	if err := value.Decode(new(any)); err != nil { // catches invalid YAML, such as a recursive alias
+		return fmt.Errorf("%w: use a literal value", err)
 	}
 	if value.Kind == yaml.AliasNode {
 		value = value.Alias
 	}
 	if _, isList := flag.Value.(*list); !isList && value.Kind != yaml.ScalarNode {
-		return errors.New("write one value")
+		return errors.New("expected a single value")
 	}
 	_, usage := pflag.UnquoteUsage(flag)
 	words := strings.NewReplacer()
@@ -104,14 +107,14 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
 	}
 	for _, text := range scalars(value) {
 		if err := flags.Set(flag.Name, words.Replace(trimQuotes(text))); err != nil {
-			return fmt.Errorf("%w: write %s", cleanParseError(err), usage)
+			return fmt.Errorf("%w (expected: %s)", cleanParseError(err), usage)
 		}
 	}
 	return nil
 }
 
-// texts returns the values in a node. YAML reads "- config:" and "- db.example: 7946" as mappings, which are
-// meant as text.
+// scalars returns the values in node as strings. YAML parses list items such as "- config:" and "- db.example:
+// 7946" as mappings; scalars turns them back into the text that the user meant.
 func scalars(node *yaml.Node) (all []string) {
 	switch {
 	case node.Kind == yaml.MappingNode:
@@ -130,14 +133,13 @@ func scalars(node *yaml.Node) (all []string) {
 	return all
 }
 
-// clean removes what word processors and web pages add around a word: typographic quotes and
-// unusual spaces.
+// trimQuotes removes surrounding whitespace and the typographic quotes that word processors insert.
 func trimQuotes(s string) string {
 	return strings.TrimSpace(strings.Trim(strings.TrimSpace(s), "“”„‘’"))
 }
 
-// readText reads a file as UTF-8, with "\n" at the end of each line. Editors and shells on Windows may save
-// it with a byte-order mark, or as UTF-16.
+// readText returns the contents of a text file as UTF-8 with "\n" line endings. It also accepts a byte-order mark
+// and UTF-16, which editors and shells on Windows often produce.
 func readText(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {

@@ -95,21 +95,21 @@ func TestConfigErrors(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{name: "unknown", text: "# x\nclutser: demo", want: []string{`gossipd.yaml:2: no setting is called "clutser"`}},
-		{name: "twice", text: "name: a\nname: b", want: []string{"gossipd.yaml:2: name is set in line 1 already"}},
-		{name: "switch", text: "keep-id: 7", want: []string{"gossipd.yaml:1: keep-id: ", "flag: this is neither true nor false: write true or false"}},
-		{name: "number", text: "max-keys: 1e6", want: []string{"gossipd.yaml:1: max-keys: ", "flag: this is no whole number: write number"}},
-		{name: "no setting", text: "check: true", want: []string{"gossipd.yaml:1: --check is for the command line only: delete this line"}},
-		{name: "list", text: "name: [a]", want: []string{"gossipd.yaml:1: name: write one value"}},
+		{name: "unknown", text: "# x\nclutser: demo", want: []string{`gossipd.yaml:2: unknown setting "clutser"`}},
+		{name: "twice", text: "name: a\nname: b", want: []string{"gossipd.yaml:2: name is already set on line 1"}},
+		{name: "switch", text: "keep-id: 7", want: []string{"gossipd.yaml:1: keep-id: ", "flag: not true or false (expected: true or false)"}},
+		{name: "number", text: "max-keys: 1e6", want: []string{"gossipd.yaml:1: max-keys: ", "flag: not an integer (expected: maximum number"}},
+		{name: "no setting", text: "check: true", want: []string{"gossipd.yaml:1: --check is only valid on the command line: remove this line"}},
+		{name: "list", text: "name: [a]", want: []string{"gossipd.yaml:1: name: expected a single value"}},
 		{name: "all at once", text: "x: 1\nlog-level: loud", want: []string{"gossipd.yaml:1: ", "gossipd.yaml:2: log-level: "}},
-		{name: "other format", text: "cluster = demo", want: []string{`gossipd.yaml:1: write settings as "name: value"`}},
-		{name: "two documents", text: "name: a\n---\ncluster: b", want: []string{`gossipd.yaml: two documents: delete the line "---"`}},
+		{name: "other format", text: "cluster = demo", want: []string{`gossipd.yaml:1: use one "name: value" setting per line`}},
+		{name: "two documents", text: "name: a\n---\ncluster: b", want: []string{`gossipd.yaml: multiple YAML documents: remove the "---" separator`}},
 		{name: "endless", text: "seeds: &a [*a]", want: []string{"gossipd.yaml:1: seeds: ", "contains itself"}},
 		{name: "no YAML", text: "name: {a", want: []string{"gossipd.yaml: yaml: line "}},
-		{name: "a pattern", text: "tls-names: *.gossip.example", want: []string{"a value that begins with a sign in quotation marks"}},
-		{name: "Markdown", text: "```yaml\nname: a\n```", want: []string{"gossipd.yaml:1: delete this line"}},
-		{name: "code page", text: "name: a\n# f\xfcr", want: []string{"gossipd.yaml:2: these characters are not UTF-8"}},
-		{name: "UTF-16 without mark", text: utf16LE("name: a")[2:], want: []string{"gossipd.yaml:1: these characters are not UTF-8"}},
+		{name: "a pattern", text: "tls-names: *.gossip.example", want: []string{"quote values that start with a special character"}},
+		{name: "Markdown", text: "```yaml\nname: a\n```", want: []string{"gossipd.yaml:1: remove this Markdown code fence"}},
+		{name: "code page", text: "name: a\n# f\xfcr", want: []string{"gossipd.yaml:2: invalid UTF-8"}},
+		{name: "UTF-16 without mark", text: utf16LE("name: a")[2:], want: []string{"gossipd.yaml:1: invalid UTF-8"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := read(t, c.text)

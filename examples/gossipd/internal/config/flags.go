@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// addFlags gives cmd the flags of "gossipd run", which set the fields of s. The help of cmd shows them in
-// groups.
+// AddFlags registers the flags of "gossipd run" with cmd and binds them to the fields of s. It also replaces cmd's
+// usage function with one that lists the flags in groups.
 func (s *Settings) AddFlags(cmd *cobra.Command) {
 	var groups []*pflag.FlagSet
 	group := func(title string) *pflag.FlagSet {
@@ -24,54 +24,54 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		groups = append(groups, f)
 		return f
 	}
-	host, _ := os.Hostname() // if there is none, --name is needed
+	host, _ := os.Hostname() // on failure, the user must pass --name
 	f := group("Settings")
-	f.StringVar(&s.file, "config", "", "YAML `file` with the flags below")
-	f.BoolVar(&s.CheckOnly, "check", false, "say what is wrong with the settings, and start nothing")
+	f.StringVar(&s.file, "config", "", "YAML `file` that sets any of the flags below")
+	f.BoolVar(&s.CheckOnly, "check", false, "validate the settings and exit without starting a node")
 
 	f = group("This node")
 	f.StringVar(&s.Cluster, "cluster", "", "`name` of the cluster, the same on all nodes (required)")
-	f.StringVar(&s.Name, "name", host, "`name` of this node: unique, and the same after a restart")
-	f.StringVar(&s.Listen, "listen", "127.0.0.1:7946", "`address` for other nodes; :7946 for all interfaces")
-	f.StringVar(&s.Advertise, "advertise", "", "`address` that other nodes dial, if not that of --listen")
+	f.StringVar(&s.Name, "name", host, "`name` of this node; must be unique and stable across restarts")
+	f.StringVar(&s.Listen, "listen", "127.0.0.1:7946", "`address` to listen on for other nodes; use :7946 for all interfaces")
+	f.StringVar(&s.Advertise, "advertise", "", "`address` that other nodes dial, if different from --listen")
 
 	f = group("Other nodes")
-	f.Var(&s.seeds, "seeds", "`where` to find them, see above, with commas between")
+	f.Var(&s.seeds, "seeds", "comma-separated `list` of places to find other nodes (see above)")
 	f.TextVar(&s.DNSServer, "dns-server", netip.AddrPort{},
-		"`IP:PORT` that answers DNS names, such as 127.0.0.1:8600 of Consul")
+		"`IP:PORT` of the DNS server to use, such as 127.0.0.1:8600 for Consul")
 
 	f = group("Data")
-	f.StringVar(&s.Store, "store", "", "`folder` for what this node remembers over a restart")
+	f.StringVar(&s.Store, "store", "", "`directory` for the state that this node persists across restarts")
 	f.Var(&s.keep, "keep",
-		"`prefixes` of keys that survive a restart of all nodes, such as config:, or \"*\" for all keys")
+		"`prefixes` of the keys to persist in --store, such as config:, or \"*\" for all keys")
 	f.BoolVar(&s.KeepID, "keep-id", false,
-		"the folder says which node this is: for containers with a new name at each start")
+		"persist the node ID in --store, for containers whose name changes on every start")
 	f.Var(&s.maxKeys, "max-keys",
-		"`number` of keys that a node holds, the same on all nodes; 0: 1048576")
+		"maximum `number` of keys; use the same on all nodes (0 means 1048576)")
 	f.Var(&s.maxValue, "max-value",
-		"`size` of the largest value, such as 4MiB, the same on all nodes; 0: 1MiB")
+		"maximum `size` of a value, such as 4MiB; use the same on all nodes (0 means 1MiB)")
 	f.Var((*Duration)(&s.tombstoneTTL), "tombstone-ttl",
-		"a deletion blocks imports and defaults for this `duration`, and is retained 30 times as long; 0: 1d")
+		"`duration` for which a deletion blocks imports and defaults; it is retained 30 times as long (0 means 1d)")
 	f.Var(&s.maxTombstones, "max-tombstones",
-		"`number` of deletions that a node retains; 0: 131072, and more during --tombstone-ttl")
+		"maximum `number` of deletions to retain (0 means 131072, or more within --tombstone-ttl)")
 
 	f = group("TLS")
-	f.StringVar(&s.cert, "tls-cert", "", "certificate of this node, a PEM `file`")
-	f.StringVar(&s.key, "tls-key", "", "its private key, a PEM `file`")
-	f.StringVar(&s.ca, "tls-ca", "", "authority whose certificates this node accepts, a PEM `file`")
+	f.StringVar(&s.cert, "tls-cert", "", "PEM `file` with this node's certificate")
+	f.StringVar(&s.key, "tls-key", "", "PEM `file` with this node's private key")
+	f.StringVar(&s.ca, "tls-ca", "", "PEM `file` with the CA certificates to trust")
 	f.StringVar(&s.serverName, "tls-server-name", "",
-		"`name` in the certificates of all nodes, in place of the address of each")
+		"`name` to verify in every peer's certificate, instead of the peer's address")
 	f.Var(&s.tlsNames, "tls-names",
-		"`patterns` of names in certificates, such as *.gossip.example; each is a --name")
+		"`patterns` of certificate names to admit, such as *.gossip.example; a node's --name must be in its certificate")
 	f.StringVar(&s.sharedKeys, "shared-keys", "",
-		"`file` of secret keys that all nodes share, in place of certificates")
+		"`file` of secret keys that all nodes share, as an alternative to certificates")
 
 	f = group("Operation")
-	f.StringVar(&s.APIGroup, "api-group", "", "`group` whose users may call the control API, too, if that is a Unix socket")
+	f.StringVar(&s.APIGroup, "api-group", "", "`group` that may also use the control API's Unix socket")
 	f.StringVar(&s.Metrics, "metrics", "",
-		"`address` with nothing but /metrics, and /live and /ready for probes; :9946 for all interfaces")
+		"`address` that serves only /metrics, /live and /ready; use :9946 for all interfaces")
 	f.Var(&s.trustedOrigins, "trusted-origins",
-		"`addresses` of the live page behind a proxy, such as https://ops.example")
+		"`origins` at which a reverse proxy serves the status page, such as https://ops.example")
 	f.TextVar(&s.LogLevel, "log-level", slog.LevelInfo, "debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "text or json")
 
@@ -93,13 +93,14 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 			s.flagErrs = append(s.flagErrs, FlagError(cmd, err))
 		}}
 	})
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { // of an unknown flag, which ends the parsing
+	// An unknown flag aborts parsing. Report it together with the errors collected up to that point.
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return Error{Err: errors.Join(append(s.flagErrs, FlagError(cmd, err))...)}
 	})
 }
 
-// lenient is the value of a flag that notes errors. pflag would end at the first one, and hide those of other
-// flags.
+// lenientValue wraps a flag value to collect parse errors instead of returning them. pflag stops at the first
+// error, and we want to report all invalid flags together.
 type lenientValue struct {
 	pflag.Value
 	report func(text string, err error)
@@ -112,7 +113,8 @@ func (l lenientValue) Set(text string) error {
 	return nil
 }
 
-// makeStrict has flags return their errors from now on, for a config file, whose errors name the line.
+// makeStrict removes the lenientValue wrappers, so that setting a flag returns its error again. readConfig needs
+// the error in order to add the line number.
 func makeStrict(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if l, ok := f.Value.(lenientValue); ok {
@@ -121,7 +123,7 @@ func makeStrict(flags *pflag.FlagSet) {
 	})
 }
 
-// nearest advises those of names that look like word. It returns "" if none does.
+// suggest returns a "did you mean" hint that lists the names similar to word, or "" if there are none.
 func suggest(word string, names []string) string {
 	all := &cobra.Command{SuggestionsMinimumDistance: 2}
 	for _, name := range names {
@@ -131,55 +133,56 @@ func suggest(word string, names []string) string {
 	if word == "" || len(near) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("write %s, or ", strings.Join(near, " or "))
+	return fmt.Sprintf("did you mean %s? Otherwise, ", strings.Join(near, " or "))
 }
 
-// namesOf returns the names of flags, each behind a prefix.
+// flagNamesOf returns the names of all flags, each with prefix prepended.
 func flagNamesOf(flags *pflag.FlagSet, prefix string) (names []string) {
 	flags.VisitAll(func(f *pflag.Flag) { names = append(names, prefix+f.Name) })
 	return names
 }
 
-// flagError adds to an error about the flags of cmd what to do about it.
+// FlagError adds advice to an error from parsing the flags of cmd, such as the name of a similar flag.
 func FlagError(cmd *cobra.Command, err error) error {
 	advice := ""
 	if unknown := new(pflag.NotExistError); errors.As(err, &unknown) {
-		word := cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName()) // the first is for -name
+		// pflag treats a long flag with a single dash, such as -name, as a group of short flags.
+		word := cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName())
 		advice = suggest("--"+word, flagNamesOf(cmd.Flags(), "--"))
-		if advice == "" && cmd.Name() == "put" { // a value such as -5
-			advice = "write -- before a value that begins with a dash, or "
+		if advice == "" && cmd.Name() == "put" { // the "flag" is probably a value such as -5
+			advice = "put -- before a value that starts with a dash, or "
 		}
 	}
 	return fmt.Errorf("%w: %ssee %q", cleanParseError(err), advice, cmd.CommandPath()+" --help")
 }
 
-// plainNumber removes the name of a Go function from the error of a flag.
+// cleanParseError replaces the text of a strconv error, which mentions a Go function, with a message for users.
 func cleanParseError(err error) error {
 	if n := new(strconv.NumError); errors.As(err, &n) {
 		why := n.Err.Error()
 		switch {
 		case n.Func == "ParseBool":
-			why = "this is neither true nor false"
+			why = "not true or false"
 		case errors.Is(n, strconv.ErrSyntax):
-			why = "this is no whole number"
+			why = "not an integer"
 		}
 		return errors.New(strings.Replace(err.Error(), n.Error(), why, 1))
 	}
 	return err
 }
 
-// synonyms are commands of other programs, and what does the same here.
+// synonyms maps command names that are common in other tools to their gossipd equivalents.
 var synonyms = map[string]string{"rm": "delete", "remove": "delete", "del": "delete", "set": "put", "add": "put", "ls": "list",
 	"backup": "export", "restore": "import", "stop": "leave", "start": "run", "nodes": "members", "version": "--version"}
 
-// commandError says that there is no command of this name.
+// CommandError returns the error for an unknown subcommand, with a suggestion if there is a similar one.
 func CommandError(root *cobra.Command, name string) error {
 	if same := synonyms[name]; same != "" {
-		return fmt.Errorf("no command is called %q: write %s, or see \"gossipd --help\"", name, same)
+		return fmt.Errorf("unknown command %q: did you mean %s? Otherwise, see \"gossipd --help\"", name, same)
 	}
 	var names []string
 	for _, cmd := range root.Commands() {
 		names = append(names, cmd.Name())
 	}
-	return fmt.Errorf("no command is called %q: %ssee \"gossipd --help\"", name, suggest(name, names))
+	return fmt.Errorf("unknown command %q: %ssee \"gossipd --help\"", name, suggest(name, names))
 }

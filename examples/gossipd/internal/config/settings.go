@@ -1,3 +1,7 @@
+// Package config parses and validates the settings of "gossipd run", which come from flags and an optional YAML file.
+// It also provides the flag types and error hints that the other subcommands use.
+//
+// Validation collects all problems instead of stopping at the first, and each message names the flag to change.
 package config
 
 import (
@@ -20,19 +24,21 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// settingError is the error of a "gossipd run" that fails until somebody changes a setting, or lets the node
-// in again. What may pass by itself, such as a disk that is mounted late, is none: systemd tries again.
+// Error marks a failure of "gossipd run" that will recur until an operator changes a setting or unbans the node. It
+// causes exit status 78, which tells systemd not to restart the service. Failures that may be temporary, such as a
+// disk that is not mounted yet, must not be wrapped in Error.
 type Error struct{ Err error }
 
 func (e Error) Error() string { return e.Err.Error() }
 
 func (e Error) Unwrap() error { return e.Err }
 
-// settings are the flags of "gossipd run", which a config file may set too.
+// Settings holds the options of "gossipd run", from flags or from a config file. Each option is documented by its
+// flag in [Settings.AddFlags].
 type Settings struct {
-	flagErrs  []error // what is wrong with the flags
-	file      string  // the config file
-	fileErr   error   // what is wrong with it
+	flagErrs  []error // errors from parsing the command line
+	file      string  // path of the config file
+	fileErr   error   // error from reading the config file
 	CheckOnly bool
 
 	Cluster, Name     string
@@ -57,8 +63,8 @@ type Settings struct {
 	logFormat         string
 }
 
-// config returns the configuration of the node, without Transport and Store. The error names every
-// problem.
+// NodeConfig validates s and returns the node's configuration, with a logger that writes to logs. The caller must
+// fill in Transport and Store. The returned error is an [Error] that lists every problem found.
 func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	errs := append(s.flagErrs, s.fileErr)
 	bad := func(is bool, problem string) {
@@ -66,22 +72,22 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 			errs = append(errs, errors.New(problem))
 		}
 	}
-	bad(s.Cluster == "" && s.fileErr == nil, "no cluster: choose a name and give it to all nodes with --cluster")
-	bad(s.Name == "", "no name: give this node one of its own with --name")
-	bad(s.serverName != "" && s.ca == "", "--tls-server-name needs TLS: give --tls-cert, --tls-key and --tls-ca")
-	bad(len(s.keep) > 0 && s.Store == "", "--keep needs a folder: give one with --store")
-	bad(s.KeepID && s.Store == "", "--keep-id needs a folder: give one with --store")
-	bad(s.maxValue > api.MaxValue, "--max-value is over 64MiB: write less, and split large values")
+	bad(s.Cluster == "" && s.fileErr == nil, "--cluster is required: choose a name and use it on all nodes")
+	bad(s.Name == "", "--name is required: choose a unique name for this node")
+	bad(s.serverName != "" && s.ca == "", "--tls-server-name requires TLS: set --tls-cert, --tls-key and --tls-ca")
+	bad(len(s.keep) > 0 && s.Store == "", "--keep requires --store")
+	bad(s.KeepID && s.Store == "", "--keep-id requires --store")
+	bad(s.maxValue > api.MaxValue, "--max-value exceeds 64MiB: lower it and split large values across keys")
 	if _, _, err := net.SplitHostPort(s.Advertise); s.Advertise != "" && err != nil {
-		errs = append(errs, fmt.Errorf("--advertise: %w: write HOST:PORT", err))
+		errs = append(errs, fmt.Errorf("--advertise: %w: use HOST:PORT", err))
 	}
 	for _, origin := range s.Origins() {
 		if err := http.NewCrossOriginProtection().AddTrustedOrigin(origin); err != nil {
-			errs = append(errs, fmt.Errorf("--trusted-origins: %w: write https://HOST", err))
+			errs = append(errs, fmt.Errorf("--trusted-origins: %w: use https://HOST", err))
 		}
 	}
-	bad(len(s.tlsNames) > 0 && s.KeepID, "--tls-names has the name of a node say its ID: remove --keep-id")
-	bad(len(s.tlsNames) > 0 && s.ca == "", "--tls-names needs TLS: give --tls-cert, --tls-key and --tls-ca")
+	bad(len(s.tlsNames) > 0 && s.KeepID, "--tls-names derives the node ID from the name: remove --keep-id")
+	bad(len(s.tlsNames) > 0 && s.ca == "", "--tls-names requires TLS: set --tls-cert, --tls-key and --tls-ca")
 	seeds, err := s.resolvers()
 	errs = append(errs, err)
 
@@ -90,7 +96,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	if format := strings.ToLower(s.logFormat); format == "json" {
 		h = slog.NewJSONHandler(logs, opts)
 	} else if format != "text" {
-		errs = append(errs, fmt.Errorf("--log-format is %q: choose text or json", s.logFormat))
+		errs = append(errs, fmt.Errorf("invalid --log-format %q: use text or json", s.logFormat))
 	}
 	cfg := gossip.Config{
 		ClusterID: s.Cluster, Name: s.Name, Resolvers: seeds, Logger: slog.New(h), Limits: s.limits(),
@@ -101,7 +107,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	}
 	errs = append(errs, checkConfig(cfg))
 	if cfg.KeepInfos, cfg.KeepNodeID = s.prefixes(), s.KeepID; s.Store != "" {
-		// Nobody gets in again because all nodes were restarted.
+		// Always persist bans, so that a banned node stays out even after the whole cluster restarts.
 		cfg.KeepInfos = append(cfg.KeepInfos, gossip.KeyBarredPrefix+":")
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -111,7 +117,8 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	return cfg, nil
 }
 
-// prefixes returns those of --keep. People also write patterns, such as config:* and, for all keys, *.
+// prefixes returns the key prefixes given by --keep. It strips trailing asterisks, so "config:*" means "config:"
+// and "*" means all keys.
 func (s *Settings) prefixes() (all []string) {
 	for _, prefix := range s.keep {
 		all = append(all, strings.TrimRight(prefix, "*"))
@@ -119,32 +126,32 @@ func (s *Settings) prefixes() (all []string) {
 	return all
 }
 
-// warn logs settings that work, but are hardly meant.
+// warn logs a warning for each setting that is valid but probably a mistake.
 func (s *Settings) warn(log *slog.Logger) {
 	for what, name := range map[string]string{"cluster": s.Cluster, "name": s.Name} {
 		if strings.Trim(name, ".,;:'\"` \t\r\n") != name {
-			log.Warn("a name begins or ends with a punctuation mark or a space: if that is a slip, "+
-				"correct it, and that of the cluster on all nodes at once", what, name)
+			log.Warn("name starts or ends with punctuation or whitespace; if this is a typo, "+
+				"fix it (a cluster name must change on all nodes together)", what, name)
 		}
 	}
 	for _, prefix := range s.keep {
 		if strings.ContainsAny(prefix, " ;") {
-			log.Warn("a prefix of --keep has a space or a semicolon: if these are two, write a comma between",
+			log.Warn("--keep prefix contains a space or semicolon; separate multiple prefixes with commas",
 				"prefix", prefix)
 		}
 	}
 	own, err := netip.ParseAddrPort(s.Listen)
-	isElsewhere := func(seed string) bool {
+	isRemote := func(seed string) bool {
 		a, err := netip.ParseAddrPort(seed)
 		return err == nil && !a.Addr().IsLoopback()
 	}
 	isLocal := err == nil && own.Addr().IsLoopback() && s.Advertise == ""
-	if isLocal && slices.ContainsFunc(s.seeds, isElsewhere) {
-		log.Warn("other machines cannot dial this node: write --listen :PORT", "listen", s.Listen)
+	if isLocal && slices.ContainsFunc(s.seeds, isRemote) {
+		log.Warn("other machines cannot reach this node on a loopback address; use --listen :PORT", "listen", s.Listen)
 	}
 }
 
-// checkConfig returns what gossip.New says about a configuration that has no Transport yet.
+// checkConfig validates cfg with gossip.New, before a transport has been opened for it.
 func checkConfig(cfg gossip.Config) error {
 	cfg.Transport = stubTransport{}
 	if _, err := gossip.New(cfg); err != nil {
@@ -153,13 +160,13 @@ func checkConfig(cfg gossip.Config) error {
 	return nil
 }
 
-// unopened takes the place of a Transport that nobody uses.
+// stubTransport is a placeholder that lets gossip.New validate a configuration. Only Addr may be called.
 type stubTransport struct{ transport.Transport }
 
 func (stubTransport) Addr() transport.Addr { return transport.MakeAddr("tcp", "127.0.0.1:1") }
 
-// origins returns the addresses of --trusted-origins as browsers send them. They show them with a slash at
-// the end.
+// Origins returns the values of --trusted-origins in the form that browsers send in the Origin header: in lower
+// case, and without the trailing slash that the address bar shows.
 func (s *Settings) Origins() []string {
 	origins := slices.Clone(s.trustedOrigins)
 	for i := range origins {
@@ -168,18 +175,21 @@ func (s *Settings) Origins() []string {
 	return origins
 }
 
-// flagNames has an error of package gossip name the flags of gossipd, in place of fields of gossip.Config.
+// FlagNames rewrites an error message from package gossip to name gossipd's flags instead of the corresponding
+// gossip.Config fields.
 var FlagNames = strings.NewReplacer(
 	gossip.ErrConfig.Error()+": ", "", "ClusterID", "--cluster", "ID or name", "--name", "KeepNodeID", "--keep-id",
 	"Admission.Names", "--tls-names", "Limits.Infos", "--max-keys", "Name ", "--name ",
 	"Timers.TombstoneTTL", "--tombstone-ttl", "Limits.Tombstones", "--max-tombstones",
 )
 
-// limits returns those of the node, with frames and queues that hold its largest info.
+// limits returns the node's limits. It raises the frame and queue sizes if they are too small for --max-value.
 func (s *Settings) limits() gossip.Limits {
 	l := gossip.Limits{Infos: int(s.maxKeys), Value: int(s.maxValue), Tombstones: int(s.maxTombstones)}
 	if l.Infos > 0 {
-		l.Origins = max(1<<16, l.Infos) // the default, unless each key may be that of another start
+		// Each key could have been written by a different node incarnation (an origin), so allow as many origins as
+		// keys, but no fewer than the library's default.
+		l.Origins = max(1<<16, l.Infos)
 	}
 	if frame := l.Value + frameOverhead; frame > 2<<20 {
 		l.Frame, l.CommandBytes = frame, max(64<<20, 4*frame)
@@ -187,21 +197,21 @@ func (s *Settings) limits() gossip.Limits {
 	return l
 }
 
-// frameRest is the room in a frame beside the value of an info: for the key, and for what each frame has.
+// frameOverhead is the number of bytes to reserve in a frame, in addition to the value, for the key and headers.
 const frameOverhead = 16 << 10
 
-// maxFrame returns the largest frame that the transport carries.
+// MaxFrame returns the maximum frame size, in bytes, that the transport must accept.
 func (s *Settings) MaxFrame() int {
 	return max(streamtransport.DefaultMaxFrame, int(s.maxValue)+frameOverhead)
 }
 
-// resolvers returns a resolver for each of --seeds. The error names every wrong one.
+// resolvers returns a resolver for each item of --seeds. The returned error lists every invalid item.
 func (s *Settings) resolvers() (all []resolver.Resolver, err error) {
 	var errs []error
 	for _, text := range s.seeds {
 		r, err := resolver.Parse(text)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%w: correct --seeds, with a comma between two", err))
+			errs = append(errs, fmt.Errorf("%w: check --seeds, and separate multiple seeds with commas", err))
 			continue
 		}
 		if s.DNSServer.IsValid() {
@@ -212,7 +222,8 @@ func (s *Settings) resolvers() (all []resolver.Resolver, err error) {
 	return all, errors.Join(errs...)
 }
 
-// atServer corrects the errors of a Resolver: they name the server of --dns-server, in place of the system's.
+// customDNSResolver wraps a Resolver so that its errors name the server given by --dns-server. Package net reports
+// the system's DNS server even if a custom dialer sent the query elsewhere.
 type customDNSResolver struct {
 	resolver.Resolver
 	server string
@@ -226,7 +237,7 @@ func (r customDNSResolver) Resolve(ctx context.Context) ([]transport.Addr, error
 	return addrs, err
 }
 
-// corrected is an error with another text.
+// rewordedError wraps an error and replaces its message.
 type rewordedError struct {
 	error
 	text string
@@ -236,10 +247,10 @@ func (c rewordedError) Error() string { return c.text }
 
 func (c rewordedError) Unwrap() error { return c.error }
 
-// checkSeeds returns the errors in the files of --seeds. It asks no name server.
+// CheckSeeds validates the seed files named in --seeds, without sending any DNS queries.
 func (s *Settings) CheckSeeds() error {
 	offline := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		return nil, errors.New("a check asks no name server")
+		return nil, errors.New("DNS queries are disabled during --check")
 	}}
 	var errs []error
 	for _, text := range s.seeds {
@@ -249,7 +260,7 @@ func (s *Settings) CheckSeeds() error {
 		}
 		_, err := resolver.File(path, &resolver.Options{Resolver: offline}).Resolve(context.Background())
 		if err != nil && !errors.As(err, new(*net.DNSError)) {
-			errs = append(errs, fmt.Errorf("%w: correct this file of --seeds: one HOST:PORT a line", err))
+			errs = append(errs, fmt.Errorf("%w: a --seeds file must have one HOST:PORT per line", err))
 		}
 	}
 	return errors.Join(errs...)

@@ -22,7 +22,7 @@ func TestDuration(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "10", "1y", "d", "1..5d", "1000000w"} {
-		if d, err := api.ParseDuration(text); err == nil || !strings.Contains(err.Error(), "write one such as 30s") {
+		if d, err := api.ParseDuration(text); err == nil || !strings.Contains(err.Error(), "use a value such as 30s") {
 			t.Errorf("parseDuration(%q) = %v, %v, want an error with examples", text, d, err)
 		}
 	}
@@ -38,7 +38,7 @@ func TestSize(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "4x", "-1", "MiB", "9G", "NaN", "4MiBit"} {
-		if err := new(size).Set(text); err == nil || !strings.Contains(err.Error(), "write one such as 512KiB or 4MiB") {
+		if err := new(size).Set(text); err == nil || !strings.Contains(err.Error(), "use a value such as 512KiB or 4MiB") {
 			t.Errorf("Set(%q) = %v, want an error with examples", text, err)
 		}
 	}
@@ -56,14 +56,14 @@ func TestOriginsLimit(t *testing.T) {
 
 // TestSlips reads settings that work, though people may not have meant them so.
 func TestSlips(t *testing.T) {
-	const punctuation, address = "punctuation mark", "other machines cannot dial this node"
+	const punctuation, address = "punctuation or whitespace", "other machines cannot reach this node"
 	for _, c := range []struct{ cluster, listen, seeds, keep, want string }{
 		{cluster: "demo"},
 		{cluster: "demo-1", listen: "127.0.0.1:7946", seeds: "127.0.0.1:7947"},
 		{cluster: "demo,", want: punctuation},
 		{cluster: `"demo"`, want: punctuation},
 		{cluster: "demo\r", want: punctuation},
-		{cluster: "demo", keep: "config: user:", want: "write a comma between"},
+		{cluster: "demo", keep: "config: user:", want: "separate multiple prefixes with commas"},
 		{cluster: "demo", keep: "config:,user:"},
 		{cluster: "demo", listen: "127.0.0.1:7946", seeds: "10.0.0.1:7946", want: address},
 		{cluster: "demo", listen: ":7946", seeds: "10.0.0.1:7946"},

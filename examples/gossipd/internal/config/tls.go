@@ -18,14 +18,16 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// tls returns the configuration of mutual TLS, or nil for none.
+// TLS returns the mutual TLS configuration for connections between nodes, based on either certificates or shared
+// keys. It returns nil if neither is configured.
 func (s *Settings) TLS() (*tls.Config, error) {
 	switch certificates := s.cert != "" || s.key != "" || s.ca != ""; {
 	case certificates && s.sharedKeys != "":
-		return nil, Error{Err: errors.New("both certificates and shared keys: remove --shared-keys, or all of --tls-cert, --tls-key and --tls-ca")}
+		return nil, Error{Err: errors.New("cannot use both certificates and shared keys: remove --shared-keys, or all of --tls-cert, --tls-key and --tls-ca")}
 	case s.sharedKeys != "":
 		keys, err := readKeys(s.sharedKeys)
-		if errors.Is(err, fs.ErrNotExist) { // its disk may be mounted late
+		// A missing file is not a configuration error, because its disk may not be mounted yet.
+		if errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		if err != nil {
@@ -36,37 +38,39 @@ func (s *Settings) TLS() (*tls.Config, error) {
 		return nil, nil
 	}
 	if s.cert == "" || s.key == "" || s.ca == "" {
-		return nil, Error{Err: errors.New("TLS needs three files: give all of --tls-cert, --tls-key and --tls-ca")}
+		return nil, Error{Err: errors.New("TLS needs three files: set all of --tls-cert, --tls-key and --tls-ca")}
 	}
 	tlsConfig, err := transport.LoadTLS(s.ca, s.cert, s.key)
 	if err != nil {
-		text := strings.ReplaceAll(err.Error(), "\n", "; ") // others write the files, perhaps a moment later
-		return nil, errors.New(text + ": correct --tls-ca, --tls-cert or --tls-key, or renew the files together")
+		// This is not a configuration error either: another program may be about to write the files.
+		text := strings.ReplaceAll(err.Error(), "\n", "; ")
+		return nil, errors.New(text + ": check --tls-ca, --tls-cert and --tls-key, and renew the files together")
 	}
 	tlsConfig.ServerName = s.serverName
 	return tlsConfig, nil
 }
 
-// WarnCertificate logs why other nodes would refuse the certificate of this one, before the node runs. That t
-// cannot dial its own address says nothing: the node may be behind a router.
+// WarnCertificate logs a warning if other nodes would reject this node's certificate. It must be called before the
+// node starts. Other dial errors are ignored, because a node behind NAT may be unable to reach its own advertised
+// address.
 func (s *Settings) WarnCertificate(t *streamtransport.Transport, log *slog.Logger) {
 	err := s.CheckCertificate(t, 2*time.Second)
 	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, errNotAdmitted) {
-		log.Warn("this node will hardly find others", "err", err)
+		log.Warn("certificate check failed; this node may be unable to join the cluster", "err", err)
 	}
 }
 
-// errNotAdmitted is why CheckCertificate refuses a name.
-var errNotAdmitted = errors.New("give this node the --name in its certificate")
+// errNotAdmitted is wrapped by CheckCertificate's error if --name does not match the certificate or --tls-names.
+var errNotAdmitted = errors.New("set --name to a name in this node's certificate")
 
-// CheckCertificate returns why other nodes would refuse the certificate of this one. Before the node runs, t
-// dials itself, for so long at most.
-func (s *Settings) CheckCertificate(t *streamtransport.Transport, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+// CheckCertificate returns an error if other nodes would reject this node's certificate. It finds out by making t
+// dial its own address, with the given timeout. It must be called before the node starts.
+func (s *Settings) CheckCertificate(t *streamtransport.Transport, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	link, err := t.Dial(ctx, t.Addr())
 	if err != nil {
-		return fmt.Errorf("other nodes would refuse this one: %w: correct the certificate, --advertise or "+
+		return fmt.Errorf("other nodes would reject this node: %w: check the certificate, --advertise and "+
 			"--tls-server-name", err)
 	}
 	defer link.Close()
@@ -76,17 +80,18 @@ func (s *Settings) CheckCertificate(t *streamtransport.Transport, limit time.Dur
 		return ok && slices.Contains(names, s.Name)
 	}
 	if len(patterns) > 0 && !slices.ContainsFunc(patterns, fits) {
-		return fmt.Errorf("other nodes would refuse %q: %s is for %q, and --tls-names admits %q: %w",
+		return fmt.Errorf("other nodes would reject %q: %s is valid for %q, and --tls-names admits %q: %w",
 			s.Name, s.cert, names, patterns, errNotAdmitted)
 	}
 	return nil
 }
 
-const CertificateWarning = "the certificate needs care: renew certificate and key, " +
-	"and restart gossipd if systemd has copied them"
+const CertificateWarning = "TLS certificate needs attention; renew the certificate and key, " +
+	// CertificateWarning is the log message for a certificate that expires soon or cannot be reloaded.
+	"and restart gossipd if systemd loads them as credentials"
 
-// WatchTLS logs what is wrong with the certificate files, or soon will be: within a minute, and then every hour,
-// until stop is called.
+// WatchTLS checks the certificate files every minute until stop is called. It logs a problem, such as an upcoming
+// expiry, when the problem first appears and then once an hour.
 func WatchTLS(tlsConfig *tls.Config, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -114,13 +119,13 @@ func WatchTLS(tlsConfig *tls.Config, log *slog.Logger) (stop func()) {
 	}
 }
 
-// readKeys reads a file with a key in each line. Lines that are empty or begin with # do not count.
+// readKeys reads a file with one base64 key per line. It ignores empty lines and lines that start with #.
 func readKeys(path string) (*transport.Keyring, error) {
 	text, err := readText(path)
 	if err != nil {
-		return nil, fmt.Errorf("%w: correct --shared-keys", err)
+		return nil, fmt.Errorf("%w: check --shared-keys", err)
 	}
-	const advice = "write a key of \"openssl rand -base64 32\" in each line of --shared-keys"
+	const advice = "the --shared-keys file must have one key per line; generate one with \"openssl rand -base64 32\""
 	var keys [][]byte
 	for i, line := range strings.Split(string(text), "\n") {
 		line = strings.TrimSpace(line)
@@ -129,7 +134,8 @@ func readKeys(path string) (*transport.Keyring, error) {
 		}
 		key, err := base64.StdEncoding.DecodeString(line)
 		if err != nil {
-			return nil, fmt.Errorf("%s:%d: this is not base64: %s", path, i+1, advice) // without the key itself
+			// Do not include the line in the error, because it may be a secret.
+			return nil, fmt.Errorf("%s:%d: invalid base64: %s", path, i+1, advice)
 		}
 		keys = append(keys, key)
 	}

@@ -109,8 +109,8 @@ func TestSharedKeys(t *testing.T) {
 		{name: "one", text: key + "\n"},
 		{name: "two, with a comment", text: "# new\n" + key + "\n\n" + key},
 		{name: "Windows", text: utf16LE(key + "\r\n")},
-		{name: "empty", want: "shared.key: set shared keys: no key: write"},
-		{name: "a password", text: key + "\nsecret!\n", want: "shared.key:2: this is not base64: write"},
+		{name: "empty", want: "shared.key: set shared keys: no key: the --shared-keys file must have"},
+		{name: "a password", text: key + "\nsecret!\n", want: "shared.key:2: invalid base64: the --shared-keys file must have"},
 		{name: "too short", text: short, want: "it has 5 bytes, want at least 16"},
 		{name: "certificates, too", text: key, ca: "ca.pem", want: "both certificates and shared keys"},
 	} {

@@ -13,8 +13,9 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 )
 
-// duration is the value of a flag: a time.Duration that may have days and weeks. Declare such a flag with
-// Flags().Var((*duration)(&d), name, usage).
+// Duration is a [pflag.Value] for a time.Duration that also accepts days and weeks. Declare such a flag with
+//
+//	flags.Var((*Duration)(&d), name, usage)
 type Duration time.Duration
 
 var _ pflag.Value = (*Duration)(nil)
@@ -26,14 +27,14 @@ func (d *Duration) Set(text string) (err error) {
 
 func (d *Duration) String() string {
 	if *d == 0 {
-		return "0" // which --help leaves out
+		return "0" // pflag omits a default of "0" from the help text, but would print "0s"
 	}
 	return time.Duration(*d).String()
 }
 
 func (d *Duration) Type() string { return "duration" }
 
-// size is the value of a flag: a number of bytes, such as 4MiB. MB and M mean the same as MiB.
+// size is a [pflag.Value] for a number of bytes, such as 4MiB. All units are binary: MB and M also mean MiB.
 type size int
 
 var _ pflag.Value = (*size)(nil)
@@ -51,14 +52,15 @@ func (s *size) Set(text string) error {
 		*s = size(bytes)
 		return nil
 	}
-	return fmt.Errorf("%q is no size: write one such as 512KiB or 4MiB", text)
+	return fmt.Errorf("invalid size %q: use a value such as 512KiB or 4MiB", text)
 }
 
 func (s *size) String() string { return strconv.Itoa(int(*s)) }
 
 func (s *size) Type() string { return "size" }
 
-// count is the value of a flag: a whole number. Zeros before it do not make it octal.
+// Count is a [pflag.Value] for an integer. Unlike pflag's own integer flags, it does not treat a leading zero as an
+// octal prefix.
 type Count int
 
 var _ pflag.Value = (*Count)(nil)
@@ -66,7 +68,7 @@ var _ pflag.Value = (*Count)(nil)
 func (c *Count) Set(text string) error {
 	n, err := strconv.ParseInt(text, 10, strconv.IntSize)
 	if err != nil {
-		n, err = strconv.ParseInt(text, 0, strconv.IntSize) // such as 1_000
+		n, err = strconv.ParseInt(text, 0, strconv.IntSize) // also accept Go syntax, such as 1_000
 	}
 	*c = Count(n)
 	return err
@@ -76,16 +78,17 @@ func (c *Count) String() string { return strconv.Itoa(int(*c)) }
 
 func (c *Count) Type() string { return "int" }
 
-// list is the value of a flag that takes several texts, with commas or line breaks between them. Quotation
-// marks around a text allow commas in it.
+// list is a [pflag.Value] for strings separated by commas or newlines. An item may contain commas if it is enclosed
+// in double quotes.
 type list []string
 
 var _ pflag.Value = (*list)(nil)
 
-// Set adds texts to those of earlier flags. It ignores the space around each, and empty ones.
+// Set appends the items in text to the list, so the flag can be repeated. It trims whitespace and skips empty
+// items.
 func (l *list) Set(text string) error {
 	r := csv.NewReader(strings.NewReader(text))
-	r.FieldsPerRecord = -1 // any number in a line
+	r.FieldsPerRecord = -1 // lines may have different numbers of items
 	lines, err := r.ReadAll()
 	for _, line := range lines {
 		for _, item := range line {

@@ -19,16 +19,17 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// prepare returns the configuration of the node, without Transport and Store, and that of TLS. The error
-// names every problem.
+// prepare validates the settings and returns the node's configuration, without Transport and Store, and its TLS
+// configuration. The returned error lists every problem found.
 func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 	cfg, err := d.NodeConfig(logs)
 	security, tlsErr := d.TLS()
 	return cfg, security, errors.Join(err, tlsErr, d.checkOwner())
 }
 
-// check prints which node a start would make, or returns all that is wrong. It starts none, sends nothing
-// to others, and may run beside the node of the same settings.
+// Check implements "gossipd run --check". It returns an error that lists every problem with the settings, or prints
+// the name, address and cluster that the node would have. It does not start a node or contact other nodes, and is
+// safe to call while a node with the same settings is running.
 func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	var warnings bytes.Buffer
 	d.LogLevel = min(d.LogLevel, slog.LevelWarn)
@@ -61,19 +62,19 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if err := transport.CheckTLS(security); err != nil {
 		cfg.Logger.Warn(config.CertificateWarning, "err", err)
 	}
-	if d.Store != "" && len(cfg.KeepInfos) == 1 { // that of barred nodes
-		cfg.Logger.Warn("a restart of all nodes loses every key: name those to keep with --keep", "store", d.Store)
+	if d.Store != "" && len(cfg.KeepInfos) == 1 { // only the prefix for bans, which is always persisted
+		cfg.Logger.Warn("no keys are persisted, so restarting all nodes loses them; select keys with --keep", "store", d.Store)
 	}
-	verdict := "All is well"
+	verdict := "Configuration OK"
 	if warnings.Len() > 0 {
-		verdict = "See the warnings"
+		verdict = "Configuration has warnings"
 	}
-	_, err = fmt.Fprintf(out, "%s: this would be node %q at %s, in cluster %q.\n",
+	_, err = fmt.Fprintf(out, "%s: would start node %q at %s in cluster %q.\n",
 		verdict, d.Name, t.Addr(), d.Cluster)
 	return err
 }
 
-// checkPorts returns an error if a start would listen twice at an address.
+// checkPorts returns an error if two of --listen, --api and --metrics use the same port.
 func (d *Daemon) checkPorts(apiAddr string) error {
 	if network, address, _ := api.SplitAddress(apiAddr); network == "tcp" {
 		apiAddr = address
@@ -84,14 +85,14 @@ func (d *Daemon) checkPorts(apiAddr string) error {
 	for i, a := range addresses {
 		for n, b := range addresses[:i] {
 			if overlap(a, b) {
-				errs = append(errs, fmt.Errorf("%s and %s have the same port: give %[2]s another one", flags[n], flags[i]))
+				errs = append(errs, fmt.Errorf("%s and %s use the same port: choose another one for %[2]s", flags[n], flags[i]))
 			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// overlap reports whether one program cannot listen at both addresses.
+// overlap reports whether listening on both TCP addresses would fail because they share a port.
 func overlap(a, b string) bool {
 	host, port, err := net.SplitHostPort(a)
 	otherHost, otherPort, otherErr := net.SplitHostPort(b)
@@ -102,11 +103,12 @@ func overlap(a, b string) bool {
 	return host == otherHost || isAll(host) || isAll(otherHost)
 }
 
-// tryListen listens beside an address, which a running node may use: at another port, or at another file in
-// the same folder. It asks no name server. The listener and errors have the address itself.
+// tryListen tests whether address is usable without binding to it, because a running node may hold it. It listens
+// on another port of the same interface, or on another socket file in the same directory, and does not resolve host
+// names. The returned listener and errors report the requested address.
 func tryListen(address string) (net.Listener, error) {
 	wanted := transport.MakeAddr("tcp", address)
-	near := "127.0.0.1:0" // for a host name
+	near := "127.0.0.1:0" // used if the address has a host name instead of an IP address
 	var bound *net.TCPAddr
 	if path, isUnix := strings.CutPrefix(address, "unix:"); isUnix && path != "" {
 		wanted, near = transport.MakeAddr("unix", path), address[:len(address)-1]+"~"
@@ -138,7 +140,7 @@ func tryListen(address string) (net.Listener, error) {
 	return trialListener{l, wanted}, nil
 }
 
-// besideListener is a listener with the address that it stands for.
+// A trialListener listens on a substitute address but reports the address that was requested.
 type trialListener struct {
 	net.Listener
 	addr net.Addr
@@ -146,7 +148,7 @@ type trialListener struct {
 
 func (l trialListener) Addr() net.Addr { return l.addr }
 
-// dial connects to the listener, whatever the address says.
+// dial connects to the listener's real address, ignoring the address argument.
 func (l trialListener) dial(ctx context.Context, _ transport.Addr) (net.Conn, error) {
 	near := l.Listener.Addr()
 	return new(net.Dialer).DialContext(ctx, near.Network(), near.String())

@@ -17,7 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// listenAPI listens for the control API.
+// listenAPI opens the listener for the control API. A Unix socket is made accessible to its owner only.
 func listenAPI(apiAddr string, listen listenFunc) (net.Listener, error) {
 	network, address, err := api.SplitAddress(apiAddr)
 	if err != nil {
@@ -25,7 +25,7 @@ func listenAPI(apiAddr string, listen listenFunc) (net.Listener, error) {
 	}
 	if network == "unix" {
 		if f, err := os.Stat(address); err == nil && f.Mode()&fs.ModeSocket == 0 {
-			return nil, config.Error{Err: fmt.Errorf("control API: %s is there, and is no socket: correct --api", address)}
+			return nil, config.Error{Err: fmt.Errorf("control API: %s exists and is not a socket: check --api", address)}
 		}
 		address = apiAddr
 	}
@@ -41,7 +41,7 @@ func listenAPI(apiAddr string, listen listenFunc) (net.Listener, error) {
 	return l, nil
 }
 
-// shareAPI lets the group of --api-group use the control API, which has to be a Unix socket.
+// shareAPI gives the group named by --api-group, if any, access to the control API, which must be a Unix socket.
 func (d *Daemon) shareAPI(control net.Listener) error {
 	if d.APIGroup == "" {
 		return nil
@@ -51,31 +51,32 @@ func (d *Daemon) shareAPI(control net.Listener) error {
 	}
 	socket, ok := control.Addr().(*net.UnixAddr)
 	if !ok {
-		return config.Error{Err: errors.New("--api-group needs a Unix socket: write --api unix:PATH")}
+		return config.Error{Err: errors.New("--api-group requires a Unix socket: use --api unix:PATH")}
 	}
 	group, err := user.LookupGroup(d.APIGroup)
 	if err != nil {
-		return fmt.Errorf("%w: create the group, or correct --api-group", err) // its directory service may be late
+		// This is not a configuration error, because a directory service such as LDAP may not be up yet.
+		return fmt.Errorf("%w: create the group, or check --api-group", err)
 	}
 	id, err := strconv.Atoi(group.Gid)
 	if err != nil {
 		return err
 	}
 	if err := os.Chown(socket.Name, -1, id); err != nil {
-		return config.Error{Err: fmt.Errorf("%w: add the user who runs gossipd to the group %s", err, d.APIGroup)}
+		return config.Error{Err: fmt.Errorf("%w: add the user that runs gossipd to the group %s", err, d.APIGroup)}
 	}
 	return os.Chmod(socket.Name, 0o660)
 }
 
-// warnOpen logs that other machines reach the control API.
+// warnOpen logs a warning if the control API is reachable from other machines.
 func warnOpen(log *slog.Logger, control net.Listener) {
 	if a, ok := control.Addr().(*net.TCPAddr); ok && !a.IP.IsLoopback() {
-		log.Warn("the control API is open to the network: whoever reaches it may read and write", "api", a)
+		log.Warn("control API is exposed to the network; anyone who can reach it can read and write all keys", "api", a)
 	}
 }
 
-// listenControl listens for the control API, and lets the group of --api-group use it. A Unix socket lasts:
-// see lastingSocket.
+// listenControl opens the listener for the control API and applies --api-group. If the listener is a Unix socket,
+// it is recreated whenever its file is deleted.
 func (d *Daemon) listenControl(apiAddr string, log *slog.Logger) (net.Listener, error) {
 	listen := func() (net.Listener, error) {
 		l, err := listenAPI(apiAddr, transport.Listen)
@@ -97,23 +98,23 @@ func (d *Daemon) listenControl(apiAddr string, log *slog.Logger) (net.Listener, 
 	return l, nil
 }
 
-// lastingSocket is a listener that listens again once the file of its Unix socket is gone. systemd, for
-// example, deletes /run/user/UID when the user logs out, while the node runs on.
+// A resilientSocket is a Unix socket listener that recreates its socket file if the file is deleted. For example,
+// systemd removes /run/user/UID when the user logs out, even though the node is still running.
 type resilientSocket struct {
 	file   string
-	listen func() (net.Listener, error) // at the same file
+	listen func() (net.Listener, error) // creates a new socket at file
 	log    *slog.Logger
-	warned bool // that it cannot listen again
+	warned bool // whether the current failure to recreate the socket has been logged
 
 	mu           sync.Mutex // guards the fields below
-	net.Listener            // the current one
+	net.Listener            // the listener currently in use
 	closed       bool
 }
 
-// Accept returns the next connection. Each second, it looks for the file.
+// Accept waits for the next connection. While it waits, it checks once a second that the socket file still exists.
 func (s *resilientSocket) Accept() (net.Conn, error) {
 	for {
-		l := s.Listener // only Accept changes it
+		l := s.Listener // no lock needed, because only this goroutine replaces the listener
 		socket := l.(interface{ SetDeadline(time.Time) error })
 		if err := socket.SetDeadline(time.Now().Add(time.Second)); err != nil {
 			return nil, err
@@ -128,17 +129,18 @@ func (s *resilientSocket) Accept() (net.Conn, error) {
 	}
 }
 
+// relisten replaces the listener with a new one. If that fails, the next check in Accept tries again.
 func (s *resilientSocket) relisten() {
 	l, err := s.listen()
 	if err != nil {
 		if !s.warned {
-			s.log.Warn("commands do not reach this node: somebody has deleted the socket of its control API. "+
-				"It comes back with its folder", "err", err)
+			s.log.Warn("control API socket was deleted and cannot be recreated; "+
+				"commands will fail until its directory exists again", "err", err)
 		}
 		s.warned = true
 		return
 	}
-	s.log.Info("somebody had deleted the socket of the control API: it is back", "api", s.file)
+	s.log.Info("recreated the deleted control API socket", "api", s.file)
 	s.warned = false
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,3 +1,5 @@
+// Package daemon implements "gossipd run". It opens the store and the listeners, assembles the node and its HTTP
+// server, and handles signals, logging and systemd notification.
 package daemon
 
 import (
@@ -22,19 +24,23 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
+// A Daemon runs one node with the given settings.
 type Daemon struct {
 	config.Settings
-	Version string
+	Version string // the gossipd version to report to clients and other nodes
 }
 
-// run runs a node and its control API until ctx or the node ends.
+// Run runs the node and serves its control API at apiAddr until ctx is canceled or the node stops. It logs to logs.
+// Run replaces the process's default logger and, if --dns-server is set, its default DNS resolver.
 func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error {
 	cfg, security, err := d.prepare(logs)
 	if err != nil {
 		return err
 	}
 	slog.SetLogLoggerLevel(slog.LevelWarn)
-	slog.SetDefault(cfg.Logger) // for net/http, which would wait for a reader of standard error
+	// net/http writes to the default logger. Route it through ours, so that it cannot block when nothing is reading
+	// standard error.
+	slog.SetDefault(cfg.Logger)
 	if l, ok := logs.(*LogWriter); ok {
 		l.reportDropped(cfg.Logger)
 	}
@@ -89,44 +95,44 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 		}
 		defer srv.ServeMetrics(l)()
 	}
-	var telling sync.WaitGroup
+	var background sync.WaitGroup
 	running, ended := context.WithCancel(ctx)
-	telling.Go(func() {
+	background.Go(func() {
 		if err := notifySystemd(running, g, 30*time.Second); err != nil {
-			cfg.Logger.Warn("systemd does not learn that the node is ready", "err", err)
+			cfg.Logger.Warn("failed to notify systemd that the node is ready", "err", err)
 		}
 	})
-	telling.Go(func() { history.Follow(running, srv.Members) })
+	background.Go(func() { history.Follow(running, srv.Members) })
 	err = srv.Serve(ctx, control)
 	ended()
-	telling.Wait()
+	background.Wait()
 	switch {
 	case err == nil:
-		// Without this line, a stop looks like a crash.
+		// Log the reason, so that operators can tell a clean shutdown from a crash.
 		cfg.Logger.Info("node stopped", "name", d.Name, "why", cmp.Or(context.Cause(ctx), errLeft))
 	case errors.Is(err, gossip.ErrDuplicateNodeID):
-		err = fmt.Errorf("%w: give each node a --name of its own", err)
+		err = fmt.Errorf("%w: give each node a unique --name", err)
 	case errors.Is(err, gossip.ErrOtherStore):
 		err = config.Error{Err: errors.New(config.FlagNames.Replace(err.Error()))}
 	case errors.Is(err, gossip.ErrBarred):
 		err = config.Error{Err: fmt.Errorf(
-			"%w: to let it in again, write gossipd unbar %s on another node, then start this one", err, d.Name)}
+			"%w: to lift the ban, run \"gossipd unbar %s\" on another node, then restart this one", err, d.Name)}
 	}
 	return err
 }
 
-// tellSystemd waits until g has caught up, but no longer than patience, and says that the service is ready.
-// systemd then goes on with a rolling restart. It passes the address of a socket for datagrams; elsewhere,
-// tellSystemd does nothing. ctx ends with the node.
-func notifySystemd(ctx context.Context, g *gossip.Gossip, patience time.Duration) error {
+// notifySystemd tells systemd that the service is ready as soon as g has caught up or timeout has elapsed. This
+// makes "systemctl restart" wait for the node, which a rolling restart depends on. It does nothing if the process
+// is not running under systemd. The caller must cancel ctx when the node stops.
+func notifySystemd(ctx context.Context, g *gossip.Gossip, timeout time.Duration) error {
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if socket == "" {
 		return nil
 	}
-	waiting, cancel := context.WithTimeout(ctx, patience)
+	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if g.WaitCaughtUp(waiting) != nil && waiting.Err() == nil || ctx.Err() != nil {
-		return nil // the node has ended, and says why
+		return nil // the node has stopped, and Run reports the cause
 	}
 	conn, err := net.Dial("unixgram", socket)
 	if err != nil {
@@ -137,24 +143,26 @@ func notifySystemd(ctx context.Context, g *gossip.Gossip, patience time.Duration
 	return err
 }
 
-// These say in the log why a node has stopped.
+// These errors are logged as the reason for a clean shutdown. ErrHangup is the cause of a [SignalContext] that was
+// canceled by SIGHUP.
 var (
 	ErrHangup = errors.New("SIGHUP")
 	errSignal = errors.New("SIGTERM or SIGINT")
 	errLeft   = errors.New("gossipd leave")
 )
 
-// sameSignal is the time in which a second signal counts as the first one: timeout of coreutils, for example,
-// sends two.
+// signalDebounce is the period during which repeated signals count as one. For example, the timeout command of GNU
+// coreutils sends its signal twice.
 const signalDebounce = 100 * time.Millisecond
 
-// untilSignal returns a context that ends with the first signal. A second SIGTERM or SIGINT ends the program
-// at once. A second SIGHUP does not: shells send several as their terminal closes.
+// SignalContext returns a context that is canceled by the first SIGTERM, SIGINT or SIGHUP. A second SIGTERM or
+// SIGINT kills the process immediately. A second SIGHUP does not, because shells send several when their terminal
+// closes.
 func SignalContext() context.Context {
 	ctx, end := context.WithCancelCause(context.Background())
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+	if !signal.Ignored(syscall.SIGHUP) { // keep ignoring SIGHUP under nohup
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	go func() {

@@ -29,7 +29,7 @@ func TestListenAPI(t *testing.T) {
 		second.Close()
 		t.Error("listenAPI of a socket in use = nil, want an error")
 	}
-	if _, err := listenAPI("unix:"+filepath.Dir(path), tryListen); !strings.Contains(errorText(err), "is no socket: correct --api") {
+	if _, err := listenAPI("unix:"+filepath.Dir(path), tryListen); !strings.Contains(errorText(err), "is not a socket: check --api") {
 		t.Errorf("listenAPI of a folder = %v, want an error that says so", err)
 	}
 }
@@ -97,7 +97,7 @@ func TestNobodyCanDial(t *testing.T) {
 	} {
 		s, log := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise}}, new(strings.Builder)
 		s.recordAddress(transport.MakeAddr("tcp", c.chosen), nil, slog.New(slog.NewTextHandler(log, nil)))
-		if strings.Contains(log.String(), "other machines cannot dial") != c.warns {
+		if strings.Contains(log.String(), "other machines cannot reach") != c.warns {
 			t.Errorf("%+v: the log is %q", c, log)
 		}
 	}
@@ -115,7 +115,7 @@ func TestLogWriterCountsDroppedLines(t *testing.T) {
 	}
 	read, dropped := 0, 0
 	for lines := bufio.NewScanner(r); dropped == 0 && lines.Scan(); {
-		if _, n, ok := strings.Cut(lines.Text(), "nobody read them in time\" lines="); ok {
+		if _, n, ok := strings.Cut(lines.Text(), "not read in time\" lines="); ok {
 			fmt.Sscan(n, &dropped)
 			continue
 		}

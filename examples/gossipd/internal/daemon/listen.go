@@ -18,13 +18,13 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// listenFunc listens at an address. It is transport.Listen at a start, and tryListen in a check.
+// A listenFunc opens a listener. Run uses transport.Listen, and Check uses tryListen.
 type listenFunc func(address string) (net.Listener, error)
 
-// transport returns the Transport of the node. The caller closes it.
+// transport opens the transport for connections between nodes. The caller must close it.
 func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtransport.Transport, error) {
 	if d.Listen == "" {
-		return nil, config.Error{Err: errors.New("no address for other nodes: write --listen HOST:PORT")}
+		return nil, config.Error{Err: errors.New("--listen must not be empty: use HOST:PORT")}
 	}
 	l, err := listen(d.Listen)
 	if err != nil {
@@ -48,16 +48,17 @@ func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtran
 	if err != nil {
 		l.Close()
 		text := strings.ReplaceAll(errors.Unwrap(err).Error(), "Advertise is needed", "choose one with --advertise")
-		err = errors.New(text + ": correct --listen or --advertise")
+		err = errors.New(text + ": check --listen and --advertise")
 		if d.Advertise != "" {
-			err = config.Error{Err: err} // otherwise, the machine may get other addresses
+			// Without --advertise the failure may be temporary, because the machine's addresses can change.
+			err = config.Error{Err: err}
 		}
 		return nil, err
 	}
 	return t, nil
 }
 
-// listenMetrics listens at the address of --metrics.
+// listenMetrics opens the listener for --metrics.
 func (d *Daemon) listenMetrics(listen listenFunc) (net.Listener, error) {
 	l, err := listen(d.Metrics)
 	if err != nil {
@@ -66,53 +67,59 @@ func (d *Daemon) listenMetrics(listen listenFunc) (net.Listener, error) {
 	return l, nil
 }
 
-// listenError adds to an error what to do about it. flag has the address.
+// listenError adds advice to an error from listening on the address given by flag. It returns a [config.Error] only
+// if a retry cannot succeed.
 func listenError(flag string, err error) error {
 	var address *net.OpError
 	var name *net.DNSError
 	isFile := errors.As(err, &address) && address.Net == "unix"
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("%w: give this gossipd another %s, or end the program that uses the address", err, flag)
-	case errors.Is(err, syscall.EADDRNOTAVAIL): // it may come
-		return fmt.Errorf("%w: this machine does not have the address: correct %s, or write :PORT for all interfaces",
+		return fmt.Errorf("%w: choose another %s address, or stop the program that is using this one", err, flag)
+	case errors.Is(err, syscall.EADDRNOTAVAIL): // may be temporary, if the interface is not up yet
+		return fmt.Errorf("%w: the address does not belong to this machine: check %s, or use :PORT for all interfaces",
 			err, flag)
-	case errors.Is(err, fs.ErrPermission) && isFile: // the folder may come, too
-		return fmt.Errorf("%w: let the user who runs gossipd write to the folder, or give another %s", err, flag)
+	case errors.Is(err, fs.ErrPermission) && isFile: // may be temporary, if the directory is not set up yet
+		return fmt.Errorf("%w: make the directory writable by the user that runs gossipd, or change %s", err, flag)
 	case errors.Is(err, fs.ErrPermission):
 		err = fmt.Errorf("%w: choose a port above 1023 for %s", err, flag)
 	case errors.Is(err, fs.ErrNotExist) && isFile:
-		return fmt.Errorf("%w: create the folder, or correct %s", err, flag)
+		return fmt.Errorf("%w: create the directory, or check %s", err, flag)
 	case errors.As(err, new(*net.AddrError)):
-		err = fmt.Errorf("%w: correct %s: write HOST:PORT or :PORT", err, flag)
+		err = fmt.Errorf("%w: check %s: use HOST:PORT or :PORT", err, flag)
 	case errors.Is(err, syscall.EINVAL),
-		errors.As(err, &name) && strings.HasPrefix(name.Name, "tcp/"): // an unknown name of a port
-		err = fmt.Errorf("%w: correct %s", err, flag)
+		errors.As(err, &name) && strings.HasPrefix(name.Name, "tcp/"): // unknown service name in place of a port number
+		err = fmt.Errorf("%w: check %s", err, flag)
 	default:
-		return fmt.Errorf("%w: correct %s", err, flag)
+		return fmt.Errorf("%w: check %s", err, flag)
 	}
 	return config.Error{Err: err}
 }
 
-// chosenFile has the IP address that the node has chosen last, in the folder of --store.
+// chosenFile is the name of the file in the --store directory that records the IP address the node last chose to
+// advertise.
 const chosenFile = "chosen-address"
 
-// chooses reports whether the node chooses the address for others among those of its machine.
+// choosesAddress reports whether the node has to pick one of the machine's addresses to advertise, because it
+// listens on all interfaces and --advertise is not set.
 func (d *Daemon) choosesAddress() bool {
 	host, _, err := net.SplitHostPort(d.Listen)
 	return err == nil && d.Advertise == "" && (host == "" || net.ParseIP(host).IsUnspecified())
 }
 
-// noteChoice logs which address the node has chosen, and remembers it for lastChoice.
+// recordAddress logs the address that the node advertises, if the node picked it, and saves it for lastAddress.
+// locals lists the machine's addresses. recordAddress also warns about an unintended loopback address.
 func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *slog.Logger) {
 	at, err := netip.ParseAddrPort(chosen.String())
 	if err != nil {
 		return
 	}
 	host, _, _ := net.SplitHostPort(d.Listen)
-	isMeant := d.Advertise != "" || strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-	if at.Addr().IsLoopback() && !isMeant { // the network is down, or /etc/hosts says so of the name, as Debian's does
-		log.Warn("other machines cannot dial this node: set --advertise, and start it after the network", "addr", at)
+	isIntended := d.Advertise != "" || strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	// This happens if the network is down, or if /etc/hosts maps the host name to a loopback address, as it does on
+	// Debian.
+	if at.Addr().IsLoopback() && !isIntended {
+		log.Warn("other machines cannot reach this node on a loopback address; set --advertise, or start it after the network is up", "addr", at)
 	}
 	if !d.choosesAddress() {
 		return
@@ -123,19 +130,20 @@ func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *sl
 			all = append(all, p.Addr().String())
 		}
 	}
-	log.Info("gossipd has chosen the address for other nodes: for another one, set --advertise",
+	log.Info("chose an address to advertise; set --advertise to override",
 		"addr", at, "machine_has", strings.Join(all, ","))
-	if d.Store == "" || at.Addr().IsLoopback() { // the network was down
+	if d.Store == "" || at.Addr().IsLoopback() { // do not save a loopback address, which only means that the network was down
 		return
 	}
 	path := filepath.Join(d.Store, chosenFile)
 	if err := os.WriteFile(path, []byte(at.Addr().String()), 0o600); err != nil {
-		log.Warn("the next start may choose another address: set --advertise", "err", err)
+		log.Warn("failed to save the advertised address, so it may change on restart; set --advertise", "err", err)
 	}
 }
 
-// lastChoice returns the address that the node has chosen last, if locals still have it. A VPN that has come
-// up since, for example, leaves no clear choice.
+// lastAddress returns the address that the node chose on a previous run, if it is still one of the machine's
+// addresses in locals. It is the fallback when the choice has become ambiguous, for example because a VPN interface
+// has been added.
 func (d *Daemon) lastAddress(listening net.Addr, locals []net.Addr) (last transport.Addr, ok bool) {
 	text, err := os.ReadFile(filepath.Join(d.Store, chosenFile))
 	bound, isTCP := listening.(*net.TCPAddr)

@@ -8,20 +8,22 @@ import (
 	"time"
 )
 
-// waitingLines limits the lines that wait until the reader of the log goes on. Further ones are dropped.
+// maxQueuedLines is the maximum number of log lines waiting to be written. Further lines are dropped and counted.
 const maxQueuedLines = 1000
 
-// logWriter passes lines on to w, which may be a pipe that nobody reads. Write never waits for that. Any number
-// of goroutines may call it.
+// A LogWriter forwards log lines to another writer without ever blocking, so that a full pipe cannot stall the
+// node. It drops lines if its queue is full. Write is safe for concurrent use.
 type LogWriter struct {
 	w       io.Writer
 	queue   chan []byte
 	dropped atomic.Int64
-	report  atomic.Pointer[slog.Logger] // says how many, once there is room; nil: nobody does
+	// report is the logger that reports the number of dropped lines. It is nil until reportDropped is called.
+	report  atomic.Pointer[slog.Logger]
 	closing chan struct{}
 	done    chan struct{}
 }
 
+// NewLogWriter returns a LogWriter that writes to w from a background goroutine. The caller must call Close.
 func NewLogWriter(w io.Writer) *LogWriter {
 	l := &LogWriter{w: w, queue: make(chan []byte, maxQueuedLines),
 		closing: make(chan struct{}), done: make(chan struct{})}
@@ -29,6 +31,7 @@ func NewLogWriter(w io.Writer) *LogWriter {
 	return l
 }
 
+// Write queues a copy of line, or drops it if the queue is full. It never returns an error.
 func (l *LogWriter) Write(line []byte) (int, error) {
 	select {
 	case l.queue <- bytes.Clone(line):
@@ -53,23 +56,24 @@ func (l *LogWriter) run() {
 	}
 }
 
-// reportDropped has log, which writes to l, say how many lines were dropped.
+// reportDropped makes l report dropped lines through log, which should itself write to l.
 func (l *LogWriter) reportDropped(log *slog.Logger) { l.report.Store(log) }
 
-// pass writes a line. Behind the last one that has waited, it says how many are missing.
+// writeLine writes one line to the underlying writer. If the queue is then empty, it logs how many lines have been
+// dropped since the last report.
 func (l *LogWriter) writeLine(line []byte) {
-	if _, err := l.w.Write(line); err != nil { // nobody reads the log now, and the node goes on
+	if _, err := l.w.Write(line); err != nil { // for example, a pipe without a reader; drop the line and keep running
 		l.dropped.Add(1)
 		return
 	}
 	if log := l.report.Load(); log != nil && len(l.queue) == 0 {
 		if n := l.dropped.Swap(0); n > 0 {
-			log.Warn("lines of the log are missing here: nobody read them in time", "lines", n)
+			log.Warn("log lines dropped because the log was not read in time", "lines", n)
 		}
 	}
 }
 
-// close waits until all lines are written, but not for long: there may be no reader.
+// Close flushes the queued lines. It gives up after a second, because nothing may be reading the log.
 func (l *LogWriter) Close() {
 	close(l.closing)
 	select {

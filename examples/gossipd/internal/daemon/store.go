@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// openStore opens the folder of --store.
+// openStore opens the --store directory.
 func (d *Daemon) openStore() (*filestore.Store, error) {
 	store, err := filestore.Open(d.Store)
 	if err != nil {
@@ -24,25 +24,25 @@ func (d *Daemon) openStore() (*filestore.Store, error) {
 	return store, nil
 }
 
-// storeError adds to an error of opening a store what to do about it. Most errors pass by themselves if the
-// disk is mounted late.
+// storeError adds advice to an error from opening the store. Most such errors are not reported as a [config.Error],
+// because they go away if the disk is merely mounted late.
 func storeError(err error) error {
 	switch {
 	case errors.Is(err, filestore.ErrInUse):
-		return fmt.Errorf("%w: end the other gossipd, or give this node a folder of its own with --store", err)
+		return fmt.Errorf("%w: stop the other gossipd, or give this node its own --store directory", err)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w: make the user who runs gossipd the owner of the folder, with chown -R", err)
+		return fmt.Errorf("%w: use chown -R to give the directory to the user that runs gossipd", err)
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%w: create the folder above it, or correct --store", err)
+		return fmt.Errorf("%w: create the parent directory, or check --store", err)
 	case errors.Is(err, syscall.ENOTDIR):
-		return config.Error{Err: fmt.Errorf("%w: give this node a folder of its own with --store", err)}
+		return config.Error{Err: fmt.Errorf("%w: --store must be a directory", err)}
 	}
-	return fmt.Errorf("%w: mend the disk, or give this node another folder with --store", err) // a full one, say
+	return fmt.Errorf("%w: check the disk, or choose another --store directory", err) // for example, the disk is full
 }
 
-// checkOwner returns an error if the folder of --store has the data of another node or cluster. It neither
-// locks nor changes the folder. The library would refuse the data, too, but does not know which flags keep
-// it.
+// checkOwner returns an error if the --store directory holds the data of another node or cluster. It neither locks
+// nor modifies the directory. The library would reject such a store too, but could not tell the user which flags to
+// change.
 func (d *Daemon) checkOwner() error {
 	var owner struct {
 		Node          gossip.NodeID
@@ -51,22 +51,22 @@ func (d *Daemon) checkOwner() error {
 	data, err := os.ReadFile(filepath.Join(d.Store, "key-gossip.infos"))
 	_, text, _ := bytes.Cut(data, []byte("\n"))
 	if d.Store == "" || err != nil || json.Unmarshal(text, &owner) != nil {
-		return nil // it is new, or damaged: the node repairs it
+		return nil // the store is new, or it is damaged and the node will repair it
 	}
 	if owner.Cluster != "" && d.Cluster != "" && owner.Cluster != d.Cluster {
-		return config.Error{Err: fmt.Errorf("%s has the data of cluster %q: write --cluster %[2]s, "+
-			"or give this node another --store. If the folder is new, you may delete it", d.Store, owner.Cluster)}
+		return config.Error{Err: fmt.Errorf("%s belongs to cluster %q: use --cluster %[2]s, "+
+			"or choose another --store. If the directory was created by mistake, delete it", d.Store, owner.Cluster)}
 	}
 	if d.KeepID || d.Name == "" || owner.Node == 0 || owner.Node == gossip.MakeNodeID(d.Name) {
 		return nil
 	}
-	return config.Error{Err: fmt.Errorf("%s has the data of node %q, and this is %q: to go on with them, "+
-		"write --name %[2]s, or --keep-id if the host name changes at each start. "+
-		"If %[2]s still runs, give this node another --store", d.Store, owner.Name, d.Name)}
+	return config.Error{Err: fmt.Errorf("%s belongs to node %q, not %q: to keep using its data, "+
+		"use --name %[2]s, or --keep-id if the host name changes on every start. "+
+		"If %[2]s is still running, choose another --store", d.Store, owner.Name, d.Name)}
 }
 
-// tryStore returns why the node could not open the folder of --store. It neither locks nor changes a folder
-// that a node has used.
+// tryStore returns an error if the node would be unable to open the --store directory. It neither locks nor
+// modifies a directory that a node has already used.
 func (d *Daemon) tryStore() error {
 	if d.Store == "" {
 		return nil
@@ -75,13 +75,13 @@ func (d *Daemon) tryStore() error {
 	if err == nil {
 		return lock.Close()
 	}
-	if errors.Is(err, fs.ErrNotExist) { // no node has opened the folder yet
-		folder := d.Store
-		if _, err := os.Stat(folder); err != nil {
-			folder = filepath.Dir(filepath.Clean(folder))
+	if errors.Is(err, fs.ErrNotExist) { // no node has used the directory yet, so check that we can write to it
+		dir := d.Store
+		if _, err := os.Stat(dir); err != nil {
+			dir = filepath.Dir(filepath.Clean(dir))
 		}
 		var trial string
-		if trial, err = os.MkdirTemp(folder, "gossipd-check-"); err == nil {
+		if trial, err = os.MkdirTemp(dir, "gossipd-check-"); err == nil {
 			return os.Remove(trial)
 		}
 	}

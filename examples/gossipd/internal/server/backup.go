@@ -22,12 +22,15 @@ import (
 )
 
 const (
-	maxText     = 1 << 20          // bytes of a value that is saved as text, in which one may take six
-	maxLine     = 2 * api.MaxValue // bytes
-	maxBadLines = 10               // lines with errors at which an import gives up
+	// maxText is the size in bytes of the largest value that is exported as text. Larger values use base64, because
+	// JSON escaping can take six bytes per input byte.
+	maxText     = 1 << 20
+	maxLine     = 2 * api.MaxValue // maximum length of a backup line, in bytes
+	maxBadLines = 10               // an import stops after this many invalid lines
 )
 
-// export serves the infos of users, one a line. Without the last line, a backup was cut.
+// export streams a backup of all non-reserved entries, one JSON object per line. A trailer line with the number of
+// entries lets an import detect a truncated backup.
 func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	prefix := r.FormValue("prefix")
 	if reserved(prefix) {
@@ -51,37 +54,40 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 			line.RawBytes = i.Value
 		}
 		if api.WriteLine(w, line) != nil {
-			return // the client is gone
+			return // the client disconnected
 		}
 		n++
 	}
 	api.WriteLine(w, backupLine{Infos: &n})
 }
 
-// restore writes the infos of a backup whose keys begin with the parameter prefix. Where lines have errors,
-// restore writes all other lines, and returns the errors.
+// restore imports the backup in the request body, limited to the keys that match the prefix parameter. It skips
+// invalid lines, imports the rest, and then returns an error that lists the invalid lines.
 func (s *Server) restore(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	prefix, overwrite, undelete := query.Get("prefix"), query.Get("overwrite") == "true", query.Get("undelete") == "true"
 	if undelete {
-		if err := s.requireCaughtUp(); err != nil { // it would take other keys for deleted, and replace newer values
+		// A node that has not caught up would mistake keys that it has not received yet for deleted keys, and would
+		// overwrite their newer values.
+		if err := s.requireCaughtUp(); err != nil {
 			return nil, err
 		}
 	}
-	// Windows saves text as UTF-16, or with a byte-order mark.
+	// Accept UTF-16 and byte-order marks, which Windows tools often produce.
 	lines := bufio.NewReader(transform.NewReader(r.Body, unicode.BOMOverride(transform.Nop)))
 	var done api.Imported
-	isNew := true // the cluster, which has no keys of users
+	isEmpty := true // whether the cluster has only reserved keys
 	for key := range s.Node.Infos("") {
-		if isNew = reserved(key); !isNew {
+		if isEmpty = reserved(key); !isEmpty {
 			break
 		}
 	}
 	tombstoneTTL := cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL)
-	revived := make(map[string]time.Time) // when the line was written that has brought a key back
+	// revived maps each key that this import has undeleted to the timestamp of the line that restored it.
+	revived := make(map[string]time.Time)
 	var bad []error
 	var readErr error
-	number, infos, cut := 0, 0, true
+	number, infos, truncated := 0, 0, true
 	for len(bad) < maxBadLines && readErr == nil {
 		var text []byte
 		text, readErr = readLine(lines)
@@ -90,12 +96,13 @@ func (s *Server) restore(r *http.Request) (any, error) {
 			continue
 		}
 		line, err := parseLine(text)
-		cut = err == nil && line.Infos == nil // unless another line follows
+		truncated = err == nil && line.Infos == nil // the input is truncated if it ends after an entry instead of a trailer
 		switch {
-		case cut:
+		case truncated:
 			if strings.HasPrefix(line.Key, prefix) {
 				_, missing := s.Node.GetInfo(line.Key)
-				before, again := revived[line.Key] // by an older backup in the same file
+				// The input may hold several concatenated backups. The newest line for a key wins.
+				before, again := revived[line.Key]
 				revives := undelete && (missing != nil || again && line.Written.After(before))
 				if revives {
 					revived[line.Key] = line.Written
@@ -103,7 +110,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 				written := done.Written
 				err = s.restoreOne(r.Context(), line, overwrite || revives, &done)
 				isOld := !line.Written.IsZero() && time.Since(line.Written) > tombstoneTTL
-				if missing != nil && isOld && !isNew && !overwrite && !revives && done.Written > written {
+				if missing != nil && isOld && !isEmpty && !overwrite && !revives && done.Written > written {
 					done.Forgotten++
 				}
 			}
@@ -111,10 +118,10 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		case err != nil:
 			infos++
 		case *line.Infos != infos:
-			err = fmt.Errorf("there were %d infos, and here are %d: lines are missing or new", *line.Infos, infos)
+			err = fmt.Errorf("the trailer lists %d entries, but found %d: lines were removed or added", *line.Infos, infos)
 			infos = 0
 		default:
-			infos = 0 // another backup may follow
+			infos = 0 // the input may continue with another backup
 		}
 		if err != nil {
 			bad = append(bad, fmt.Errorf("line %d: %w", number, err))
@@ -122,22 +129,24 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	}
 	switch {
 	case len(bad) == maxBadLines:
-		bad = append(bad, errors.New("the lines after these were not read"))
+		bad = append(bad, errors.New("too many errors: the remaining lines were not read"))
 	case readErr != io.EOF:
 		bad = append(bad, fmt.Errorf("line %d: %w", number, readErr))
-	case cut && infos == 0:
-		bad = append(bad, errors.New("there is nothing to import: give a file that \"gossipd export\" has written"))
+	case truncated && infos == 0:
+		bad = append(bad, errors.New("nothing to import: provide a file written by \"gossipd export\""))
 	}
-	done.NoEnd = cut
-	io.Copy(io.Discard, r.Body) // the client reads the response once it has sent all
+	done.NoEnd = truncated
+	// Drain the request, because the client does not read the response until it has sent the whole body.
+	io.Copy(io.Discard, r.Body)
 	if len(bad) > 0 {
-		return nil, fmt.Errorf("%w\nAll other lines count (%v). Correct these, and import all again",
+		return nil, fmt.Errorf("%w\nThe other lines were imported (%v). Fix the errors and import the whole file again",
 			errors.Join(bad...), done)
 	}
 	return done, nil
 }
 
-// restoreOne writes an info as of when it was written, so that it replaces older ones only, or as a new one.
+// restoreOne writes one backup entry and counts the outcome in done. The entry keeps its original timestamp, so
+// that it cannot replace a newer value, unless isNew asks to write it with the current time.
 func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, done *api.Imported) error {
 	now := time.Now()
 	if !line.Expires.IsZero() && !line.Expires.After(now) {
@@ -177,24 +186,25 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 	return nil
 }
 
-// saved is a line of a backup: an info, or the end, which has only Infos.
+// A backupLine is one line of a backup: either an entry, or the trailer, in which only Infos is set.
 type backupLine struct {
 	Key      string    `json:"key,omitempty"`
-	Text     *string   `json:"text,omitempty"`      // the value, if it is UTF-8 and no larger than maxText
-	RawBytes []byte    `json:"raw_bytes,omitempty"` // any other value, in base64
-	Written  time.Time `json:"written,omitzero"`    // left out: now
-	Expires  time.Time `json:"expires,omitzero"`    // left out: never
-	Infos    *int      `json:"infos,omitempty"`     // number of lines before this one
+	Text     *string   `json:"text,omitempty"`      // the value, if it is valid UTF-8 and at most maxText bytes long
+	RawBytes []byte    `json:"raw_bytes,omitempty"` // the value otherwise, encoded as base64
+	Written  time.Time `json:"written,omitzero"`    // if omitted, an import uses the current time
+	Expires  time.Time `json:"expires,omitzero"`    // omitted if the entry never expires
+	Infos    *int      `json:"infos,omitempty"`     // number of entries that precede the trailer
 }
 
-// readLine returns the next line without the space around it. At the end, the error is io.EOF.
+// readLine returns the next line with surrounding whitespace removed. It returns the last line together with
+// io.EOF.
 func readLine(r *bufio.Reader) (line []byte, err error) {
 	for {
 		part, err := r.ReadSlice('\n')
 		line = append(line, part...)
 		switch {
 		case len(line) > maxLine:
-			return nil, fmt.Errorf("more than %d bytes", maxLine)
+			return nil, fmt.Errorf("line is longer than %d bytes", maxLine)
 		case err != bufio.ErrBufferFull:
 			return bytes.TrimSpace(line), err
 		}
@@ -203,7 +213,7 @@ func readLine(r *bufio.Reader) (line []byte, err error) {
 
 func parseLine(text []byte) (line backupLine, err error) {
 	if !utf8.Valid(text) {
-		return line, errors.New("these characters are not UTF-8: save the file as UTF-8")
+		return line, errors.New("invalid UTF-8: save the file as UTF-8")
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
@@ -212,31 +222,31 @@ func parseLine(text []byte) (line backupLine, err error) {
 	}
 	switch {
 	case d.More():
-		return line, errors.New("more than a JSON object: write one a line")
+		return line, errors.New("unexpected data after the JSON object: use one object per line")
 	case line.Infos != nil:
 		return line, nil
 	case line.Key == "":
-		return line, errors.New("no key")
+		return line, errors.New(`missing "key"`)
 	case reserved(line.Key):
 		return line, errReserved
 	case (line.Text == nil) == (line.RawBytes == nil):
-		return line, errors.New("write either text or raw_bytes")
+		return line, errors.New(`exactly one of "text" and "raw_bytes" is required`)
 	case !line.Expires.IsZero() && !line.Expires.After(line.Written):
-		return line, errors.New("expires is not after written")
+		return line, errors.New(`"expires" must be later than "written"`)
 	}
 	return line, nil
 }
 
-// lineError says in plain words why a line is not JSON as in a backup.
+// lineError rewrites a JSON decoding error so that it tells the user how to fix the backup line.
 func lineError(err error) error {
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, new(*time.ParseError)):
-		return fmt.Errorf("%w: write a time such as 2026-01-31T13:45:00Z", err)
+		return fmt.Errorf("%w: use a time such as 2026-01-31T13:45:00Z", err)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		err = errors.New("this is only a part")
+		err = errors.New("incomplete line")
 	case errors.As(err, &kind):
-		err = fmt.Errorf("%s is a %s", cmp.Or(kind.Field, "this"), kind.Value)
+		err = fmt.Errorf("%s must not be a JSON %s", cmp.Or(kind.Field, "the line"), kind.Value)
 	}
-	return fmt.Errorf("%w: write a JSON object in each line, as \"gossipd export\" does", err)
+	return fmt.Errorf("%w: each line must be a JSON object, as written by \"gossipd export\"", err)
 }

@@ -17,18 +17,21 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 )
 
-// listLeft is how long nodes that have left stay on the list of members.
+// MemberRetention is how long a node stays on the member list after it has left the cluster.
 const MemberRetention = time.Hour
 
-// maxLeave is how long a node that stops waits until others know. If one of them hangs, the rest does know.
+// leaveTimeout is how long a stopping node waits for its peers to confirm its departure. It is short because
+// responsive peers confirm quickly, and one hung peer should not delay the shutdown.
 const leaveTimeout = 2 * time.Second
 
-var errNoNode = errors.New("no node: give its name or ID")
+var errNoNode = errors.New("no node specified: provide its name or ID")
 
-// bar shuts a node out. The body says why.
+// bar bans a node from the cluster. The request body is the reason for the ban.
 func (s *Server) bar(r *http.Request) (any, error) {
-	node := r.URL.Query().Get("node") // FormValue would read the body, which curl sends as a form
-	if node == "" {                   // some nodes have no name
+	// Do not use FormValue: curl labels the body as a form, so FormValue would consume it.
+	node := r.URL.Query().Get("node")
+	// An empty string would match any member that has no name.
+	if node == "" {
 		return nil, errNoNode
 	}
 	why, err := api.ReadValue(r.Body)
@@ -38,7 +41,7 @@ func (s *Server) bar(r *http.Request) (any, error) {
 	return struct{}{}, s.Node.Bar(s.nodeID(node), string(why))
 }
 
-var errNotBarred = errors.New("this node is not barred: \"gossipd list barred:\" shows who is")
+var errNotBarred = errors.New("the node is not banned: run \"gossipd list barred:\" to see the banned nodes")
 
 func (s *Server) unbar(r *http.Request) (any, error) {
 	if r.FormValue("node") == "" {
@@ -56,7 +59,7 @@ func (s *Server) barred(id gossip.NodeID) bool {
 	return err == nil
 }
 
-// nodeID returns the ID of the node with a name, or with an ID in text. The node may have gone.
+// nodeID resolves a node name or decimal ID to a NodeID. The node does not have to be a current member.
 func (s *Server) nodeID(node string) gossip.NodeID {
 	for _, m := range s.Members.Members() {
 		if m.Name == node {
@@ -97,7 +100,8 @@ func (s *Server) watchMembers(r *http.Request) (iter.Seq[api.Member], error) {
 	}), nil
 }
 
-// status waits until the node is ready, but no longer than the request says.
+// status reports the node's status. If the wait parameter is set, it first waits up to that long for the node to
+// become ready.
 func (s *Server) status(r *http.Request) (any, error) {
 	if wait := r.FormValue("wait"); wait != "" {
 		d, err := api.ParseDuration(wait)
@@ -106,7 +110,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), d)
 		defer cancel()
-		s.Node.WaitCaughtUp(ctx) // the status says how this has ended
+		s.Node.WaitCaughtUp(ctx) // the error is not needed, because the status reports the outcome
 	}
 	st := s.Node.Status()
 	shown := api.Status{
@@ -126,29 +130,31 @@ func (s *Server) status(r *http.Request) (any, error) {
 	switch {
 	case st.CaughtUp:
 	case st.Incarnation == 0:
-		shown.Reason = "the node is starting, or cannot write to its --store: see its log"
+		shown.Reason = "the node is starting or cannot write to its --store: check its log"
 	case len(shown.Failures) > 0:
-		shown.Reason = "no other node answers: " + strings.Join(shown.Failures, "; ")
+		shown.Reason = "cannot reach any other node: " + strings.Join(shown.Failures, "; ")
 	default:
-		shown.Reason = "the node is still catching up with its network"
+		shown.Reason = "the node is still catching up with the cluster"
 	}
 	return shown, nil
 }
 
-// leave has this node leave, and ends the control API. That ends the program: see serve.
+// leave makes the node leave the cluster and then shuts down the HTTP server, which causes [Server.Serve] to return
+// and the daemon to exit.
 func (s *Server) leave(r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), leaveTimeout)
 	_, err := s.Node.Leave(ctx)
 	cancel()
-	_ = r.Context().Value(http.ServerContextKey).(*http.Server).Shutdown(ctx) // returns before this request ends
+	// ctx is already canceled, so Shutdown closes the listener without waiting for this request to finish.
+	_ = r.Context().Value(http.ServerContextKey).(*http.Server).Shutdown(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("this node stops, but others may take it for failed: %w: "+
-			"write gossipd forget on one of them", err)
+		return nil, fmt.Errorf("this node is stopping, but other nodes may list it as failed: %w: "+
+			"run \"gossipd forget\" on one of them", err)
 	}
 	return struct{}{}, nil
 }
 
-// forget takes the failed members with a name or ID off the list.
+// forget removes a failed member, identified by name or ID, from the member list.
 func (s *Server) forget(r *http.Request) (any, error) {
 	node, err := r.FormValue("node"), errors.New("no member has this name or ID: see \"gossipd members\"")
 	var f api.Forgotten
@@ -166,12 +172,12 @@ func (s *Server) forget(r *http.Request) (any, error) {
 				return api.Forgotten{}, err
 			}
 			f, err = api.Forgotten{State: m.State.String(), ListedUntil: time.Now().Add(MemberRetention)}, nil
-		case members.StateLeft: // no alert counts it
+		case members.StateLeft: // a member that left triggers no alert, so it can stay until it expires
 			f, err = api.Forgotten{State: m.State.String(), ListedUntil: m.Since.Add(MemberRetention)}, nil
 		case members.StateSuspect:
-			err = fmt.Errorf("%s is only suspected: try again in a few seconds", m.Name)
+			err = fmt.Errorf("%s is suspected but has not failed yet: try again in a few seconds", m.Name)
 		default:
-			err = fmt.Errorf("%s is %v, and only a failed node can be forgotten: to stop it for good, write gossipd leave there",
+			err = fmt.Errorf("%s is %v, and only a failed node can be forgotten: to remove it, run \"gossipd leave\" on that node",
 				m.Name, m.State)
 		}
 	}

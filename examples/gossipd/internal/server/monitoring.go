@@ -19,7 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/metrics"
 )
 
-// serveMetrics serves /metrics and the health of g, and nothing else, until stop is called.
+// ServeMetrics serves only /metrics, /live and /ready on l, in the background, until stop is called.
 func (s *Server) ServeMetrics(l net.Listener) (stop func()) {
 	mux := http.NewServeMux()
 	s.addMonitoring(mux)
@@ -28,18 +28,19 @@ func (s *Server) ServeMetrics(l net.Listener) (stop func()) {
 		IdleTimeout: 5 * time.Minute,
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { server.Serve(l) }) // until Close
+	wg.Go(func() { server.Serve(l) }) // returns when the server is closed
 	return func() {
 		server.Close()
 		wg.Wait()
 	}
 }
 
+// addMonitoring registers the health probes and the Prometheus endpoint with mux.
 func (s *Server) addMonitoring(mux *http.ServeMux) {
 	addHealth(mux, s.Node)
 	registry := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "gossipd_build_info", Help: "Always 1. The label has the version of gossipd.",
+		Name: "gossipd_build_info", Help: "Always 1. The version label holds the gossipd version.",
 		ConstLabels: prometheus.Labels{"version": s.Version},
 	})
 	build.Set(1)
@@ -48,7 +49,8 @@ func (s *Server) addMonitoring(mux *http.ServeMux) {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 }
 
-// addHealth has mux answer probes. They may come from the network: an answer names no other node.
+// addHealth registers the /live and /ready probes with mux. The probes may be exposed to the network, so their
+// responses must not reveal anything about other nodes.
 func addHealth(mux *http.ServeMux, g *gossip.Gossip) {
 	for path, problem := range map[string]func(*gossip.Gossip) string{"/live": notLive, "/ready": notReady} {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) {
@@ -61,7 +63,7 @@ func addHealth(mux *http.ServeMux, g *gossip.Gossip) {
 	}
 }
 
-// notLive says why only a restart of the program helps, "" if none is needed.
+// notLive returns the reason why the daemon needs a restart, or "" if it does not.
 func notLive(g *gossip.Gossip) string {
 	select {
 	case <-g.Done():
@@ -71,41 +73,44 @@ func notLive(g *gossip.Gossip) string {
 	}
 }
 
-// notReady says why "gossipd check" fails, or that the node leaves, "" if it is ready.
+// notReady returns the reason why the node should not receive traffic, or "" if it is ready. Unlike "gossipd
+// check", it also treats a node that is leaving the cluster as not ready.
 func notReady(g *gossip.Gossip) string {
 	s := g.Status()
 	switch {
 	case notLive(g) != "":
 		return notLive(g)
 	case s.Incarnation == 0:
-		return "the node is starting, or cannot write to its --store: see its log"
+		return "the node is starting or cannot write to its --store: check its log"
 	case !s.CaughtUp && len(s.Links) == 0:
-		return "no other node answers: see the log"
+		return "cannot reach any other node: check the log"
 	case !s.CaughtUp:
-		return "the node is still catching up with its network"
+		return "the node is still catching up with the cluster"
 	case !s.Ready && !s.Partitioned:
 		return "the node is leaving"
 	}
 	return ""
 }
 
-// pageAttr begins the attribute of a node that has the address of its live page.
+// pageAttr is the prefix of the descriptor attribute in which a node publishes the URL of its status page.
 const pageAttr = "page="
 
-// describe tells other nodes which version runs here, and where browsers find the live page. node is the
-// address for other nodes, control that of the control API.
+// Describe publishes the gossipd version and the URL of the status page in the node's descriptor, which all other
+// nodes receive. node is the address that the node advertises, and control is the address of the control API.
 func (s *Server) Describe(node, control string) error {
 	desc := new(gossip.NodeDescriptor)
 	if version, _, _ := strings.Cut(s.Version, ", "); !strings.HasPrefix(version, "unknown") {
 		desc.Build = "gossipd " + version
 	}
 	page := ""
-	if listening, err := netip.ParseAddrPort(control); err == nil { // no Unix socket
+	if listening, err := netip.ParseAddrPort(control); err == nil { // fails for a Unix socket, which browsers cannot reach
 		at, err := netip.ParseAddrPort(node)
 		switch {
 		case !listening.Addr().IsUnspecified():
 			page = "http://" + control
-		case err == nil: // the API refuses names
+		// The API listens on all interfaces. Use the advertised address, but only if it is an IP address, because
+		// the API rejects requests for unknown host names.
+		case err == nil:
 			page = "http://" + netip.AddrPortFrom(at.Addr(), listening.Port()).String()
 		}
 	}
@@ -118,8 +123,8 @@ func (s *Server) Describe(node, control string) error {
 	return s.Node.SetNodeDescriptor(desc)
 }
 
-// pageOf returns the address of the live page of a node. It returns "" if there is none for a browser that
-// has that of this node: a page at 127.0.0.1, for example, is for the same machine only.
+// pageOf returns the URL of another node's status page, for a link from this node's page. It returns "" if a
+// browser could not follow the link: for example, if the URL is a loopback address on a different machine.
 func pageOf(g *gossip.Gossip, id gossip.NodeID) string {
 	page, isLocal, host := publishedPage(g, id)
 	own, ownIsLocal, ownHost := publishedPage(g, g.GetNodeID())
@@ -129,8 +134,8 @@ func pageOf(g *gossip.Gossip, id gossip.NodeID) string {
 	return page
 }
 
-// published returns the address of the page that a node publishes, whether that is for its own machine only,
-// and the host at which others dial the node.
+// publishedPage returns the status page URL that a node has published, whether that URL is a loopback address, and
+// the host part of the node's advertised address.
 func publishedPage(g *gossip.Gossip, id gossip.NodeID) (page string, isLocal bool, host string) {
 	desc, err := g.GetNodeDescriptor(id)
 	if err != nil {

@@ -26,22 +26,23 @@ func (s *Server) toInfo(key string, i gossip.Info) api.Info {
 	return shown
 }
 
-// reserved reports whether a key, or all keys with a prefix, belong to the network itself.
+// reserved reports whether a key, or every key with the given prefix, is reserved for Grapevine's own use.
 func reserved(key string) bool {
 	kind, _, _ := strings.Cut(key, ":")
 	switch kind {
 	case gossip.KeyNodeIDPrefix, gossip.KeySuspectPrefix, gossip.KeyBarredPrefix, "duplicate",
 		gossip.KeyClusterID, gossip.KeySentinel, gossip.KeySystemConfig,
-		"network-uptime": // released nodes still write it
+		"network-uptime": // nodes of earlier releases still write this key
 		return true
 	}
 	return false
 }
 
-// shown reports whether a list or watch of prefix has key. Reserved keys have to be asked for.
+// visible reports whether key should appear when a client lists or watches prefix. Reserved keys are hidden unless
+// the prefix itself is reserved.
 func visible(prefix, key string) bool { return !reserved(key) || reserved(prefix) }
 
-var errReserved = errors.New("the network itself uses this key: choose another one")
+var errReserved = errors.New("the key is reserved for internal use: choose another key")
 
 func (s *Server) get(r *http.Request) (any, error) {
 	e, err := s.Node.Explain(r.FormValue("key"))
@@ -51,7 +52,8 @@ func (s *Server) get(r *http.Request) (any, error) {
 	return s.toInfo(e.Key, e.Info), nil
 }
 
-// list serves a JSON array, one info after the other, since all may take more memory than there is.
+// list responds with a JSON array of entries. It encodes one entry at a time, because the whole response may not
+// fit in memory.
 func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 	prefix := r.FormValue("prefix")
 	w.Header().Set("Content-Type", "application/json")
@@ -63,7 +65,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 		}
 		text, err := json.Marshal(s.toInfo(key, i))
 		if err != nil {
-			panic(http.ErrAbortHandler) // the client sees that the list is not complete
+			panic(http.ErrAbortHandler) // abort the connection, so that the client notices the truncated list
 		}
 		if _, err := fmt.Fprintf(w, "%s%s", comma, text); err != nil {
 			return

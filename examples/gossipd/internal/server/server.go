@@ -1,3 +1,8 @@
+// Package server implements gossipd's HTTP endpoints: the JSON control API under /v1/, the health probes, the
+// Prometheus metrics and the status page. The routes are documented in gossipd's README.md.
+//
+// The API has no authentication. It relies on the permissions of its Unix socket, or on listening on a loopback
+// address, and it rejects requests that a browser makes on behalf of another site.
 package server
 
 import (
@@ -22,25 +27,29 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 )
 
+// A Server runs a node and serves its control API. Node and Members are required. The fields must not be changed
+// after Serve or ServeMetrics is called.
 type Server struct {
-	Node    *gossip.Gossip
-	Config  gossip.Config
-	Members *members.View
-	History *inspect.History
-	TLS     *tls.Config
-	Origins []string
-	Version string
+	Node    *gossip.Gossip   // the node, which Serve starts
+	Config  gossip.Config    // the configuration that Node was created with
+	Members *members.View    // Node's member list, which Serve keeps up to date
+	History *inspect.History // recent events for the status page; may be nil
+	TLS     *tls.Config      // Node's TLS configuration, for certificate monitoring; nil without TLS
+	Origins []string         // origins at which a reverse proxy serves the status page
+	Version string           // the gossipd version to report
 }
 
-// serve runs the node g and its control API until ctx or g ends. The API answers once g has read the infos on
-// its disk. At the end, serve stops the API before g leaves, so that each write that was accepted reaches
-// other nodes.
+// Serve starts the node and serves the control API on control until ctx is canceled, the node stops, or a client
+// asks the node to leave. It does not accept requests until the node has loaded its persisted entries.
+//
+// On shutdown, Serve stops the API before the node leaves the cluster, so that every accepted write can still be
+// sent to other nodes.
 func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := s.Node.Start(context.WithoutCancel(ctx))
 	server := &http.Server{
 		Handler:           s.handler(),
-		BaseContext:       func(net.Listener) context.Context { return ctx }, // ends watches
+		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watch requests
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       5 * time.Minute,
 	}
@@ -49,7 +58,7 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	wg.Go(func() {
 		defer cancel()
 		if s.Node.WaitRestored(ctx) != nil {
-			return // stop says why
+			return // the call to stop below returns the cause
 		}
 		if err := server.Serve(control); !errors.Is(err, http.ErrServerClosed) {
 			apiErr = fmt.Errorf("control API: %w", err)
@@ -63,18 +72,18 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 
 	last, done := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer done()
-	if server.Shutdown(last) != nil { // somebody does not read what they asked for
+	if server.Shutdown(last) != nil { // timed out, probably because a client is not reading its response
 		server.Close()
 	}
 	last, done = context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer done()
-	_, _ = s.Node.Leave(last) // if nobody confirms it, g logs that as it stops
+	_, _ = s.Node.Leave(last) // the node logs a warning if no peer confirms its departure
 	err := stop()
 	wg.Wait()
 	return cmp.Or(err, apiErr, viewErr)
 }
 
-// followMembers keeps view current until its node ends, which may be before followMembers begins.
+// followMembers keeps view up to date until the node stops. It is not an error if the node has already stopped.
 func followMembers(ctx context.Context, view *members.View) error {
 	if err := view.Run(ctx); !errors.Is(err, gossip.ErrStopped) {
 		return err
@@ -82,8 +91,7 @@ func followMembers(ctx context.Context, view *members.View) error {
 	return nil
 }
 
-// handler returns the control API of the node g, which was created from cfg: JSON over HTTP. trusted lists the
-// addresses of the live page behind a proxy.
+// handler returns the HTTP handler for the control API, the monitoring endpoints and the status page.
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /v1/info", jsonHandler(s.get))
@@ -106,9 +114,10 @@ func (s *Server) handler() http.Handler {
 	mux.Handle("POST /v1/leave", jsonHandler(s.leave))
 	mux.Handle("POST /v1/forget", jsonHandler(s.forget))
 	s.addMonitoring(mux)
-	whoever := func(*http.Request) bool { return true } // may do the same by the API
+	// Let anyone edit entries on the status page. Whoever can reach the page can also use the API.
+	allowAll := func(*http.Request) bool { return true }
 	page := inspect.Handler(s.Node, &inspect.Options{
-		Allow: whoever, TrustedOrigins: s.Origins, History: s.History, TLS: s.TLS,
+		Allow: allowAll, TrustedOrigins: s.Origins, History: s.History, TLS: s.TLS,
 		PageOf: func(id gossip.NodeID) string { return pageOf(s.Node, id) },
 	})
 	others := http.NewServeMux()
@@ -123,24 +132,25 @@ func (s *Server) handler() http.Handler {
 			hosts = append(hosts, u.Hostname())
 		}
 	}
-	sites.SetDenyHandler(others) // refuses the request, too, and tells people why
+	// Rejected cross-origin requests go to the fallback handlers, which also reject them but explain why.
+	sites.SetDenyHandler(others)
 	return restrictHosts(requireValidQuery(sites.Handler(mux)), hosts)
 }
 
-// readable refuses requests whose query has errors. Without that, the API would not see the broken
-// parameters, and would list all keys, for example, in place of those with a prefix.
+// requireValidQuery rejects requests with a malformed query string. net/http silently drops malformed parameters,
+// so a request with a badly escaped prefix, for example, would otherwise list all keys.
 func requireValidQuery(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
-			writeError(w, r, err.Error()+": write % as %25, and ; as %3B, in the query", http.StatusBadRequest)
+			writeError(w, r, err.Error()+": escape % as %25 and ; as %3B in the query string", http.StatusBadRequest)
 			return
 		}
 		h.ServeHTTP(w, r)
 	})
 }
 
-// local refuses requests for a host name that is not in hosts. A web page could have pointed it at this
-// machine to read the API with a browser.
+// restrictHosts rejects requests whose Host header is neither an IP address nor listed in hosts. This prevents DNS
+// rebinding, in which a web page points its own host name at this machine to reach the API through a browser.
 func restrictHosts(h http.Handler, hosts []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := r.Host
@@ -149,14 +159,15 @@ func restrictHosts(h http.Handler, hosts []string) http.Handler {
 		}
 		host = strings.ToLower(host)
 		if !slices.Contains(hosts, host) && net.ParseIP(strings.Trim(host, "[]")) == nil {
-			writeError(w, r, "call the control API by an IP address, not as "+host+
-				", or give \"gossipd run\" this name: --trusted-origins http://"+r.Host, http.StatusForbidden)
+			writeError(w, r, "host name "+host+" is not allowed: use an IP address"+
+				", or start \"gossipd run\" with --trusted-origins http://"+r.Host, http.StatusForbidden)
 			return
 		}
 		h.ServeHTTP(w, r)
 	})
 }
 
+// jsonHandler returns a handler that calls f and responds with its result or its error as JSON.
 func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := f(r)
@@ -169,12 +180,12 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		json.NewEncoder(w).Encode(v) // an error means that the client is gone
+		json.NewEncoder(w).Encode(v) // fails only if the client disconnected
 	})
 }
 
-// stream serves what f yields, one JSON object a line, until the client, the node or the program
-// ends.
+// streamHandler returns a handler that streams the values of the sequence returned by f, one JSON object per line,
+// until the sequence ends or the client disconnects.
 func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		seq, err := f(r)
@@ -184,7 +195,7 @@ func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handl
 		}
 		w.Header().Set("Content-Type", "application/x-ndjson")
 		flush := http.NewResponseController(w).Flush
-		if flush() != nil { // the client sees that the watch has begun
+		if flush() != nil { // send the headers now, so that the client knows the watch has started
 			return
 		}
 		for v := range seq {
@@ -195,11 +206,12 @@ func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handl
 	})
 }
 
-// fail answers requests to the API with a failure, and those of browsers with text. So it does the client of
-// commit 6246d848, which prints the body as it is.
+// writeError sends an error response: JSON for API routes, and plain text for other paths. The command-line client
+// of release 2 also gets plain text, because it prints the body verbatim. It is recognized by Go's default
+// User-Agent.
 func writeError(w http.ResponseWriter, r *http.Request, text string, status int) {
-	released := r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
-	if released || !strings.HasPrefix(r.URL.Path, "/v1/") {
+	isOldClient := r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
+	if isOldClient || !strings.HasPrefix(r.URL.Path, "/v1/") {
 		http.Error(w, text, status)
 		return
 	}
@@ -208,17 +220,17 @@ func writeError(w http.ResponseWriter, r *http.Request, text string, status int)
 	json.NewEncoder(w).Encode(api.Failure{Error: text})
 }
 
-// unknown answers requests that the API does not have, and those that a browser sends for a web page of
-// another site.
+// unknownRoute responds to API requests that match no route, and to cross-origin API requests from browsers.
 func unknownRoute(w http.ResponseWriter, r *http.Request) {
 	status := http.StatusMethodNotAllowed
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		status = http.StatusNotFound
 	}
-	writeError(w, r, r.Method+" "+r.URL.Path+" is no request of this API, or comes from the web page of another "+
-		"site: see the table in README.md, and --trusted-origins", status)
+	writeError(w, r, r.Method+" "+r.URL.Path+" is not a route of this API, or is a cross-origin request: "+
+		"see the list of routes in README.md, and --trusted-origins", status)
 }
 
+// statusCode returns the HTTP status code for a handler's error.
 func statusCode(err error) int {
 	switch {
 	case errors.Is(err, gossip.ErrNotFound):
@@ -234,11 +246,11 @@ func statusCode(err error) int {
 	return http.StatusBadRequest
 }
 
-// each yields what show returns for each event, unless it returns false.
-func filterMap[E, T any](events iter.Seq[E], show func(E) (T, bool)) iter.Seq[T] {
+// filterMap returns a sequence of the results of convert, omitting events for which convert returns false.
+func filterMap[E, T any](events iter.Seq[E], convert func(E) (T, bool)) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for e := range events {
-			if v, ok := show(e); ok && !yield(v) {
+			if v, ok := convert(e); ok && !yield(v) {
 				return
 			}
 		}

@@ -19,30 +19,30 @@ import (
 )
 
 var (
-	errNotPersisted = errors.New("this node does not keep the key on disk: nothing was written. " +
-		"Start it with --store and --keep, or write without --stored")
-	errNotStored     = errors.New("the write counts, but is not on disk yet: if this lasts, see the log of gossipd")
-	errNotReplicated = errors.New("the write is not undone, but was not confirmed as requested: " +
-		"see the links in \"gossipd status\"")
-	errDeleted = errors.New("the key was deleted or has expired, and a default does not bring it back: " +
+	errNotPersisted = errors.New("this node does not persist the key: nothing was written. " +
+		"Start the node with --store and --keep, or omit --stored")
+	errNotStored     = errors.New("the write was accepted but is not on disk yet: if this continues, check the daemon's log")
+	errNotReplicated = errors.New("the write was not confirmed as requested, but has not been undone: " +
+		"check the links in \"gossipd status\"")
+	errDeleted = errors.New("the key was recently deleted or has expired, so a default cannot set it: " +
 		"write it without --default")
-	errNotReady = errors.New("this node has not caught up with its network, and may lack keys: " +
+	errNotReady = errors.New("this node has not caught up with the cluster and may be missing keys: " +
 		"try again once \"gossipd check\" succeeds")
-	errDefaultTTL = errors.New("a default stays until somebody writes or deletes the key: leave out its ttl")
+	errDefaultTTL = errors.New("a default value cannot expire: omit the TTL")
 )
 
-// minTimeout leaves the node time to accept a write. A shorter timeout could prevent the write, although
-// it should only limit the wait for acknowledgements.
+// minTimeout is the lower bound for a request's timeout. The timeout is meant to limit only the wait for
+// acknowledgments, but a very short one could expire before the node has even accepted the write.
 const minTimeout = 100 * time.Millisecond
 
-// acks are the acknowledgements that a request waits for.
+// acks describes the acknowledgments that a write request waits for.
 type acks struct {
 	api.Written
-	timeout time.Duration // for all of them together; 0 if there are none
+	timeout time.Duration // total time to wait; 0 if no acknowledgment was requested
 }
 
-// parseAcks reads the parameters stored, replicas and timeout of a write to key, which may be a prefix. The
-// value of stored is a timeout, too. If both are given, the longer one applies.
+// parseAcks parses the "stored", "replicas" and "timeout" query parameters of a write to key, which may be a
+// prefix. The value of "stored" is itself a timeout. If both timeouts are given, the longer one applies.
 func (s *Server) parseAcks(query url.Values, key string) (want acks, err error) {
 	if reserved(key) {
 		return want, errReserved
@@ -69,8 +69,9 @@ func (s *Server) parseAcks(query url.Values, key string) (want acks, err error) 
 	return want, nil
 }
 
-// await calls write, which is Put or Delete, with the options and the timeout for these acknowledgements.
-// Unlike WaitStored, those methods report on one write, so concurrent clients cannot affect each other's result.
+// await calls write, which must call Put or Delete, with the options and timeout for the acknowledgments in want.
+// Unlike WaitStored, those methods report on a single write, so concurrent clients cannot affect each other's
+// result.
 func (s *Server) await(ctx context.Context, want acks, write func(context.Context, *gossip.WriteOptions) error) error {
 	if want.timeout != 0 {
 		var cancel context.CancelFunc
@@ -103,6 +104,7 @@ func (s *Server) write(change func(r *http.Request, key string, want acks) error
 	})
 }
 
+// persists reports whether key matches one of the --keep prefixes.
 func (s *Server) persists(key string) bool {
 	return slices.ContainsFunc(s.Config.KeepInfos, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
@@ -122,13 +124,14 @@ func (s *Server) put(r *http.Request, key string, want acks) error {
 	})
 }
 
-// putDefault sets a key that has no value. It replaces none that this node has not heard of yet.
+// putDefault sets a key only if it has no value. It writes with [api.DefaultVersion], so it also loses to any value
+// that has not reached this node yet.
 func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 	if ttl, err := api.DurationParam(r.URL.Query(), "ttl"); ttl != 0 || err != nil {
 		return errDefaultTTL
 	}
-	// Of two defaults, the first one stays. If the key has a value, writing that value as the default changes
-	// nothing, and waits for its acknowledgements.
+	// An existing value is kept, even if it is itself a default. If the client wants acknowledgments, write the
+	// existing value again as the default: that changes nothing, but waits for them.
 	value, err := s.Node.GetInfo(key)
 	if err == nil && want.timeout == 0 {
 		return nil
@@ -148,31 +151,33 @@ func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 	return err
 }
 
-// add writes an info. Unlike AddInfo, it returns an error if the node is full.
+// add writes an entry. It uses AddInfos because, unlike AddInfo, that returns an error if the node is at capacity.
 func (s *Server) add(ctx context.Context, key string, i gossip.Info) error {
 	err := s.Node.AddInfos(ctx, maps.All(map[string]gossip.Info{key: i}))
-	return withAdvice(cmp.Or(errors.Unwrap(err), err)) // without "1 of 1 infos"
+	return withAdvice(cmp.Or(errors.Unwrap(err), err)) // unwrap to drop the batch summary from the message
 }
 
-// withAdvice adds the relevant flag to the error of a refused write.
+// withAdvice adds the name of the relevant flag to an error about an exceeded limit.
 func withAdvice(err error) error {
 	switch {
 	case errors.Is(err, gossip.ErrLimit):
 		return fmt.Errorf("%w: delete keys, or start all nodes with a larger --max-keys", err)
 	case errors.Is(err, gossip.ErrTooLarge):
-		return fmt.Errorf("%w: write less, or start all nodes with a larger --max-value", err)
+		return fmt.Errorf("%w: use a smaller value, or start all nodes with a larger --max-value", err)
 	}
 	return err
 }
 
-// isUnconfirmed reports whether err is about a write that lacks an acknowledgement, but was not refused.
+// isUnconfirmed reports whether err means that a write was accepted but not acknowledged as requested.
 func isUnconfirmed(err error) bool {
 	return errors.Is(err, errNotStored) || errors.Is(err, errNotReplicated)
 }
 
 func (s *Server) delete(r *http.Request, key string, want acks) error {
 	if _, err := s.Node.GetInfo(key); err != nil {
-		if s.requireCaughtUp() == nil && want.Replicas > 0 { // the client may be retrying a deletion that was not confirmed
+		// The client may be retrying a deletion that was never confirmed. Repeat the deletion, and report the key
+		// as missing only once the replicas have acknowledged it.
+		if s.requireCaughtUp() == nil && want.Replicas > 0 {
 			return cmp.Or(s.remove(r.Context(), key, want), err)
 		}
 		return cmp.Or(s.requireCaughtUp(), err)
@@ -186,9 +191,10 @@ func (s *Server) remove(ctx context.Context, key string, want acks) error {
 	})
 }
 
-var errNoPrefix = errors.New("no prefix: write \"gossipd delete --all\", or ?all=true, to delete all keys")
+var errNoPrefix = errors.New("empty prefix: to delete all keys, use \"gossipd delete --all\" or ?all=true")
 
-// lacks returns errNotReady if the network may have keys that this node has not heard of since its start.
+// requireCaughtUp returns errNotReady if the node has not caught up with the cluster since it started, and so may
+// be missing keys.
 func (s *Server) requireCaughtUp() error {
 	if s.Node.Status().CaughtUp {
 		return nil
@@ -196,11 +202,11 @@ func (s *Server) requireCaughtUp() error {
 	return errNotReady
 }
 
-// deleteBatch is the number of concurrent deletions of deleteAll, which share disk writes and round trips.
+// deleteBatch is how many deletions deleteAll runs concurrently, so that they share disk writes and round trips.
 const deleteBatch = 1024
 
-// deleteAll deletes the keys that begin with a prefix, except those of the network itself. The timeout applies
-// to each batch. After a missing acknowledgement, it deletes the remaining keys without waiting, and then fails.
+// deleteAll deletes all non-reserved keys with a prefix. The request's timeout applies to each batch. If a batch is
+// not acknowledged, deleteAll deletes the remaining keys without waiting and then returns the error.
 func (s *Server) deleteAll(r *http.Request) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	prefix := query.Get("prefix")
@@ -234,11 +240,12 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 		}
 	}
 	if err := s.requireCaughtUp(); err != nil {
-		return nil, fmt.Errorf("%d deleted, and maybe not all: %w", len(keys), err)
+		return nil, fmt.Errorf("deleted %d keys, but there may be more: %w", len(keys), err)
 	}
 	if len(keys) == 0 && want.Written != (api.Written{}) {
-		// The client may be retrying deletions that were not confirmed. Disk and peers confirm the writes of a
-		// node in order, so one more deletion, of a key that matches and does not exist, confirms them all.
+		// The client may be retrying deletions that were never confirmed. The disk and the peers acknowledge a
+		// node's writes in order, so deleting one more key, which matches the prefix but does not exist, confirms
+		// all the earlier deletions.
 		unconfirmed = s.remove(ctx, prefix+"\x00", want)
 	}
 	return api.Deletion{Written: want.Written, Deleted: len(keys)}, unconfirmed
