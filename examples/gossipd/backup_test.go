@@ -12,7 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// TestBackup moves the infos of one cluster to another, and then back into the first one, which has changed.
+// TestBackup exports one cluster and imports the backup into another. It then imports the backup into the first
+// cluster after its keys have changed.
 func TestBackup(t *testing.T) {
 	first, second := startNode(t, gossip.Config{}), startNode(t, gossip.Config{})
 	run := func(api, in, want string, args ...string) string {
@@ -31,7 +32,7 @@ func TestBackup(t *testing.T) {
 	run(first, "", "", "put", "--default", "size", "1")
 	backup := run(first, "", `{"infos":6}`, "export")
 	if strings.Contains(backup, "node:") || strings.ContainsFunc(backup, func(r rune) bool { return r >= 0x80 }) {
-		t.Errorf("gossipd export prints %q, want ASCII without keys of the network", backup)
+		t.Errorf("gossipd export prints %q, want ASCII without reserved keys", backup)
 	}
 	run(first, "", "{\"infos\":1}\n", "export", "col")
 
@@ -61,7 +62,7 @@ func TestBackup(t *testing.T) {
 	run(first, "", "written: 0, newer ones that stayed: 0, deleted since: 0, expired: 1\n", "import", write(t, t.TempDir(), "old", old))
 }
 
-// TestImportDamaged imports what editors, spreadsheets and accidents make of a backup.
+// TestImportDamaged imports backups that have been truncated, or mangled by editors and spreadsheets.
 func TestImportDamaged(t *testing.T) {
 	api := startNode(t, gossip.Config{})
 	const a, b, end = `{"key":"a","text":"\u00fc","written":"2026-01-01T00:00:00Z"}` + "\n", `{"key":"b","text":"2"}` + "\n", `{"infos":2}` + "\n"
@@ -71,25 +72,25 @@ func TestImportDamaged(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, text string
-		err        string // "": all is imported
+		err        string // expected in the error; empty if the import succeeds
 	}{
 		{name: "Windows", text: "\ufeff" + strings.ReplaceAll(a+b+end, "\n", "\r\n")},
 		{name: "UTF-16", text: string(wide)},
 		{name: "empty lines", text: "\n" + a + "\n" + b + end + "\n"},
 		{name: "no last line break", text: strings.TrimSpace(a + b + end)},
 		{name: "two backups", text: a + b + end + a + b + end},
-		{name: "another alphabet", text: a + "{\"key\":\"b\",\"text\":\"\xfc\"}\n" + end, err: "line 2: invalid UTF-8"},
+		{name: "Latin-1", text: a + "{\"key\":\"b\",\"text\":\"\xfc\"}\n" + end, err: "line 2: invalid UTF-8"},
 		{name: "some of its lines", text: a + b},
-		{name: "cut in a line", text: a + b[:10], err: "line 2: incomplete line"},
+		{name: "truncated line", text: a + b[:10], err: "line 2: incomplete line"},
 		{name: "a line is missing", text: a + end, err: "line 2: the trailer lists 2 entries, but found 1"},
 		{name: "an array", text: "[" + a + "," + b + "]", err: "line 1: "},
 		{name: "two in a line", text: strings.TrimSpace(a) + b + end, err: "line 1: unexpected data after the JSON object"},
 		{name: "a spreadsheet", text: `"{""key"":""a"",""text"":""1""}"` + "\n" + b + end, err: "line 1: "},
-		{name: "a misspelt field", text: a + `{"key":"b","text":"2","expire":"2026-01-01T00:00:00Z"}` + "\n" + end, err: `line 2: json: unknown field "expire"`},
-		{name: "another time", text: a + `{"key":"b","text":"2","written":"1/2/2026"}` + "\n" + end, err: "use a time such as 2026-"},
-		{name: "a wrong end", text: a + b + `{"infos":"2"}`, err: "line 3: infos must not be a JSON string"},
+		{name: "a misspelled field", text: a + `{"key":"b","text":"2","expire":"2026-01-01T00:00:00Z"}` + "\n" + end, err: `line 2: json: unknown field "expire"`},
+		{name: "invalid time", text: a + `{"key":"b","text":"2","written":"1/2/2026"}` + "\n" + end, err: "use a time such as 2026-"},
+		{name: "invalid trailer", text: a + b + `{"infos":"2"}`, err: "line 3: infos must not be a JSON string"},
 		{name: "no value", text: a + `{"key":"b"}` + "\n" + end, err: `line 2: exactly one of "text" and "raw_bytes"`},
-		{name: "a key of the network", text: a + `{"key":"node:1","text":"x"}` + "\n" + end, err: "line 2: the key is reserved for internal use"},
+		{name: "a reserved key", text: a + `{"key":"node:1","text":"x"}` + "\n" + end, err: "line 2: the key is reserved for internal use"},
 		{name: "a large value", text: a + `{"key":"b","text":"` + strings.Repeat("x", 1<<20+1) + "\"}\n" + end, err: "line 2: "},
 		{name: "no backup", text: strings.Repeat("x\n", 1000), err: "line 10: "},
 		{name: "nothing", err: "nothing to import"},
@@ -110,8 +111,8 @@ func TestImportDamaged(t *testing.T) {
 	}
 }
 
-// TestImportAfterDelete restores a part of a backup after a wrong delete. The command says how, and whether
-// the backup may have been cut.
+// TestImportAfterDelete restores part of a backup after an accidental deletion. It checks that import suggests
+// --undelete, and warns about a missing trailer.
 func TestImportAfterDelete(t *testing.T) {
 	api := startNode(t, gossip.Config{})
 	run := func(in string, args ...string) (out, notes string) {
@@ -148,8 +149,8 @@ func TestImportAfterDelete(t *testing.T) {
 	}
 }
 
-// TestImportOldBackup imports keys that were perhaps deleted so long ago that no node remembers it. The
-// command says so, unless the cluster is new.
+// TestImportOldBackup imports keys that are older than --tombstone-ttl. Import must warn that they may have been
+// deleted on purpose, unless the cluster is empty.
 func TestImportOldBackup(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
@@ -159,14 +160,15 @@ func TestImportOldBackup(t *testing.T) {
 {"key":"young-%[1]d","text":"x","written":%q}
 {"infos":2}`, key, time.Now().Add(-time.Hour).Format(time.RFC3339))
 		const forgotten = "Restored 1 old keys"
-		out, code := p.ask("import", write(t, t.TempDir(), "backup", lines))
+		out, code := p.run("import", write(t, t.TempDir(), "backup", lines))
 		if code != 0 || strings.Contains(out, forgotten) != want {
 			t.Errorf("import %d prints %q, exit status %d; want %q in it: %t", key, out, code, forgotten, want)
 		}
 	}
 }
 
-// TestImportTwoBackupsAfterDelete brings a key back from two backups. The value of the later one counts.
+// TestImportTwoBackupsAfterDelete restores a deleted key from two concatenated backups. The newer value must win in
+// either order.
 func TestImportTwoBackupsAfterDelete(t *testing.T) {
 	api := startNode(t, gossip.Config{})
 	const monday, tuesday = `{"key":"k","text":"mon","written":"2026-01-05T00:00:00Z"}`, `{"key":"k","text":"tue","written":"2026-01-06T00:00:00Z"}`
@@ -182,9 +184,9 @@ func TestImportTwoBackupsAfterDelete(t *testing.T) {
 	}
 }
 
-// TestNodeThatIsNotReady asks a node that has not found its network, and so may lack keys, what depends on
-// them.
-func TestNodeThatIsNotReady(t *testing.T) {
+// TestCommandsBeforeCatchUp checks that commands which need the complete set of keys fail on a node that has not
+// caught up with the cluster.
+func TestCommandsBeforeCatchUp(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", hosts[1]+":0") // a seed that never responds
 	if err != nil {
@@ -203,7 +205,7 @@ func TestNodeThatIsNotReady(t *testing.T) {
 		{"delete --prefix job:", "deleted 1 keys, but there may be more: "},
 		{"unbar b", "may be missing keys"},
 	} {
-		if out, code := p.ask(strings.Fields(c.args)...); code != 1 || !strings.Contains(out, c.want) {
+		if out, code := p.run(strings.Fields(c.args)...); code != 1 || !strings.Contains(out, c.want) {
 			t.Errorf("gossipd %s: exit status %d, %q, want 1 and %q", c.args, code, out, c.want)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// contents returns the names and times of the files in a folder.
+// contents returns the names and modification times of the files in dir.
 func contents(t *testing.T, dir string) string {
 	t.Helper()
 	files, err := os.ReadDir(dir)
@@ -26,7 +26,7 @@ func contents(t *testing.T, dir string) string {
 	return all.String()
 }
 
-// TestCheck checks the settings of a node while it runs, and after it was killed.
+// TestCheck runs "gossipd run --check" before, during and after a node's run. The check must not touch the store.
 func TestCheck(t *testing.T) {
 	t.Parallel()
 	address, store := hosts[0]+":"+freePort(t), filepath.Join(t.TempDir(), "store")
@@ -41,7 +41,7 @@ func TestCheck(t *testing.T) {
 	p.want("", "put", "--stored", "config:color", "red")
 	p.want(want, append([]string{"run"}, check...)...)
 	p.want("red", "get", "config:color")
-	p.end(os.Kill)
+	p.stop(os.Kill)
 	before := contents(t, store)
 	p.want(want, append([]string{"run"}, check...)...)
 	if after := contents(t, store); after != before {
@@ -49,7 +49,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestCheckErrors has a check find all that is wrong, each in a line with what to do.
+// TestCheckErrors checks that --check reports every problem, each on its own line and with a remedy.
 func TestCheckErrors(t *testing.T) {
 	dir := t.TempDir()
 	certify(t, dir, "node.test")
@@ -93,7 +93,7 @@ func TestCheckErrors(t *testing.T) {
 	}
 }
 
-// TestCheckVerdict checks settings that a start accepts, warns of, or refuses.
+// TestCheckVerdict checks the result of --check for valid, questionable and invalid settings.
 func TestCheckVerdict(t *testing.T) {
 	dir := t.TempDir()
 	const well, warned, twice = "Configuration OK: would start", "Configuration has warnings: would start", " use the same port"
@@ -116,8 +116,8 @@ func TestCheckVerdict(t *testing.T) {
 	}
 }
 
-// TestCheckCertificate has "gossipd run --check" find out whether other nodes would accept a certificate for
-// node.test, by the address and name of this node.
+// TestCheckCertificate checks that --check predicts whether other nodes would accept a certificate for node.test,
+// given this node's address and name.
 func TestCheckCertificate(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	certify(t, dir, "node.test")
@@ -134,12 +134,12 @@ func TestCheckCertificate(t *testing.T) {
 		_, err := gossipd(t, "unix:"+dir+"/api", "", append([]string{"run", "--check", "--cluster=demo", "--name=a",
 			"--tls-ca=" + c.ca + "/ca.pem", "--tls-cert=" + dir + "/node.pem", "--tls-key=" + dir + "/node.key"}, strings.Fields(c.args)...)...)
 		if text := errorText(err); !strings.Contains(text, c.want) || (err == nil) != (c.want == "") {
-			t.Errorf("%s with the authority in %s: error %q, want %q", c.args, c.ca, text, c.want)
+			t.Errorf("%s with the CA in %s: error %q, want %q", c.args, c.ca, text, c.want)
 		}
 	}
 }
 
-// TestWrongCertificateIsLogged starts a node whose certificate names another host, and looks for the warning.
+// TestWrongCertificateIsLogged checks that a node logs a warning if its certificate is for another host.
 func TestWrongCertificateIsLogged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -149,21 +149,22 @@ func TestWrongCertificateIsLogged(t *testing.T) {
 			"--tls-ca="+dir+"/ca.pem", "--tls-cert="+dir+"/node.pem", "--tls-key="+dir+"/node.key")
 		p.start()
 		p.want("ready", "check", "--wait=1m")
-		p.end(syscall.SIGTERM)
+		p.stop(syscall.SIGTERM)
 		if log := p.logs.text.String(); strings.Contains(log, "other nodes would reject this node") != warns {
 			t.Errorf("with --tls-server-name=%s, the log is %s, want a warning: %t", serverName, log, warns)
 		}
 	}
 }
 
-// TestNameServer has a node look for others by a name that its --dns-server does not know.
-func TestNameServer(t *testing.T) {
+// TestLookupErrorNamesDNSServer checks that a failed seed lookup names the server given by --dns-server.
+func TestLookupErrorNamesDNSServer(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
-	server := nameServer(t, nil)
+	server := dnsServer(t, nil)
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--seeds=srv=_gossip._tcp.nix.test", "--dns-server="+server)
 	p.start()
 	want := "on " + server + ": no such host"
-	if out, _ := p.ask("check", "--wait=1s"); !strings.Contains(out, want) {
+	if out, _ := p.run("check", "--wait=1s"); !strings.Contains(out, want) {
 		t.Errorf("check prints %q, want %q", out, want)
 	}
 }

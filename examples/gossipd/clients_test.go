@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// TestClients runs the clients in other languages, which need Python, curl and jq: one against the Unix socket
-// of a node, one against the port of another.
+// TestClients runs the sample clients, which need Python, curl and jq. The shell client uses one node's Unix
+// socket, and the Python client uses another node's TCP port.
 func TestClients(t *testing.T) {
 	a := newProcess(t, "a", "--cluster=demo", "--name=a", "--listen="+hosts[0]+":"+freePort(t))
 	a.start()
@@ -48,10 +48,10 @@ func TestClients(t *testing.T) {
 	lines, service := readLines(t, clientOf(t, b, "python3", "clients/service.py", "shop", "bücher:9000"))
 	lines(`config: {"config:color": "@red & 50% blue\n"}`)
 	changes("added service:shop:bücher:9000 bücher:9000")
-	if code := b.end(os.Kill); code != -1 {
+	if code := b.stop(os.Kill); code != -1 {
 		t.Fatalf("b has ended with status %d before it was killed", code)
 	}
-	a.want("", "delete", "config:color") // b hears of it before the service does
+	a.want("", "delete", "config:color") // b receives the deletion before the service reconnects
 	b.start()
 	lines(`config: {}`)
 	a.want("", "put", "service:shop:x", "y")
@@ -60,9 +60,9 @@ func TestClients(t *testing.T) {
 	changes("deleted service:shop:bücher:9000")
 }
 
-// TestClientsShowNoOldValue has a key change while service.py connects: the watch begins before the
-// change, and the list comes behind it.
-func TestClientsShowNoOldValue(t *testing.T) {
+// TestClientsSkipStaleValue changes a key while service.py connects, after its watch has started but before it
+// lists the keys. The service must not report the stale value from the watch.
+func TestClientsSkipStaleValue(t *testing.T) {
 	var lists atomic.Int32
 	gossipd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch isConfig := r.FormValue("prefix") == "config:"; {
@@ -91,8 +91,8 @@ func TestClientsShowNoOldValue(t *testing.T) {
 	}
 }
 
-// clientOf returns a client of a node in another language, which is not started yet. It is killed at the end of
-// the test, or after two minutes.
+// clientOf returns an unstarted command that runs a sample client against p. The command is killed when the test
+// ends, or after two minutes.
 func clientOf(t *testing.T, p *process, name string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -101,7 +101,7 @@ func clientOf(t *testing.T, p *process, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// readLines starts a command. The function that it returns reads lines up to one that begins with prefix.
+// readLines starts cmd and returns a function that reads its output until a line starts with prefix.
 func readLines(t *testing.T, cmd *exec.Cmd) (until func(prefix string) string, _ *exec.Cmd) {
 	t.Helper()
 	cmd.Stderr = os.Stderr
@@ -123,7 +123,7 @@ func readLines(t *testing.T, cmd *exec.Cmd) (until func(prefix string) string, _
 				return lines.Text()
 			}
 		}
-		t.Fatalf("%s ends without a line %q: it has printed %q", cmd, prefix, read)
+		t.Fatalf("%s exited without printing a line that starts with %q: it has printed %q", cmd, prefix, read)
 		return ""
 	}, cmd
 }

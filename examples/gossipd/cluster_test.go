@@ -13,11 +13,12 @@ import (
 	"time"
 )
 
-// TestProcesses runs three processes behind one DNS name, kills one, and restarts all.
-func TestProcesses(t *testing.T) {
+// TestThreeNodeCluster runs three processes behind one DNS name, kills one, and restarts all.
+func TestThreeNodeCluster(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
-	names := nameServer(t, map[string][]string{"gossip.test": hosts[:]})
+	names := dnsServer(t, map[string][]string{"gossip.test": hosts[:]})
 	var nodes []*process
 	for i, name := range []string{"a", "b", "c"} {
 		nodes = append(nodes, newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+hosts[i]+":"+port,
@@ -26,7 +27,7 @@ func TestProcesses(t *testing.T) {
 	a, b, c := nodes[0], nodes[1], nodes[2]
 
 	a.start()
-	if out, code := a.ask("check", "--wait=300ms"); code != 1 || !strings.Contains(out, "not ready: ") {
+	if out, code := a.run("check", "--wait=300ms"); code != 1 || !strings.Contains(out, "not ready: ") {
 		t.Errorf("check without the others: exit status %d, %q, want 1 and the reason", code, out)
 	}
 	b.start()
@@ -39,17 +40,17 @@ func TestProcesses(t *testing.T) {
 
 	events := a.follow("members", "--watch")
 	events("joined c")
-	c.end(os.Kill)
+	c.stop(os.Kill)
 	events("suspected c")
-	if out, _ := a.ask("members"); !strings.Contains(out, "suspect") && !strings.Contains(out, "failed") {
+	if out, _ := a.run("members"); !strings.Contains(out, "suspect") && !strings.Contains(out, "failed") {
 		t.Errorf("members prints %q after c was killed", out)
 	}
-	if out, code := c.ask("check"); code != 1 {
+	if out, code := c.run("check"); code != 1 {
 		t.Errorf("check of a killed process: exit status %d, %q, want 1", code, out)
 	}
 
 	for _, p := range []*process{a, b} {
-		if code := p.end(syscall.SIGTERM); code != 0 {
+		if code := p.stop(syscall.SIGTERM); code != 0 {
 			t.Errorf("exit status of %s after SIGTERM is %d, want 0", p.name, code)
 		}
 		if !strings.Contains(p.logs.text.String(), `msg="node stopped"`) {
@@ -59,8 +60,8 @@ func TestProcesses(t *testing.T) {
 	for _, p := range nodes {
 		p.start()
 	}
-	for _, p := range []*process{a, b} { // c was killed, perhaps before it had stored anything
-		p.want("red", "get", "config:color") // the first answer has what was stored
+	for _, p := range []*process{a, b} { // skip c, which may have been killed before it persisted anything
+		p.want("red", "get", "config:color") // even the first response includes the persisted keys
 	}
 	for _, p := range nodes {
 		p.want("ready", "check", "--wait=30s")
@@ -68,8 +69,9 @@ func TestProcesses(t *testing.T) {
 	}
 }
 
-// TestBar bars a node, which stays out after a restart of all until somebody lets it in again.
+// TestBar checks that a banned node stays out of the cluster, even after all nodes restart, until it is unbanned.
 func TestBar(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
 	var nodes []*process
@@ -88,17 +90,17 @@ func TestBar(t *testing.T) {
 		t.Helper()
 		c.cmd.Wait()
 		if code := c.cmd.ProcessState.ExitCode(); code != 78 {
-			t.Errorf("exit status of a barred node is %d, want 78, with which systemd leaves it", code)
+			t.Errorf("exit status of a barred node is %d, want 78, so that systemd does not restart it", code)
 		}
 		if log := c.logs.text.String(); !strings.Contains(log, "gossipd unbar c") {
-			t.Errorf("a barred node logs %q, want the command that lets it in", log)
+			t.Errorf("a barred node logs %q, want the command that lifts the ban", log)
 		}
 		c.logs.text.Reset()
 	}
 
-	a.want("is not a current member", "bar", "d", "misspelt")
+	a.want("is not a current member", "bar", "d", "misspelled")
 	for _, args := range [][]string{{"bar", "", "unset"}, {"unbar", ""}, {"forget", ""}} {
-		if out, code := a.ask(args...); code != 1 || !strings.Contains(out, "no node specified: provide its name or ID") {
+		if out, code := a.run(args...); code != 1 || !strings.Contains(out, "no node specified: provide its name or ID") {
 			t.Errorf("gossipd %q: exit status %d, %q, want 1 and the reason", args, code, out)
 		}
 	}
@@ -108,7 +110,7 @@ func TestBar(t *testing.T) {
 	a.want(why, "list", "--json", "barred:")
 	a.want("barred", "members")
 	for _, p := range []*process{a, b} {
-		p.end(syscall.SIGTERM)
+		p.stop(syscall.SIGTERM)
 	}
 	for _, p := range nodes {
 		p.start()
@@ -117,7 +119,7 @@ func TestBar(t *testing.T) {
 
 	a.want("ready", "check", "--wait=30s")
 	a.want("", "unbar", "c")
-	if out, code := a.ask("unbar", "c"); code != 1 || !strings.Contains(out, "not banned") {
+	if out, code := a.run("unbar", "c"); code != 1 || !strings.Contains(out, "not banned") {
 		t.Errorf("unbar of a node that is not barred: exit status %d, %q, want 1 and the reason", code, out)
 	}
 	c.start()
@@ -125,7 +127,7 @@ func TestBar(t *testing.T) {
 	c.want("", "bar", "c", "sold")
 }
 
-// TestMetricsPort reads the metrics at an address that has nothing else.
+// TestMetricsPort checks that the --metrics address serves the metrics but not the control API or the status page.
 func TestMetricsPort(t *testing.T) {
 	t.Parallel()
 	port := freePort(t)
@@ -155,9 +157,10 @@ func TestMetricsPort(t *testing.T) {
 	p.want("version   ", "status")
 }
 
-// TestLeaveAndForget ends nodes by SIGTERM, "gossipd leave" and SIGKILL. Another node lists the first two as
-// left, and the last one as failed until "gossipd forget".
+// TestLeaveAndForget stops nodes with SIGTERM, "gossipd leave" and SIGKILL. A peer must list the node as left in
+// the first two cases, and in the last as failed until "gossipd forget" is run.
 func TestLeaveAndForget(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
 	var nodes []*process
@@ -171,7 +174,7 @@ func TestLeaveAndForget(t *testing.T) {
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	watch := b.follow("members", "--watch")
 	watch("joined c ")
-	if code := c.end(syscall.SIGTERM); code != 0 {
+	if code := c.stop(syscall.SIGTERM); code != 0 {
 		t.Errorf("exit status %d after SIGTERM, want 0", code)
 	}
 	watch("left c ")
@@ -189,23 +192,24 @@ func TestLeaveAndForget(t *testing.T) {
 	watch("left c ")
 
 	for node, want := range map[string]string{"a": "a is alive", "d": "no member has this name or ID"} {
-		if out, code := b.ask("forget", node); code != 1 || !strings.Contains(out, want) {
+		if out, code := b.run("forget", node); code != 1 || !strings.Contains(out, want) {
 			t.Errorf("gossipd forget %s: exit status %d, %q, want 1 and %q", node, code, out, want)
 		}
 	}
-	a.end(os.Kill)
+	a.stop(os.Kill)
 	watch("failed a ")
 	b.want("", "forget", "a")
 	watch("forgotten a ")
 	b.want("c has left and will be removed from the member list within ", "forget", "c")
 }
 
-// TestAllStopAtOnce stops all nodes at once. When two of them start again, their name server does not know the
-// others any more. They find each other, and have the settings.
-func TestAllStopAtOnce(t *testing.T) {
+// TestFullClusterRestart stops all nodes concurrently and restarts two of them with a DNS server that no longer resolves
+// their seeds. They must still find each other and have all persisted keys.
+func TestFullClusterRestart(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
-	names := nameServer(t, map[string][]string{"gossip.example": hosts[:]})
+	names := dnsServer(t, map[string][]string{"gossip.example": hosts[:]})
 	var nodes []*process
 	for i, name := range []string{"a", "b", "c"} {
 		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+hosts[i]+":"+port,
@@ -220,12 +224,12 @@ func TestAllStopAtOnce(t *testing.T) {
 	}
 	var stopping sync.WaitGroup
 	for _, p := range nodes {
-		stopping.Go(func() { p.end(syscall.SIGTERM) })
+		stopping.Go(func() { p.stop(syscall.SIGTERM) })
 	}
 	stopping.Wait()
 	b, c := nodes[1], nodes[2]
 	for _, p := range []*process{b, c} {
-		p.args = append(p.args, "--dns-server="+nameServer(t, nil))
+		p.args = append(p.args, "--dns-server="+dnsServer(t, nil))
 		p.start()
 	}
 	b.follow("members", "--watch")("joined c ")
@@ -237,8 +241,8 @@ func TestAllStopAtOnce(t *testing.T) {
 	}
 }
 
-// TestPageLinks opens the live page of a node. It has a link to that of another one, unless browsers cannot
-// reach it.
+// TestPageLinks checks that a node's status page links to the pages of other nodes, but only to those that a
+// browser can reach.
 func TestPageLinks(t *testing.T) {
 	t.Parallel()
 	seed, page := hosts[0]+":"+freePort(t), hosts[1]+":"+freePort(t)
@@ -255,7 +259,7 @@ func TestPageLinks(t *testing.T) {
 	}
 	const link = `" aria-label="Page of `
 	want := `href="http://` + strings.TrimPrefix(b.api, "--api=") + "/" + link + "b"
-	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) { // b's descriptor comes a moment later
+	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) { // poll until b's descriptor arrives
 		text := get(t, "http://"+page+"/")
 		if strings.Contains(text, want) && strings.Count(text, link) == 1 {
 			return

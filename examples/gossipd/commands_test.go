@@ -17,8 +17,8 @@ func TestCommands(t *testing.T) {
 	for _, c := range []struct {
 		args string
 		in   string
-		want string // in the output
-		err  string // in the error
+		want string // expected substring of the output
+		err  string // expected substring of the error
 	}{
 		{args: "check --wait 10s", want: "ready\n"},
 		{args: "check --json", want: `"ready":true`},
@@ -97,9 +97,9 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-// TestOutputError prints to a file that takes nothing, like one on a full disk.
+// TestOutputError checks that a command fails if it cannot write its output, as on a full disk.
 func TestOutputError(t *testing.T) {
-	out, err := os.Open(write(t, t.TempDir(), "out", "")) // for reading only
+	out, err := os.Open(write(t, t.TempDir(), "out", "")) // read-only, so that writes fail
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestOutputError(t *testing.T) {
 	}
 }
 
-// TestPages reads what people and Prometheus look at.
+// TestPages fetches the status page, its JSON form and the metrics.
 func TestPages(t *testing.T) {
 	api := startNode(t, gossip.Config{})
 	if _, err := gossipd(t, api, "", "check", "--wait", "10s"); err != nil {
@@ -130,15 +130,15 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestPutMissingFile gives put the names of files that are not there. A path is an error, and the key keeps
-// its value. Other texts are values, as in old scripts.
+// TestPutMissingFile passes @NAME to put when no such file exists. If NAME looks like a path, put must fail and
+// leave the key unchanged. Otherwise it stores the text literally, as older scripts expect.
 func TestPutMissingFile(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
 	p.start()
 	p.want("", "put", "cert", "good")
 	for _, path := range []string{t.TempDir() + "/cert", "cert.pem", "../node"} {
-		out, code := p.ask("put", "cert", "@"+path)
+		out, code := p.run("put", "cert", "@"+path)
 		if code != 1 || !strings.Contains(out, "no such file") || !strings.Contains(out, `pipe it to "gossipd put KEY -"`) {
 			t.Errorf("put cert @%s: exit status %d, %q, want 1 and how to write the text itself", path, code, out)
 		}
@@ -150,7 +150,7 @@ func TestPutMissingFile(t *testing.T) {
 	}
 }
 
-// TestClosedPipe prints to a program that has ended, as head does. Commands end without a word, as others do.
+// TestClosedPipe checks that commands exit silently when their output pipe is closed, as in "gossipd list | head".
 func TestClosedPipe(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
@@ -167,13 +167,13 @@ func TestClosedPipe(t *testing.T) {
 		cmd.Run()
 		w.Close()
 		if cmd.ProcessState.Success() || text.Len() > 0 {
-			t.Errorf("gossipd %s to a closed pipe: %v, %q, want a failure without a word", args, cmd.ProcessState, &text)
+			t.Errorf("gossipd %s to a closed pipe: %v, %q, want a silent failure", args, cmd.ProcessState, &text)
 		}
 	}
 }
 
-// TestExactID reads the ID of a node as text, in all objects that have one.
-func TestExactID(t *testing.T) {
+// TestNodeIDAsString checks that every JSON object with a node ID also has the exact ID as a string.
+func TestNodeIDAsString(t *testing.T) {
 	api := startNode(t, gossip.Config{NodeID: 1<<63 + 1})
 	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
 		t.Fatal(err)

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// TestServerErrors has the control API run out of files. What net/http says about that is in the log, as the
-// log wants it.
-func TestServerErrors(t *testing.T) {
+// TestHTTPServerErrorsAreLogged makes the control API run out of file descriptors. The error that net/http logs must appear in
+// the daemon's log, in the configured format.
+func TestHTTPServerErrorsAreLogged(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--log-format=json")
 	node := command(t, p.args...)
@@ -45,19 +45,19 @@ func TestServerErrors(t *testing.T) {
 	}
 }
 
-// TestNobodyReadsTheLog runs a node that logs to a full pipe, and one that logs to a pipe without a reader.
-// Both take a write, and end at SIGTERM.
-func TestNobodyReadsTheLog(t *testing.T) {
+// TestBlockedLogDoesNotStallNode runs a node that logs to a full pipe, and one that logs to a pipe without a reader. Both
+// must accept a write and exit cleanly on SIGTERM.
+func TestBlockedLogDoesNotStallNode(t *testing.T) {
 	t.Parallel()
-	for _, goes := range []bool{false, true} {
-		t.Run(fmt.Sprintf("goes=%t", goes), func(t *testing.T) {
+	for _, readerExits := range []bool{false, true} {
+		t.Run(fmt.Sprintf("readerExits=%t", readerExits), func(t *testing.T) {
 			t.Parallel()
 			r, w, err := os.Pipe()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer r.Close()
-			if goes {
+			if readerExits {
 				r.Close()
 			} else {
 				for w.SetWriteDeadline(time.Now().Add(50*time.Millisecond)) == nil && err == nil {
@@ -73,7 +73,7 @@ func TestNobodyReadsTheLog(t *testing.T) {
 			w.Close()
 			p.want("ready", "check", "--wait=1m")
 			p.want("", "put", "color", "red")
-			if code := p.end(syscall.SIGTERM); code != 0 {
+			if code := p.stop(syscall.SIGTERM); code != 0 {
 				t.Errorf("exit status %d after SIGTERM, want 0", code)
 			}
 		})

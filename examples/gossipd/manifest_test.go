@@ -13,9 +13,10 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// TestKubernetes runs the pods of both manifests behind the DNS names that Kubernetes gives them.
-// That of the headless service has the addresses of all pods.
+// TestKubernetes runs the pods of both StatefulSet manifests as local processes, with the DNS records that
+// Kubernetes would create. The name of the headless service resolves to all pods.
 func TestKubernetes(t *testing.T) {
+	skipIfShort(t)
 	for _, file := range []string{"kubernetes.yaml", "kubernetes-tls.yaml"} {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
@@ -47,8 +48,8 @@ func TestKubernetes(t *testing.T) {
 				{"name of the port for metrics", text(container, "ports.1.name"), "metrics"},
 				{"port of the readiness probe", text(container, "readinessProbe.httpGet.port"), "metrics"},
 				{"port of the liveness probe", text(container, "livenessProbe.httpGet.port"), "metrics"},
-				{"folder of the volume", text(container, "volumeMounts.0.mountPath"), "/data"},
-				{"folder of the control API", text(container, "volumeMounts.1.mountPath"), "/tmp"},
+				{"directory of the volume", text(container, "volumeMounts.0.mountPath"), "/data"},
+				{"directory of the control API", text(container, "volumeMounts.1.mountPath"), "/tmp"},
 			} {
 				if c.got != c.want {
 					t.Errorf("%s is %s, want %s", c.name, c.got, c.want)
@@ -70,7 +71,7 @@ func TestKubernetes(t *testing.T) {
 					p.args[n] = here.Replace(arg)
 				}
 			}
-			meet(t, nodes, "gossipd", "check")
+			formCluster(t, nodes, "gossipd", "check")
 			for _, host := range hosts {
 				for _, probe := range []string{"readinessProbe", "livenessProbe"} {
 					resp, err := http.Get("http://" + host + ":" + metrics + text(container, probe+".httpGet.path"))
@@ -87,7 +88,7 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// makeSecret returns a folder with the files of the secret gossipd-tls. The certificate is valid for name.
+// makeSecret returns a directory with the files of the gossipd-tls secret. The certificate is valid for name.
 func makeSecret(t *testing.T, name string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -100,10 +101,10 @@ func makeSecret(t *testing.T, name string) string {
 	return dir
 }
 
-// TestKubernetesSidecar runs the sidecar containers of three pods as one cluster, and checks that they have
-// the name and seeds of the cluster in kubernetes.yaml. They have the flags for TLS of kubernetes-tls.yaml,
-// too.
+// TestKubernetesSidecar runs the sidecar containers of three pods as one cluster, with the TLS flags from
+// kubernetes-tls.yaml. It also checks that their cluster name and seeds match kubernetes.yaml.
 func TestKubernetesSidecar(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port, metrics := freePort(t), freePort(t)
 	var deployment any
@@ -131,7 +132,7 @@ func TestKubernetesSidecar(t *testing.T) {
 	for i, p := range nodes {
 		p.args = append(p.args, "--metrics="+hosts[i]+":"+metrics)
 	}
-	meet(t, nodes, "gossipd", "check")
+	formCluster(t, nodes, "gossipd", "check")
 	resp, err := http.Get("http://" + hosts[0] + ":" + text(sidecar, "startupProbe.httpGet.port") + text(sidecar, "startupProbe.httpGet.path"))
 	if err != nil {
 		t.Fatal(err)
@@ -142,8 +143,8 @@ func TestKubernetesSidecar(t *testing.T) {
 	}
 }
 
-// TestSameManifests checks that kubernetes-tls.yaml only adds lines to kubernetes.yaml.
-func TestSameManifests(t *testing.T) {
+// TestTLSManifestExtendsPlainManifest checks that kubernetes-tls.yaml only adds lines to kubernetes.yaml.
+func TestTLSManifestExtendsPlainManifest(t *testing.T) {
 	rest := strings.SplitAfter(sample(t, "kubernetes-tls.yaml", "7946"), "\n")
 	for line := range strings.Lines(sample(t, "kubernetes.yaml", "7946")) {
 		if strings.HasPrefix(line, "#") {
@@ -151,15 +152,16 @@ func TestSameManifests(t *testing.T) {
 		}
 		i := slices.Index(rest, line)
 		if i < 0 {
-			t.Fatalf("kubernetes-tls.yaml lacks this line of kubernetes.yaml, or has it elsewhere: %s", line)
+			t.Fatalf("this line of kubernetes.yaml is missing or out of order in kubernetes-tls.yaml: %s", line)
 		}
 		rest = rest[i+1:]
 	}
 }
 
-// TestCompose runs the services of compose.yaml behind the DNS names that Compose gives them: a
-// service has its own, and all of them share an alias.
+// TestCompose runs the services of compose.yaml as local processes, with the DNS records that Compose would create:
+// one name per service, and an alias that they all share.
 func TestCompose(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
 	var file any
@@ -182,17 +184,17 @@ func TestCompose(t *testing.T) {
 		}
 	}
 	nodes := runManifest(t, port, records, names, strings.Fields(text(service, "command")))
-	meet(t, nodes, words(service, "healthcheck.test")[1:]...)
+	formCluster(t, nodes, words(service, "healthcheck.test")[1:]...)
 }
 
-// runManifest prepares a "gossipd run" for each host, with the args of a manifest. Flags give each
-// node the name, address and store that its container would have.
+// runManifest prepares a "gossipd run" process for each name, with the arguments from a manifest. Extra flags give
+// each node the name, address and store that its container would have.
 func runManifest(t *testing.T, port string, records map[string][]string, names, args []string) (nodes []*process) {
 	t.Helper()
 	if args[0] != "run" {
 		t.Fatalf("the manifest runs gossipd %q", args)
 	}
-	server := nameServer(t, records)
+	server := dnsServer(t, records)
 	for i, name := range names {
 		nodes = append(nodes, newProcess(t, name, append(args[1:len(args):len(args)], "--name="+name, "--listen="+hosts[i]+":"+port,
 			"--store="+filepath.Join(t.TempDir(), "store"), "--dns-server="+server)...))
@@ -200,8 +202,8 @@ func runManifest(t *testing.T, port string, records map[string][]string, names, 
 	return nodes
 }
 
-// meet starts nodes, runs their readiness probe, and checks that they are one network.
-func meet(t *testing.T, nodes []*process, probe ...string) {
+// formCluster starts nodes, runs their readiness probe, and checks that a write reaches all of them.
+func formCluster(t *testing.T, nodes []*process, probe ...string) {
 	t.Helper()
 	for _, p := range nodes {
 		p.start()
@@ -215,7 +217,7 @@ func meet(t *testing.T, nodes []*process, probe ...string) {
 	}
 }
 
-// sample reads a file of this folder, with another port in place of 7946.
+// sample returns the contents of a file in this directory, with port substituted for 7946.
 func sample(t *testing.T, name, port string) string {
 	t.Helper()
 	text, err := os.ReadFile(name)
@@ -225,7 +227,7 @@ func sample(t *testing.T, name, port string) string {
 	return strings.ReplaceAll(string(text), "7946", port)
 }
 
-// at returns the part of a YAML document at a path such as "spec.ports.0", nil if there is none.
+// at returns the part of a YAML document at a path such as "spec.ports.0", or nil if it does not exist.
 func at(doc any, path string) any {
 	for key := range strings.SplitSeq(path, ".") {
 		if items, ok := doc.([]any); ok {

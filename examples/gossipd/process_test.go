@@ -36,8 +36,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// TestMain builds gossipd for the tests that run it as a process, with the race detector if these
-// tests have it.
+// TestMain builds the gossipd binary for the tests that run it as a process. It enables the race detector if the
+// tests themselves use it.
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "gossipd")
 	if err != nil {
@@ -59,28 +59,36 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// process is a gossipd node in a process of its own.
+// skipIfShort skips a slow test in short mode.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("skipping in short mode: runs many child processes or waits for real timers")
+	}
+}
+
+// A process is a gossipd node that runs as a child process.
 type process struct {
 	t    *testing.T
 	name string
-	args []string // of "gossipd run"
-	env  []string // added to that of the tests
-	api  string   // address of its control API
+	args []string // command-line arguments, starting with "run"
+	env  []string // extra environment variables
+	api  string   // the --api flag, including its value
 
-	binary string // "": the one of TestMain
+	binary string // path of the executable; empty for the one that TestMain built
 	cmd    *exec.Cmd
-	logs   logs // may be read once cmd has ended
+	logs   logs // safe to read only after cmd has exited
 }
 
-// logs are the lines that a process has logged.
+// logs collects the log output of a process.
 type logs struct {
 	text  bytes.Buffer
-	begun chan struct{} // closed at the next line that is no warning; nil: closed already
+	begun chan struct{} // closed and set to nil at the first line that is not a warning
 }
 
 func (l *logs) Write(text []byte) (int, error) {
 	for line := range bytes.Lines(text) {
-		if l.begun != nil && !bytes.Contains(line, []byte("WARN")) { // those are about settings, before anything starts
+		if l.begun != nil && !bytes.Contains(line, []byte("WARN")) { // warnings about settings come before the API is listening
 			close(l.begun)
 			l.begun = nil
 		}
@@ -88,13 +96,13 @@ func (l *logs) Write(text []byte) (int, error) {
 	return l.text.Write(text)
 }
 
-// newProcess returns a process that is not started yet. If the test fails, it shows the log.
+// newProcess returns a process that has not been started. If the test fails, the process's log is printed.
 func newProcess(t *testing.T, name string, args ...string) *process {
 	p := &process{t: t, name: name, api: "--api=unix:" + filepath.Join(t.TempDir(), "api")}
 	p.args = append(append([]string{"run"}, args...), p.api)
 	t.Cleanup(func() {
 		if p.cmd != nil {
-			p.end(os.Kill)
+			p.stop(os.Kill)
 		}
 		if t.Failed() {
 			t.Logf("log of %s:\n%s", name, &p.logs.text)
@@ -103,8 +111,8 @@ func newProcess(t *testing.T, name string, args ...string) *process {
 	return p
 }
 
-// start starts the process, for the first time or again, and waits until its control API is there:
-// that listens before the process logs more than warnings.
+// start starts or restarts the process. It waits for the first log line that is not a warning, by which time the
+// control API is listening.
 func (p *process) start() {
 	p.t.Helper()
 	begun := make(chan struct{})
@@ -119,32 +127,31 @@ func (p *process) start() {
 	<-begun
 }
 
-// end sends the process a signal, waits for it and returns its exit status, which is -1 if the
-// signal has killed it.
-func (p *process) end(s os.Signal) int {
+// stop sends the process a signal, waits for it to exit and returns its exit status, or -1 if the signal killed it.
+func (p *process) stop(s os.Signal) int {
 	p.cmd.Process.Signal(s)
 	p.cmd.Wait()
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// ask runs a client command and returns its output and exit status.
-func (p *process) ask(args ...string) (out string, code int) {
+// run runs a client command against the node and returns its output and exit status.
+func (p *process) run(args ...string) (out string, code int) {
 	p.t.Helper()
 	cmd := command(p.t, append(args, p.api)...)
 	text, _ := cmd.CombinedOutput()
 	return string(text), cmd.ProcessState.ExitCode()
 }
 
-// want runs a client command that has to succeed with this in its output.
+// want runs a client command and fails the test unless the command succeeds and its output contains want.
 func (p *process) want(want string, args ...string) {
 	p.t.Helper()
-	if out, code := p.ask(args...); code != 0 || !strings.Contains(out, want) {
+	if out, code := p.run(args...); code != 0 || !strings.Contains(out, want) {
 		p.t.Fatalf("on %s, gossipd %s: exit status %d, %q, want 0 and %q", p.name, strings.Join(args, " "), code, out, want)
 	}
 }
 
-// follow runs a client command that prints lines until the test ends. The function that it returns
-// reads lines up to one that begins with prefix.
+// follow starts a client command that keeps printing until the test ends. It returns a function that reads the
+// output until a line starts with prefix.
 func (p *process) follow(args ...string) (until func(prefix string) string) {
 	p.t.Helper()
 	cmd := command(p.t, append(args, p.api)...)
@@ -165,21 +172,21 @@ func (p *process) follow(args ...string) (until func(prefix string) string) {
 				return lines.Text()
 			}
 		}
-		p.t.Fatalf("on %s, gossipd %s ends without a line %q", p.name, strings.Join(args, " "), prefix)
+		p.t.Fatalf("on %s, gossipd %s exited without printing a line that starts with %q", p.name, strings.Join(args, " "), prefix)
 		return ""
 	}
 }
 
-// command returns gossipd with these arguments, as a process that is not started yet. It is killed
-// at the end of the test, or after two minutes, so that no test waits forever.
+// command returns an unstarted gossipd command with the given arguments. The command is killed when the test ends,
+// or after two minutes, so that no test hangs.
 func command(t *testing.T, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return exec.CommandContext(ctx, os.Getenv("GOSSIPD_TEST_BINARY"), args...)
 }
 
-// hosts are the addresses of this machine at which the nodes of a test listen. They leave out
-// 127.0.0.1, from which nodes dial.
+// hosts are the loopback addresses on which test nodes listen. 127.0.0.1 is left out because outgoing connections
+// use it as their source address.
 var hosts = [...]string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
 
 // freePort returns a port that is free at all hosts.
@@ -197,8 +204,8 @@ func freePort(t *testing.T) string {
 	return port
 }
 
-// nameServer answers the DNS names that records has, and returns its address.
-func nameServer(t *testing.T, records map[string][]string) string {
+// dnsServer starts a DNS server that serves the given A records, and returns its address.
+func dnsServer(t *testing.T, records map[string][]string) string {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -218,7 +225,7 @@ func nameServer(t *testing.T, records map[string][]string) string {
 				})
 			}
 		}
-		w.WriteMsg(answer) // an error means that the process is gone
+		w.WriteMsg(answer) // fails only if the client has exited
 	})}
 	var serving sync.WaitGroup
 	serving.Go(func() { server.ActivateAndServe() }) // fails once conn is closed
@@ -229,7 +236,7 @@ func nameServer(t *testing.T, records map[string][]string) string {
 	return conn.LocalAddr().String()
 }
 
-// fetch sends "METHOD PATH" to the control API. Of a watch, it reads only the first event.
+// fetch sends a request of the form "METHOD PATH" to the control API. For a watch, it reads only the first event.
 func (p *process) fetch(request, body string) (*http.Response, string) {
 	method, path, _ := strings.Cut(request, " ")
 	req, err := http.NewRequestWithContext(p.t.Context(), method, "http://localhost"+path, strings.NewReader(body))
@@ -273,7 +280,7 @@ func get(t *testing.T, url string) string {
 	return string(text)
 }
 
-// newNode returns the node "web-1" with its members. cfg has what else is special about it.
+// newNode creates the node "web-1", with any further settings from cfg, and its member list.
 func newNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, *members.View) {
 	t.Helper()
 	tr, err := streamtransport.Listen("127.0.0.1:0", nil)
@@ -307,10 +314,10 @@ func startNode(t *testing.T, cfg gossip.Config) string {
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			t.Errorf("serve = %v, want nil", err)
+			t.Errorf("Serve = %v, want nil", err)
 		}
 	})
-	if len(cfg.Resolvers) == 0 { // else the test decides when there are others
+	if len(cfg.Resolvers) == 0 { // a node with seeds cannot catch up until the test starts them
 		if err := g.WaitCaughtUp(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -338,7 +345,7 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// abandon leaves the file of a socket, as a crash does.
+// abandon leaves a stale socket file at path, as a crashed process would.
 func abandon(t *testing.T, path string) {
 	t.Helper()
 	l, err := net.Listen("unix", path)
@@ -349,8 +356,7 @@ func abandon(t *testing.T, path string) {
 	l.Close()
 }
 
-// certify writes ca.pem, node.pem and node.key to a folder. The certificate of the node is valid for
-// these DNS names.
+// certify writes ca.pem, node.pem and node.key to dir. The node's certificate is valid for the given DNS names.
 func certify(t *testing.T, dir string, names ...string) {
 	t.Helper()
 	template := &x509.Certificate{
@@ -374,7 +380,7 @@ func certify(t *testing.T, dir string, names ...string) {
 	write(t, dir, "node.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
 }
 
-// write writes a file to a folder and returns its path.
+// write creates a file in dir and returns its path.
 func write(t *testing.T, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)

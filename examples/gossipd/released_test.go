@@ -23,13 +23,14 @@ var (
 
 const goldenFile = "testdata/0e286598.golden"
 
-// TestReleased pins what scripts rely on in the gossipd of commit 0e286598: exit codes, HTTP status codes,
-// media types, JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists
-// the facts of that commit. Additional facts are allowed and messages are not compared, so the golden file
-// never has to change for a compatible gossipd. To record new steps, build the released commit and run
+// TestReleased pins what scripts rely on in the gossipd of release 3: exit codes, HTTP status codes, media types,
+// JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists the facts of that
+// release. Additional facts are allowed and messages are not compared, so the golden file never has to change for a
+// compatible gossipd. To record new steps, build the released commit and run
 //
 //	go test -run='^TestReleased$' -released=PATH -update
 func TestReleased(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	if *updateGolden && *releasedBinary == "" {
 		t.Fatal("-update requires -released: the golden file describes the released commit")
@@ -75,7 +76,7 @@ func TestReleased(t *testing.T) {
 
 	full := r.start("full", "--listen="+hosts[2]+":0", "--max-keys=1")
 	full.want("ready", "check", "--wait=30s")
-	full.ask("put", "first", "v") // takes the only slot, unless the node's descriptor has it
+	full.run("put", "first", "v") // takes the only slot, unless the node's descriptor has it
 	r.command(full, "", "put color red")
 	r.request(full, "PUT /v1/info?key=color", "red")
 	r.request(full, "PUT /v1/default?key=color", "red")
@@ -272,7 +273,7 @@ func metricFacts(text string) (facts []string) {
 	for _, m := range labeled.FindAllStringSubmatch(text, -1) {
 		for _, l := range label.FindAllStringSubmatch(m[2], -1) {
 			if m[1] == "gossipd_build_info" {
-				l[0] = l[1] // the value names the commit
+				l[0] = l[1] // ignore the value, which differs between builds
 			}
 			facts = append(facts, "label "+m[1]+" "+l[0])
 		}

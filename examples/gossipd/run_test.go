@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// TestRunErrors starts nodes that cannot run. Each error says what to do.
+// TestRunErrors starts nodes with invalid settings and checks that each error includes a remedy.
 func TestRunErrors(t *testing.T) {
 	used, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -26,7 +26,7 @@ func TestRunErrors(t *testing.T) {
 		want []string
 	}{
 		{"", []string{"--cluster is required: choose a name and use it on all nodes"}},
-		{"--cluster=demo --keep=a: --advertise=b --log-format=xml", []string{ // all at once
+		{"--cluster=demo --keep=a: --advertise=b --log-format=xml", []string{ // several errors are reported together
 			"--advertise: ", "use HOST:PORT", "--keep requires --store", `invalid --log-format "xml": use text or json`,
 		}},
 		{"--cluster=demo --seeds=a:1;b:1", []string{`"a:1;b:1": too many colons in address: check --seeds, and separate multiple seeds with commas`}},
@@ -46,7 +46,7 @@ func TestRunErrors(t *testing.T) {
 	} {
 		for _, run := range []string{"run", "run --check"} {
 			if run != "run" && strings.Contains(c.want[0], "or stop the program") {
-				continue // only a start finds out
+				continue // --check does not detect an address that is in use
 			}
 			args := append(strings.Fields(run), strings.Fields(c.args)...)
 			_, err := gossipd(t, "unix:"+filepath.Join(t.TempDir(), "api"), "", args...)
@@ -59,7 +59,7 @@ func TestRunErrors(t *testing.T) {
 	}
 }
 
-// TestExitStatus runs nodes that cannot start. The exit status says whether another start could help.
+// TestExitStatus checks that a failed start exits with status 78 only if retrying cannot help.
 func TestExitStatus(t *testing.T) {
 	t.Parallel()
 	used, err := net.Listen("tcp", "127.0.0.1:0")
@@ -83,11 +83,11 @@ func TestExitStatus(t *testing.T) {
 		{"run --cluster=demo --listen=127.0.0.1:nix", wrongSetting},
 		{"run --cluster=demo --trusted-origins=ops.example", wrongSetting},
 		{"run --cluster=demo --listen=" + used.Addr().String(), other},
-		{"run --cluster=demo --tls-ca=" + dir + "/ca.pem --tls-cert=late.pem --tls-key=late.key", other}, // they may come
+		{"run --cluster=demo --tls-ca=" + dir + "/ca.pem --tls-cert=late.pem --tls-key=late.key", other}, // the files may appear later
 		{"run --cluster=demo --tls-ca=late/ca.pem --tls-cert=late/a.pem --tls-key=late/a.key", other},
 		{"run --cluster=demo --shared-keys=late/shared.key", other},
 		{"run --cluster=demo --store=late/store", other}, // its disk may be mounted late
-		{"run --cluster=demo --api-group=late!", other},  // of a directory service
+		{"run --cluster=demo --api-group=late!", other},  // a directory service may provide the group later
 		{"run --cluster=demo --store=" + dir + "/ca.pem", wrongSetting},
 		{"run --cluster=demo --shared-keys=" + dir + "/ca.pem", wrongSetting},
 		{"list --clutser=demo", other},
@@ -99,9 +99,9 @@ func TestExitStatus(t *testing.T) {
 	}
 }
 
-// TestStartAtOnce starts two processes with the same setting. One of them runs, and the other one says what
-// it lacks.
-func TestStartAtOnce(t *testing.T) {
+// TestConcurrentStart starts two processes concurrently with the same store or address. One must run, and the other
+// must report the conflict.
+func TestConcurrentStart(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ same, want string }{
 		{"--store=", "give this node its own --store directory"},
@@ -145,8 +145,8 @@ func TestStartAtOnce(t *testing.T) {
 	}
 }
 
-// TestWrongFlags gives a node several flags that it cannot read. A start and a check name all of them.
-func TestWrongFlags(t *testing.T) {
+// TestInvalidFlags passes several invalid flags. Both "run" and "run --check" must report all of them.
+func TestInvalidFlags(t *testing.T) {
 	t.Parallel()
 	for _, c := range []string{"run", "run --check"} {
 		args := c + " --max-keys a --max-value b --log-level=loud --keep-id=maybe --dns-server ns.example --listen 7946"
@@ -163,9 +163,10 @@ func TestWrongFlags(t *testing.T) {
 	}
 }
 
-// TestSocketDeleted deletes the folder with the socket of the control API, as systemd does when a user logs
-// out. The socket is back with its folder, and goes with the node.
+// TestSocketDeleted deletes the directory that holds the control API's socket, as systemd does when a user logs
+// out. The node must recreate the socket once the directory exists again, and remove it on exit.
 func TestSocketDeleted(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
 	p.start()
@@ -175,7 +176,7 @@ func TestSocketDeleted(t *testing.T) {
 		if err := os.RemoveAll(filepath.Dir(file)); err != nil {
 			t.Fatal(err)
 		}
-		if out, code := p.ask("check"); code != 1 {
+		if out, code := p.run("check"); code != 1 {
 			t.Errorf("check without the socket: exit status %d, %q, want 1", code, out)
 		}
 		if err := os.Mkdir(filepath.Dir(file), 0o700); err != nil {
@@ -186,28 +187,29 @@ func TestSocketDeleted(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the new socket is %v, %v, want mode 600", info, err)
 	}
-	if code := p.end(syscall.SIGTERM); code != 0 {
+	if code := p.stop(syscall.SIGTERM); code != 0 {
 		t.Errorf("exit status after SIGTERM is %d, want 0", code)
 	}
 	if _, err := os.Stat(file); err == nil {
-		t.Error("the socket is there after the end of the node")
+		t.Error("the socket still exists after the node has stopped")
 	}
 }
 
-// TestChoiceIsLogged starts a node at all addresses of this machine, and at one.
-func TestChoiceIsLogged(t *testing.T) {
+// TestChosenAddressIsLogged checks that a node logs the address it chose to advertise only if it listens on all
+// interfaces.
+func TestChosenAddressIsLogged(t *testing.T) {
 	t.Parallel()
 	for listen, want := range map[string]bool{":0": true, "127.0.0.1:0": false} {
 		dir := t.TempDir()
 		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+listen, "--store="+dir)
 		p.start()
 		p.want("ready", "check", "--wait=1m")
-		p.end(syscall.SIGTERM)
+		p.stop(syscall.SIGTERM)
 		if log := p.logs.text.String(); strings.Contains(log, "set --advertise to override") != want {
 			t.Errorf("with --listen=%s, the log is %s, want the choice: %t", listen, log, want)
 		}
 		if _, err := os.Stat(dir + "/chosen-address"); err == nil && !want {
-			t.Errorf("with --listen=%s, the node remembers a choice", listen)
+			t.Errorf("with --listen=%s, the node saved a chosen address", listen)
 		}
 	}
 }

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// TestStopKeepsWrites stops a node by each signal, right after a write. It ends in good order, and the next run
-// has the value.
-func TestStopKeepsWrites(t *testing.T) {
+// TestShutdownPersistsWrites stops a node with each signal right after a write. The node must shut down cleanly and still
+// have the value after a restart.
+func TestShutdownPersistsWrites(t *testing.T) {
 	t.Parallel()
 	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP) // or, under nohup, the nodes would inherit that it is ignored
+	signal.Notify(hangups, syscall.SIGHUP) // otherwise, under nohup, the nodes would inherit an ignored SIGHUP
 	t.Cleanup(func() { signal.Stop(hangups) })
 	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 0, syscall.SIGINT: 0, syscall.SIGHUP: 129} {
 		t.Run(sig.String(), func(t *testing.T) {
@@ -27,23 +27,23 @@ func TestStopKeepsWrites(t *testing.T) {
 				"--store="+t.TempDir(), "--keep=config:")
 			p.start()
 			p.want("", "put", "config:color", "red")
-			p.cmd.Process.Signal(sig) // shells send SIGHUP more than once, and timeout any
-			if code := p.end(sig); code != want {
+			p.cmd.Process.Signal(sig) // send it twice, as shells and the timeout command do
+			if code := p.stop(sig); code != want {
 				t.Errorf("exit status %d, want %d", code, want)
 			}
 			if why := "why=SIGHUP"; strings.Contains(p.logs.text.String(), why) != (sig == syscall.SIGHUP) {
 				t.Errorf("after %v, the log is %q, want %s in it for SIGHUP only", sig, &p.logs.text, why)
 			}
 			p.start()
-			p.end(sig) // before it has written what is on its disk
+			p.stop(sig) // stop again right away, which must not lose the persisted keys
 			p.start()
 			p.want("red", "get", "config:color")
 		})
 	}
 }
 
-// TestSignalEndsCommands stops commands that wait for their input, or for a node.
-func TestSignalEndsCommands(t *testing.T) {
+// TestSignalKillsCommands checks that SIGTERM kills commands that are waiting for input or for a node.
+func TestSignalKillsCommands(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"put color -", "import", "check --wait=1m"} {
 		cmd := command(t, append(strings.Fields(args), "--api=unix:"+t.TempDir()+"/api")...)
@@ -55,7 +55,7 @@ func TestSignalEndsCommands(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(200 * time.Millisecond) // by now, most have begun to wait
+		time.Sleep(200 * time.Millisecond) // usually long enough for the command to start waiting
 		cmd.Process.Signal(syscall.SIGTERM)
 		if _, err := cmd.Process.Wait(); err != nil {
 			t.Fatal(err)
@@ -63,7 +63,7 @@ func TestSignalEndsCommands(t *testing.T) {
 	}
 }
 
-// TestNohup starts a node as nohup does. It ignores SIGHUP.
+// TestNohup checks that a node started with SIGHUP ignored, as by nohup, keeps ignoring it.
 func TestNohup(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
@@ -77,12 +77,13 @@ func TestNohup(t *testing.T) {
 	p.want("ready", "check", "--wait=1m")
 	p.cmd.Process.Signal(syscall.SIGHUP)
 	p.want("ready", "check")
-	if code := p.end(syscall.SIGTERM); code != 0 {
+	if code := p.stop(syscall.SIGTERM); code != 0 {
 		t.Errorf("exit status %d after SIGTERM, want 0", code)
 	}
 }
 
-// TestSecondSignal has gossipd read settings that do not end, so that it cannot stop. The second SIGTERM ends it.
+// TestSecondSignal makes gossipd block on reading its config file, so that it cannot shut down gracefully. A second
+// SIGTERM must kill it.
 func TestSecondSignal(t *testing.T) {
 	t.Parallel()
 	pipe := filepath.Join(t.TempDir(), "gossipd.yaml")
@@ -93,7 +94,7 @@ func TestSecondSignal(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	settings, err := os.OpenFile(pipe, os.O_WRONLY, 0) // returns once gossipd reads
+	settings, err := os.OpenFile(pipe, os.O_WRONLY, 0) // blocks until gossipd opens the pipe
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +109,7 @@ func TestSecondSignal(t *testing.T) {
 		select {
 		case <-ended:
 			running = false
-		case <-time.After(10 * time.Millisecond): // two signals at once would count as one
+		case <-time.After(10 * time.Millisecond): // keep signaling, because signals in quick succession count as one
 		}
 	}
 	if s := cmd.ProcessState.Sys().(syscall.WaitStatus); s.Signal() != syscall.SIGTERM {

@@ -18,13 +18,14 @@ import (
 	"unsafe"
 )
 
-// TestSystemd runs gossipd.service with gossipd.yaml on three machines. Each node tells systemd that it is
-// ready, and lets a group use its control API. Where systemd is installed, the nodes may do no more than it allows
-// them.
+// TestSystemd runs three nodes as gossipd.service and gossipd.yaml describe them. Each node must notify systemd
+// that it is ready and share its control API with a group. If systemd is installed, the nodes also run under the
+// unit's system call restrictions.
 func TestSystemd(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
-	names := nameServer(t, map[string][]string{"gossip.example": hosts[:]})
+	names := dnsServer(t, map[string][]string{"gossip.example": hosts[:]})
 	group := groupToShare(t)
 	var nodes []*process
 	var systemds []*net.UnixConn
@@ -64,7 +65,7 @@ func TestSystemd(t *testing.T) {
 		p.env = []string{"NOTIFY_SOCKET=" + systemd.LocalAddr().String()}
 		nodes = append(nodes, p)
 	}
-	meet(t, nodes, "gossipd", "check")
+	formCluster(t, nodes, "gossipd", "check")
 	for i, systemd := range systemds {
 		systemd.SetReadDeadline(time.Now().Add(time.Minute))
 		message := make([]byte, 100)
@@ -82,7 +83,7 @@ func TestSystemd(t *testing.T) {
 	}
 }
 
-// groupToShare returns a group to which this user can give files, if possible another one than theirs.
+// groupToShare returns a group to which the current user can chown files, preferably not the user's primary group.
 func groupToShare(t *testing.T) *user.Group {
 	t.Helper()
 	ids, err := os.Getgroups()
@@ -100,8 +101,9 @@ func groupToShare(t *testing.T) *user.Group {
 	return nil
 }
 
-// confine has the kernel refuse the system calls and sockets that a unit does not allow, as systemd does: to this
-// test, and to the processes that it starts from now on. tool is systemd-analyze.
+// confine installs a seccomp filter that, like systemd, rejects the system calls and socket families that unit does
+// not allow. The filter applies to the calling test and to the processes that it starts afterward. tool is the path
+// of systemd-analyze.
 func confine(t *testing.T, tool, unit string) {
 	t.Helper()
 	output := func(name string, args ...string) string {
@@ -141,7 +143,7 @@ func confine(t *testing.T, tool, unit string) {
 	const load, equal = syscall.BPF_LD | syscall.BPF_W | syscall.BPF_ABS, syscall.BPF_JMP | syscall.BPF_JEQ | syscall.BPF_K
 	const end = syscall.BPF_RET | syscall.BPF_K
 	const allow, refuse = 0x7fff0000, 0x00050000 | uint32(syscall.EPERM) // SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO
-	filter := []syscall.SockFilter{{Code: load}}                         // the number of the call
+	filter := []syscall.SockFilter{{Code: load}}                         // load the system call number
 	for _, m := range regexp.MustCompile(`SYS_(\w+) += (\d+)`).FindAllStringSubmatch(string(text), -1) {
 		if name := strings.ToLower(m[1]); name != "socket" && slices.Contains(allowed, name) {
 			number, _ := strconv.Atoi(m[2])
@@ -151,7 +153,7 @@ func confine(t *testing.T, tool, unit string) {
 	}
 	filter = append(filter,
 		syscall.SockFilter{Code: equal, Jt: 1, K: syscall.SYS_SOCKET}, syscall.SockFilter{Code: end, K: refuse},
-		syscall.SockFilter{Code: load, K: 16}) // its first argument
+		syscall.SockFilter{Code: load, K: 16}) // load the first argument, the address family
 	for name, family := range map[string]uint32{
 		"AF_UNIX": syscall.AF_UNIX, "AF_INET": syscall.AF_INET, "AF_INET6": syscall.AF_INET6, "AF_NETLINK": syscall.AF_NETLINK,
 	} {
@@ -162,7 +164,7 @@ func confine(t *testing.T, tool, unit string) {
 	}
 	filter = append(filter, syscall.SockFilter{Code: end, K: refuse})
 
-	runtime.LockOSThread() // for good: the thread ends with the test
+	runtime.LockOSThread() // never unlocked, so that the filtered thread exits with the test
 	program := syscall.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	const noNewPrivileges, setSeccomp, seccompFilter = 38, 22, 2
 	if _, _, err := syscall.RawSyscall6(syscall.SYS_PRCTL, noNewPrivileges, 1, 0, 0, 0, 0); err != 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// TestTerminal prints values to a terminal, and reads them at its other end.
+// TestTerminal checks that get prints exactly one trailing newline when its output is a terminal.
 func TestTerminal(t *testing.T) {
 	api := startNode(t, gossip.Config{})
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)

@@ -14,7 +14,7 @@ func TestVersion(t *testing.T) {
 	clone := &debug.Module{Path: "../..", Version: "(devel)"}
 	for _, c := range []struct {
 		name, own string
-		replace   *debug.Module // of the library
+		replace   *debug.Module // replacement for the library module
 		want      string
 	}{
 		{"go install", "v0.0.0-2-b", nil, "v0.0.0-2-b, with Grapevine v0.0.0-1-a"},
@@ -38,8 +38,9 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestDockerfile builds gossipd with the command of the Dockerfile, which is told the version.
+// TestDockerfile builds gossipd with the Dockerfile's command and checks that it reports the given VERSION.
 func TestDockerfile(t *testing.T) {
+	skipIfShort(t)
 	text, err := os.ReadFile("Dockerfile")
 	if err != nil {
 		t.Fatal(err)
@@ -65,6 +66,6 @@ func TestDockerfile(t *testing.T) {
 	p.start()
 	p.want("ready", "check", "--wait=1m")
 	if state := get(t, "http://"+page+"/state.json"); !strings.Contains(state, `"program": "gossipd v1.2.3"`) {
-		t.Errorf("the live page has %s, want its version", state)
+		t.Errorf("the status page has %s, want its version", state)
 	}
 }

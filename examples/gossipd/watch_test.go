@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestExec runs a command that waits for a file, so changes queue, and that fails for the first key.
+// TestExec runs "watch --exec" with a command that blocks until a file exists, so that changes queue up, and that
+// fails for the first key. The commands must not overlap, and the watch must continue after the failure.
 func TestExec(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
@@ -46,7 +47,7 @@ func TestExec(t *testing.T) {
 	}
 }
 
-// TestExecJSON gives a command the JSON object of a change.
+// TestExecJSON checks that with --json, the --exec command receives the event as a JSON object.
 func TestExecJSON(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
@@ -58,9 +59,10 @@ func TestExecJSON(t *testing.T) {
 	}
 }
 
-// TestExecOverRestart has the gossipd of a watch crash while another node changes keys. The command runs once
-// for each change, and for no other key.
-func TestExecOverRestart(t *testing.T) {
+// TestExecResumesAfterRestart kills the watched daemon while another node changes keys. After the restart, the command must
+// run once for each changed key and not for any other key.
+func TestExecResumesAfterRestart(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
 	var nodes []*process
@@ -85,7 +87,7 @@ func TestExecOverRestart(t *testing.T) {
 		}
 	}
 	want("added k:deleted 0", "added k:same 0", "added k:updated 0", "added k:written-again 0")
-	a.end(os.Kill)
+	a.stop(os.Kill)
 	want("gossipd: the daemon has stopped; the watch will resume when it is ready again")
 	b.want("", "delete", "k:deleted")
 	b.want("", "put", "k:updated", "1")
@@ -93,7 +95,7 @@ func TestExecOverRestart(t *testing.T) {
 	b.want("", "put", "k:new", "0")
 	a.start()
 	got := []string{line(""), line(""), line("")}
-	slices.Sort(got) // a has no seeds, and gets its keys one by one once b has found it
+	slices.Sort(got) // the order varies, because a has no seeds and receives the keys only after b reconnects
 	if want := []string{"added k:new 0", "deleted k:deleted ", "updated k:updated 1"}; !slices.Equal(got, want) {
 		t.Errorf("after a restart, watch prints %q, want %q", got, want)
 	}

@@ -17,9 +17,10 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestWritesSurvive kills a node right after it has said that a write is stored. Meanwhile, another node that
-// has not heard of the write sets a default, which loses.
-func TestWritesSurvive(t *testing.T) {
+// TestStoredWritesSurviveCrash kills a node right after it has acknowledged a write as stored. Meanwhile, another node that
+// has not received the write sets a default for the key. The stored write must win.
+func TestStoredWritesSurviveCrash(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
 	store := "--store=" + filepath.Join(t.TempDir(), "store")
@@ -30,7 +31,7 @@ func TestWritesSurvive(t *testing.T) {
 	a.want("", "put", "--stored", "config:color", "red")
 	a.want("", "put", "--stored", "config:size", "1")
 	a.want("", "delete", "--stored", "config:size")
-	a.end(os.Kill)
+	a.stop(os.Kill)
 
 	b.start()
 	b.want("", "put", "--default", "config:color", "blue")
@@ -39,26 +40,26 @@ func TestWritesSurvive(t *testing.T) {
 	changes("added config:color = blue")
 	a.start()
 	a.want("red", "get", "config:color")
-	if out, code := a.ask("get", "config:size"); code != 3 {
+	if out, code := a.run("get", "config:size"); code != 3 {
 		t.Errorf("get of a deleted key after a restart: exit status %d, %q, want 3", code, out)
 	}
 	changes("updated config:color = red")
 	a.want("ready", "check", "--wait=30s")
 	a.want("red", "get", "config:color")
 
-	a.end(syscall.SIGTERM)
+	a.stop(syscall.SIGTERM)
 	for _, c := range []struct{ args, want string }{
 		{"--cluster=other --name=a", "use --cluster test, or choose another --store. If the directory was created by mistake, delete it"},
 		{"--cluster=test --name=c", "use --name a, or --keep-id "},
 	} {
 		args := append(strings.Fields(c.args), "--listen="+hosts[0]+":0", store, "--keep=config:")
-		if out, code := a.ask(append([]string{"run"}, args...)...); code != 78 || !strings.Contains(out, c.want) {
+		if out, code := a.run(append([]string{"run"}, args...)...); code != 78 || !strings.Contains(out, c.want) {
 			t.Errorf("run %s with the store of another: exit status %d, %q, want 78 and %q", c.args, code, out, c.want)
 		}
 	}
 }
 
-// fullDisk is a Store that has no room for infos until there is some.
+// fullDisk is a Store that fails to write entries until hasRoom is set.
 type fullDisk struct {
 	storage.Store
 	hasRoom atomic.Bool
@@ -71,8 +72,9 @@ func (d *fullDisk) Put(ctx context.Context, key string, value []byte) error {
 	return d.Store.Put(ctx, key, value)
 }
 
-// TestNotStored waits for a disk that takes nothing. The write counts all the same, and the node says why.
-func TestNotStored(t *testing.T) {
+// TestStoredWriteOnFullDisk runs "put --stored" against a full disk. The write must still take effect in memory, and the node
+// must report why it was not stored.
+func TestStoredWriteOnFullDisk(t *testing.T) {
 	disk := &fullDisk{Store: new(storage.Memory)}
 	api := startNode(t, gossip.Config{Store: disk, KeepInfos: []string{"config:"}})
 	_, err := gossipd(t, api, "", "put", "config:color", "red", "--stored=1ms")
@@ -96,13 +98,13 @@ func TestNotStored(t *testing.T) {
 	if text := errorText(err); !strings.Contains(text, why) || strings.Contains(text, "deadline") {
 		t.Errorf("gossipd put --stored = %v, want only %q as the reason", err, why)
 	}
-	disk.hasRoom.Store(true) // the node can stop
+	disk.hasRoom.Store(true) // let the node flush its entries and stop
 }
 
-// TestNodeIsFull writes to a node that holds as many keys as it may.
+// TestNodeIsFull writes to a node that has reached its key limit.
 func TestNodeIsFull(t *testing.T) {
 	api := startNode(t, gossip.Config{Limits: gossip.Limits{Infos: 1}})
-	// The first key takes the only place, unless the descriptor of the node has it.
+	// The first key takes the only slot, unless the node's descriptor already has it.
 	_, _ = gossipd(t, api, "", "put", "first", "v")
 	for _, args := range []string{"put color red", "put --default color red"} {
 		_, err := gossipd(t, api, "", strings.Fields(args)...)
@@ -114,6 +116,7 @@ func TestNodeIsFull(t *testing.T) {
 
 // TestReplicas kills a node as soon as it has confirmed that a peer holds its writes.
 func TestReplicas(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
 	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":"+port,
@@ -134,7 +137,7 @@ func TestReplicas(t *testing.T) {
 		"put unconfirmed x", "put --default unconfirmed y", "put old x", "delete old", "delete --prefix task:",
 		"delete old", "delete --prefix task:", // a retry finds no key, and is not confirmed either
 	} {
-		out, code := a.ask(append(strings.Fields(args), "--replicas=2", "--timeout=1h")...)
+		out, code := a.run(append(strings.Fields(args), "--replicas=2", "--timeout=1h")...)
 		if code != 1 || !strings.Contains(out, "too few peers") {
 			t.Errorf("gossipd %s --replicas=2: exit status %d, %q, want 1 and too few peers", args, code, out)
 		}
@@ -146,18 +149,18 @@ func TestReplicas(t *testing.T) {
 		a.want("", append(strings.Fields(args), "--replicas=1", "--timeout=1m")...)
 	}
 	a.want(fmt.Sprintln(jobs), "delete", "--prefix=job:", "--stored", "--replicas=1", "--timeout=1m")
-	a.end(os.Kill)
+	a.stop(os.Kill)
 	for key, value := range map[string]string{"color": "red", "shape": "round", "unconfirmed": "x"} {
 		b.want(value, "get", key)
 	}
-	if out, _ := b.ask("list", "--keys-only"); out != "color\nshape\nunconfirmed\n" {
+	if out, _ := b.run("list", "--keys-only"); out != "color\nshape\nunconfirmed\n" {
 		t.Errorf("the peer has the keys %q, want color, shape and unconfirmed", out)
 	}
 }
 
-// TestRefusalsOfOtherClients has one client update a key of a full node while the new keys of another client
-// are refused. Each client must get the result of its own writes.
-func TestRefusalsOfOtherClients(t *testing.T) {
+// TestConcurrentClientsGetOwnResults updates a key on a full node while another client's new keys are being rejected. Each
+// client must get the result of its own writes.
+func TestConcurrentClientsGetOwnResults(t *testing.T) {
 	api := startNode(t, gossip.Config{
 		Store: new(storage.Memory), KeepInfos: []string{"config:"}, Limits: gossip.Limits{Infos: 10},
 	})
@@ -191,22 +194,23 @@ func TestTombstoneSettings(t *testing.T) {
 	_, text := p.fetch("GET /metrics", "")
 	for _, want := range []string{"\ngrapevine_tombstones_limit 2\n", "\ngrapevine_retention_exceeded_total 0\n"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("the metrics lack %q", want)
+			t.Errorf("the metrics do not include %q", want)
 		}
 	}
 	line := fmt.Sprintf(`{"key":"old","text":"x","written":%q}`, time.Now().Add(-2*time.Hour).Format(time.RFC3339))
 	p.want("Restored 1 old keys", "import", write(t, t.TempDir(), "backup", line))
 
 	for _, name := range []string{"--tombstone-ttl=-1h", "--tombstone-ttl=soon", "--max-tombstones=-1"} {
-		out, code := p.ask("run", "--check", "--cluster=test", name)
+		out, code := p.run("run", "--check", "--cluster=test", name)
 		if flag, _, _ := strings.Cut(name, "="); code != 78 || !strings.Contains(out, flag) {
 			t.Errorf("gossipd run %s: exit status %d, %q, want 78 and the flag", name, code, out)
 		}
 	}
 }
 
-// TestLimits writes values and keys up to the limits of two nodes.
+// TestLimits checks that --max-value and --max-keys are enforced, and that a value of the maximum size replicates.
 func TestLimits(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	port := freePort(t)
 	start := func(host, name string) *process {
@@ -230,7 +234,7 @@ func TestLimits(t *testing.T) {
 	}
 	changes("added config:big = xxx")
 	for i := range 21 {
-		if out, code := a.ask("put", fmt.Sprint("config:", i), "x"); code != 0 {
+		if out, code := a.run("put", fmt.Sprint("config:", i), "x"); code != 0 {
 			if !strings.Contains(out, "limit") {
 				t.Errorf("put of too many keys: %q, want the limit", out)
 			}

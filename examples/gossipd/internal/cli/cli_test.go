@@ -33,18 +33,17 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-func TestNoAnswer(t *testing.T) {
+func TestNoDaemon(t *testing.T) {
 	for _, args := range []string{"get color", "put color red", "check", "watch"} {
 		_, err := gossipd(t, "unix:"+filepath.Join(t.TempDir(), "api"), "", strings.Fields(args)...)
 		if !errors.Is(err, errNoResponse) {
-			t.Errorf("gossipd %s = %v, want errNoAnswer", args, err)
+			t.Errorf("gossipd %s = %v, want errNoResponse", args, err)
 		}
 	}
 }
 
-// TestSilence calls a gossipd that takes connections and does not answer, like one that was stopped by
-// SIGSTOP.
-func TestSilence(t *testing.T) {
+// TestHungDaemon calls a daemon that accepts connections but never responds, like one suspended by SIGSTOP.
+func TestHungDaemon(t *testing.T) {
 	api := "unix:" + filepath.Join(t.TempDir(), "api")
 	l, err := transport.Listen(api)
 	if err != nil {
@@ -55,13 +54,13 @@ func TestSilence(t *testing.T) {
 	for method, path := range map[string]string{http.MethodGet: "/v1/infos", http.MethodPut: "/v1/info"} {
 		_, err := c.call(t.Context(), method, path, nil, nil)
 		if !errors.Is(err, errNoResponse) || !strings.Contains(err.Error(), "appears to be hung: check its log") {
-			t.Errorf("%s %s = %v, want errNoAnswer, and that gossipd hangs", method, path, err)
+			t.Errorf("%s %s = %v, want errNoResponse, and that gossipd hangs", method, path, err)
 		}
 	}
 }
 
-// TestAnswerEndsEarly loses gossipd in the middle of a long answer.
-func TestAnswerEndsEarly(t *testing.T) {
+// TestTruncatedResponse checks that commands fail if the connection breaks in the middle of a response.
+func TestTruncatedResponse(t *testing.T) {
 	api := "unix:" + filepath.Join(t.TempDir(), "api")
 	l, err := transport.Listen(api)
 	if err != nil {
@@ -81,8 +80,9 @@ func TestAnswerEndsEarly(t *testing.T) {
 	}
 }
 
-// TestOlderGossipd writes through a running gossipd of before --stored, --default and --replicas, as after an upgrade.
-func TestOlderGossipd(t *testing.T) {
+// TestOlderDaemon checks that put detects a running daemon that predates --stored, --default and --replicas, as
+// happens when the binary is upgraded but the daemon has not been restarted.
+func TestOlderDaemon(t *testing.T) {
 	api := "unix:" + filepath.Join(t.TempDir(), "api")
 	l, err := transport.Listen(api)
 	if err != nil {
@@ -90,7 +90,7 @@ func TestOlderGossipd(t *testing.T) {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /v1/info", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}\n") })
-	mux.HandleFunc("GET /", http.NotFound) // any other method: 405, as from the live page
+	mux.HandleFunc("GET /", http.NotFound) // other methods get status 405, as they do from the status page
 	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: mux}}
 	server.Start()
 	defer server.Close()
@@ -99,12 +99,12 @@ func TestOlderGossipd(t *testing.T) {
 	}
 	for _, option := range []string{"--stored", "--default", "--replicas=1"} {
 		if _, err := gossipd(t, api, "", "put", option, "color", "red"); !errors.Is(err, errOldDaemon) {
-			t.Errorf("gossipd put %s = %v, want errOlder", option, err)
+			t.Errorf("gossipd put %s = %v, want errOldDaemon", option, err)
 		}
 	}
 }
 
-// TestPrintKey prints keys that would take more than a line, or look like such a one.
+// TestPrintKey checks that keys are quoted if they would span several lines or could be mistaken for a quoted key.
 func TestPrintKey(t *testing.T) {
 	for key, want := range map[string]string{
 		"größe 1":  "größe 1\n",

@@ -12,7 +12,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// read returns the flags of "gossipd run" that a config file with this text sets beside args.
+// read applies a config file with the given text on top of the command-line args, and returns the flags that are
+// set.
 func read(t *testing.T, text string, args ...string) (string, error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "gossipd.yaml")
@@ -36,7 +37,7 @@ func read(t *testing.T, text string, args ...string) (string, error) {
 	return strings.Join(set, " "), err
 }
 
-// utf16LE is what Notepad saves as "Unicode".
+// utf16LE encodes s as UTF-16 with a byte-order mark, which Notepad calls "Unicode".
 func utf16LE(s string) string {
 	var b strings.Builder
 	for _, u := range utf16.Encode([]rune("\ufeff" + s)) {
@@ -75,7 +76,7 @@ func TestConfig(t *testing.T) {
 		{name: "two flags", text: "cluster: demo", args: []string{"--seeds=a:1, b:1", "--seeds=c:1"}, want: "cluster=demo seeds=a:1,b:1,c:1"},
 		{name: "a space before the port", text: "seeds:\n- db.example: 7946", want: "seeds=db.example:7946"},
 		{name: "alias", text: "name: &n a\ncluster: *n", want: "cluster=a name=a"},
-		{name: "a colon behind a backslash", text: `store: C:\new:`, want: `store=C:\new:`},
+		{name: "colon after a backslash", text: `store: C:\new:`, want: `store=C:\new:`},
 		{name: "any port", text: "metrics: :9946\nlisten: 10.0.0.1:7946", want: "listen=10.0.0.1:7946 metrics=:9946"},
 		{name: "yes", text: "keep-id: yes", want: "keep-id=true"},
 		{name: "size", text: "max-value: 4 MiB\nmax-keys: 5", want: "max-keys=5 max-value=4194304"},
@@ -104,7 +105,7 @@ func TestConfigErrors(t *testing.T) {
 		{name: "all at once", text: "x: 1\nlog-level: loud", want: []string{"gossipd.yaml:1: ", "gossipd.yaml:2: log-level: "}},
 		{name: "other format", text: "cluster = demo", want: []string{`gossipd.yaml:1: use one "name: value" setting per line`}},
 		{name: "two documents", text: "name: a\n---\ncluster: b", want: []string{`gossipd.yaml: multiple YAML documents: remove the "---" separator`}},
-		{name: "endless", text: "seeds: &a [*a]", want: []string{"gossipd.yaml:1: seeds: ", "contains itself"}},
+		{name: "recursive alias", text: "seeds: &a [*a]", want: []string{"gossipd.yaml:1: seeds: ", "contains itself"}},
 		{name: "no YAML", text: "name: {a", want: []string{"gossipd.yaml: yaml: line "}},
 		{name: "a pattern", text: "tls-names: *.gossip.example", want: []string{"quote values that start with a special character"}},
 		{name: "Markdown", text: "```yaml\nname: a\n```", want: []string{"gossipd.yaml:1: remove this Markdown code fence"}},
@@ -122,13 +123,13 @@ func TestConfigErrors(t *testing.T) {
 	}
 }
 
-// TestSample checks that gossipd.yaml names only settings that exist.
-func TestSample(t *testing.T) {
+// TestSampleConfigFile checks that gossipd.yaml names only settings that exist.
+func TestSampleConfigFile(t *testing.T) {
 	sample, err := os.ReadFile("../../gossipd.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := strings.NewReplacer("# tls", "tls", "# -", "-").Replace(string(sample)) // with what is commented out
+	all := strings.NewReplacer("# tls", "tls", "# -", "-").Replace(string(sample)) // uncomment the optional settings
 	const want = "cluster=demo keep=config: listen=10.0.0.1:7946 name=web-1 " +
 		"seeds=10.0.0.1:7946,gossip.example:7946,srv=_gossip._tcp.example,file=/etc/gossipd.seeds store=/var/lib/gossipd " +
 		"tls-ca=/etc/gossipd/ca.pem tls-cert=/etc/gossipd/node.pem tls-key=/etc/gossipd/node.key"

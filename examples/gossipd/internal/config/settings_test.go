@@ -23,7 +23,7 @@ func TestDuration(t *testing.T) {
 	}
 	for _, text := range []string{"", "10", "1y", "d", "1..5d", "1000000w"} {
 		if d, err := api.ParseDuration(text); err == nil || !strings.Contains(err.Error(), "use a value such as 30s") {
-			t.Errorf("parseDuration(%q) = %v, %v, want an error with examples", text, d, err)
+			t.Errorf("ParseDuration(%q) = %v, %v, want an error with examples", text, d, err)
 		}
 	}
 }
@@ -44,8 +44,7 @@ func TestSize(t *testing.T) {
 	}
 }
 
-// TestOriginsLimit raises --max-keys, which has to do where nodes have started too often as well: no other
-// flag does.
+// TestOriginsLimit checks that --max-keys also raises Limits.Origins, which has no flag of its own.
 func TestOriginsLimit(t *testing.T) {
 	for keys, want := range map[Count]int{0: 0, 20: 1 << 16, 2 << 20: 2 << 20} {
 		if got := (&Settings{maxKeys: keys}).limits().Origins; got != want {
@@ -54,8 +53,8 @@ func TestOriginsLimit(t *testing.T) {
 	}
 }
 
-// TestSlips reads settings that work, though people may not have meant them so.
-func TestSlips(t *testing.T) {
+// TestSuspiciousSettings checks the warnings for settings that are valid but probably mistakes.
+func TestSuspiciousSettings(t *testing.T) {
 	const punctuation, address = "punctuation or whitespace", "other machines cannot reach this node"
 	for _, c := range []struct{ cluster, listen, seeds, keep, want string }{
 		{cluster: "demo"},

@@ -20,8 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// certify writes ca.pem, node.pem and node.key to a folder. The certificate of the node is valid for
-// these DNS names.
+// certify writes ca.pem, node.pem and node.key to dir. The node's certificate is valid for the given DNS names.
 func certify(t *testing.T, dir string, names ...string) {
 	t.Helper()
 	template := &x509.Certificate{
@@ -45,7 +44,7 @@ func certify(t *testing.T, dir string, names ...string) {
 	write(t, dir, "node.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
 }
 
-// write writes a file to a folder and returns its path.
+// write creates a file in dir and returns its path.
 func write(t *testing.T, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
@@ -67,8 +66,8 @@ func TestTLSFiles(t *testing.T) {
 	certify(t, good, "node.test")
 	for _, c := range []struct {
 		name string
-		save func(string) string // what an editor or a shell makes of each file
-		want string              // in the error; "": none
+		save func(string) string // mangles each file as an editor or shell might
+		want string              // expected in the error; empty for success
 	}{
 		{name: "plain", save: func(s string) string { return s }},
 		{name: "byte-order mark", save: func(s string) string { return "\ufeff" + s }},
@@ -104,7 +103,7 @@ func TestSharedKeys(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		ca         string
-		want       string // in the error; "": none
+		want       string // expected in the error; empty for success
 	}{
 		{name: "one", text: key + "\n"},
 		{name: "two, with a comment", text: "# new\n" + key + "\n\n" + key},
@@ -125,11 +124,11 @@ func TestSharedKeys(t *testing.T) {
 	}
 	s := Settings{sharedKeys: filepath.Join(t.TempDir(), "none")}
 	if _, err := s.TLS(); err == nil {
-		t.Error("a missing file is no error")
+		t.Error("a missing key file did not cause an error")
 	}
 }
 
-// TestWatchTLS renews the certificate of a node with a new key, which the node does not get.
+// TestWatchTLS replaces a node's certificate but not its private key, and checks how often the mismatch is logged.
 func TestWatchTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, renewed := t.TempDir(), t.TempDir()
@@ -153,20 +152,21 @@ func TestWatchTLS(t *testing.T) {
 		stop()
 		const mismatch = "node.pem has no certificate for the private key in "
 		if n := strings.Count(logs.String(), mismatch); n != 1 {
-			t.Errorf("after a minute, the node has logged %d times that the files do not belong together, want 1: %s", n, &logs)
+			t.Errorf("after a minute, the node has logged %d times a key mismatch, want 1: %s", n, &logs)
 		}
 		logs.Reset()
 		stop = WatchTLS(config, slog.New(slog.NewTextHandler(&logs, nil)))
 		time.Sleep(3*time.Hour + time.Minute)
 		stop()
-		const want = 5 // at once, each hour, and when the certificate in use is about to end, too
+		const want = 5 // immediately, once an hour, and once more when the message changes to include the expiry
 		if n := strings.Count(logs.String(), mismatch); n != want {
 			t.Errorf("in three hours, it has logged that %d times, want %d: %s", n, want, &logs)
 		}
 	})
 }
 
-// TestServerName has a node dial a certificate that is valid for the name of all nodes, and for no address.
+// TestServerName checks that --tls-server-name lets a node accept a certificate that has a shared name but no
+// address.
 func TestServerName(t *testing.T) {
 	dir := t.TempDir()
 	certify(t, dir, "gossip.example")

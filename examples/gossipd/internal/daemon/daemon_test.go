@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestListenAPI listens on a socket file that a crashed process has left. On a socket in use,
-// listenAPI fails.
+// TestListenAPI checks that listenAPI replaces a stale socket file, but not a socket in use or another kind of
+// file.
 func TestListenAPI(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "api")
 	abandon(t, path)
@@ -30,11 +30,11 @@ func TestListenAPI(t *testing.T) {
 		t.Error("listenAPI of a socket in use = nil, want an error")
 	}
 	if _, err := listenAPI("unix:"+filepath.Dir(path), tryListen); !strings.Contains(errorText(err), "is not a socket: check --api") {
-		t.Errorf("listenAPI of a folder = %v, want an error that says so", err)
+		t.Errorf("listenAPI of a directory = %v, want an error that says so", err)
 	}
 }
 
-// abandon leaves the file of a socket, as a crash does.
+// abandon leaves a stale socket file at path, as a crashed process would.
 func abandon(t *testing.T, path string) {
 	t.Helper()
 	l, err := net.Listen("unix", path)
@@ -52,9 +52,9 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// TestLastChoice starts on a machine whose addresses have changed. Where the node cannot choose, it takes the
-// last address, if the machine still has it.
-func TestLastChoice(t *testing.T) {
+// TestLastAddress changes the machine's addresses between runs. The node may fall back to its previous address only
+// if the machine still has it.
+func TestLastAddress(t *testing.T) {
 	network := func(addresses ...string) (all []net.Addr) {
 		for _, a := range addresses {
 			all = append(all, &net.IPNet{IP: net.ParseIP(a), Mask: net.CIDRMask(24, 32)})
@@ -66,7 +66,7 @@ func TestLastChoice(t *testing.T) {
 	for _, c := range []struct {
 		name, listen, advertise, chosen string
 		now                             []net.Addr
-		want                            string // "": none
+		want                            string // empty if there is no fallback
 	}{
 		{name: "VPN", listen: ":7946", chosen: public, now: network(vpn, public), want: public + ":7946"},
 		{name: "moved", listen: ":7946", chosen: public, now: network(vpn, "203.0.113.6")},
@@ -77,18 +77,18 @@ func TestLastChoice(t *testing.T) {
 		s := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise, Store: t.TempDir()}}
 		s.recordAddress(transport.MakeAddr("tcp", c.chosen+":7946"), network(c.chosen), slog.New(slog.DiscardHandler))
 		if last, ok := s.lastAddress(listening, c.now); last.String() != c.want || ok != (c.want != "") {
-			t.Errorf("%s: the last choice is %q, %t, want %q", c.name, last, ok, c.want)
+			t.Errorf("%s: the last address is %q, %t, want %q", c.name, last, ok, c.want)
 		}
 	}
 }
 
-// TestNobodyCanDial gives a node a loopback address. The log warns unless the settings ask for that address.
-func TestNobodyCanDial(t *testing.T) {
+// TestLoopbackWarning checks that advertising a loopback address logs a warning, unless the settings ask for it.
+func TestLoopbackWarning(t *testing.T) {
 	for _, c := range []struct {
 		listen, advertise, chosen string
 		warns                     bool
 	}{
-		{listen: "web5:7946", chosen: "127.0.1.1:7946", warns: true}, // by /etc/hosts
+		{listen: "web5:7946", chosen: "127.0.1.1:7946", warns: true}, // /etc/hosts maps the host name to loopback
 		{listen: ":7946", chosen: "127.0.0.1:7946", warns: true},
 		{listen: "localhost:7946", chosen: "127.0.0.1:7946"},
 		{listen: "127.0.0.1:7946", chosen: "127.0.0.1:7946"},
@@ -103,7 +103,8 @@ func TestNobodyCanDial(t *testing.T) {
 	}
 }
 
-// TestLogWriterCountsDroppedLines logs more than may wait while nobody reads. Each line is read later, or counted.
+// TestLogWriterCountsDroppedLines overflows the queue while nothing reads the log. Every line must either be
+// written later or be counted as dropped.
 func TestLogWriterCountsDroppedLines(t *testing.T) {
 	r, w := io.Pipe()
 	l := NewLogWriter(w)
@@ -131,7 +132,7 @@ func TestLogWriterCountsDroppedLines(t *testing.T) {
 	}
 }
 
-// brokenPipe fails the first writes, as a pipe without a reader does, and keeps the text of all others.
+// brokenPipe fails its first writes, like a pipe without a reader, and records the later ones.
 type brokenPipe struct {
 	strings.Builder
 	fails int
@@ -144,7 +145,7 @@ func (p *brokenPipe) Write(line []byte) (int, error) {
 	return p.Builder.Write(line)
 }
 
-// TestLogWriterCountsFailedLines logs while the reader of the log starts again.
+// TestLogWriterCountsFailedLines checks that lines lost while the log's reader restarts are counted as dropped.
 func TestLogWriterCountsFailedLines(t *testing.T) {
 	pipe := &brokenPipe{fails: 2}
 	l := NewLogWriter(pipe)

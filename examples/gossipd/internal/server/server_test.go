@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// newNode returns the node "web-1" with its members. cfg has what else is special about it.
+// newNode creates the node "web-1", with any further settings from cfg, and its member list.
 func newNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, *members.View) {
 	t.Helper()
 	tr, err := streamtransport.Listen("127.0.0.1:0", nil)
@@ -35,9 +35,9 @@ func newNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, *members.View) {
 	return g, view
 }
 
-// TestFollowMembersEndedNode stops a node before its members are followed, as a daemon does that gets a
-// signal at once. That is no error.
-func TestFollowMembersEndedNode(t *testing.T) {
+// TestFollowMembersStoppedNode checks that followMembers succeeds if the node has already stopped, as happens when
+// the daemon gets a signal during startup.
+func TestFollowMembersStoppedNode(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	if err := g.Start(t.Context())(); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,8 @@ func TestFollowMembersEndedNode(t *testing.T) {
 	}
 }
 
-// TestProxy sends what arrives from browsers behind a proxy. Only trusted addresses can read and write.
+// TestProxy simulates requests from browsers behind a reverse proxy. Only trusted hosts may read, and only trusted
+// origins may write.
 func TestProxy(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	stop := g.Start(t.Context())
@@ -91,7 +92,7 @@ func TestProxy(t *testing.T) {
 	}
 }
 
-// TestErrorsAreJSON sends requests as programs do, and as the client of commit 6246d848 does.
+// TestErrorsAreJSON checks that API errors are JSON, except for the command-line client of release 2.
 func TestErrorsAreJSON(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	defer g.Start(t.Context())()
@@ -130,7 +131,7 @@ func TestErrorsAreJSON(t *testing.T) {
 	}
 }
 
-// TestBarReason bars a node as curl does, which calls its data a form.
+// TestBarReason checks that the whole request body becomes the reason for a ban, even if curl labels it as a form.
 func TestBarReason(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	defer g.Start(t.Context())()
@@ -170,7 +171,7 @@ func TestAckParameters(t *testing.T) {
 	}
 }
 
-// TestHealth asks a node how it is: before its start, while it runs, once it has left, and after its end.
+// TestHealth checks the probes before the node starts, while it runs, after it has left, and after it has stopped.
 func TestHealth(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	mux := http.NewServeMux()
