@@ -1,5 +1,5 @@
-# Build it from the root of the repository: docker build -t gossipd -f examples/gossipd/Dockerfile .
-# Without .git, say which version it is: --build-arg VERSION=v1.2.3
+# Build from the repository root: docker build -t gossipd -f examples/gossipd/Dockerfile .
+# If there is no .git directory, pass the version explicitly: --build-arg VERSION=v1.2.3
 FROM golang:1.26 AS build
 ENV CGO_ENABLED=0
 WORKDIR /src

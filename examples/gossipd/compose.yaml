@@ -1,21 +1,21 @@
-# Three nodes: docker compose -f examples/gossipd/compose.yaml up --build --wait
-# Then: docker compose -f examples/gossipd/compose.yaml exec one /gossipd members
+# Start a three-node cluster: docker compose -f examples/gossipd/compose.yaml up --build --wait
+# List its members: docker compose -f examples/gossipd/compose.yaml exec one /gossipd members
 x-node: &node
   image: gossipd
   build:
     context: ../..
     dockerfile: examples/gossipd/Dockerfile
-    args: [VERSION] # of the environment, for a folder without .git
+    args: [VERSION] # taken from the environment; needed only if there is no .git directory
   command: "run --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --keep config:"
   networks:
     default:
-      aliases: [gossip] # one name with the addresses of all nodes
+      aliases: [gossip] # one DNS name that resolves to all nodes
   healthcheck:
     test: [CMD, /gossipd, check]
     interval: 5s
   restart: unless-stopped
 
-services: # the name of a node is its host name
+services: # --name defaults to the host name
   one:
     <<: *node
     hostname: one

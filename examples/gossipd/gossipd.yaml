@@ -1,24 +1,25 @@
-# Settings of "gossipd run --config gossipd.yaml". They are its flags, which "gossipd run --help" lists; a flag wins.
+# Sample settings for "gossipd run --config gossipd.yaml". Each key is the name of a flag; see "gossipd run --help".
+# Flags on the command line override this file.
 
 cluster: demo
-name: web-1               # unique in the cluster, and the same after a restart; without it, the host name
+name: web-1               # must be unique and stable across restarts; defaults to the host name
 listen: 10.0.0.1:7946     # must be reachable from the other nodes
 
-# Where to find other nodes. All nodes may have the same list, with themselves in it.
+# Where to find other nodes. All nodes can share one list, even if it includes their own address.
 seeds:
   - 10.0.0.1:7946
   - gossip.example:7946   # all addresses of a DNS name
   # - srv=_gossip._tcp.example
   # - file=/etc/gossipd.seeds
 
-store: /var/lib/gossipd   # a folder for this node only
-keep: ["config:"]         # keys that survive a restart of all nodes
+store: /var/lib/gossipd   # a directory used only by this node
+keep: ["config:"]         # prefixes of the keys to persist
 
 # Deletions are retained for 30 times tombstone-ttl. Use the same values on all nodes.
 # tombstone-ttl: 1d
 # max-tombstones: 131072
 
-# Mutual TLS, if all nodes have it:
+# Mutual TLS. Enable it on all nodes or on none.
 # tls-cert: /etc/gossipd/node.pem
 # tls-key: /etc/gossipd/node.key
 # tls-ca: /etc/gossipd/ca.pem

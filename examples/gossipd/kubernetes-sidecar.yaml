@@ -1,7 +1,8 @@
-# A node in each pod of a service, which uses it at http://127.0.0.1:8000: see "From any language" in README.md.
-# These nodes join those of kubernetes.yaml, which keep the data. Copy "initContainers" into your own Deployment.
-# If the others are those of kubernetes-tls.yaml, copy its lines with "tls", too.
-# Then: kubectl exec deploy/shop -c gossipd -- /gossipd members --api :8000
+# Runs a node as a sidecar in each pod of a service. The service reaches it at http://127.0.0.1:8000; see
+# "From any language" in README.md. The sidecars join the cluster in kubernetes.yaml, which persists the data.
+# Copy "initContainers" into your own Deployment. If the cluster uses kubernetes-tls.yaml, also copy the lines of
+# that file that mention "tls".
+# Then run: kubectl exec deploy/shop -c gossipd -- /gossipd members --api :8000
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -21,15 +22,15 @@ spec:
       initContainers:
         - name: gossipd
           image: gossipd
-          restartPolicy: Always # runs beside the service, and ends after it
-          args: # the name of a node is its host name, which is that of the pod
+          restartPolicy: Always # makes this a sidecar, which runs alongside the service and stops after it
+          args: # --name defaults to the host name, which is the pod name
             - run
             - --cluster=demo
             - --listen=:7946
             - --seeds=gossipd:7946
             - --api=:8000
             - --metrics=:9946
-          startupProbe: # the service starts once the node has all keys
+          startupProbe: # delays the service until the node has caught up
             httpGet: {path: /ready, port: 9946}
             periodSeconds: 1
             timeoutSeconds: 5

@@ -1,5 +1,5 @@
-# kubernetes.yaml with TLS. The secret gossipd-tls has ca.crt, tls.crt and tls.key. cert-manager makes it from
-# this, with an issuer that signs for nobody else:
+# The same cluster as kubernetes.yaml, with TLS. The secret gossipd-tls must contain ca.crt, tls.crt and tls.key.
+# cert-manager creates it from the following resource. Use an issuer that signs certificates only for this cluster.
 #
 #   apiVersion: cert-manager.io/v1
 #   kind: Certificate
@@ -10,14 +10,15 @@
 #     dnsNames: [gossipd]
 #     usages: [digital signature, server auth, client auth]
 #
-# Nodes with and without TLS refuse each other, so delete a StatefulSet without TLS first. Its volumes stay.
+# Nodes with and without TLS cannot connect, so first delete any StatefulSet that runs without TLS. Its volumes
+# are retained.
 apiVersion: v1
 kind: Service
 metadata:
   name: gossipd
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # pods find each other before they are ready, and need that to become ready
+  publishNotReadyAddresses: true # pods must discover each other in order to become ready
   selector: {app: gossipd}
   ports: [{name: gossip, port: 7946}, {name: metrics, port: 9946}]
 ---
@@ -28,7 +29,7 @@ metadata:
 spec:
   serviceName: gossipd
   replicas: 3
-  podManagementPolicy: Parallel # updates still replace one pod at a time, and wait until it is ready
+  podManagementPolicy: Parallel # updates still replace one pod at a time and wait for it to be ready
   selector:
     matchLabels: {app: gossipd}
   template:
@@ -49,7 +50,7 @@ spec:
       containers:
         - name: gossipd
           image: gossipd
-          args: # the name of a node is its host name, gossipd-0
+          args: # --name defaults to the host name, such as gossipd-0
             - run
             - --cluster=demo
             - --listen=:7946
@@ -57,28 +58,28 @@ spec:
             - --store=/data/store
             - "--keep=config:"
             - --metrics=:9946
-            - --tls-server-name=gossipd # which is in the certificate of each node
+            - --tls-server-name=gossipd # the name in every node's certificate
             - --tls-ca=/tls/ca.crt
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
-          readinessProbe: # stays true in a partition, so that the parts can find each other again
+          readinessProbe: # keeps passing during a partition, so that the pods can reconnect
             httpGet: {path: /ready, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
-          livenessProbe: # stays true while the node waits for others
+          livenessProbe: # keeps passing while the node waits for its peers
             httpGet: {path: /live, port: metrics}
             timeoutSeconds: 5
           resources:
             requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 256Mi} # raise it for more than 100,000 short values
+            limits: {memory: 256Mi} # raise this for more than 100,000 short values
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: tmp, mountPath: /tmp} # has the socket of the control API
+            - {name: tmp, mountPath: /tmp} # holds the control API's socket
             - {name: tls, mountPath: /tls, readOnly: true}
       volumes:
         - {name: tmp, emptyDir: {}}

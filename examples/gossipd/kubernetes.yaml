@@ -1,13 +1,13 @@
-# Three nodes. The image is that of the Dockerfile: push it to your registry, and correct "image".
-# Then: kubectl apply -f kubernetes.yaml && kubectl exec gossipd-0 -- /gossipd members
-# Programs in other pods use them through a node of their own: kubernetes-sidecar.yaml.
+# A three-node cluster. Build the image from the Dockerfile, push it to your registry, and update "image" below.
+# Then run: kubectl apply -f kubernetes.yaml && kubectl exec gossipd-0 -- /gossipd members
+# Programs in other pods access the cluster through their own node; see kubernetes-sidecar.yaml.
 apiVersion: v1
 kind: Service
 metadata:
   name: gossipd
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # pods find each other before they are ready, and need that to become ready
+  publishNotReadyAddresses: true # pods must discover each other in order to become ready
   selector: {app: gossipd}
   ports: [{name: gossip, port: 7946}, {name: metrics, port: 9946}]
 ---
@@ -18,7 +18,7 @@ metadata:
 spec:
   serviceName: gossipd
   replicas: 3
-  podManagementPolicy: Parallel # updates still replace one pod at a time, and wait until it is ready
+  podManagementPolicy: Parallel # updates still replace one pod at a time and wait for it to be ready
   selector:
     matchLabels: {app: gossipd}
   template:
@@ -39,7 +39,7 @@ spec:
       containers:
         - name: gossipd
           image: gossipd
-          args: # the name of a node is its host name, gossipd-0
+          args: # --name defaults to the host name, such as gossipd-0
             - run
             - --cluster=demo
             - --listen=:7946
@@ -48,23 +48,23 @@ spec:
             - "--keep=config:"
             - --metrics=:9946
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
-          readinessProbe: # stays true in a partition, so that the parts can find each other again
+          readinessProbe: # keeps passing during a partition, so that the pods can reconnect
             httpGet: {path: /ready, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
-          livenessProbe: # stays true while the node waits for others
+          livenessProbe: # keeps passing while the node waits for its peers
             httpGet: {path: /live, port: metrics}
             timeoutSeconds: 5
           resources:
             requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 256Mi} # raise it for more than 100,000 short values
+            limits: {memory: 256Mi} # raise this for more than 100,000 short values
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: tmp, mountPath: /tmp} # has the socket of the control API
+            - {name: tmp, mountPath: /tmp} # holds the control API's socket
       volumes:
         - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:

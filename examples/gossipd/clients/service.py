@@ -1,8 +1,8 @@
-"""A service that reads its configuration from gossipd, and finds others of its kind:
+"""A service that reads its configuration from gossipd and discovers its other instances:
 
     python3 service.py payments 10.0.0.5:9000
 
-It needs only Python, and a gossipd on this machine. GOSSIPD_API says where that listens.
+It needs only the standard library and a local gossipd. Set GOSSIPD_API to the address of the control API.
 """
 import contextlib
 import http.client
@@ -16,12 +16,12 @@ import time
 from urllib.error import HTTPError
 from urllib.parse import urlencode
 
-API = os.environ.get("GOSSIPD_API", ":8000")  # of this machine, or HOST:PORT, or unix:PATH
+API = os.environ.get("GOSSIPD_API", ":8000")  # :PORT on this machine, HOST:PORT or unix:PATH
 HOST = "localhost" if API.startswith("unix:") else "127.0.0.1" + API if API.startswith(":") else API
 
 
 def call(method, path, body=None, timeout=30, **query):
-    """Returns the response of gossipd. If there is none, or an error, it raises an OSError."""
+    """Sends a request to gossipd and returns the response. Raises OSError if the request fails."""
     connection = http.client.HTTPConnection(HOST, timeout=timeout)
     if API.startswith("unix:"):
         connection.sock = socket.socket(socket.AF_UNIX)
@@ -35,16 +35,17 @@ def call(method, path, body=None, timeout=30, **query):
 
 
 def follow(prefix):
-    """Yields the values of all keys that begin with prefix, and again after each change.
+    """Yields the values of all keys that start with prefix, initially and after each change.
 
-    If gossipd restarts, the last values stay until it has caught up with its network.
+    If gossipd restarts, nothing is yielded until it has caught up with the cluster.
     """
     last = None
     while True:
         try:
             while not json.load(call("GET", "/v1/status", wait="10s"))["ready"]:
                 pass
-            changes = call("GET", "/v1/watch", timeout=None, prefix=prefix)  # first, to miss nothing
+            # Start the watch before listing the keys, so that no change is missed.
+            changes = call("GET", "/v1/watch", timeout=None, prefix=prefix)
             line = "{}"
             while line:
                 infos = json.load(call("GET", "/v1/infos", prefix=prefix))
@@ -52,18 +53,19 @@ def follow(prefix):
                 if values != last:
                     last = values
                     yield dict(values)
-                while line := changes.readline():  # which begins with all keys, and may be behind values
+                # The watch replays all keys and may lag behind the list, so use it only as a cue to list again.
+                while line := changes.readline():
                     change = json.loads(line)
                     value = None if change["event"] in ("deleted", "expired") else change.get("text", "")
                     if value != values.get(change["key"]):
                         break
-        except (OSError, http.client.HTTPException, ValueError) as err:  # ValueError: half a line
+        except (OSError, http.client.HTTPException, ValueError) as err:  # ValueError means truncated JSON
             print("gossipd:", err, file=sys.stderr)
         time.sleep(1)
 
 
 def register(key, value):
-    """Renews a key every ten seconds. It expires half a minute after this process has died."""
+    """Renews a key every ten seconds. The key expires within 30 seconds if this process dies."""
     while True:
         try:
             call("PUT", "/v1/info", value.encode(), key=key, ttl="30s")
@@ -74,7 +76,7 @@ def register(key, value):
 
 def show(prefix):
     for values in follow(prefix):
-        sys.stdout.write(f"{prefix} {json.dumps(values)}\n")  # in one piece, since two threads write
+        sys.stdout.write(f"{prefix} {json.dumps(values)}\n")  # a single write, because two threads print
         sys.stdout.flush()
 
 
@@ -87,5 +89,5 @@ if __name__ == "__main__":
     try:
         show(f"service:{name}:")
     finally:
-        with contextlib.suppress(OSError):  # then the key expires
+        with contextlib.suppress(OSError):  # if the deletion fails, the key expires anyway
             call("DELETE", "/v1/info", key=own)

@@ -123,7 +123,7 @@ func makeStrict(flags *pflag.FlagSet) {
 	})
 }
 
-// suggest returns a "did you mean" hint that lists the names similar to word, or "" if there are none.
+// suggest returns a "did you mean" hint that lists the names similar to word, or "" if no name is similar.
 func suggest(word string, names []string) string {
 	all := &cobra.Command{SuggestionsMinimumDistance: 2}
 	for _, name := range names {

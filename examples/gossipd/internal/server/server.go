@@ -114,7 +114,7 @@ func (s *Server) handler() http.Handler {
 	mux.Handle("POST /v1/leave", jsonHandler(s.leave))
 	mux.Handle("POST /v1/forget", jsonHandler(s.forget))
 	s.addMonitoring(mux)
-	// Let anyone edit entries on the status page. Whoever can reach the page can also use the API.
+	// Let anyone edit entries on the status page. Any client that can reach the page can also use the API.
 	allowAll := func(*http.Request) bool { return true }
 	page := inspect.Handler(s.Node, &inspect.Options{
 		Allow: allowAll, TrustedOrigins: s.Origins, History: s.History, TLS: s.TLS,
