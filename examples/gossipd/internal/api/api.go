@@ -55,7 +55,7 @@ type Info struct {
 	RawBytes  []byte    `json:"raw_bytes"`                    // the value, encoded as base64 in JSON
 	NodeID    uint64    `json:"node_id"`                      // ID of the node that wrote the entry
 	Node      string    `json:"node,omitempty"`               // name of the node that wrote the entry
-	NodeIDStr uint64    `json:"node_id_str,string,omitempty"` // NodeID as a string, because jq and JavaScript round large numbers
+	NodeIDStr uint64    `json:"node_id_str,string,omitempty"` // exact NodeID for jq and JavaScript, which round numbers
 	Written   time.Time `json:"written"`
 	Expires   time.Time `json:"expires,omitzero"` // omitted if the entry never expires
 }

@@ -85,7 +85,8 @@ Exit status:
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	address := root.PersistentFlags().String("api", api.DefaultAddress(), "control API address, unix:PATH or HOST:PORT; $GOSSIPD_API overrides the default")
+	address := root.PersistentFlags().String("api", api.DefaultAddress(),
+		"control API address, unix:PATH or HOST:PORT; $GOSSIPD_API overrides the default")
 	root.SetFlagErrorFunc(config.FlagError)
 	root.AddCommand(runCommand(address, version))
 	root.AddCommand(clientCommands(&client{address: address, timeout: time.Minute})...)
@@ -118,7 +119,8 @@ file. Relative paths are resolved against the working directory.
   gossipd run --cluster demo --name b --listen 127.0.0.1:7947 --seeds 127.0.0.1:7946 --api unix:b.sock`,
 		Args: func(_ *cobra.Command, more []string) error {
 			if len(more) > 0 {
-				return config.Error{Err: fmt.Errorf("unexpected argument %q: gossipd run takes only flags; separate multiple values with commas", more[0])}
+				return config.Error{Err: fmt.Errorf(
+					"unexpected argument %q: gossipd run takes only flags; separate multiple values with commas", more[0])}
 			}
 			return nil
 		},

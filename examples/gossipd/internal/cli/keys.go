@@ -100,7 +100,7 @@ If VALUE is -, the value is read from standard input. If it is @FILE, the value 
 missing file is an error if the name looks like a path, such as @/etc/cert or @cert.pem. Otherwise the argument
 is used literally, with a warning. Put -- before a value that starts with a dash.
 
-Use --default to set default values from scripts. It never replaces an existing value, even one that has not
+Use --default to set default values from scripts. It never replaces a regular value, even one that has not
 reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: on a node that has just started,
 it can overwrite the value on all nodes.) If the key was deleted or expired within --tombstone-ttl (one day by
 default), --default fails, and only a plain put can set the key. After that period, --default works again.

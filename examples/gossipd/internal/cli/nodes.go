@@ -35,7 +35,8 @@ banned nodes and the reasons.`,
 			}
 			err = getJSON(cmd.Context(), c, "/v1/members", nil, func(all []api.Member) error {
 				if !slices.ContainsFunc(all, func(m api.Member) bool { return m.Name == args[0] || strconv.FormatUint(m.NodeID, 10) == args[0] }) {
-					cmd.PrintErrf("%s is now banned, but is not a current member. If you meant another node, see \"gossipd members\"\n", api.Printable(args[0]))
+					cmd.PrintErrf("%s is now banned, but is not a current member. "+
+						"If you meant another node, see \"gossipd members\"\n", api.Printable(args[0]))
 				}
 				return nil
 			})

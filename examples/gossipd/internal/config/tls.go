@@ -23,7 +23,8 @@ import (
 func (s *Settings) TLS() (*tls.Config, error) {
 	switch certificates := s.cert != "" || s.key != "" || s.ca != ""; {
 	case certificates && s.sharedKeys != "":
-		return nil, Error{Err: errors.New("cannot use both certificates and shared keys: remove --shared-keys, or all of --tls-cert, --tls-key and --tls-ca")}
+		return nil, Error{Err: errors.New("cannot use both certificates and shared keys: " +
+			"remove --shared-keys, or all of --tls-cert, --tls-key and --tls-ca")}
 	case s.sharedKeys != "":
 		keys, err := readKeys(s.sharedKeys)
 		// A missing file is not a configuration error, because its disk may not be mounted yet.

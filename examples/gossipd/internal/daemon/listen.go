@@ -119,7 +119,8 @@ func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *sl
 	// This happens if the network is down, or if /etc/hosts maps the host name to a loopback address, as it does on
 	// Debian.
 	if at.Addr().IsLoopback() && !isIntended {
-		log.Warn("other machines cannot reach this node on a loopback address; set --advertise, or start it after the network is up", "addr", at)
+		log.Warn("other machines cannot reach this node on a loopback address; "+
+			"set --advertise, or start it after the network is up", "addr", at)
 	}
 	if !d.choosesAddress() {
 		return
