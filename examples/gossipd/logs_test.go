@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 )
 
 // TestHTTPServerErrorsAreLogged makes the control API run out of file descriptors. The error that net/http logs must appear in
@@ -42,6 +44,31 @@ func TestHTTPServerErrorsAreLogged(t *testing.T) {
 	}
 	if line.Level != "WARN" {
 		t.Errorf("%q has the level %s, want WARN", line.Msg, line.Level)
+	}
+}
+
+// TestLogLinesIdentifyLocalNode checks that every log line, from the daemon or from the library, has exactly one
+// "self" key, and that the last line has the ID of the node even if that ID came from the store.
+func TestLogLinesIdentifyLocalNode(t *testing.T) {
+	t.Parallel()
+	for _, keepID := range []string{"--keep-id=false", "--keep-id=true"} {
+		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--store="+t.TempDir(), keepID,
+			"--keep=a b") // causes a warning before the node exists
+		p.start()
+		out, _ := p.run("check", "--wait=1m", "--json")
+		var status api.Status
+		if err := json.Unmarshal([]byte(out), &status); err != nil {
+			t.Fatalf("check --json prints %q: %v", out, err)
+		}
+		p.stop(syscall.SIGTERM)
+		for line := range strings.Lines(p.logs.text.String()) {
+			if strings.Count(line, " self=") != 1 {
+				t.Errorf("with %s, log line %q does not have exactly one self key", keepID, line)
+			}
+		}
+		if want := fmt.Sprintf(`msg="node stopped" self=%d name=a`, status.NodeID); !strings.Contains(p.logs.text.String(), want) {
+			t.Errorf("with %s, the log does not contain %s", keepID, want)
+		}
 	}
 }
 

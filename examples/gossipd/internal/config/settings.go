@@ -113,7 +113,6 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	if err := errors.Join(errs...); err != nil {
 		return cfg, Error{Err: err}
 	}
-	s.warn(cfg.Logger)
 	return cfg, nil
 }
 
@@ -126,8 +125,8 @@ func (s *Settings) prefixes() (all []string) {
 	return all
 }
 
-// warn logs a warning for each setting that is valid but probably a mistake.
-func (s *Settings) warn(log *slog.Logger) {
+// Warn logs a warning for each setting that is valid but probably a mistake.
+func (s *Settings) Warn(log *slog.Logger) {
 	for what, name := range map[string]string{"cluster": s.Cluster, "name": s.Name} {
 		if strings.Trim(name, ".,;:'\"` \t\r\n") != name {
 			log.Warn("name starts or ends with punctuation or whitespace; if this is a typo, "+

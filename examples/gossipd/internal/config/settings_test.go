@@ -72,9 +72,11 @@ func TestSuspiciousSettings(t *testing.T) {
 		if err := errors.Join(s.seeds.Set(c.seeds), s.keep.Set(c.keep)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.NodeConfig(&logs); err != nil {
+		cfg, err := s.NodeConfig(&logs)
+		if err != nil {
 			t.Errorf("%+v: error %v, want nil", c, err)
 		}
+		s.Warn(cfg.Logger)
 		if !strings.Contains(logs.String(), c.want) || (logs.Len() == 0) != (c.want == "") {
 			t.Errorf("%+v: the log is %q, want %q in it", c, &logs, c.want)
 		}

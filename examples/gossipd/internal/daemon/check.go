@@ -20,9 +20,13 @@ import (
 )
 
 // prepare validates the settings and returns the node's configuration, without Transport and Store, and its TLS
-// configuration. The returned error lists every problem found.
+// configuration. It also sets d.log. The returned error lists every problem found.
 func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 	cfg, err := d.NodeConfig(logs)
+	d.log = slog.New(selfHandler{cfg.Logger.Handler(), d.nodeID})
+	if err == nil {
+		d.Warn(d.log)
+	}
 	security, tlsErr := d.TLS()
 	return cfg, security, errors.Join(err, tlsErr, d.checkOwner())
 }
@@ -37,7 +41,7 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	errs := []error{err, d.tryStore(), d.CheckSeeds(), d.checkPorts(apiAddr)}
 	control, err := listenAPI(apiAddr, tryListen)
 	if err == nil {
-		warnOpen(cfg.Logger, control)
+		warnOpen(d.log, control)
 		err = errors.Join(d.shareAPI(control), control.Close())
 	}
 	errs = append(errs, err)
@@ -60,10 +64,10 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 		return config.Error{Err: err}
 	}
 	if err := transport.CheckTLS(security); err != nil {
-		cfg.Logger.Warn(config.CertificateWarning, "err", err)
+		d.log.Warn(config.CertificateWarning, "err", err)
 	}
 	if d.Store != "" && len(cfg.KeepInfos) == 1 { // only the prefix for bans, which is always persisted
-		cfg.Logger.Warn("no keys are persisted, so restarting all nodes loses them; select keys with --keep", "store", d.Store)
+		d.log.Warn("no keys are persisted, so restarting all nodes loses them; select keys with --keep", "store", d.Store)
 	}
 	verdict := "Configuration OK"
 	if warnings.Len() > 0 {

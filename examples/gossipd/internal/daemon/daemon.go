@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -28,6 +29,20 @@ import (
 type Daemon struct {
 	config.Settings
 	Version string // the gossipd version to report to clients and other nodes
+
+	log  *slog.Logger                  // for the daemon's own messages; the node logs through its gossip.Config
+	node atomic.Pointer[gossip.Gossip] // nil until Run has created the node
+}
+
+// nodeID returns the ID of the local node. With --keep-id, it returns 0 until the ID has been loaded from the store.
+func (d *Daemon) nodeID() gossip.NodeID {
+	if g := d.node.Load(); g != nil {
+		return g.GetNodeID()
+	}
+	if d.KeepID {
+		return 0
+	}
+	return gossip.MakeNodeID(d.Name)
 }
 
 // Run runs the node and serves its control API at apiAddr until ctx is canceled or the node stops. It logs to logs.
@@ -40,9 +55,9 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	slog.SetLogLoggerLevel(slog.LevelWarn)
 	// net/http writes to the default logger. Route it through ours, so that it cannot block when nothing is reading
 	// standard error.
-	slog.SetDefault(cfg.Logger)
+	slog.SetDefault(d.log)
 	if l, ok := logs.(*LogWriter); ok {
-		l.reportDropped(cfg.Logger)
+		l.reportDropped(d.log)
 	}
 	if d.DNSServer.IsValid() {
 		net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -57,21 +72,21 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 		defer store.Close()
 		cfg.Store = store
 	}
-	control, err := d.listenControl(apiAddr, cfg.Logger)
+	control, err := d.listenControl(apiAddr, d.log)
 	if err != nil {
 		return err
 	}
 	defer control.Close()
-	warnOpen(cfg.Logger, control)
+	warnOpen(d.log, control)
 	t, err := d.transport(transport.Listen, security)
 	if err != nil {
 		return err
 	}
 	locals, _ := net.InterfaceAddrs()
-	d.recordAddress(t.Addr(), locals, cfg.Logger)
+	d.recordAddress(t.Addr(), locals, d.log)
 	if security != nil {
-		defer config.WatchTLS(security, cfg.Logger)()
-		d.WarnCertificate(t, cfg.Logger)
+		defer config.WatchTLS(security, d.log)()
+		d.WarnCertificate(t, d.log)
 	}
 	cfg.Transport = t
 	history := new(inspect.History)
@@ -80,6 +95,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	if err != nil {
 		return config.Error{Err: errors.Join(err, t.Close())}
 	}
+	d.node.Store(g)
 	srv := &server.Server{Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version}
 	if err := srv.Describe(t.Addr().String(), control.Addr().String()); err != nil {
 		return errors.Join(err, t.Close())
@@ -99,7 +115,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	running, ended := context.WithCancel(ctx)
 	background.Go(func() {
 		if err := notifySystemd(running, g, 30*time.Second); err != nil {
-			cfg.Logger.Warn("failed to notify systemd that the node is ready", "err", err)
+			d.log.Warn("failed to notify systemd that the node is ready", "err", err)
 		}
 	})
 	background.Go(func() { history.Follow(running, srv.Members) })
@@ -109,7 +125,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	switch {
 	case err == nil:
 		// Log the reason, so that operators can tell a clean shutdown from a crash.
-		cfg.Logger.Info("node stopped", "name", d.Name, "why", cmp.Or(context.Cause(ctx), errLeft))
+		d.log.Info("node stopped", "name", d.Name, "why", cmp.Or(context.Cause(ctx), errLeft))
 	case errors.Is(err, gossip.ErrDuplicateNodeID):
 		err = fmt.Errorf("%w: give each node a unique --name", err)
 	case errors.Is(err, gossip.ErrOtherStore):

@@ -2,11 +2,25 @@ package daemon
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
+
+// selfHandler adds the local node's ID to every record under the key "self", as the library does for its own
+// records. It looks the ID up each time, because with --keep-id the ID is not known at startup and can change.
+type selfHandler struct {
+	slog.Handler
+	id func() gossip.NodeID
+}
+
+func (h selfHandler) Handle(ctx context.Context, r slog.Record) error {
+	return h.Handler.WithAttrs([]slog.Attr{slog.Uint64("self", uint64(h.id()))}).Handle(ctx, r)
+}
 
 // maxQueuedLines is the maximum number of log lines waiting to be written. Further lines are dropped and counted.
 const maxQueuedLines = 1000
