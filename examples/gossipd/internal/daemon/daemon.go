@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -65,9 +66,9 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 		}}
 	}
 	if d.Store != "" {
-		store, err := d.openStore()
+		store, err := filestore.Open(d.Store)
 		if err != nil {
-			return err
+			return storeError(err)
 		}
 		defer store.Close()
 		cfg.Store = store

@@ -15,15 +15,6 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// openStore opens the --store directory.
-func (d *Daemon) openStore() (*filestore.Store, error) {
-	store, err := filestore.Open(d.Store)
-	if err != nil {
-		return nil, storeError(err)
-	}
-	return store, nil
-}
-
 // storeError adds advice to an error from opening the store. Most such errors are not reported as a [config.Error],
 // because they go away if the disk is merely mounted late.
 func storeError(err error) error {
