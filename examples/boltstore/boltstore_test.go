@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/storage"
 	"go.etcd.io/bbolt"
 )
@@ -19,7 +19,7 @@ func TestContract(t *testing.T) {
 		t.Cleanup(func() { s.Close() })
 		return s
 	}
-	gossiptest.TestStore(t, gossiptest.StoreHarness{
+	conformance.TestStore(t, conformance.StoreHarness{
 		Open: open,
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			if err := s.(*Store).Close(); err != nil {

@@ -112,21 +112,21 @@ func (c *cluster) killAndRecover(ctx context.Context, kill int, rep *report) err
 	}
 	lastBehind, lastClean := -1, -1
 	err := c.until(ctx, func() bool {
-		d, f := 0, 0
+		behind, clean := 0, 0
 		for _, n := range alive {
 			if n.learned.count("alive") < len(alive) {
-				d++
+				behind++
 			}
 			if !hasDeadLink(n) {
-				f++
+				clean++
 			}
 		}
-		if d != lastBehind || f != lastClean {
-			lastBehind, lastClean = d, f
+		if behind != lastBehind || clean != lastClean {
+			lastBehind, lastClean = behind, clean
 			fmt.Fprintf(c.progress, "  %7.1f ms: %d of %d survivors receive writes from all others, %d have no dead link\n", ms(time.Since(start)),
-				len(alive)-d, len(alive), f)
+				len(alive)-behind, len(alive), clean)
 		}
-		return d == 0 && f == len(alive)
+		return behind == 0 && clean == len(alive)
 	})
 	if err != nil {
 		return fmt.Errorf("not recovered: %w", err)

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"example.com/websocket"
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -35,7 +35,7 @@ func TestContract(t *testing.T) {
 				tt.links = 10
 			}
 			nodes := 0
-			gossiptest.TestTransport(t, gossiptest.TransportHarness{
+			conformance.TestTransport(t, conformance.TransportHarness{
 				New: func(t *testing.T, n int) (ts []transport.Transport) {
 					for range n {
 						nodes++
