@@ -144,8 +144,8 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 		body func(s *Sim)
 		want []string
 	}{
-		{"two Sends", linked(func(l transport.Link) { _ = l.Send(nil) }), []string{"two goroutines of n1 are in Send of one link with n0, and one at a time may be", `n1: out "send"`}},
-		{"two Recvs", linked(func(l transport.Link) { _, _ = l.Recv() }), []string{"two goroutines of n1 are in Recv of one link with n0"}},
+		{"two Sends", linked(func(l transport.Link) { _ = l.Send(nil) }), []string{"two goroutines on n1 called Send concurrently on the same link with n0, which the transport contract forbids", `n1: out "send"`}},
+		{"two Recvs", linked(func(l transport.Link) { _, _ = l.Recv() }), []string{"two goroutines on n1 called Recv concurrently on the same link with n0"}},
 		{"two Accepts", func(s *Sim) {
 			NewCluster(s, 1, func(h *Host) appFunc {
 				return func(ctx context.Context) error {
@@ -155,7 +155,7 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 				}
 			})
 			s.RunFor(time.Second)
-		}, []string{"two goroutines of n0 are in Accept of one transport"}},
+		}, []string{"two goroutines on n0 called Accept concurrently on the same transport"}},
 		{"faults before hosts", func(s *Sim) { s.Faults(crashOf(0, time.Second)) }, []string{"node 0 of 0: call NewCluster first"}},
 		{"endless events at one instant", func(s *Sim) {
 			c, n := NewCluster(s, 1, newMember), 0
@@ -168,7 +168,7 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 			})
 			_ = c.App(0).AddInfo("k", nil, 0)
 			s.RunFor(time.Second)
-		}, []string{"\n  at 0s: events without end at one instant", `n0: begin "callback`, `n0: enter "add k `}},
+		}, []string{"\n  at 0s: livelock: events keep occurring without time advancing", `n0: begin "callback`, `n0: enter "add k `}},
 		{"no end", func(s *Sim) {
 			s.MaxSteps(1000)
 			c, n := NewCluster(s, 2, newMember), 0
@@ -182,7 +182,7 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 			c.App(0).RegisterCallback("l", func(string, []byte) { _ = c.App(0).AddInfo("k", fmt.Append(nil, s.Now()), 0) })
 			_ = c.App(0).AddInfo("k", nil, 0)
 			s.RunFor(time.Minute)
-		}, []string{"the run does not end: 1001 steps\n", `: enter "add `, "\n    Sim.MaxSteps sets the limit: "}},
+		}, []string{"step limit exceeded: 1001 steps\n", `: enter "add `, "\n    Sim.MaxSteps sets the limit: "}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if testing.Short() && tt.name == "endless events at one instant" {

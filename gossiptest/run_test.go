@@ -225,7 +225,7 @@ func TestFailureTexts(t *testing.T) {
 			}
 			s.At(0, again)
 			s.RunFor(time.Second)
-		}, "events without end at one instant\n"},
+		}, "livelock: events keep occurring without time advancing\n"},
 		"a wait for nothing": {func(s *Sim) {
 			select {
 			case <-make(chan struct{}):

@@ -76,7 +76,7 @@ func TestRefusals(t *testing.T) {
 	for want, err := range map[string]error{
 		`go1.99 is not supported: "starving := false" occurs 2 times in internal/sync/mutex.go`: err,
 		"go1.99 is in the module cache": g.check(),
-		folder + " is inside GOROOT":       folderErr,
+		folder + " is inside GOROOT":    folderErr,
 	} {
 		if err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("the error is %v, want %s", err, want)

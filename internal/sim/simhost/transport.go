@@ -158,7 +158,7 @@ func (t Transport) Close() error {
 // failRace fails the simulation because two goroutines are concurrently in a method that the transport contract
 // allows only one goroutine to call at a time. The caller must hold w.mu.
 func (w *World) failRace(r *Run, call, of string) {
-	w.net.Fail(fmt.Errorf("two goroutines of %s are in %s of one %s, and one at a time may be", Name(r.host.id), call, of))
+	w.net.Fail(fmt.Errorf("two goroutines on %s called %s concurrently on the same %s, which the transport contract forbids", Name(r.host.id), call, of))
 }
 
 // conn is one end of a link. World.mu guards its fields.

@@ -181,7 +181,7 @@ func (w *World) dueEarly() bool {
 }
 
 // errEndless is returned if the simulation exceeds Options.MaxSteps.
-var errEndless = errors.New("the run does not end")
+var errEndless = errors.New("step limit exceeded")
 
 // Run calls f on a new goroutine and runs events until f has returned. If the simulation itself fails, for example
 // by exceeding MaxSteps, Run returns that error early.

@@ -241,7 +241,7 @@ func (n *Net) Step(until time.Duration) bool {
 	}
 	n.execute(e)
 	if n.budget--; n.budget == 0 {
-		n.Fail(errors.New("events without end at one instant"))
+		n.Fail(errors.New("livelock: events keep occurring without time advancing"))
 	}
 	return true
 }
