@@ -148,8 +148,7 @@ func (s *isolation) warn() {
 // failures returns the failed attempts of the current period of isolation, with the most informative errors first.
 // Among equally informative errors, resolver failures come before dial failures, and newer dials before older ones.
 func (s *isolation) failures() (all []Attempt) {
-	since := s.since
-	if since == 0 {
+	if s.since == 0 {
 		return nil
 	}
 	now := s.g.now()
@@ -162,11 +161,11 @@ func (s *isolation) failures() (all []Attempt) {
 		case r.lastErr != nil:
 			add(Attempt{Resolver: r.name}, r.returnedAt, r.lastErr)
 		case !r.succeeded:
-			add(Attempt{Resolver: r.name}, since, errNoResponseYet)
+			add(Attempt{Resolver: r.name}, s.since, errNoResponseYet)
 		}
 	}
 	for _, a := range slices.Backward(s.attempts.all) {
-		if a.at >= since-int64(time.Second) { // include the failure that closed the last link
+		if a.at >= s.since-int64(time.Second) { // include the failure that closed the last link
 			add(Attempt{Addr: a.addr}, a.at, a.err)
 		}
 	}

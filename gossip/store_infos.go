@@ -100,9 +100,7 @@ func (s *storedInfos) persists(key string) bool {
 func (s *storedInfos) note(c core.Change) {
 	rec := c.Record
 	switch {
-	case s.store == nil, c.Kind == core.Unchanged:
-		return
-	case !s.persists(rec.Key()):
+	case s.store == nil, c.Kind == core.Unchanged, !s.persists(rec.Key()):
 		return
 	case s.g.barsSelf(rec.Key()):
 		return // a persisted ban of this node would stop it at every start, even after Unbar
