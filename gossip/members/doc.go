@@ -1,7 +1,7 @@
-// Package members lists which nodes are in the network, and whether they are alive. It offers the
-// list that users of a membership library expect, as a snapshot and as events.
+// Package members tracks which nodes belong to a cluster and whether they are alive. It provides the member list as
+// a snapshot and as a stream of events.
 //
-// A [View] belongs to a node and is made from the infos of that node:
+// A [View] derives the list from the entries (called infos in the API) in one node's replica:
 //
 //	view, err := members.New(g, nil)
 //	…
@@ -10,43 +10,48 @@
 //		log.Print(e) // "node 3 failed"
 //	}
 //
-// # How it works
+// # Failure detection
 //
-// A node is a member while its descriptor, the info under [gossip.MakeNodeIDKey] of its ID, is
-// live. No node sends heartbeats to all others: only its linked peers notice that a node is gone. A
-// peer that loses its link to a node, without a message that the node leaves, dials the node once.
-// If nobody answers within a ping period, the peer publishes a suspicion: an info under
-// "suspect:<id>:<stamp>", with the stamp of the node's descriptor. A node that looks for new links
-// does the same if it cannot dial a node that was never suspected.
+// A node is a member for as long as its descriptor is live. The descriptor is the entry that the node publishes
+// under [gossip.MakeNodeIDKey] of its ID.
 //
-// A suspected node that is alive writes its descriptor again. Nodes that have the newer descriptor
-// ignore the suspicion of the older one. Every node does all this, with a View or without. A
-// failure costs two or three updates, or a few more if many nodes fail at once. Without failures,
-// there is no cost.
+// Failure detection uses suspicion and refutation, as SWIM does. Nodes exchange heartbeats only with the peers they
+// are linked to, so those peers are the first to notice a failure. When a link closes and the node at the other end
+// has not announced that it is leaving, its peer dials it once. If there is no response within one ping interval,
+// the peer publishes a suspicion: an entry under "suspect:<id>:<stamp>", where stamp is the timestamp of the
+// suspect's descriptor. A node that is looking for new links also publishes a suspicion if it cannot dial a member
+// that has never been suspected.
+//
+// A live node refutes a suspicion by publishing its descriptor again. Nodes that have the new descriptor ignore
+// suspicions of the old one.
+//
+// Every node takes part in failure detection, whether or not it has a View. One failure costs two or three writes,
+// or a few more when many nodes fail together. A cluster without failures pays nothing.
 //
 // # States
 //
-//   - [StateAlive]: the node has a descriptor, and there is no suspicion of that descriptor.
-//   - [StateSuspect]: there is a suspicion, and less than five ping periods have passed since this
-//     node received it. If the suspicion came while this node joined, its age counts instead.
-//   - [StateFailed]: the five ping periods have passed, or the descriptor has expired. A live node
-//     refreshes its descriptor hourly or less often.
-//   - [StateLeft]: the descriptor was deleted, as [gossip.Gossip.Leave] does.
+//   - [StateAlive]: the node has a descriptor, and that descriptor is not suspected.
+//   - [StateSuspect]: the descriptor is suspected, and this node received the suspicion less than five ping
+//     intervals ago. For a suspicion received while this node was joining, the intervals count from when the
+//     suspicion was written.
+//   - [StateFailed]: the five ping intervals passed without a refutation, or the descriptor expired. A live node
+//     refreshes its descriptor at most once an hour.
+//   - [StateLeft]: the descriptor was deleted, normally by [gossip.Gossip.Leave].
 //
-// A node that stops without leaving has failed. A failed member is alive again as soon as a newer
-// descriptor of it arrives: after a restart, or when a partition has healed. Members that have
-// left, or whose descriptor has expired, stay on the list for [Options.Forget]. Nodes that join
-// later never hear of them. [View.Forget] removes a failed member on all nodes at once.
+// A node that stops without calling Leave is reported as failed. It becomes alive again as soon as a newer
+// descriptor arrives, for example after it restarts or a partition heals. A member that has left, or whose
+// descriptor has expired, stays on the list for [Options.Forget]; nodes that join later never learn of it.
+// [View.Forget] removes a failed member from the lists of all nodes immediately.
 //
 // # Guarantees
 //
-// The state of a member depends only on the infos that a node holds, and on when it received them.
-// So nodes with the same infos agree, except that their five ping periods for a suspicion may end
-// at different times. A live node that can be reached is not reported as failed, except for a
-// moment after a restart, until its new descriptor has spread. A node behind a partition is
-// reported as failed until the partition is over and the node has answered, which takes a round
-// trip through the network.
+// A member's state depends only on the entries that the local node holds and on when it received them. Nodes with
+// the same entries therefore agree, except that a suspicion may time out at a different moment on each.
 //
-// A suspicion is an info like any other. Any node that may write infos can suspect any member,
-// which then has to answer.
+// A node that is running and reachable is not reported as failed, except briefly after a restart, until its new
+// descriptor has propagated. A node on the other side of a partition is reported as failed until the partition
+// heals and the node refutes the suspicion, which takes one round trip through the cluster.
+//
+// A suspicion is an ordinary entry. Any node that is allowed to write entries can suspect any member and force it
+// to refute the suspicion.
 package members

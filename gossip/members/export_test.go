@@ -26,7 +26,7 @@ type Change struct {
 func NewReducer(forget time.Duration) *Reducer {
 	return &Reducer{newReducer(forget), watch{
 		wake: make(chan struct{}, 1), delivered: map[gossip.NodeID]*Member{},
-		marked: map[gossip.NodeID]bool{},
+		queued: map[gossip.NodeID]bool{},
 	}}
 }
 
@@ -36,7 +36,7 @@ func (r *Reducer) Take(now time.Time, c Change) []Event {
 		Kind: c.Kind, Key: c.Key, Info: gossip.Info{Value: []byte(c.Value), NodeID: c.Origin, Stamp: c.Stamp},
 	})
 	if id != 0 {
-		r.w.mark(id, false)
+		r.w.enqueue(id, false)
 	}
 	return r.events()
 }
@@ -44,7 +44,7 @@ func (r *Reducer) Take(now time.Time, c Change) []Event {
 // Advance processes the deadlines until now, and returns their events.
 func (r *Reducer) Advance(now time.Time) []Event {
 	for _, id := range r.r.advance(now) {
-		r.w.mark(id, false)
+		r.w.enqueue(id, false)
 	}
 	return r.events()
 }
@@ -72,7 +72,7 @@ func (r *Reducer) Members() []Member {
 }
 
 // Entries returns how many nodes the Reducer remembers.
-func (r *Reducer) Entries() int { return len(r.r.entries) }
+func (r *Reducer) Entries() int { return len(r.r.nodes) }
 
 // Waiting returns how many nodes have a deadline.
 func (r *Reducer) Waiting() int { return len(r.r.timed) }

@@ -8,23 +8,23 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// State is the state of a member.
+// State is the liveness state of a member. The package documentation defines each state exactly.
 type State uint8
 
 // The states of a member.
 const (
-	StateAlive   State = iota // the node is there, as far as this node knows
-	StateSuspect              // another node cannot reach it
-	StateFailed               // it did not answer a suspicion, or its descriptor has expired
-	StateLeft                 // it has announced that it leaves
+	StateAlive   State = iota // the member is running, as far as the local node knows
+	StateSuspect              // another node has reported the member as unreachable
+	StateFailed               // the member did not refute a suspicion in time, or its descriptor expired
+	StateLeft                 // the member announced that it was leaving the cluster
 )
 
-// String returns the name of s, in lower case.
+// String returns the name of s in lower case.
 func (s State) String() string {
 	return nameOf("State", uint8(s), "alive", "suspect", "failed", "left")
 }
 
-// nameOf returns the name of a constant, of which names has all.
+// nameOf returns names[n], or a placeholder such as "State(9)" if n is out of range.
 func nameOf(kind string, n uint8, names ...string) string {
 	if int(n) < len(names) {
 		return names[n]
@@ -32,21 +32,21 @@ func nameOf(kind string, n uint8, names ...string) string {
 	return fmt.Sprintf("%s(%d)", kind, n)
 }
 
-// Member is a node as a View sees it. It is a copy that belongs to the caller. Members can be
+// A Member is a snapshot of one node as seen by a [View]. The View does not modify it later. Members can be
 // compared with ==.
 type Member struct {
-	NodeID  gossip.NodeID // 0 only in the zero Member
-	Name    string        // see gossip.Gossip.NodeName; "": it has none
-	Network string        // of the address: "tcp"
-	Address string        // where to dial it, as in its newest descriptor
-	State   State         // as this View sees it
-	Since   time.Time     // when this View first saw State, by the node's clock
+	NodeID  gossip.NodeID // the member's ID, which is 0 only in the zero Member
+	Name    string        // the member's Config.Name, or "" if it has no name
+	Network string        // the network type of Address, such as "tcp"
+	Address string        // the address that the member advertises in its latest descriptor
+	State   State         // the member's state according to this View
+	Since   time.Time     // when this View first observed State, on the local node's clock
 
-	descriptor string // encoded
+	descriptor string // the member's latest descriptor, in protobuf encoding
 }
 
-// Descriptor returns a copy of the newest descriptor of the member. For a member that has left, it
-// is the last one before that. It is nil for the zero Member.
+// Descriptor returns a copy of the member's latest descriptor. If the member has left, this is the last descriptor
+// it published. Descriptor returns nil for the zero Member.
 func (m Member) Descriptor() *gossip.NodeDescriptor {
 	if m.NodeID == 0 {
 		return nil
@@ -54,13 +54,13 @@ func (m Member) Descriptor() *gossip.NodeDescriptor {
 	return syskeys.DecodeDescriptor([]byte(m.descriptor))
 }
 
-// String returns a form for logs: "node 3 at 10.0.0.1:7946, suspect", or `node 3 "web-1" at
-// 10.0.0.1:7946, suspect` if the member has a name.
+// String formats m for logs, as "node 3 at 10.0.0.1:7946, suspect" or, if the member has a name, as `node 3 "web-1"
+// at 10.0.0.1:7946, suspect`.
 func (m Member) String() string {
 	return fmt.Sprintf("%s at %s, %v", m.label(), m.Address, m.State)
 }
 
-// label returns the ID and, if there is one, the name of the member.
+// label formats the member's ID, followed by its name if it has one.
 func (m *Member) label() string {
 	if m.Name == "" {
 		return fmt.Sprintf("node %d", m.NodeID)
@@ -68,37 +68,37 @@ func (m *Member) label() string {
 	return fmt.Sprintf("node %d %q", m.NodeID, m.Name)
 }
 
-// EventKind says what has happened to a member.
+// EventKind identifies the change that an [Event] reports.
 type EventKind uint8
 
 // The kinds of an [Event].
 const (
-	Joined         EventKind = iota // the member is new, or back after it had left
-	Suspected                       // another node cannot reach it
-	Recovered                       // it was suspected or had failed, and is alive
-	Failed                          // it did not answer a suspicion, or its descriptor has expired
-	Left                            // it has announced that it leaves
-	AddressChanged                  // it has another address
-	Updated                         // its descriptor has changed in another way
-	Forgotten                       // it is no longer listed
+	Joined         EventKind = iota // the member is new, or has rejoined after leaving
+	Suspected                       // another node has reported the member as unreachable
+	Recovered                       // the member is alive again after being suspect or failed
+	Failed                          // the member did not refute a suspicion in time, or its descriptor expired
+	Left                            // the member announced that it was leaving the cluster
+	AddressChanged                  // the member advertises a new address
+	Updated                         // a field of the member's descriptor other than the address changed
+	Forgotten                       // the member was removed from the list
 )
 
-// String returns the name of k, in lower case.
+// String returns the name of k in lower case.
 func (k EventKind) String() string {
 	return nameOf("EventKind", uint8(k),
 		"joined", "suspected", "recovered", "failed", "left", "address changed", "updated", "forgotten")
 }
 
-// Event is a change of one member.
+// An Event describes a change to one member.
 type Event struct {
-	Kind   EventKind // what has happened
-	Replay bool      // it happened before the watch began
-	Member Member    // the member after the event; for Forgotten, before it
-	Was    Member    // the member as of its last event; zero if there was none
+	Kind   EventKind // the kind of change
+	Replay bool      // whether the change happened before the watch began
+	Member Member    // the member after the change or, for Forgotten, just before its removal
+	Was    Member    // the member as of its previous event, or the zero Member if this is its first
 }
 
-// String returns a form for logs, such as "node 3 failed" or "node 3 address changed from
-// 10.0.0.1:7946 to 10.0.0.2:7946". The name of the member, if it has one, follows the ID in quotes.
+// String formats e for logs, as in "node 3 failed" or "node 3 address changed from 10.0.0.1:7946 to 10.0.0.2:7946".
+// If the member has a name, it appears in quotes after the ID.
 func (e Event) String() string {
 	if e.Kind == AddressChanged {
 		return fmt.Sprintf("%s %v from %s to %s", e.Member.label(), e.Kind, e.Was.Address,
@@ -107,21 +107,21 @@ func (e Event) String() string {
 	return fmt.Sprintf("%s %v", e.Member.label(), e.Kind)
 }
 
-// diff returns the events that turn was into now. Either is nil if the member is not listed. base
-// is the member to compare with next time.
+// diff returns the events that describe a member's change from was to now. A nil argument means that the member was
+// not on the list at that time. The caller passes base as was in its next call for the same member.
 func diff(was, now *Member) (events []Event, base *Member) {
 	add := func(k EventKind) { events = append(events, Event{Kind: k, Member: *now, Was: *was}) }
 	switch {
 	case was == nil && now == nil:
 		return nil, nil
-	case was == nil && now.State == StateLeft: // joined and left between two calls
+	case was == nil && now.State == StateLeft: // the member joined and left between two calls
 		return nil, nil
 	case now == nil:
 		return []Event{{Kind: Forgotten, Member: *was, Was: *was}}, nil
 	case was == nil:
 		was = &Member{}
 		add(Joined)
-	case was.State == StateLeft && now.State == StateLeft: // perhaps it was back meanwhile
+	case was.State == StateLeft && now.State == StateLeft: // the member may have rejoined and left again
 		return nil, now
 	case was.State == StateLeft:
 		add(Joined)

@@ -8,60 +8,67 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// reducer is a state machine: changes of infos and the passing of time go in, members come out. It
-// has no clock and no lock.
+// A reducer is the state machine behind a View. It computes the member list from changes to descriptors and
+// suspicions, and from the times that its caller passes in. It does not read a clock and is not safe for concurrent
+// use.
 type reducer struct {
-	forget  time.Duration
-	entries map[gossip.NodeID]*entry
-	timed   map[gossip.NodeID]*entry // entries with a deadline
-	next    time.Time                // the earliest deadline, or a time before it; zero: none
+	forget time.Duration
+	nodes  map[gossip.NodeID]*nodeState
+	timed  map[gossip.NodeID]*nodeState // the subset of nodes that have a deadline
+	// next is when advance should be called. It is never later than the earliest deadline, but may be earlier. It
+	// is zero only if no node has a deadline.
+	next time.Time
 }
 
-type entry struct {
+// A nodeState is what the reducer knows about one node ID.
+type nodeState struct {
 	member    Member
-	listed    bool  // it is or was a member; otherwise there are only suspicions
-	described bool  // its descriptor is live
-	missing   bool  // it has not come back since this node last ran
-	stamp     int64 // of the descriptor, in nanoseconds
+	listed    bool  // the node is on the member list; if false, only its suspicions are tracked
+	described bool  // the node's descriptor is live
+	missing   bool  // the node was a member before the local node restarted, and has not rejoined
+	stamp     int64 // timestamp of the node's descriptor, in Unix nanoseconds
 
-	// suspicions has the live suspicions by the suspected stamp, also those of older descriptors.
-	// The value is when the time to answer ends.
+	// suspicions holds the live suspicions of the node, including those of its older descriptors. The key is the
+	// timestamp of the suspected descriptor, and the value is the deadline for refuting the suspicion.
 	suspicions map[int64]time.Time
 
-	deadline time.Time // zero: none
+	// deadline is when the member next changes without any input: a suspicion times out, or a member without a
+	// descriptor is removed from the list. It is zero if neither is pending.
+	deadline time.Time
 }
 
 func newReducer(forget time.Duration) *reducer {
-	return &reducer{forget: forget, entries: map[gossip.NodeID]*entry{},
-		timed: map[gossip.NodeID]*entry{}}
+	return &reducer{forget: forget, nodes: map[gossip.NodeID]*nodeState{},
+		timed: map[gossip.NodeID]*nodeState{}}
 }
 
-// member returns a copy of a listed member, or nil.
+// member returns a copy of the member with the given ID, or nil if it is not on the list.
 func (r *reducer) member(id gossip.NodeID) *Member {
-	if e := r.entries[id]; e != nil && e.listed {
+	if e := r.nodes[id]; e != nil && e.listed {
 		m := e.member
 		return &m
 	}
 	return nil
 }
 
-// apply processes a change. It returns the ID of the node whose member may have changed, or 0.
+// apply processes a change to a descriptor or a suspicion. It returns the ID of the member that may have changed,
+// or 0 if the event was irrelevant.
 func (r *reducer) apply(now time.Time, e gossip.Event) gossip.NodeID {
 	gone := e.Kind == gossip.Deleted || e.Kind == gossip.Expired
 	if node, ok := syskeys.ParseNode(e.Key, gossip.KeyNodeIDPrefix+":"); ok {
 		id := gossip.NodeID(node)
-		if id == 0 || r.entries[id] == nil && gone {
+		if id == 0 || r.nodes[id] == nil && gone {
 			return 0
 		}
-		r.applyDescriptor(now, r.entry(id), id, e)
+		r.applyDescriptor(now, r.node(id), id, e)
 		return id
 	}
 	suspected, of, ok := syskeys.ParseSuspicion(e.Key)
 	id := gossip.NodeID(suspected)
-	if !ok || id == 0 || r.entries[id] == nil && gone {
+	if !ok || id == 0 || r.nodes[id] == nil && gone {
 		return 0
 	}
-	node := r.entry(id)
+	node := r.node(id)
 	_, known := node.suspicions[of]
 	left, ok := syskeys.RefutationTimeout(string(e.Info.Value))
 	switch {
@@ -74,21 +81,22 @@ func (r *reducer) apply(now time.Time, e gossip.Event) gossip.NodeID {
 	return id
 }
 
-func (r *reducer) entry(id gossip.NodeID) *entry {
-	e := r.entries[id]
+// node returns the state of the node with the given ID, creating it if necessary.
+func (r *reducer) node(id gossip.NodeID) *nodeState {
+	e := r.nodes[id]
 	if e == nil {
-		e = &entry{member: Member{NodeID: id}, suspicions: map[int64]time.Time{}}
-		r.entries[id] = e
+		e = &nodeState{member: Member{NodeID: id}, suspicions: map[int64]time.Time{}}
+		r.nodes[id] = e
 	}
 	return e
 }
 
-func (r *reducer) applyDescriptor(now time.Time, e *entry, id gossip.NodeID, c gossip.Event) {
+func (r *reducer) applyDescriptor(now time.Time, e *nodeState, id gossip.NodeID, c gossip.Event) {
 	d := syskeys.DecodeDescriptor(c.Info.Value)
 	switch {
 	case c.Kind == gossip.Expired:
 		r.endDescriptor(now, e, StateFailed)
-	case c.Kind == gossip.Deleted && c.Info.NodeID != id: // by View.Forget
+	case c.Kind == gossip.Deleted && c.Info.NodeID != id: // another node called View.Forget
 		e.listed, e.described, e.deadline = false, false, time.Time{}
 	case c.Kind == gossip.Deleted || c.Info.NodeID != id || d == nil || d.GetNodeId() != uint64(id):
 		r.endDescriptor(now, e, StateLeft)
@@ -102,7 +110,7 @@ func (r *reducer) applyDescriptor(now time.Time, e *entry, id gossip.NodeID, c g
 	r.update(now, id, e)
 }
 
-// describe takes over what a descriptor says, which is encoded in text.
+// describe sets m's name, address and descriptor from d. The argument text is the encoding of d.
 func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
 	m.Network, m.Address, m.descriptor = d.GetAddress().GetNetwork(), d.GetAddress().GetAddress(), text
 	if m.Name = d.GetName(); gossip.CheckName(m.Name) != nil {
@@ -110,27 +118,29 @@ func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
 	}
 }
 
-// descriptorLife is for how long the descriptor of a node that fails stays at least, in most networks.
-const descriptorLife = 2 * time.Hour
+// descriptorTTL is the minimum time for which the descriptor of a failed node stays live in most clusters.
+const descriptorTTL = 2 * time.Hour
 
-// miss lists a node as failed that was a member before this one restarted, unless it is listed. It returns
-// the ID, or 0. The node stays on the list for as long as one that fails now.
-func (r *reducer) miss(now time.Time, d *gossip.NodeDescriptor) gossip.NodeID {
+// addMissing lists a node as failed because it was a member before the local node restarted and has not rejoined.
+// The node stays on the list for as long as a member that failed just now would. addMissing returns the node's ID,
+// or 0 if the node is already listed.
+func (r *reducer) addMissing(now time.Time, d *gossip.NodeDescriptor) gossip.NodeID {
 	id := gossip.NodeID(d.GetNodeId())
 	text, err := d.MarshalVT()
-	if err != nil || r.entries[id] != nil && r.entries[id].listed {
+	if err != nil || r.nodes[id] != nil && r.nodes[id].listed {
 		return 0
 	}
-	e := r.entry(id)
-	e.listed, e.missing, e.deadline = true, true, now.Add(descriptorLife+r.forget)
+	e := r.node(id)
+	e.listed, e.missing, e.deadline = true, true, now.Add(descriptorTTL+r.forget)
 	e.member.State, e.member.Since = StateFailed, now
 	e.member.describe(d, string(text))
 	r.update(now, id, e)
 	return id
 }
 
-// endDescriptor records that the descriptor of e is gone. s is the state of the member from now on.
-func (r *reducer) endDescriptor(now time.Time, e *entry, s State) {
+// endDescriptor records that e's descriptor was deleted or has expired. The member enters state s, and is removed
+// from the list once r.forget has passed.
+func (r *reducer) endDescriptor(now time.Time, e *nodeState, s State) {
 	if !e.described {
 		return
 	}
@@ -139,10 +149,10 @@ func (r *reducer) endDescriptor(now time.Time, e *entry, s State) {
 	e.enter(now, s)
 }
 
-// forgetExpired takes a failed member off the list if its descriptor has expired. It returns the ID of the
-// member, or 0 if there is no such one.
+// forgetExpired removes a failed member whose descriptor has expired from the list. It returns id, or 0 if the
+// member is not in that state.
 func (r *reducer) forgetExpired(now time.Time, id gossip.NodeID) gossip.NodeID {
-	e := r.entries[id]
+	e := r.nodes[id]
 	if e == nil || !e.listed || e.described || e.member.State != StateFailed {
 		return 0
 	}
@@ -151,14 +161,14 @@ func (r *reducer) forgetExpired(now time.Time, id gossip.NodeID) gossip.NodeID {
 	return id
 }
 
-func (e *entry) enter(now time.Time, s State) {
+func (e *nodeState) enter(now time.Time, s State) {
 	if e.member.State != s {
 		e.member.State, e.member.Since = s, now
 	}
 }
 
-// update sets the state and the next deadline of e.
-func (r *reducer) update(now time.Time, id gossip.NodeID, e *entry) {
+// update recomputes e's state and deadline, and discards e once it is neither listed nor suspected.
+func (r *reducer) update(now time.Time, id gossip.NodeID, e *nodeState) {
 	if e.described {
 		ends, suspected := e.suspicions[e.stamp]
 		e.deadline = time.Time{}
@@ -175,7 +185,7 @@ func (r *reducer) update(now time.Time, id gossip.NodeID, e *entry) {
 		e.listed, e.deadline = false, time.Time{}
 	}
 	if !e.listed && len(e.suspicions) == 0 {
-		delete(r.entries, id)
+		delete(r.nodes, id)
 	}
 	if e.deadline.IsZero() {
 		delete(r.timed, id)
@@ -187,8 +197,8 @@ func (r *reducer) update(now time.Time, id gossip.NodeID, e *entry) {
 	}
 }
 
-// advance processes the deadlines until now. It returns the sorted IDs of the nodes whose member
-// may have changed.
+// advance processes all deadlines up to and including now. It returns the sorted IDs of the members that may have
+// changed.
 func (r *reducer) advance(now time.Time) []gossip.NodeID {
 	if r.next.IsZero() || now.Before(r.next) {
 		return nil
@@ -214,8 +224,8 @@ func (r *reducer) advance(now time.Time) []gossip.NodeID {
 
 // listed returns the sorted IDs of all listed members.
 func (r *reducer) listed() []gossip.NodeID {
-	ids := make([]gossip.NodeID, 0, len(r.entries))
-	for id, e := range r.entries {
+	ids := make([]gossip.NodeID, 0, len(r.nodes))
+	for id, e := range r.nodes {
 		if e.listed {
 			ids = append(ids, id)
 		}

@@ -12,29 +12,28 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// Options configures a View. nil is the zero value.
+// Options configures a [View]. A nil *Options is equivalent to the zero value.
 type Options struct {
-	// Forget is how long members stay on the list after they have left, or after their descriptor
-	// has expired. 0 means an hour.
+	// Forget is how long a member stays on the list after it leaves or its descriptor expires. If zero, one hour is
+	// used.
 	Forget time.Duration
 }
 
-// View is the list of members as one node sees it. Run keeps it up to date. Any number of
-// goroutines may call the methods at any time.
+// A View is the member list as seen by one node. [View.Run] keeps it up to date. A View is safe for concurrent use.
 type View struct {
 	g    *gossip.Gossip
 	ran  atomic.Bool
-	done chan struct{} // closed when Run ends
+	done chan struct{} // closed when Run returns
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	reducer *reducer
 	watches map[*watch]bool
 	timer   interface{ Stop() bool }
 	ended   bool
 }
 
-// New returns a View of the members that g knows. It starts nothing: [View.Run] does. The error
-// wraps gossip.ErrConfig for a nil g or a negative option.
+// New returns a View of the members known to g. The View is empty until [View.Run] is called. New returns an error
+// wrapping [gossip.ErrConfig] if g is nil or opts.Forget is negative.
 func New(g *gossip.Gossip, opts *Options) (*View, error) {
 	forget := time.Hour
 	if opts != nil && opts.Forget != 0 {
@@ -47,12 +46,11 @@ func New(g *gossip.Gossip, opts *Options) (*View, error) {
 		watches: map[*watch]bool{}}, nil
 }
 
-// Run follows the node until ctx ends or the node stops. Then it returns nil, and the list stays as
-// it was. Run may begin before the node runs.
+// Run keeps the View up to date until ctx is done or the node stops, and then returns nil. The View keeps its last
+// member list. Run may be called before the node is started.
 //
-// A View runs once: the error of a second Run wraps gossip.ErrAlreadyRun. The error wraps
-// gossip.ErrStopped if the node has stopped before Run, or gossip.ErrLimit as that of
-// gossip.Gossip.AddInfo does.
+// Run can be called only once; later calls return an error wrapping [gossip.ErrAlreadyRun]. The error wraps
+// [gossip.ErrStopped] if the node had already stopped, or [gossip.ErrLimit] if the node's command queue is full.
 func (v *View) Run(ctx context.Context) error {
 	if v.ran.Swap(true) {
 		return fmt.Errorf("members: %w", gossip.ErrAlreadyRun)
@@ -71,7 +69,7 @@ func (v *View) Run(ctx context.Context) error {
 		}
 		v.step(func(now time.Time) {
 			for _, d := range nodes {
-				v.notify(v.reducer.miss(now, d))
+				v.notify(v.reducer.addMissing(now, d))
 			}
 		})
 	})
@@ -93,7 +91,8 @@ func (v *View) end() {
 	close(v.done)
 }
 
-// step processes something, and then the deadlines until now. It sets the timer for the next one.
+// step calls process with v.mu held. It then handles the deadlines that have passed and sets the timer for the next
+// deadline.
 func (v *View) step(process func(now time.Time)) {
 	now := v.g.Clock().Now()
 	v.mu.Lock()
@@ -114,19 +113,20 @@ func (v *View) step(process func(now time.Time)) {
 	}
 }
 
-// notify queues a member for all watches. v.mu is held.
+// notify tells every watch that the member with the given ID may have changed. It does nothing if id is 0. The
+// caller must hold v.mu.
 func (v *View) notify(id gossip.NodeID) {
 	if id == 0 {
 		return
 	}
 	for w := range v.watches {
-		w.mark(id, false)
+		w.enqueue(id, false)
 	}
 }
 
-// Members returns all listed members, sorted by ID. The list includes failed members and, for a
-// while, those that have left. It includes the node itself once its descriptor is published. The
-// slice belongs to the caller.
+// Members returns all members on the list, sorted by ID. The list includes failed members and, for
+// [Options.Forget], members that have left. It includes the local node once that node has published its descriptor.
+// The caller may modify the returned slice.
 func (v *View) Members() []Member {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -138,15 +138,15 @@ func (v *View) Members() []Member {
 	return all
 }
 
-// Living returns the members that are alive or suspect, sorted by ID. A suspect member counts: it has
-// five ping periods to answer, and mostly does. The slice belongs to the caller.
+// Living returns the members that are alive or suspect, sorted by ID. Suspect members are included because they
+// have five ping intervals to refute the suspicion, and usually do. The caller may modify the returned slice.
 func (v *View) Living() []Member {
 	return slices.DeleteFunc(v.Members(), func(m Member) bool {
 		return m.State != StateAlive && m.State != StateSuspect
 	})
 }
 
-// Member returns the member with that ID, and whether it is listed.
+// Member returns the member with the given ID and reports whether it is on the list.
 func (v *View) Member(id gossip.NodeID) (Member, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -156,21 +156,21 @@ func (v *View) Member(id gossip.NodeID) (Member, bool) {
 	return Member{}, false
 }
 
-// Forget removes a failed member that will not come back from the lists of all nodes, before its
-// descriptor expires. It deletes the descriptor, and never blocks. Other infos of the member stay
-// until they expire.
+// Forget removes a permanently failed member from the lists of all nodes, without waiting for its descriptor to
+// expire. It does so by deleting the descriptor; the member's other entries remain until they expire. Forget never
+// blocks.
 //
-// If the member is alive after all, it publishes its descriptor again: views report it as
-// [Forgotten], and about a second later as [Joined]. To take a live node out of the network, call
-// gossip.Gossip.Leave on that node.
+// If the member turns out to be alive, it publishes its descriptor again, and views report it as [Forgotten] and
+// then, about a second later, as [Joined]. To remove a running node from the cluster, call [gossip.Gossip.Leave] on
+// that node instead.
 //
-// The error wraps gossip.ErrNotFound if the node knows no descriptor of id. Such a member has left, or
-// its descriptor has expired: then it disappears from this list at once, and from those of other nodes
-// after Options.Forget. The error wraps gossip.ErrConfig for the ID of the node itself. Otherwise, it is
-// as that of gossip.Gossip.DeleteInfo.
+// The error wraps [gossip.ErrNotFound] if the local node has no descriptor for id, for example because the member
+// has left or its descriptor has expired. A member whose descriptor has expired is still removed from this View
+// immediately, and from the views of other nodes after [Options.Forget]. The error wraps [gossip.ErrConfig] if id
+// is the local node's own ID. Otherwise, Forget returns the same errors as [gossip.Gossip.DeleteInfo].
 func (v *View) Forget(id gossip.NodeID) error {
 	if id == v.g.GetNodeID() {
-		return fmt.Errorf("forget node %d: %w: it is this one, which can leave", id,
+		return fmt.Errorf("forget node %d: %w: a node cannot forget itself; call Leave instead", id,
 			gossip.ErrConfig)
 	}
 	key := gossip.MakeNodeIDKey(id)
@@ -189,32 +189,33 @@ func (v *View) Forget(id gossip.NodeID) error {
 	return nil
 }
 
-// isMissing reports whether a member is listed that has not come back since the node last ran.
+// isMissing reports whether the member is listed only because it was a member before the local node restarted, and
+// has not rejoined.
 func (v *View) isMissing(id gossip.NodeID) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	e := v.reducer.entries[id]
+	e := v.reducer.nodes[id]
 	return e != nil && e.listed && e.missing
 }
 
-// Watch yields the changes of members. First it yields a Joined event for each listed member, and
-// one for its state if it is not alive, all marked as Replay. Then it yields each event. The events
-// of one member come in the order in which they happened. When the loop gets an event, Living, Members
-// and Member already include that change, and perhaps later ones.
+// Watch returns an iterator over membership changes. It begins by replaying the current list: each member yields a
+// [Joined] event, followed by an event for its state if it is not alive, all with Replay set. After that it yields
+// changes as they happen. Events for the same member arrive in order. By the time the caller receives an event,
+// [View.Members], [View.Living] and [View.Member] reflect that change and possibly later ones.
 //
-// The watch begins at the call. It ends when ctx ends, when the loop over it is left, or when Run
-// has returned and the last event is delivered. It can be iterated once. A watch that is never
-// iterated takes some memory until Run or ctx ends.
+// The watch starts when Watch is called, not when iteration begins. It stops when ctx is done, when the caller
+// breaks out of the loop, or when Run has returned and all events have been delivered. The iterator can be used
+// only once. A watch that is never iterated holds some memory until Run returns or ctx is done.
 //
-// A slow consumer delays nobody. Changes of one member that happen meanwhile are merged, compared
-// with the last event of that member: a suspicion that was refuted meanwhile is left out. So the
-// queue is no longer than the list of members.
+// A slow consumer does not delay the View or other watches. Pending changes to a member are coalesced and compared
+// with the last event delivered for that member, so a suspicion that has already been refuted is not reported. The
+// queue therefore never grows longer than the member list.
 func (v *View) Watch(ctx context.Context) iter.Seq[Event] {
 	w := &watch{wake: make(chan struct{}, 1), delivered: map[gossip.NodeID]*Member{},
-		marked: map[gossip.NodeID]bool{}}
+		queued: map[gossip.NodeID]bool{}}
 	v.mu.Lock()
 	for _, id := range v.reducer.listed() {
-		w.mark(id, true)
+		w.enqueue(id, true)
 	}
 	v.watches[w] = true
 	v.mu.Unlock()

@@ -6,18 +6,19 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// watch is the queue of one consumer. View.mu guards all fields except wake.
+// A watch is the event queue of one call to View.Watch. View.mu guards all fields except wake.
 type watch struct {
-	wake      chan struct{}             // holds a token while there may be an event
-	delivered map[gossip.NodeID]*Member // the member as of its last event
-	queue     []gossip.NodeID           // changed members, in the order of their first change
-	marked    map[gossip.NodeID]bool    // members in queue; true: part of the replay
-	events    []Event                   // events of the member taken from queue last
+	wake      chan struct{}             // signals that an event may be available
+	delivered map[gossip.NodeID]*Member // each member as of its last event
+	queue     []gossip.NodeID           // members with pending changes, oldest change first
+	queued    map[gossip.NodeID]bool    // the IDs in queue; the value is true for replayed members
+	events    []Event                   // undelivered events of the member most recently dequeued
 }
 
-func (w *watch) mark(id gossip.NodeID, replay bool) {
-	if _, ok := w.marked[id]; !ok {
-		w.marked[id] = replay
+// enqueue adds a member to the queue, unless it is already queued, and wakes the consumer.
+func (w *watch) enqueue(id gossip.NodeID, replay bool) {
+	if _, ok := w.queued[id]; !ok {
+		w.queued[id] = replay
 		w.queue = append(w.queue, id)
 	}
 	select {
@@ -26,12 +27,14 @@ func (w *watch) mark(id gossip.NodeID, replay bool) {
 	}
 }
 
+// pop returns the next event, or false if no change is pending. Events are computed only at this point, from the
+// member's current state, which is how changes are coalesced.
 func (w *watch) pop(r *reducer) (e Event, ok bool) {
 	for len(w.events) == 0 && len(w.queue) > 0 {
 		id := w.queue[0]
 		w.queue = w.queue[1:]
-		replay := w.marked[id]
-		delete(w.marked, id)
+		replay := w.queued[id]
+		delete(w.queued, id)
 		var base *Member
 		w.events, base = diff(w.delivered[id], r.member(id))
 		if w.delivered[id] = base; base == nil {
@@ -48,7 +51,7 @@ func (w *watch) pop(r *reducer) (e Event, ok bool) {
 	return e, true
 }
 
-// next blocks until w has an event. It returns false if there will be none.
+// next blocks until w has an event and returns it. It returns false once the watch has stopped.
 func (v *View) next(ctx context.Context, w *watch) (e Event, ok bool) {
 	for {
 		if ctx.Err() != nil {
