@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// BenchmarkPage renders the page of a network of 200 nodes, all of which run in this process.
+// BenchmarkPage renders the page for a cluster of 200 nodes, all of which run in this process.
 func BenchmarkPage(b *testing.B) {
 	net := gossiptest.NewNetwork(nil, nil)
 	var nodes []*gossip.Gossip

@@ -15,29 +15,30 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// Action is a button of the page.
+// An Action is a custom button on the page.
 type Action struct {
-	Name string // text of the button, which no other Action may have
+	Name string // the button's label, which must be unique among the Actions
 
-	// Each gives every member a button, and Do its ID. Otherwise, there is one button for the page,
-	// and Do gets 0.
+	// Each adds the button to every member's row, and passes that member's ID to Do. If Each is false, the page has
+	// a single button and Do receives 0.
 	Each bool
 
-	// Do is called once for each click, on the goroutine of the request, and may block. ctx ends
-	// when the browser gives up. The page shows the text of an error.
+	// Do is called once per click, on the request's goroutine, and may block. The context is canceled if the
+	// browser abandons the request. If Do returns an error, the page displays it.
 	Do func(ctx context.Context, node gossip.NodeID) error
 }
 
-// maxBody is how many bytes a request may have that changes something.
+// maxBody is the maximum size of a POST request body, in bytes.
 const maxBody = 1 << 20
 
-type refused struct {
+// A statusError rejects a request with a specific HTTP status code.
+type statusError struct {
 	error
 	status int
 }
 
-// post changes something, and answers with the address of a page that shows it, or with the page
-// and the error.
+// post handles a submitted form. On success it redirects to a page that shows the result. On failure it renders the
+// page with the error message.
 func (h *handler) post(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 	location, err := h.change(r)
@@ -47,38 +48,40 @@ func (h *handler) post(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	status := http.StatusUnprocessableEntity
-	var why refused
+	var why statusError
 	if errors.As(err, &why) {
 		status = why.status
-		r.Body = http.NoBody // the page must not offer what another site wants to write
+		// Discard the form. Otherwise a cross-origin request could get the page to show it prefilled, ready for the
+		// user to submit.
+		r.Body = http.NoBody
 	}
-	h.answer(w, r, status, "text/html; charset=utf-8", h.page(r, err.Error()))
+	h.respond(w, r, status, "text/html; charset=utf-8", h.page(r, err.Error()))
 }
 
-// change does what a POST request asks for, and returns the address of the page that shows the
-// result, relative to that of the page.
+// change performs the write, delete or action that a POST request asks for. It returns the relative URL of the page
+// that shows the result.
 func (h *handler) change(r *http.Request) (location string, err error) {
-	if h.sites.Check(r) != nil {
-		return "", refused{otherSite(r), http.StatusForbidden}
+	if h.crossOrigin.Check(r) != nil {
+		return "", statusError{crossOriginError(r), http.StatusForbidden}
 	}
 	if !h.allow(r) {
-		return "", refused{errors.New("you may not change anything here"), http.StatusForbidden}
+		return "", statusError{errors.New("you are not allowed to make changes on this page"), http.StatusForbidden}
 	}
 	var large *http.MaxBytesError
 	if err := r.ParseForm(); errors.As(err, &large) {
-		return "", refused{fmt.Errorf("more than %s bytes", count(maxBody)), http.StatusRequestEntityTooLarge}
+		return "", statusError{fmt.Errorf("the request is larger than %s bytes", count(maxBody)), http.StatusRequestEntityTooLarge}
 	} else if err != nil {
-		return "", refused{err, http.StatusBadRequest}
+		return "", statusError{err, http.StatusBadRequest}
 	}
 	form := r.PostForm
 	switch {
-	case form.Has("act"): // "3 Stop": node 3 and the name of the Action
+	case form.Has("act"): // a node ID and an action name, as in "3 Stop"
 		node, name, _ := strings.Cut(form.Get("act"), " ")
 		id, _ := strconv.ParseUint(node, 10, 64)
 		return "./?" + r.URL.RawQuery, h.act(r.Context(), name, gossip.NodeID(id))
 	case form.Has("delete"):
 		key, at, part := form.Get("delete"), r.URL.Query(), "#infos"
-		if isNetworkKey(key) { // a member was forgotten
+		if isSystemKey(key) { // the user clicked a member's Forget button
 			part = "#network"
 		}
 		at.Del("key")
@@ -87,20 +90,20 @@ func (h *handler) change(r *http.Request) (location string, err error) {
 		var ttl time.Duration
 		if text := strings.ReplaceAll(form.Get("ttl"), " ", ""); text != "" {
 			if ttl, err = time.ParseDuration(longUnits.ReplaceAllStringFunc(text, inHours)); err != nil {
-				return "", fmt.Errorf("a lifetime is a number with a unit, such as 90s, 24h or 7d, not %q", text)
+				return "", fmt.Errorf("the TTL must be a number with a unit, such as 90s, 24h or 7d, not %q", text)
 			}
 		}
-		key, value := form.Get("key"), strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // browsers send CRLF
+		key, value := form.Get("key"), strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // browsers send line breaks as CRLF
 		return "./?key=" + url.QueryEscape(key) + "#info", h.g.AddInfo(key, []byte(value), ttl)
 	}
-	return "", errors.New("the request does not say what to change")
+	return "", errors.New("the form has no value, delete or act field")
 }
 
-// longUnits finds days and weeks, which time.ParseDuration does not know.
+// longUnits matches durations in days and weeks, which time.ParseDuration does not accept.
 var longUnits = regexp.MustCompile(`[0-9.]+[dw]`)
 
-// inHours converts days or weeks to hours. It returns a malformed number as it is, and time.ParseDuration
-// refuses that.
+// inHours converts a duration such as "7d" or "2w" to hours. It returns malformed input unchanged, for
+// time.ParseDuration to reject.
 func inHours(text string) string {
 	n, err := strconv.ParseFloat(text[:len(text)-1], 64)
 	if err != nil {
@@ -112,7 +115,8 @@ func inHours(text string) string {
 	return strconv.FormatFloat(24*n, 'f', -1, 64) + "h"
 }
 
-// delete deletes an info. That of a failed member may have expired: the View then forgets the member.
+// delete deletes the entry under key. Another member's descriptor is deleted through the View, if there is one, so
+// that a failed member leaves the list even if its descriptor has already expired.
 func (h *handler) delete(key string) error {
 	id, isDescriptor := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":")
 	if view := h.opts.History.members(); view != nil && isDescriptor && gossip.NodeID(id) != h.g.GetNodeID() {
@@ -123,18 +127,19 @@ func (h *handler) delete(key string) error {
 	return h.g.DeleteInfo(key)
 }
 
-// otherSite describes a request that comes from another site, or from this page through a proxy.
-func otherSite(r *http.Request) error {
+// crossOriginError explains why r failed the cross-origin check. If the cause could be a reverse proxy that
+// rewrites the Host header, the error says how to configure the proxy's origin.
+func crossOriginError(r *http.Request) error {
 	origin := r.Header.Get("Origin")
 	if origin == "" || origin == "null" || r.Header.Get("Sec-Fetch-Site") != "" {
-		return errors.New("the request comes from another site")
+		return errors.New("cross-origin request rejected")
 	}
-	return fmt.Errorf("the request comes from %.200s, which is another site than %.200s. If both are this page, "+
-		"because a proxy is between them, add the first to the trusted origins of this program: --trusted-origins of "+
-		"gossipd, or Options.TrustedOrigins of package inspect", origin, r.Host)
+	return fmt.Errorf("cross-origin request rejected: origin %.200s does not match host %.200s. If a reverse proxy "+
+		"serves this page at that origin, add it to the trusted origins: --trusted-origins for gossipd, "+
+		"or inspect.Options.TrustedOrigins", origin, r.Host)
 }
 
-// act calls the Action with a name. node is 0 for one of the page.
+// act runs the Action with the given name. For an Action that is not per-member, node is 0.
 func (h *handler) act(ctx context.Context, name string, node gossip.NodeID) error {
 	for _, a := range h.opts.Actions {
 		if a.Name == name && a.Each == (node != 0) {
@@ -144,7 +149,7 @@ func (h *handler) act(ctx context.Context, name string, node gossip.NodeID) erro
 			return nil
 		}
 	}
-	return fmt.Errorf("there is no button %q", name)
+	return fmt.Errorf("unknown action %q", name)
 }
 
 func (h *handler) allow(r *http.Request) bool { return h.opts.Allow != nil && h.opts.Allow(r) }

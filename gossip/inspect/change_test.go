@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// post sends a form, with headers in pairs.
+// post submits a form to h. The headers alternate between names and values.
 func post(h http.Handler, target string, form url.Values, headers ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodPost, target, strings.NewReader(form.Encode()))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -27,28 +27,28 @@ func post(h http.Handler, target string, form url.Values, headers ...string) *ht
 	return w
 }
 
-func anybody(*http.Request) bool { return true }
+func allowAll(*http.Request) bool { return true }
 
 func TestWriteAndDeleteInfo(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
-		h := inspect.Handler(g, &inspect.Options{Allow: anybody})
+		h := inspect.Handler(g, &inspect.Options{Allow: allowAll})
 		w := post(h, "/a/", url.Values{"key": {"flag:a b"}, "value": {"one\r\ntwo"}, "ttl": {"1 h"}})
 		if at := w.Header().Get("Location"); w.Code != http.StatusSeeOther || at != "./?key=flag%3Aa+b#info" {
-			t.Fatalf("a write leads to %d %q: %s", w.Code, at, w.Body)
+			t.Fatalf("write: got status %d and location %q: %s", w.Code, at, w.Body)
 		}
 		for key, i := range g.Infos("flag:") {
 			if key != "flag:a b" || string(i.Value) != "one\ntwo" || i.TTL != time.Hour {
-				t.Errorf("the info is %q = %q for %v", key, i.Value, i.TTL)
+				t.Errorf("entry %q = %q with TTL %v", key, i.Value, i.TTL)
 			}
 		}
 		if page := read(t, h, "/a/?key=flag:a+b"); !strings.Contains(page, `name="delete" value="flag:a b"`) ||
 			!strings.Contains(page, `value="1h"`) {
-			t.Error("the page has no button that deletes the info, or does not offer to change it")
+			t.Error("the page has no Delete button or no prefilled edit form for the entry")
 		}
 		if w := post(h, "/a/", url.Values{"delete": {"flag:a b"}}); w.Code != http.StatusSeeOther {
-			t.Errorf("a deletion: %d %s", w.Code, w.Body)
+			t.Errorf("delete: status %d: %s", w.Code, w.Body)
 		}
 		if _, err := g.GetInfo("flag:a b"); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("after the deletion, GetInfo returns %v", err)
@@ -56,13 +56,13 @@ func TestWriteAndDeleteInfo(t *testing.T) {
 	})
 }
 
-// TestFailedChangeIsExplained sends forms with mistakes. The page names the mistake, and still has
-// the text that the user typed.
+// TestFailedChangeIsExplained submits invalid forms. The page must report the error and preserve
+// what the user typed.
 func TestFailedChangeIsExplained(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
-		h := inspect.Handler(g, &inspect.Options{Allow: anybody, Actions: []inspect.Action{
+		h := inspect.Handler(g, &inspect.Options{Allow: allowAll, Actions: []inspect.Action{
 			{Name: "Stop", Each: true, Do: func(context.Context, gossip.NodeID) error { return errors.New("it is <b>busy</b>") }}}})
 		for _, test := range []struct {
 			form url.Values
@@ -72,36 +72,36 @@ func TestFailedChangeIsExplained(t *testing.T) {
 			{url.Values{"key": {""}, "value": {"typed"}}, []string{"empty"}},
 			{url.Values{"key": {""}, "value": {"\ntyped"}}, []string{">\n\ntyped</textarea>"}}, // browsers drop the first line break
 			{url.Values{"act": {"1 Stop"}}, []string{"Stop: it is &lt;b&gt;busy"}},
-			{url.Values{"act": {"0 Stop"}}, []string{"no button"}},
-			{url.Values{"act": {""}}, []string{"no button"}},
-			{url.Values{}, []string{"does not say what"}},
+			{url.Values{"act": {"0 Stop"}}, []string{"unknown action"}},
+			{url.Values{"act": {""}}, []string{"unknown action"}},
+			{url.Values{}, []string{"no value, delete or act field"}},
 		} {
 			w := post(h, "/", test.form)
 			for _, want := range test.want {
 				if w.Code != http.StatusUnprocessableEntity || !strings.Contains(w.Body.String(), want) {
-					t.Errorf("POST %v: status %d, without %q", test.form, w.Code, want)
+					t.Errorf("POST %v: status %d, want 422 with %q in the body", test.form, w.Code, want)
 				}
 			}
 		}
 	})
 }
 
-// TestLifetimeInDays writes lifetimes as people do, and as gossipd takes them.
-func TestLifetimeInDays(t *testing.T) {
+// TestTTLInDays checks that the TTL field accepts days and weeks, as gossipd does.
+func TestTTLInDays(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
-		h := inspect.Handler(g, &inspect.Options{Allow: anybody})
+		h := inspect.Handler(g, &inspect.Options{Allow: allowAll})
 		const day = 24 * time.Hour
 		for text, want := range map[string]time.Duration{"1d": day, "1.5d": 36 * time.Hour, "2w 1d 90s": 15*day + 90*time.Second} {
 			post(h, "/", url.Values{"key": {text}, "value": {"x"}, "ttl": {text}})
 			if e, err := g.Explain(text); err != nil || e.Info.TTL != want {
-				t.Errorf("with a lifetime of %s, the info lives for %v, %v, want %v", text, e.Info.TTL, err, want)
+				t.Errorf("ttl=%s: got TTL %v and error %v, want %v", text, e.Info.TTL, err, want)
 			}
 		}
 		for _, text := range []string{"d", "1d2", "x1d", "NaNd"} {
 			if w := post(h, "/", url.Values{"key": {"k"}, "value": {"x"}, "ttl": {text}}); w.Code != http.StatusUnprocessableEntity {
-				t.Errorf("a lifetime of %s: status %d, want %d", text, w.Code, http.StatusUnprocessableEntity)
+				t.Errorf("ttl=%s: status %d, want %d", text, w.Code, http.StatusUnprocessableEntity)
 			}
 		}
 	})
@@ -111,7 +111,7 @@ func TestActions(t *testing.T) {
 	var did []gossip.NodeID
 	do := func(_ context.Context, id gossip.NodeID) error { did = append(did, id); return nil }
 	g := create(t, gossiptest.NewNetwork(nil, nil), 1)
-	h := inspect.Handler(g, &inspect.Options{Allow: anybody,
+	h := inspect.Handler(g, &inspect.Options{Allow: allowAll,
 		Actions: []inspect.Action{{Name: "Stop it", Each: true, Do: do}, {Name: "Stop it", Do: do}}})
 	if !strings.Contains(read(t, h, "/"), `name="act" value="0 Stop it"`) {
 		t.Error("the page does not have the button")
@@ -132,7 +132,7 @@ func TestRefusedChanges(t *testing.T) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
 		write := url.Values{"key": {"k"}, "value": {"v"}}
-		nobody := func(*http.Request) bool { return false }
+		denyAll := func(*http.Request) bool { return false }
 		for _, test := range []struct {
 			about   string
 			allow   func(*http.Request) bool
@@ -142,11 +142,11 @@ func TestRefusedChanges(t *testing.T) {
 			code    int
 		}{
 			{"no Allow", nil, "/", write, nil, http.StatusMethodNotAllowed},
-			{"refused by Allow", nobody, "/", write, nil, http.StatusForbidden},
-			{"of another site", anybody, "/", write, []string{"Sec-Fetch-Site", "cross-site"}, http.StatusForbidden},
-			{"of another origin", anybody, "/", write, []string{"Origin", "http://evil.example"}, http.StatusForbidden},
-			{"too large", anybody, "/", url.Values{"key": {"k"}, "value": {strings.Repeat("v", 1<<20)}}, nil, http.StatusRequestEntityTooLarge},
-			{"to another path", anybody, "/state.json", write, nil, http.StatusMethodNotAllowed},
+			{"refused by Allow", denyAll, "/", write, nil, http.StatusForbidden},
+			{"cross-site", allowAll, "/", write, []string{"Sec-Fetch-Site", "cross-site"}, http.StatusForbidden},
+			{"cross-origin", allowAll, "/", write, []string{"Origin", "http://evil.example"}, http.StatusForbidden},
+			{"too large", allowAll, "/", url.Values{"key": {"k"}, "value": {strings.Repeat("v", 1<<20)}}, nil, http.StatusRequestEntityTooLarge},
+			{"to another path", allowAll, "/state.json", write, nil, http.StatusMethodNotAllowed},
 		} {
 			h := inspect.Handler(g, &inspect.Options{Allow: test.allow,
 				Actions: []inspect.Action{{Name: "Stop", Do: func(context.Context, gossip.NodeID) error { return nil }}}})
@@ -155,40 +155,40 @@ func TestRefusedChanges(t *testing.T) {
 				t.Errorf("%s: status %d, want %d", test.about, w.Code, test.code)
 			}
 			if strings.Contains(w.Body.String(), `value="k"`) {
-				t.Errorf("%s: the page offers to write it", test.about)
+				t.Errorf("%s: the page prefills the form with the rejected write", test.about)
 			}
 			if _, err := g.GetInfo("k"); err == nil {
-				t.Fatalf("%s: the info was written", test.about)
+				t.Fatalf("%s: the entry was written", test.about)
 			}
 			if page := read(t, h, "/"); strings.Contains(page, "<button name=") != (test.allow != nil && test.allow(nil)) {
-				t.Errorf("%s: the page has buttons for those who may not use them, or none for the others", test.about)
+				t.Errorf("%s: the page must have buttons if and only if Allow accepts the client", test.about)
 			}
 		}
 	})
 }
 
-// browser sends the forms of the page as browsers do.
+// A browser submits the page's forms with the headers that a real browser would send.
 type browser struct {
 	h      http.Handler
-	origin string // of the page, as the address bar has it
-	host   string // that the handler gets: a proxy may have replaced it
-	script bool   // page.js sends the forms
+	origin string // the page's origin, as shown in the address bar
+	host   string // the Host header that the handler sees, possibly rewritten by a proxy
+	script bool   // whether page.js submits the forms
 }
 
-// post loads the page and sends a form of it.
+// post loads the page and submits one of its forms.
 func (b browser) post(t *testing.T, form url.Values) *httptest.ResponseRecorder {
 	t.Helper()
 	page := get(t, b.h, "/gossip/")
 	r := httptest.NewRequest(http.MethodPost, "/gossip/", strings.NewReader(form.Encode()))
 	r.Host = b.host
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	// The standard "Fetch" says when a form without a script has an opaque origin. A fetch of a script always
-	// names the origin.
+	// Under the Fetch standard, a plain form on a no-referrer page is sent with an opaque origin. A request
+	// made by a script always includes the origin.
 	r.Header.Set("Origin", b.origin)
 	if page.Header().Get("Referrer-Policy") == "no-referrer" && !b.script {
 		r.Header.Set("Origin", "null")
 	}
-	// "Fetch Metadata" sends its headers to trustworthy addresses only: HTTPS, and this machine.
+	// Browsers send Fetch Metadata headers only to trustworthy origins: HTTPS and loopback.
 	if strings.HasPrefix(b.origin, "https:") || strings.HasPrefix(b.origin, "http://127.") {
 		r.Header.Set("Sec-Fetch-Site", "same-origin")
 	}
@@ -197,8 +197,8 @@ func (b browser) post(t *testing.T, form url.Values) *httptest.ResponseRecorder 
 	return w
 }
 
-// TestFormsOfBrowsers uses the page directly and behind proxies, with scripts and without.
-func TestFormsOfBrowsers(t *testing.T) {
+// TestBrowserForms submits forms directly and through proxies, with and without JavaScript.
+func TestBrowserForms(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
@@ -207,43 +207,43 @@ func TestFormsOfBrowsers(t *testing.T) {
 			about        string
 			origin, host string
 			trusted      []string
-			want         string // in the page, if the change is refused
+			want         string // expected error text, or "" if the write must succeed
 		}{
 			{about: "this machine", origin: "http://127.0.0.1:8000", host: "127.0.0.1:8000"},
 			{about: "plain HTTP", origin: "http://10.0.0.5:8000", host: backend},
 			{about: "HTTPS at a proxy", origin: "https://ops.example", host: backend},
 			{about: "a proxy that keeps the host", origin: proxy, host: "ops.example"},
 			{about: "a proxy that replaces the host", origin: proxy, host: backend,
-				want: "comes from http://ops.example, which is another site than 10.0.0.5:8000."},
-			{about: "a trusted one", origin: proxy, host: backend, trusted: []string{"http://a.example", proxy}},
-			{about: "one with a slash", origin: proxy, host: backend, trusted: []string{proxy + "/"}},
-			{about: "one with a path", origin: proxy, host: backend, trusted: []string{proxy + "/debug/gossip/"}},
-			{about: "another one", origin: proxy, host: backend, trusted: []string{"http://a.example"}, want: "trusted origins"},
-			{about: "a bad setting", origin: proxy, host: backend, trusted: []string{"ops.example", "*", "null"}, want: "trusted origins"},
+				want: "origin http://ops.example does not match host 10.0.0.5:8000."},
+			{about: "trusted origin", origin: proxy, host: backend, trusted: []string{"http://a.example", proxy}},
+			{about: "trusted origin with a slash", origin: proxy, host: backend, trusted: []string{proxy + "/"}},
+			{about: "trusted origin with a path", origin: proxy, host: backend, trusted: []string{proxy + "/debug/gossip/"}},
+			{about: "untrusted origin", origin: proxy, host: backend, trusted: []string{"http://a.example"}, want: "trusted origins"},
+			{about: "invalid trusted origins", origin: proxy, host: backend, trusted: []string{"ops.example", "*", "null"}, want: "trusted origins"},
 		} {
 			for _, script := range []bool{true, false} {
-				h := inspect.Handler(g, &inspect.Options{Allow: anybody, TrustedOrigins: test.trusted})
+				h := inspect.Handler(g, &inspect.Options{Allow: allowAll, TrustedOrigins: test.trusted})
 				w := browser{h, test.origin, test.host, script}.post(t, url.Values{"key": {"k"}, "value": {"v"}})
 				if test.want == "" && w.Code != http.StatusSeeOther ||
 					test.want != "" && (w.Code != http.StatusForbidden || !strings.Contains(w.Body.String(), test.want)) {
-					t.Errorf("%s, script %t: status %d, %s; want %q in it", test.about, script, w.Code, trouble(w), test.want)
+					t.Errorf("%s, script %t: status %d, %s; want %q in it", test.about, script, w.Code, errorText(w), test.want)
 				}
 			}
 		}
 	})
 }
 
-// trouble returns the line of a page that says why a change has failed.
-func trouble(w *httptest.ResponseRecorder) string {
+// errorText returns the error message on a page.
+func errorText(w *httptest.ResponseRecorder) string {
 	_, line, _ := strings.Cut(w.Body.String(), `<p id="trouble" role="alert">`)
 	line, _, _ = strings.Cut(line, "\n")
 	return line
 }
 
-// TestOtherSitesStayOut sends forms of other sites, also where a proxy is trusted.
-func TestOtherSitesStayOut(t *testing.T) {
+// TestCrossOriginPostsAreRejected checks that trusting one origin does not admit any other.
+func TestCrossOriginPostsAreRejected(t *testing.T) {
 	h := inspect.Handler(create(t, gossiptest.NewNetwork(nil, nil), 1),
-		&inspect.Options{Allow: anybody, TrustedOrigins: []string{"http://ops.example", "null", ""}})
+		&inspect.Options{Allow: allowAll, TrustedOrigins: []string{"http://ops.example", "null", ""}})
 	for _, headers := range [][]string{
 		{"Origin", "null"},
 		{"Origin", "http://evil.example"},

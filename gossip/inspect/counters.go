@@ -6,87 +6,91 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
+// A counter is a row in the page's table of counters.
 type counter struct {
 	Name    string
 	Value   uint64
 	Meaning string
-	Trouble bool // more than 0 needs attention
+	Problem bool // a nonzero value needs the operator's attention
 }
 
-// counters lists the fields of gossip.Stats but the refusals, those of trouble first.
+// counters returns the scalar counters in s, starting with those that indicate a problem. In the Meaning of a
+// problem, a colon separates the description from the advice; state.problemSummary relies on that.
 func counters(s gossip.Stats) []counter {
 	return []counter{
-		{"InfosRefused", s.InfosRefused, "infos that this node did not accept, from peers or its own program: the log says why", true},
-		{"LimitHits", s.LimitHits, "times that Limits.Infos or Limits.Origins kept out data: raise the limit, or find who writes so much", true},
-		{"TombstonesEvicted", s.TombstonesEvicted, "deletions that this node forgot early, so deleted keys may come back: raise Limits.Tombstones, or Limits.Origins if that is reached", true},
-		{"RetentionExceeded", s.RetentionExceeded, "signs that a node was absent for longer than deletions are retained: check for deleted keys that have come back", true},
-		{"ClocksAhead", s.ClocksAhead, "infos from a node whose clock is ahead: check its time synchronisation", true},
-		{"CallbackPanics", s.CallbackPanics, "callbacks of this program that panicked: the log has the key and the stack", true},
-		{"WatchDropped", s.WatchDropped, "changes that a watch of this program missed, because it is too slow", true},
-		{"CommandsDropped", s.CommandsDropped, "writes that were lost when the node stopped: stop what writes before it", true},
-		{"EventsDropped", s.EventsDropped, "log lines and events that were lost, because the logger or observer is too slow", true},
-		{"ResolverErrors", s.ResolverErrors, "times that looking up other nodes failed: the log says why", true},
-		{"StoreErrors", s.StoreErrors, "writes to the store on disk that failed: check its space and permissions", true},
-		{"BadSystemConfigs", s.BadSystemConfigs, "system configs that do not decode: correct the program that writes them", true},
-		{"AcceptsDropped", s.AcceptsDropped, "links closed before they were admitted, because too many were open: if it grows, find out who opens them", true},
-		{"Dials", s.Dials, "links that this node tried to open", false},
-		{"DialsFailed", s.DialsFailed, "of these, how many got no answer: if no member has failed or restarted, one cannot be reached at the address that it advertises", false},
-		{"Accepts", s.Accepts, "links that other nodes opened to this one", false},
-		{"Redirected", s.Redirected, "nodes sent on to others, because this one has enough links", false},
-		{"RedirectedUs", s.RedirectedUs, "times that another node sent this one on", false},
-		{"InfosReceived", s.InfosReceived, "infos that arrived, each copy counted", false},
-		{"InfosTaken", s.InfosTaken, "of these, how many were new", false},
-		{"Grafts", s.Grafts, "times that an announced info did not come by itself, and this node asked for it", false},
-		{"InfosExpired", s.InfosExpired, "infos whose lifetime has ended", false},
-		{"FramesSent", s.FramesSent, "messages sent", false},
-		{"FramesReceived", s.FramesReceived, "messages received", false},
-		{"BytesSent", s.BytesSent, "bytes in the messages sent", false},
-		{"BytesReceived", s.BytesReceived, "bytes in the messages received", false},
-		{"Callbacks", s.Callbacks, "calls of the program's callbacks", false},
-		{"CallbacksCoalesced", s.CallbacksCoalesced, "updates skipped because a newer one came first: many mean that a callback is slow", false},
-		//lint:ignore SA1019 The list has every field of Stats.
-		{"InfosOutdated", s.InfosOutdated, "deprecated, and always 0", false},
+		{"InfosRefused", s.InfosRefused, "local or remote entries that this node rejected: see the log for the reason", true},
+		{"LimitHits", s.LimitHits, "times that data was rejected because of Limits.Infos or Limits.Origins: raise the limit, or find out which node writes the most", true},
+		{"TombstonesEvicted", s.TombstonesEvicted, "tombstones evicted early, so deleted keys may reappear: raise Limits.Tombstones, or Limits.Origins if that limit was reached", true},
+		{"RetentionExceeded", s.RetentionExceeded, "times that a node appears to have been offline for longer than tombstones are retained: check whether deleted keys have reappeared", true},
+		{"ClocksAhead", s.ClocksAhead, "entries from a node whose clock is ahead: check that node's time synchronization", true},
+		{"CallbackPanics", s.CallbackPanics, "panics in application callbacks: see the log for the key and the stack trace", true},
+		{"WatchDropped", s.WatchDropped, "events dropped because a watch was too slow", true},
+		{"CommandsDropped", s.CommandsDropped, "queued writes lost when the node stopped: stop the writers before stopping the node", true},
+		{"EventsDropped", s.EventsDropped, "log records and events dropped because the Logger or Observer was too slow", true},
+		{"ResolverErrors", s.ResolverErrors, "failed resolver lookups: see the log for the reason", true},
+		{"StoreErrors", s.StoreErrors, "failed writes to the Store: check disk space and permissions", true},
+		{"BadSystemConfigs", s.BadSystemConfigs, "system configs that could not be decoded: fix the application that writes them", true},
+		{"AcceptsDropped", s.AcceptsDropped, "incoming links closed before the handshake because too many were open: if this keeps growing, find out where they come from", true},
+		{"Dials", s.Dials, "attempts to open a link", false},
+		{"DialsFailed", s.DialsFailed, "dials that failed or timed out: unless a member has failed or restarted, some member is unreachable at its advertised address", false},
+		{"Accepts", s.Accepts, "incoming links, including refused ones", false},
+		{"Redirected", s.Redirected, "peers redirected to other nodes because this node was at capacity", false},
+		{"RedirectedUs", s.RedirectedUs, "times that a peer redirected this node", false},
+		{"InfosReceived", s.InfosReceived, "entries received, including duplicates", false},
+		{"InfosTaken", s.InfosTaken, "received entries that were new to this node", false},
+		{"Grafts", s.Grafts, "times that this node requested an entry that was announced but did not arrive in time", false},
+		{"InfosExpired", s.InfosExpired, "entries that reached the end of their TTL", false},
+		{"FramesSent", s.FramesSent, "frames sent", false},
+		{"FramesReceived", s.FramesReceived, "frames received", false},
+		{"BytesSent", s.BytesSent, "total size of the frames sent", false},
+		{"BytesReceived", s.BytesReceived, "total size of the frames received", false},
+		{"Callbacks", s.Callbacks, "calls to application callbacks", false},
+		{"CallbacksCoalesced", s.CallbacksCoalesced, "updates superseded before a callback saw them: a high count indicates a slow callback", false},
+		//lint:ignore SA1019 The page shows every field of Stats.
+		{"InfosOutdated", s.InfosOutdated, "deprecated; always 0", false},
 	}
 }
 
+// A refusal is a row in the page's table of refused and closed links.
 type refusal struct {
 	Name    string
-	Refused uint64 // by this node
+	Refused uint64 // links that this node refused or closed
 	ByPeers uint64
 	Meaning string
-	Trouble bool
+	Problem bool
 }
 
-// refusals lists the reasons for which links were refused or ended, those of trouble first.
+// refusals returns the number of links refused or closed for each reason, starting with the reasons that indicate a
+// problem.
 func refusals(s gossip.Stats) []refusal {
 	by, us := s.Refused, s.RefusedUs
 	return []refusal{
-		{"OtherCluster", by.OtherCluster, us.OtherCluster, "The nodes belong to different clusters. One has a wrong ClusterID or seed.", true},
-		{"Version", by.Version, us.Version, "The releases are too far apart. Upgrade the older node.", true},
-		{"Unauthorized", by.Unauthorized, us.Unauthorized, "A certificate or a permission is missing, or for another name.", true},
-		{"NotMember", by.NotMember, us.NotMember, "The name in a certificate is none of this network's.", true},
-		{"WrongNodeID", by.WrongNodeID, us.WrongNodeID, "A node has the ID that belongs to another certificate.", true},
-		{"Barred", by.Barred, us.Barred, "A node that an operator has barred tried to come back.", true},
-		{"Corrupt", by.Corrupt, us.Corrupt, "Bytes that are no messages. Is another program at that address?", true},
-		{"Misbehaved", by.Misbehaved, us.Misbehaved, "A node broke the protocol, or has other Limits.", true},
-		{"DuplicateNode", by.DuplicateNode, us.DuplicateNode, "Two processes use one node ID, or a node has just restarted.", true},
-		{"Busy", by.Busy, us.Busy, "No room for another link. This is normal.", false},
-		{"DuplicateLink", by.DuplicateLink, us.DuplicateLink, "The nodes had a link already. This is normal.", false},
-		{"Self", by.Self, us.Self, "The node found its own address. This is normal.", false},
-		{"Leaving", by.Leaving, us.Leaving, "A node was leaving. This is normal.", false},
-		{"Other", by.Other, us.Other, "No reason was given, or a newer release has a new one.", false},
+		{"OtherCluster", by.OtherCluster, us.OtherCluster, "The cluster IDs differ. Check the ClusterID and the seeds of both nodes.", true},
+		{"Version", by.Version, us.Version, "The protocol versions are incompatible. Upgrade the older node.", true},
+		{"Unauthorized", by.Unauthorized, us.Unauthorized, "A certificate or permission is missing, or was issued for a different name.", true},
+		{"NotMember", by.NotMember, us.NotMember, "The name in a certificate is not allowed by Admission.Names.", true},
+		{"WrongNodeID", by.WrongNodeID, us.WrongNodeID, "A node's ID does not match its certificate.", true},
+		{"Barred", by.Barred, us.Barred, "A banned node tried to reconnect.", true},
+		{"Corrupt", by.Corrupt, us.Corrupt, "Received data could not be decoded. Is a different service using that address?", true},
+		{"Misbehaved", by.Misbehaved, us.Misbehaved, "A node violated the protocol, or has different Limits.", true},
+		{"DuplicateNode", by.DuplicateNode, us.DuplicateNode, "Two processes use the same node ID, or a node has just restarted.", true},
+		{"Busy", by.Busy, us.Busy, "The node was at capacity. This is normal.", false},
+		{"DuplicateLink", by.DuplicateLink, us.DuplicateLink, "The nodes were already linked. This is normal.", false},
+		{"Self", by.Self, us.Self, "The node dialed its own address. This is normal.", false},
+		{"Leaving", by.Leaving, us.Leaving, "A node was leaving the cluster. This is normal.", false},
+		{"Other", by.Other, us.Other, "No reason was given, or the reason is unknown to this release.", false},
 	}
 }
 
-// Counters lists the counters for the page.
+// Counters returns all counters, for the page template.
 func (s state) Counters() []counter { return counters(s.Stats) }
 
-// Troubles lists the counters that need attention.
-func (s state) Troubles() []counter {
-	return slices.DeleteFunc(s.Counters(), func(c counter) bool { return !c.Trouble || c.Value == 0 })
+// Problems returns the nonzero counters that need the operator's attention.
+func (s state) Problems() []counter {
+	return slices.DeleteFunc(s.Counters(), func(c counter) bool { return !c.Problem || c.Value == 0 })
 }
 
-// Refusals lists the reasons that have occurred.
+// Refusals returns the refusal reasons that have occurred at least once.
 func (s state) Refusals() []refusal {
 	return slices.DeleteFunc(refusals(s.Stats), func(r refusal) bool { return r.Refused+r.ByPeers == 0 })
 }

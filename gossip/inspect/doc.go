@@ -1,55 +1,60 @@
-// Package inspect serves a web page that shows how a node and its network are, and the same data as
-// JSON. Mount [Handler] as you mount net/http/pprof:
+// Package inspect serves a live status page for a node and its cluster, and the same data as JSON. Mount [Handler]
+// as you would net/http/pprof:
 //
 //	mux.Handle("/debug/gossip/", inspect.Handler(g, nil))
 //
-// The page says in one line whether the network is whole and the node is well. Below are a picture
-// of the network, the members, the events of the last hour if there is an [Options.History], the links
-// of the node, callbacks that are too slow, the infos with a search, refused links, and the counters of
-// [gossip.Stats] with their meaning. It asks for news every second, or less often if the answers take
-// long. Without JavaScript, it shows the state of the moment.
+// The page opens with a one-line verdict on the health of the node and the cluster. Below the verdict it shows:
 //
-// Choose a node or an info to see the way it took. Each time that info is written, the page shows
-// how the new value travels. A node knows its own links, and over which of them the descriptors of
-// the others came. If more nodes run in the process, as in a demonstration, [Options.Nodes] adds
-// their links. The picture then shows all links, and draws the parts of a cut network side by side.
+//   - a diagram of the cluster and a table of its members
+//   - the events of the last hour, if [Options.History] is set
+//   - the node's links, and any callbacks that are lagging
+//   - a searchable list of entries (called infos in the API)
+//   - refused links and the counters of [gossip.Stats], each with an explanation
 //
-// # Paths
+// The page refreshes every second, or less often if responses are slow. Without JavaScript it shows a snapshot.
 //
-// All paths are relative to the one of the page. They work below any prefix, with
-// or without [http.StripPrefix], and behind a reverse proxy.
+// Select a node or an entry to see the route by which it reached this node. The route is animated each time the
+// entry is written. A node knows only its own links and the peer that delivered each member's descriptor, so the
+// diagram is usually incomplete. If several nodes run in one process, as in a demo, set [Options.Nodes]. The
+// diagram then shows every link, and draws the sides of a partition next to each other.
 //
-//   - "./" is the page. Its parameters are those of info.json and infos.json, and "member", a text that
-//     the members in the table contain. It lists the keys of programs before those of the network itself.
-//   - "state.json" has the verdict, the node, its links, the members, the events and the counters.
-//   - "infos.json?q=text&after=key" lists up to 100 infos whose keys contain the text, in key order. The list
-//     starts behind the key "after", or with the first key if there is no such parameter.
-//   - "info.json?key=key" has one info, and what [gossip.Gossip.Explain] knows about it.
+// # Endpoints
 //
-// Values are shown as text if they are text. info.json decodes what [gossip.Gossip.GetInfosAsJSON]
-// decodes: descriptors, the system config and the families named by [gossip.Key.ShowAsJSON].
+// All paths are relative to the page. They work under any prefix, with or without [http.StripPrefix], and behind a
+// reverse proxy.
 //
-// Fields may be added to the JSON. Times are as in RFC 3339, durations in seconds.
+//   - "./" is the page. It accepts the parameters of info.json and infos.json, and "member", a substring that
+//     filters the member table. It lists application keys before system keys.
+//   - "state.json" returns the verdict, the node's status, its links, the members, the events and the counters.
+//   - "infos.json?q=text&after=key" returns up to 100 entries whose keys contain the text, in key order. The list
+//     starts after the key given in "after", or at the first key if that parameter is absent.
+//   - "info.json?key=key" returns one entry, with the details from [gossip.Gossip.Explain].
 //
-// # Who may see it
+// Values that are text are shown as text. The info.json endpoint decodes the same values as
+// [gossip.Gossip.GetInfosAsJSON]: descriptors, the system config, and key prefixes registered with
+// [gossip.Key.ShowAsJSON].
 //
-// The page shows what the network knows: keys, values and addresses. Serve it where only operators
-// get, as you do with profiles. [Options.HideValues] names infos whose values are never shown.
+// In the JSON, times are in RFC 3339 format and durations are in seconds. Future releases may add fields.
 //
-// Nobody can change anything unless [Options.Allow] is set. Then the page has forms that write and
-// delete infos, and the buttons of [Options.Actions]. A script can send them, too:
+// # Security
+//
+// The page reveals the cluster's keys, values and addresses. As with profiles, serve it only where operators alone
+// can reach it. Use [Options.HideValues] to keep sensitive values off the page.
+//
+// The page is read-only unless [Options.Allow] is set. With Allow, it has forms to write and delete entries, and a
+// button for each of [Options.Actions]. Scripts can post the same forms:
 //
 //	curl -d key=flag:checkout -d value=on -d ttl=24h http://127.0.0.1:8080/debug/gossip/
 //	curl -d delete=flag:checkout http://127.0.0.1:8080/debug/gossip/
 //
-// Requests that a browser sends for another site are refused; behind a reverse proxy, that may need
-// [Options.TrustedOrigins]. But any site can give an address of this machine or network a name of its
-// own, and is the same site then. So where no login is needed, let Allow check the Host of the request,
-// too.
+// Cross-origin browser requests are rejected. Behind a reverse proxy, you may need to list the proxy's origin in
+// [Options.TrustedOrigins]. The origin check does not stop DNS rebinding, in which a hostile site points one of its
+// own host names at your server and so becomes same-origin. If the page does not require a login, Allow should
+// therefore also check the request's Host.
 //
 // # Cost
 //
-// A node that nobody looks at does no work for the page. The handler has no goroutines, and keeps
-// nothing between two requests; an [Options.History] does. It computes one answer at a time, and one answer
-// has a bounded size whatever peers have written.
+// The page costs nothing while it is not being viewed. The handler starts no goroutines and keeps no state between
+// requests; only the optional [History] does. It computes one response at a time, and the size of a response is
+// bounded regardless of what peers have written.
 package inspect

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// A server shows its node beside its own pages. A script reads the same data as JSON.
+// This example mounts the status page on a server's mux and reads one entry as JSON.
 func Example() {
 	g, err := gossip.New(gossip.Config{
 		ClusterID: "shop", NodeID: 1, Name: "web-1", Transport: gossiptest.NewNetwork(nil, nil).Listen("web-1"),
@@ -32,16 +32,16 @@ func Example() {
 	server := httptest.NewServer(mux)
 	defer server.Close()
 
-	answer, err := http.Get(server.URL + "/debug/gossip/info.json?key=flag:checkout")
+	resp, err := http.Get(server.URL + "/debug/gossip/info.json?key=flag:checkout")
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	var info struct {
 		Value  struct{ Text string }
 		Origin gossip.NodeID
 	}
-	if err := json.NewDecoder(answer.Body).Decode(&info); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(&info); err != nil {
 		log.Fatal(err)
 	}
 	fmt.Printf("%s, written by node %d\n", info.Value.Text, info.Origin)

@@ -18,51 +18,51 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// Options configures a [Handler]. nil is the zero value.
+// Options configures a [Handler]. A nil *Options is equivalent to the zero value.
 type Options struct {
-	// HideValues are prefixes of keys, such as "secret:". The page and the JSON have the keys of
-	// these infos, but neither their values nor the sizes of these. "" hides all values. Names and
-	// addresses of members are always shown.
+	// HideValues lists key prefixes, such as "secret:", whose values must not be shown. The page and the JSON still
+	// list the keys, but omit the values and their sizes. The empty prefix hides all values. Member names and
+	// addresses are always shown.
 	HideValues []string
 
-	// Allow decides who may write and delete infos, and use Actions. nil: nobody may, and the page
-	// is read-only. It is called for each request, on any goroutine. Requests from other sites and
-	// with more than 1 MiB are refused before.
+	// Allow reports whether a request may write and delete entries and use Actions. If Allow is nil, the page is
+	// read-only. It is called for each request, possibly concurrently. A cross-origin POST, or one with a body over
+	// 1 MiB, is rejected regardless of Allow.
 	Allow func(*http.Request) bool
 
-	// TrustedOrigins are further addresses at which browsers have this page, such as "http://ops.example".
-	// Each has a scheme, a host, and the port if browsers show one; a path has no effect. They are needed for
-	// changes over plain HTTP behind a reverse proxy that replaces the Host header: requests from the page
-	// then look like those of another site, which are refused.
+	// TrustedOrigins lists additional origins, such as "http://ops.example", at which browsers reach the page. An
+	// origin is a scheme, a host and, unless it is the default, a port; any path is ignored.
+	//
+	// Set TrustedOrigins if the page is served over plain HTTP behind a reverse proxy that rewrites the Host
+	// header. In that setup the page's own forms look like cross-origin requests, and would be rejected.
 	TrustedOrigins []string
 
-	// Actions are further buttons, such as those of a demonstration that stops nodes. Only clients
-	// that pass Allow see and use them.
+	// Actions adds custom buttons to the page, for example to stop nodes in a demo. Only clients that Allow accepts
+	// can see and use them.
 	Actions []Action
 
-	// Nodes returns the nodes of the network that run in this process, stopped ones too. The
-	// picture then has the links of all of them. nil: it has those that the node of the page knows.
-	// It is called for each request, on any goroutine; the page does not change the slice.
+	// Nodes returns all nodes of the cluster that run in this process, including stopped nodes, so that the diagram
+	// can show all of their links. If Nodes is nil, the diagram shows only the links known to the handler's node.
+	// Nodes is called for each request, possibly concurrently. The handler does not modify the returned slice.
 	Nodes func() []*gossip.Gossip
 
-	// History has the events of the last hour. nil: the page does not show any.
+	// History supplies the events of the last hour. If it is nil, the page shows no events.
 	History *History
 
-	// PageOf returns the address at which browsers have the page of a member, or "" if they cannot reach
-	// it. nil: the page has no links to those of others. It is called for each other member that the
-	// page shows, on any goroutine, and must not block.
+	// PageOf returns the URL of another member's page, or "" if browsers cannot reach that page. If PageOf is nil,
+	// the page does not link to other members' pages. It is called for each member shown, possibly concurrently,
+	// and must not block.
 	PageOf func(gossip.NodeID) string
 
-	// TLS is the configuration of the Transport. The page then warns of a certificate that needs care, as
-	// transport.CheckTLS says. nil: it does not.
+	// TLS is the TLS configuration of the node's Transport. If it is set, the page reports any certificate problem
+	// that [transport.CheckTLS] finds, such as an approaching expiry.
 	TLS *tls.Config
 }
 
-// Handler returns a handler that shows g, which must not be nil. The node may be in any state:
-// before, during or after Run. Mount the handler at a path that ends in a slash. It is safe for
-// concurrent use.
+// Handler returns an HTTP handler that serves the status page for g, which must not be nil. It works before, during
+// and after g.Run. Mount the handler at a path that ends in a slash. The handler is safe for concurrent use.
 func Handler(g *gossip.Gossip, opts *Options) http.Handler {
-	h := &handler{g: g, program: program(), turn: make(chan struct{}, 1), sites: http.NewCrossOriginProtection()}
+	h := &handler{g: g, program: program(), turn: make(chan struct{}, 1), crossOrigin: http.NewCrossOriginProtection()}
 	if opts != nil {
 		h.opts = *opts
 		h.opts.HideValues = slices.Clone(opts.HideValues)
@@ -71,13 +71,13 @@ func Handler(g *gossip.Gossip, opts *Options) http.Handler {
 			if u, err := url.Parse(origin); err == nil {
 				origin = u.Scheme + "://" + u.Host
 			}
-			h.sites.AddTrustedOrigin(origin) // one with an error would match no request
+			h.crossOrigin.AddTrustedOrigin(origin) // an invalid origin could never match, so ignore the error
 		}
 	}
 	return h
 }
 
-// program returns the name and version of this program. "": the build has not recorded them.
+// program returns the name and version of the running executable, or "" if the build did not record them.
 func program() string {
 	build, ok := debug.ReadBuildInfo()
 	if !ok || build.Path == "" || build.Main.Version == "" || build.Main.Version == "(devel)" {
@@ -90,31 +90,31 @@ type handler struct {
 	g       *gossip.Gossip
 	opts    Options
 	program string
-	turn    chan struct{} // holds a token while a request reads infos
+	turn    chan struct{} // semaphore that lets one request at a time read the node's entries
 
-	sites *http.CrossOriginProtection // refuses requests of other sites
+	crossOrigin *http.CrossOriginProtection // rejects cross-origin POST requests
 }
 
 //go:embed page.html page.css page.js icon.svg
 var assets embed.FS
 
-// contentTypes has the assets that are served as they are.
+// contentTypes maps the name of each static asset to its content type.
 var contentTypes = map[string]string{
 	"page.css": "text/css; charset=utf-8",
 	"page.js":  "text/javascript; charset=utf-8",
 	"icon.svg": "image/svg+xml",
 }
 
-// policy lets the page load its own assets, and nothing else.
+// policy is a Content-Security-Policy that lets the page load only its own assets.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
 	"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// ServeHTTP looks only at the last element of the path, so it does not matter what is before it.
+// ServeHTTP routes on the last element of the path only, so the handler works under any prefix.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Content-Security-Policy", policy)
 	header.Set("X-Content-Type-Options", "nosniff")
-	header.Set("Referrer-Policy", "same-origin") // with no-referrer, forms are sent with "Origin: null"
+	header.Set("Referrer-Policy", "same-origin") // with no-referrer, browsers post forms with "Origin: null"
 	header.Set("Cache-Control", "no-store")
 	_, name := path.Split(r.URL.Path)
 	if r.Method == http.MethodPost && h.opts.Allow != nil && name == "" && r.URL.Path != "" {
@@ -135,7 +135,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	kind := "application/json"
 	switch name {
 	case "":
-		if r.URL.Path == "" { // http.StripPrefix has removed all of it
+		if r.URL.Path == "" { // http.StripPrefix removed the whole path
 			header.Set("Location", path.Base(requestPath(r))+"/")
 			w.WriteHeader(http.StatusTemporaryRedirect)
 			return
@@ -146,7 +146,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		body = func(*http.Request) ([]byte, error) { return encode(h.state()) }
 	case "infos.json":
 		body = func(r *http.Request) ([]byte, error) {
-			return encode(h.search(r.FormValue("q"), r.FormValue("after"), isKey, ""))
+			return encode(h.search(r.FormValue("q"), r.FormValue("after"), isAnyKey, ""))
 		}
 	case "info.json":
 		body = func(r *http.Request) ([]byte, error) {
@@ -157,19 +157,20 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return encode(e)
 		}
 	default:
-		http.Error(w, "There is no such page. The path of the first one ends in a slash.",
+		http.Error(w, "Page not found. The URL of the status page ends in a slash.",
 			http.StatusNotFound)
 		return
 	}
-	h.answer(w, r, http.StatusOK, kind, body)
+	h.respond(w, r, http.StatusOK, kind, body)
 }
 
-// answer sends what body returns. It waits until no other request reads infos.
-func (h *handler) answer(w http.ResponseWriter, r *http.Request, status int, kind string,
+// respond calls body and sends its result. Only one request at a time runs body, which bounds the load that the
+// page can put on the node.
+func (h *handler) respond(w http.ResponseWriter, r *http.Request, status int, kind string,
 	body func(*http.Request) ([]byte, error)) {
 	select {
 	case h.turn <- struct{}{}:
-	case <-r.Context().Done(): // the browser has gone
+	case <-r.Context().Done(): // the client disconnected
 		return
 	}
 	text, err := func() ([]byte, error) {
@@ -179,7 +180,7 @@ func (h *handler) answer(w http.ResponseWriter, r *http.Request, status int, kin
 	send(w, r, status, kind, text, err)
 }
 
-// requestPath returns the path as the client has sent it.
+// requestPath returns the path that the client sent, before any http.StripPrefix.
 func requestPath(r *http.Request) string {
 	p, _, _ := strings.Cut(r.RequestURI, "?")
 	return p
@@ -190,11 +191,12 @@ func encode(v any) ([]byte, error) {
 	return append(text, '\n'), err
 }
 
-// send writes an answer, compressed if the client reads that.
+// send writes text as the response, or reports err if it is not nil. It compresses large responses if the client
+// accepts gzip.
 func send(w http.ResponseWriter, r *http.Request, status int, kind string, text []byte, err error) {
 	switch {
 	case errors.Is(err, gossip.ErrNotFound):
-		http.Error(w, "There is no such info.", http.StatusNotFound)
+		http.Error(w, "Entry not found.", http.StatusNotFound)
 		return
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -203,11 +205,11 @@ func send(w http.ResponseWriter, r *http.Request, status int, kind string, text 
 	header := w.Header()
 	header.Set("Content-Type", kind)
 	header.Set("Vary", "Accept-Encoding")
-	if len(text) > 1400 && readsGzip(r.Header.Values("Accept-Encoding")) {
+	if len(text) > 1400 && acceptsGzip(r.Header.Values("Accept-Encoding")) {
 		var b bytes.Buffer
 		z, err := gzip.NewWriterLevel(&b, gzip.BestSpeed)
 		if err == nil {
-			z.Write(text) // a bytes.Buffer has no errors
+			z.Write(text) // writing to a bytes.Buffer cannot fail
 			z.Close()
 			text = b.Bytes()
 			header.Set("Content-Encoding", "gzip")
@@ -215,11 +217,11 @@ func send(w http.ResponseWriter, r *http.Request, status int, kind string, text 
 	}
 	header.Set("Content-Length", strconv.Itoa(len(text)))
 	w.WriteHeader(status)
-	w.Write(text) // an error means that the browser has gone
+	w.Write(text) // an error only means that the client disconnected
 }
 
-// readsGzip reports whether a client accepts gzip: it names that, and not with the weight 0.
-func readsGzip(accepted []string) bool {
+// acceptsGzip reports whether the given Accept-Encoding header values list gzip with a nonzero weight.
+func acceptsGzip(accepted []string) bool {
 	for coding := range strings.SplitSeq(strings.Join(accepted, ","), ",") {
 		name, weight, _ := strings.Cut(coding, ";")
 		if strings.EqualFold(strings.TrimSpace(name), "gzip") {

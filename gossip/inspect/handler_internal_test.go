@@ -10,15 +10,15 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestVanishedBrowserGivesUpItsTurn ends a request that waits for another one.
-func TestVanishedBrowserGivesUpItsTurn(t *testing.T) {
+// TestCanceledRequestStopsWaiting cancels a request that is waiting for another request to finish.
+func TestCanceledRequestStopsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
 		if err != nil {
 			t.Fatal(err)
 		}
 		h := Handler(g, nil).(*handler)
-		h.turn <- struct{}{} // another request reads infos
+		h.turn <- struct{}{} // simulate another request in progress
 		ctx, cancel := context.WithCancel(t.Context())
 		w, done := httptest.NewRecorder(), false
 		go func() {
@@ -27,7 +27,7 @@ func TestVanishedBrowserGivesUpItsTurn(t *testing.T) {
 		}()
 		synctest.Wait()
 		if done {
-			t.Error("two requests read infos at the same time")
+			t.Error("two requests read entries at the same time")
 		}
 		cancel()
 		synctest.Wait()

@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 )
 
-// History remembers what happened to the members and the links of a node in the last hour, for
-// [Options.History]. It is empty until the program feeds it:
+// A History records the last hour of membership and link events for [Options.History]. It stays empty until the
+// application connects it to a node:
 //
 //	history := new(inspect.History)
 //	cfg.Observer = &gossip.Observer{LinkDown: history.LinkDown}
@@ -20,17 +20,18 @@ import (
 //
 // The zero value is ready to use. A History is safe for concurrent use.
 type History struct {
-	mu     sync.Mutex    // guards what follows
-	events []event       // at most maxEvents of each kind
-	view   *members.View // nil: Follow was not called
+	mu     sync.Mutex    // guards the fields below
+	events []event       // holds at most maxEvents events of each kind
+	view   *members.View // nil until Follow is called
 }
 
-// event is what happened to one node, or to several within a second.
+// An event is a row in the page's event table. Events of the same kind that happen to different nodes within one
+// second share a row.
 type event struct {
-	Time  time.Time `json:"time"` // of the first node
+	Time  time.Time `json:"time"` // when the event happened to the first node
 	Kind  string    `json:"kind"` // "joined", "left", "failed", "recovered" or "link_down"
 	Nodes []peer    `json:"nodes"`
-	More  bool      `json:"more"` // there are more than Nodes has
+	More  bool      `json:"more"` // Nodes was truncated to maxEventNodes
 }
 
 type peer struct {
@@ -38,25 +39,26 @@ type peer struct {
 	Name string        `json:"name,omitempty"`
 }
 
-// Text says what happened, for the page.
+// Text returns the page's label for the kind of event.
 func (e event) Text() string {
-	switch e.Kind {
-	case "recovered":
-		return "came back"
-	case "link_down":
-		return "link ended"
+	if e.Kind == "link_down" {
+		return "link closed"
 	}
 	return e.Kind
 }
 
 const (
-	historyTime   = time.Hour
-	maxEvents     = 100 // so a link that ends again and again hides no member that has failed
+	historyTime = time.Hour
+	// maxEvents is a limit per kind of event, so that a flapping link cannot push member failures out of the
+	// history.
+	maxEvents     = 100
 	maxEventNodes = 8
 )
 
-// Follow records who joins, leaves, fails and comes back, until ctx or view ends. The page then also lists
-// failed members that only view knows: those that have not come back after a stop of all nodes.
+// Follow records members that join, leave, fail and recover. It blocks until ctx is done or the view stops.
+//
+// Once Follow has been called, the page also lists failed members that no longer have a descriptor and are known
+// only to the view, such as members that did not rejoin after a restart of the whole cluster.
 func (h *History) Follow(ctx context.Context, view *members.View) {
 	h.mu.Lock()
 	h.view = view
@@ -65,7 +67,7 @@ func (h *History) Follow(ctx context.Context, view *members.View) {
 		switch e.Kind {
 		case members.Joined, members.Left, members.Failed:
 		case members.Recovered:
-			if e.Was.State != members.StateFailed { // it was only suspected
+			if e.Was.State != members.StateFailed { // a refuted suspicion is not worth recording
 				continue
 			}
 		default:
@@ -75,19 +77,19 @@ func (h *History) Follow(ctx context.Context, view *members.View) {
 	}
 }
 
-// LinkDown records that a link has ended. It is a function for gossip.Observer.
+// LinkDown records that the link to p has closed. Use it as the LinkDown function of a [gossip.Observer].
 func (h *History) LinkDown(p gossip.Peer) { h.add(time.Now(), "link_down", peer{p.NodeID, p.Name}) }
 
 func (h *History) add(at time.Time, kind string, node peer) {
 	now := time.Now()
 	isOld := func(e event) bool { return now.Sub(e.Time) > historyTime }
-	if isOld(event{Time: at}) { // a View also tells what it has known for long
+	if isOld(event{Time: at}) { // View.Watch replays changes of any age
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.events = slices.DeleteFunc(h.events, isOld)
-	same, first := 0, 0 // events of this kind, and the index of the first one
+	same, first := 0, 0 // number of events of this kind, and index of the oldest
 	for i := range h.events {
 		e := &h.events[i]
 		if e.Kind != kind {
@@ -109,7 +111,7 @@ func (h *History) add(at time.Time, kind string, node peer) {
 	h.events = append(h.events, event{Time: at, Kind: kind, Nodes: []peer{node}})
 }
 
-// last returns the events of the hour before now, the newest first. h may be nil.
+// last returns the events of the hour before now, newest first. It returns nil if h is nil.
 func (h *History) last(now time.Time) []event {
 	if h == nil {
 		return nil
@@ -127,7 +129,7 @@ func (h *History) last(now time.Time) []event {
 	return all
 }
 
-// members returns the View, or nil. h may be nil.
+// members returns the View passed to Follow. It returns nil if h is nil or Follow has not been called.
 func (h *History) members() *members.View {
 	if h == nil {
 		return nil

@@ -47,7 +47,7 @@ func events(t *testing.T, g *gossip.Gossip, history *inspect.History) []string {
 	return all
 }
 
-// TestHistory has a node join, fail, come back and leave. An hour later, that is forgotten.
+// TestHistory makes a node join, fail, recover and leave. An hour later, the events must be gone.
 func TestHistory(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		history := new(inspect.History)
@@ -78,13 +78,13 @@ func TestHistory(t *testing.T) {
 		pass(time.Second)
 		want := []string{"joined web-1", "joined web-2", "link_down web-2", "failed web-2", "recovered web-2", "link_down web-2", "left web-2"}
 		got := events(t, g, history)
-		slices.Sort(got[len(got)-2:]) // at the same instant
+		slices.Sort(got[len(got)-2:]) // the last two events happen at the same instant
 		slices.Sort(want[len(want)-2:])
 		if !slices.Equal(got, want) {
 			t.Errorf("the events are %q, want %q", got, want)
 		}
 		page := read(t, inspect.Handler(g, &inspect.Options{History: history}), "/")
-		if !strings.Contains(page, ">came back<td") || !strings.Contains(page, ">link ended<td") {
+		if !strings.Contains(page, ">recovered<td") || !strings.Contains(page, ">link closed<td") {
 			t.Error("the page does not show the events")
 		}
 		pass(time.Hour)
@@ -94,7 +94,7 @@ func TestHistory(t *testing.T) {
 	})
 }
 
-// TestEventsHaveTheirOwnTimes has links of two nodes end twice within a minute, the first time at once.
+// TestEventsHaveTheirOwnTimes checks that only events within one second of each other are merged.
 func TestEventsHaveTheirOwnTimes(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		history, begin := new(inspect.History), time.Now()
@@ -120,7 +120,7 @@ func TestEventsHaveTheirOwnTimes(t *testing.T) {
 	})
 }
 
-// TestHistoryIsBounded has a thousand links end at once, and one each second for hours.
+// TestHistoryIsBounded closes a thousand links simultaneously, and then one per second for hours.
 func TestHistoryIsBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		history := new(inspect.History)
@@ -142,9 +142,9 @@ func TestHistoryIsBounded(t *testing.T) {
 	})
 }
 
-// TestMemberThatDoesNotComeBack stops all nodes, and starts one again. The page lists the other one as
-// failed until somebody has it forgotten.
-func TestMemberThatDoesNotComeBack(t *testing.T) {
+// TestMemberMissingAfterOutage stops both nodes and restarts only one. The page must list the other as
+// failed until a user clicks Forget.
+func TestMemberMissingAfterOutage(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		begin := func() (*gossip.Gossip, func() error) {
@@ -171,9 +171,9 @@ func TestMemberThatDoesNotComeBack(t *testing.T) {
 		history := new(inspect.History)
 		go history.Follow(t.Context(), view)
 		pass(time.Minute)
-		h := inspect.Handler(g, &inspect.Options{History: history, Allow: anybody})
+		h := inspect.Handler(g, &inspect.Options{History: history, Allow: allowAll})
 		page := read(t, h, "/?key=node:2")
-		for _, want := range []string{"1 member does not answer: web-2", `<tr id="member-2" class="failed">`, `<a id="dot-2" class="dot failed"`,
+		for _, want := range []string{"1 member is not responding: web-2", `<tr id="member-2" class="failed">`, `<a id="dot-2" class="dot failed"`,
 			`aria-label="Forget web-2 (node 2)"`} {
 			if !strings.Contains(page, want) {
 				t.Errorf("the page does not have %s", want)
@@ -183,8 +183,8 @@ func TestMemberThatDoesNotComeBack(t *testing.T) {
 	})
 }
 
-// TestExpiredMembers has a member crash and another one be barred. Once their descriptors have expired, the
-// page lists the first one as failed until somebody has it forgotten, and the second one as barred.
+// TestExpiredMembers stops one member and bans another. After their descriptors expire, the page must list
+// the first as failed until a user clicks Forget, and the second as banned.
 func TestExpiredMembers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
@@ -202,7 +202,7 @@ func TestExpiredMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 		pass(2*time.Hour + time.Minute)
-		h := inspect.Handler(g, &inspect.Options{History: history, Allow: anybody})
+		h := inspect.Handler(g, &inspect.Options{History: history, Allow: allowAll})
 		page := read(t, h, "/")
 		for _, want := range []string{`<tr id="member-2" class="failed">`, `<tr id="member-3" class="barred">`} {
 			if !strings.Contains(page, want) {
@@ -213,11 +213,11 @@ func TestExpiredMembers(t *testing.T) {
 	})
 }
 
-// forget presses Forget for node 2, which the page then lists no more.
+// forget clicks Forget for node 2 and checks that the page no longer lists it.
 func forget(t *testing.T, h http.Handler) {
 	t.Helper()
 	if w := post(h, "/", url.Values{"delete": {"node:2"}}); w.Code != http.StatusSeeOther {
-		t.Errorf("Forget: %d %s", w.Code, trouble(w))
+		t.Errorf("Forget: %d %s", w.Code, errorText(w))
 	}
 	pass(time.Second)
 	if strings.Contains(read(t, h, "/"), `id="member-2"`) {

@@ -16,22 +16,23 @@ import (
 )
 
 const (
-	maxInfos   = 100      // in a list
-	maxPreview = 200      // bytes of a value in a list
-	maxValue   = 64 << 10 // bytes of the value of one info
-	maxDump    = 1 << 10  // bytes shown in hexadecimal
-	maxJSON    = 1 << 20  // bytes of an info as JSON, decoded, with its value
+	maxInfos   = 100      // entries per page of search results
+	maxPreview = 200      // bytes of each value shown in search results
+	maxValue   = 64 << 10 // bytes of the value shown for a single entry
+	maxDump    = 1 << 10  // bytes of a binary value shown as a hex dump
+	maxJSON    = 1 << 20  // bytes of WriteInfosAsJSON output read to decode one entry
 )
 
+// An infoList is one page of search results. It is the response of infos.json.
 type infoList struct {
 	Query   string `json:"query"`
 	List    []info `json:"infos"`
-	After   string `json:"after"`   // the list has keys behind this one
-	More    bool   `json:"more"`    // there are more than List has: ask for those after its last key
-	Partial bool   `json:"partial"` // too much data to read all: only keys that begin with Query
+	After   string `json:"after"`   // the page starts after this key
+	More    bool   `json:"more"`    // another page follows the last key in List
+	Partial bool   `json:"partial"` // there was too much data to scan, so Query was matched as a prefix
 }
 
-// Last returns the last key of the list if there are more, else "".
+// Last returns the key after which the next page starts, or "" if this is the last page.
 func (l *infoList) Last() string {
 	if !l.More || len(l.List) == 0 {
 		return ""
@@ -39,7 +40,7 @@ func (l *infoList) Last() string {
 	return l.List[len(l.List)-1].Key
 }
 
-// info is an info without its value, or with the beginning of it.
+// An info is an entry as the page and the JSON present it. Its value may be truncated or hidden.
 type info struct {
 	Key     string        `json:"key"`
 	Value   value         `json:"value"`
@@ -53,26 +54,26 @@ type info struct {
 }
 
 type value struct {
-	Hidden bool   `json:"hidden,omitempty"` // the other fields are zero
-	Size   int    `json:"size"`             // in bytes
-	Text   string `json:"text,omitempty"`   // if the value is text
+	Hidden bool   `json:"hidden,omitempty"` // the value matches Options.HideValues; all other fields are zero
+	Size   int    `json:"size"`             // size of the whole value, in bytes
+	Text   string `json:"text,omitempty"`   // set if the value is text; otherwise Bytes is set
 	Bytes  []byte `json:"raw_bytes,omitempty"`
-	Cut    bool   `json:"cut,omitempty"` // Text or Bytes is the beginning of the value
+	Cut    bool   `json:"cut,omitempty"` // Text or Bytes is truncated
 
-	// Decoded is what the value stands for, as in GetInfosAsJSON, or the value itself if it is
-	// JSON. Only info.json has it.
+	// Decoded is the value as GetInfosAsJSON decodes it, or the value itself if it is a JSON object or array. It is
+	// set only when a single entry is requested.
 	Decoded any `json:"decoded,omitempty"`
 
-	Summary string `json:"-"` // of a node descriptor, for one line
+	Summary string `json:"-"` // name and address, if the value is a node descriptor
 }
 
-// explanation is an info with what Gossip.Explain knows about it.
+// An explanation is an entry together with the details from Gossip.Explain. It is the response of info.json.
 type explanation struct {
 	info
-	Pending     bool          `json:"pending"` // this node is still processing its own write
+	Pending     bool          `json:"pending"` // the entry is a local write that is still queued
 	Incarnation uint64        `json:"incarnation"`
 	Seq         uint64        `json:"seq"`
-	From        gossip.NodeID `json:"from,omitempty"` // peer that has sent it; 0: not known
+	From        gossip.NodeID `json:"from,omitempty"` // the peer that delivered the entry, or 0 if unknown
 	FromName    string        `json:"from_name,omitempty"`
 	Taken       *time.Time    `json:"taken,omitempty"`
 	Delay       float64       `json:"delay_seconds"`
@@ -80,20 +81,20 @@ type explanation struct {
 	ttl time.Duration
 }
 
-// networkKeys begin the keys that the network itself uses.
-var networkKeys = [...]string{gossip.KeyBarredPrefix + ":", gossip.KeyClusterID, "duplicate:", "network-uptime",
+// systemKeys lists, in sorted order, the prefixes of the keys that the gossip library itself writes.
+var systemKeys = [...]string{gossip.KeyBarredPrefix + ":", gossip.KeyClusterID, "duplicate:", "network-uptime",
 	gossip.KeyNodeIDPrefix + ":", gossip.KeySentinel, gossip.KeySuspectPrefix + ":"}
 
-func isNetworkKey(key string) bool {
+func isSystemKey(key string) bool {
 	return syskeys.IsReserved(key) || strings.HasPrefix(key, gossip.KeyBarredPrefix+":")
 }
 
-func isProgramKey(key string) bool { return !isNetworkKey(key) }
+func isApplicationKey(key string) bool { return !isSystemKey(key) }
 
-func isKey(string) bool { return true }
+func isAnyKey(string) bool { return true }
 
-// search lists the infos whose keys contain query, in any case, and are such that has returns true. The keys
-// begin with one of some sorted prefixes. The list starts behind the key after.
+// search returns one page of the entries that satisfy has and whose keys contain query, ignoring case. It scans
+// only the given key prefixes, which must be sorted, and starts after the key after.
 func (h *handler) search(query, after string, has func(key string) bool, prefixes ...string) infoList {
 	list := infoList{Query: query, After: after, List: []info{}}
 	lower := strings.ToLower(query)
@@ -114,7 +115,9 @@ func (h *handler) search(query, after string, has func(key string) bool, prefixe
 			add(prefix, "", &list.Partial)
 		}
 	}
-	if list.Partial { // from the start, so that all pages are alike
+	// If there was too much data for a substring search, fall back to a prefix search. The scan above always starts
+	// at the first key, so every page of a search makes the same choice.
+	if list.Partial {
 		list.List, list.More = list.List[:0], false
 		add(query, after, &list.More)
 	}
@@ -128,13 +131,13 @@ func (h *handler) info(key string, i gossip.Info, limit int) info {
 		d := syskeys.DecodeDescriptor(i.Value)
 		shown.Value.Summary = strings.TrimPrefix(d.GetName()+" at "+d.GetAddress().GetAddress(), " at ")
 	}
-	if !i.Expires.IsZero() && i.Expires.Year() < 10_000 { // later years are no JSON
+	if !i.Expires.IsZero() && i.Expires.Year() < 10_000 { // encoding/json rejects years after 9999
 		shown.Expires = &i.Expires
 	}
 	return shown
 }
 
-// explain returns the live info under key. The error wraps gossip.ErrNotFound.
+// explain returns the live entry under key. If there is no such entry, the error wraps gossip.ErrNotFound.
 func (h *handler) explain(key string) (explanation, error) {
 	e, err := h.g.Explain(key)
 	if err != nil {
@@ -151,7 +154,8 @@ func (h *handler) explain(key string) (explanation, error) {
 	return shown, nil
 }
 
-// fields returns e as the form that writes it has it, or nil if the form cannot have the value.
+// fields returns the form values that prefill the edit form for e. It returns nil if the form cannot reproduce the
+// value exactly, because it is hidden, truncated or binary, or contains a carriage return.
 func (e *explanation) fields() url.Values {
 	if v := e.Value; v.Hidden || v.Cut || v.Text == "" && v.Size > 0 || strings.Contains(v.Text, "\r") {
 		return nil
@@ -163,7 +167,7 @@ func (e *explanation) fields() url.Values {
 	return form
 }
 
-// value returns at most limit bytes of b, unless the values of key are hidden.
+// value returns the first limit bytes of b for display. It returns no bytes if key matches Options.HideValues.
 func (h *handler) value(key string, b []byte, limit int) value {
 	for _, prefix := range h.opts.HideValues {
 		if strings.HasPrefix(key, prefix) {
@@ -173,7 +177,7 @@ func (h *handler) value(key string, b []byte, limit int) value {
 	v := value{Size: len(b), Cut: len(b) > limit}
 	if v.Cut {
 		b = b[:limit]
-		for cut := 1; cut < utf8.UTFMax && cut < len(b); cut++ { // the last character may be cut
+		for cut := 1; cut < utf8.UTFMax && cut < len(b); cut++ { // drop a final UTF-8 sequence that was cut short
 			if start := len(b) - cut; utf8.RuneStart(b[start]) && !utf8.FullRune(b[start:]) {
 				b = b[:start]
 				break
@@ -188,21 +192,22 @@ func (h *handler) value(key string, b []byte, limit int) value {
 	return v
 }
 
-// isText reports whether b is text as GetInfosAsJSON defines it.
+// isText reports whether b is valid UTF-8 without control characters other than tabs and line breaks.
+// GetInfosAsJSON uses the same definition.
 func isText(b []byte) bool {
 	return utf8.Valid(b) && !strings.ContainsFunc(string(b), func(r rune) bool {
 		return unicode.IsControl(r) && r != '\t' && r != '\n' && r != '\r'
 	})
 }
 
-// decode returns the value under key as Gossip.GetInfosAsJSON decodes it, or nil. The value must
-// not be hidden.
+// decode returns the value under key as Gossip.GetInfosAsJSON decodes it, or content itself if that is a JSON
+// object or array. Otherwise it returns nil. The caller must check that the value is not hidden.
 func (h *handler) decode(key string, content []byte) any {
 	var text firstBytes
-	_ = h.g.WriteInfosAsJSON(&text, key) // this key comes first, then those that begin with it
+	_ = h.g.WriteInfosAsJSON(&text, key) // matches key as a prefix, but the exact key sorts first
 	d := json.NewDecoder(&text.first)
 	for range 3 {
-		_, _ = d.Token() // {"infos": {
+		_, _ = d.Token() // skip the opening tokens: {"infos": {
 	}
 	if first, err := d.Token(); err == nil && first == key {
 		var shown struct {
@@ -219,11 +224,11 @@ func (h *handler) decode(key string, content []byte) any {
 	return nil
 }
 
-// firstBytes keeps the first bytes that are written, and refuses the rest.
+// firstBytes is an io.Writer that keeps the first maxJSON bytes and then fails with io.ErrShortWrite.
 type firstBytes struct{ first bytes.Buffer }
 
 func (b *firstBytes) Write(p []byte) (int, error) {
-	n, _ := b.first.Write(p[:min(len(p), maxJSON-b.first.Len())]) // never fails
+	n, _ := b.first.Write(p[:min(len(p), maxJSON-b.first.Len())]) // writing to a bytes.Buffer cannot fail
 	if n < len(p) {
 		return n, io.ErrShortWrite
 	}
@@ -236,9 +241,10 @@ func (v value) DecodedText() string {
 	if v.Decoded == nil || err != nil {
 		return ""
 	}
-	// Package encoding/json escapes what HTML needs escaped. The first pair skips escaped backslashes.
+	// Undo the HTML escaping of encoding/json, because the template does its own. The first pair consumes escaped
+	// backslashes, so that a literal backslash followed by "u003c" is left alone.
 	return strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&").Replace(string(text))
 }
 
-// Hex returns the first bytes as a dump.
+// Hex returns a hex dump of the first maxDump bytes of the value.
 func (v value) Hex() string { return hex.Dump(v.Bytes[:min(len(v.Bytes), maxDump)]) }

@@ -21,7 +21,7 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// bubble runs f in a bubble of testing/synctest, on a network with a millisecond of latency.
+// bubble runs f in a synctest bubble, with an in-memory network that has 1 ms of latency.
 func bubble(t *testing.T, f func(t *testing.T, net *gossiptest.Network)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -29,7 +29,7 @@ func bubble(t *testing.T, f func(t *testing.T, net *gossiptest.Network)) {
 	})
 }
 
-// create returns a node that does not run yet. Node 1 has no resolver.
+// create returns a node that has not been started. Node 1 has no resolver.
 func create(t testing.TB, net *gossiptest.Network, id gossip.NodeID) *gossip.Gossip {
 	t.Helper()
 	cfg := gossip.Config{ClusterID: "test", NodeID: id, Name: fmt.Sprint("web-", id), Seed: uint64(id),
@@ -65,7 +65,7 @@ func add(t *testing.T, g *gossip.Gossip, key, value string) {
 	}
 }
 
-// get returns the answer to a GET request.
+// get returns the response to a GET request.
 func get(t *testing.T, h http.Handler, target string) *httptest.ResponseRecorder {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -73,7 +73,7 @@ func get(t *testing.T, h http.Handler, target string) *httptest.ResponseRecorder
 	return w
 }
 
-// read returns a page, which must be there.
+// read returns the body of a page. It fails the test unless the status is 200.
 func read(t *testing.T, h http.Handler, target string) string {
 	t.Helper()
 	w := get(t, h, target)
@@ -83,7 +83,7 @@ func read(t *testing.T, h http.Handler, target string) string {
 	return w.Body.String()
 }
 
-// state is what the tests read of state.json.
+// state holds the fields of state.json that the tests check.
 type state struct {
 	Verdict struct {
 		Level, Text string
@@ -111,8 +111,8 @@ func readState(t *testing.T, g *gossip.Gossip) (s state) {
 	return s
 }
 
-// TestMembersAgreeWithView stops a node without leaving. Until it has failed, and after it is back,
-// the states of all members are those of a members.View.
+// TestMembersAgreeWithView stops a node without calling Leave. As the node goes from alive to suspect
+// to failed, the page must report the same member states as a members.View.
 func TestMembersAgreeWithView(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
@@ -148,11 +148,11 @@ func TestMembersAgreeWithView(t *testing.T) {
 		if !seen["alive"] || !seen["suspect"] || !seen["failed"] {
 			t.Errorf("states were %v, want alive, suspect and failed", seen)
 		}
-		wantVerdict(t, g, "warning", "1 member does not answer: web-3 (node 3).")
+		wantVerdict(t, g, "warning", "1 member is not responding: web-3 (node 3).")
 	})
 }
 
-func TestTextOfPeersStaysText(t *testing.T) {
+func TestKeysAndValuesAreEscaped(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
@@ -167,19 +167,19 @@ func TestTextOfPeersStaysText(t *testing.T) {
 			"/?key=" + url.QueryEscape(hidden)} {
 			page := read(t, h, target)
 			for _, bad := range []string{"<script>alert", "<img", `href="javascript:`, "\u202e", "\x1b"} {
-				// The search box and the addresses have the text as it is, where it is only data.
+				// The search box and URLs contain the raw text, which is harmless in an attribute value.
 				if strings.Contains(page, bad) && !onlyInAttributes(page, bad) {
 					t.Errorf("GET %s: the page has %q", target, bad)
 				}
 			}
 			if !strings.Contains(page, "&lt;script&gt;alert(1)") {
-				t.Errorf("GET %s: the page does not show the text of the info", target)
+				t.Errorf("GET %s: the page does not show the entry's escaped text", target)
 			}
 		}
 	})
 }
 
-// onlyInAttributes reports whether text is in a page in values of attributes only.
+// onlyInAttributes reports whether text occurs in page only inside attribute values.
 func onlyInAttributes(page, text string) bool {
 	for part := range strings.SplitSeq(page, "<") {
 		if _, content, ok := strings.Cut(part, ">"); ok && strings.Contains(content, text) {
@@ -239,7 +239,7 @@ func TestDecodedValue(t *testing.T) {
 		add(t, g, "load:10", strings.Repeat("x", 1<<20))
 		pass(time.Second)
 		if text := read(t, h, "/info.json?key=load:1"); !strings.Contains(text, `"CPU": 0.25`) {
-			t.Errorf("before a large info with a similar key, a typed value is shown as %s", text)
+			t.Errorf("when a large entry's key has it as a prefix, a typed value is shown as %s", text)
 		}
 		add(t, g, "json", `{"a":"<b>&","c":"\\u003c"}`)
 		pass(time.Second)
@@ -260,7 +260,7 @@ func TestPaths(t *testing.T) {
 	tests := []struct {
 		target string
 		code   int
-		kind   string // or the new location
+		kind   string // content type or, for a redirect, location
 	}{
 		{"/debug/gossip/", 200, "text/html; charset=utf-8"},
 		{"/debug/gossip/page.js", 200, "text/javascript; charset=utf-8"},
@@ -300,7 +300,7 @@ func TestPaths(t *testing.T) {
 	}
 }
 
-// TestCompression: an answer is compressed for clients that read gzip, and for no others.
+// TestCompression checks that responses are compressed only for clients that accept gzip.
 func TestCompression(t *testing.T) {
 	h := inspect.Handler(create(t, gossiptest.NewNetwork(nil, nil), 1), nil)
 	for accepted, want := range map[string]string{
@@ -312,12 +312,12 @@ func TestCompression(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if got := w.Header().Get("Content-Encoding"); got != want {
-			t.Errorf("Accept-Encoding %q: the answer has the encoding %q, want %q", accepted, got, want)
+			t.Errorf("Accept-Encoding %q: Content-Encoding is %q, want %q", accepted, got, want)
 		}
 	}
 }
 
-// TestPageWithoutInfos reads the page as its script does between two searches.
+// TestPageWithoutInfos requests the page without entries, as page.js does between searches.
 func TestPageWithoutInfos(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
@@ -326,7 +326,7 @@ func TestPageWithoutInfos(t *testing.T) {
 		for target, want := range map[string]bool{"/": true, "/?infos=no": false} {
 			page := read(t, h, target)
 			if got := strings.Contains(page, `id="info-node:1"`); got != want {
-				t.Errorf("GET %s has the infos: %t, want %t", target, got, want)
+				t.Errorf("GET %s lists entries: %t, want %t", target, got, want)
 			}
 			if !strings.Contains(page, `id="member-1"`) {
 				t.Errorf("GET %s does not have the members", target)
@@ -344,8 +344,8 @@ func TestPageHasEveryCounter(t *testing.T) {
 	}
 }
 
-// TestAnswersAreBounded has more infos, and more bytes of values, than an answer reads.
-func TestAnswersAreBounded(t *testing.T) {
+// TestResponsesAreBounded stores more entries and more bytes than one request scans.
+func TestResponsesAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
@@ -402,8 +402,8 @@ func TestAnswersAreBounded(t *testing.T) {
 	})
 }
 
-// TestPagesOfInfos goes through what a search finds.
-func TestPagesOfInfos(t *testing.T) {
+// TestSearchPagination pages through the results of a search.
+func TestSearchPagination(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		for i := range 250 {
@@ -429,7 +429,7 @@ func TestPagesOfInfos(t *testing.T) {
 	})
 }
 
-// TestSlowCallback blocks a callback. The page names it, until it goes on.
+// TestSlowCallback checks that the page reports a blocked callback until it resumes.
 func TestSlowCallback(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
@@ -442,17 +442,17 @@ func TestSlowCallback(t *testing.T) {
 		defer stop()
 		add(t, g, "slow", "v")
 		pass(time.Minute)
-		wantVerdict(t, g, "warning", "1 callback of this program is behind: callback \"^slow\".")
+		wantVerdict(t, g, "warning", "1 callback is lagging: callback \"^slow\".")
 		if d := readState(t, g).Verdict.Details; !strings.Contains(d[0], "1 min behind") {
 			t.Errorf("details are %q, want how long it is behind", d)
 		}
 		close(gate)
 		pass(time.Second)
-		wantVerdict(t, g, "ok", "This node is well, and alone.")
+		wantVerdict(t, g, "ok", "This node is healthy and has no peers.")
 	})
 }
 
-// TestLinksHaveTraffic reads what went over a link.
+// TestLinksHaveTraffic checks the byte counts and round-trip time reported for a link.
 func TestLinksHaveTraffic(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 2)
@@ -463,7 +463,7 @@ func TestLinksHaveTraffic(t *testing.T) {
 			t.Errorf("the links are %+v, want one with more than 50,000 bytes received, and 2 ms", links)
 		}
 		page := read(t, inspect.Handler(nodes[1], nil), "/")
-		for _, want := range []string{"2.0 ms", "kB", "of all infos came here within "} {
+		for _, want := range []string{"2.0 ms", "kB", "of all entries arrived within "} {
 			if !strings.Contains(page, want) {
 				t.Errorf("the page does not have %q", want)
 			}

@@ -14,54 +14,57 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// memberList has the members in the order of their rank, and then by ID.
+// A memberList holds the cluster's members, sorted by rank and then by ID, and the number of members in each state.
 type memberList struct {
 	Alive   int      `json:"alive"`
 	Suspect int      `json:"suspect"`
 	Failed  int      `json:"failed"`
 	Barred  int      `json:"barred"`
-	List    []member `json:"list"`    // at most maxMembers
-	More    int      `json:"more"`    // members that List leaves out
-	Partial bool     `json:"partial"` // there are too many descriptors or suspicions to read all
+	List    []member `json:"list"`    // the first maxMembers members
+	More    int      `json:"more"`    // number of members omitted from List
+	Partial bool     `json:"partial"` // there were too many descriptors or suspicions to scan them all
 
 	all []member
 }
 
-// Total is the number of members.
+// Total returns the number of members in all states.
 func (l memberList) Total() int { return l.Alive + l.Suspect + l.Failed + l.Barred }
 
-// member is a node with a descriptor.
+// A member is a row in the page's member table.
 type member struct {
 	ID      gossip.NodeID `json:"id"`
 	Name    string        `json:"name,omitempty"`
 	Address string        `json:"address"`
 	Build   string        `json:"build,omitempty"`
 	State   string        `json:"state"`           // "alive", "suspect", "failed" or "barred"
-	Since   *time.Time    `json:"since,omitempty"` // when this node heard that it does not answer
+	Since   *time.Time    `json:"since,omitempty"` // when this node learned that the member is unreachable
 	Self    bool          `json:"self"`
-	Hops    int           `json:"hops"`          // links that its descriptor has crossed
-	Via     gossip.NodeID `json:"via,omitempty"` // peer from which it came; 0: not known any more
-	Link    *link         `json:"-"`             // nil: none
+	Hops    int           `json:"hops"`          // number of links that the member's descriptor traversed
+	Via     gossip.NodeID `json:"via,omitempty"` // the peer that delivered the descriptor, or 0 if unknown
+	Link    *link         `json:"-"`             // this node's link to the member, or nil
 }
 
-// The states of a member are those of package members, except for barred ones.
+// Member states. All but barred are the states of the same name in package members.
 const (
 	alive   = "alive"
 	suspect = "suspect"
 	failed  = "failed"
-	barred  = "barred" // by Gossip.Bar: it is meant not to answer
+	barred  = "barred" // banned by Gossip.Bar, and so expected to be unreachable
 )
 
-// What one answer reads and has at most.
+// stateLabel returns the page's word for a member state. The JSON and the CSS use "barred", after Gossip.Bar.
+func stateLabel(state string) string { return strings.Replace(state, barred, "banned", 1) }
+
+// Limits on how much data one request scans and shows.
 const (
 	maxMembers      = 500
-	maxUnsorted     = 20 // members that fit on a screen
+	maxUnsorted     = 20 // number of member rows that fit on a screen
 	maxScanned      = 100_000
 	maxScannedBytes = 32 << 20
 )
 
-// scan yields the infos under prefix that come after a key, until it has read maxScanned infos or
-// maxScannedBytes of values. It sets partial if it leaves out any.
+// scan yields the entries with the given prefix whose keys sort after the key after. It stops early, and sets
+// *partial, once it has read maxScanned entries or maxScannedBytes bytes.
 func (h *handler) scan(prefix, after string, partial *bool) iter.Seq2[string, gossip.Info] {
 	return func(yield func(string, gossip.Info) bool) {
 		count, size := 0, 0
@@ -81,14 +84,14 @@ func (h *handler) scan(prefix, after string, partial *bool) iter.Seq2[string, go
 
 type suspicion struct {
 	since time.Time
-	over  bool // the node has not answered in time
+	over  bool // the deadline for refuting the suspicion has passed
 }
 
-// members lists the nodes with a live descriptor, with the states that package members defines. It
-// needs no memory of what was before, so nothing has to run while nobody looks.
+// members lists the cluster's members, with states as package members defines them. It derives the states from the
+// current entries alone, so that nothing has to run between requests.
 func (h *handler) members(s *state) memberList {
 	list := memberList{List: []member{}}
-	suspicions := map[string]suspicion{} // by key
+	suspicions := map[string]suspicion{} // indexed by the suspicion's key
 	for key, info := range h.scan(gossip.KeySuspectPrefix+":", "", &list.Partial) {
 		if answer, ok := syskeys.RefutationTimeout(string(info.Value)); ok {
 			suspicions[key] = suspicion{s.Time.Add(-info.Known), info.Known >= time.Duration(answer)}
@@ -99,7 +102,7 @@ func (h *handler) members(s *state) memberList {
 		id, _ := syskeys.ParseNode(key, gossip.KeyBarredPrefix+":")
 		out[gossip.NodeID(id)] = true
 	}
-	count := map[string]int{} // by state
+	count := map[string]int{} // number of members in each state
 	for key, info := range h.scan(gossip.KeyNodeIDPrefix+":", "", &list.Partial) {
 		id, d := info.NodeID, syskeys.DecodeDescriptor(info.Value)
 		if id == 0 || key != gossip.MakeNodeIDKey(id) || d.GetNodeId() != uint64(id) {
@@ -149,7 +152,8 @@ func (h *handler) members(s *state) memberList {
 	return list
 }
 
-// missing returns the failed members that are not in list, since they have no descriptor any more.
+// missing returns the failed members that the History's View knows but that are not in list, because they no longer
+// have a descriptor.
 func (h *handler) missing(list []member) (all []member) {
 	view := h.opts.History.members()
 	if view == nil {
@@ -168,7 +172,7 @@ func (h *handler) missing(list []member) (all []member) {
 	return all
 }
 
-// limit leaves out the members behind the first maxMembers.
+// limit truncates l.List to maxMembers and records the number of omitted members in l.More.
 func (l *memberList) limit() {
 	l.More = max(0, len(l.List)-maxMembers)
 	l.List = l.List[:len(l.List)-l.More]
@@ -177,19 +181,21 @@ func (l *memberList) limit() {
 // Large reports whether there are more members than fit on a screen.
 func (l memberList) Large() bool { return len(l.all) > maxUnsorted }
 
-// find lists the members whose name, ID, address, build or state contains text, in any case.
+// find returns the members whose name, ID, address, build or state contains text, ignoring case.
 func (l memberList) find(text string) memberList {
 	text = strings.ToLower(strings.TrimSpace(text))
 	l.List = slices.DeleteFunc(slices.Clone(l.all), func(m member) bool {
-		about := strings.Join([]string{m.Name, strconv.FormatUint(uint64(m.ID), 10), m.Address, m.Build, m.State}, "\n")
+		about := strings.Join([]string{m.Name, strconv.FormatUint(uint64(m.ID), 10), m.Address, m.Build, m.State,
+			stateLabel(m.State)}, "\n")
 		return !strings.Contains(strings.ToLower(about), text)
 	})
 	l.limit()
 	return l
 }
 
-// rank sorts members. Of many, those come first that need attention, then this node and those with a
-// link to it. Few stay where they are, so that no other one comes under the mouse when a node fails.
+// rank returns m's sort order in the member table. In a large cluster (many is true), failed and suspect members
+// come first, then this node and its peers. In a small cluster the order does not depend on state, so that rows and
+// their buttons do not move under the mouse pointer when a node fails.
 func (m *member) rank(many bool) int {
 	switch {
 	case m.Self:

@@ -13,68 +13,70 @@ import (
 
 var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
 	"ago": ago, "count": count, "label": label, "named": named, "plural": plural, "seconds": seconds, "short": short,
-	"shortKey": shortKey, "size": size, "span": span, "visible": visible,
+	"shortKey": shortKey, "size": size, "span": span, "stateLabel": stateLabel, "visible": visible,
 }).ParseFS(assets, "page.html"))
 
+// pageData is the input to the template page.html.
 type pageData struct {
 	State   state
-	Picture picture
-	Partial bool   // Picture may lack links between other nodes
-	Trouble string // why a change has failed; "": none has
+	Diagram diagram
+	Partial bool   // the diagram may be missing links between other nodes
+	Error   string // why the submitted form failed, or "" if it did not
 
-	Filter  string     // the members in the table contain it
-	Members memberList // in the table
+	Filter  string     // substring that filters the member table
+	Members memberList // the members that match Filter
 
-	Brief   bool       // leave out the infos: to sort 100,000 of them takes a while
-	Infos   []infoList // those of the program, then those of the network itself
-	Query   string     // the keys in Infos contain it
-	After   string     // the keys of one list are behind this one
-	Key     string     // of the chosen info; "": none
-	Info    *explanation
-	Way     *way
-	Chosen  *member // whose descriptor Info is; nil: it is another info
-	Address string  // of the same page, relative
-	PageOf  func(gossip.NodeID) string
+	Brief    bool       // omit the entries, which are slow to search in a large replica
+	Infos    []infoList // two lists: application entries, then system entries
+	Query    string     // substring that filters the keys in Infos
+	After    string     // the key after which the current page of entries starts
+	Key      string     // key of the selected entry, or "" if no entry is selected
+	Info     *explanation
+	Route    *route
+	Selected *member // the selected member, or nil if Key is not a member's descriptor
+	Address  string  // relative URL of this page, with its parameters
+	PageOf   func(gossip.NodeID) string
 
-	Change  bool       // the client may change something
-	Once    []Action   // buttons of the page
-	Each    []Action   // buttons of each member
-	Edit    url.Values // Info as the fields of a form; nil: a form cannot have it
-	Written url.Values // what the client has tried to write
+	Allowed       bool       // Options.Allow accepts this client
+	PageActions   []Action   // actions shown once on the page
+	MemberActions []Action   // actions shown for each member
+	Edit          url.Values // values for the form that edits Info, or nil if it cannot be edited
+	Submitted     url.Values // the form that the client posted, shown again after an error
 }
 
-// page returns a function that renders the page. It has called the functions of Options before, so
-// that no other request waits for them.
-func (h *handler) page(r *http.Request, trouble string) func(*http.Request) ([]byte, error) {
-	data := pageData{Trouble: trouble, Change: h.allow(r), PageOf: h.opts.PageOf}
+// page returns a function that renders the page, with errText as the error message if it is not empty. It calls
+// Options.Allow and Options.Nodes immediately, rather than from the returned function, so that other requests do
+// not have to wait for them.
+func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]byte, error) {
+	data := pageData{Error: errText, Allowed: h.allow(r), PageOf: h.opts.PageOf}
 	if data.PageOf == nil {
 		data.PageOf = func(gossip.NodeID) string { return "" }
 	}
 	for _, a := range h.opts.Actions {
 		switch {
-		case data.Change && a.Each:
-			data.Each = append(data.Each, a)
-		case data.Change:
-			data.Once = append(data.Once, a)
+		case data.Allowed && a.Each:
+			data.MemberActions = append(data.MemberActions, a)
+		case data.Allowed:
+			data.PageActions = append(data.PageActions, a)
 		}
 	}
-	var nodes []*gossip.Gossip // nil: only this one is known
+	var nodes []*gossip.Gossip // stays nil if Options.Nodes is not set
 	if h.opts.Nodes != nil {
 		nodes = append([]*gossip.Gossip{}, h.opts.Nodes()...)
 		nodes = slices.DeleteFunc(nodes, func(g *gossip.Gossip) bool { return g == nil })
 	}
 	return func(r *http.Request) ([]byte, error) {
 		data.Query, data.After, data.Filter = r.FormValue("q"), r.FormValue("after"), r.FormValue("member")
-		data.Key, data.Brief, data.Written = r.FormValue("key"), r.FormValue("infos") == "no", r.PostForm
+		data.Key, data.Brief, data.Submitted = r.FormValue("key"), r.FormValue("infos") == "no", r.PostForm
 		data.Address = data.At()
 		data.State = h.state()
-		data.Way = h.way(data.Key, data.State.Node.ID, nodes)
-		data.Picture = draw(connect(&data.State, nodes), data.Way)
-		data.Partial = nodes == nil && len(data.Picture.Dots) > 2
+		data.Route = h.route(data.Key, data.State.Node.ID, nodes)
+		data.Diagram = draw(connect(&data.State, nodes), data.Route)
+		data.Partial = nodes == nil && len(data.Diagram.Dots) > 2
 		data.Members = data.State.Members.find(data.Filter)
 		for i, m := range data.State.Members.all {
 			if gossip.MakeNodeIDKey(m.ID) == data.Key {
-				data.Chosen = &data.State.Members.all[i]
+				data.Selected = &data.State.Members.all[i]
 			}
 		}
 		if !data.Brief {
@@ -89,25 +91,27 @@ func (h *handler) page(r *http.Request, trouble string) func(*http.Request) ([]b
 	}
 }
 
-// bothLists lists the infos of programs, and those of the network itself. after is a key of either list: the
-// first one is empty behind a key of the second, and the second one begins anew otherwise.
+// bothLists returns a page of application entries and a page of system entries. The cursor after belongs to one of
+// the two lists. If it is a system key, the application list is empty; otherwise the system list starts at its
+// first key.
 func (h *handler) bothLists(query, after string) []infoList {
 	program := infoList{List: []info{}}
-	if isNetworkKey(after) {
-		return []infoList{program, h.search(query, after, isNetworkKey, networkKeys[:]...)}
+	if isSystemKey(after) {
+		return []infoList{program, h.search(query, after, isSystemKey, systemKeys[:]...)}
 	}
-	return []infoList{h.search(query, after, isProgramKey, ""), h.search(query, "", isNetworkKey, networkKeys[:]...)}
+	return []infoList{h.search(query, after, isApplicationKey, ""), h.search(query, "", isSystemKey, systemKeys[:]...)}
 }
 
-// NetworkFound reports whether there is a list of the network's own keys.
-func (d *pageData) NetworkFound() bool { return len(d.Infos[1].List) > 0 }
+// SystemFound reports whether any system key matches the search.
+func (d *pageData) SystemFound() bool { return len(d.Infos[1].List) > 0 }
 
-// NetworkOpen reports whether the list of the network's own keys is unfolded at first.
-func (d *pageData) NetworkOpen() bool {
-	return isNetworkKey(d.After) || d.Query != "" && len(d.Infos[0].List) == 0
+// SystemOpen reports whether the list of system keys is initially expanded.
+func (d *pageData) SystemOpen() bool {
+	return isSystemKey(d.After) || d.Query != "" && len(d.Infos[0].List) == 0
 }
 
-// At returns the address of the page with some parameters changed: names and values in turns.
+// At returns the relative URL of this page with some query parameters replaced. The arguments alternate between
+// parameter names and values.
 func (d *pageData) At(changes ...string) string {
 	to := url.Values{"q": {d.Query}, "after": {d.After}, "key": {d.Key}, "member": {d.Filter}}
 	for i := 0; i < len(changes); i += 2 {

@@ -1,14 +1,14 @@
 'use strict'
-// The server renders the page. This script fetches it again and again, and changes only what differs, so that focus,
-// selection and scroll position stay, and the nodes of the picture move to their new places.
-const still = matchMedia('(prefers-reduced-motion: reduce)')
+// The server renders the whole page. This script polls it and patches only the elements that differ, which preserves
+// focus, selection and scroll position, and lets the nodes in the diagram move smoothly to their new positions.
+const reducedMotion = matchMedia('(prefers-reduced-motion: reduce)')
 const live = document.getElementById('live'), lost = document.getElementById('lost'), trouble = document.getElementById('trouble')
-const minPause = 1000, maxPause = 5000, patience = 15000
-let timer = 0, request = null, failures = 0, last = new Date().toLocaleTimeString() // of the last answer: first, this page
-let took = 0 // milliseconds until the last answer
-let infosDue = performance.now() + minPause // a large network takes long to search, so that happens less often
+const minInterval = 1000, maxInterval = 5000, requestTimeout = 15000 // in milliseconds
+let timer = 0, request = null, failures = 0, last = new Date().toLocaleTimeString() // last is the time of the latest response
+let took = 0 // duration of the latest request, in milliseconds
+let infosDue = performance.now() + minInterval // entries are slow to search in a large replica, so they refresh less often
 
-// morph makes the element was equal to now, unless one of them has data-keep.
+// morph updates the element was in place to match the element now. It skips elements marked with data-keep.
 function morph(was, now) {
 	if (was.isEqualNode(now) || was.hasAttribute('data-keep') || now.hasAttribute('data-keep')) return
 	if (was.getAttribute('transform') !== now.getAttribute('transform')) move(was, now)
@@ -36,17 +36,17 @@ function morph(was, now) {
 	}
 }
 
-// move lets an element of the picture glide to its new place.
+// move animates an element of the diagram from its old position to its new one.
 function move(was, now) {
 	const place = e => (e.getAttribute('transform') || '').match(/-?\d+/g)
 	const from = place(was), to = place(now)
-	if (still.matches || !from || !to) return
+	if (reducedMotion.matches || !from || !to) return
 	was.animate([{transform: `translate(${from[0]}px, ${from[1]}px)`}, {transform: `translate(${to[0]}px, ${to[1]}px)`}], {duration: 500, easing: 'ease'})
 }
 
-// show changes this page into another one. What had the focus keeps it, or what is around that if it is gone.
+// show patches the document to match page. If the focused element is removed, focus moves to its nearest focusable ancestor.
 function show(page) {
-	if (!page.getElementById('verdict')) throw new Error('another page')
+	if (!page.getElementById('verdict')) throw new Error('response is not a status page')
 	const focused = []
 	for (let e = document.activeElement; e; e = e.parentElement) focused.push(e)
 	for (const part of ['header', 'main']) morph(document.querySelector(part), page.querySelector(part))
@@ -58,12 +58,12 @@ function show(page) {
 	}
 }
 
-// tell says whether the node answers.
-function tell(answers) {
-	const gone = answers ? '' : 'This node has not answered since ' + last + '. Below is its last state.'
+// setReachable updates the indicators that show whether the node is responding.
+function setReachable(reachable) {
+	const gone = reachable ? '' : 'This node has not responded since ' + last + '. Its last known state is shown below.'
 	if (lost.textContent !== gone) lost.textContent = gone
-	live.textContent = answers ? 'Live' : ''
-	document.body.classList.toggle('stale', !answers)
+	live.textContent = reachable ? 'Live' : ''
+	document.body.classList.toggle('stale', !reachable)
 }
 
 async function refresh() {
@@ -71,36 +71,36 @@ async function refresh() {
 	if (request) request.abort()
 	if (document.hidden) return
 	const own = request = new AbortController(), begin = performance.now()
-	const late = setTimeout(() => own.abort(), patience)
-	const silent = setTimeout(tell, Math.max(5000, 3 * took), false) // a process that hangs accepts connections
+	const late = setTimeout(() => own.abort(), requestTimeout)
+	const silent = setTimeout(setReachable, Math.max(5000, 3 * took), false) // a hung process still accepts connections
 	const address = new URL(location.href), infos = begin >= infosDue
 	if (!infos) address.searchParams.set('infos', 'no')
-	let pause = minPause
+	let interval = minInterval
 	try {
-		const answer = await fetch(address, {signal: own.signal})
-		if (!answer.ok) throw new Error(answer.status)
-		const text = await answer.text()
+		const response = await fetch(address, {signal: own.signal})
+		if (!response.ok) throw new Error(response.status)
+		const text = await response.text()
 		took = performance.now() - begin
-		const rest = Math.min(30000, Math.max(minPause, 20 * took)) // so a page mostly takes 5 % of a processor at most
-		if (infos) infosDue = performance.now() + rest
-		else pause = rest
+		const delay = Math.min(30000, Math.max(minInterval, 20 * took)) // aim to use at most 5% of one server CPU
+		if (infos) infosDue = performance.now() + delay
+		else interval = delay
 		show(new DOMParser().parseFromString(text, 'text/html'))
 		failures = 0
 		last = new Date().toLocaleTimeString()
-		tell(true)
+		setReachable(true)
 	} catch (e) {
-		if (request !== own) return // a newer request has taken its place
-		if (++failures > 1) tell(false)
-		pause = minPause * 2 ** failures
+		if (request !== own) return // superseded by a newer request
+		if (++failures > 1) setReachable(false)
+		interval = minInterval * 2 ** failures
 	} finally {
 		clearTimeout(late)
 		clearTimeout(silent)
 	}
 	if (request !== own) return
-	timer = setTimeout(refresh, Math.min(maxPause, pause))
+	timer = setTimeout(refresh, Math.min(maxInterval, interval))
 }
 
-// visit shows the page of a new address.
+// visit refreshes the whole page, including the entries, after the URL has changed.
 function visit() {
 	infosDue = 0
 	return refresh()
@@ -115,13 +115,13 @@ document.addEventListener('input', event => {
 		const address = new URL(location.href)
 		address.searchParams.set(box.name, box.value)
 		if (box.name === 'q') for (const name of ['after', 'key']) address.searchParams.delete(name)
-		history.replaceState(null, '', './' + address.search) // relative, since the address of the page may have a password
+		history.replaceState(null, '', './' + address.search) // use a relative URL, because the page's URL may contain a password
 		visit()
 	}, 250)
 })
 document.addEventListener('visibilitychange', refresh)
 
-// Links within the page and forms that change something work without a reload, too.
+// Handle internal links and POST forms without reloading the page.
 addEventListener('popstate', visit)
 document.addEventListener('click', async event => {
 	const link = event.target.closest('a[href^="./"]')
@@ -137,18 +137,18 @@ document.addEventListener('submit', async event => {
 	event.preventDefault()
 	if (button.ariaDisabled) return
 	const body = new URLSearchParams(new FormData(form, button))
-	button.ariaDisabled = 'true' // with disabled, it would lose the focus
+	button.ariaDisabled = 'true' // setting disabled instead would take the focus away from the button
 	try {
-		const address = new URL(form.getAttribute('action'), location.href) // without a password, which fetch refuses
-		const answer = await fetch(address, {method: 'POST', body})
-		const page = new DOMParser().parseFromString(await answer.text(), 'text/html')
+		const address = new URL(form.getAttribute('action'), location.href) // location.href omits any password, which fetch would reject
+		const response = await fetch(address, {method: 'POST', body})
+		const page = new DOMParser().parseFromString(await response.text(), 'text/html')
 		trouble.textContent = page.getElementById('trouble').textContent
-		if (!answer.ok) return
+		if (!response.ok) return
 		form.reset()
-		history.replaceState(null, '', './' + new URL(answer.url).search)
+		history.replaceState(null, '', './' + new URL(response.url).search)
 		await visit()
-		if (body.has('value')) document.getElementById('info')?.focus() // what was written, as without this script
-	} catch { trouble.textContent = 'That did not work: this node does not answer.'
+		if (body.has('value')) document.getElementById('info')?.focus() // focus the new entry, as the redirect does without JavaScript
+	} catch { trouble.textContent = 'Request failed: this node is not responding.'
 	} finally { button.ariaDisabled = null }
 })
 refresh()

@@ -13,16 +13,20 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestKeysOfTheProgramComeFirst has more nodes than a list has keys. The page shows the only key of the
-// program, though it begins like those of nodes, and folds away those of the network, which a search finds.
-func TestKeysOfTheProgramComeFirst(t *testing.T) {
+// TestApplicationKeysComeFirst runs a cluster with more descriptors than fit on one page of entries. The page must
+// still show the only application key, even though it has the prefix "node:". System keys must be collapsed, but
+// searchable.
+func TestApplicationKeysComeFirst(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs more than 100 nodes to fill a page with descriptors")
+	}
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 120)
 		add(t, nodes[0], "node:eu", "on")
 		pass(time.Second)
 		h := inspect.Handler(nodes[0], nil)
 		for _, test := range []struct {
-			target, first, folded string // ids of rows; "": no list
+			target, first, folded string // first and folded are the first key of each list, or "" if it is empty
 			open                  bool
 		}{
 			{"/", "node:eu", "cluster-id", false},
@@ -34,10 +38,10 @@ func TestKeysOfTheProgramComeFirst(t *testing.T) {
 		} {
 			own, folded, _ := strings.Cut(read(t, h, test.target), `<details id="network-keys`)
 			if got := firstInfo(own); got != test.first {
-				t.Errorf("GET %s: the first key of the program is %q, want %q", test.target, got, test.first)
+				t.Errorf("GET %s: the first application key is %q, want %q", test.target, got, test.first)
 			}
 			if got := firstInfo(folded); got != test.folded || strings.HasPrefix(folded, `-found" open>`) != test.open {
-				t.Errorf("GET %s: the first key of the network is %q, want %q, unfolded: %t", test.target, got, test.folded, test.open)
+				t.Errorf("GET %s: the first system key is %q, want %q, unfolded: %t", test.target, got, test.folded, test.open)
 			}
 		}
 		pages, next := 0, "/"
@@ -50,7 +54,7 @@ func TestKeysOfTheProgramComeFirst(t *testing.T) {
 			pages++
 		}
 		if pages != 2 {
-			t.Errorf("the keys of the network are on %d pages, want 2", pages)
+			t.Errorf("the system keys are on %d pages, want 2", pages)
 		}
 	})
 }
@@ -62,7 +66,7 @@ func firstInfo(page string) string {
 	return ""
 }
 
-// TestKeysLookDifferent has keys that differ at their ends only, or in their spaces.
+// TestKeysLookDifferent checks that keys which differ only at one end, or in white space, are displayed differently.
 func TestKeysLookDifferent(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
@@ -73,7 +77,7 @@ func TestKeysLookDifferent(t *testing.T) {
 		}
 		pass(time.Second)
 		seen := map[string]bool{}
-		page, _, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "Keys of the network itself")
+		page, _, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "System keys")
 		for _, m := range regexp.MustCompile(`#info"><bdi class="exact">([^<]*)</bdi>`).FindAllStringSubmatch(page, -1) {
 			seen[m[1]] = true
 		}
@@ -83,8 +87,8 @@ func TestKeysLookDifferent(t *testing.T) {
 	})
 }
 
-// TestLabelsTellNodesApart names nodes as orchestrators do.
-func TestLabelsTellNodesApart(t *testing.T) {
+// TestLabelsAreDistinct checks that the long, similar names that orchestrators assign get distinct labels.
+func TestLabelsAreDistinct(t *testing.T) {
 	for _, names := range [][]string{
 		{"web-1", "web-2", "db"},
 		{"payments-api-0", "payments-api-1", "payments-api-2"},
@@ -109,7 +113,7 @@ func TestLabelsTellNodesApart(t *testing.T) {
 	}
 }
 
-// TestFindMembers filters the table of a large network.
+// TestFindMembers filters the member table of a large cluster.
 func TestFindMembers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 22)
@@ -117,17 +121,17 @@ func TestFindMembers(t *testing.T) {
 		for filter, want := range map[string]int{"": 22, "WEB-1": 11, "host-22": 1, "failed": 0, "alive": 22} {
 			page := read(t, h, "/?member="+filter)
 			if got := strings.Count(page, `<tr id="member-`); got != want || strings.Count(page, `<a id="dot-`) != 22 {
-				t.Errorf("%q finds %d members, want %d, and 22 in the picture", filter, got, want)
+				t.Errorf("%q finds %d members, want %d, and 22 in the diagram", filter, got, want)
 			}
 			if !strings.Contains(page, `href="./?key=node%3A1&amp;member=`+filter) && filter != "" {
-				t.Errorf("links of the page forget the filter %q", filter)
+				t.Errorf("the page's links drop the filter %q", filter)
 			}
 		}
 	})
 }
 
-// TestPageNamesItsPartsForAll has buttons and links whose names differ.
-func TestPageNamesItsPartsForAll(t *testing.T) {
+// TestAccessibleNames checks that each member's buttons and links have a distinct aria-label.
+func TestAccessibleNames(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 2)
 		if err := nodes[0].SetNodeDescriptor(&gossip.NodeDescriptor{Build: "shop v1.4"}); err != nil {
@@ -136,7 +140,7 @@ func TestPageNamesItsPartsForAll(t *testing.T) {
 		pass(time.Second)
 		kill := inspect.Action{Name: "Kill", Each: true, Do: func(context.Context, gossip.NodeID) error { return nil }}
 		page := read(t, inspect.Handler(nodes[0], &inspect.Options{
-			Allow: anybody, Actions: []inspect.Action{kill},
+			Allow: allowAll, Actions: []inspect.Action{kill},
 			PageOf: func(id gossip.NodeID) string { return fmt.Sprintf("../%d/", id) },
 		}), "/")
 		for _, want := range []string{`aria-label="Kill web-1 (node 1)"`, `aria-label="Kill web-2 (node 2)"`,

@@ -9,22 +9,22 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// state is what state.json has, and the page beside the infos.
+// state is the response of state.json. The page is rendered from the same data, plus the entries.
 type state struct {
-	Time     time.Time `json:"time"` // by the clock of the node
+	Time     time.Time `json:"time"` // the current time on the node's clock
 	Verdict  verdict   `json:"verdict"`
 	Node     node      `json:"node"`
 	Links    []link    `json:"links"`
-	Attempts []attempt `json:"attempts"` // why there is no link
+	Attempts []attempt `json:"attempts"` // failed attempts to connect, if the node has no links
 
-	// Unreachable has the live members that this node cannot dial at the address that they advertise.
+	// Unreachable lists the live members that this node cannot dial at their advertised address.
 	Unreachable []attempt  `json:"unreachable"`
 	Members     memberList `json:"members"`
 
-	// Events has what Options.History remembers, the newest first.
+	// Events lists the events in Options.History, newest first.
 	Events []event `json:"events,omitempty"`
 
-	// Callbacks has the callbacks and watches of the program, those that are most behind first.
+	// Callbacks lists the application's callbacks and watches, longest lag first.
 	Callbacks []callback `json:"callbacks"`
 
 	Stats gossip.Stats `json:"stats"`
@@ -37,37 +37,37 @@ type node struct {
 	Ready       bool          `json:"ready"`
 	Partitioned bool          `json:"partitioned"`
 	CaughtUp    bool          `json:"caught_up"`
-	Left        bool          `json:"left"` // the network, by Gossip.Leave
+	Left        bool          `json:"left"` // the node has called Gossip.Leave
 	Stopped     bool          `json:"stopped"`
 	Incarnation uint64        `json:"incarnation"`
 	Started     time.Time     `json:"started,omitzero"`
-	Program     string        `json:"program,omitempty"` // Build of the descriptor, or the program's name and version
+	Program     string        `json:"program,omitempty"` // the descriptor's Build, or else the executable's name and version
 	ClockOffset float64       `json:"clock_offset_seconds"`
 	Infos       int           `json:"infos"`
-	InfosLimit  int           `json:"infos_limit"`           // Limits.Infos
-	StoreError  string        `json:"store_error,omitempty"` // why the last write to the Store failed
-	Certificate string        `json:"certificate,omitempty"` // why it needs care
+	InfosLimit  int           `json:"infos_limit"`           // the configured Limits.Infos
+	StoreError  string        `json:"store_error,omitempty"` // the error of the last Store write, if it failed
+	Certificate string        `json:"certificate,omitempty"` // the problem found by transport.CheckTLS, if any
 }
 
-// link is a link to a peer, or a peer that calls now and then.
+// A link is a row in the page's link table: a link to a peer, or a peer that polls this node with unary calls.
 type link struct {
-	ID       gossip.NodeID `json:"id"` // 0: not known yet
+	ID       gossip.NodeID `json:"id"` // the peer's ID, or 0 before the handshake
 	Name     string        `json:"name,omitempty"`
 	Address  string        `json:"address"`
-	Dialed   bool          `json:"dialed"`   // by this node
-	Admitted bool          `json:"admitted"` // by both ends
+	Dialed   bool          `json:"dialed"`   // this node opened the link
+	Admitted bool          `json:"admitted"` // both ends have accepted the link
 	Caller   bool          `json:"caller"`
 
-	RoundTrip     float64 `json:"round_trip_seconds"` // 0: not measured
+	RoundTrip     float64 `json:"round_trip_seconds"` // 0 if this node has not measured it
 	BytesSent     uint64  `json:"bytes_sent"`
 	BytesReceived uint64  `json:"bytes_received"`
 }
 
-// Kind says in a word or two what l is.
+// Kind returns the page's label for the type of link.
 func (l link) Kind() string {
 	switch {
 	case l.Caller:
-		return "calls now and then"
+		return "polling"
 	case !l.Admitted:
 		return "opening"
 	case l.Dialed:
@@ -76,7 +76,7 @@ func (l link) Kind() string {
 	return "incoming"
 }
 
-// callback is a callback or a watch.
+// A callback describes the lag of one registered callback or watch.
 type callback struct {
 	Name   string  `json:"name"`
 	Behind float64 `json:"behind_seconds"`
@@ -84,12 +84,13 @@ type callback struct {
 
 const maxCallbacks = 100
 
-// lagging is how many seconds a callback that is well is never behind.
+// lagging is the lag, in seconds, at which a callback is reported as too slow.
 const lagging = 2.0
 
+// An attempt describes a failed attempt to reach another node.
 type attempt struct {
-	Node   string    `json:"node,omitempty"` // expected there
-	Target string    `json:"target"`         // an address, or a resolver
+	Node   string    `json:"node,omitempty"` // the member that advertises Target, if known
+	Target string    `json:"target"`         // the address that was dialed, or the resolver that was queried
 	Time   time.Time `json:"time"`
 	Why    string    `json:"why"`
 }
@@ -139,14 +140,14 @@ func (h *handler) state() state {
 			s.Node.Program = m.Build
 		}
 	}
-	s.Verdict = judge(&s)
+	s.Verdict = assess(&s)
 	return s
 }
 
 // Since returns the seconds from t to the time of s.
 func (s state) Since(t time.Time) float64 { return s.Time.Sub(t).Seconds() }
 
-// Lagging lists the callbacks that are behind.
+// Lagging returns the callbacks that are at least lagging seconds behind.
 func (s state) Lagging() []callback {
 	n := slices.IndexFunc(s.Callbacks, func(c callback) bool { return c.Behind < lagging })
 	if n < 0 {
@@ -155,13 +156,14 @@ func (s state) Lagging() []callback {
 	return s.Callbacks[:n]
 }
 
-// Delay returns within which time a share of the infos of other nodes came. 0: not known.
+// Delay returns an upper bound for the given quantile, between 0 and 1, of the propagation delay of entries from
+// other nodes. It returns 0 if there are no samples or the quantile is beyond the histogram's range.
 func (s state) Delay(share float64) time.Duration {
 	total, count := uint64(0), uint64(0)
 	for _, n := range s.Stats.Delays {
 		total += n
 	}
-	for i, n := range s.Stats.Delays[:gossip.DelayBuckets-1] { // the last one has no bound
+	for i, n := range s.Stats.Delays[:gossip.DelayBuckets-1] { // the last bucket has no upper bound
 		if count += n; total > 0 && float64(count) >= share*float64(total) {
 			return gossip.DelayBound(i)
 		}

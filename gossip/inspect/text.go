@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// visible returns text with an escape for each character that does not print. Peers choose keys and
-// values: a character that changes the direction of text could make one key look like another.
+// visible replaces each unprintable character in text with an escape sequence. Keys and values come from peers, and
+// a character such as a right-to-left override could make one key look like another.
 func visible(text string) string {
 	var b strings.Builder
 	for _, r := range text {
@@ -24,7 +24,7 @@ func visible(text string) string {
 	return b.String()
 }
 
-// short returns the first n characters of text, for one line.
+// short collapses the white space in text and truncates it to n characters.
 func short(n int, text string) string {
 	text = strings.Join(strings.Fields(text[:min(len(text), utf8.UTFMax*n+utf8.UTFMax)]), " ")
 	if utf8.RuneCountInString(text) > n {
@@ -33,8 +33,9 @@ func short(n int, text string) string {
 	return visible(text)
 }
 
-// shortKey returns a key for one line, without its middle if it has more than n characters: long keys mostly
-// differ at the end. Each space and line break shows.
+// shortKey formats a key as a single line of about n characters. It elides the middle of a long key, because long
+// keys usually differ at the end. Unlike short, it preserves spaces and escapes tabs and line breaks, so that
+// distinct keys look distinct.
 func shortKey(n int, key string) string {
 	if r := []rune(key); len(r) > n {
 		key = string(r[:n/2]) + "…" + string(r[len(r)-n/2+1:])
@@ -42,7 +43,7 @@ func shortKey(n int, key string) string {
 	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(visible(key))
 }
 
-// count returns n with a comma between each three digits.
+// count formats an integer with commas as thousands separators.
 func count(n any) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {
@@ -63,10 +64,10 @@ func size(n uint64) string {
 	return fmt.Sprintf("%.1f GB", float64(n)/1e9)
 }
 
-// seconds turns a number of the JSON into a time span.
+// seconds converts a number of seconds, as used in the JSON, to a Duration.
 func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
 
-// ago returns n seconds in words, rounded so that it rarely changes.
+// ago formats an age of n seconds in a single coarse unit, so that the text rarely changes between refreshes.
 func ago(n float64) string {
 	switch d := seconds(n); {
 	case d < time.Second:
@@ -82,7 +83,7 @@ func ago(n float64) string {
 	}
 }
 
-// span returns a time span with two digits or so.
+// span formats a duration with about two significant digits.
 func span(d time.Duration) string {
 	switch {
 	case d >= 10*time.Second:

@@ -8,10 +8,11 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
+// A verdict is the health summary at the top of the page.
 type verdict struct {
 	Level   string   `json:"level"`   // "ok", "warning" or "error"
-	Text    string   `json:"text"`    // one sentence
-	Details []string `json:"details"` // why, and what else there is
+	Text    string   `json:"text"`    // the most serious problem, in one sentence
+	Details []string `json:"details"` // explanations, advice and any further problems
 }
 
 // The levels of a verdict.
@@ -21,8 +22,9 @@ const (
 	levelError   = "error"
 )
 
-// judge returns the verdict on s. The worst problem is its Text, the others are Details.
-func judge(s *state) verdict {
+// assess returns the verdict for s. It checks for problems in order of severity: the first that it finds becomes
+// the verdict's Text, and the rest go in Details.
+func assess(s *state) verdict {
 	v := verdict{Level: levelOK, Details: []string{}}
 	say := func(level, text, detail string) {
 		if v.Text == "" {
@@ -44,141 +46,142 @@ func judge(s *state) verdict {
 	switch {
 	case s.Node.Stopped:
 		say(levelError, "This node has stopped.",
-			"Below is its last state. The result of Run, or the log, says why.")
+			"Its last state is shown below. For the reason, see the log or the error returned by Run.")
 		return v
 	case s.Node.Incarnation == 0 && s.Node.StoreError != "":
-		say(levelError, "This node cannot start: its Store does not work.", "Check the disk: "+s.Node.StoreError+".")
+		say(levelError, "This node cannot start because its Store is failing.", "Check the disk: "+s.Node.StoreError+".")
 		return v
 	case s.Node.Incarnation == 0:
 		say(levelError, "This node has not started yet.",
-			"Its program has not called Run, or its Store does not answer.")
+			"The application has not called Run, or the Store is not responding.")
 		return v
 	case s.Node.Left:
-		say(levelWarning, "This node has left the network.", "It still shows what it knows.")
+		say(levelWarning, "This node has left the cluster.", "The page still shows the node's replica.")
 		return v
 	case s.Node.Partitioned && linked == 0:
-		say(levelError, "This node is cut off: it has no link to another node.", "")
+		say(levelError, "This node is isolated: it has no links to other nodes.", "")
 		if len(s.Attempts) > 0 {
-			v.Details = append(v.Details, fmt.Sprintf("It keeps trying. The reason: %s: %s",
+			v.Details = append(v.Details, fmt.Sprintf("It is still trying to connect. Cause: %s: %s",
 				s.Attempts[0].Target, s.Attempts[0].Why))
 		}
 	case s.Node.Partitioned:
-		say(levelError, "The network is cut in two, or about to heal.",
-			"This node has links, but no longer hears the node that keeps the sentinel.")
+		say(levelError, "The cluster is partitioned, or is recovering from a partition.",
+			"This node has links, but no longer receives updates from the node that publishes the sentinel.")
 	}
 	if s.Node.StoreError != "" {
 		say(levelWarning, "This node cannot write to its Store: "+s.Node.StoreError+".",
-			"Check the free space and the permissions of the disk. The node goes on, and tries again each minute. "+
-				"Do not stop all nodes before it succeeds: infos that no Store has would be lost.")
+			"Check disk space and permissions. The node keeps running and retries every minute. "+
+				"Do not stop the whole cluster until a write succeeds, or entries that no node has persisted will be lost.")
 	}
 	if n := s.Node; 5*n.Infos > 4*n.InfosLimit {
 		level, text := levelWarning, "This node is nearly full."
 		switch {
 		case n.Infos >= n.InfosLimit+n.InfosLimit/4 && s.Stats.LimitHits > 0:
-			level, text = levelError, "This node is full, and lacks infos that others have."
+			level, text = levelError, "This node is full and is missing entries that other nodes have."
 		case n.Infos >= n.InfosLimit:
-			text = "This node is full, and writes no new keys."
+			text = "This node is full and rejects writes of new keys."
 		}
-		say(level, text, fmt.Sprintf("It holds %s infos, and its Limits.Infos is %s. Raise that on all nodes, or have "+
-			"programs write fewer keys: the log says who writes the most.", count(n.Infos), count(n.InfosLimit)))
+		say(level, text, fmt.Sprintf("It holds %s entries, and Limits.Infos is %s. Raise the limit on all nodes, "+
+			"or write fewer keys. The log shows which node writes the most.", count(n.Infos), count(n.InfosLimit)))
 	}
 	if s.Node.Certificate != "" {
-		say(levelWarning, "The certificate of this node needs care: "+s.Node.Certificate+".",
-			"Renew certificate and key. New links fail once the certificate has ended.")
+		say(levelWarning, "This node's certificate needs attention: "+s.Node.Certificate+".",
+			"Renew the certificate and key. New links will fail once the certificate expires.")
 	}
 	if m.Failed > 0 {
-		detail := "They have crashed, hang or were stopped without leaving, or the network to them is cut."
+		detail := "They may have crashed, hung, stopped without leaving, or been cut off by a network partition."
 		if m.Failed == 1 {
-			detail = "It has crashed, hangs or was stopped without leaving, or the network to it is cut."
+			detail = "It may have crashed, hung, stopped without leaving, or been cut off by a network partition."
 		}
 		say(levelWarning,
-			fmt.Sprintf("%s: %s.", plural(m.Failed, "member does not answer", "members do not answer"),
+			fmt.Sprintf("%s: %s.", plural(m.Failed, "member is not responding", "members are not responding"),
 				m.names(failed)), detail)
-		v.Details = append(v.Details, m.replaced()...)
+		v.Details = append(v.Details, m.replacements()...)
 	}
 	if m.Suspect > 0 {
-		detail := "Other nodes cannot reach them. They have a few seconds to answer."
+		detail := "Other nodes cannot reach them. They have a few seconds to respond."
 		if m.Suspect == 1 {
-			detail = "Another node cannot reach it. It has a few seconds to answer."
+			detail = "Another node cannot reach it. It has a few seconds to respond."
 		}
 		say(levelWarning,
 			fmt.Sprintf("%s: %s.", plural(m.Suspect, "member may have failed", "members may have failed"),
 				m.names(suspect)), detail)
 	}
 	for _, a := range s.Unreachable[:min(len(s.Unreachable), 3)] {
-		say(levelWarning, fmt.Sprintf("%s is alive, but this node cannot dial it at the address that it advertises, %s.", a.Node, a.Target),
+		say(levelWarning, fmt.Sprintf("%s is alive, but this node cannot dial it at its advertised address, %s.", a.Node, a.Target),
 			"Its port is blocked, or its address or certificate is wrong: "+a.Why+".")
 	}
-	if addr, several := m.shared(); several != "" {
+	if addr, several := m.sharedAddress(); several != "" {
 		say(levelWarning, fmt.Sprintf("Several members advertise the same address, %s: %s.", addr, several),
-			"Others can reach one of them at most. Correct the addresses that their transports advertise.")
+			"At most one of them is reachable. Give each node's transport its own advertised address.")
 	}
 	if s.Node.ID == 0 {
 		say(levelWarning, "This node has no ID yet.",
-			"It receives infos, but publishes none until its program sets an ID.")
+			"It receives entries, but cannot publish any until the application sets an ID.")
 	}
 	if s.Node.ClockOffset != 0 {
-		off, way := s.Node.ClockOffset, "behind"
-		if off < 0 { // the node subtracts what its clock is ahead by
-			off, way = -off, "ahead of"
+		off, direction := s.Node.ClockOffset, "behind"
+		if off < 0 { // a negative correction means that the clock is ahead
+			off, direction = -off, "ahead of"
 		}
-		say(levelWarning, fmt.Sprintf("The clock of this machine is %s %s those of most peers.",
-			span(seconds(off).Round(100*time.Millisecond)), way),
-			"Check the time synchronisation (NTP). Until then, this node corrects the times of what it writes.")
+		say(levelWarning, fmt.Sprintf("This machine's clock is %s %s most of its peers.",
+			span(seconds(off).Round(100*time.Millisecond)), direction),
+			"Check time synchronization (NTP). In the meantime, this node corrects the timestamps of its writes.")
 	}
 	if slow := s.Lagging(); len(slow) > 0 {
-		say(levelWarning, fmt.Sprintf("%s %s.", // without the time: screen readers would read it each second
-			plural(len(slow), "callback of this program is behind:", "callbacks of this program are behind, most of all"),
+		say(levelWarning, fmt.Sprintf("%s %s.", // omit the lag, or screen readers would announce it every second
+			plural(len(slow), "callback is lagging:", "callbacks are lagging. The slowest is"),
 			short(60, slow[0].Name)),
-			fmt.Sprintf("It is %s behind. It hangs if this time only grows; otherwise it is slow. A goroutine profile of the "+
-				"program shows where it waits. The node itself and other callbacks go on.", ago(slow[0].Behind)))
+			fmt.Sprintf("It is %s behind. If the lag grows steadily, the callback is stuck; otherwise it is slow. "+
+				"A goroutine profile shows where it is blocked. The node and other callbacks are not affected.", ago(slow[0].Behind)))
 	}
 	if !s.Node.CaughtUp && linked > 0 {
-		say(levelWarning, "This node is still fetching what the network knows.",
-			"Wait for it before you restart the next node.")
+		say(levelWarning, "This node is still catching up with the cluster.",
+			"In a rolling restart, wait for it to finish before restarting the next node.")
 	}
 	switch {
 	case v.Text != "":
 	case linked == 0:
-		say(levelOK, "This node is well, and alone.",
-			"It knows no other node. Others join by its address.")
+		say(levelOK, "This node is healthy and has no peers.",
+			"Other nodes can join the cluster through its address.")
 	default:
-		say(levelOK, "The network is whole, and this node is well.",
-			fmt.Sprintf("%s, and this node has %s.", plural(m.Alive, "member answers", "members, all of which answer"),
+		say(levelOK, "The cluster is connected and this node is healthy.",
+			fmt.Sprintf("%s, and this node has %s.", plural(m.Alive, "member is alive", "members are alive"),
 				plural(linked, "link", "links")))
 	}
 	if m.Barred > 0 {
-		v.Details = append(v.Details, "Shut out by Bar: "+m.names(barred)+".")
+		v.Details = append(v.Details, "Banned: "+m.names(barred)+".")
 	}
-	if signs := s.signs(); signs != "" {
-		v.Details = append(v.Details, "Signs of trouble since this node was created: "+signs+". The tables at the end say what to do.")
+	if problems := s.problemSummary(); problems != "" {
+		v.Details = append(v.Details, "Problems since this node was created: "+problems+". See the tables at the bottom of the page for advice.")
 	}
 	return v
 }
 
-// signs lists the refusals and counters that need attention, in words. They may be about other nodes. It
-// leaves out refusals that a restart or Bar explains.
-func (s *state) signs() string {
+// problemSummary describes the refusals and counters that need attention. Their cause may be on another node. It
+// omits the refusals that are expected after a restart or a ban.
+func (s *state) problemSummary() string {
 	var all []string
 	for _, r := range s.Refusals() {
-		if r.Trouble && r.Name != "DuplicateNode" && r.Name != "Barred" {
-			all = append(all, fmt.Sprintf("links refused or ended as %s (%s)", r.Name, count(r.Refused+r.ByPeers)))
+		if r.Problem && r.Name != "DuplicateNode" && r.Name != "Barred" {
+			all = append(all, fmt.Sprintf("links refused or closed as %s (%s)", r.Name, count(r.Refused+r.ByPeers)))
 		}
 	}
-	for _, c := range s.Troubles() {
-		what, _, _ := strings.Cut(c.Meaning, ": ") // the rest is advice
+	for _, c := range s.Problems() {
+		what, _, _ := strings.Cut(c.Meaning, ": ") // drop the advice after the colon
 		all = append(all, fmt.Sprintf("%s (%s)", what, count(c.Value)))
 	}
 	return strings.Join(all, "; ")
 }
 
-// names lists the members in a state.
+// names returns the names of the members in the given state, separated by commas.
 func (l memberList) names(state string) string {
 	return l.list(func(m member) bool { return m.State == state })
 }
 
-// replaced says which failed members are probably back under another name or ID: a live one has the address.
-func (l memberList) replaced() (all []string) {
+// replacements returns advice for up to three failed members whose address now belongs to a live member. Such a
+// member has probably restarted under a different name or ID.
+func (l memberList) replacements() (all []string) {
 	at := map[string]member{}
 	for _, m := range l.all {
 		if m.State == alive {
@@ -187,16 +190,16 @@ func (l memberList) replaced() (all []string) {
 	}
 	for _, m := range l.all {
 		if now, ok := at[m.Address]; ok && m.State == failed && m.Address != "" && len(all) < 3 {
-			all = append(all, fmt.Sprintf("%s now has the address of %s. If it takes the place of that node, "+
-				"have the network forget %[2]s.", label(now.ID, now.Name), label(m.ID, m.Name)))
+			all = append(all, fmt.Sprintf("%s now has the address of %s. If it is a replacement, "+
+				"use Forget to remove %[2]s from the member list.", label(now.ID, now.Name), label(m.ID, m.Name)))
 		}
 	}
 	return all
 }
 
-// shared returns an address that several live members advertise, and lists these. It returns "" if there is
-// none.
-func (l memberList) shared() (addr, several string) {
+// sharedAddress returns an address that several live members advertise, and the names of those members. It returns
+// empty strings if all addresses are distinct.
+func (l memberList) sharedAddress() (addr, several string) {
 	seen := map[string]bool{}
 	for _, m := range l.all {
 		if m.State != alive || m.Address == "" {
@@ -237,11 +240,12 @@ func label(id gossip.NodeID, name string) string {
 }
 
 type nodeName struct {
-	ID   gossip.NodeID // 0: the name says enough, or not known
+	ID   gossip.NodeID // 0 if the ID is unknown or was derived from Name
 	Name string
 }
 
-// named leaves out an ID that was made from the name: such IDs are long, and say nothing more.
+// named returns the name and ID to display for a node. It omits an ID that was derived from the name, because such
+// IDs are long and add no information.
 func named(id gossip.NodeID, name string) nodeName {
 	if name != "" && id == gossip.MakeNodeID(name) {
 		id = 0

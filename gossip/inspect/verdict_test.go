@@ -39,18 +39,18 @@ func TestVerdictOfHealthyNetwork(t *testing.T) {
 		stop := g.Start(t.Context())
 		defer stop()
 		pass(time.Second)
-		wantVerdict(t, g, "ok", "This node is well, and alone.")
+		wantVerdict(t, g, "ok", "This node is healthy and has no peers.")
 		start(t, net, 2)
 		third, _ := start(t, net, 3)
 		pass(10 * time.Second)
-		wantVerdict(t, g, "ok", "The network is whole, and this node is well.")
-		wantVerdict(t, third, "ok", "The network is whole, and this node is well.")
+		wantVerdict(t, g, "ok", "The cluster is connected and this node is healthy.")
+		wantVerdict(t, third, "ok", "The cluster is connected and this node is healthy.")
 		if _, err := third.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)
-		wantVerdict(t, third, "warning", "This node has left the network.")
-		wantVerdict(t, g, "ok", "The network is whole, and this node is well.")
+		wantVerdict(t, third, "warning", "This node has left the cluster.")
+		wantVerdict(t, g, "ok", "The cluster is connected and this node is healthy.")
 		if err := stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -58,7 +58,7 @@ func TestVerdictOfHealthyNetwork(t *testing.T) {
 	})
 }
 
-// TestVerdictOfBarredNode bars a node. That it is gone is no trouble then.
+// TestVerdictOfBarredNode checks that the absence of a banned node is not reported as a problem.
 func TestVerdictOfBarredNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
@@ -73,9 +73,9 @@ func TestVerdictOfBarredNode(t *testing.T) {
 		if err := stop(); !errors.Is(err, gossip.ErrBarred) {
 			t.Errorf("Run of the barred node = %v, want ErrBarred", err)
 		}
-		wantVerdict(t, g, "ok", "The network is whole, and this node is well.")
-		if d := strings.Join(readState(t, g).Verdict.Details, " "); !strings.Contains(d, "2 members, ") || !strings.Contains(d, "Shut out by Bar: web-3") {
-			t.Errorf("details are %q, want 2 members and the name of the barred one", d)
+		wantVerdict(t, g, "ok", "The cluster is connected and this node is healthy.")
+		if d := strings.Join(readState(t, g).Verdict.Details, " "); !strings.Contains(d, "2 members are alive") || !strings.Contains(d, "Banned: web-3") {
+			t.Errorf("details are %q, want 2 members and the name of the banned node", d)
 		}
 	})
 }
@@ -93,11 +93,11 @@ func TestVerdictOfWrongClock(t *testing.T) {
 		by   time.Duration
 		want string
 	}{
-		{11 * time.Minute, "The clock of this machine is 11 min ahead of those of most peers."},
-		{-3 * time.Hour, "The clock of this machine is 3 h behind those of most peers."},
+		{11 * time.Minute, "This machine's clock is 11 min ahead of most of its peers."},
+		{-3 * time.Hour, "This machine's clock is 3 h behind most of its peers."},
 	} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			well, _ := start(t, net, 1)
+			healthy, _ := start(t, net, 1)
 			start(t, net, 2)
 			g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 3, Transport: net.Listen("host-3"),
 				Resolvers: []resolver.Resolver{net.Resolver()}, Clock: wrongClock{clock.System(), c.by}})
@@ -107,8 +107,8 @@ func TestVerdictOfWrongClock(t *testing.T) {
 			defer g.Start(t.Context())()
 			pass(time.Minute)
 			wantVerdict(t, g, "warning", c.want)
-			wantVerdict(t, well, "ok", "The network is whole, and this node is well.")
-			details := strings.Join(readState(t, well).Verdict.Details, " ")
+			wantVerdict(t, healthy, "ok", "The cluster is connected and this node is healthy.")
+			details := strings.Join(readState(t, healthy).Verdict.Details, " ")
 			if got, want := strings.Contains(details, "from a node whose clock is ahead"), c.by > 0; got != want {
 				t.Errorf("clock off by %v: another node says %q, want the clock in it: %t", c.by, details, want)
 			}
@@ -116,7 +116,7 @@ func TestVerdictOfWrongClock(t *testing.T) {
 	}
 }
 
-// TestVerdictOfFullDisk has a disk that is full when the node starts, and again later.
+// TestVerdictOfFullDisk simulates a disk that is full when the node starts, and again later.
 func TestVerdictOfFullDisk(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
@@ -134,17 +134,17 @@ func TestVerdictOfFullDisk(t *testing.T) {
 		full.Store(true)
 		defer g.Start(t.Context())()
 		pass(time.Minute)
-		wantVerdict(t, g, "error", "This node cannot start: its Store does not work.")
+		wantVerdict(t, g, "error", "This node cannot start because its Store is failing.")
 		full.Store(false)
 		pass(time.Minute)
-		wantVerdict(t, g, "ok", "This node is well, and alone.")
+		wantVerdict(t, g, "ok", "This node is healthy and has no peers.")
 		full.Store(true)
 		add(t, g, "k", "v")
 		pass(5 * time.Minute)
 		wantVerdict(t, g, "warning", "This node cannot write to its Store: no space left on device.")
 		full.Store(false)
 		pass(time.Minute)
-		wantVerdict(t, g, "ok", "This node is well, and alone.")
+		wantVerdict(t, g, "ok", "This node is healthy and has no peers.")
 	})
 }
 
@@ -158,7 +158,7 @@ func TestVerdictOfNodeWithoutLink(t *testing.T) {
 		}
 		defer g.Start(t.Context())()
 		pass(time.Second)
-		wantVerdict(t, g, "error", "This node is cut off: it has no link to another node.")
+		wantVerdict(t, g, "error", "This node is isolated: it has no links to other nodes.")
 		if d := readState(t, g).Verdict.Details; len(d) == 0 || !strings.Contains(d[0], why.Error()) {
 			t.Errorf("details are %q, want the reason %q", d, why)
 		}
@@ -168,9 +168,9 @@ func TestVerdictOfNodeWithoutLink(t *testing.T) {
 	})
 }
 
-// TestVerdictNamesTheTellingReason has a node of another cluster, and two seeds that are gone. The page of
-// the node that refuses it tells, too.
-func TestVerdictNamesTheTellingReason(t *testing.T) {
+// TestVerdictShowsMostUsefulCause gives a node two dead seeds and one that belongs to a different cluster. The
+// verdict must report the cluster ID mismatch, and so must the page of the node that refuses the link.
+func TestVerdictShowsMostUsefulCause(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		refuses, _ := start(t, net, 1)
 		seeds := []transport.Addr{transport.MakeAddr("mem", "gone-1"), transport.MakeAddr("mem", "host-1"), transport.MakeAddr("mem", "gone-2"),
@@ -186,14 +186,14 @@ func TestVerdictNamesTheTellingReason(t *testing.T) {
 				t.Fatalf("details are %q, want the other cluster as the reason", d)
 			}
 		}
-		wantVerdict(t, refuses, "ok", "This node is well, and alone.")
-		if d := strings.Join(readState(t, refuses).Verdict.Details, " "); !strings.Contains(d, "links refused or ended as OtherCluster (") {
+		wantVerdict(t, refuses, "ok", "This node is healthy and has no peers.")
+		if d := strings.Join(readState(t, refuses).Verdict.Details, " "); !strings.Contains(d, "links refused or closed as OtherCluster (") {
 			t.Errorf("details of the other node are %q, want the refusals", d)
 		}
 	})
 }
 
-// TestVerdictOfFullNode writes as many keys as a node may hold.
+// TestVerdictOfFullNode fills a node up to Limits.Infos and beyond.
 func TestVerdictOfFullNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: net.Listen("a"), Limits: gossip.Limits{Infos: 101}})
@@ -209,11 +209,11 @@ func TestVerdictOfFullNode(t *testing.T) {
 			pass(time.Second)
 		}
 		fill(80)
-		wantVerdict(t, g, "ok", "This node is well, and alone.")
+		wantVerdict(t, g, "ok", "This node is healthy and has no peers.")
 		fill(81)
 		wantVerdict(t, g, "warning", "This node is nearly full.")
 		fill(101)
-		wantVerdict(t, g, "warning", "This node is full, and writes no new keys.")
+		wantVerdict(t, g, "warning", "This node is full and rejects writes of new keys.")
 
 		larger, err := gossip.New(gossip.Config{NodeID: 2, Transport: net.Listen("b"), Resolvers: []resolver.Resolver{net.Resolver()}})
 		if err != nil {
@@ -224,11 +224,11 @@ func TestVerdictOfFullNode(t *testing.T) {
 			add(t, larger, fmt.Sprint("larger:", i), "v")
 		}
 		pass(10 * time.Second)
-		wantVerdict(t, g, "error", "This node is full, and lacks infos that others have.")
+		wantVerdict(t, g, "error", "This node is full and is missing entries that other nodes have.")
 	})
 }
 
-// TestVerdictOfRenamedNode starts a node again with another ID. The page says what the failed member is.
+// TestVerdictOfRenamedNode restarts a node under a new ID. The page must point out the replacement.
 func TestVerdictOfRenamedNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, stops := startAll(t, net, 3)
@@ -242,7 +242,7 @@ func TestVerdictOfRenamedNode(t *testing.T) {
 		}
 		defer g.Start(t.Context())()
 		pass(20 * time.Second)
-		wantVerdict(t, nodes[0], "warning", "1 member does not answer: web-3 (node 3).")
+		wantVerdict(t, nodes[0], "warning", "1 member is not responding: web-3 (node 3).")
 		const want = "node 9 now has the address of web-3 (node 3)."
 		if d := strings.Join(readState(t, nodes[0]).Verdict.Details, " "); !strings.Contains(d, want) {
 			t.Errorf("details are %q, want %q", d, want)
@@ -250,7 +250,7 @@ func TestVerdictOfRenamedNode(t *testing.T) {
 	})
 }
 
-// TestVerdictOfCertificate replaces the certificate of a node by one that ends soon.
+// TestVerdictOfCertificate replaces a node's certificate with one that is about to expire.
 func TestVerdictOfCertificate(t *testing.T) {
 	g := gossiptest.NewNode(t, nil)
 	if err := g.WaitCaughtUp(t.Context()); err != nil {
@@ -261,7 +261,7 @@ func TestVerdictOfCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const warning = "The certificate of this node needs care"
+	const warning = "certificate needs attention"
 	page := inspect.Handler(g.Gossip, &inspect.Options{TLS: config})
 	if text := read(t, page, "/"); strings.Contains(text, warning) {
 		t.Errorf("the page warns of a good certificate:\n%s", text)
@@ -272,12 +272,12 @@ func TestVerdictOfCertificate(t *testing.T) {
 	}
 }
 
-// inContainer is a transport that advertises the address that it has in a container.
+// inContainer is a transport that advertises a container-internal address.
 type inContainer struct{ transport.Transport }
 
 func (inContainer) Addr() transport.Addr { return transport.MakeAddr("mem", "172.17.0.2") }
 
-// TestVerdictOfSharedAddress has two nodes that advertise the same address.
+// TestVerdictOfSharedAddress runs two nodes that advertise the same address.
 func TestVerdictOfSharedAddress(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		first, _ := start(t, net, 1)

@@ -10,31 +10,32 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-type network struct {
+// A topology is the graph of nodes and links that the diagram shows.
+type topology struct {
 	dots  []dot
-	at    map[gossip.NodeID]int // index in dots
-	links map[pair]string       // class of the line
-	parts [][]int               // indexes of the dots on each circle
+	at    map[gossip.NodeID]int // each node's index in dots
+	links map[pair]string       // the CSS class of each link
+	parts [][]int               // for each partition, the indexes of its nodes in dots
 }
 
-// pair is two linked nodes, the lower ID first.
+// A pair identifies the link between two nodes. The lower ID is always in a.
 type pair struct{ a, b gossip.NodeID }
 
 func pairOf(a, b gossip.NodeID) pair { return pair{min(a, b), max(a, b)} }
 
-// The classes of a line.
+// CSS classes for the lines that represent links.
 const (
-	solid = "link"       // both ends use the link
-	loose = "link loose" // it opens or ends, or the peer only calls now and then
-	far   = "link far"   // more than one link, over nodes that are not known
+	solid = "link"       // a link that both ends have admitted
+	loose = "link loose" // a link that is opening or closing, or a peer that only polls
+	far   = "link far"   // a path of several links through unknown nodes
 )
 
 const maxDots = 500
 
-// connect returns the nodes and links that the node of s knows, or all links of some nodes. nodes
-// may be nil.
-func connect(s *state, nodes []*gossip.Gossip) *network {
-	n := &network{at: map[gossip.NodeID]int{}, links: map[pair]string{}}
+// connect builds the topology from the members and links in s. If nodes is not nil, it adds the links of all those
+// nodes. Otherwise it infers further links from how descriptors arrived.
+func connect(s *state, nodes []*gossip.Gossip) *topology {
+	n := &topology{at: map[gossip.NodeID]int{}, links: map[pair]string{}}
 	n.add(s.Node.ID, s.Node.Name, alive)
 	n.dots[0].Self = true
 	for _, m := range s.Members.List {
@@ -56,7 +57,7 @@ func connect(s *state, nodes []*gossip.Gossip) *network {
 	} else {
 		n.addTree(s.Members.List)
 	}
-	slices.SortFunc(n.dots, func(a, b dot) int { // "web-2" is before "web-10"
+	slices.SortFunc(n.dots, func(a, b dot) int { // shorter names first, so "web-2" precedes "web-10"
 		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	for i, d := range n.dots {
@@ -66,8 +67,9 @@ func connect(s *state, nodes []*gossip.Gossip) *network {
 	return n
 }
 
-// add adds a node unless it is there, and reports whether it is there then.
-func (n *network) add(id gossip.NodeID, name, state string) bool {
+// add adds a node unless it is already present. It returns false if the node does not fit because the topology has
+// maxDots nodes.
+func (n *topology) add(id gossip.NodeID, name, state string) bool {
 	if _, ok := n.at[id]; ok {
 		return true
 	}
@@ -79,8 +81,8 @@ func (n *network) add(id gossip.NodeID, name, state string) bool {
 	return true
 }
 
-// addTree adds the links over which the descriptors of the members came.
-func (n *network) addTree(members []member) {
+// addTree connects each live member that is not a direct peer to the peer that delivered its descriptor.
+func (n *topology) addTree(members []member) {
 	for _, m := range members {
 		if m.Via == 0 || m.State != alive || m.Link != nil || !n.add(m.Via, "", alive) {
 			continue
@@ -91,9 +93,10 @@ func (n *network) addTree(members []member) {
 	}
 }
 
-// addNodes adds the links of nodes in this process, and those of the nodes that are no members yet, or no
-// longer. The state of a member stays that of the table, also if a node that it cannot reach is well.
-func (n *network) addNodes(nodes []*gossip.Gossip) {
+// addNodes adds the given in-process nodes and their links, including nodes that are not on the member list. A
+// member keeps the state that the member table shows, so a node across a partition is drawn as failed even though
+// it is running.
+func (n *topology) addNodes(nodes []*gossip.Gossip) {
 	running := map[gossip.NodeID][]gossip.LinkStatus{}
 	ended := map[gossip.NodeID]bool{}
 	for _, g := range nodes {
@@ -131,16 +134,17 @@ func stopped(g *gossip.Gossip) bool {
 	}
 }
 
-func (n *network) sortedLinks() []pair {
+func (n *topology) sortedLinks() []pair {
 	return slices.SortedFunc(maps.Keys(n.links), func(k, l pair) int {
 		return cmp.Or(cmp.Compare(k.a, l.a), cmp.Compare(k.b, l.b))
 	})
 }
 
-// split makes a part of each group of linked nodes. Nodes without a link stay in the first part,
-// which is that of this node, so that a node which fails keeps its place.
-func (n *network) split() {
-	group := make([]int, len(n.dots)) // the first dot of the group, by way of others
+// split groups the nodes into partitions, which are the connected components of the topology. The first partition
+// is this node's. Nodes without any link also go in the first partition, so that a node does not move in the
+// diagram when it fails.
+func (n *topology) split() {
+	group := make([]int, len(n.dots)) // union-find forest: each dot's parent
 	for i := range group {
 		group[i] = i
 	}
@@ -179,39 +183,41 @@ func (n *network) split() {
 	}
 }
 
-// Title names d and its state.
+// Title returns the tooltip for d: the node's name and state.
 func (d dot) Title() string {
 	if d.Self {
 		return label(d.ID, d.Name) + ": this node"
 	}
-	return fmt.Sprintf("%s: %s", label(d.ID, d.Name), d.State)
+	return fmt.Sprintf("%s: %s", label(d.ID, d.Name), stateLabel(d.State))
 }
 
-type way struct {
-	Have    int           // nodes of Options.Nodes that have the info
-	Of      int           // running nodes of Options.Nodes; 0: they are not known
-	Hops    int           // links that it has crossed at most
-	Last    time.Duration // from the write until the last node had it; 0: not known
-	version uint64        // another one for the next write
+// A route describes how one version of an entry propagated through the cluster.
+type route struct {
+	Have    int           // number of nodes in Options.Nodes that have this version
+	Of      int           // number of running nodes in Options.Nodes, or 0 if Nodes is not set
+	Hops    int           // greatest number of links traversed to reach a node
+	Last    time.Duration // time from the write until the last node received it, or 0 if unknown
+	version uint64        // differs for each write, so that the browser restarts the animation
 	steps   []step
-	without map[gossip.NodeID]bool // nodes that do not have the info
+	without map[gossip.NodeID]bool // nodes that do not have this version
 }
 
-// step is a link that the info came over, or several.
+// A step is one link of a route or, if far is set, several links through unknown nodes.
 type step struct {
 	from, to gossip.NodeID
-	hops     int // links from the origin to the end of the step
+	hops     int // number of links between the origin and the node at the end of this step
 	far      bool
 }
 
-// way returns the way of the info under key to the nodes, in the version that this node has. If
-// nodes is nil, it returns what this node knows of the way. It returns nil if there is no info.
-func (h *handler) way(key string, self gossip.NodeID, nodes []*gossip.Gossip) *way {
+// route traces how this node's version of the entry under key reached each of the given nodes. If nodes is nil, it
+// returns only the part of the route that this node knows. It returns nil if there is no such entry or the write is
+// still pending.
+func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) *route {
 	e, err := h.g.Explain(key)
 	if key == "" || err != nil || e.Pending {
 		return nil
 	}
-	w := &way{version: e.Seq ^ e.Incarnation<<32 ^ uint64(e.Info.NodeID)<<20, Hops: e.Info.Hops}
+	w := &route{version: e.Seq ^ e.Incarnation<<32 ^ uint64(e.Info.NodeID)<<20, Hops: e.Info.Hops}
 	if nodes == nil {
 		switch hops := e.Info.Hops; {
 		case hops == 1:
@@ -238,9 +244,9 @@ func (h *handler) way(key string, self gossip.NodeID, nodes []*gossip.Gossip) *w
 		w.Have++
 		w.Hops = max(w.Hops, x.Info.Hops)
 		if x.Info.Hops == 0 {
-			written = x.Taken // the stamp may be a version of the application, which is older
+			written = x.Taken // with AddInfoAt, the timestamp can be much older than the write
 		}
-		if (x.Delay == 0 || x.Info.Known != x.Info.Age) && x.Taken.After(last) { // not while the node joined
+		if (x.Delay == 0 || x.Info.Known != x.Info.Age) && x.Taken.After(last) { // skip nodes that received the entry while joining
 			last = x.Taken
 		}
 		if x.Peer.NodeID != 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// startAll starts n nodes, which are linked when it returns.
+// startAll starts n nodes and waits for them to form a cluster.
 func startAll(t *testing.T, net *gossiptest.Network, n int) (nodes []*gossip.Gossip, stops []func() error) {
 	t.Helper()
 	for id := range gossip.NodeID(n) {
@@ -23,7 +23,7 @@ func startAll(t *testing.T, net *gossiptest.Network, n int) (nodes []*gossip.Gos
 	return nodes, stops
 }
 
-// dots returns the class of the dot of each node, and its place.
+// dots returns the CSS class and position of each node's dot in the diagram, by node ID.
 func dots(page string) (classes, places map[string]string) {
 	classes, places = map[string]string{}, map[string]string{}
 	for part := range strings.SplitSeq(page, `<a id="dot-`) {
@@ -37,9 +37,9 @@ func dots(page string) (classes, places map[string]string) {
 	return classes, places
 }
 
-// TestCrashedNodeGreysInItsPlace crashes a node. Within three seconds, it looks different, and no
-// node has moved. Both hold for a page that knows all nodes, and for one that knows its own.
-func TestCrashedNodeGreysInItsPlace(t *testing.T) {
+// TestCrashedNodeKeepsItsPosition checks that a crashed node's dot changes state within three seconds and
+// that no dot moves, both with and without Options.Nodes.
+func TestCrashedNodeKeepsItsPosition(t *testing.T) {
 	for _, all := range []bool{true, false} {
 		t.Run(fmt.Sprintf("all=%t", all), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -66,11 +66,11 @@ func TestCrashedNodeGreysInItsPlace(t *testing.T) {
 	}
 }
 
-// TestPictureSaysWhatItLacks compares a page that knows the links of all nodes with one that does not.
-func TestPictureSaysWhatItLacks(t *testing.T) {
+// TestDiagramNotesMissingLinks checks that the caption warns of missing links unless Options.Nodes is set.
+func TestDiagramNotesMissingLinks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 3)
-		const says = "Other nodes have links that this one does not know."
+		const says = "Some links between other nodes are not shown."
 		if page := read(t, inspect.Handler(nodes[0], nil), "/"); !strings.Contains(page, says) {
 			t.Errorf("the page does not say %q", says)
 		}
@@ -81,8 +81,9 @@ func TestPictureSaysWhatItLacks(t *testing.T) {
 	})
 }
 
-// TestPartsAreApart cuts a network in two, and heals it. The picture calls a node failed if the table does.
-func TestPartsAreApart(t *testing.T) {
+// TestPartitionsAreDrawnSeparately partitions a cluster and heals it. The diagram must draw the two sides
+// separately, and agree with the member table on which nodes have failed.
+func TestPartitionsAreDrawnSeparately(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 8)
 		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
@@ -109,8 +110,8 @@ func TestPartsAreApart(t *testing.T) {
 				t.Errorf("node %s is %q at %d, %d, want it %s there and in the table", id, class, x, y, want)
 			}
 		}
-		if !strings.Contains(page, "The network is in 2 parts.") {
-			t.Error("the page does not say that there are two parts")
+		if !strings.Contains(page, "The cluster is split into 2 partitions.") {
+			t.Error("the page does not say that there are two partitions")
 		}
 		net.Heal()
 		pass(20 * time.Second)
@@ -120,16 +121,16 @@ func TestPartsAreApart(t *testing.T) {
 	})
 }
 
-// TestWayOfInfo follows an info from its origin to all nodes. The time counts from the write, though the
-// application made that version an hour before.
-func TestWayOfInfo(t *testing.T) {
+// TestRoute traces an entry from its origin to all nodes. The reported time must count from the write, not
+// from the hour-old version passed to AddInfoAt.
+func TestRoute(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 8)
 		if err := nodes[6].AddInfoAt("k", []byte("v"), time.Now().Add(-time.Hour), 0); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)
-		last := 0 // links to the node that got it last, each of which takes a millisecond
+		last := 0 // hops to the farthest node; each hop takes 1 ms
 		for _, g := range nodes {
 			e, err := g.Explain("k")
 			if err != nil {
@@ -139,18 +140,18 @@ func TestWayOfInfo(t *testing.T) {
 		}
 		every := func() []*gossip.Gossip { return nodes }
 		page := read(t, inspect.Handler(nodes[0], &inspect.Options{Nodes: every}), "/?key=k")
-		says := fmt.Sprintf("all 8 nodes have it, the last after %d.0 ms", last)
-		if n := strings.Count(page, `class="way hop`); n != 7 || !strings.Contains(page, says) {
-			t.Errorf("the way to 8 nodes has %d lines, want 7, or the page does not say %q", n, says)
+		says := fmt.Sprintf("all 8 nodes have it, within %d.0 ms", last)
+		if n := strings.Count(page, `class="route hop`); n != 7 || !strings.Contains(page, says) {
+			t.Errorf("the route to 8 nodes has %d lines, want 7, or the page does not say %q", n, says)
 		}
 		e, err := nodes[0].Explain("k")
 		if err != nil {
 			t.Fatal(err)
 		}
 		page = read(t, inspect.Handler(nodes[0], nil), "/?key=k")
-		want := fmt.Sprintf("it came over %d link", e.Info.Hops)
-		if n := strings.Count(page, `class="way hop`); n != min(2, e.Info.Hops) || !strings.Contains(page, want) {
-			t.Errorf("the way of an info that crossed %d links has %d lines", e.Info.Hops, n)
+		want := fmt.Sprintf("it arrived in %d hop", e.Info.Hops)
+		if n := strings.Count(page, `class="route hop`); n != min(2, e.Info.Hops) || !strings.Contains(page, want) {
+			t.Errorf("the route of an entry that crossed %d links has %d lines", e.Info.Hops, n)
 		}
 	})
 }

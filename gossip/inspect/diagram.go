@@ -9,32 +9,33 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// picture is a network on circles: one for each part of it, side by side. The order on a circle
-// depends only on the names, so nodes stay where they are while links come and go.
-type picture struct {
+// A diagram is the layout of a topology: one circle of nodes per partition, side by side. A node's position on its
+// circle depends only on the node names, so nodes stay in place as links open and close.
+type diagram struct {
 	Dots  []dot
 	Lines []line
-	Many  bool   // all links of one class, but those of this node, are one line
-	Way   []line // over which an info came
+	Many  bool   // there are so many links that those of other nodes are merged into one path per class
+	Route []line // the route of the selected entry
 	Parts int
-	About string // for those who do not see it
+	About string // description for screen readers
 }
 
+// A dot represents one node in the diagram.
 type dot struct {
 	ID      gossip.NodeID
 	Name    string
-	State   string // as that of a member
+	State   string // the node's member state, used as a CSS class
 	Self    bool
-	Without bool // it does not have the chosen info
+	Without bool // the node does not have the selected entry
 	X, Y    int
 	R       int
-	Label   string // "": no room for it
-	Anchor  string // class of the label
-	LX, LY  int    // of the label, from the middle of the dot
+	Label   string // short name, or "" if there is no space for labels
+	Anchor  string // CSS class that aligns the label
+	LX, LY  int    // position of the label, relative to the center of the dot
 }
 
 type line struct {
-	ID    string // of the element: the same in the next picture, so that the line can move
+	ID    string // element ID, stable across refreshes so that the browser can animate the line
 	Class string
 	Path  string
 }
@@ -42,12 +43,12 @@ type line struct {
 const (
 	width    = 500
 	height   = 400
-	maxLines = 300 // drawn one by one, so that they can move
+	maxLines = 300 // most links that are drawn, and animated, as separate elements
 )
 
-// draw places the nodes of n, and draws the way of an info. w may be nil.
-func draw(n *network, w *way) picture {
-	p := picture{Dots: n.dots, Parts: len(n.parts)}
+// draw lays out the nodes and links of n. If w is not nil, it also draws that route.
+func draw(n *topology, w *route) diagram {
+	p := diagram{Dots: n.dots, Parts: len(n.parts)}
 	columns := int(math.Ceil(math.Sqrt(float64(p.Parts))))
 	rows := (p.Parts + columns - 1) / columns
 	cell := circle{width: width / float64(columns), height: height / float64(rows)}
@@ -75,7 +76,7 @@ func draw(n *network, w *way) picture {
 		switch {
 		case n.dots[n.at[k.a]].Self || n.dots[n.at[k.b]].Self:
 			l.Class += " own"
-			own = append(own, l) // on top of the others
+			own = append(own, l) // appended last, so that they are drawn on top
 		case !p.Many:
 			p.Lines = append(p.Lines, l)
 		default:
@@ -95,39 +96,40 @@ func draw(n *network, w *way) picture {
 		for _, s := range w.steps {
 			_, ok := n.at[s.from]
 			if _, ok2 := n.at[s.to]; ok && ok2 {
-				l := line{ID: fmt.Sprintf("way-%d-%d", w.version, s.to), Path: path(s.from, s.to),
-					Class: fmt.Sprintf("way hop%d", min(s.hops, 8))}
+				l := line{ID: fmt.Sprintf("route-%d-%d", w.version, s.to), Path: path(s.from, s.to),
+					Class: fmt.Sprintf("route hop%d", min(s.hops, 8))}
 				if s.far {
 					l.Class += " far"
 				}
-				p.Way = append(p.Way, l)
+				p.Route = append(p.Route, l)
 			}
 		}
 		for i := range p.Dots {
 			p.Dots[i].Without = w.without[p.Dots[i].ID]
 		}
 	}
-	p.About = fmt.Sprintf("%s and %s. The tables have the same data.", plural(len(p.Dots), "node", "nodes"),
+	p.About = fmt.Sprintf("%s and %s. The tables show the same data.", plural(len(p.Dots), "node", "nodes"),
 		plural(len(all), "link", "links"))
 	return p
 }
 
-// circle is where the nodes of a part are. width and height are what there is for it and labels.
+// A circle holds the nodes of one partition. Its width and height give the space available for the circle and its
+// labels.
 type circle struct{ x, y, r, width, height float64 }
 
-// place sets the places of some dots, clockwise from the top. Many dots take turns on up to three
-// rings, and have no labels.
+// place positions the dots whose indexes are in part clockwise around c, starting at the top. If the dots are
+// crowded, it drops their labels and staggers them over up to three rings.
 func (c *circle) place(dots []dot, part []int) {
 	n, longest := float64(len(part)), 0
 	for _, i := range part {
 		longest = max(longest, utf8.RuneCountInString(dots[i].Label))
 	}
-	c.r = min(c.width/2-float64(20+10*longest), c.height/2-32) // a character on a phone is 10 wide at most
+	c.r = min(c.width/2-float64(20+10*longest), c.height/2-32) // a character is at most 10 units wide, even on a phone
 	labels := 2*math.Pi*c.r/n > 18
 	if !labels {
 		c.r = max(5, min(c.width, c.height)/2-14)
 	}
-	room := 2 * math.Pi * c.r / n // between two dots
+	room := 2 * math.Pi * c.r / n // distance between adjacent dots
 	rings := int(min(3, max(1, math.Ceil(13/room))))
 	for at, i := range part {
 		sin, cos := math.Sincos(2 * math.Pi * float64(at) / n)
@@ -152,8 +154,8 @@ func (c *circle) place(dots []dot, part []int) {
 	}
 }
 
-// curve returns the path from a on c to b on e. The farther they are apart, the nearer it is to the
-// middle, so that links part from the circle.
+// curve returns an SVG path from dot a on circle c to dot b on circle e. A link within one circle bends toward the
+// center, more so the farther apart the dots are, so that it does not run along the rim.
 func (c circle) curve(e circle, a, b dot) string {
 	ax, ay, bx, by := float64(a.X), float64(a.Y), float64(b.X), float64(b.Y)
 	x, y := (ax+bx)/2, (ay+by)/2
@@ -166,10 +168,10 @@ func (c circle) curve(e circle, a, b dot) string {
 
 func round(f float64) int { return int(math.Round(f)) }
 
-const maxLabel = 9 // characters
+const maxLabel = 9 // in characters
 
-// setLabels gives each dot a short name. It cuts all of them in the same way: the first one that leaves the
-// most nodes apart.
+// setLabels gives each dot a short label. It tries several ways to shorten the names, and applies to all dots the
+// first that yields the most distinct labels.
 func setLabels(dots []dot) {
 	host := func(name string) string {
 		first, _, _ := strings.Cut(name, ".")
@@ -205,7 +207,8 @@ func setLabels(dots []dot) {
 	}
 }
 
-// shortEnd returns the first characters of name and the last ones, maxLabel in all.
+// shortEnd shortens name to maxLabel characters. It keeps the given number of leading characters, then an ellipsis,
+// then the end of the name.
 func shortEnd(first int, name string) string {
 	if r := []rune(name); len(r) > maxLabel {
 		name = string(r[:first]) + "…" + string(r[len(r)-maxLabel+first+1:])

@@ -8,15 +8,15 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// TestPictureHasRoom draws networks of all sizes, in one part or many. All nodes are in the
-// picture, and no two are at the same place.
-func TestPictureHasRoom(t *testing.T) {
+// TestDiagramFits draws clusters of many sizes and numbers of partitions. Every node must be inside
+// the diagram, and no two may have the same position.
+func TestDiagramFits(t *testing.T) {
 	for _, size := range []int{1, 2, 3, 12, 30, 60, 200, maxDots} {
 		for _, parts := range []int{1, 2, 3, 10, size / 2} {
 			if parts < 1 || parts > max(1, size/2) {
 				continue
 			}
-			n := &network{at: map[gossip.NodeID]int{}, links: map[pair]string{}}
+			n := &topology{at: map[gossip.NodeID]int{}, links: map[pair]string{}}
 			for i := range size {
 				n.add(gossip.NodeID(i+1), fmt.Sprint("node-", i+1), alive)
 				if i >= parts {
@@ -38,7 +38,7 @@ func TestPictureHasRoom(t *testing.T) {
 			}
 			for _, l := range p.Lines {
 				if strings.Contains(l.Path, "-") {
-					t.Fatalf("%d nodes in %d parts: a link is outside of the picture: %s", size, parts, l.Path)
+					t.Fatalf("%d nodes in %d parts: a link is outside the diagram: %s", size, parts, l.Path)
 				}
 			}
 		}
