@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// A loop gets the events of all members. docs/guide/membership.md shows it.
+// This example receives the events of all members in a loop. It also appears in docs/guide/membership.md.
 func Example_follow() {
 	follow := func(ctx context.Context, g *gossip.Gossip, tell func(members.Event)) error {
 		view, err := members.New(g, nil)
@@ -44,7 +44,8 @@ func Example_follow() {
 	// <nil> <nil>
 }
 
-// Bytes of a node come with its events. docs/guide/from-memberlist.md shows it.
+// This example attaches metadata to a node and reads it from membership events. It also appears in
+// docs/guide/from-memberlist.md.
 func Example_meta() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

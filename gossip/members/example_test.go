@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// The first of two nodes sees the second join and leave. A network in memory links them.
+// In this example, one node watches another join and leave over an in-memory network.
 func Example() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 
 // These types give the tests of package members_test access to the state machine.
 
-// Reducer is the state machine of a View, with one watch that is never behind.
+// Reducer wraps the state machine of a View, together with a watch that is drained after every input.
 type Reducer struct {
 	r *reducer
 	w watch
@@ -30,7 +30,7 @@ func NewReducer(forget time.Duration) *Reducer {
 	}}
 }
 
-// Take processes a change, and returns its events.
+// Take applies a change and returns the resulting events.
 func (r *Reducer) Take(now time.Time, c Change) []Event {
 	id := r.r.apply(now, gossip.Event{
 		Kind: c.Kind, Key: c.Key, Info: gossip.Info{Value: []byte(c.Value), NodeID: c.Origin, Stamp: c.Stamp},
@@ -41,7 +41,7 @@ func (r *Reducer) Take(now time.Time, c Change) []Event {
 	return r.events()
 }
 
-// Advance processes the deadlines until now, and returns their events.
+// Advance processes the deadlines up to now and returns the resulting events.
 func (r *Reducer) Advance(now time.Time) []Event {
 	for _, id := range r.r.advance(now) {
 		r.w.enqueue(id, false)
@@ -71,7 +71,7 @@ func (r *Reducer) Members() []Member {
 	return all
 }
 
-// Entries returns how many nodes the Reducer remembers.
+// Entries returns the number of nodes for which the Reducer holds state.
 func (r *Reducer) Entries() int { return len(r.r.nodes) }
 
 // Waiting returns how many nodes have a deadline.

@@ -34,10 +34,10 @@ func TestLiving(t *testing.T) {
 	})
 }
 
-// TestInfosGoWithFailedMembers crashes a node while its peers are in two parts that do not see each other,
-// and have different Timers.Ping. At each of them, a View with SkipGone hides the info of that node for as
-// long as the list says that it has failed.
-func TestInfosGoWithFailedMembers(t *testing.T) {
+// TestSkipGoneAgreesWithMemberList crashes a node while its peers, which have different values of Timers.Ping, are
+// partitioned from each other. On each peer, a gossip.View with SkipGone must hide the crashed node's entry exactly
+// when the member list reports that node as failed.
+func TestSkipGoneAgreesWithMemberList(t *testing.T) {
 	run(t, 3, func(t *testing.T, c *cluster) {
 		for _, ping := range []time.Duration{3 * time.Second, 500 * time.Millisecond} {
 			c.start(func(cfg *gossip.Config) { cfg.Timers.Ping = ping })

@@ -12,9 +12,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestMissingAfterAnOutage stops all four nodes of a network. One has left before, and one does not come
-// back: that one is listed as failed for as long as a failed member is, also if all restart once more, or
-// until somebody takes it off the list.
+// TestMissingAfterAnOutage stops a whole four-node cluster after node 4 has left, and restarts it without
+// node 3. Node 3 must be listed as failed for as long as any failed member is, even across another full
+// restart, or until Forget is called.
 func TestMissingAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond})
@@ -104,7 +104,7 @@ func TestMissingAfterAnOutage(t *testing.T) {
 			t.Errorf("after a restart of all, node 3 is %s, want alive", got)
 		}
 
-		for _, want := range []string{"failed", "not listed"} { // until somebody takes it off the list
+		for _, want := range []string{"failed", "not listed"} { // before and after Forget
 			stop()
 			boot(1, 2)
 			pass(40 * time.Second)

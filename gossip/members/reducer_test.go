@@ -24,13 +24,13 @@ func descriptor(t *testing.T, id uint64, address, tag string) string {
 	return string(b)
 }
 
-// step is an input at a time in seconds, with the events it has to cause.
+// A step is one input to the reducer, at a time in seconds, and the events that it must produce.
 type step struct {
 	at    int
 	kind  gossip.EventKind
-	key   string // "": only time passes
+	key   string // if empty, the step only advances the time
 	value string
-	by    gossip.NodeID // 0: 3
+	by    gossip.NodeID // the writer; zero means node 3
 	stamp int64
 	want  []string
 }
@@ -62,8 +62,8 @@ func TestReducer(t *testing.T) {
 	tests := []struct {
 		name  string
 		steps []step
-		end   string // the list of members at the end
-		rest  int    // how many nodes are remembered
+		end   string // the expected member list after the last step
+		rest  int    // the expected number of nodes with state in the reducer
 	}{
 		{name: "joins", steps: []step{here(0, 10, joined), time(9)}, end: "[node 3 at a:1, alive]",
 			rest: 1},
@@ -109,11 +109,11 @@ func TestReducer(t *testing.T) {
 		{name: "suspicion long before",
 			steps: []step{suspicion(0, "10"), here(7, 10, joined, failed)},
 			end:   "[node 3 at a:1, failed]", rest: 1},
-		{name: "void suspicion first",
+		{name: "stale suspicion first",
 			steps: []step{suspicion(0, "9"), here(1, 10, joined), time(9)},
 			end:   "[node 3 at a:1, alive]", rest: 1},
 		{name: "suspicion only", steps: []step{suspicion(0, "10"), time(99)}, end: "[]", rest: 1},
-		{name: "suspicion goes", steps: []step{here(0, 10, joined), suspicion(1, "10", suspected),
+		{name: "suspicion is deleted", steps: []step{here(0, 10, joined), suspicion(1, "10", suspected),
 			{at: 2, kind: gossip.Deleted, key: "suspect:3:10", stamp: 300,
 				want: []string{recovered}}, time(9)}, end: "[node 3 at a:1, alive]", rest: 1},
 		{name: "leaves", steps: []step{here(0, 10, joined), left(1, gone), time(60),
@@ -179,14 +179,14 @@ func TestReducer(t *testing.T) {
 			{key: "suspect:", value: five}, {key: "suspect:3", value: five},
 			{key: "suspect:3:x", value: five}, {key: "suspect:03:10", value: five},
 			{key: "else", value: five}}, end: "[]"},
-		{name: "bad time to answer", steps: []step{here(0, 10, joined),
+		{name: "bad refutation timeout", steps: []step{here(0, 10, joined),
 			{at: 1, key: "suspect:3:10", value: "soon"}, time(9)}, end: "[node 3 at a:1, alive]",
 			rest: 1},
-		{name: "negative time to answer",
+		{name: "negative refutation timeout",
 			steps: []step{here(0, 10, joined),
 				{at: 1, key: "suspect:3:10", value: "-5", want: []string{failed}}},
 			end: "[node 3 at a:1, failed]", rest: 1},
-		{name: "endless time to answer",
+		{name: "huge refutation timeout",
 			steps: []step{here(0, 10, joined),
 				{at: 1, key: "suspect:3:10", value: "9223372036854775807", want: []string{suspected}},
 				time(3600), time(3601, failed)}, end: "[node 3 at a:1, failed]", rest: 1},
@@ -225,7 +225,7 @@ func TestReducer(t *testing.T) {
 	}
 }
 
-// start returns the time that many seconds after the start of the test.
+// start returns the time the given number of seconds after the start of the test.
 func start(seconds int) time.Time { return time.Unix(1000+int64(seconds), 0) }
 
 func stampOf(ns int64) time.Time { return time.Unix(0, ns) }
@@ -298,7 +298,7 @@ func TestSinceIsStartOfState(t *testing.T) {
 	since(10)
 }
 
-// TestName gives a node a name, then a value that no name can have.
+// TestName checks that a member's name is quoted in messages, and that an invalid name is dropped.
 func TestName(t *testing.T) {
 	r := members.NewReducer(time.Hour)
 	for i, c := range []struct {

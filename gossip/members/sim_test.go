@@ -12,19 +12,19 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-const ping = time.Second // ping period of a Sim
+const ping = time.Second // the ping interval in a simulation
 
-// views has the members as each node of a Sim sees them. The state machine of a View makes them.
+// views tracks the member list of every node in a simulation, using one Reducer per node.
 type views struct {
 	*sim.Swarm
 	t  *testing.T
 	of []*members.Reducer
 
-	// failed has, for each node, the running nodes that it reports as failed, and since when.
+	// failed holds, for each node, the running nodes that it wrongly reports as failed, and since when.
 	failed []map[gossip.NodeID]time.Duration
 
-	events  map[members.EventKind]int
-	wronged time.Duration // the longest time that a running node was reported as failed
+	events       map[members.EventKind]int
+	falseFailure time.Duration // the longest time that a running node was reported as failed
 }
 
 // kinds maps the changes of a Sim to those of a View.
@@ -33,7 +33,7 @@ var kinds = map[sim.ChangeKind]gossip.EventKind{
 	sim.Deleted: gossip.Deleted, sim.Expired: gossip.Expired,
 }
 
-// simulate returns a network that has settled.
+// simulate starts a simulated cluster and runs it until it is stable.
 func simulate(t *testing.T, opts sim.Options) *views {
 	v := &views{t: t, of: make([]*members.Reducer, opts.Nodes), events: map[members.EventKind]int{}}
 	v.failed = make([]map[gossip.NodeID]time.Duration, opts.Nodes)
@@ -49,13 +49,13 @@ func simulate(t *testing.T, opts sim.Options) *views {
 	return v
 }
 
-// clear makes a node forget everything.
+// clear resets a node's member list.
 func (v *views) clear(node int) {
 	v.of[node] = members.NewReducer(time.Hour)
 	v.failed[node] = map[gossip.NodeID]time.Duration{}
 }
 
-// at converts a time of the Sim.
+// at converts a simulation time to a time.Time.
 func at(d time.Duration) time.Time { return time.Unix(0, 0).Add(d) }
 
 func (v *views) changed(c sim.Change) {
@@ -75,13 +75,13 @@ func (v *views) happened(node int, events []members.Event) {
 		case e.Kind == members.Failed && v.Running(int(id)-1):
 			v.failed[node][id] = v.Now()
 		case was && e.Kind != members.Failed:
-			v.wronged = max(v.wronged, v.Now()-since)
+			v.falseFailure = max(v.falseFailure, v.Now()-since)
 			delete(v.failed[node], id)
 		}
 	}
 }
 
-// pass lets time pass, for the Reducers as well.
+// pass advances the simulation and all Reducers by d.
 func (v *views) pass(d time.Duration) {
 	for end := v.Now() + d; v.Now() < end; {
 		v.RunFor(10 * time.Millisecond)
@@ -96,7 +96,7 @@ func (v *views) pass(d time.Duration) {
 	}
 }
 
-// restart restarts a node. Nodes that report it as failed are wrong from now on.
+// restart restarts a node. From now on, any report that it has failed counts as a false failure.
 func (v *views) restart(node int) {
 	v.clear(node)
 	v.Restart(node)
@@ -109,8 +109,8 @@ func (v *views) restart(node int) {
 	}
 }
 
-// wrong describes a member that a running node sees wrongly, or returns "". Running nodes have to
-// be alive, others failed or unknown.
+// wrong describes an error in some running node's member list, or returns "" if all lists are correct.
+// Running nodes must be listed as alive, and stopped nodes as failed or not at all.
 func (v *views) wrong() string {
 	for i, r := range v.of {
 		if !v.Running(i) {
@@ -140,8 +140,8 @@ func (v *views) wrong() string {
 	return ""
 }
 
-// agree lets time pass until all running nodes see all members correctly. It fails the test after
-// limit.
+// agree runs the simulation until every running node's member list is correct, and returns how long
+// that took. It fails the test if that takes longer than limit.
 func (v *views) agree(limit time.Duration) time.Duration {
 	v.t.Helper()
 	start := v.Now()
@@ -154,17 +154,17 @@ func (v *views) agree(limit time.Duration) time.Duration {
 	return v.Now() - start
 }
 
-// TestCrashedAndRestartedMembersAreSeen crashes 40 of 200 nodes, and restarts 20 of them. All nodes
-// see the right states in the end. No live node is reported as failed for longer than it takes to
-// refute that.
+// TestCrashedAndRestartedMembersAreSeen crashes a fifth of the nodes and restarts half of those. All
+// member lists must converge, and no live node may be reported as failed for longer than a refutation
+// takes.
 func TestCrashedAndRestartedMembersAreSeen(t *testing.T) {
 	tests := []struct {
 		name    string
 		kill    func(*sim.Swarm, int)
-		restart time.Duration // time from crash to restart; zero: the same instant
-		limit   time.Duration // until all nodes agree
+		restart time.Duration // time from crash to restart; zero means immediately
+		limit   time.Duration // time allowed for all nodes to agree
 	}{
-		{name: "crash, restart at once", kill: (*sim.Swarm).Crash, limit: 8 * ping},
+		{name: "crash, restart immediately", kill: (*sim.Swarm).Crash, limit: 8 * ping},
 		{name: "crash, restart before they have failed", kill: (*sim.Swarm).Crash, restart: 2 * ping,
 			limit: 8 * ping},
 		{name: "crash, restart after they have failed", kill: (*sim.Swarm).Crash, restart: 10 * ping,
@@ -177,7 +177,9 @@ func TestCrashedAndRestartedMembersAreSeen(t *testing.T) {
 	for i, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			nodes := 200
-			if raceEnabled { // which makes one goroutine that simulates 200 nodes take half a minute
+			if testing.Short() {
+				nodes = 30
+			} else if raceEnabled { // 200 nodes take half a minute under the race detector
 				nodes = 50
 			}
 			v := simulate(t, sim.Options{Nodes: nodes, Seed: uint64(i) + 1})
@@ -196,8 +198,8 @@ func TestCrashedAndRestartedMembersAreSeen(t *testing.T) {
 			if text := v.wrong(); text != "" {
 				t.Error(text)
 			}
-			if limit := 3 * ping; v.wronged > limit {
-				t.Errorf("a live node was reported as failed for %v, want at most %v", v.wronged,
+			if limit := 3 * ping; v.falseFailure > limit {
+				t.Errorf("a live node was reported as failed for %v, want at most %v", v.falseFailure,
 					limit)
 			}
 			suspicions := v.suspicions()
@@ -206,22 +208,26 @@ func TestCrashedAndRestartedMembersAreSeen(t *testing.T) {
 					len(victims), limit)
 			}
 			t.Logf("all agree after %v; a live node reported failed for %v; %d suspicions; %v",
-				took, v.wronged, suspicions, v.events)
+				took, v.falseFailure, suspicions, v.events)
 		})
 	}
 }
 
-// TestAllFailuresAreFoundWhenMostCrash crashes 28 of 40 nodes at once. Some of them had links to
-// crashed nodes only, and are found nevertheless.
+// TestAllFailuresAreFoundWhenMostCrash crashes 28 of 40 nodes simultaneously. Even a node whose peers
+// all crashed with it must be detected as failed.
 func TestAllFailuresAreFoundWhenMostCrash(t *testing.T) {
-	for seed := range uint64(10) {
+	seeds := uint64(10)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		v := simulate(t, sim.Options{Nodes: 40, Seed: seed + 1})
 		for _, n := range rand.New(rand.NewPCG(seed, 0)).Perm(40)[:28] {
 			v.Crash(n)
 		}
 		v.agree(20 * ping)
-		if v.wronged != 0 {
-			t.Errorf("seed %d: a live node was reported failed for %v", seed, v.wronged)
+		if v.falseFailure != 0 {
+			t.Errorf("seed %d: a live node was reported failed for %v", seed, v.falseFailure)
 		}
 	}
 }
@@ -236,8 +242,8 @@ func (v *views) suspicions() (n int) {
 	return n
 }
 
-// TestMembersRecoverAfterPartition: the two sides of a partition report each other as failed. Once
-// they are linked again, all members recover. A node that was alone does not harm the others.
+// TestMembersRecoverAfterPartition checks that the two sides of a partition report each other as failed,
+// and that all members recover when it heals, even if one side was a single node.
 func TestMembersRecoverAfterPartition(t *testing.T) {
 	tests := []struct {
 		name string
@@ -270,11 +276,11 @@ func TestMembersRecoverAfterPartition(t *testing.T) {
 	}
 }
 
-// TestMembersCostNothingWithoutFailures: while no node fails, no node is suspected, and there is no
-// traffic for members.
+// TestMembersCostNothingWithoutFailures checks that a healthy cluster has no suspicions and no
+// membership traffic.
 func TestMembersCostNothingWithoutFailures(t *testing.T) {
 	v := simulate(t, sim.Options{Nodes: 50, Seed: 1})
-	v.pass(2 * time.Minute) // in which nodes end surplus links, and others dial new ones
+	v.pass(2 * time.Minute) // let the nodes finish rebalancing their links
 	before, written := v.Stats(), len(v.Updates())
 	v.pass(time.Minute)
 	if n := v.suspicions(); n != 0 || len(v.events) != 0 {

@@ -19,15 +19,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// cluster is a set of nodes in a bubble. It records the events of a View of the first node.
+// A cluster is a set of nodes in a synctest bubble. It records the events of the first node's View.
 type cluster struct {
 	t     *testing.T
 	net   *gossiptest.Network
 	nodes []*gossiptest.Node
 	views []*members.View
 
-	mu   sync.Mutex // guards told
-	told []string
+	mu       sync.Mutex // guards recorded
+	recorded []string
 }
 
 // run runs f with n linked nodes in a bubble.
@@ -42,7 +42,7 @@ func run(t *testing.T, n int, f func(*testing.T, *cluster)) {
 		go func() {
 			for e := range c.views[0].Watch(t.Context()) {
 				c.mu.Lock()
-				c.told = append(c.told, e.String())
+				c.recorded = append(c.recorded, e.String())
 				c.mu.Unlock()
 			}
 		}()
@@ -75,7 +75,7 @@ func (c *cluster) start(configure func(*gossip.Config)) *gossiptest.Node {
 	return n
 }
 
-// pass lets d pass in the bubble, and waits until all goroutines are blocked.
+// pass advances the bubble's time by d and waits until all goroutines are blocked.
 func pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
@@ -85,12 +85,12 @@ func pass(d time.Duration) {
 func (c *cluster) events() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer func() { c.told = nil }()
-	return strings.Join(c.told, ", ")
+	defer func() { c.recorded = nil }()
+	return strings.Join(c.recorded, ", ")
 }
 
-// want fails the test unless these are the events since the last call, and the given nodes see node
-// id in that state.
+// want checks the events recorded since the last call, and that each of the given nodes sees member id in the given
+// state.
 func (c *cluster) want(events string, id gossip.NodeID, state members.State, nodes ...int) {
 	c.t.Helper()
 	if got := c.events(); got != events {
@@ -147,9 +147,9 @@ func TestNewNodeSeesEarlierFailure(t *testing.T) {
 	})
 }
 
-// TestNobodyFailsOncePartitionHeals makes two halves suspect each other. After they have met, no
-// member fails that has not yet had time to refute.
-func TestNobodyFailsOncePartitionHeals(t *testing.T) {
+// TestNoFailuresAfterPartitionHeals makes two halves of a cluster suspect each other. After the partition heals, no
+// member may be reported as failed before it has had time to refute the suspicion.
+func TestNoFailuresAfterPartitionHeals(t *testing.T) {
 	run(t, 6, func(t *testing.T, c *cluster) {
 		one, two := []transport.Addr{}, []transport.Addr{}
 		for i, n := range c.nodes {
@@ -171,8 +171,8 @@ func TestNobodyFailsOncePartitionHeals(t *testing.T) {
 				}
 			}
 		}
-		if told := c.events(); strings.Contains(told, "failed") {
-			t.Errorf("events %q, want nobody to fail once the halves have met", told)
+		if recorded := c.events(); strings.Contains(recorded, "failed") {
+			t.Errorf("events %q, want no failures after the partition heals", recorded)
 		}
 	})
 }
@@ -261,7 +261,7 @@ func TestForget(t *testing.T) {
 	})
 }
 
-// TestForgetLiveMember forgets a live member, and one that is cut off and comes back later.
+// TestForgetLiveMember calls Forget on a live member, and on a partitioned member that later reconnects.
 func TestForgetLiveMember(t *testing.T) {
 	run(t, 4, func(t *testing.T, c *cluster) {
 		if err := c.views[0].Forget(3); err != nil {
@@ -279,9 +279,9 @@ func TestForgetLiveMember(t *testing.T) {
 		c.want("node 3 suspected, node 3 failed, node 3 forgotten", 3, members.StateAlive, 2)
 		c.net.Heal()
 		pass(time.Minute)
-		// besides members that it has suspected meanwhile
-		if told := c.events(); !strings.Contains(told, "node 3 joined") {
-			t.Errorf("events %q, want node 3 to join", told)
+		// There may also be events for members that node 3 suspected during the partition.
+		if recorded := c.events(); !strings.Contains(recorded, "node 3 joined") {
+			t.Errorf("events %q, want node 3 to join", recorded)
 		}
 		c.want("", 3, members.StateAlive, 0, 1, 2, 3)
 	})
@@ -307,17 +307,17 @@ func TestAddressChange(t *testing.T) {
 	})
 }
 
-// TestFalseSuspicionIsRefuted separates two nodes that all others can reach. One suspects the
-// other, which refutes that.
+// TestFalseSuspicionIsRefuted blocks traffic between two nodes that all others can still reach. Any suspicion that
+// results must be refuted.
 func TestFalseSuspicionIsRefuted(t *testing.T) {
 	run(t, 4, func(t *testing.T, c *cluster) {
 		c.net.OneWay(c.nodes[1].Addr, c.nodes[2].Addr)
 		c.net.OneWay(c.nodes[2].Addr, c.nodes[1].Addr)
 		pass(20 * time.Second)
-		told := c.events()
-		suspected, recovered := strings.Count(told, " suspected"), strings.Count(told, " recovered")
-		if suspected == 0 || suspected != recovered || strings.Contains(told, "failed") {
-			t.Errorf("events %q, want nodes 2 or 3 or both to be suspected and to recover", told)
+		recorded := c.events()
+		suspected, recovered := strings.Count(recorded, " suspected"), strings.Count(recorded, " recovered")
+		if suspected == 0 || suspected != recovered || strings.Contains(recorded, "failed") {
+			t.Errorf("events %q, want nodes 2 or 3 or both to be suspected and to recover", recorded)
 		}
 		for id := gossip.NodeID(1); id <= 4; id++ {
 			c.want("", id, members.StateAlive, 0, 1, 2, 3)
@@ -342,7 +342,7 @@ func TestMembers(t *testing.T) {
 	})
 }
 
-// TestViewKeepsMembersAfterRun: when Run has ended, the states of members no longer change.
+// TestViewKeepsMembersAfterRun checks that member states stop changing once Run has returned.
 func TestViewKeepsMembersAfterRun(t *testing.T) {
 	run(t, 3, func(t *testing.T, c *cluster) {
 		v, err := members.New(c.nodes[0].Gossip, nil)

@@ -32,7 +32,7 @@ func TestWatchBeginsWithListedMembers(t *testing.T) {
 	})
 }
 
-// TestWatchMergesEventsForSlowConsumer leaves a consumer behind, which delays nobody.
+// TestWatchMergesEventsForSlowConsumer checks that changes are coalesced for a consumer that falls behind.
 func TestWatchMergesEventsForSlowConsumer(t *testing.T) {
 	run(t, 3, func(t *testing.T, c *cluster) {
 		events := c.views[0].Watch(t.Context())
@@ -51,7 +51,7 @@ func TestWatchMergesEventsForSlowConsumer(t *testing.T) {
 				break
 			}
 		}
-		// The watch never yielded node 2, which is gone.
+		// Node 2 is already gone, and the watch never yielded it.
 		want := []string{"node 1 joined", "node 3 joined", "node 3 failed"}
 		if !slices.Equal(got, want) {
 			t.Errorf("events %q, want %q", got, want)
@@ -62,7 +62,7 @@ func TestWatchMergesEventsForSlowConsumer(t *testing.T) {
 	})
 }
 
-// TestListIncludesEvent compares each event with the list at the time at which the loop gets it.
+// TestListIncludesEvent checks that the member list already reflects each event when the consumer receives it.
 func TestListIncludesEvent(t *testing.T) {
 	run(t, 4, func(t *testing.T, c *cluster) {
 		var seen []string
@@ -93,8 +93,8 @@ func TestListIncludesEvent(t *testing.T) {
 	})
 }
 
-// TestWatchEnds ends a watch by its context and by the stop of the node. In the latter case, the
-// watch yields its last event first.
+// TestWatchEnds stops one watch by canceling its context and another by stopping the node. The second watch must
+// first deliver its remaining events.
 func TestWatchEnds(t *testing.T) {
 	run(t, 2, func(t *testing.T, c *cluster) {
 		before := members.Watches(c.views[0])
@@ -105,7 +105,7 @@ func TestWatchEnds(t *testing.T) {
 			}
 			ended <- "cancelled"
 		}()
-		c.views[0].Watch(ctx) // and never iterate
+		c.views[0].Watch(ctx) // never iterated
 		for range c.views[0].Watch(t.Context()) {
 			break
 		}
