@@ -17,9 +17,11 @@ import (
 
 type action = chromedp.Action[chromedp.Void]
 
-// see waits until a JavaScript expression is true in the page.
+// see waits up to a minute for a JavaScript expression to become true in the page.
 func see(expression string) action { return within(time.Minute, expression) }
 
+// within waits up to limit for a JavaScript expression to become true in the page. The expression may call
+// says(text) to search the page's text, and count(selector) to count elements.
 func within(limit time.Duration, expression string) action {
 	const look = `new Promise(done => {
 		const says = text => document.body.innerText.includes(text), count = selector => document.querySelectorAll(selector).length
@@ -35,7 +37,7 @@ func within(limit time.Duration, expression string) action {
 			Time float64
 		}](fmt.Sprintf(look, expression, limit.Milliseconds()), chromedp.EvalAwaitPromise)(ctx, t)
 		if err == nil && !r.Seen {
-			err = fmt.Errorf("not within %v: %s", limit, expression)
+			err = fmt.Errorf("timed out after %v waiting for %s", limit, expression)
 		}
 		fmt.Printf("%6.2f s  %s\n", r.Time/1000, strings.Join(strings.Fields(expression), " "))
 		return err
@@ -46,28 +48,28 @@ func click(selector string) action { return chromedp.Click(chromedp.CSS(selector
 
 func fill(selector, text string) action { return chromedp.SendKeys(chromedp.CSS(selector), text) }
 
-// write has another node write an info, without the browser.
+// write writes an entry by posting directly to the page at link, bypassing the browser.
 func write(link, key, value string) action {
 	return chromedp.Func(func(context.Context, *chromedp.Target) error {
-		answer, err := http.PostForm(link, url.Values{"key": {key}, "value": {value}, "ttl": {"1h"}})
+		resp, err := http.PostForm(link, url.Values{"key": {key}, "value": {value}, "ttl": {"1h"}})
 		if err != nil {
 			return err
 		}
-		defer answer.Body.Close()
-		if answer.StatusCode != http.StatusOK {
-			return fmt.Errorf("write %q at %s: %s", key, link, answer.Status)
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("write %q at %s: %s", key, link, resp.Status)
 		}
 		return nil
 	})
 }
 
-// unfold opens all parts of the page that are folded away.
+// unfold expands all collapsed sections of the page.
 func unfold() action {
 	return chromedp.Evaluate[chromedp.Void](`document.querySelectorAll('details').forEach(d => { d.open = true })`)
 }
 
-// quick checks how long the browser takes to show news, and for the layout after it: the shortest of some
-// tries, since other programs run, too.
+// quick checks that the browser applies and lays out a refresh within 100 ms. It uses the fastest of ten runs,
+// because other processes compete for the CPU.
 func quick() action {
 	const update = `(async () => {
 		const times = []
@@ -82,15 +84,16 @@ func quick() action {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		ms, err := chromedp.Evaluate[float64](update, chromedp.EvalAwaitPromise)(ctx, t)
 		if err == nil && ms > 100 {
-			err = fmt.Errorf("the browser takes %.0f ms to show news, want at most 100", ms)
+			err = fmt.Errorf("the browser takes %.0f ms to apply a refresh, want at most 100", ms)
 		}
-		fmt.Printf("%6.3f s  the browser shows news\n", ms/1000)
+		fmt.Printf("%6.3f s  the browser applies a refresh\n", ms/1000)
 		return err
 	})
 }
 
-// shoot takes screenshots of the whole page, on a phone and a desktop, dark and light. The page must not be
-// wider than the screen, and axe-core, the script axe, must find nothing. axe may be "".
+// shoot takes full-page screenshots at phone and desktop widths, in dark and light mode. It fails if the page is
+// wider than the screen or has an accessibility violation. The argument axe is the source of axe-core; if it is
+// empty, the accessibility check is skipped.
 func shoot(name, axe string) action {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		for _, width := range []int64{390, 1280} {
@@ -100,7 +103,7 @@ func shoot(name, axe string) action {
 					return err
 				}
 				if axe != "" {
-					if _, err := judge(axe)(ctx, t); err != nil {
+					if _, err := audit(axe)(ctx, t); err != nil {
 						return fmt.Errorf("%s, %s, %d pixels wide: %w", name, scheme, width, err)
 					}
 				}
@@ -117,8 +120,8 @@ func shoot(name, axe string) action {
 	})
 }
 
-// photo writes a picture of the page to a file, from the top to the end of an element. The screen is as high
-// as that.
+// photo saves a screenshot of the page, from its top to the bottom of the element that the selector last matches.
+// It resizes the viewport to that height.
 func photo(file string, width int64, scheme, last string) action {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		if _, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{
@@ -136,7 +139,7 @@ func photo(file string, width int64, scheme, last string) action {
 		if _, err := chromedp.EmulateViewport(width, height)(ctx, t); err != nil {
 			return err
 		}
-		// Colours change slowly.
+		// Finish any color transitions before taking the screenshot.
 		if _, err := chromedp.Evaluate[chromedp.Void](`document.getAnimations().forEach(a => a.finish())`)(ctx, t); err != nil {
 			return err
 		}

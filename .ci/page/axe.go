@@ -18,13 +18,13 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// The version of axe-core that judges whether everybody can use the page, and the SHA-512 of its package.
+// The version of the accessibility checker axe-core, and the SHA-512 checksum of its npm package.
 const (
 	axeVersion = "4.14.1"
 	axeSum     = "FHfa+lmNjQZfJz1q8wKqIDwC6DExcHt/pkjNQb09a3NPjCKg2rhu5qb2S4r76ASyFNNtuFooJpZe37OgudVGtQ=="
 )
 
-// fetchAxe returns the script of axe-core. npm fetches it into dir.
+// fetchAxe downloads axe-core into dir with npm, verifies its checksum, and returns the script.
 func fetchAxe(ctx context.Context, dir string) (string, error) {
 	npm := exec.CommandContext(ctx, "npm", "pack", "--silent", "--pack-destination", dir, "axe-core@"+axeVersion)
 	npm.Stderr = os.Stderr
@@ -36,7 +36,7 @@ func fetchAxe(ctx context.Context, dir string) (string, error) {
 		return "", err
 	}
 	if sum := sha512.Sum512(text); base64.StdEncoding.EncodeToString(sum[:]) != axeSum {
-		return "", errors.New("the package of axe-core is another one than the checksum says")
+		return "", errors.New("the axe-core package does not match its checksum")
 	}
 	z, err := gzip.NewReader(bytes.NewReader(text))
 	if err != nil {
@@ -54,9 +54,9 @@ func fetchAxe(ctx context.Context, dir string) (string, error) {
 	}
 }
 
-// judge has axe-core look at the page as it is. Meanwhile, the page takes this machine for slow, and would
-// rarely ask for news, so judge asks.
-func judge(script string) action {
+// audit runs axe-core on the current page and fails on any violation. While axe-core runs, the page measures slow
+// responses and lengthens its refresh interval, so audit forces a refresh afterward.
+func audit(script string) action {
 	const run = `(async () => {
 		const found = (await axe.run({resultTypes: ['violations']})).violations
 		visit()
@@ -68,7 +68,7 @@ func judge(script string) action {
 		}
 		found, err := chromedp.Evaluate[[]string](run, chromedp.EvalAwaitPromise)(ctx, t)
 		if err == nil && len(found) > 0 {
-			err = errors.New("axe-core finds:\n" + strings.Join(found, "\n"))
+			err = errors.New("axe-core found violations:\n" + strings.Join(found, "\n"))
 		}
 		return err
 	})

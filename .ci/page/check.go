@@ -19,22 +19,23 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// check uses the page at link, which is that of node 1 of n, all of which run in cluster. It ends them.
-// picture is the file for that of README.md, axe the script of axe-core.
+// check exercises the page at link, which belongs to the first of the n nodes in the process cluster. It kills that
+// process at the end. It saves the README's screenshot to the file named picture. The argument axe is the source of
+// axe-core.
 func check(ctx context.Context, link string, cluster *exec.Cmd, n int, picture, axe string) error {
-	var t trouble
+	var t browserErrors
 	if err := t.listen(ctx, link); err != nil {
 		return err
 	}
-	whole := fmt.Sprintf(`says('The network is whole') && count('.dot') == %[1]d && count('.dot.alive') == %[1]d &&
-		count('#network tr.alive') == %[1]d && !says('parts.')`, n)
+	healthy := fmt.Sprintf(`says('The cluster is connected') && count('.dot') == %[1]d && count('.dot.alive') == %[1]d &&
+		count('#network tr.alive') == %[1]d && !says('partitions.')`, n)
 	const hostile = `<img src=x onerror=alert(1)>`
 	last := strings.TrimSuffix(link, "1/") + fmt.Sprint(n, "/")
 
 	steps := []action{
 		chromedp.Navigate(link),
-		see(whole),
-		shoot("whole", axe),
+		see(healthy),
+		shoot("healthy", axe),
 		quick(),
 
 		write(last, hostile, "<script>alert(2)</script>"),
@@ -45,7 +46,7 @@ func check(ctx context.Context, link string, cluster *exec.Cmd, n int, picture, 
 		fill("#write textarea", "Maintenance at noon"),
 		click("#write button"),
 		see(fmt.Sprintf(`says('all %d nodes have it')`, n)),
-		shoot("way", axe),
+		shoot("route", axe),
 		photo(picture, 1200, "light", "#network"),
 		unfold(),
 		shoot("unfolded", axe),
@@ -55,34 +56,34 @@ func check(ctx context.Context, link string, cluster *exec.Cmd, n int, picture, 
 	}
 	faults := []action{
 		click("#act button:nth-child(1)"),
-		see(`says('The network is in 2 parts.')`),
-		see(`says('do not answer') && count('.dot.failed') > 0 && count('.dot.failed') == count('#network tr.failed')`),
-		shoot("cut", axe),
+		see(`says('The cluster is split into 2 partitions.')`),
+		see(`says('are not responding') && count('.dot.failed') > 0 && count('.dot.failed') == count('#network tr.failed')`),
+		shoot("partitioned", axe),
 		click("#act button:nth-child(2)"),
-		see(whole),
+		see(healthy),
 
 		click("button[value='3 Kill']"),
 		within(10*time.Second, `count('#dot-3:not(.alive)') && count('#member-3:not(.alive)')`),
-		see(`says('1 member does not answer: node 3.') && document.activeElement.value == '3 Kill'`),
+		see(`says('1 member is not responding: node 3.') && document.activeElement.value == '3 Kill'`),
 		shoot("killed", axe),
 		click("button[value='3 Restart']"),
-		see(whole),
+		see(healthy),
 	}
-	if n <= 20 { // more in one process take long to find each other again
+	if n <= 20 { // larger clusters in one process are too slow to reconnect
 		steps = append(steps, faults...)
 	}
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		return errors.Join(err, t.err(), chromedp.Do(ctx, shoot("trouble", "")))
+		return errors.Join(err, t.err(), chromedp.Do(ctx, shoot("failure", "")))
 	}
 	if err := t.err(); err != nil {
 		return err
 	}
-	const silent = `says('This node has not answered since')`
+	const silent = `says('This node has not responded since')`
 	for _, step := range []struct {
 		signal os.Signal
 		want   action
 	}{
-		{syscall.SIGSTOP, within(25*time.Second, silent)}, // a program that hangs
+		{syscall.SIGSTOP, within(25*time.Second, silent)}, // simulates a hung process
 		{syscall.SIGCONT, see(`!` + silent)},
 	} {
 		if err := cluster.Process.Signal(step.signal); err != nil {
@@ -92,18 +93,19 @@ func check(ctx context.Context, link string, cluster *exec.Cmd, n int, picture, 
 			return err
 		}
 	}
-	end(cluster)
+	kill(cluster)
 	return chromedp.Do(ctx, see(silent), shoot("gone", axe))
 }
 
-// trouble has a line for each message in the console, and for each request to another host.
-type trouble struct {
+// browserErrors collects everything that the page must not cause: console messages, exceptions, dialogs, and
+// requests to other hosts.
+type browserErrors struct {
 	mu    sync.Mutex // guards lines
 	lines []string
 }
 
-// listen looks for trouble in a browser that shows the page at link.
-func (t *trouble) listen(ctx context.Context, link string) error {
+// listen starts collecting errors from the browser that shows the page at link.
+func (t *browserErrors) listen(ctx context.Context, link string) error {
 	home, err := url.Parse(link)
 	if err != nil {
 		return err
@@ -116,7 +118,7 @@ func (t *trouble) listen(ctx context.Context, link string) error {
 		case *runtime.EventExceptionThrown:
 			line = (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error()
 		case *runtime.EventConsoleAPICalled:
-			line = fmt.Sprintf("console.%s is called", e.Type)
+			line = fmt.Sprintf("call to console.%s", e.Type)
 		case *page.EventJavascriptDialogOpening:
 			line = "a dialog: " + e.Message
 		case *network.EventRequestWillBeSent:
@@ -132,7 +134,7 @@ func (t *trouble) listen(ctx context.Context, link string) error {
 	})
 }
 
-func (t *trouble) err() error {
+func (t *browserErrors) err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.lines == nil {

@@ -1,11 +1,11 @@
-// Command page checks the page of package inspect in Chromium, as a person would use it: it runs
-// examples/cluster, opens the link that this prints, kills a node there, cuts the network in two and writes
-// infos. It fails if the page does not show what happens, has an error in the console, or asks another host,
-// and if axe-core, which npm fetches, finds a part that some people cannot use. Then it uses the page of a
-// gossipd at an address of the network and behind a proxy. Screenshots go to .ci/out/page.
+// Command page tests the live page of package inspect in Chromium. It runs examples/cluster, opens the URL that the
+// example prints, and then writes entries, partitions the cluster and kills a node. It fails if the page does not
+// reflect those events, logs an error to the console, contacts another host, or has an accessibility violation
+// according to axe-core, which it downloads with npm. Finally, it tests gossipd's page at a non-loopback address
+// and behind a reverse proxy. Screenshots are saved in .ci/out/page.
 //
 //	go -C .ci/page run .
-//	go -C .ci/page run . -picture ../../docs/page.png	takes the picture of README.md anew, too
+//	go -C .ci/page run . -picture ../../docs/page.png	# also updates the README's screenshot
 package main
 
 import (
@@ -26,14 +26,14 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// root is the folder of the repository, from here.
+// root is the repository's root directory, relative to this one.
 const root = "../.."
 
 const shots = root + "/.ci/out/page"
 
 func main() {
-	nodes := flag.Int("nodes", 7, "how many nodes to run: 4 or more")
-	picture := flag.String("picture", shots+"/picture.png", "where to write the picture for README.md")
+	nodes := flag.Int("nodes", 7, "number of nodes to run, at least 4")
+	picture := flag.String("picture", shots+"/picture.png", "output file for the README's screenshot")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer cancel()
@@ -51,7 +51,7 @@ func run(ctx context.Context, nodes int, picture string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	for _, example := range []string{"cluster", "gossipd"} { // which are in two modules
+	for _, example := range []string{"cluster", "gossipd"} { // built separately, because they are in different modules
 		build := exec.CommandContext(ctx, "go", "-C", filepath.Join(root, "examples", example), "build", "-o", dir, ".")
 		build.Stderr = os.Stderr
 		if err := build.Run(); err != nil {
@@ -68,16 +68,16 @@ func run(ctx context.Context, nodes int, picture string) error {
 	if err != nil {
 		return err
 	}
-	defer end(cluster)
+	defer kill(cluster)
 	ctx, closeBrowser := openBrowser(ctx)
 	defer closeBrowser()
 	if err := check(ctx, link, cluster, nodes, picture, axe); err != nil {
 		return err
 	}
-	return checkElsewhere(ctx, dir, axe)
+	return checkRemote(ctx, dir, axe)
 }
 
-// start runs examples/cluster, and returns the link that it prints.
+// start runs examples/cluster and returns the URL that it prints.
 func start(ctx context.Context, program string, nodes int) (link string, cluster *exec.Cmd, err error) {
 	cmd := exec.CommandContext(ctx, program, "-nodes", strconv.Itoa(nodes))
 	cmd.Stderr = os.Stderr
@@ -93,18 +93,18 @@ func start(ctx context.Context, program string, nodes int) (link string, cluster
 			return link, cmd, nil
 		}
 	}
-	end(cmd)
-	return "", nil, errors.New("examples/cluster has ended without a link to its page")
+	kill(cmd)
+	return "", nil, errors.New("examples/cluster exited without printing the URL of its page")
 }
 
-// end kills a program and waits for it.
-func end(cmd *exec.Cmd) {
+// kill kills a process and waits for it to exit.
+func kill(cmd *exec.Cmd) {
 	cmd.Process.Kill()
 	cmd.Wait()
 }
 
-// openBrowser returns a context for chromedp. Chromium starts with the first action, and can reach this
-// machine only, which has other names and an address of the network, too.
+// openBrowser returns a chromedp context. Chromium starts with the first action. Its resolver maps the test's host
+// names and non-loopback address to 127.0.0.1, and resolves nothing else.
 func openBrowser(ctx context.Context) (context.Context, context.CancelFunc) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath("chromium"),
@@ -114,7 +114,7 @@ func openBrowser(ctx context.Context) (context.Context, context.CancelFunc) {
 		chromedp.Flag("host-resolver-rules", "MAP "+address+" 127.0.0.1, MAP *.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 	)
 	if os.Geteuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // Chromium has none for root
+		options = append(options, chromedp.NoSandbox) // Chromium's sandbox does not work as root
 	}
 	ctx, cancel := chromedp.NewExecAllocator(ctx, options...)
 	ctx, cancelTab := chromedp.NewContext(ctx)

@@ -20,17 +20,18 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// The hosts at which the browser has the page of a gossipd. All lead here. To a browser they are no addresses
-// of this machine, so over plain HTTP it says less of where a form comes from.
+// The hosts at which the browser reaches gossipd's page. All of them map to the loopback interface, but the browser
+// does not know that. Over plain HTTP it therefore omits the Sec-Fetch-Site header, as it would for a remote
+// server.
 const (
-	address   = "192.0.2.7"        // gossipd gets requests as they are
-	trusted   = "ops.example"      // a proxy replaces the Host; gossipd has been told
-	untrusted = "new-name.example" // likewise, and gossipd knows nothing of it
+	address   = "192.0.2.7"        // requests reach gossipd with their original Host header
+	trusted   = "ops.example"      // a proxy rewrites the Host header, and gossipd trusts this origin
+	untrusted = "new-name.example" // a proxy rewrites the Host header, and gossipd does not trust this origin
 )
 
-// checkElsewhere uses the page of the gossipd in dir over plain HTTP at an address of the network and behind a proxy,
-// with and without JavaScript.
-func checkElsewhere(ctx context.Context, dir, axe string) error {
+// checkRemote runs the gossipd binary in dir and uses its page over plain HTTP, both at a non-loopback address and
+// behind a reverse proxy, with and without JavaScript.
+func checkRemote(ctx context.Context, dir, axe string) error {
 	socket := filepath.Join(dir, "api.sock")
 	api := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
@@ -65,11 +66,11 @@ func checkElsewhere(ctx context.Context, dir, axe string) error {
 	if err := poll(ctx, api, "http://127.0.0.1/v1/status"); err != nil {
 		return err
 	}
-	shown := chromedp.WaitVisible(chromedp.CSS("#info")) // otherwise, the next page may interrupt this one
+	shown := chromedp.WaitVisible(chromedp.CSS("#info")) // wait for the result, or the next navigation may interrupt the write
 	for _, scripts := range []bool{true, false} {
 		for _, host := range []string{address, trusted} {
 			key := fmt.Sprintf("%s:%v", host, scripts)
-			page := strings.Replace(site(host), "://", "://ops:secret@", 1) // as for a proxy that asks for a password
+			page := strings.Replace(site(host), "://", "://ops:secret@", 1) // as if the proxy required a password
 			if err := chromedp.Do(ctx, allowScripts(scripts), chromedp.Navigate(page), fillIn(key), shown, stored(key)); err != nil {
 				return fmt.Errorf("write at %s, scripts %v: %w", site(host), scripts, err)
 			}
@@ -79,10 +80,10 @@ func checkElsewhere(ctx context.Context, dir, axe string) error {
 		return err
 	}
 	return chromedp.Do(ctx, chromedp.Navigate(site(untrusted)), fillIn("refused"),
-		within(5*time.Second, `says('add the first to the trusted origins')`))
+		within(5*time.Second, `says('add it to the trusted origins')`))
 }
 
-// fillIn writes an info by the form of the page.
+// fillIn writes an entry through the page's form.
 func fillIn(key string) action {
 	return chromedp.Func(func(ctx context.Context, _ *chromedp.Target) error {
 		return chromedp.Do(ctx, click("#write summary"), fill("#write input[name=key]", key), fill("#write textarea", "on"), click("#write button"))
@@ -96,7 +97,7 @@ func allowScripts(allow bool) action {
 	})
 }
 
-// poll asks until the answer is 200.
+// poll requests address until the response has status 200, for up to 20 seconds.
 func poll(ctx context.Context, api http.RoundTripper, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -106,14 +107,14 @@ func poll(ctx context.Context, api http.RoundTripper, address string) error {
 			return err
 		}
 		status := ""
-		answer, err := api.RoundTrip(r)
+		resp, err := api.RoundTrip(r)
 		if err == nil {
-			text, _ := io.ReadAll(answer.Body)
-			answer.Body.Close()
-			if answer.StatusCode == http.StatusOK {
+			text, _ := io.ReadAll(resp.Body)
+			resp.Body.Close()
+			if resp.StatusCode == http.StatusOK {
 				return nil
 			}
-			status = answer.Status + ": " + string(text)
+			status = resp.Status + ": " + string(text)
 		}
 		select {
 		case <-ctx.Done():
