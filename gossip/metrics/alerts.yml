@@ -1,6 +1,6 @@
-# Alerting rules for Prometheus, for nodes that show the metrics of this package. Name this file
-# under rule_files, and change what does not suit your network. docs/guide/metrics.md explains the
-# metrics, and alerts_test.yml has an example of each alert. The rules expect one network a job.
+# Prometheus alerting rules for the metrics that this package exports. List this file under
+# rule_files, and adjust the thresholds to suit your cluster. The rules assume one cluster per job.
+# docs/guide/metrics.md explains the metrics, and alerts_test.yml has an example of each alert.
 groups:
   - name: grapevine
     rules:
@@ -10,22 +10,22 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} is cut off from its network"
+          summary: "{{ $labels.instance }} is partitioned from its cluster"
           description: >-
-            If the log of the node says "no link to any peer", it has the reason for each address:
-            correct the network, the certificates or the resolvers that it names. Otherwise the nodes
-            with KeepSentinel are down or cut off: restart them, or restore the connection to them.
+            If the node logs "no link to any peer", that message gives the cause for each address: fix the
+            network, certificates or resolvers accordingly. Otherwise, the nodes with KeepSentinel are down
+            or unreachable: restart them, or restore connectivity to them.
 
       - alert: GrapevineDown
-        expr: up == 0 and on (job) last_over_time(grapevine_ready[1d]) # all nodes may be down
+        expr: up == 0 and on (job) last_over_time(grapevine_ready[1d]) # look back a day, because all nodes may be down
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not answer"
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is not responding to scrapes"
           description: >-
-            Start the node, or mend its machine, its network or the address of its metrics. If it is gone for
-            good, remove it from the targets of Prometheus.
+            Check that the node is running, and that its machine and metrics address are reachable. If the
+            node has been retired, remove it from the Prometheus targets.
 
       - alert: GrapevineNotReady
         expr: grapevine_ready == 0 and grapevine_partitioned == 0
@@ -33,11 +33,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has no running node"
+          summary: "{{ $labels.instance }} is not ready"
           description: >-
-            The node has stopped, has left, or cannot write to its Store. If that was not on purpose,
-            look for "node stops" and "store failed" in its log. Correct the cause, and restart the
-            process if the node has stopped.
+            The node has stopped, has left the cluster, or cannot write to its Store. If this is unexpected,
+            search its log for "node stops" and "store failed". Fix the cause, and restart the process if
+            the node has stopped.
 
       - alert: GrapevineNotCaughtUp
         expr: grapevine_caught_up == 0 and grapevine_ready == 1
@@ -45,13 +45,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not have all infos of its network"
+          summary: "{{ $labels.instance }} has not caught up with its cluster"
           description: >-
-            Pause a rolling restart. Then check whether the limits of the node let it hold as much as
-            its peers do, and whether its links last.
+            Pause any rolling restart. Then check that the node's limits are as high as those of its peers,
+            and that its links are stable.
 
       - alert: GrapevineMembersDiffer
-        expr: >- # a node always sees fewer members than another; or half of all, as in two equal parts
+        expr: >- # one node consistently sees fewer members than another, or at most half of them (an even split)
           min by (job) (max_over_time(grapevine_members{state="alive"}[5m]) and ignoring (state) grapevine_ready == 1)
           < max by (job) (min_over_time(grapevine_members{state="alive"}[5m]) and ignoring (state) grapevine_ready == 1)
           or 2 * min by (job) (grapevine_members{state="alive"} and ignoring (state) grapevine_ready == 1)
@@ -60,20 +60,20 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "the nodes of {{ $labels.job }} do not see the same members"
+          summary: "the nodes of {{ $labels.job }} disagree about cluster membership"
           description: >-
-            The network is probably in parts. Compare grapevine_members of all nodes to find the
-            parts, and restore the connection between them.
+            The cluster is probably partitioned. Compare grapevine_members across nodes to identify the
+            partitions, and restore connectivity between them.
 
       - alert: GrapevineMemberFailed
         expr: max by (job) (grapevine_member_failed_seconds and grapevine_ready == 1) > 600
         labels:
           severity: warning
         annotations:
-          summary: "a member of {{ $labels.job }} has failed {{ $value | humanizeDuration }} ago"
+          summary: "a member of {{ $labels.job }} failed {{ $value | humanizeDuration }} ago"
           description: >-
-            Restart the nodes that the log names in "member failed". If one will not come back, write
-            "gossipd forget NODE", or call Forget of package members, on any node.
+            Restart the nodes named in "member failed" log messages. If a node will not return, run
+            "gossipd forget NODE" or call members.View.Forget on any node.
 
       - alert: GrapevinePeersRefused
         expr: >-
@@ -83,33 +83,33 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "links of {{ $labels.instance }} are refused: {{ $labels.reason }}"
+          summary: "links to or from {{ $labels.instance }} are being refused: {{ $labels.reason }}"
           description: >-
-            Look for "link refused" in the log of the node, which names the peer. Correct the cluster
-            ID, the version, the certificate, the node ID or the limits of one of the two.
+            Search the node's log for "link refused" to identify the peer. Then fix the cluster ID, version,
+            certificate, node ID or limits of the node or the peer.
 
       - alert: GrapevineInfosRefused
         expr: increase(grapevine_infos_refused_total[10m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has refused infos"
+          summary: "{{ $labels.instance }} has rejected entries"
           description: >-
-            Look for "info refused" in the log of the node, which has the key and the reason. Correct
-            the program that writes it, or raise the limit that the log names on all nodes.
+            Search the node's log for "info refused" to find the key and the reason. Fix the application
+            that writes the key or, if a limit was exceeded, raise that limit on all nodes.
 
       - alert: GrapevineLimitReached
-        expr: >- # the second part also holds where the node was full before the first scrape
+        expr: >- # the second condition catches a node that was already full at the first scrape
           increase(grapevine_limit_hits_total[10m]) > 0
           or grapevine_infos >= floor(1.25 * grapevine_infos_limit)
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has no room for the infos of its peers"
+          summary: "{{ $labels.instance }} is full and is rejecting entries from its peers"
           description: >-
             Raise Limits.Infos or Limits.Origins on all nodes (for gossipd, --max-keys raises both), or
-            have programs write fewer keys. Until then this node lacks what it refuses: "info refused"
-            in its log has the keys.
+            write fewer keys. Until then, the node's replica is incomplete. Search its log for
+            "info refused" to find the missing keys.
 
       - alert: GrapevineNearlyFull
         expr: grapevine_infos > 0.8 * grapevine_infos_limit
@@ -117,13 +117,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} holds four fifths of the infos that it may"
+          summary: "{{ $labels.instance }} is above 80% of its entry limit"
           description: >-
-            Look for "Limits.Infos is nearly reached" in the log of the node: it names who writes the
-            most. Raise the limit on all nodes, or have programs write fewer keys.
+            Search the node's log for "Limits.Infos is nearly reached" to see which node writes the most.
+            Raise the limit on all nodes, or write fewer keys.
 
       - alert: GrapevineTombstonesEvicted
-        expr: >- # increase alone misses what a node counts between its start and the first scrape
+        expr: >- # increase() alone misses events between a node's start and its first scrape
           increase(grapevine_tombstones_evicted_total[1h]) > 0
           or grapevine_tombstones_evicted_total > 0 and time() - grapevine_start_time_seconds < 3600
           or grapevine_tombstones_evicted_total > 0
@@ -131,14 +131,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has evicted tombstones, so deleted keys may come back"
+          summary: "{{ $labels.instance }} has evicted tombstones, so deleted keys may reappear"
           description: >-
             A node that missed these deletions can restore the keys when it reconnects. Raise
             Limits.Tombstones (for gossipd, --max-tombstones) on all nodes, or delete fewer distinct keys.
             If grapevine_tombstones is well below its limit, raise Limits.Origins instead.
 
       - alert: GrapevineRetentionExceeded
-        expr: >- # increase alone misses what a node counts between its start and the first scrape
+        expr: >- # increase() alone misses events between a node's start and its first scrape
           increase(grapevine_retention_exceeded_total[1h]) > 0
           or grapevine_retention_exceeded_total > 0 and time() - grapevine_start_time_seconds < 3600
           or grapevine_retention_exceeded_total > 0
@@ -146,11 +146,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "deleted keys may have come back on {{ $labels.instance }}"
+          summary: "deleted keys may have reappeared on {{ $labels.instance }}"
           description: >-
             This node or a peer was down or partitioned for longer than tombstones are retained (30 times
-            TombstoneTTL). Look for "deleted infos may come back" in the log of the node, and delete
-            the keys that have returned again.
+            TombstoneTTL). Search the node's log for "deleted infos may come back", and delete any keys that
+            have reappeared.
 
       - alert: GrapevineClockWrong
         expr: grapevine_clock_offset_seconds != 0
@@ -160,7 +160,8 @@ groups:
         annotations:
           summary: "the clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
           description: >-
-            Repair the time synchronisation of the host. The node corrects its stamps meanwhile.
+            Fix time synchronization on the host. In the meantime, the node corrects the timestamps of its
+            writes.
 
       - alert: GrapevineCertificateNeedsCare
         expr: grapevine_certificate_needs_care == 1
@@ -168,10 +169,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the certificate of {{ $labels.instance }} ends soon, or cannot be used"
+          summary: "the certificate of {{ $labels.instance }} expires soon or is unusable"
           description: >-
-            Look for "the certificate needs care" in the log of the node, and renew certificate and key. New
-            links fail once the certificate has ended.
+            Search the node's log for "the certificate needs care", and renew the certificate and key. New
+            links will fail once the certificate expires.
 
       - alert: GrapevineStoreFailing
         expr: increase(grapevine_store_errors_total[5m]) > 0
@@ -181,8 +182,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write to its Store"
           description: >-
-            Check the free space and the permissions of the disk. Do not stop all nodes before that:
-            infos of Config.KeepInfos that no Store has would be lost.
+            Check disk space and permissions. Do not stop the whole cluster until this is fixed, or entries
+            under Config.KeepInfos that no node has persisted will be lost.
 
       - alert: GrapevineResolverFailing
         expr: increase(grapevine_resolver_errors_total[10m]) > 0
@@ -190,20 +191,20 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a resolver of {{ $labels.instance }} fails"
+          summary: "a resolver on {{ $labels.instance }} is failing"
           description: >-
-            Look for "resolver failed" in the log of the node, and correct the name, the file or the
-            DNS server. The links go on, but the node may not find others after a restart.
+            Search the node's log for "resolver failed", and fix the host name, seed file or DNS server.
+            Existing links are not affected, but the node may be unable to rejoin after a restart.
 
       - alert: GrapevineCallbackPanics
         expr: increase(grapevine_callback_panics_total[10m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "a callback on {{ $labels.instance }} panics"
+          summary: "a callback on {{ $labels.instance }} has panicked"
           description: >-
-            Look for "callback panicked" in the log of the node, which has the key and the stack.
-            Correct the callback: it has missed these infos.
+            Search the node's log for "callback panicked" to find the key and the stack trace, and fix the
+            callback. The updates that caused the panics are not delivered again.
 
       - alert: GrapevineCallbackLate
         expr: grapevine_callback_delay_seconds > 60
@@ -211,11 +212,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a callback on {{ $labels.instance }} is {{ $value | humanizeDuration }} late"
+          summary: "a callback on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
           description: >-
-            A callback or watch of the program hangs, or is too slow. The live page and Gossip.Callbacks
-            name it, and a goroutine profile shows where it waits. Restart the program if nobody can look
-            now.
+            One of the application's callbacks or watches is stuck or too slow. The live page and
+            Gossip.Callbacks identify it, and a goroutine profile shows where it is blocked. If you cannot
+            investigate now, restart the application.
 
       - alert: GrapevineInfosLate
         expr: >-
@@ -225,6 +226,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the slowest infos reach {{ $labels.instance }} after {{ $value | humanizeDuration }}"
+          summary: "99th percentile propagation delay to {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: >-
-            Look for nodes without processor time, then for a slow network.
+            Check for CPU-starved nodes first, then for network latency.

@@ -1,12 +1,12 @@
-# Tests of alerts.yml: promtool test rules alerts_test.yml
+# Tests for alerts.yml. Run them with: promtool test rules alerts_test.yml
 #
-# In each test, the instance "bad" has what the alert is about, and "good" has a little less of it.
+# In each test, the instance "bad" triggers the alert, and "good" stays just below the threshold.
 # Every test lists all alerts that fire at any time.
 rule_files: [alerts.yml]
 evaluation_interval: 30s
 
 tests:
-  - name: no alert for a healthy network, in which one node restarts
+  - name: no alert when one node of a healthy cluster restarts
     interval: 30s
     input_series:
       - {series: 'grapevine_ready{job="j",instance="a"}', values: '1x20 0x1 1x60'}
@@ -110,7 +110,7 @@ tests:
           - {labels: '{alertname="GrapevineMembersDiffer", job="bad"}', value: 1}
           - {labels: '{alertname="GrapevineMembersDiffer", job="bad halves"}', value: 1}
 
-  - name: no alert for a rolling restart, of which each scrape sees another moment
+  - name: no alert when each scrape catches a different phase of a rolling restart
     interval: 30s
     input_series:
       - {series: 'grapevine_ready{job="j",instance="a"}', values: '1x60'}

@@ -1,28 +1,26 @@
-// Package metrics shows the state and the counters of a node to Prometheus.
+// Package metrics exports a node's status and counters to Prometheus.
 //
-// A [Collector] reads them from the node whenever Prometheus asks:
+// A [Collector] reads the metrics from the node on each scrape, and costs nothing between scrapes:
 //
 //	registry.MustRegister(metrics.New(g, nil))
 //
-// In between, it costs nothing.
-//
-// The names of all metrics begin with "grapevine_". Times are in seconds, sizes in bytes. The page
-// docs/guide/metrics.md of the repository says what each metric means and what to do about it.
-// Beside this file are alerts.yml, with alerting rules for Prometheus, and dashboard.json, a
-// dashboard for Grafana.
+// All metric names start with "grapevine_". Durations are in seconds and sizes are in bytes. Names that contain
+// "infos" refer to entries, which the API calls infos. See docs/guide/metrics.md in the repository for how to
+// interpret each metric. This package's directory also contains Prometheus alerting rules (alerts.yml) and a
+// Grafana dashboard (dashboard.json).
 //
 // # Several nodes in one process
 //
-// Collectors share nothing. Two of them need either a registry each, or labels that tell them
-// apart:
+// Collectors share no state. To export several nodes, either give each Collector its own registry or add a label
+// that distinguishes them:
 //
 //	a := prometheus.WrapRegistererWith(prometheus.Labels{"node": "a"}, registry)
 //	a.MustRegister(metrics.New(nodeA, nil))
 //
 // # Module
 //
-// This package is a module of its own, so that programs that only import package gossip do not
-// depend on the Prometheus client.
+// This package is a separate module, so that programs that import only package gossip do not depend on the
+// Prometheus client library.
 package metrics
 
 import (
@@ -40,15 +38,14 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Options configures a Collector. nil is the zero value.
+// Options configures a [Collector]. A nil *Options is equivalent to the zero value.
 type Options struct {
-	// Members adds the number of members by state, and for how long one has failed. The caller runs the
-	// View, which must belong to the same node. nil: the Collector leaves out grapevine_members and
-	// grapevine_member_failed_seconds.
+	// Members enables the metrics grapevine_members and grapevine_member_failed_seconds. The View must belong to
+	// the same node as the Collector, and the caller must run it. If Members is nil, both metrics are omitted.
 	Members *members.View
 
-	// TLS is the configuration of the Transport. nil: the Collector leaves out
-	// grapevine_certificate_needs_care, which says what transport.CheckTLS does.
+	// TLS is the TLS configuration of the node's Transport. It enables the metric grapevine_certificate_needs_care,
+	// which reports whether [transport.CheckTLS] finds a problem. If TLS is nil, the metric is omitted.
 	TLS *tls.Config
 }
 
@@ -60,8 +57,8 @@ type Collector struct {
 
 var _ prometheus.Collector = (*Collector)(nil)
 
-// New returns a Collector for g, which must not be nil. It may be registered before g runs, and may
-// stay registered after g has stopped: the counters then keep their values.
+// New returns a Collector for g, which must not be nil. The Collector may be registered before g starts and may
+// stay registered after g stops, in which case the counters keep their final values.
 func New(g *gossip.Gossip, opts *Options) *Collector {
 	c := &Collector{g: g}
 	if opts != nil {
@@ -70,7 +67,7 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 	return c
 }
 
-// Describe sends the descriptions of all metrics, as prometheus.Collector requires.
+// Describe implements [prometheus.Collector].
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(counterDescs, gaugeDescs, []*prometheus.Desc{
 		propagation, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay,
@@ -86,14 +83,14 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends the current metrics, as prometheus.Collector requires. It never blocks, except for
-// ch and the files of Options.TLS. The number of metrics does not depend on what peers send.
+// Collect implements [prometheus.Collector]. It blocks only to send on ch and to read the certificate files of
+// Options.TLS. The number of series does not depend on anything that peers send.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	collectStats(ch, c.g.Stats())
 	status := c.g.Status()
 	collectStatus(ch, status)
 	ch <- gauge(nodeInfo, 1, id(status.NodeID), c.g.NodeName(status.NodeID),
-		strings.ToValidUTF8(status.ClusterID, "\uFFFD")) // a peer may have chosen the cluster ID
+		strings.ToValidUTF8(status.ClusterID, "\uFFFD")) // an ID adopted from a peer may be invalid UTF-8
 	if delay, ok := c.sentinelDelay(status); ok {
 		ch <- gauge(sentinelDelay, delay.Seconds())
 	}
@@ -110,14 +107,14 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// sentinelDelay returns how long the latest sentinel was on its way to this node. It returns false
-// if there is none, or if this node wrote it.
+// sentinelDelay returns how long the latest sentinel spent in other nodes before it reached this node. It returns
+// false if this node has no links or no sentinel, or wrote the sentinel itself.
 func (c *Collector) sentinelDelay(status gossip.Status) (delay time.Duration, ok bool) {
 	if len(status.Links) == 0 {
 		return 0, false
 	}
 	now, cancel := context.WithCancel(context.Background())
-	cancel() // WaitFor returns what the node holds, and does not wait
+	cancel() // with a canceled context, WaitFor returns the current entry without blocking
 	info, err := c.g.WaitFor(now, gossip.KeySentinel, nil)
 	if err != nil || info.Own {
 		return 0, false
@@ -148,70 +145,70 @@ func (c *Collector) collectMembers(ch chan<- prometheus.Metric) {
 	ch <- gauge(memberFailed, longest.Seconds())
 }
 
-// barred is the state of a member that does not answer because of Gossip.Bar.
+// barred is the state label for a member that is unreachable because Gossip.Bar banned it.
 const barred = "barred"
 
-// single is a metric without labels, and its value.
+// A single is the name, help text and current value of a metric without labels.
 type single[T uint64 | float64] struct {
 	name, help string
 	value      T
 }
 
-// counters lists the counters of a node but those with labels.
+// counters returns the node's counters that have no labels.
 func counters(s gossip.Stats) []single[uint64] {
 	return []single[uint64]{
 		{"frames_sent_total", "Frames sent to peers.", s.FramesSent},
 		{"frames_received_total", "Frames received from peers.", s.FramesReceived},
-		{"sent_bytes_total", "Bytes of the frames sent, without the overhead of the transport.", s.BytesSent},
-		{"received_bytes_total", "Bytes of the frames received, without the overhead of the transport.", s.BytesReceived},
+		{"sent_bytes_total", "Bytes sent to peers, excluding transport overhead.", s.BytesSent},
+		{"received_bytes_total", "Bytes received from peers, excluding transport overhead.", s.BytesReceived},
 
-		{"infos_received_total", "Infos received from peers, every copy counted.", s.InfosReceived},
-		{"infos_taken_total", "Received infos that were new to this node, without deletions.", s.InfosTaken},
-		{"infos_refused_total", "Infos of peers or of this node that this node refused.", s.InfosRefused},
-		{"grafts_total", "Requests for infos that a peer had announced and that did not come by themselves.", s.Grafts},
-		{"infos_expired_total", "Infos whose lifetime has ended on this node.", s.InfosExpired},
-		//lint:ignore SA1019 The metric was released, so it stays.
-		{"infos_outdated_total", "Deprecated: always 0. Nodes no longer drop infos that their peers lack.", s.InfosOutdated},
+		{"infos_received_total", "Entries received from peers, including duplicates.", s.InfosReceived},
+		{"infos_taken_total", "Received entries that were new to this node, excluding deletions.", s.InfosTaken},
+		{"infos_refused_total", "Local or remote entries that this node rejected.", s.InfosRefused},
+		{"grafts_total", "Requests for entries that a peer announced but that did not arrive in time.", s.Grafts},
+		{"infos_expired_total", "Entries that reached the end of their TTL on this node.", s.InfosExpired},
+		//lint:ignore SA1019 Released metrics are never removed.
+		{"infos_outdated_total", "Deprecated: always 0. Nodes no longer drop entries that their peers are missing.", s.InfosOutdated},
 		{"tombstones_evicted_total", "Tombstones evicted before the end of their retention period.", s.TombstonesEvicted},
-		{"retention_exceeded_total", "Signs that a node was absent for longer than tombstones are retained, " +
-			"so that deleted infos may come back.", s.RetentionExceeded},
+		{"retention_exceeded_total", "Times that a node appears to have been offline for longer than tombstones " +
+			"are retained, so that deleted entries may reappear.", s.RetentionExceeded},
 
 		{"dials_total", "Attempts to dial a peer.", s.Dials},
 		{"dial_failures_total", "Attempts to dial a peer that failed or timed out.", s.DialsFailed},
-		{"accepts_total", "Links that peers have dialled, including refused ones.", s.Accepts},
-		{"accepts_dropped_total", "Links closed at once because too many were open.", s.AcceptsDropped},
+		{"accepts_total", "Incoming links, including refused ones.", s.Accepts},
+		{"accepts_dropped_total", "Incoming links closed before the handshake because too many were open.", s.AcceptsDropped},
 
-		{"callbacks_total", "Calls of callbacks.", s.Callbacks},
-		{"callbacks_coalesced_total", "Updates that callbacks skipped, because a newer one of the same key came first.", s.CallbacksCoalesced},
-		{"callback_panics_total", "Calls of callbacks that panicked or ended their goroutine.", s.CallbackPanics},
-		{"watch_events_dropped_total", "Events that slow watches of every change have lost.", s.WatchDropped},
-		{"log_events_dropped_total", "Events lost because the Logger or the Observer was slow or panicked.", s.EventsDropped},
-		{"commands_dropped_total", "Writes and other calls that the node had not processed when it stopped.", s.CommandsDropped},
+		{"callbacks_total", "Calls to application callbacks.", s.Callbacks},
+		{"callbacks_coalesced_total", "Updates superseded by a newer write to the same key before a callback saw them.", s.CallbacksCoalesced},
+		{"callback_panics_total", "Calls to callbacks that panicked or called runtime.Goexit.", s.CallbackPanics},
+		{"watch_events_dropped_total", "Events dropped because a watch with WatchOptions.Every was too slow.", s.WatchDropped},
+		{"log_events_dropped_total", "Events dropped because the Logger or the Observer was slow or panicked.", s.EventsDropped},
+		{"commands_dropped_total", "Writes and other commands that were still queued when the node stopped.", s.CommandsDropped},
 
-		{"clocks_ahead_total", "Infos with a stamp further ahead than Timers.MaxSkew.", s.ClocksAhead},
-		{"limit_hits_total", "Times that Limits.Infos or Limits.Origins kept out data of a peer.", s.LimitHits},
-		{"resolver_errors_total", "Calls of a Resolver that failed, timed out or panicked.", s.ResolverErrors},
-		{"store_errors_total", "Writes to the Store that failed.", s.StoreErrors},
-		{"bad_system_configs_total", "Values under the key of the system config that do not decode.", s.BadSystemConfigs},
+		{"clocks_ahead_total", "Entries with a timestamp more than Timers.MaxSkew in the future.", s.ClocksAhead},
+		{"limit_hits_total", "Times that data from a peer was rejected because of Limits.Infos or Limits.Origins.", s.LimitHits},
+		{"resolver_errors_total", "Resolver lookups that failed, timed out or panicked.", s.ResolverErrors},
+		{"store_errors_total", "Failed writes to the Store.", s.StoreErrors},
+		{"bad_system_configs_total", "System config values that could not be decoded.", s.BadSystemConfigs},
 	}
 }
 
-// gauges lists what the status of a node says without labels.
+// gauges returns the node's gauges that have no labels and are always present.
 func gauges(s gossip.Status) []single[float64] {
 	return []single[float64]{
-		{"start_time_seconds", "Incarnation of the node, which is the Unix time of its start " +
-			"unless the clock was set back. 0: not on record yet.", float64(s.Incarnation) / 1e9},
-		{"ready", "1 if the node runs, has its start on record, is not partitioned and has not left, else 0.",
+		{"start_time_seconds", "The node's incarnation number in seconds, which is its Unix start time " +
+			"unless the clock was set back. 0 until the incarnation has been persisted.", float64(s.Incarnation) / 1e9},
+		{"ready", "1 if the node is running, has persisted its incarnation, is not partitioned and has not left, else 0.",
 			truth(s.Ready)},
-		{"partitioned", "1 if the node has no link though its resolvers name others, " +
-			"or if it is cut off from the keeper of the sentinel, else 0.", truth(s.Partitioned)},
-		{"caught_up", "1 if the node runs and holds what its network held when it joined, else 0.",
+		{"partitioned", "1 if the node has no links although its resolvers list other nodes, " +
+			"or if the sentinel has expired, else 0.", truth(s.Partitioned)},
+		{"caught_up", "1 if the node is running and has the entries that the cluster had when it joined, else 0.",
 			truth(s.CaughtUp)},
-		{"clock_offset_seconds", "What the node adds to its clock. 0 unless most peers show another time.",
+		{"clock_offset_seconds", "Correction that the node adds to its clock. 0 unless most peers disagree with the clock.",
 			s.ClockOffset.Seconds()},
-		{"infos", "Infos that the node holds.", float64(s.Infos)},
-		{"infos_limit", "Infos from which on the node writes no new key.", float64(s.InfosLimit)},
-		{"deletions", "Deleted and expired infos whose keys the node remembers.", float64(s.Deletions)},
+		{"infos", "Entries in the node's replica.", float64(s.Infos)},
+		{"infos_limit", "Number of entries at which the node rejects writes of new keys (Limits.Infos).", float64(s.InfosLimit)},
+		{"deletions", "Deleted and expired entries that have not been garbage-collected yet.", float64(s.Deletions)},
 		{"tombstones", "Tombstones that the node retains.", float64(s.Tombstones)},
 		{"tombstones_limit", "Tombstones that the node can retain for the whole retention period.",
 			float64(s.TombstonesLimit)},
@@ -230,30 +227,30 @@ func describeAll[T uint64 | float64](list []single[T]) (descs []*prometheus.Desc
 	return descs
 }
 
-// The metrics that have labels, or that are missing at times.
+// Metrics that have labels, or that are not always present.
 var (
 	propagation = describe("propagation_seconds",
-		"Time from the write of an info on another node until it came here, as far as the clocks of both agree.")
+		"Time from a write on another node until the entry arrived at this node. Includes any clock skew between the two.")
 	redirects = describe("redirects_total",
-		"Nodes without room that named others to dial instead: this node to peers, or a peer to this node.", "by")
+		"Dials redirected to other nodes because the dialed node was at capacity, by this node or by a peer.", "by")
 	refusals = describe("refusals_total",
-		"Links refused or ended for a reason, by this node or by a peer.", "by", "reason")
+		"Links refused or closed by this node or by a peer, by reason.", "by", "reason")
 
 	nodeInfo = describe("node_info",
-		"Always 1. The labels have the ID and the name of the node, and the ID of its cluster.", "node_id", "name", "cluster_id")
+		"Always 1. The labels give the node's ID, name and cluster ID.", "node_id", "name", "cluster_id")
 	links = describe("links",
-		"Links that both ends have accepted. Callers without a link that hold the place of one count as incoming.", "direction")
+		"Links that both ends have accepted. A polling peer that holds a connection slot counts as incoming.", "direction")
 	sentinelDelay = describe("sentinel_delay_seconds",
-		"Time that the latest sentinel spent in other nodes on its way here, without the network. Missing on the node that writes it.")
+		"Time that the latest sentinel spent in other nodes before it arrived, excluding network latency. Absent on the node that writes the sentinel.")
 	callbackDelay = describe("callback_delay_seconds",
-		"Time that the oldest change waits for a callback or watch of this node. 0: none waits.")
+		"Age of the oldest change that is waiting for a callback or watch, or 0 if no change is waiting.")
 	roundTrip = describe("round_trip_seconds",
-		"Round trip to the farthest linked peer, when that was fastest. Missing if this node has measured none.")
+		"Minimum measured round-trip time to the most distant linked peer. Absent if no round trip has been measured.")
 	certificate = describe("certificate_needs_care",
-		"1 if the certificate of this node has ended or will soon, lacks a usage, or cannot be read any more, else 0.")
-	memberStates = describe("members", "Members of the network as this node sees them.", "state")
+		"1 if the node's certificate has expired or expires soon, is missing a key usage, or can no longer be read, else 0.")
+	memberStates = describe("members", "Cluster members by state, as seen by this node.", "state")
 	memberFailed = describe("member_failed_seconds",
-		"Time since that member failed which has failed for the longest. 0: none has, or only barred ones.")
+		"Longest time that any member has been in the failed state, ignoring banned members. 0 if no member has failed.")
 )
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
@@ -268,7 +265,7 @@ func count(d *prometheus.Desc, value uint64, labels ...string) prometheus.Metric
 	return prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value), labels...)
 }
 
-// histogram returns how long infos were on their way.
+// histogram converts the propagation delays in s to a cumulative Prometheus histogram.
 func histogram(d *prometheus.Desc, s gossip.Stats) prometheus.Metric {
 	total, upTo := uint64(0), make(map[float64]uint64, len(s.Delays)-1)
 	for i, n := range s.Delays {

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// TestEveryCounterHasAMetric gives each field of Stats a value of its own, and finds each value
-// once. So a new field of Stats needs a metric.
+// TestEveryCounterHasAMetric gives each field of Stats a distinct value and checks that each value is exported
+// exactly once. It fails if a field is added to Stats without a metric.
 func TestEveryCounterHasAMetric(t *testing.T) {
 	var stats gossip.Stats
 	var want []float64

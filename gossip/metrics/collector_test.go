@@ -23,8 +23,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// gather returns all values, by metric and labels: `grapevine_links{direction="incoming"}`. A
-// histogram has its count as the value, under its own name and that of its buckets.
+// gather returns the value of every series, keyed by name and labels, as in
+// `grapevine_links{direction="incoming"}`. For a histogram it returns the sample count, under both the histogram's
+// name and its bucket name.
 func gather(t testing.TB, c prometheus.Collector) map[string]float64 {
 	t.Helper()
 	registry := prometheus.NewRegistry()
@@ -46,7 +47,7 @@ func gather(t testing.TB, c prometheus.Collector) map[string]float64 {
 			if len(labels) > 0 {
 				name += "{" + strings.Join(labels, ",") + "}"
 			}
-			values[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue() // one of them is 0
+			values[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue() // the getter for the other type returns 0
 			if h := m.GetHistogram(); h != nil {
 				values[name] = float64(h.GetSampleCount())
 				values[name+"_bucket"] = values[name]
@@ -56,8 +57,8 @@ func gather(t testing.TB, c prometheus.Collector) map[string]float64 {
 	return values
 }
 
-// expect fails the test unless the metrics of c have the wanted values. -1 stands for a missing
-// one.
+// expect fails the test unless c exports the wanted values. A wanted value of -1 means that the series must be
+// absent.
 func expect(t *testing.T, c prometheus.Collector, want map[string]float64) {
 	t.Helper()
 	values := gather(t, c)
@@ -112,18 +113,18 @@ func TestCollector(t *testing.T) {
 			`grapevine_callback_delay_seconds`:      0,
 			`grapevine_members{state="alive"}`:      2,
 			`grapevine_members{state="failed"}`:     0,
-			`grapevine_links{direction="outgoing"}`: float64(len(b.Outgoing())), // either may have dialled
+			`grapevine_links{direction="outgoing"}`: float64(len(b.Outgoing())), // either node may have dialed
 			`grapevine_links{direction="incoming"}`: float64(len(b.Incoming())),
-			`grapevine_sentinel_delay_seconds`:      0, // it came straight from its writer
+			`grapevine_sentinel_delay_seconds`:      0, // received directly from the node that wrote it
 		})
 		expect(t, metrics.New(a.Gossip, nil), map[string]float64{
 			`grapevine_links{direction="outgoing"}`: float64(len(b.Incoming())),
 			`grapevine_links{direction="incoming"}`: float64(len(b.Outgoing())),
-			`grapevine_sentinel_delay_seconds`:      -1, // a writes it
-			`grapevine_members{state="alive"}`:      -1, // no View
+			`grapevine_sentinel_delay_seconds`:      -1, // node a writes the sentinel
+			`grapevine_members{state="alive"}`:      -1, // Options.Members is not set
 		})
 		if trip := before["grapevine_round_trip_seconds"] + gather(t, metrics.New(a.Gossip, nil))["grapevine_round_trip_seconds"]; trip != 0.002 {
-			t.Errorf("grapevine_round_trip_seconds = %v at the end that has dialled, want 0.002", trip)
+			t.Errorf("grapevine_round_trip_seconds = %v on the node that dialed, want 0.002", trip)
 		}
 
 		time.Sleep(time.Second)
@@ -148,7 +149,7 @@ func TestCollector(t *testing.T) {
 	})
 }
 
-// TestFailedMembers crashes a node, and bars another one, which is meant not to answer.
+// TestFailedMembers crashes one node and bans another. Only the crashed node must count as failed.
 func TestFailedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := gossiptest.NewNode(t, nil)
@@ -165,7 +166,7 @@ func TestFailedMembers(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if err := b.Stop(); !errors.Is(err, gossip.ErrBarred) {
-			t.Errorf("the barred node ends with %v", err)
+			t.Errorf("the banned node stopped with %v", err)
 		}
 		collector := metrics.New(a.Gossip, &metrics.Options{Members: view})
 		expect(t, collector, map[string]float64{`grapevine_members{state="failed"}`: 0, `grapevine_members{state="barred"}`: 1,
@@ -176,13 +177,13 @@ func TestFailedMembers(t *testing.T) {
 		before := gather(t, collector)["grapevine_member_failed_seconds"]
 		time.Sleep(time.Minute)
 		after := gather(t, collector)["grapevine_member_failed_seconds"]
-		if before < 45 || math.Abs(after-before-60) > 1e-9 { // the sum of two floats is rounded
-			t.Errorf("a minute and two after a crash, the member has failed for %v s and %v s", before, after)
+		if before < 45 || math.Abs(after-before-60) > 1e-9 { // allow for floating-point rounding
+			t.Errorf("member_failed_seconds is %v one minute after a crash and %v after two minutes", before, after)
 		}
 	})
 }
 
-// TestLateCallback has a callback hang for a minute.
+// TestLateCallback checks the delay reported for a callback that blocks for a minute.
 func TestLateCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gossiptest.NewNode(t, nil)
@@ -202,7 +203,7 @@ func TestLateCallback(t *testing.T) {
 	})
 }
 
-// TestCertificate replaces the certificate of a node by one that ends soon.
+// TestCertificate replaces a node's certificate with one that is about to expire.
 func TestCertificate(t *testing.T) {
 	g := gossiptest.NewNode(t, nil)
 	ca, dir := testca.New(t), t.TempDir()
@@ -217,9 +218,9 @@ func TestCertificate(t *testing.T) {
 	expect(t, metrics.New(g.Gossip, nil), map[string]float64{"grapevine_certificate_needs_care": -1})
 }
 
-// TestClusterIDOfAnotherEncoding: a node adopts the cluster ID that somebody writes, which need not
-// be UTF-8 as labels must.
-func TestClusterIDOfAnotherEncoding(t *testing.T) {
+// TestNonUTF8ClusterID checks that a scrape succeeds when the node has adopted a cluster ID that is not valid
+// UTF-8, which Prometheus requires of label values.
+func TestNonUTF8ClusterID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("")})
 		if err != nil {
@@ -250,13 +251,13 @@ func TestLint(t *testing.T) {
 	})
 }
 
-// complete returns a Collector that shows every metric there is. Its node has a peer, which writes
-// the sentinel. It must be called in a bubble of testing/synctest.
+// complete returns a Collector that exports every possible metric. Its node has a peer that writes the sentinel. It
+// must be called inside a synctest bubble.
 func complete(t *testing.T) *metrics.Collector {
 	t.Helper()
 	net := gossiptest.NewNetwork(nil, nil)
 	gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: net})
-	time.Sleep(time.Minute) // so that the next node dials, and measures the round trip
+	time.Sleep(time.Minute) // make the second node the one that dials, so that it measures the round trip
 	g := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: net})
 	if _, err := g.WaitFor(t.Context(), gossip.KeySentinel, nil); err != nil {
 		t.Fatal(err)
@@ -268,8 +269,8 @@ func complete(t *testing.T) *metrics.Collector {
 	return metrics.New(g.Gossip, &metrics.Options{Members: view, TLS: new(tls.Config)})
 }
 
-// TestCostIsBounded: a scrape of a node with many peers, infos and callbacks has as many series as
-// that of another one, and hardly more allocations.
+// TestCostIsBounded checks that the number of series and allocations per scrape barely grows with the number of
+// peers, entries and callbacks.
 func TestCostIsBounded(t *testing.T) {
 	measure := func(nodes, infos int) (series int, allocs float64) {
 		synctest.Test(t, func(t *testing.T) {
@@ -300,13 +301,13 @@ func TestCostIsBounded(t *testing.T) {
 	few, allocs := measure(1, 1)
 	many, most := measure(10, 200)
 	t.Logf("%d series, %v to %v allocations", few, allocs, most)
-	const some = 2 // series that a node lacks until it has measured a round trip, or heard a sentinel
+	const some = 2 // series that are absent until a node has measured a round trip and received a sentinel
 	if many > few+some || most > allocs+50 || most > 1200 {
 		t.Errorf("%d series and %v allocations, want about %d, and about %v", many, most, few, allocs)
 	}
 }
 
-// BenchmarkCollect reads the metrics of a node that holds 10,000 infos of 256 bytes.
+// BenchmarkCollect collects the metrics of a node that holds 10,000 entries of 256 bytes each.
 func BenchmarkCollect(b *testing.B) {
 	g := gossiptest.NewNode(b, nil)
 	for i := range 10_000 {

@@ -14,8 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// BenchmarkScrape scrapes 16 nodes of one process at once, over HTTP. Processor time is that of both
-// ends.
+// BenchmarkScrape scrapes 16 nodes in one process with a single HTTP request. The reported CPU time includes both
+// the client and the server.
 func BenchmarkScrape(b *testing.B) {
 	url := serve(b, startNodes(b, 16))
 	begin := processorTime(b)
@@ -28,19 +28,18 @@ func BenchmarkScrape(b *testing.B) {
 	b.ReportMetric(float64((processorTime(b)-begin).Microseconds())/float64(b.N), "cpu-us/op")
 }
 
-// BenchmarkScrapedBurst sends bursts of infos through 16 nodes, in turn without scrapes and with 20
-// during the burst. It prints how much more processor time the process needs for each scrape, with
-// the garbage collection that it causes. extra-% is the share of that in a burst that keeps all
-// processors busy while Prometheus scrapes every second.
+// BenchmarkScrapedBurst sends bursts of writes through 16 nodes, alternating between bursts without scrapes and
+// bursts with 20 scrapes. It reports the extra CPU time per scrape, including garbage collection. The metric
+// extra-% is that overhead as a share of a burst that saturates all CPUs, assuming one scrape per second.
 func BenchmarkScrapedBurst(b *testing.B) {
 	const scrapes = 20
 	nodes := startNodes(b, 16)
 	url := serve(b, nodes)
 	s := newBursts(b, nodes)
-	s.cost(b, scrapes, url)   // warms up
-	var cost [2]time.Duration // without scrapes, and with them
+	s.cost(b, scrapes, url)   // warm up
+	var cost [2]time.Duration // CPU time without and with scrapes
 	for i := 0; b.Loop(); i++ {
-		for _, with := range []int{i % 2, 1 - i%2} { // either may come first
+		for _, with := range []int{i % 2, 1 - i%2} { // alternate which runs first
 			cost[with] += s.cost(b, with*scrapes, url)
 		}
 	}
@@ -50,14 +49,14 @@ func BenchmarkScrapedBurst(b *testing.B) {
 	b.ReportMetric(100*each/float64(runtime.GOMAXPROCS(0)), "extra-%")
 }
 
-// bursts writes the same keys again and again at the first of some nodes, so that memory does not
-// grow.
+// bursts generates load on the first node of a cluster. It rewrites the same keys in each burst, so that memory use
+// does not grow.
 type bursts struct {
 	nodes   []*gossip.Gossip
 	keys    []string
 	value   []byte
-	missing atomic.Int64  // callbacks of the current burst
-	done    chan struct{} // has a value when none is missing
+	missing atomic.Int64  // callbacks still outstanding in the current burst
+	done    chan struct{} // receives a value when missing reaches zero
 }
 
 func newBursts(b *testing.B, nodes []*gossip.Gossip) *bursts {
@@ -77,7 +76,7 @@ func newBursts(b *testing.B, nodes []*gossip.Gossip) *bursts {
 	return s
 }
 
-// send writes all keys, and returns when all nodes have them.
+// send writes all keys and waits until every node has them.
 func (s *bursts) send(b *testing.B) {
 	binary.BigEndian.PutUint64(s.value, binary.BigEndian.Uint64(s.value)+1)
 	s.missing.Store(int64(len(s.keys) * len(s.nodes)))
@@ -90,7 +89,7 @@ func (s *bursts) send(b *testing.B) {
 	<-s.done
 }
 
-// cost returns the processor time of a burst, during which url is scraped some times.
+// cost returns the CPU time of one burst, during which url is scraped the given number of times.
 func (s *bursts) cost(b *testing.B, scrapes int, url string) time.Duration {
 	begin := processorTime(b)
 	sent := make(chan struct{})
@@ -107,8 +106,7 @@ func (s *bursts) cost(b *testing.B, scrapes int, url string) time.Duration {
 	return processorTime(b) - begin
 }
 
-// processorTime returns the processor time that the process has used, in its own code and the
-// kernel's.
+// processorTime returns the user and system CPU time that this process has used.
 func processorTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// A server shows the metrics of its node under /metrics. docs/guide/metrics.md has this code.
+// This example serves a node's metrics at /metrics. It also appears in docs/guide/metrics.md.
 func Example() {
 	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("")})
 	if err != nil {
@@ -24,7 +24,7 @@ func Example() {
 	}
 	mux := http.NewServeMux()
 
-	view, err := members.New(g, nil) // run it beside the node: go view.Run(ctx)
+	view, err := members.New(g, nil) // start it with: go view.Run(ctx)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func Example() {
 	// grapevine_links{direction="outgoing"} 0
 }
 
-// Two nodes in one process have a label that tells their metrics apart.
+// This example exports two nodes from one process, with a label to distinguish them.
 func ExampleNew_twoNodes() {
 	net := gossiptest.NewNetwork(nil, nil)
 	registry := prometheus.NewRegistry()

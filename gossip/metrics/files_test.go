@@ -14,8 +14,8 @@ var (
 	labelValues = regexp.MustCompile(`\b(by|direction|reason|state)=~?"([^"]*)"`)
 )
 
-// TestNames: every metric and label value that the alerts, the dashboard and the guide name exists,
-// and the guide explains every metric and every reason to refuse a link.
+// TestNames checks that every metric and label value mentioned in the alerts, the dashboard and the
+// guide exists, and that the guide explains every metric and every refusal reason.
 func TestNames(t *testing.T) {
 	exists := make(map[string]bool)
 	synctest.Test(t, func(t *testing.T) {
@@ -31,7 +31,7 @@ func TestNames(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		plain := strings.ReplaceAll(string(text), `\"`, `"`) // in JSON
+		plain := strings.ReplaceAll(string(text), `\"`, `"`) // undo JSON escaping
 		named := make(map[string]bool)
 		for _, name := range metricName.FindAllString(plain, -1) {
 			if named[name] = true; !exists[name] {
@@ -57,8 +57,8 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestAlertsSayWhatToDo: each alert has an expression, a summary, a description and a test.
-func TestAlertsSayWhatToDo(t *testing.T) {
+// TestAlertsAreComplete checks that each alert has an expression, a summary, a description and a test.
+func TestAlertsAreComplete(t *testing.T) {
 	text, err := os.ReadFile("alerts.yml")
 	if err != nil {
 		t.Fatal(err)
@@ -74,18 +74,18 @@ func TestAlertsSayWhatToDo(t *testing.T) {
 	for _, alert := range alerts {
 		name, _, _ := strings.Cut(alert, "\n")
 		if !strings.Contains(string(tests), `alertname="`+name+`"`) {
-			t.Errorf("alerts_test.yml never has %s fire", name)
+			t.Errorf("alerts_test.yml has no test in which %s fires", name)
 		}
 		for _, part := range []string{"expr: ", "severity: ", "summary: ", "description: "} {
 			if strings.Count(alert, part) != 1 {
-				t.Errorf("%s has %d times %q, want 1", name, strings.Count(alert, part), part)
+				t.Errorf("%s has %d occurrences of %q, want 1", name, strings.Count(alert, part), part)
 			}
 		}
 	}
 }
 
-// TestPanelsSayWhatToDo: each panel of the dashboard has a unit, a description and an expression.
-func TestPanelsSayWhatToDo(t *testing.T) {
+// TestPanelsAreComplete checks that each dashboard panel has a unit, a description and an expression.
+func TestPanelsAreComplete(t *testing.T) {
 	text, err := os.ReadFile("dashboard.json")
 	if err != nil {
 		t.Fatal(err)

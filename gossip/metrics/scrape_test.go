@@ -20,8 +20,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// startNodes starts n nodes that are linked over TCP on loopback, and returns once each knows the
-// sentinel, which the first one writes. The nodes stop at the end of the test.
+// startNodes starts n nodes linked over loopback TCP, and waits until each has received the first node's sentinel.
+// The nodes stop when the test finishes.
 func startNodes(t testing.TB, n int) []*gossip.Gossip {
 	t.Helper()
 	var nodes []*gossip.Gossip
@@ -57,7 +57,7 @@ func startNodes(t testing.TB, n int) []*gossip.Gossip {
 	return nodes
 }
 
-// serve returns the URL under which the metrics of nodes are.
+// serve starts an HTTP server for the metrics of the given nodes and returns its URL.
 func serve(t testing.TB, nodes []*gossip.Gossip) string {
 	t.Helper()
 	registry := prometheus.NewRegistry()
@@ -74,7 +74,7 @@ func serve(t testing.TB, nodes []*gossip.Gossip) string {
 	return server.URL
 }
 
-// scrape returns what a GET of url answers.
+// scrape returns the body of a GET request for url.
 func scrape(url string) (string, error) {
 	resp, err := http.Get(url)
 	if err != nil {
@@ -88,8 +88,8 @@ func scrape(url string) (string, error) {
 	return string(body), err
 }
 
-// TestScrape scrapes a node over HTTP, as Prometheus does. GRAPEVINE_SCRAPE names a file for the
-// answer: .ci/run has promtool check it.
+// TestScrape scrapes a node over HTTP, as Prometheus does. If GRAPEVINE_SCRAPE is set, the test saves the response
+// to that file, which .ci/run then checks with promtool.
 func TestScrape(t *testing.T) {
 	nodes := startNodes(t, 2)
 	text, err := scrape(serve(t, nodes[1:]))
