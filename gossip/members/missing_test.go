@@ -16,6 +16,9 @@ import (
 // node 3. Node 3 must be listed as failed for as long as any failed member is, even across another full
 // restart, or until Forget is called.
 func TestMissingAfterAnOutage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for five hours of simulated time")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		net := gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond})
 		var stores [4]storage.Memory
