@@ -36,8 +36,8 @@ groups:
           summary: "{{ $labels.instance }} is not ready"
           description: >-
             The node has stopped, has left the cluster, or cannot write to its Store. If this is unexpected,
-            search its log for "node stops" and "store failed". Fix the cause, and restart the process if
-            the node has stopped.
+            search its log for "node stopped" and "failed to persist". Fix the cause, and restart the
+            process if the node has stopped.
 
       - alert: GrapevineNotCaughtUp
         expr: grapevine_caught_up == 0 and grapevine_ready == 1
@@ -95,8 +95,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has rejected entries"
           description: >-
-            Search the node's log for "info refused" to find the key and the reason. Fix the application
-            that writes the key or, if a limit was exceeded, raise that limit on all nodes.
+            Search the node's log for "entry from peer refused" or "local write refused" to find the key and
+            the reason. Fix the application that writes the key or, if a limit was exceeded, raise that
+            limit on all nodes.
 
       - alert: GrapevineLimitReached
         expr: >- # the second condition catches a node that was already full at the first scrape
@@ -109,7 +110,7 @@ groups:
           description: >-
             Raise Limits.Infos or Limits.Origins on all nodes (for gossipd, --max-keys raises both), or
             write fewer keys. Until then, the node's replica is incomplete. Search its log for
-            "info refused" to find the missing keys.
+            "entry from peer refused" to find the missing keys.
 
       - alert: GrapevineNearlyFull
         expr: grapevine_infos > 0.8 * grapevine_infos_limit
@@ -119,8 +120,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is above 80% of its entry limit"
           description: >-
-            Search the node's log for "Limits.Infos is nearly reached" to see which node writes the most.
-            Raise the limit on all nodes, or write fewer keys.
+            Search the node's log for "entry count is approaching Limits.Infos" to see which node writes the
+            most. Raise the limit on all nodes, or write fewer keys.
 
       - alert: GrapevineTombstonesEvicted
         expr: >- # increase() alone misses events between a node's start and its first scrape
@@ -149,8 +150,8 @@ groups:
           summary: "deleted keys may have reappeared on {{ $labels.instance }}"
           description: >-
             This node or a peer was down or partitioned for longer than tombstones are retained (30 times
-            TombstoneTTL). Search the node's log for "deleted infos may come back", and delete any keys that
-            have reappeared.
+            TombstoneTTL). Search the node's log for "deleted entries may reappear", and delete any keys
+            that have reappeared.
 
       - alert: GrapevineClockWrong
         expr: grapevine_clock_offset_seconds != 0
@@ -171,8 +172,8 @@ groups:
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires soon or is unusable"
           description: >-
-            Search the node's log for "the certificate needs care", and renew the certificate and key. New
-            links will fail once the certificate expires.
+            Search the node's log for "TLS certificate needs attention", and renew the certificate and key.
+            New links will fail once the certificate expires.
 
       - alert: GrapevineStoreFailing
         expr: increase(grapevine_store_errors_total[5m]) > 0
