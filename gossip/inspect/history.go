@@ -49,6 +49,7 @@ func (e event) Text() string {
 
 const (
 	historyTime = time.Hour
+
 	// maxEvents is a limit per kind of event, so that a flapping link cannot push member failures out of the
 	// history.
 	maxEvents     = 100

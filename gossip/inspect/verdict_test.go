@@ -182,8 +182,8 @@ func TestVerdictShowsMostUsefulCause(t *testing.T) {
 		defer g.Start(t.Context())()
 		for range 60 {
 			pass(time.Second)
-			if d := readState(t, g).Verdict.Details; len(d) == 0 || !strings.Contains(d[0], "other cluster") {
-				t.Fatalf("details are %q, want the other cluster as the reason", d)
+			if d := readState(t, g).Verdict.Details; len(d) == 0 || !strings.Contains(d[0], "cluster ID mismatch") {
+				t.Fatalf("details are %q, want the cluster ID mismatch as the cause", d)
 			}
 		}
 		wantVerdict(t, refuses, "ok", "This node is healthy and has no peers.")

@@ -15,6 +15,7 @@ type reducer struct {
 	forget time.Duration
 	nodes  map[gossip.NodeID]*nodeState
 	timed  map[gossip.NodeID]*nodeState // the subset of nodes that have a deadline
+
 	// next is when advance should be called. It is never later than the earliest deadline, but may be earlier. It
 	// is zero only if no node has a deadline.
 	next time.Time
