@@ -12,17 +12,19 @@ import (
 
 func barKey(id NodeID) string { return MakeKey(KeyBarredPrefix, fmt.Sprint(uint64(id))) }
 
-// Bar ends the membership of a node for good, for example because its machine was stolen or taken
-// out of service. All other nodes end their links to it and refuse new ones. Its Run ends with an
-// error that wraps ErrBarred and has why, which is text for people.
+// Bar bans a node from the cluster, for example because its machine was stolen or decommissioned. All other nodes
+// close their links to the banned node and refuse new ones. The banned node's Run returns an error that wraps
+// [ErrBarred] and includes why, a human-readable reason.
 //
-// The node stays barred until [Gossip.Unbar], as long as some node holds the info that says so. Name
-// KeyBarredPrefix in Config.KeepInfos to have that survive a stop of all nodes.
+// The ban is an entry under [KeyBarredPrefix]. It lasts until [Gossip.Unbar] is called, provided that some node
+// still holds the entry. To make bans survive a restart of the whole cluster, add KeyBarredPrefix to
+// [Config.KeepInfos].
 //
-// Bar refuses an ID, not a certificate. So set Admission.NodeID, too: otherwise, a thief can use the
-// certificate of the barred node with another ID.
+// Bar bans a node ID, not a certificate. Set [Admission.NodeID] as well, or an attacker who has the banned node's
+// certificate can rejoin under a different ID.
 //
-// The error wraps ErrConfig for ID 0, or is as that of AddInfo. Like AddInfo, Bar never blocks.
+// Bar never blocks. It returns an error wrapping [ErrConfig] if id is 0, and otherwise the same errors as
+// [Gossip.AddInfo].
 func (g *Gossip) Bar(id NodeID, why string) error {
 	if id == 0 {
 		return fmt.Errorf("bar node: %w: 0 is not a valid node ID", ErrConfig)
@@ -30,11 +32,12 @@ func (g *Gossip) Bar(id NodeID, why string) error {
 	return g.AddInfo(barKey(id), []byte(why), 0)
 }
 
-// Unbar lets a node in again, once it is started anew. The error is as that of DeleteInfo.
+// Unbar lifts a ban imposed by [Gossip.Bar]. The node can rejoin once it is restarted. Unbar returns the same
+// errors as [Gossip.DeleteInfo].
 func (g *Gossip) Unbar(id NodeID) error { return g.DeleteInfo(barKey(id)) }
 
-// refusalOf returns why the node refuses the peer that has sent f over k; 0: it does not. Only a
-// frame that says who the peer is can have it refused.
+// refusalOf returns the reason to refuse the peer that sent frame f over link k, or 0 to admit it. Only frames that
+// identify the peer, a handshake or a unary request, are checked.
 func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if f.Hello == nil && f.Exchange == nil {
 		return 0
@@ -43,9 +46,9 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		return wire.Barred
 	}
 	if _, isLocal := k.conn.(*call); isLocal {
-		return 0 // the program that has received the request knows who asks
+		return 0 // the application received this request, and is responsible for authenticating it
 	}
-	refusal := wire.NotMember // if NodeID panics
+	refusal := wire.NotMember // the result if Admission.NodeID panics
 	if err := tasks.Guard(func() error {
 		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
 		return nil

@@ -19,117 +19,156 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// MaxPeers is the default of Config.MaxPeers.
+// MaxPeers is the default value of [Config.MaxPeers].
 const MaxPeers = 10
 
 // Config configures a node. Only Transport is required.
 type Config struct {
-	// ClusterID names the cluster. The node refuses peers of another cluster. "": it adopts the ID
-	// of the first peer that has one.
+	// ClusterID identifies the cluster. The node refuses peers that have a different cluster ID. If ClusterID is
+	// empty, the node adopts the ID of the first peer that has one.
 	ClusterID string
 
-	// Transport opens and accepts the links. Run closes it.
+	// Transport dials and accepts links, the connections to other nodes. [Gossip.Run] closes it before returning.
 	Transport transport.Transport
 
-	// Resolvers find the first peer. resolver.Parse makes them from the text an operator writes;
-	// docs/guide/discovery.md compares the kinds. Without Resolvers, the node dials the peers of
-	// its last run, if Store has them, or waits until others dial it.
+	// Resolvers supply the seed addresses through which the node joins the cluster. Use resolver.Parse to build
+	// them from a flag or configuration string; docs/guide/discovery.md compares the available kinds. If there are
+	// no Resolvers, the node dials the peers that it saved in Store during its last run, or else waits for other
+	// nodes to dial it.
 	Resolvers []resolver.Resolver
 
-	// NodeID is the ID of this node, unique in the cluster. 0: MakeNodeID makes it from Name.
-	// Without a Name, it is not known yet; the node then receives and relays infos, but publishes
-	// none until SetNodeDescriptor sets the ID. If the ID is known and the application sets no
-	// descriptor, the node publishes one with its ID and the address of its Transport.
+	// NodeID identifies this node and must be unique within the cluster. If it is zero, the ID is derived from Name
+	// with [MakeNodeID]. If Name is also empty, the node has no ID until [Gossip.SetNodeDescriptor] sets one; until
+	// then it receives and relays entries but cannot publish any.
+	//
+	// A node that has an ID publishes a default descriptor, containing the ID and the Transport's address, unless
+	// the application sets its own.
 	NodeID NodeID
 
-	// KeepNodeID has the Store keep the ID of the node, whatever its Name: so a container that has
-	// another host name at each start stays the same node. The first start makes the ID, unless
-	// NodeID has one for it. GetNodeID returns 0 until Run has read the Store. Writes before that wait.
+	// KeepNodeID persists the node's ID in Store instead of deriving it from Name. A container whose host name
+	// changes on every start then keeps its identity. On the first start, the node stores NodeID, or generates an
+	// ID if NodeID is zero. [Gossip.GetNodeID] returns 0 until Run has read the Store, and writes made before then
+	// are queued.
 	//
-	// Of two nodes with copies of one Store, that which starts later takes a new ID as soon as it
-	// hears of the other, mostly within five seconds. A node that has run for longer ends with
-	// ErrDuplicateNodeID instead, and has a new ID at its next start.
+	// If two nodes run from copies of the same Store, the one that started later switches to a new ID as soon as it
+	// learns of the other, usually within five seconds. If it has been connected for longer by then, it stops with
+	// [ErrDuplicateNodeID] instead, and uses a new ID on its next start.
 	KeepNodeID bool
 
-	// Name is for people, for example the host name: it is in the descriptor of the node, and stands beside
-	// the ID in logs. "": none, not even the host name. Without a NodeID or KeepNodeID, the ID is made from
-	// it, so it has to be unique and the same after a restart.
+	// Name is an optional human-readable name for the node, such as its host name. It is published in the node's
+	// descriptor and appears next to the ID in logs. It does not default to the host name. If neither NodeID nor
+	// KeepNodeID is set, the ID is derived from Name, which must then be unique and stable across restarts.
 	//
-	// A name is UTF-8 text of at most MaxName bytes, since every node holds it. It has only
-	// characters that print: a line break or an escape sequence could forge a line of a log or
-	// change a terminal, and invisible characters would make two names look the same. For that
-	// reason, it neither begins nor ends with a space.
+	// Name must be valid UTF-8 and, because every node stores it, at most [MaxName] bytes long. It must consist of
+	// printable characters and must not begin or end with a space. Line breaks and escape sequences could forge log
+	// lines or control a terminal, and invisible characters could make two names look the same.
 	Name string
 
-	// Admission limits who may be a node. The zero Admission leaves that to the Transport.
+	// Admission restricts which peers may join the cluster. The zero value admits every peer that the Transport
+	// accepts.
 	Admission Admission
 
-	// Clock tells the time. nil: clock.System().
+	// Clock is the node's source of time. If nil, [clock.System] is used.
 	Clock clock.Clock
 
-	// Store remembers how often the node has started, its last peers, and the infos of KeepInfos.
-	// nil: nothing survives.
+	// Store persists the node's incarnation number, the addresses of its recent peers, and the entries selected by
+	// KeepInfos. If Store is nil, the node keeps no state across restarts.
 	Store storage.Store
 
-	// KeepInfos lists prefixes of keys, such as "silence:". The node writes the infos under these
-	// keys to the Store. So they survive a stop of all nodes, with their stamps and the rest of
-	// their lifetimes. A node that starts has them before it has a peer or takes a write. Once it has
-	// caught up, it writes those that its network lacks, as its own. Deletions are kept, too, and who was
-	// a member, see [Gossip.WaitMissing]. A crash may lose the changes of the last two seconds, if no other
-	// node has them. What was stored under a prefix that is no longer named stays until it is deleted. nil:
-	// nothing of this is stored.
+	// KeepInfos lists the key prefixes, such as "silence:", whose entries are persisted in Store. Those entries
+	// survive a restart of the whole cluster, with their timestamps and remaining TTLs. Tombstones under the same
+	// prefixes are persisted too, as is the member list (see [Gossip.WaitMissing]). If KeepInfos is empty, no
+	// entries, tombstones or members are persisted.
+	//
+	// On startup, the node loads the stored entries before it connects to peers or applies writes. Once it has
+	// caught up, it republishes, as its own writes, any stored entries that the cluster is missing.
+	//
+	// A crash can lose the last two seconds of changes, unless another node has received them. Removing a prefix
+	// from KeepInfos does not remove its stored entries; they remain until they are deleted.
 	KeepInfos []string
 
-	// Interval is the base period for resolver retries (see Timers.Resolve) and for calls of
-	// Gossip: one without news is answered after about one Interval, and its caller keeps its place
-	// for ten. Infos do not wait for it. 0: 200 ms; more than a day counts as a day.
+	// Interval is the base interval for resolver retries (see [Timers.Resolve]) and for clients that poll with
+	// [Gossip.Gossip]. A poll that finds nothing new returns after about one Interval, and the client keeps its
+	// connection slot for ten. Interval does not affect how quickly entries propagate. The default is 200 ms, and
+	// the maximum is one day.
 	Interval time.Duration
 
-	// MaxPeers limits the links that this node dials, and separately those that it accepts. 0: the
-	// constant MaxPeers. With 1, clusters of more than three nodes may not form.
+	// MaxPeers limits the number of outgoing links and, separately, the number of incoming links. If it is zero,
+	// the constant [MaxPeers] is used. With a limit of 1, a cluster of more than three nodes may fail to form.
 	MaxPeers int
 
-	// Parents is how many peers push the infos of each origin to this node: 1 or 2; 0: 1. With 2,
-	// most infos arrive twice, and the node receives about twice the bytes. An info that is lost on
-	// one link, or stuck behind a lost frame there, then still arrives over the other. Where 5 % of
-	// the frames in a network of 1,000 nodes are late by four latencies, 99 % of the infos arrive
-	// within 6 latencies instead of 9. Each node decides for itself.
+	// Parents is the number of peers that push each writer's entries to this node, that is, the node's number of
+	// parents in each broadcast tree. It must be 1 or 2; the default is 1. Nodes in a cluster may use different
+	// values.
+	//
+	// With 2, the node receives most entries twice, which roughly doubles its incoming traffic but reduces tail
+	// latency: an entry that is lost or delayed on one link still arrives over the other. In a cluster of 1,000
+	// nodes where 5% of frames are delayed by four times the link latency, 99% of entries arrive within 6 times the
+	// link latency instead of 9.
 	Parents int
 
-	// KeepSentinel makes this node publish KeyClusterID and KeySentinel, and refresh them. It needs a
-	// ClusterID. If no node sets KeepSentinel, the node with the lowest ID publishes both: see [KeySentinel].
+	// KeepSentinel makes this node publish and refresh [KeyClusterID] and [KeySentinel], which other nodes use to
+	// detect partitions. It requires a ClusterID. If no node sets KeepSentinel, the node with the lowest ID
+	// publishes both keys.
 	KeepSentinel bool
 
-	Logger   *slog.Logger // nil: no logs; see Observer for how it is called
-	Observer *Observer    // nil: nobody is told
-	Seed     uint64       // seeds all randomness of the protocol; 0: a random seed, which is logged
-	Limits   Limits       // bounds on what the node accepts and holds
-	Timers   Timers       // timeouts and periods
+	// Logger receives the node's log records. If it is nil, the node does not log. See [Observer] for how its
+	// handler is called.
+	Logger *slog.Logger
+
+	// Observer, if not nil, is notified of link events and rejected entries.
+	Observer *Observer
+
+	// Seed seeds the protocol's random number generator. If it is zero, the node chooses a random seed and logs it.
+	Seed uint64
+
+	Limits Limits // size and memory limits
+	Timers Timers // timeouts and intervals
 }
 
-// Limits bound what a node accepts and holds. A zero field stands for its default; a negative one
-// is an error. A node checks what peers send against its own limits, so all nodes of a cluster
-// should have the same.
+// Limits bounds the data that a node accepts and holds. A zero field selects the default, and a negative field is
+// an error. Each node checks incoming data against its own limits, so all nodes in a cluster should use the same
+// values.
 //
-// A Transport may carry smaller frames than Frame: see [transport.FrameLimiter]. Then the node makes
-// none that are larger, and a write that does not fit returns ErrTooLarge, whatever Key and Value say.
+// A Transport may have a lower frame size limit than Frame (see [transport.FrameLimiter]). The node then sends
+// smaller frames, and a write that does not fit in one returns [ErrTooLarge] even if it is within Key and Value.
 type Limits struct {
-	Key          int // bytes of a key; 0: 1 KiB
-	Value        int // bytes of a value; 0: 1 MiB
-	Frame        int // bytes of a frame, which has to hold the largest info; 0: 2 MiB
-	Infos        int // infos at which the node writes no new key; peers may add a quarter; 0: 1 Mi
-	Origins      int // starts of nodes that have written a live or remembered info; 0: 65,536
-	Commands     int // calls like AddInfo that are queued for the node, before Run too; 0: 65,536
-	CommandBytes int // bytes of these calls; 0: 64 MiB
+	// Key is the maximum size of a key, in bytes. The default is 1 KiB.
+	Key int
 
-	// Tombstones is how many deletions the node retains. Beyond it, the oldest are evicted, which
-	// Stats.TombstonesEvicted counts. 0: 131,072 for the whole retention period (see [Timers]), and more while
-	// they are younger than Timers.TombstoneTTL, but never more than 1.25 times Infos.
+	// Value is the maximum size of a value, in bytes. The default is 1 MiB.
+	Value int
+
+	// Frame is the maximum size of a frame (one message between nodes), in bytes. It must be large enough for the
+	// largest entry. The default is 2 MiB.
+	Frame int
+
+	// Infos is the number of entries at which the node rejects local writes of new keys. It accepts up to 25% more
+	// from peers. The default is 1,048,576.
+	Infos int
+
+	// Origins is the maximum number of origins that have a live entry or a tombstone in the replica. An origin is
+	// one incarnation of a node, so each restart can add one. The default is 65,536.
+	Origins int
+
+	// Commands is the maximum number of calls, such as AddInfo, that can be queued for the event loop, including
+	// calls made before Run. The default is 65,536.
+	Commands int
+
+	// CommandBytes is the maximum total size of the queued calls, in bytes. The default is 64 MiB.
+	CommandBytes int
+
+	// Tombstones is the maximum number of tombstones that the node retains. Beyond this limit, the oldest are
+	// evicted and counted in [Stats.TombstonesEvicted].
+	//
+	// If Tombstones is zero, the node retains 131,072 tombstones for the full retention period (see [Timers]). It
+	// also retains additional tombstones while they are younger than [Timers.TombstoneTTL], but never more than
+	// 1.25 times Infos in total.
 	Tombstones int
 }
 
-// Timers are the timeouts and periods of a node. A zero field stands for its default; a negative
-// one is an error. Any other works, and counts as the nearest one in its range:
+// Timers holds a node's timeouts and intervals. A zero field selects the default, and a negative field is an error.
+// Other values are clamped to these ranges:
 //
 //	Ping                  1 ms to a day
 //	Resolve               1 µs to a day
@@ -137,26 +176,54 @@ type Limits struct {
 //	Sentinel, ClusterID   1 ms to ten years
 //	all others            1 µs to ten years
 //
-// A busy link sends a burst of two frames, then one every Pace, and two every Pace once the network has
-// settled. A node asks its resolvers for as long as it runs.
+// Nodes retain a tombstone for 30 times TombstoneTTL, which is called the retention period, unless
+// [Limits.Tombstones] or [Limits.Origins] forces them to evict it sooner. A node that is offline or partitioned for
+// longer than the retention period can bring deleted keys back.
 //
-// Nodes retain a deletion for 30 times TombstoneTTL, the retention period, within Limits.Tombstones and
-// Limits.Origins. A node that is absent or partitioned for longer can bring deleted keys back. For the first
-// TombstoneTTL, a deletion also keeps out older versions that are written with [Gossip.AddInfoAt]. An expired
-// info keeps out older ones for TombstoneTTL. Give all nodes the same TombstoneTTL; to raise it, restart them
-// one by one.
+// During its first TombstoneTTL, a tombstone also blocks writes of older versions with [Gossip.AddInfoAt]. An
+// expired entry blocks older versions for TombstoneTTL as well. All nodes should use the same TombstoneTTL; to
+// raise it, do a rolling restart.
 type Timers struct {
-	Ping         time.Duration // between pings of an idle link; three without an answer end it; 0: 1 s
-	Advert       time.Duration // how long a small announcement waits for infos to go with; 0: 20 ms
-	Graft        time.Duration // how long to wait for an announced info before asking for it; 0: 10 ms
-	Pace         time.Duration // between frames of a busy link; 0: 10 ms
-	Resolve      time.Duration // shortest time between two rounds of asking resolvers; 0: 5 Intervals
-	TombstoneTTL time.Duration // a 30th of the retention period of deletions; 0: DefaultTombstoneTTL
-	MaxSkew      time.Duration // stamps further ahead do not advance this node's stamps; 0: 500 ms
-	Sentinel     time.Duration // lifetime of KeySentinel, refreshed at half of it; 0: 10 s
-	ClusterID    time.Duration // lifetime of KeyClusterID, refreshed at half of it; 0: 2 min
-	Dial         time.Duration // timeout of a Dial, and of a call of a Resolver; 0: 5 s, and 15 s for a Resolver
-	Shutdown     time.Duration // how long Run waits for callbacks, plug-ins and peers to end; 0: 5 s
+	// Ping is the interval between heartbeats on an idle link. The link is closed after three intervals without a
+	// response. The default is 1 s.
+	Ping time.Duration
+
+	// Advert is how long a small announcement of new entries may be delayed, so that it can share a frame with
+	// other data. The default is 20 ms.
+	Advert time.Duration
+
+	// Graft is how long the node waits for an announced entry to arrive before requesting it. The default is 10 ms.
+	Graft time.Duration
+
+	// Pace limits the send rate of a busy link. After a burst of two frames, the link sends one frame per Pace, or
+	// two per Pace once the cluster is stable. The default is 10 ms.
+	Pace time.Duration
+
+	// Resolve is the minimum interval between two rounds of resolver queries. The node keeps querying its resolvers
+	// for as long as it runs. The default is 5 times [Config.Interval].
+	Resolve time.Duration
+
+	// TombstoneTTL determines how long tombstones are retained: the retention period is 30 times this value. The
+	// default is [DefaultTombstoneTTL].
+	TombstoneTTL time.Duration
+
+	// MaxSkew is the tolerated clock skew. A received timestamp that is further in the future than MaxSkew does not
+	// advance this node's hybrid logical clock. The default is 500 ms.
+	MaxSkew time.Duration
+
+	// Sentinel is the TTL of [KeySentinel], which is refreshed every half TTL. The default is 10 s.
+	Sentinel time.Duration
+
+	// ClusterID is the TTL of [KeyClusterID], which is refreshed every half TTL. The default is 2 min.
+	ClusterID time.Duration
+
+	// Dial is the timeout for dialing a peer and for querying a Resolver. The default is 5 s for a dial and 15 s
+	// for a Resolver.
+	Dial time.Duration
+
+	// Shutdown is how long a stopping node waits for callbacks and plugins to return, and for peers to confirm its
+	// last writes. The default is 5 s.
+	Shutdown time.Duration
 
 	// MaxTTL is the former name of TombstoneTTL. New returns an error if both are set and differ.
 	//
@@ -164,20 +231,21 @@ type Timers struct {
 	MaxTTL time.Duration
 }
 
-// DefaultTombstoneTTL is the default of Timers.TombstoneTTL: a day, so that deletions are retained for 30 days.
+// DefaultTombstoneTTL is the default value of [Timers.TombstoneTTL]. It is one day, so tombstones are retained for
+// 30 days.
 const DefaultTombstoneTTL time.Duration = core.DefaultTombstoneTTL
 
 const (
 	frameOverhead = core.FrameOverhead
-	minFrame      = 64 << 10    // bytes of a frame that every Transport carries
-	frameItems    = 1 << 16     // maximum entries in each repeated field of a frame
-	maxFiniteTTL  = 100 * years // a longer TTL means for ever
+	minFrame      = 64 << 10    // frame size, in bytes, that every Transport must support
+	frameItems    = 1 << 16     // maximum number of items in each repeated field of a frame
+	maxFiniteTTL  = 100 * years // an entry with a longer TTL never expires
 	defaultDial   = 5 * time.Second
 	day           = 24 * time.Hour
 	years         = 365 * day
 )
 
-// complete returns c with its defaults filled in, and an error that reports all problems of c.
+// complete returns a copy of c with defaults filled in. If c is invalid, the error lists every problem.
 func (c Config) complete() (Config, error) {
 	var bad problems
 	if bad.addIf(c.Transport == nil, "no Transport"); c.Transport != nil {
@@ -268,7 +336,7 @@ func (c Config) complete() (Config, error) {
 	return c, nil
 }
 
-// problems are those of a Config.
+// problems collects the errors found while validating a Config.
 type problems []error
 
 func (p *problems) addIf(failed bool, format string, args ...any) {
@@ -277,8 +345,9 @@ func (p *problems) addIf(failed bool, format string, args ...any) {
 	}
 }
 
-// fillDuration sets a zero field to its default. It raises any other to lower, so that a node does not spend all
-// its time on it, or lowers it to upper, so that multiples and sums do not overflow.
+// fillDuration sets *field to value if it is zero, and then clamps it to the range [lower, upper]. The lower bound
+// keeps a timer from consuming the CPU, and the upper bound keeps sums and multiples from overflowing. A negative
+// field is recorded as a problem.
 func (p *problems) fillDuration(name string, field *time.Duration, value, lower, upper time.Duration) {
 	p.addIf(*field < 0, "negative %s: %v", name, *field)
 	if *field == 0 {
@@ -287,10 +356,11 @@ func (p *problems) fillDuration(name string, field *time.Duration, value, lower,
 	*field = min(max(*field, lower), upper)
 }
 
-// maxNumber bounds every other number of a Config, so that small multiples and sums do not overflow.
+// maxNumber is the upper bound for the integer fields of a Config, chosen so that sums and small multiples do not
+// overflow.
 const maxNumber = 1 << 60
 
-// fill sets a zero field to its default.
+// fill sets *field to value if it is zero. A negative or excessive field is recorded as a problem.
 func (p *problems) fill(name string, field *int, value int) {
 	p.addIf(*field < 0, "negative %s: %v", name, *field)
 	p.addIf(int64(*field) > maxNumber, "%s is too large: %v", name, *field)
@@ -299,19 +369,20 @@ func (p *problems) fill(name string, field *int, value int) {
 	}
 }
 
-// frameLimits bound the frames of a node and of its peers.
+// frameLimits holds the size limits for incoming and outgoing frames.
 type frameLimits struct {
-	peers wire.Limits // for frames from peers
-	frame int         // bytes of the largest frame that the node makes
-	info  int         // bytes that the key and the value of an info may have together
+	peers wire.Limits // limits for frames received from peers
+	frame int         // maximum size of a frame that this node sends, in bytes
+	info  int         // maximum combined size of an entry's key and value, in bytes
 }
 
-// newFrameLimits returns the limits of a node. Its frames are as large as Limits.Frame says, or as the
-// Transport carries if that is less.
+// newFrameLimits derives a node's frame limits from cfg. Outgoing frames are limited by Limits.Frame or by the
+// Transport's maximum frame size, whichever is smaller.
 //
-// Limits.Key and Limits.Value may then allow infos that do not fit. That is no error: programs with such
-// limits work as long as nobody writes such an info, and New has always accepted them. The info itself would
-// end every link of its writer, again and again, so checkInfo refuses it.
+// With a small Transport limit, Limits.Key and Limits.Value may allow entries that do not fit in a frame. New
+// accepts that configuration, because it always has, and because it works as long as no such entry is written.
+// Sending such an entry would close each of the writer's links, and again after every reconnect, so checkInfo
+// rejects the write instead.
 func newFrameLimits(cfg *Config) frameLimits {
 	own := cfg.Limits
 	l := frameLimits{frame: own.Frame,
@@ -323,7 +394,8 @@ func newFrameLimits(cfg *Config) frameLimits {
 	return l
 }
 
-// decode decodes a frame from a peer. A caller that has no link may write no larger infos than this node.
+// decode decodes raw, a frame received from a peer, into f. A client that writes with a unary call is held to the
+// same entry size limit as a local write, because this node has to forward the entry.
 func (l *frameLimits) decode(f *wire.Frame, raw []byte) error {
 	if err := f.Decode(raw, l.peers); err != nil || f.Exchange == nil {
 		return err
@@ -337,6 +409,7 @@ func (l *frameLimits) decode(f *wire.Frame, raw []byte) error {
 	return nil
 }
 
-// maxOpenLinks limits the open links that peers have dialled, and the Dials that have not returned. It is
-// higher than what the core admits, so that the core can redirect the surplus, and low enough to be cheap.
+// maxOpenLinks returns the limit on open incoming links, and on dials in progress. It is higher than the number of
+// links that the core admits, so that the core gets the chance to redirect surplus peers, but low enough to keep
+// their cost small.
 func (c *Config) maxOpenLinks() int { return 4*c.MaxPeers + 16 }

@@ -1,8 +1,13 @@
-// Package gossip spreads small facts through a network of nodes that assembles itself. What one
-// node writes, all nodes can read a moment later. This takes little traffic, and no node depends on
-// a particular other one.
+// Package gossip implements an eventually consistent, replicated key-value store that you embed in a Go server.
+// Every node holds a full replica in memory, so reads are local. Any node can write any key, and the write reaches
+// all other nodes within a few network hops. Conflicts are resolved by last writer wins. Entries can expire after a
+// time to live (TTL), and deletions propagate as tombstones.
 //
-// A fact is an info: a key, a few bytes, and a time to live. A node is a [Gossip]:
+// The nodes form a cluster on their own, starting from a few seed addresses. There is no leader, and no node is a
+// single point of failure. The store is meant for small data that every node needs, such as addresses, load figures
+// and configuration.
+//
+// An entry, called an info in the API, consists of a key, a value and an optional TTL. A node is a [Gossip]:
 //
 //	t, err := grpctransport.Listen("10.0.0.1:7946", nil)
 //	if err != nil {
@@ -12,7 +17,7 @@
 //		ClusterID: "production",
 //		NodeID:    1,
 //		Transport: t,
-//		Resolvers: []resolver.Resolver{resolver.Static(seeds...)}, // nodes that run already
+//		Resolvers: []resolver.Resolver{resolver.Static(seeds...)}, // addresses of existing nodes
 //	})
 //	if err != nil {
 //		return errors.Join(err, t.Close())
@@ -28,73 +33,83 @@
 //	...
 //	return stop()
 //
-// The parts of the package:
+// # API overview
 //
-//   - Write: [Gossip.AddInfo], [Gossip.DeleteInfo]; many at once, [Gossip.AddInfos]; data that have
-//     versions of their own, [Gossip.AddInfoAt]. To have infos survive a restart of all nodes:
-//     Config.KeepInfos.
-//   - Read: [Gossip.GetInfo], [Gossip.Infos], [Gossip.Explain].
-//   - Follow changes: [Gossip.RegisterCallback], [Gossip.Watch].
-//   - Wait: [Gossip.WaitJoined], [Gossip.WaitFor], [Gossip.Sync], [Gossip.WaitStored].
-//   - Keys with typed values: [Key]. The configuration of the whole system: [SystemConfig].
-//   - Members: package members, [Gossip.SetNodeDescriptor], [Gossip.NodeName], [Gossip.Leave].
-//   - Observe a node: [Gossip.Status], [Gossip.Stats], [Observer].
-//   - Serve callers that can only make requests: [Gossip.Gossip].
+//   - To write, use [Gossip.AddInfo] and [Gossip.DeleteInfo], or [Gossip.Put] and [Gossip.Delete] to wait for an
+//     acknowledgment. [Gossip.AddInfos] writes in bulk, and [Gossip.AddInfoAt] writes data that carries its own
+//     version.
+//   - To read, use [Gossip.GetInfo] and [Gossip.Infos]. [Gossip.Explain] tells where an entry came from.
+//   - To be notified of changes, use [Gossip.Watch] or [Gossip.RegisterCallback].
+//   - To wait for a condition, use [Gossip.WaitJoined], [Gossip.WaitFor], [Gossip.Sync] or [Gossip.WaitStored].
+//   - For typed values, use [Key] and [View]. For a single cluster-wide configuration, there is [SystemConfig].
+//   - To make entries survive a restart of the whole cluster, set [Config.KeepInfos].
+//   - For membership, see package members, [Gossip.SetNodeDescriptor], [Gossip.NodeName] and [Gossip.Leave].
+//   - To monitor a node, use [Gossip.Status], [Gossip.Stats] and [Observer].
+//   - To serve clients that can make only unary RPCs, use [Gossip.Gossip].
 //
-// Packages transport, resolver, clock and storage define the contracts to the outside world. Each
-// has several implementations, and you can add your own. Package gossiptest runs tests without real
-// waiting and without a network.
+// A node reaches the outside world through the interfaces in packages transport, resolver, clock and storage. Each
+// comes with several implementations, and you can write your own. Package gossiptest runs nodes in tests, with
+// simulated time and an in-memory network.
 //
 // # Delivery
 //
-// An info reaches every node that is in the network, or joins it, before the info expires, as long
-// as some path of links leads to that node. A node that joins gets all live infos. If a key is
-// written again before all nodes have the first value, some may see only the second. After a
-// partition, each side gets what it has missed.
+// An entry reaches every node that is connected to the writer, directly or through other nodes, at some point
+// before the entry expires. A node that joins the cluster receives all live entries. When a partition heals, each
+// side receives the writes that it missed. If a key is overwritten while its previous value is still propagating,
+// some nodes may never see the previous value.
 //
-// All nodes agree on which of two values of a key wins: the one with the higher stamp or, if the stamps are
-// equal, that of the higher node ID. Stamps come from a hybrid logical clock. It follows the time of day, and
-// is never behind a stamp that the node has seen, unless that stamp is more than Timers.MaxSkew ahead. So a
-// write replaces every value that its writer could read. A delete is a write, too. Once an info is deleted or
-// has expired, no read returns it, and no older write brings it back while nodes remember it: see [Timers].
+// # Conflicts and deletions
 //
-// # Order
+// All nodes resolve conflicting writes to a key in the same way: the write with the later timestamp wins, and ties
+// go to the higher node ID. Timestamps come from a hybrid logical clock, which follows wall time but never falls
+// behind a timestamp that the node has seen, unless that timestamp is more than [Timers.MaxSkew] in the future. A
+// write therefore supersedes every value that its writer could have read.
 //
-// For each key, a node sees newer and newer values, never an older one. This holds for reads,
-// callbacks and watches. There is no order between keys. A node reads its own writes at once.
+// A deletion is a write that leaves a tombstone. Reads never return an entry that has been deleted or has expired,
+// and an older write cannot bring the entry back until its tombstone is garbage-collected. See [Timers] for the
+// retention period.
+//
+// # Ordering
+//
+// For each key, a node's reads, callbacks and watches only move forward: after seeing one write, the node never
+// sees an older one. There is no ordering between different keys. A node reads its own writes immediately.
 //
 // # Ownership
 //
-// Methods copy the bytes they are given before they return. Bytes that they return belong to the
-// caller. Package transport says who owns frames.
+// Methods copy byte slices that they are given, so the caller may reuse them as soon as the method returns. The
+// caller owns the slices that methods return. Package transport describes the ownership of frames.
 //
 // # Concurrency
 //
-// Any goroutine may call any method at any time. There are three kinds of methods:
+// All methods of [Gossip] are safe for concurrent use. They fall into three groups:
 //
-//   - Reads, such as [Gossip.GetInfo] and [Gossip.Status], never block. Each sees one state of the
-//     node, which may be a moment old, except that it includes the node's own writes.
-//   - Commands, such as [Gossip.AddInfo] and [Gossip.RegisterCallback], check their arguments and
-//     return. The node processes them later.
-//   - Waits, such as [Gossip.Sync], [Gossip.WaitFor] and [Gossip.Leave], block and take a context.
-//     Calling one under a lock that a callback needs is a deadlock.
+//   - Reads, such as [Gossip.GetInfo] and [Gossip.Status], never block. Each read sees a consistent snapshot, which
+//     may be slightly stale but always includes the node's own writes.
+//   - Commands, such as [Gossip.AddInfo] and [Gossip.RegisterCallback], validate their arguments, queue the work
+//     for the node's event loop, and return.
+//   - Waits, such as [Gossip.Sync], [Gossip.WaitFor] and [Gossip.Leave], block and take a context. Calling one
+//     while holding a lock that a callback needs causes a deadlock.
 //
-// Callbacks, the [Observer], the handler of the Logger and plug-ins are never called under a lock,
-// nor on the goroutine that runs the node's event loop. They may call methods of the node, be slow,
-// block or panic. A panic is logged and counted. None of this delays the node or other callbacks.
+// Callbacks, the [Observer], the log handler and plugins are never called with a lock held or on the event loop's
+// goroutine. They may call the node's methods. If one is slow, blocks or panics, it does not delay the node or
+// other callbacks. Panics are recovered, logged and counted.
 //
 // # Limits
 //
-// Nothing is dropped silently. If something exceeds a limit, the caller gets a typed error. If
-// there is no caller, the node logs it, counts it in [Stats] and tells the Observer. The node
-// checks the size of everything that a peer sends before it allocates memory for it, and ends the
-// link to a peer that breaks a rule. Infos that a slow peer has not received take no extra memory:
-// once the peer catches up, it gets the newest values.
+// The node never drops data silently. An operation that exceeds one of the [Limits] returns an error that can be
+// matched with [errors.Is]. If there is no caller to return an error to, the node logs the problem, counts it in
+// [Stats] and reports it to the Observer.
 //
-// # Life
+// The node checks the size of everything that a peer sends before allocating memory for it, and closes the link to
+// a peer that violates the protocol. A slow peer does not cause a backlog in memory: when it is ready for more, it
+// receives the latest value of each key.
 //
-// A node may be restarted with the same ID at once, and without stored state. With a Config.Store,
-// other nodes can tell its new infos from those of its earlier life even if the clock of the
-// machine was set back in between. Two nodes must not run with the same ID at the same time: the
-// later one stops with [ErrDuplicateNodeID], which names the address of the other.
+// # Restarts
+//
+// A node can be restarted immediately with the same ID, even without any stored state. Each run of a node is called
+// an incarnation. With a [Config.Store], the cluster can order a node's incarnations correctly even if the
+// machine's clock was set back between them.
+//
+// Two nodes must not run with the same ID at the same time. If they do, the node that started later stops with
+// [ErrDuplicateNodeID], and the error gives the other node's address.
 package gossip

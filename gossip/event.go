@@ -6,22 +6,22 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// EventKind says what happened to the info under a key.
+// EventKind identifies the change that an [Event] reports.
 type EventKind uint8
 
 // The kinds of an [Event].
 const (
-	Added     EventKind = iota // the key had no info
-	Updated                    // the key has another value
-	Refreshed                  // the same bytes were written again: see WatchOptions.Redundant
-	Expired                    // the info has outlived its TTL
-	Deleted                    // a node has deleted the info
-	Replayed                   // the replay is complete: see WatchOptions.Mark
+	Added     EventKind = iota // the key was created
+	Updated                    // the key has a new value
+	Refreshed                  // the same value was written again; see WatchOptions.Redundant
+	Expired                    // the entry reached the end of its TTL
+	Deleted                    // a node deleted the entry
+	Replayed                   // the initial replay is complete; see WatchOptions.Mark
 )
 
 var eventKindNames = [...]string{"added", "updated", "refreshed", "expired", "deleted", "replayed"}
 
-// String returns the name of k, in lower case.
+// String returns the name of k in lower case.
 func (k EventKind) String() string {
 	if int(k) < len(eventKindNames) {
 		return eventKindNames[k]
@@ -29,52 +29,61 @@ func (k EventKind) String() string {
 	return fmt.Sprintf("EventKind(%d)", uint8(k))
 }
 
-// eventKinds has the kinds for the changes that watches hear of.
+// eventKinds maps the core's change kinds to the event kinds that watches report.
 var eventKinds = [...]EventKind{core.Added: Added, core.Updated: Updated, core.Refreshed: Refreshed,
 	core.Expired: Expired, core.Deleted: Deleted}
 
 func (k EventKind) gone() bool { return k == Expired || k == Deleted }
 
-// Event is a change of the info under one key, as [Gossip.Watch] yields it.
+// An Event describes a change to one key. [Gossip.Watch] yields Events.
 type Event struct {
-	Kind   EventKind // what has happened
-	Replay bool      // the info was known when the watch began; Kind is Added
+	Kind   EventKind // the kind of change
+	Replay bool      // the entry existed before the watch began; Kind is Added
 
-	// Dropped is how many events were dropped since the one before, because more than Buffer were
-	// queued. It is 0 without WatchOptions.Every.
+	// Dropped is the number of events that were dropped between the previous event and this one, because the
+	// watch's buffer was full. It is always 0 unless [WatchOptions.Every] is set.
 	Dropped uint64
 
 	Key string // the key that changed
 
-	// Info is the current info. After Expired and Deleted, only its Stamp, Hops, NodeID, Age and Own
-	// are set. After Deleted, they are those of the delete.
+	// Info is the entry after the change. For Expired and Deleted, only Stamp, Hops, NodeID, Age and Own are set.
+	// For Deleted, they describe the deletion rather than the deleted entry.
 	Info Info
 }
 
-// WatchOptions configures [Gossip.Watch]. nil is the zero value.
+// WatchOptions configures [Gossip.Watch]. A nil *WatchOptions is equivalent to the zero value.
 type WatchOptions struct {
-	Prefix    bool // pattern is not a regular expression, but a prefix of keys
-	Redundant bool // also yield infos that were written again with the same bytes
-	Every     bool // yield every change, not only the latest of each key
-	Buffer    int  // with Every: how many changes may be queued, without the replay; 0: 1,024
+	// Prefix treats the pattern as a literal key prefix instead of a regular expression.
+	Prefix bool
 
-	// SkipOwn leaves out the events whose Info.Own is set: what this node writes, refreshes and
-	// deletes, and the end of its own infos. This includes writes and deletes by which it replaces
-	// infos of other nodes. A consumer that must learn of those tests Info.Own instead. If another
-	// node replaces an own info, Kind may be Added or Updated.
+	// Redundant also reports writes that leave the value unchanged, as [Refreshed] events.
+	Redundant bool
+
+	// Every reports every change that the node applies. By default, changes to the same key are coalesced while
+	// they wait for the consumer.
+	Every bool
+
+	// Buffer is the maximum number of queued changes when Every is set, not counting the initial replay. The
+	// default is 1,024.
+	Buffer int
+
+	// SkipOwn omits events whose [Info.Own] is set: this node's writes, refreshes and deletions, and the expiry of
+	// its own entries. That includes local writes and deletions that replace another node's entry; a consumer that
+	// needs to see those should leave SkipOwn unset and check Info.Own itself. When another node overwrites one of
+	// this node's entries, the event's Kind may be either Added or Updated.
 	SkipOwn bool
 
-	// Mark adds an event of kind Replayed, without a key, behind the infos that were known when the watch
-	// began, also if there were none.
+	// Mark adds a [Replayed] event, which has no key, after the replay of existing entries. The event is sent even
+	// if there were no entries to replay.
 	Mark bool
 
-	// Sync makes [Gossip.Sync] wait for this watch, as it waits for callbacks: until the consumer has
-	// handled all events that were queued before the call, and asks for the next one. If the consumer
-	// calls Sync itself, or never iterates, Sync waits until its context ends.
+	// Sync makes [Gossip.Sync] wait for this watch, as it does for callbacks. Gossip.Sync then returns only after
+	// the consumer has handled every event queued before the call and has asked for the next. If the consumer calls
+	// Gossip.Sync itself, or never iterates, Gossip.Sync blocks until its context is done.
 	Sync bool
 }
 
-// check returns the options with their defaults filled in.
+// check validates the options and returns a copy with defaults filled in. The receiver may be nil.
 func (o *WatchOptions) check() (WatchOptions, error) {
 	var opts WatchOptions
 	if o != nil {

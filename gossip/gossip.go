@@ -17,70 +17,72 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Gossip is a node of the network. Any number of goroutines may call its methods at any time,
-// before and after Run too.
+// A Gossip is one node of a cluster, with its own replica of all entries. Create one with [New] and start it with
+// [Gossip.Start] or [Gossip.Run]. Its methods are safe for concurrent use, and may be called before, during and
+// after Run.
 type Gossip struct {
 	cfg        Config
-	addr       transport.Addr // of the Transport
+	addr       transport.Addr // the Transport's advertised address
 	limits     frameLimits
-	sched      simhook.Scheduler // simulated scheduler; nil: that of Go
-	times      simhook.Times     // time source of the simulated scheduler; nil: Config.Clock
-	tracer     simhook.Tracer    // records inputs and outputs of the core; nil: nobody does
+	sched      simhook.Scheduler // the simulator's scheduler, or nil in production
+	times      simhook.Times     // the simulator's time source, or nil to use Config.Clock
+	tracer     simhook.Tracer    // records the core's inputs and outputs; nil in production
 	inbox      *inbox
 	goroutines tasks.Group
 	stats      counters
 
-	created   time.Time    // by Config.Clock; core.Now.Mono counts from here
-	lastInput atomic.Int64 // core.Now.Mono of the last input
+	created   time.Time    // when New was called; the base for monotonic time
+	lastInput atomic.Int64 // monotonic time of the latest input to the core
 	ran       atomic.Bool
 	stopping  atomic.Bool
-	accepted  atomic.Int64 // open links that peers dialled
+	accepted  atomic.Int64 // number of open incoming links
 
-	// What readers see.
+	// State that reads use without going through the event loop.
 	commands   commands
 	stamps     stamps
 	records    *readindex.Index
 	snapshot   atomic.Pointer[snapshot]
 	nodeID     atomic.Uint64
-	joinedAt   atomic.Int64                // core.Now.Mono at which the node had joined; math.MaxInt64: not yet
-	deletions  atomic.Int64                // deleted and expired infos that the core remembers
-	tombstones atomic.Int64                // of these, the deletions
-	system     atomic.Pointer[core.Record] // the last system config that decodes; nil: none so far
-	missing    []*gossippb.NodeDescriptor  // of nodes that have not come back since the last run
+	joinedAt   atomic.Int64                // monotonic time at which the node joined, or math.MaxInt64 until then
+	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
+	tombstones atomic.Int64                // number of tombstones, a subset of deletions
+	system     atomic.Pointer[core.Record] // the latest valid system config, or nil
+	missing    []*gossippb.NodeDescriptor  // members from the previous run that have not rejoined
 
-	failsAt      sync.Map // by key of a live suspicion: the core.Now.Mono from which its node counts as failed
-	unreachable  sync.Map // by NodeID: an Attempt for each member that does not answer at its address
-	watches      sync.Map // the active callbacks and watches: a *watch each
-	jsonDecoders sync.Map // by key: the decodeFunc of ShowAsJSON
+	failsAt      sync.Map // maps each live suspicion's key to the monotonic time at which it times out
+	unreachable  sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
+	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
+	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
 
-	updating chan struct{} // has room for one: the Update of a View that is under way
+	updating chan struct{} // semaphore that serializes the writes of View.Update
 
-	// deferredDescriptor waits until Run has read the ID of this node; nil: none does.
+	// deferredDescriptor holds a descriptor that was set before Run read the node's ID from the Store. It is nil if
+	// no descriptor is waiting to be published.
 	deferredDescriptor atomic.Pointer[gossippb.NodeDescriptor]
 
-	// Each is closed once this is so:
-	connected    chan struct{} // KeyClusterID was seen
-	restored     chan struct{} // the node holds what its Store has
-	caughtUp     chan struct{} // the node has caught up
-	missingKnown chan struct{} // missing is complete
-	stopped      chan struct{} // stopping is true
-	done         chan struct{} // Run has ended
+	// Each of these channels is closed when the event in its comment occurs.
+	connected    chan struct{} // the node first sees an entry under KeyClusterID
+	restored     chan struct{} // the node has loaded the entries in its Store
+	caughtUp     chan struct{} // the node has caught up with the cluster
+	missingKnown chan struct{} // the field missing has been set
+	stopped      chan struct{} // the node begins to stop
+	done         chan struct{} // Run returns
 }
 
-// snapshot is the state that the loop publishes for readers. They do not change it. The loop publishes one
-// when a link or a state changes, not for each info: a number that changes with the infos is an atomic field
-// of Gossip, as deletions is.
+// A snapshot is the immutable status that the event loop publishes for readers. The loop publishes a new snapshot
+// when a link or the node's state changes, but not for each entry. Counts that change with every entry, such as
+// Gossip.deletions, are therefore atomic fields of Gossip instead.
 type snapshot struct {
 	running     bool
 	started     time.Time
-	incarnation uint64 // as the Store has it
+	incarnation uint64 // the incarnation recorded in the Store, or 0 until then
 	cluster     string
-	hasOthers   bool // the resolvers name others, or have not answered
-	sentinel    bool // KeySentinel was seen
+	hasOthers   bool // the resolvers list other nodes, or have not responded yet
+	sentinel    bool // the node has seen KeySentinel at least once
 	caughtUp    bool
-	clockOffset time.Duration // correction of the stamps of this node
+	clockOffset time.Duration // correction applied to this node's timestamps
 	links       []core.LinkInfo
-	traffic     []*traffic // of links, in their order; nil for callers
+	traffic     []*traffic // byte counters for each element of links; nil for a polling client
 	attempts    []Attempt
 	storeError  error
 }
@@ -89,8 +91,9 @@ func (s *snapshot) hasLink() bool {
 	return slices.ContainsFunc(s.links, func(k core.LinkInfo) bool { return k.Admitted && !k.Caller })
 }
 
-// New returns a node that is ready to Run. It copies cfg and checks it: one error, which wraps
-// ErrConfig, reports every problem. New starts nothing and does no I/O.
+// New returns a node with the given configuration. It copies cfg, starts no goroutines and performs no I/O; call
+// [Gossip.Start] or [Gossip.Run] to start the node. If cfg is invalid, New returns an error that wraps [ErrConfig]
+// and lists every problem.
 func New(cfg Config) (*Gossip, error) {
 	asked := cfg.Limits
 	cfg, err := cfg.complete()
@@ -116,7 +119,7 @@ func New(cfg Config) (*Gossip, error) {
 	}
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
-	if !cfg.KeepNodeID { // else Run reads it from the Store
+	if !cfg.KeepNodeID { // with KeepNodeID, Run reads the ID from the Store
 		g.nodeID.Store(uint64(cfg.NodeID))
 	}
 	g.joinedAt.Store(math.MaxInt64)
@@ -130,18 +133,18 @@ func New(cfg Config) (*Gossip, error) {
 	return g, nil
 }
 
-// Clock returns the clock of the node: Config.Clock.
+// Clock returns the node's clock, which is [Config.Clock] or the system clock.
 func (g *Gossip) Clock() clock.Clock { return g.cfg.Clock }
 
-// coreLimits returns the limits of the node's core.
+// coreLimits converts the node's limits to the form that the core uses.
 func (g *Gossip) coreLimits() core.Limits {
 	l := &g.cfg.Limits
 	return core.Limits{Infos: l.Infos, Spare: l.Infos / 4, Origins: l.Origins, Tombstones: l.Tombstones,
 		Frame: g.limits.frame, Key: l.Key, Value: l.Value}
 }
 
-// now returns the current time. Mono starts at 1, because the core reads 0 as "never", and never
-// falls below the time of the last input.
+// now returns the current monotonic and wall time. The monotonic time starts at 1, because the core treats 0 as
+// "never", and is never earlier than the time of the core's latest input.
 func (g *Gossip) now() core.Now {
 	if g.times != nil {
 		mono, wall := g.times.Times()
@@ -151,7 +154,7 @@ func (g *Gossip) now() core.Now {
 	return core.Now{Mono: max(1+int64(t.Sub(g.created)), g.lastInput.Load()), Wall: t.UnixNano()}
 }
 
-// report hands e to the loop. If the loop has ended, it counts e as dropped.
+// report sends e to the event loop to be logged. If the loop has stopped, it counts e as dropped.
 func (g *Gossip) report(e logEvent) {
 	e.locate(g.cfg.Logger)
 	if !g.inbox.put(message{kind: inReport, body: &e}) {
@@ -159,9 +162,9 @@ func (g *Gossip) report(e logEvent) {
 	}
 }
 
-// Done returns a channel that is closed when Run ends, for whatever reason. If Run is never called,
-// the channel stays open.
+// Done returns a channel that is closed when [Gossip.Run] returns, for any reason. If Run is never called, the
+// channel is never closed.
 func (g *Gossip) Done() <-chan struct{} { return g.done }
 
-// GetNodeID returns the ID of this node, or 0 if it has none yet.
+// GetNodeID returns this node's ID, or 0 if it does not have one yet.
 func (g *Gossip) GetNodeID() NodeID { return NodeID(g.nodeID.Load()) }

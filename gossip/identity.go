@@ -14,24 +14,26 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// renameWindowPings is for how many ping periods after its first link a node takes another ID if a
-// process that has run for longer has the same one. Later, the application may have told others
-// which ID the node has, so the node ends. A process hears of the other one within five seconds.
+// renameWindowPings is the number of ping intervals, after its first link, during which a node with KeepNodeID may
+// switch to a new ID because an older process has the same one. After that, the application may already have
+// published the ID, so the node stops instead. A duplicate is normally detected within five seconds.
 const renameWindowPings = 10
 
-// identity has what a node has to know to change its ID. It belongs to the loop.
+// identity assigns the node's ID and handles conflicts with another process that uses the same ID. Only the event
+// loop may use it.
 type identity struct {
 	*loop
-	instance   uint64 // tells this process from all others
-	linkedAt   int64  // Mono of the first link; 0: there was none
-	descriptor string // the last one that the node has published
+	instance   uint64 // a hash that distinguishes this process from others with the same ID
+	linkedAt   int64  // monotonic time of the node's first link, or 0 if it has not had one
+	descriptor string // the encoded descriptor that the node last published
 
-	// The last process that this node has heard of and that uses its ID.
+	// The address and name of the last process seen to use this node's ID, for error messages.
 	duplicateAddr wire.Addr
 	duplicateName string
 }
 
-// adopt gives the node the ID that the Store has. For a Store without one, that is first, or a new one.
+// adopt sets the node's ID to stored, the ID read from the Store. If stored is 0, it uses first, the configured ID,
+// or generates a new ID if that is also 0.
 func (i *identity) adopt(stored, first NodeID) {
 	id := cmp.Or(stored, first, i.newID())
 	i.g.nodeID.Store(uint64(id))
@@ -41,23 +43,24 @@ func (i *identity) adopt(stored, first NodeID) {
 	}
 }
 
-// newID returns an ID that no other process has. Like that of [MakeNodeID], it has 52 bits.
+// newID generates an ID that is unique with high probability. Like the IDs from [MakeNodeID], it has 52 bits.
 func (i *identity) newID() NodeID {
 	return NodeID(max(1, wire.Hash(i.instance, uint64(i.g.GetNodeID()))>>12))
 }
 
-// handleDuplicate handles that the process at winner keeps the ID of this node. A node that has just joined
-// goes on with a new ID, if its Store keeps that. Any other node ends, and has a new ID after that.
+// handleDuplicate is called when this node has lost an ID conflict to the process at address winner. With
+// KeepNodeID, a node that has only just joined switches to a new ID and keeps running, and any other node persists
+// a new ID for its next start and stops. Without KeepNodeID, the node just stops.
 func (i *identity) handleDuplicate(winner wire.Addr) {
 	g, id, err := i.g, i.newID(), i.duplicateError(winner)
 	switch {
-	case i.fatal != nil: // a barred node gets no new ID
+	case i.fatal != nil: // already stopping; a banned node must not escape under a new ID
 	case !g.cfg.KeepNodeID:
 		i.fail(err)
 	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > renameWindowPings*int64(g.cfg.Timers.Ping):
 		i.runAtShutdown("put a new node ID into the store", func(ctx context.Context) error {
 			if tasks.Guard(func() error { return g.putNodeID(ctx, id) }) != nil {
-				g.stats.storeErrors.Add(1) // the next start finds the other process, too
+				g.stats.storeErrors.Add(1) // the next start will detect the duplicate again
 			}
 			return nil
 		})
@@ -73,52 +76,54 @@ func (i *identity) handleDuplicate(winner wire.Addr) {
 	}
 }
 
-// applyNodeID has c, which publishes a descriptor, do so for the ID that the node has now.
+// applyNodeID rewrites c, a command that publishes this node's descriptor, to use the node's current ID. The ID may
+// have changed since the command was queued.
 func (i *identity) applyNodeID(c *core.Command) {
 	id := i.g.GetNodeID()
-	if c.Value == "" { // the node has not described itself
+	if c.Value == "" { // the application has not set a descriptor
 		c.Node = uint64(id)
 		return
 	}
 	if NodeID(c.Node) != id {
 		desc := new(NodeDescriptor)
 		if err := proto.Unmarshal([]byte(c.Value), desc); err != nil {
-			panic(err) // cannot happen: describe has made it
+			panic(err) // cannot happen: this node marshaled the descriptor itself
 		}
 		desc.NodeId = uint64(id)
 		value, err := proto.MarshalOptions{Deterministic: true}.Marshal(desc)
 		if err != nil {
-			panic(err) // likewise
+			panic(err) // cannot happen: the descriptor was just unmarshaled
 		}
 		c.Node, c.Key, c.Value = uint64(id), MakeNodeIDKey(id), string(value)
 	}
 	i.descriptor = c.Value
 }
 
-// noteHello notes that the Hello in f has the ID of this node, if it has.
+// noteHello records the peer's address and name if its handshake, frame f, claims this node's ID.
 func (i *identity) noteHello(k *link, f *wire.Frame) {
 	if f.NodeID == 0 || f.NodeID != uint64(i.g.GetNodeID()) {
 		return
 	}
 	i.duplicateAddr, i.duplicateName = f.Addr, k.name
 	if k.dialed && (f.Addr.Address == "" || f.Addr == toWire(i.g.addr)) {
-		i.duplicateAddr = toWire(k.addr) // the core names this address, too
+		i.duplicateAddr = toWire(k.addr) // the core identifies the duplicate by the dialed address, too
 	}
 }
 
-// noteDescriptor notes the name in a descriptor that another process with the ID of this node has written.
+// noteDescriptor records the address and name in rec if it is a descriptor that another process wrote with this
+// node's ID.
 func (i *identity) noteDescriptor(rec *core.Record) {
 	id := i.g.GetNodeID()
 	if rec.From == 0 || NodeID(rec.Node) != id || rec.Key() != MakeNodeIDKey(id) {
 		return
 	}
 	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
-	if d.GetAddress().GetAddress() != "" { // a deleted descriptor has none
+	if d.GetAddress().GetAddress() != "" { // a tombstone has no address
 		i.duplicateAddr, i.duplicateName = descriptorAddr(d), sanitizeName(d.GetName())
 	}
 }
 
-// nameOf returns the name of the process at addr that uses the ID of this node, if it is known.
+// nameOf returns the name of the process at addr that uses this node's ID, or "" if the name is unknown.
 func (i *identity) nameOf(addr wire.Addr) string {
 	if i.duplicateAddr != addr {
 		return ""
@@ -126,7 +131,7 @@ func (i *identity) nameOf(addr wire.Addr) string {
 	return i.duplicateName
 }
 
-// duplicateError returns why this node ends: the process at addr keeps its ID.
+// duplicateError returns the error that reports that the process at addr has won the conflict over this node's ID.
 func (i *identity) duplicateError(addr wire.Addr) error {
 	g := i.g
 	return fmt.Errorf("%w: %d is already in use by the process %sat %v; this is the process %sat %v",

@@ -2,24 +2,36 @@ package gossip
 
 import "time"
 
-// Info holds the value under one key, with its writer, stamp and lifetime.
+// An Info is an entry in the replicated store: the value of one key, together with its writer, timestamp and TTL.
 type Info struct {
-	Value   []byte        // the caller's own copy
-	Stamp   time.Time     // when it was written, by the clock that orders infos; may be a bit ahead
-	TTL     time.Duration // lifetime from Stamp on; 0: for ever
-	Expires time.Time     // end of that lifetime, by this node's clock; zero: never
-	Hops    int           // links that it has crossed; 0: written here
-	NodeID  NodeID        // origin
+	// Value is a copy of the entry's value. The caller may modify it.
+	Value []byte
 
-	// Age is the time since the origin wrote it, as the nodes on its way measured. It does not
-	// depend on how their clocks are set.
+	// Stamp is the timestamp of the write, which decides conflicts. It comes from a hybrid logical clock, so it may
+	// be slightly ahead of wall time.
+	Stamp time.Time
+
+	// TTL is the entry's time to live, measured from Stamp. Zero means that the entry never expires.
+	TTL time.Duration
+
+	// Expires is when the entry expires, on this node's clock. It is the zero time if the entry never expires.
+	Expires time.Time
+
+	// Hops is the number of links that the entry traversed to reach this node. It is 0 for a local write.
+	Hops int
+
+	// NodeID identifies the node that wrote the entry.
+	NodeID NodeID
+
+	// Age is the time since the entry was written. It is accumulated by the nodes that relay the entry, so it is
+	// not affected by clock skew.
 	Age time.Duration
 
-	// Known is the time since this node received it. For an info that came while the node joined,
-	// it is Age, since the network knew the info before.
+	// Known is the time since this node received the entry. For an entry received while the node was joining, Known
+	// equals Age, because the cluster had the entry before this node did.
 	Known time.Duration
 
-	// Own reports whether this Gossip wrote the info. It is false for all infos from before a restart,
-	// those from the Store included.
+	// Own reports whether this Gossip wrote the entry. It is false for entries that the node wrote before a
+	// restart, including those loaded from the Store.
 	Own bool
 }

@@ -35,19 +35,22 @@ type infoJSON struct {
 	NodeID   NodeID `json:"node_id"`
 }
 
-// GetInfosAsJSON returns all live infos as indented JSON, sorted by key:
+// GetInfosAsJSON returns all live entries as indented JSON, sorted by key, with this structure:
 //
 //	{"infos": {key: {
 //		"value": {"raw_bytes", "checksum", "timestamp": {"wall_time"}, "text", "decoded"},
 //		"ttl_stamp", "hops", "node_id"}}}
 //
-// raw_bytes is in base64. checksum covers key and value. Times are in nanoseconds since 1970.
-// ttl_stamp is left out if the info never expires, or after the year 2262.
+// Times are in Unix nanoseconds. The fields are:
 //
-// text is the value of an info that is text: UTF-8 without control characters other than tabs and line
-// breaks. decoded is what the value stands for: node descriptors and the system config are decoded always,
-// other values if [Key.ShowAsJSON] was called for their family. Protobuf messages are in their JSON mapping,
-// with field names as in the .proto file. If a value does not decode, decoded is left out.
+//   - raw_bytes: the value, in base64.
+//   - checksum: the CRC-32 of the key and the value.
+//   - text: the value as a string. It is present only if the value is UTF-8 without control characters other than
+//     tabs and line breaks.
+//   - decoded: the value as structured JSON. It is present for node descriptors, the system config, and keys
+//     registered with [Key.ShowAsJSON], unless decoding fails. Protocol buffer messages use the standard JSON
+//     mapping, with the field names from the .proto file.
+//   - ttl_stamp: the expiry time. It is omitted if the entry never expires, or expires after the year 2262.
 func (g *Gossip) GetInfosAsJSON() ([]byte, error) {
 	var text bytes.Buffer
 	if err := g.WriteInfosAsJSON(&text, ""); err != nil {
@@ -56,10 +59,9 @@ func (g *Gossip) GetInfosAsJSON() ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// WriteInfosAsJSON writes the infos whose keys begin with prefix to w, in the format of
-// [Gossip.GetInfosAsJSON]. It reads a few hundred infos at a time, as [Gossip.InfosAfter] does, and
-// never holds all of them as text. If w returns an error, WriteInfosAsJSON returns that error, and
-// w has received a part of the JSON.
+// WriteInfosAsJSON writes the entries whose keys start with prefix to w, in the format of [Gossip.GetInfosAsJSON].
+// Like [Gossip.InfosAfter], it reads a few hundred entries at a time, so it never holds the whole output in memory.
+// If a write to w fails, WriteInfosAsJSON returns that error and the output is incomplete.
 func (g *Gossip) WriteInfosAsJSON(w io.Writer, prefix string) error {
 	buffered := bufio.NewWriter(w)
 	between := "{\n  \"infos\": {\n    "
@@ -81,7 +83,7 @@ func (g *Gossip) WriteInfosAsJSON(w io.Writer, prefix string) error {
 	if between[0] == '{' {
 		end = "{\n  \"infos\": {}\n}"
 	}
-	_, _ = buffered.WriteString(end) // Flush returns the error, too
+	_, _ = buffered.WriteString(end) // Flush reports any write error
 	if err := buffered.Flush(); err != nil {
 		return fmt.Errorf("write entries as JSON: %w", err)
 	}
@@ -102,7 +104,8 @@ func (g *Gossip) infoAsJSON(key string, info Info) *infoJSON {
 	return j
 }
 
-// textOf returns b if it is text, or else "".
+// textOf returns b as a string if it is UTF-8 without control characters other than tabs and line breaks. Otherwise
+// it returns "".
 func textOf(b []byte) string {
 	notText := func(r rune) bool {
 		return unicode.IsControl(r) && r != '\t' && r != '\n' && r != '\r'
@@ -113,10 +116,10 @@ func textOf(b []byte) string {
 	return ""
 }
 
-// ShowAsJSON makes [Gossip.GetInfosAsJSON] of g show the values of k and its family decoded, as
-// package encoding/json writes a T. Where the families of two keys overlap, the codec of the longer
-// key counts. A second call for the same key replaces the codec of the first. The error wraps
-// ErrConfig or ErrBadKey if k is declared wrongly.
+// ShowAsJSON registers k's codec with g, so that [Gossip.GetInfosAsJSON] includes the decoded values of k and of
+// all keys in its family. Each value is formatted as [encoding/json] formats a T. If several registered keys match
+// an entry, the longest is used. Registering the same key again replaces its codec. The error wraps [ErrConfig] or
+// [ErrBadKey] if k is invalid.
 func (k Key[T]) ShowAsJSON(g *Gossip) error {
 	if err := k.check(g); err != nil {
 		return fmt.Errorf("show %s as JSON: %w", quoted(k.name), err)
@@ -127,8 +130,8 @@ func (k Key[T]) ShowAsJSON(g *Gossip) error {
 
 type decodeFunc func(key string, info Info) (any, error)
 
-// decoder returns the function that ShowAsJSON has set for key, or else for the smallest family that has one.
-// It may return nil.
+// decoder returns the function that ShowAsJSON registered for key or, failing that, for its longest colon-separated
+// prefix. It returns nil if no function is registered.
 func (g *Gossip) decoder(key string) decodeFunc {
 	for {
 		if decode, ok := g.jsonDecoders.Load(key); ok {
@@ -142,7 +145,8 @@ func (g *Gossip) decoder(key string) decodeFunc {
 	}
 }
 
-// decodedJSON returns the decoded value of an info as JSON, or nil if there is none.
+// decodedJSON returns the entry's decoded value as JSON. It returns nil if the key has no decoder or decoding
+// fails.
 func (g *Gossip) decodedJSON(key string, info Info) json.RawMessage {
 	decode := g.decoder(key)
 	switch {
@@ -154,9 +158,9 @@ func (g *Gossip) decodedJSON(key string, info Info) json.RawMessage {
 	default:
 		return nil
 	}
-	info.Value = slices.Clone(info.Value) // raw_bytes stays as it is, whatever a codec does
+	info.Value = slices.Clone(info.Value) // protect raw_bytes from a codec that modifies its input
 	var text []byte
-	err := tasks.Guard(func() error { // a codec, or a MarshalJSON, may panic
+	err := tasks.Guard(func() error { // the application's codec or MarshalJSON method may panic
 		v, err := decode(key, info)
 		if err != nil {
 			return err
@@ -177,12 +181,12 @@ func (g *Gossip) decodedJSON(key string, info Info) json.RawMessage {
 func descriptorJSON(_ string, info Info) (any, error) {
 	desc := new(NodeDescriptor)
 	err := proto.Unmarshal(info.Value, desc)
-	desc.Forgets = false // as in GetNodeDescriptor
+	desc.Forgets = false // hide this protocol-internal flag, as GetNodeDescriptor does
 	return desc, err
 }
 
-// systemConfigJSON returns the keys and values of a system config. Unlike the JSON mapping of the
-// message, it shows text as text.
+// systemConfigJSON converts a system config to a list of key-value pairs for JSON output. Unlike the standard
+// protobuf JSON mapping, which uses only base64, it also shows text as text.
 func systemConfigJSON(_ string, info Info) (any, error) {
 	cfg, err := decodeSystemConfig(info.Value)
 	values := []any{}
@@ -194,9 +198,9 @@ func systemConfigJSON(_ string, info Info) (any, error) {
 	return map[string]any{"values": values}, err
 }
 
-// bytesJSON shows bytes as the value of an info is shown.
+// bytesJSON converts b to a JSON object with the fields raw_bytes and, if b is text, text.
 func bytesJSON(b []byte) map[string]any {
-	shown := map[string]any{"raw_bytes": append([]byte{}, b...)} // no bytes are "", not null
+	shown := map[string]any{"raw_bytes": append([]byte{}, b...)} // a nil slice would encode as null
 	if text := textOf(b); text != "" {
 		shown["text"] = text
 	}

@@ -10,40 +10,42 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// NodeID identifies a node of the network. 0 stands for a node that has no ID yet.
+// A NodeID identifies a node within a cluster. Zero means that the node has no ID yet.
 type NodeID uint64
 
-// StoreID identifies a store of the application.
+// A StoreID identifies one of the application's data stores, for use with [MakeStoreKey]. It is unrelated to
+// [Config.Store].
 type StoreID uint64
 
-// Keys and prefixes of keys that this package uses, or that applications use by convention.
+// Keys and key prefixes that this package uses, or that applications use by convention.
 const (
-	// KeyClusterID holds the ID of the cluster. Every node refuses another value under it.
+	// KeyClusterID is the key of the cluster ID. Nodes reject any value under this key that differs from their own
+	// cluster ID.
 	KeyClusterID = "cluster-id"
 
-	// KeyStorePrefix is the first component of the keys under which an application describes its stores.
+	// KeyStorePrefix is the first component of the keys under which an application describes its data stores.
 	KeyStorePrefix = "store"
 
-	// KeyNodeIDPrefix is the first component of the keys of node descriptors.
+	// KeyNodeIDPrefix is the first component of the keys that hold node descriptors.
 	KeyNodeIDPrefix = "node"
 
-	// KeySuspectPrefix is the first component of the keys of suspicions: see package members.
+	// KeySuspectPrefix is the first component of the keys that hold suspicions, which report that a node may have
+	// failed. See package members.
 	KeySuspectPrefix = "suspect"
 
-	// KeyBarredPrefix is the first component of the keys that bar nodes: see [Gossip.Bar].
+	// KeyBarredPrefix is the first component of the keys that ban nodes. See [Gossip.Bar].
 	KeyBarredPrefix = "barred"
 
-	// KeySentinel holds an info that some node refreshes all the time. If another node sees it
-	// expire, that node is cut off from the one that refreshes it: it reports this in its Status,
-	// and asks its resolvers again.
+	// KeySentinel is the key of the sentinel, an entry that one node refreshes continually so that the others can
+	// detect a partition. A node that sees the sentinel expire has lost contact with its writer. The node then sets
+	// [Status.Partitioned] and queries its resolvers again.
 	//
-	// Nodes with Config.KeepSentinel publish the sentinel, with the cluster ID as its value. If no
-	// node has KeepSentinel set, the node with the lowest ID publishes it, with the value "by
-	// default". If that node fails, the one with the next lowest ID takes over. A node that has
-	// resolvers but no link does not take part, and publishes no sentinel.
+	// Nodes with [Config.KeepSentinel] publish the sentinel, with the cluster ID as its value. If no node sets
+	// KeepSentinel, the node with the lowest ID publishes it, with the value "by default"; if that node fails, the
+	// node with the next lowest ID takes over. A node that has resolvers but no links never takes over.
 	KeySentinel = "sentinel"
 
-	// KeyNetworkUptime is a counter that nodes of release 0e286598 write. It remains reserved.
+	// KeyNetworkUptime is the key of a counter that nodes running release 3 write. The key remains reserved.
 	//
 	// Deprecated: Nodes no longer write or read it.
 	KeyNetworkUptime = "network-uptime"
@@ -51,34 +53,34 @@ const (
 	// KeyFirstRangeDescriptor is reserved for the application.
 	KeyFirstRangeDescriptor = "first-range"
 
-	// KeySystemConfig holds the configuration of the whole system, a [SystemConfig].
+	// KeySystemConfig is the key of the cluster-wide [SystemConfig].
 	KeySystemConfig = "system-db"
 )
 
 // separator joins the components of a key.
 const separator = ":"
 
-// MakeKey joins components to a key: "store" and "3" to "store:3". It leaves colons in components as they
-// are, so "user:7" and "n1" make the same key as "user" and "7:n1". Text that may have colons, such as the
-// name of a user, can be escaped with url.QueryEscape.
+// MakeKey joins components with colons: MakeKey("store", "3") returns "store:3". It does not escape colons within a
+// component, so MakeKey("user:7", "n1") and MakeKey("user", "7:n1") return the same key. Use [net/url.QueryEscape]
+// on components that may contain colons, such as user names.
 func MakeKey(components ...string) string { return strings.Join(components, separator) }
 
-// MakeNodeIDKey returns the key of the descriptor of a node: "node:7".
+// MakeNodeIDKey returns the key of a node's descriptor, such as "node:7".
 func MakeNodeIDKey(id NodeID) string { return syskeys.Descriptor(uint64(id)) }
 
-// MakeStoreKey returns the key of the description of a store: "store:3".
+// MakeStoreKey returns the key under which an application describes one of its data stores, such as "store:3".
 func MakeStoreKey(id StoreID) string {
 	return MakeKey(KeyStorePrefix, strconv.FormatUint(uint64(id), 10))
 }
 
-// MakePrefixPattern returns a pattern for [Gossip.RegisterCallback]. It matches exactly the keys
-// that [MakeKey] makes of two or more components, the first of which is prefix. It is a regular
-// expression, anchored at both ends.
+// MakePrefixPattern returns a regular expression, for use with [Gossip.RegisterCallback], that matches exactly the
+// keys that start with prefix and a colon. These are the keys that [MakeKey] builds from prefix and at least one
+// more component. The expression is anchored at both ends.
 func MakePrefixPattern(prefix string) string {
 	return "^" + regexp.QuoteMeta(prefix+separator) + "(?s:.*)$"
 }
 
-// quoted returns key for an error, shortened if it is long.
+// quoted quotes key for use in an error message, truncating it if it is long.
 func quoted(key string) string {
 	if len(key) > 64 {
 		return fmt.Sprintf("%.64q…", key)
@@ -90,14 +92,14 @@ func hasAnyPrefix(key string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(key, p) })
 }
 
-// descriptorNode returns the node whose descriptor is under key; ok is false if that is none.
+// descriptorNode returns the node ID in a descriptor key such as "node:7". It returns false for any other key.
 func descriptorNode(key string) (id NodeID, ok bool) {
 	node, ok := syskeys.ParseNode(key, KeyNodeIDPrefix+separator)
 	return NodeID(node), ok
 }
 
 func isDescriptor(key string) bool {
-	if !strings.HasPrefix(key, KeyNodeIDPrefix+separator) { // saves a call for the keys of programs
+	if !strings.HasPrefix(key, KeyNodeIDPrefix+separator) { // fast path for application keys
 		return false
 	}
 	_, ok := descriptorNode(key)

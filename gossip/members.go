@@ -16,14 +16,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// isAlive reports whether a node has a descriptor, and nobody suspects it.
+// isAlive reports whether the node has a live descriptor that is not suspected.
 func (g *Gossip) isAlive(id NodeID) bool {
 	incarnation, until := g.liveIncarnation(id, g.now())
 	return incarnation != 0 && until == math.MaxInt64
 }
 
-// liveIncarnation returns the incarnation of a node as long as that has neither left nor failed, else 0.
-// until is the Mono from which it counts as failed, math.MaxInt64 if nobody suspects it.
+// liveIncarnation returns the node's current incarnation, or 0 if the node is unknown, has left or has failed. If
+// the node is suspected, until is the monotonic time at which it will count as failed; otherwise until is
+// math.MaxInt64.
 func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
 	rec := g.records.Get(MakeNodeIDKey(id))
 	if !readindex.IsLive(rec, now.Mono) {
@@ -39,8 +40,9 @@ func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, u
 	return rec.Incarnation, at.(int64)
 }
 
-// suspicionChanged notes when the suspected node counts as failed. A later suspicion of the same descriptor,
-// as that of another part of the network, gives it no more time: package members has the same rule.
+// suspicionChanged records, or clears, the time at which a suspected node counts as failed. A second suspicion of
+// the same descriptor, for example from the other side of a partition, does not extend the deadline. Package
+// members applies the same rule.
 func (g *Gossip) suspicionChanged(c core.Change) {
 	rec := c.Record
 	timeout, ok := syskeys.RefutationTimeout(rec.Value())
@@ -50,15 +52,15 @@ func (g *Gossip) suspicionChanged(c core.Change) {
 	case !ok:
 	case rec.Taken > g.joinedAt.Load():
 		g.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
-	default: // it came while this node joined
+	default: // received while joining, so count from when the suspicion was written
 		g.failsAt.LoadOrStore(rec.Key(), rec.Born+timeout)
 	}
 }
 
-// markReachable notes that a node answers, or has another address.
+// markReachable removes a node from Status.Unreachable, because it has responded or changed its address.
 func (g *Gossip) markReachable(id NodeID) { g.unreachable.Delete(id) }
 
-// unreachableMembers lists the live members that cannot be dialled, by ID.
+// unreachableMembers returns the last failed dial of each live member that cannot be dialed, sorted by node ID.
 func (g *Gossip) unreachableMembers() (all []Attempt) {
 	for _, a := range g.unreachable.Range {
 		if a := a.(Attempt); g.isAlive(a.Node) {
@@ -69,28 +71,29 @@ func (g *Gossip) unreachableMembers() (all []Attempt) {
 	return all
 }
 
-// Nobody can dial a member whose port is blocked, or whose address or certificate is wrong. It still has the
-// links that it dials itself, so all looks well until too many members are like that. A node that cannot dial
-// a live member therefore tries again, and then lists the member in Status.Unreachable.
+// A member cannot be dialed if its port is blocked, or its advertised address or certificate is wrong. It can still
+// open links itself, so the problem stays hidden until too many members have it. To expose it early, a node that
+// fails to dial a live member tries again, and lists the member in Status.Unreachable if that fails too.
 
-// reachDelay is the time until the second try: by then, a member that has failed is suspected. recheckDelay
-// is the time between further tries.
+// reachDelay is the delay before the first retry of a failed dial. It is long enough for a member that has really
+// failed to be suspected by then. recheckDelay is the interval between later retries.
 const reachDelay, recheckDelay = 10 * time.Second, time.Minute
 
-// reachability finds live members that cannot be dialled at their address. It belongs to the loop.
+// reachability detects live members that cannot be dialed at their advertised address. Only the event loop may use
+// it.
 type reachability struct {
 	*loop
-	checking map[NodeID]bool // members that dial will dial
+	checking map[NodeID]bool // members with a retry scheduled or in progress
 }
 
-// advertises reports whether a peer is a live member, and has not moved to another address.
+// advertises reports whether peer is a live member that still advertises peer.Addr.
 func (r *reachability) advertises(peer Peer) bool {
 	addr, err := r.g.GetNodeIDAddress(peer.NodeID)
 	return err == nil && addr == peer.Addr && r.g.isAlive(peer.NodeID)
 }
 
-// check dials a peer again that could not be dialled. to is the address that it advertises, with the server
-// name.
+// check schedules a retry after a failed dial to peer, unless one is already scheduled. The argument to is the
+// peer's advertised address, including the TLS server name.
 func (r *reachability) check(peer Peer, to transport.Addr) {
 	if peer.NodeID != 0 && !r.checking[peer.NodeID] && r.advertises(peer) {
 		r.checking[peer.NodeID] = true
@@ -98,15 +101,16 @@ func (r *reachability) check(peer Peer, to transport.Addr) {
 	}
 }
 
-// dial dials a peer, and goes on with that for as long as it fails. listed says whether Status.Unreachable
-// has the peer.
+// dial probes the peer's address, and repeats every recheckDelay for as long as the probe fails. The argument
+// listed tells whether the peer was in Status.Unreachable when this probe was scheduled.
 func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 	g := r.g
 	advertises := r.advertises(peer)
 	if !advertises {
 		g.markReachable(peer.NodeID)
 	}
-	if _, stillListed := g.unreachable.Load(peer.NodeID); stillListed != listed || !advertises { // linked, moved or gone
+	// Stop probing if the peer has connected, moved or failed in the meantime.
+	if _, stillListed := g.unreachable.Load(peer.NodeID); stillListed != listed || !advertises {
 		delete(r.checking, peer.NodeID)
 		return
 	}
@@ -124,7 +128,7 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		text := "live member does not respond at its advertised address"
 		switch {
 		case !r.advertises(peer), !expired && !wrongAddress(err) && !unreachable(err):
-			g.markReachable(peer.NodeID) // it has moved, or answers, or the error says nothing of it
+			g.markReachable(peer.NodeID) // the peer moved or responded, or the error is not about its address
 			delete(r.checking, peer.NodeID)
 			return
 		case expired:
@@ -141,8 +145,8 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 	})
 }
 
-// suspects has the log tell what becomes of members that this node suspects of having failed. It belongs to
-// the loop.
+// suspects tracks the members that this node has suspected, in order to log whether each one fails, recovers or
+// leaves. Only the event loop may use it.
 type suspects struct {
 	*loop
 	all map[NodeID]suspect
@@ -150,11 +154,11 @@ type suspects struct {
 
 type suspect struct {
 	peer      Peer
-	failTimer *loopTimer // due when the member counts as failed
+	failTimer *loopTimer // fires when the suspicion times out
 }
 
-// add logs that this node suspects a member. If the member does not refute that in time, add logs that the
-// member failed.
+// add logs that this node suspects a member, and sets a timer to log its failure if it does not refute the
+// suspicion in time.
 func (s *suspects) add(peer Peer) {
 	text := "member suspected: the link was lost and its address does not respond"
 	err := s.attempts.last(peer.Addr)
@@ -173,7 +177,7 @@ func (s *suspects) add(peer Peer) {
 	})}
 }
 
-// note logs the end of a suspicion when the descriptor of a suspect changes.
+// note handles a change to a member's descriptor. If this node had suspected the member, note logs the outcome.
 func (s *suspects) note(id NodeID, c core.Change) {
 	old, isSuspect := s.all[id]
 	if !isSuspect {
@@ -193,26 +197,27 @@ func (s *suspects) note(id NodeID, c core.Change) {
 	s.report(e)
 }
 
-// memberAddresses knows the addresses that live members advertise, and finds members with the same one.
-// Others can reach at most one of them there. It belongs to the loop.
+// memberAddresses warns when several live members advertise the same address, because at most one of them can be
+// reached there. Only the event loop may use it.
 type memberAddresses struct {
 	*loop
-	members   map[NodeID]struct{} // those with a live descriptor
-	scheduled bool                // the check is due
+	members   map[NodeID]struct{} // the members that have a live descriptor
+	scheduled bool                // a timer for the next check is running
 
-	// shared has the addresses that were shared at the last check. The value says whether that was logged.
+	// shared holds the addresses that several members advertised at the last check. The value is true if the
+	// warning has been logged.
 	shared map[wire.Addr]bool
 }
 
-// addressCheckDelay is the time from a change of descriptors to the check, and between two checks
-// of a shared address. It is longer than it takes to suspect a node that has started again at its
-// address with another ID.
+// addressCheckDelay is the delay between a descriptor change and the check for shared addresses, and between two
+// checks. When a node restarts at the same address with a new ID, its old ID is suspected within this time, so the
+// restart does not cause a false warning.
 const addressCheckDelay = 10 * time.Second
 
-// maxLoggedNodes is how many members one log line names.
+// maxLoggedNodes is the maximum number of members listed in one log record.
 const maxLoggedNodes = 8
 
-// note notes a change of the descriptor of a node.
+// note records a change to a member's descriptor, and schedules a check if the address may have changed.
 func (m *memberAddresses) note(id NodeID, kind core.ChangeKind) {
 	if kind == core.Deleted || kind == core.Expired {
 		delete(m.members, id)
@@ -231,7 +236,7 @@ func (m *memberAddresses) schedule() {
 	}
 }
 
-// check logs each address that was also shared at the last check, once.
+// check logs one warning for each address that has been shared in two consecutive checks.
 func (m *memberAddresses) check() {
 	m.scheduled = false
 	byAddr, previous := m.all(), m.shared
@@ -240,7 +245,7 @@ func (m *memberAddresses) check() {
 	for addr, ids := range byAddr {
 		warned, wasShared := previous[addr]
 		if len(ids) < 2 {
-			if warned { // a suspect that answers may share it again
+			if warned { // do not warn twice if a suspected member recovers
 				m.shared[addr] = true
 			}
 			continue
@@ -266,7 +271,7 @@ func (m *memberAddresses) check() {
 	}
 }
 
-// all returns the addresses that live members advertise, with the IDs of these.
+// all returns the IDs of the live members, grouped by advertised address.
 func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 	now := m.g.now().Mono
 	byAddr := make(map[wire.Addr][]NodeID)
@@ -283,7 +288,7 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 	return byAddr
 }
 
-// sorted returns the addresses of all members.
+// sorted returns the distinct addresses of all live members, in sorted order.
 func (m *memberAddresses) sorted() []wire.Addr {
 	return slices.SortedFunc(maps.Keys(m.all()), compareAddrs)
 }

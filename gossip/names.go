@@ -13,12 +13,14 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// MaxName is the most bytes of the name of a node. A DNS name is no longer.
+// MaxName is the maximum length of a node name, in bytes. It is long enough for any DNS name.
 const MaxName = 255
 
-// CheckName says whether name can be the name of a node: see Config.Name. The error wraps
-// ErrConfig. Names that this package returns or logs are checked. A NodeDescriptor may have any
-// name, since another program may have written it.
+// CheckName returns an error wrapping [ErrConfig] if name is not a valid node name. See [Config.Name] for the
+// rules.
+//
+// The names that this package returns or logs have already been checked. The name inside a [NodeDescriptor] has
+// not, because another program may have written the descriptor.
 func CheckName(name string) error {
 	if name == "" {
 		return fmt.Errorf("%w: empty name", ErrConfig)
@@ -29,7 +31,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// nameProblem says why name, which is not empty, cannot be the name of a node. "": it can.
+// nameProblem describes why name is not a valid node name, or returns "" if it is valid. The name must not be
+// empty.
 func nameProblem(name string) string {
 	switch {
 	case len(name) > MaxName:
@@ -44,7 +47,7 @@ func nameProblem(name string) string {
 	return ""
 }
 
-// sanitizeName returns the name that a peer gave, or "" if it cannot be one.
+// sanitizeName returns name, which came from a peer, if it is a valid node name. Otherwise it returns "".
 func sanitizeName(name string) string {
 	if name == "" || nameProblem(name) != "" {
 		return ""
@@ -52,20 +55,23 @@ func sanitizeName(name string) string {
 	return name
 }
 
-// MakeNodeID returns the ID of a node that has this Config.Name and no Config.NodeID. It is never 0, and the
-// same in all releases: the first 52 bits of the SHA-256 hash of name, or 1 if these are 0. So the ID is the
-// same in tools that read numbers as floating point, as JavaScript and jq do. A shell computes it, too:
+// MakeNodeID derives a node ID from a name. It is the ID that a node uses if [Config.Name] is set and
+// [Config.NodeID] is not.
+//
+// The ID is the first 52 bits of the SHA-256 hash of name, or 1 if those bits are all zero. This will not change in
+// future releases. Using 52 bits keeps the ID exact in tools that parse numbers as floating point, such as
+// JavaScript and jq. To compute an ID in a shell:
 //
 //	echo $((0x$(printf %s web-1 | sha256sum | cut -c-13)))
 //
-// Every byte counts: "web-1" and "Web-1" have different IDs. In a cluster of 10,000 nodes, two
-// different names have one ID with a probability of 1 in 90 million.
+// Names are compared byte for byte, so "web-1" and "Web-1" have different IDs. In a cluster of 10,000 nodes, the
+// probability that any two names collide is 1 in 90 million.
 func MakeNodeID(name string) NodeID {
 	hash := sha256.Sum256([]byte(name))
 	return max(1, NodeID(binary.BigEndian.Uint64(hash[:])>>12))
 }
 
-// quotedName returns name in quotes, with a space behind it, or "" for no name.
+// quotedName returns name in quotes followed by a space, or "" if name is empty.
 func quotedName(name string) string {
 	if name == "" {
 		return ""
@@ -73,7 +79,7 @@ func quotedName(name string) string {
 	return fmt.Sprintf("%q ", name)
 }
 
-// fromWire and toWire convert between addresses of the protocol and of the transport.
+// fromWire and toWire convert between the wire format's address type and the transport's.
 func fromWire(a wire.Addr) transport.Addr { return transport.MakeAddr(a.Network, a.Address) }
 
 func toWire(a transport.Addr) wire.Addr {

@@ -6,39 +6,46 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Observer gets events that may interest an operator. Any field may be nil.
+// An Observer receives notifications of events that may interest an operator. Any field may be nil.
 //
-// Its functions are called one after the other, in the order of the events, on a goroutine of their
-// own. They may be slow, block or panic without delaying the node. The same holds for the handler
-// of Config.Logger, which has another goroutine. If 1,024 events wait for the Observer or the
-// Logger, further ones are dropped and counted in Stats.EventsDropped.
+// The functions are called one at a time, in event order, on a dedicated goroutine. They may be slow, block or
+// panic without delaying the node. The handler of [Config.Logger] is called in the same way, on a separate
+// goroutine. Each of the two has a queue of 1,024 events; when it is full, further events are dropped and counted
+// in [Stats.EventsDropped].
 type Observer struct {
-	LinkUp      func(Peer)                  // a link was admitted
-	LinkDown    func(Peer)                  // an admitted link has ended, but not by the end of Run
-	Refused     func(*RefusedError)         // a link was refused or ended, and it needs attention
-	InfoRefused func(key string, err error) // the node refused an info, of a peer or its own
+	// LinkUp is called when a link to a peer has been admitted by both ends.
+	LinkUp func(Peer)
+
+	// LinkDown is called when an admitted link closes, except when it closes because this node is stopping.
+	LinkDown func(Peer)
+
+	// Refused is called when either end refuses or closes a link for a reason that needs an operator's attention.
+	Refused func(*RefusedError)
+
+	// InfoRefused is called when the node rejects an entry, whether it came from a peer or was written locally.
+	InfoRefused func(key string, err error)
 }
 
-// Peer is the other end of a link.
+// A Peer describes the node at the other end of a link.
 type Peer struct {
-	NodeID NodeID // 0: it has no ID, or has not sent it yet
+	NodeID NodeID // the peer's ID, or 0 if it has no ID or has not sent it yet
 
-	// Name is the Config.Name of the peer. "": it has none, or has not sent it yet. The peer chooses
-	// it, and another node may have the same: only NodeID tells nodes apart.
+	// Name is the peer's [Config.Name], or "" if it has no name or has not sent it yet. Peers choose their own
+	// names, which need not be unique, so use NodeID to identify a node.
 	Name string
 
-	// Addr is where other nodes can dial the peer. Until the peer has sent that, it is the address
-	// that was dialled, or that the link comes from.
+	// Addr is the address that the peer advertises. Before the handshake, it is the address that this node dialed,
+	// or the remote address of an incoming link.
 	Addr transport.Addr
 
-	Dialed bool // this node dialled the link; otherwise the peer did
+	Dialed bool // true if this node dialed the peer, false if the peer dialed this node
 }
 
-// String returns a form for logs: "node 7 at 10.0.0.1:7946", or `node 7 "web-1" at 10.0.0.1:7946`
-// if the peer has a name.
+// String formats p for logs, as "node 7 at 10.0.0.1:7946" or, if the peer has a name, as `node 7 "web-1" at
+// 10.0.0.1:7946`.
 func (p Peer) String() string {
 	switch {
-	case p.NodeID == 0 && p.Addr.IsZero(): // a caller that has not sent its ID
+	case p.NodeID == 0 && p.Addr.IsZero(): // an anonymous client of the unary RPC
 		return "peer"
 	case p.NodeID == 0:
 		return "peer at " + p.Addr.String()
@@ -50,14 +57,15 @@ func (p Peer) String() string {
 	return fmt.Sprintf("node %d %sat %s", p.NodeID, quotedName(p.Name), p.Addr)
 }
 
-// RefusedError says that one end refused or ended a link, for a reason that needs attention.
+// A RefusedError reports that this node or a peer refused or closed a link, for a reason that needs an operator's
+// attention.
 type RefusedError struct {
-	Peer   Peer  // the other end
+	Peer   Peer  // the other end of the link
 	Reason error // wraps ErrOtherCluster, ErrVersion, ErrCorrupt, ErrMisbehaved or ErrUnauthorized
-	ByPeer bool  // the peer refused this node; otherwise this node refused the peer
+	ByPeer bool  // true if the peer refused this node, false if this node refused the peer
 }
 
-// Error says which end refused the other, and why.
+// Error describes which end refused the other, and why.
 func (e *RefusedError) Error() string {
 	if e.ByPeer {
 		return fmt.Sprintf("refused by %v: %v", e.Peer, e.Reason)
@@ -65,5 +73,5 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("refused %v: %v", e.Peer, e.Reason)
 }
 
-// Unwrap returns Reason.
+// Unwrap returns e.Reason.
 func (e *RefusedError) Unwrap() error { return e.Reason }

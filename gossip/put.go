@@ -10,35 +10,35 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// WriteOptions configure [Gossip.Put] and [Gossip.Delete]. A nil *WriteOptions is valid, and means a plain
-// write that is acknowledged once this node has accepted it.
+// WriteOptions configures [Gossip.Put] and [Gossip.Delete]. With nil or zero options, the write never expires and
+// is acknowledged as soon as this node has accepted it.
 type WriteOptions struct {
-	// TTL is the lifetime of the value, as for [Gossip.AddInfo]. Zero means no expiry. Delete ignores it.
+	// TTL is the entry's time to live, as for [Gossip.AddInfo]. Zero means that the entry never expires. Delete
+	// ignores TTL.
 	TTL time.Duration
 
-	// Version makes the write a versioned one, as by [Gossip.AddInfoAt] or [Gossip.DeleteInfoAt].
-	// The zero time means that the write replaces whatever the node holds.
+	// Version, if not zero, makes this a versioned write, as with [Gossip.AddInfoAt] or [Gossip.DeleteInfoAt]. If
+	// Version is zero, the write replaces whatever the node holds.
 	Version time.Time
 
-	// Stored delays the acknowledgement until the write is in the Store of this node.
-	// Config.KeepInfos must cover the key.
+	// Stored delays the acknowledgment until the write has been persisted in this node's Store. The key must match
+	// a prefix in [Config.KeepInfos].
 	Stored bool
 
-	// Replicas delays the acknowledgement until this many directly linked peers hold the write, or a newer one
-	// of the same key, in memory. Peers without a node ID, peers that have reached Limits.Infos, and peers
-	// that do not speak protocol version 2 do not count. In a large cluster, a node may have as few as
-	// four links.
+	// Replicas delays the acknowledgment until this many directly linked peers have the write, or a newer write to
+	// the same key, in memory. A peer does not count if it has no node ID, has reached [Limits.Infos], or does not
+	// support protocol version 2. Even in a large cluster, a node may have as few as four links.
 	Replicas int
 }
 
-// Put writes a copy of val under key, as [Gossip.AddInfo] does, and waits until the write is acknowledged as
-// opts specifies. Losing to a newer write of the key is not an error. Put waits for Run and for room in
-// the queue of calls, but not for callbacks.
+// Put writes a copy of val under key, as [Gossip.AddInfo] does, and waits for the acknowledgment that opts
+// requests. It is not an error if the write loses to a newer write of the same key. Put blocks until the node is
+// running and its command queue has space, but does not wait for callbacks.
 //
-// Nothing was written if the error is one of the argument errors of AddInfo or AddInfoAt, wraps ErrLimit
-// because the node holds Limits.Infos, or wraps ErrConfig because opts is invalid. After any other error, the
-// write may still take effect: the error then wraps ErrTooFewPeers if too few peers are linked,
-// context.Cause(ctx) if ctx has ended, or ErrStopped if Run has.
+// Nothing was written if the error is one of the validation errors of AddInfo or AddInfoAt, wraps [ErrLimit]
+// because the node has reached [Limits.Infos], or wraps [ErrConfig] because opts is invalid. After any other error,
+// the write may still take effect. Such an error wraps [ErrTooFewPeers] if the node has too few peers,
+// context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has stopped.
 func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOptions) error {
 	if opts == nil {
 		opts = new(WriteOptions)
@@ -49,8 +49,8 @@ func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOpt
 	return nil
 }
 
-// Delete deletes the info under key, as [Gossip.DeleteInfo] does, and waits until the deletion is
-// acknowledged as opts specifies. The errors are those of [Gossip.Put].
+// Delete deletes key, as [Gossip.DeleteInfo] does, and waits for the acknowledgment that opts requests. It returns
+// the same errors as [Gossip.Put].
 func (g *Gossip) Delete(ctx context.Context, key string, opts *WriteOptions) error {
 	if opts == nil {
 		opts = new(WriteOptions)
@@ -61,7 +61,7 @@ func (g *Gossip) Delete(ctx context.Context, key string, opts *WriteOptions) err
 	return nil
 }
 
-// acknowledge submits c, and waits for its acknowledgements.
+// acknowledge submits the write c, and waits until it has been accepted, persisted and replicated as opts requires.
 func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions) (err error) {
 	key := c.Key
 	c.reply = make(chan response, 1)
@@ -79,7 +79,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		}
 		return g.submitVersion(c, opts.Version)
 	}
-	for err = submit(); errors.Is(err, ErrLimit); err = submit() { // the queue of calls is full
+	for err = submit(); errors.Is(err, ErrLimit); err = submit() { // wait and retry while the command queue is full
 		if err := g.awaitProcessed(ctx); err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 	return err
 }
 
-// awaitReplicas waits until n peers hold what the node holds under key.
+// awaitReplicas waits until n peers confirm that they have this node's current version of key.
 func (g *Gossip) awaitReplicas(ctx context.Context, key string, n int) error {
 	c := &command{Command: core.Command{Op: core.OpReplicate, Key: key, Replicas: n}, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
@@ -110,6 +110,6 @@ func (g *Gossip) awaitReplicas(ctx context.Context, key string, n int) error {
 		return fmt.Errorf("%w: want %d replicas, but only %d peers can confirm the write", r.err, n, r.peers)
 	}
 	cancel := &command{Command: core.Command{Op: core.OpCancel, Cancels: c.N}, reply: make(chan response, 1)}
-	_ = g.enqueue(cancel) // it fails only if the node has stopped, which ends the wait too
+	_ = g.enqueue(cancel) // fails only if the node has stopped, when there is nothing to cancel
 	return fmt.Errorf("wait for %d replicas: %w", n, r.err)
 }

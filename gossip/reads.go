@@ -16,10 +16,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
-// GetInfo returns a copy of the value under key. The error wraps ErrNotFound if there is none, or
-// it was deleted or has expired. GetInfo never blocks, and works before, during and after Run.
+// GetInfo returns a copy of the value stored under key in the local replica. The error wraps [ErrNotFound] if the
+// key was never written, was deleted or has expired. GetInfo never blocks, and works before, during and after Run.
 func (g *Gossip) GetInfo(key string) ([]byte, error) {
-	// This is look, without the cost of copying a held.
+	// This duplicates lookup, to avoid copying a visibleInfo on the hot path.
 	if w, ok := g.commands.pendingUnder(key); ok {
 		if w.deleted {
 			return nil, notFound(key)
@@ -42,13 +42,15 @@ func (g *Gossip) info(key string) (Info, bool) {
 	return g.infoOf(h, now), true
 }
 
-// visibleInfo is a live info as readers see it: a write that the loop has not published yet, or else a record.
+// A visibleInfo is a live entry as readers see it. It is either a local write that the event loop has not applied
+// yet, or a record that the loop has published.
 type visibleInfo struct {
-	rec   *core.Record // nil: write counts
+	rec   *core.Record // if nil, the entry is the pending write
 	write pendingWrite
 }
 
-// lookup finds the live info under key: a write that is still pending, or else the published record.
+// lookup returns the live entry under key. A pending local write takes precedence over the published record, which
+// is how a node reads its own writes.
 func (g *Gossip) lookup(key string, now core.Now) (h visibleInfo, ok bool) {
 	if w, ok := g.commands.pendingUnder(key); ok {
 		return visibleInfo{write: w}, !w.deleted
@@ -66,8 +68,8 @@ func (g *Gossip) infoOf(h visibleInfo, now core.Now) Info {
 
 func notFound(key string) error { return fmt.Errorf("get info %s: %w", quoted(key), ErrNotFound) }
 
-// GetInfoProto decodes the value under key into msg. The error wraps ErrNotFound as that of GetInfo
-// does. If decoding fails, the content of msg is undefined.
+// GetInfoProto unmarshals the value stored under key into msg. Like [Gossip.GetInfo], it returns an error wrapping
+// [ErrNotFound] if there is no value. If unmarshaling fails, the contents of msg are undefined.
 func (g *Gossip) GetInfoProto(key string, msg proto.Message) error {
 	val, err := g.GetInfo(key)
 	if err != nil {
@@ -79,8 +81,8 @@ func (g *Gossip) GetInfoProto(key string, msg proto.Message) error {
 	return nil
 }
 
-// Infos yields the live infos whose keys begin with prefix, in key order, as they were when the
-// iteration began.
+// Infos returns an iterator over the live entries whose keys start with prefix, in key order. It yields a snapshot
+// taken when iteration begins.
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	return func(yield func(string, Info) bool) {
 		now := g.now()
@@ -92,12 +94,14 @@ func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	}
 }
 
-// InfosAfter yields the live infos whose keys begin with prefix and sort behind the key after, in key order.
-// Use it for pages and long answers: unlike [Gossip.Infos], it reads a few hundred infos at a time. So a loop
-// that ends early has read few others, and a long loop sees infos that were written after it began.
+// InfosAfter returns an iterator over the live entries whose keys start with prefix and sort after the key after,
+// in key order. Use it for pagination and for streaming large results.
+//
+// Unlike [Gossip.Infos], it does not take a snapshot, but reads a few hundred entries at a time. Stopping early is
+// therefore cheap, and a long iteration may see entries that were written after it began.
 func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 	return func(yield func(string, Info) bool) {
-		after := after // the iteration may be repeated
+		after := after // copy, so that the iterator can be reused
 		for more := true; more; {
 			now := g.now()
 			writes := g.commands.pendingMatching(func(key string) bool {
@@ -116,17 +120,19 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 	}
 }
 
-// lookupPrefix finds all live infos whose keys begin with prefix, as look does for one, and yields them
-// in key order.
+// lookupPrefix is like lookup, but yields all live entries whose keys start with prefix, in key order.
 func (g *Gossip) lookupPrefix(prefix string, now core.Now) iter.Seq2[string, visibleInfo] {
 	return func(yield func(string, visibleInfo) bool) {
 		wanted := keymatch.Prefix(prefix)
-		writes := g.commands.pendingMatching(wanted.Match) // first: they move to the records
+		// Read the pending writes first. The loop moves writes from there to the records, so in the other order a
+		// write could be missed in both places.
+		writes := g.commands.pendingMatching(wanted.Match)
 		merged(g.records.Match(now.Mono, &wanted), writes)(yield)
 	}
 }
 
-// merged yields records, which are sorted by key, and pending writes in their places.
+// merged yields recs, which must be sorted by key, merged with the pending writes. A pending write replaces the
+// record with the same key, and a pending deletion hides it.
 func merged(recs []*core.Record, writes map[string]pendingWrite) iter.Seq2[string, visibleInfo] {
 	return func(yield func(string, visibleInfo) bool) {
 		keys := slices.Sorted(maps.Keys(writes))
@@ -153,7 +159,7 @@ func merged(recs []*core.Record, writes map[string]pendingWrite) iter.Seq2[strin
 	}
 }
 
-// info returns a write of this node as readers see it. makeInfo does so for a record.
+// info converts a pending local write to an Info.
 func (w *pendingWrite) info() Info {
 	info := Info{Value: []byte(w.value), Stamp: w.stamp, TTL: w.ttl, NodeID: w.node, Own: true}
 	if w.ttl > 0 {
@@ -182,8 +188,8 @@ func (g *Gossip) makeInfo(r *core.Record, now core.Now) Info {
 	return info
 }
 
-// writerOf returns the node that has written r. For an info from the Store, that is this one: it will, unless
-// the network has the info.
+// writerOf returns the ID of the node that wrote r. A record loaded from the Store is attributed to this node,
+// which will republish it unless the cluster already has it.
 func (g *Gossip) writerOf(r *core.Record) NodeID {
 	if r.IsStored() {
 		return g.GetNodeID()
@@ -191,7 +197,7 @@ func (g *Gossip) writerOf(r *core.Record) NodeID {
 	return NodeID(r.Node)
 }
 
-// MaxHops returns the largest number of links that a live info has crossed.
+// MaxHops returns the largest [Info.Hops] of any live entry in the replica.
 func (g *Gossip) MaxHops() uint32 {
 	var hops uint32
 	now := g.now().Mono
@@ -203,13 +209,16 @@ func (g *Gossip) MaxHops() uint32 {
 	return hops
 }
 
-// isOwn reports whether the application wrote rec in this run: neither a link nor the Store brought it.
+// isOwn reports whether this incarnation of the node wrote rec, rather than receiving it from a peer or loading it
+// from the Store.
 func isOwn(rec *core.Record) bool { return rec.From == 0 }
 
-// ageAtWrite returns how old rec was when its origin wrote it: 0, unless it has a version of the
-// application, or an earlier life of the origin has written it before. Until then at least, such an
-// info keeps older ones out. One that does so for longer than it has existed does it for the sake
-// of an info that it has replaced, and does not say how old it was.
+// ageAtWrite returns how old rec already was when its origin wrote it, in nanoseconds. That is 0 unless the write
+// had an application-supplied version, or republished an entry from an earlier incarnation.
+//
+// The age is not sent separately. It is inferred from rec.Keep, the time for which the record blocks older writes,
+// which the origin sets to at least that age. If Keep exceeds the record's total age, it was extended to outlast a
+// replaced entry, so the age at the write is unknown and ageAtWrite returns 0.
 func ageAtWrite(rec *core.Record) int64 {
 	if rec.Keep > rec.Taken-rec.Born {
 		return 0

@@ -8,103 +8,106 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Stats counts what a node has done since New. No field ever decreases.
+// Stats holds counters of a node's activity since [New]. The counters never decrease.
 type Stats struct {
-	FramesSent, FramesReceived uint64 // over links, and for callers of Gossip
-	BytesSent, BytesReceived   uint64 // of these frames, without the overhead of the transport
+	FramesSent, FramesReceived uint64 // frames on links and in calls to Gossip.Gossip
+	BytesSent, BytesReceived   uint64 // total size of those frames, excluding transport overhead
 
-	InfosReceived uint64 // in frames; an info counts each time it arrives
-	InfosTaken    uint64 // received infos that were new, without deletions
-	InfosRefused  uint64 // infos that this node refused: of peers, and its own
-	InfosExpired  uint64 // infos whose lifetime has ended on this node
+	InfosReceived uint64 // entries received from peers, including duplicates
+	InfosTaken    uint64 // received entries that were new to this node, excluding deletions
+	InfosRefused  uint64 // local or remote entries that this node rejected
+	InfosExpired  uint64 // entries that reached the end of their TTL on this node
 
 	// InfosOutdated is always 0.
 	//
-	// Deprecated: Nodes no longer drop infos that their peers lack.
+	// Deprecated: Nodes no longer drop entries that their peers are missing.
 	InfosOutdated uint64
 
-	// TombstonesEvicted counts the deletions that this node forgot early, because of Limits.Tombstones or
-	// Limits.Origins. A node that has missed such a deletion can bring the key back.
+	// TombstonesEvicted counts the tombstones that this node garbage-collected early because of [Limits.Tombstones]
+	// or [Limits.Origins]. A node that missed one of those deletions can bring the key back.
 	TombstonesEvicted uint64
 
-	// RetentionExceeded counts the signs that a node was absent for longer than deletions are retained, so that
-	// deleted keys may come back: this node started with a Store that old, or received an unknown info older
-	// than a deletion that it has collected. The latter counts at most once per 24th of Timers.TombstoneTTL.
+	// RetentionExceeded counts evidence that a node was offline for longer than tombstones are retained, in which
+	// case deleted keys may reappear. It is incremented when this node starts from a Store that old, and when it
+	// receives an unknown entry that is older than a tombstone it has garbage-collected. The second case is counted
+	// at most 24 times per [Timers.TombstoneTTL].
 	RetentionExceeded uint64
 
-	// Delays counts the infos of other nodes by how long ago they were written when they came here: Delays[i]
-	// those of more than DelayBound(i-1) and at most DelayBound(i), the last one all that are older. The
-	// times are as exact as the clocks of the nodes agree. Infos that were there before this node joined are
-	// left out. Those of AddInfoAt count from the call, not from their version.
+	// Delays is a histogram of propagation delay, the time from a write on another node to its arrival at this
+	// node. Delays[i] counts the entries whose delay was greater than DelayBound(i-1) and at most DelayBound(i);
+	// the last bucket has no upper bound.
+	//
+	// The delays include any clock skew between the nodes. Entries written before this node joined are not counted.
+	// For [Gossip.AddInfoAt], the delay is measured from the call, not from the version.
 	Delays [DelayBuckets]uint64
 
-	DelaySum time.Duration // of all infos in Delays, an hour at most for each
+	DelaySum time.Duration // sum of the delays in Delays, each capped at one hour
 
-	// Grafts counts how often this node had to ask for infos that a peer had announced, since they
-	// did not come by themselves in time.
+	// Grafts counts the times that this node had to request entries that a peer had announced, because they did not
+	// arrive in time through the broadcast tree.
 	Grafts uint64
 
-	Dials          uint64   // attempts
-	DialsFailed    uint64   // including dials that timed out
-	Accepts        uint64   // links that peers have dialled, including refused ones
-	AcceptsDropped uint64   // links closed before they were admitted, because too many were open
-	Redirected     uint64   // peers sent to other nodes, because this node was full
-	RedirectedUs   uint64   // times that a peer sent this node to others
-	Refused        Refusals // links that this node refused or ended
-	RefusedUs      Refusals // links that a peer refused or ended
+	Dials          uint64   // attempts to open a link
+	DialsFailed    uint64   // dials that failed or timed out
+	Accepts        uint64   // incoming links, including refused ones
+	AcceptsDropped uint64   // incoming links closed before admission because too many were open
+	Redirected     uint64   // peers redirected to other nodes because this node was at capacity
+	RedirectedUs   uint64   // times that a peer redirected this node
+	Refused        Refusals // links that this node refused or closed
+	RefusedUs      Refusals // links that a peer refused or closed
 
-	Callbacks          uint64 // calls of callbacks
-	CallbacksCoalesced uint64 // updates skipped because a newer one of the same key came first
-	CallbackPanics     uint64 // calls that panicked or ended their goroutine
-	WatchDropped       uint64 // events dropped by watches with WatchOptions.Every
+	Callbacks          uint64 // calls to application callbacks
+	CallbacksCoalesced uint64 // updates superseded by a newer write before a callback saw them
+	CallbackPanics     uint64 // callback calls that panicked or called runtime.Goexit
+	WatchDropped       uint64 // events dropped because a watch's WatchOptions.Buffer was full
 
-	BadSystemConfigs uint64 // values under KeySystemConfig that do not decode
+	BadSystemConfigs uint64 // values of KeySystemConfig that could not be decoded
 
-	CommandsDropped uint64 // calls like AddInfo that the node did not process before it stopped
-	EventsDropped   uint64 // events lost because the Logger or Observer was slow or panicked
-	ClocksAhead     uint64 // infos with a stamp more than Timers.MaxSkew ahead
-	LimitHits       uint64 // times that Limits.Infos or Limits.Origins kept out data of a peer
-	ResolverErrors  uint64 // calls of a Resolver that failed, timed out or panicked
-	StoreErrors     uint64 // writes to the Store that failed
+	CommandsDropped uint64 // calls such as AddInfo that were still queued when the node stopped
+	EventsDropped   uint64 // events dropped because the Logger or Observer was slow or panicked
+	ClocksAhead     uint64 // entries with a timestamp more than Timers.MaxSkew in the future
+	LimitHits       uint64 // times that a peer's data was rejected because of Limits.Infos or Limits.Origins
+	ResolverErrors  uint64 // Resolver lookups that failed, timed out or panicked
+	StoreErrors     uint64 // failed writes to the Store
 }
 
-// DelayBuckets is how many counts Stats.Delays has.
+// DelayBuckets is the number of buckets in [Stats.Delays].
 const DelayBuckets = 18
 
-// DelayBound returns the longest time that Stats.Delays[i] counts: 250 µs for the first, and twice
-// that of the one before for each other; 16.384 s for the last but one.
+// DelayBound returns the inclusive upper bound of bucket i of [Stats.Delays]. The bounds start at 250 µs and double
+// with each bucket, up to 16.384 s for the second to last. The last bucket is unbounded.
 func DelayBound(i int) time.Duration { return 250 * time.Microsecond << i }
 
-// longestDelay is the most that DelaySum counts for an info. With a wrong clock, one may seem to take
-// decades, and the sum of many would overflow.
+// longestDelay caps each delay that is added to Stats.DelaySum. With a badly wrong clock, a delay can appear to be
+// decades, and a sum of such delays would overflow.
 const longestDelay = time.Hour
 
-// addDelay counts an info that came here d nanoseconds after it was written.
+// addDelay records a propagation delay of d nanoseconds in the histogram.
 func (c *counters) addDelay(d int64) {
 	n := max(0, d-1) / int64(DelayBound(0))
 	c.delays[min(bits.Len64(uint64(n)), DelayBuckets-1)].Add(1)
 	c.delaySum.Add(min(max(d, 0), int64(longestDelay)))
 }
 
-// Refusals counts refused and ended links by reason.
+// Refusals counts the links that were refused or closed, by reason.
 type Refusals struct {
-	Busy          uint64 // no room for another link, or a limit reached
-	OtherCluster  uint64 // see ErrOtherCluster
-	Version       uint64 // see ErrVersion
-	Self          uint64 // both ends are the same node
-	DuplicateLink uint64 // the two nodes have a link already
-	DuplicateNode uint64 // a newer start of a node with the same ID is known
-	Corrupt       uint64 // see ErrCorrupt
-	Misbehaved    uint64 // see ErrMisbehaved
-	Unauthorized  uint64 // see ErrUnauthorized
-	Leaving       uint64 // one of the nodes has left
-	NotMember     uint64 // see ErrNotMember
-	WrongNodeID   uint64 // see ErrWrongNodeID
-	Barred        uint64 // see ErrBarred
-	Other         uint64 // no reason given, or one that this node does not know
+	Busy          uint64 // the node was at capacity, or had reached a limit
+	OtherCluster  uint64 // the cluster IDs differ; see ErrOtherCluster
+	Version       uint64 // the protocol versions are incompatible; see ErrVersion
+	Self          uint64 // the node dialed itself
+	DuplicateLink uint64 // the two nodes were already linked
+	DuplicateNode uint64 // a newer incarnation with the same node ID is known
+	Corrupt       uint64 // a frame could not be decoded; see ErrCorrupt
+	Misbehaved    uint64 // a node violated the protocol; see ErrMisbehaved
+	Unauthorized  uint64 // a node was not authorized; see ErrUnauthorized
+	Leaving       uint64 // one of the nodes has left the cluster
+	NotMember     uint64 // a node's name is not in Admission.Names; see ErrNotMember
+	WrongNodeID   uint64 // a node's ID does not match its name; see ErrWrongNodeID
+	Barred        uint64 // a node is banned; see ErrBarred
+	Other         uint64 // no reason was given, or the reason is unknown to this release
 }
 
-// counters are the atomic counters behind Stats.
+// counters holds the atomic counters from which Stats is built.
 type counters struct {
 	framesSent, framesReceived, bytesSent, bytesReceived  atomic.Uint64
 	infosReceived, infosTaken, infosRefused, infosExpired atomic.Uint64
@@ -163,7 +166,7 @@ func (c *counters) load() Stats {
 	}
 }
 
-// refusals counts by wire.Refusal. Reasons that this node does not know count as NoRefusal.
+// refusals holds one counter for each wire.Refusal. Unknown reasons are counted under wire.NoRefusal.
 type refusals [wire.Barred + 1]atomic.Uint64
 
 func (r *refusals) add(reason wire.Refusal) {

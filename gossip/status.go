@@ -9,74 +9,77 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
-// Status is the state of a node.
+// Status is a snapshot of a node's health and connectivity.
 type Status struct {
-	// Ready says that the node runs, has its start on record in the Store, is not Partitioned, and
-	// has not left.
+	// Ready reports whether the node is running, has recorded its incarnation in the Store, is not Partitioned, and
+	// has not left the cluster.
 	Ready bool
 
-	// Partitioned says that KeySentinel was seen and has expired, or that the node has no link
-	// though its Resolvers name others or have not answered.
+	// Partitioned reports whether the node appears to be cut off from the cluster. It is true if the node has seen
+	// [KeySentinel] and the sentinel has since expired, or if the node has no links although its resolvers list
+	// other nodes or have not responded.
 	Partitioned bool
 
-	// CaughtUp says that the node holds what its network held when it joined: see WaitCaughtUp. It
-	// stays true until Run ends.
+	// CaughtUp reports whether the node has all the entries that the cluster had when the node joined (see
+	// [Gossip.WaitCaughtUp]). Once true, it stays true until the node stops.
 	CaughtUp bool
 
-	NodeID    NodeID // 0: it has none yet
-	ClusterID string // "": not known yet
+	NodeID    NodeID // the node's ID, or 0 if it does not have one yet
+	ClusterID string // the cluster ID, or "" if it is not known yet
 
-	// Incarnation is the number of this start of the node, higher than that of any earlier start.
-	// 0: not on record yet.
+	// Incarnation identifies this run of the node, and is higher than the incarnation of any earlier run. It is 0
+	// until it has been recorded in the Store.
 	Incarnation uint64
 
-	// Started is when this start of the node began, by its clock. Zero: not yet.
+	// Started is when this incarnation started, on the node's clock. It is the zero time until the node has
+	// started.
 	Started time.Time
 
-	// ClockOffset is what this node adds to its clock for the stamps of infos. It is 0 unless most
-	// peers show another time.
+	// ClockOffset is the correction that this node adds to its clock when it timestamps a write. It is 0 unless
+	// most peers disagree with the node's clock.
 	ClockOffset time.Duration
 
-	Infos      int // infos that the node holds; one that has just expired may still count
-	InfosLimit int // Limits.Infos
-	Deletions  int // deleted and expired infos whose keys the node remembers
+	Infos      int // number of live entries; may include entries that have just expired
+	InfosLimit int // the configured Limits.Infos
+	Deletions  int // number of deleted and expired entries that have not been garbage-collected
 
-	Tombstones      int // of the Deletions, those that count against Limits.Tombstones
-	TombstonesLimit int // how many tombstones the node retains for the whole retention period
+	Tombstones      int // number of Deletions that count toward Limits.Tombstones
+	TombstonesLimit int // number of tombstones that the node can retain for the full retention period
 
-	// StoreError says why the last write to the Store failed. It is nil once a write has succeeded.
+	// StoreError is the error from the last write to the Store, or nil if that write succeeded.
 	StoreError error
 
-	Links []LinkStatus // in the order in which they were opened; callers last
+	Links []LinkStatus // the open links, oldest first, followed by polling clients
 
-	// Attempts says why a node has no link, though others should have answered, with the most telling
-	// reasons first. It is empty while there is a link.
+	// Attempts explains why the node has no links although it expects to reach other nodes. The most informative
+	// failures come first. It is empty while the node has a link.
 	Attempts []Attempt
 
-	// Unreachable has the live members that this node could not dial at the address that
-	// they advertise, twice. Their port is blocked, or the address wrong. They have the links that they
-	// dial themselves.
+	// Unreachable lists the live members that this node has twice failed to dial at their advertised address,
+	// usually because the port is blocked or the address is wrong. Such members stay connected only through the
+	// links that they open themselves.
 	Unreachable []Attempt
 }
 
-// LinkStatus describes a link.
+// A LinkStatus describes a link, which is a connection between this node and a peer.
 type LinkStatus struct {
-	Peer        Peer   // the other end
-	Incarnation uint64 // of the peer; 0: not known yet
-	Admitted    bool   // both ends have accepted the link, so infos flow
+	Peer        Peer   // the other end of the link
+	Incarnation uint64 // the peer's incarnation, or 0 if it is not known yet
+	Admitted    bool   // both ends have accepted the link and are exchanging entries
 
-	// Caller says that there is no link: the peer calls now and then, by Gossip or the RPC of that
-	// name, and has a place until it stops.
+	// Caller reports that the peer has no persistent connection, but polls this node through [Gossip.Gossip] or the
+	// RPC of the same name. It occupies a connection slot until it stops polling.
 	Caller bool
 
-	// RoundTrip is the shortest time in which the peer has answered. Nodes measure it when they dial
-	// a peer, and later only if some peers are much farther than others. 0: this node has not.
+	// RoundTrip is the lowest round-trip time measured to the peer, or 0 if this node has not measured any. A node
+	// measures it when it dials a peer, and again later only if some of its peers are much farther away than
+	// others.
 	RoundTrip time.Duration
 
-	BytesSent, BytesReceived uint64 // in frames, without the overhead of the transport
+	BytesSent, BytesReceived uint64 // total size of the frames, excluding transport overhead
 }
 
-// Status returns the state of the node. Status, [Gossip.Incoming] and [Gossip.Outgoing] never block.
+// Status returns the node's current status. It never blocks.
 func (g *Gossip) Status() Status {
 	s, limits := g.snapshot.Load(), g.coreLimits()
 	status := Status{
@@ -107,13 +110,13 @@ func (g *Gossip) Status() Status {
 	return status
 }
 
-// Incoming returns the sorted IDs of the nodes that have dialled this node and were admitted. It
-// includes nodes that call this one by Gossip, or the RPC of that name, until ten Intervals after
-// the last call. The slice belongs to the caller.
+// Incoming returns the sorted IDs of the peers that dialed this node and were admitted. A peer that polls through
+// [Gossip.Gossip], or the RPC of the same name, is included until ten times [Config.Interval] after its last call.
+// Incoming never blocks, and the caller may modify the returned slice.
 func (g *Gossip) Incoming() []NodeID { return g.linked(false) }
 
-// Outgoing returns the sorted IDs of the nodes that this node has dialled and that have admitted
-// it. The slice belongs to the caller.
+// Outgoing returns the sorted IDs of the peers that this node dialed and that admitted it. It never blocks, and the
+// caller may modify the returned slice.
 func (g *Gossip) Outgoing() []NodeID { return g.linked(true) }
 
 func (g *Gossip) linked(dialed bool) []NodeID {
@@ -127,30 +130,31 @@ func (g *Gossip) linked(dialed bool) []NodeID {
 	return ids
 }
 
-// Connected returns a channel that is closed for good when an info under KeyClusterID is first seen.
+// Connected returns a channel that is closed when the node first sees an entry under [KeyClusterID]. The channel
+// stays closed even if the node later loses its links.
 func (g *Gossip) Connected() <-chan struct{} { return g.connected }
 
-// Explanation says where an info comes from, and how it reached this node.
+// An Explanation describes who wrote an entry and how it reached this node.
 type Explanation struct {
-	Key  string // the key that was asked for
-	Info Info   // as [Gossip.Infos] has it, with origin, stamp and end of life
-	Name string // of the origin, the node Info.NodeID: see [Gossip.NodeName]
+	Key  string // the key passed to Explain
+	Info Info   // the entry, as Gossip.Infos returns it
+	Name string // the name of the node that wrote the entry; see Gossip.NodeName
 
-	// Pending says that this node is still processing its own write of the info. The fields below
-	// are zero then.
+	// Pending reports that the entry is a local write that the node has not processed yet. If it is true, the
+	// remaining fields are zero.
 	Pending bool
 
-	Incarnation uint64        // start of the origin that wrote the info
-	Seq         uint64        // number of the write, counted from that start
-	Logical     int32         // orders writes with the same Info.Stamp
-	Peer        Peer          // that sent it; zero for an own info, or if its link has ended
-	Taken       time.Time     // when this node received it, by this node's clock
-	Delay       time.Duration // time that the info has spent in nodes on the way, not on links
+	Incarnation uint64        // the incarnation of the node that wrote the entry
+	Seq         uint64        // the write's sequence number within that incarnation
+	Logical     int32         // logical clock component, which orders writes with the same Info.Stamp
+	Peer        Peer          // the peer that delivered the entry; zero for a local write or a closed link
+	Taken       time.Time     // when this node received the entry, on this node's clock
+	Delay       time.Duration // time that the entry spent in other nodes, excluding network latency
 }
 
-// Explain says where the live info under key comes from. The error wraps ErrNotFound as that of
-// GetInfo does, also for an info that was deleted or has expired: a [Gossip.Watch] yields who
-// deleted it, and when. Like GetInfo, Explain never blocks.
+// Explain returns the live entry under key, with details of who wrote it and how it reached this node. It never
+// blocks. Like [Gossip.GetInfo], it returns an error wrapping [ErrNotFound] if the key was never written, was
+// deleted or has expired. To learn who deletes a key and when, use [Gossip.Watch].
 func (g *Gossip) Explain(key string) (Explanation, error) {
 	now := g.now()
 	h, ok := g.lookup(key, now)
@@ -174,10 +178,10 @@ func (g *Gossip) Explain(key string) (Explanation, error) {
 	}, nil
 }
 
-// linkPeer returns the peer of an open link, or zero if id is 0 or the link has ended.
+// linkPeer returns the peer on the link with the given ID, or the zero Peer if there is no such open link.
 func (g *Gossip) linkPeer(id core.LinkID) Peer {
 	for _, k := range g.snapshot.Load().links {
-		if k.Link == id && !k.Caller { // a caller has no link
+		if k.Link == id && !k.Caller { // a polling client has no real link
 			return g.peer(&k)
 		}
 	}
@@ -189,5 +193,5 @@ func (g *Gossip) peer(k *core.LinkInfo) Peer {
 	return Peer{NodeID: id, Name: g.NodeName(id), Addr: fromWire(k.Addr), Dialed: k.Dialed}
 }
 
-// Stats returns the counters. It is cheap and never blocks.
+// Stats returns the node's counters. It is cheap and never blocks.
 func (g *Gossip) Stats() Stats { return g.stats.load() }

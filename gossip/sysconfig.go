@@ -8,14 +8,16 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 )
 
-// SystemConfig is the configuration of the whole system: values by key, which its Lookup finds. It
-// is published like any other info, by AddInfoProto under KeySystemConfig.
+// A SystemConfig is a cluster-wide configuration: a set of key-value pairs that is replicated as a single entry.
+// Use its Lookup method to read a value. To publish it, call [Gossip.AddInfoProto] with [KeySystemConfig].
 type SystemConfig = gossippb.SystemConfig
 
-// GetSystemConfig returns a copy of the system config, the value under KeySystemConfig. If that
-// value does not decode, was deleted or has expired, it returns the last one that did decode, or
-// nil if there was none. Values that do not decode are logged and counted in
-// Stats.BadSystemConfigs. GetSystemConfig never blocks, and sees this node's own writes at once.
+// GetSystemConfig returns a copy of the latest valid [SystemConfig], or nil if the node has never had one. If the
+// entry under [KeySystemConfig] is deleted, expires or is replaced by a value that cannot be decoded,
+// GetSystemConfig keeps returning the last valid config. Values that cannot be decoded are logged and counted in
+// [Stats.BadSystemConfigs].
+//
+// GetSystemConfig never blocks, and sees this node's own writes immediately.
 func (g *Gossip) GetSystemConfig() *SystemConfig {
 	if w, ok := g.commands.pendingUnder(KeySystemConfig); ok && !w.deleted {
 		if cfg, err := decodeSystemConfig([]byte(w.value)); err == nil {
@@ -23,7 +25,7 @@ func (g *Gossip) GetSystemConfig() *SystemConfig {
 		}
 	}
 	if rec := g.system.Load(); rec != nil {
-		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // it has decoded before
+		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // cannot fail: the value was validated on arrival
 		return cfg
 	}
 	return nil
@@ -37,12 +39,12 @@ func decodeSystemConfig(content []byte) (*SystemConfig, error) {
 	return cfg, nil
 }
 
-// RegisterSystemConfigCallback calls f with the system config: at once if one is known, then with
-// each new one that decodes. f owns its argument.
+// RegisterSystemConfigCallback arranges for f to be called with the current [SystemConfig], if there is one, and
+// then with each new valid config. The callback may retain or modify its argument.
 //
-// The calls follow the rules of RegisterCallback: they are made one after the other, on a goroutine
-// of their own. Of the configs that arrive during a call, f gets the latest. It is not called when
-// the same bytes are written again. unregister and the errors are the same, too.
+// The calls follow the rules of [Gossip.RegisterCallback]. They are made one at a time, on a dedicated goroutine.
+// If several configs arrive during a call, f receives only the latest, and f is not called when an identical config
+// is written again. The unregister function and the errors are also the same.
 func (g *Gossip) RegisterSystemConfigCallback(f func(*SystemConfig)) (unregister func(), err error) {
 	const what = "register system config callback"
 	if f == nil {
@@ -50,7 +52,7 @@ func (g *Gossip) RegisterSystemConfigCallback(f func(*SystemConfig)) (unregister
 	}
 	p := keymatch.Exact(KeySystemConfig)
 	w := newCallback(g, p, "system config callback", func(rec *core.Record) {
-		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // it has decoded before
+		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // cannot fail: the value was validated on arrival
 		f(cfg)
 	})
 	w.isSystemConfig = true

@@ -14,29 +14,35 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
-// KeyOptions configures [NewKey]. nil is the zero value.
+// KeyOptions configures [NewKey]. A nil *KeyOptions is equivalent to the zero value.
 type KeyOptions struct {
-	TTL     time.Duration // of each value that Set writes; 0: for ever
-	MaxSize int           // bytes of an encoded value; 0: limited by Limits.Value only
+	// TTL is the time to live of each value written by [Key.Set]. Zero means that values never expire.
+	TTL time.Duration
+
+	// MaxSize is the maximum size of an encoded value, in bytes. If it is zero, only [Limits.Value] applies.
+	MaxSize int
 }
 
-// Key is a key with values of type T. It is declared once, usually as a package variable, and works
-// with any node:
+// A Key is a key whose values have type T. It is not tied to a node, and is usually declared once as a
+// package-level variable:
 //
 //	var Load = gossip.NewKey("load", gossip.JSON[float64](), &gossip.KeyOptions{TTL: time.Minute})
 //
 //	err := Load.For("7").Set(g, 0.7)
 //
-// A Key is an immutable value, safe for concurrent use.
+// A Key also serves as a key prefix. The keys that [Key.For] derives from it, such as "load:7", are called its
+// family.
+//
+// A Key is immutable and safe for concurrent use.
 type Key[T any] struct {
 	name   string
-	suffix string // the argument of the For that made the key
+	suffix string // the argument of the call to For that returned this Key, if any
 	codec  Codec[T]
 	opts   KeyOptions
 }
 
-// NewKey returns a Key with that name. It checks nothing: each use of a wrongly declared Key
-// returns an error.
+// NewKey returns a Key with the given name, codec and options. It does not validate them; if they are invalid,
+// every use of the Key returns an error.
 func NewKey[T any](name string, codec Codec[T], opts *KeyOptions) Key[T] {
 	k := Key[T]{name: name, codec: codec}
 	if opts != nil {
@@ -45,18 +51,19 @@ func NewKey[T any](name string, codec Codec[T], opts *KeyOptions) Key[T] {
 	return k
 }
 
-// For returns a key of the family of k. [MakeKey] joins the name of k and suffix.
+// For returns the Key whose name is k's name, a colon and suffix. The new Key has the same codec and options, and
+// belongs to k's family.
 //
-// A family includes the families within it: [Key.All] and [Key.WatchFamily] of k also yield what
-// k.For("eu").For("7") has written, with the suffix "eu:7". A colon in a suffix does the same. To keep
-// two families apart, give them different names, and escape colons as MakeKey says.
+// Families nest: k.For("eu").For("7") is the same key as k.For("eu:7"), so [Key.All] and [Key.WatchFamily] on k
+// report it with the suffix "eu:7". To keep two families separate, give them different names, and escape any colons
+// in suffixes as described at [MakeKey].
 func (k Key[T]) For(suffix string) Key[T] {
 	k.name, k.suffix = MakeKey(k.name, suffix), suffix
 	return k
 }
 
-// Suffix returns the suffix for which [Key.For] makes key, such as "7" for "load:7" if k is "load".
-// ok is false if key is not in the family of k.
+// Suffix is the inverse of [Key.For]. For example, if k is "load", then k.Suffix("load:7") returns "7". It returns
+// false if key is not in k's family.
 func (k Key[T]) Suffix(key string) (suffix string, ok bool) {
 	if suffix, ok = strings.CutPrefix(key, k.name+separator); !ok {
 		return "", false
@@ -64,10 +71,10 @@ func (k Key[T]) Suffix(key string) (suffix string, ok bool) {
 	return suffix, true
 }
 
-// String returns the key as used by [Gossip.GetInfo] and others.
+// String returns the key's name, in the form that methods such as [Gossip.GetInfo] accept.
 func (k Key[T]) String() string { return k.name }
 
-// check returns what is wrong with the declaration of k, for a use with g.
+// check returns an error if k's codec or options are invalid, or if its name is not a valid key on node g.
 func (k Key[T]) check(g *Gossip) error {
 	switch {
 	case k.codec.Encode == nil || k.codec.Decode == nil:
@@ -87,12 +94,13 @@ func (k Key[T]) checkSize(size int) error {
 	return nil
 }
 
-// Set writes v under k with the TTL of k, as [Gossip.AddInfo] does. The error is as that of AddInfo,
-// or wraps ErrConfig if k is declared wrongly. It is an [*EncodeError] if the codec fails, or if v
-// takes more than MaxSize bytes.
+// Set encodes v and writes it under k with k's TTL, as [Gossip.AddInfo] does. It returns an [*EncodeError] if
+// encoding fails or the result is larger than [KeyOptions.MaxSize], and an error wrapping [ErrConfig] if k is
+// invalid. Otherwise it returns the same errors as AddInfo.
 func (k Key[T]) Set(g *Gossip, v T) error { return k.SetWithTTL(g, v, k.opts.TTL) }
 
-// SetWithTTL is like Set with another TTL than that of k. A ttl of 0 means for ever.
+// SetWithTTL is like [Key.Set], but uses the given TTL instead of k's. A ttl of 0 means that the value never
+// expires.
 func (k Key[T]) SetWithTTL(g *Gossip, v T, ttl time.Duration) error {
 	val, err := k.encode(g, v)
 	if err != nil {
@@ -101,8 +109,8 @@ func (k Key[T]) SetWithTTL(g *Gossip, v T, ttl time.Duration) error {
 	return g.AddInfo(k.name, val, ttl)
 }
 
-// SetAt is like SetWithTTL for a value that has a version of its own, as [Gossip.AddInfoAt] is like
-// AddInfo: it replaces older versions only.
+// SetAt is like [Key.SetWithTTL], but for a value that carries its own version. As with [Gossip.AddInfoAt], the
+// write replaces only older versions.
 func (k Key[T]) SetAt(g *Gossip, v T, at time.Time, ttl time.Duration) error {
 	val, err := k.encode(g, v)
 	if err != nil {
@@ -111,7 +119,7 @@ func (k Key[T]) SetAt(g *Gossip, v T, at time.Time, ttl time.Duration) error {
 	return g.AddInfoAt(k.name, val, at, ttl)
 }
 
-// encode returns the bytes of v. Its errors are those of Set.
+// encode validates k and encodes v. It returns the errors documented for Set.
 func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 	if err := k.check(g); err != nil {
 		return nil, fmt.Errorf("set %s: %w", quoted(k.name), err)
@@ -126,9 +134,9 @@ func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 	return val, nil
 }
 
-// Value returns the value under k. The error wraps ErrNotFound if there is none, or ErrConfig or
-// ErrBadKey if k is declared wrongly. It is a [*DecodeError] if the value does not decode. Like
-// GetInfo, Value never blocks.
+// Value returns the decoded value stored under k. It never blocks. It returns a [*DecodeError] if the value cannot
+// be decoded. Otherwise the error wraps [ErrNotFound] if there is no value, or [ErrConfig] or [ErrBadKey] if k is
+// invalid.
 func (k Key[T]) Value(g *Gossip) (v T, err error) {
 	if err := k.check(g); err != nil {
 		return v, fmt.Errorf("get value of %s: %w", quoted(k.name), err)
@@ -140,9 +148,11 @@ func (k Key[T]) Value(g *Gossip) (v T, err error) {
 	return k.decode(k.name, info)
 }
 
-// WaitFor returns the value under k as soon as predicate accepts it, as [Gossip.WaitFor] does; a nil
-// predicate accepts any. It skips values that do not decode. The error is as that of Gossip.WaitFor. It also
-// wraps a [*DecodeError] if the last value did not decode, or ErrConfig if k is declared wrongly.
+// WaitFor blocks until k has a value that satisfies predicate, and returns that value. A nil predicate accepts any
+// value. Values that cannot be decoded are skipped.
+//
+// WaitFor returns the same errors as [Gossip.WaitFor], or one wrapping [ErrConfig] if k is invalid. If the last
+// value seen could not be decoded, the error also wraps a [*DecodeError].
 func (k Key[T]) WaitFor(ctx context.Context, g *Gossip, predicate func(T) bool) (v T, err error) {
 	if err := k.check(g); err != nil {
 		return v, fmt.Errorf("wait for value of %s: %w", quoted(k.name), err)
@@ -162,12 +172,12 @@ func (k Key[T]) WaitFor(ctx context.Context, g *Gossip, predicate func(T) bool) 
 	return v, err
 }
 
-// decode returns the value in info, which was found under key.
+// decode decodes the value in info. The key is used only in the error.
 func (k Key[T]) decode(key string, info Info) (T, error) {
 	var v T
 	err := k.checkSize(len(info.Value))
 	if err == nil {
-		err = tasks.Guard(func() (err error) { // a peer's value must not end this program
+		err = tasks.Guard(func() (err error) { // a peer's value must not crash this process
 			v, err = k.codec.Decode(info.Value)
 			return err
 		})
@@ -179,8 +189,8 @@ func (k Key[T]) decode(key string, info Info) (T, error) {
 	return v, nil
 }
 
-// Delete deletes the info under k, as [Gossip.DeleteInfo] does. The error is as that of DeleteInfo,
-// or wraps ErrConfig if k is declared wrongly.
+// Delete deletes the entry under k, as [Gossip.DeleteInfo] does. It returns the same errors as DeleteInfo, or one
+// wrapping [ErrConfig] if k is invalid.
 func (k Key[T]) Delete(g *Gossip) error {
 	if err := k.check(g); err != nil {
 		return fmt.Errorf("delete %s: %w", quoted(k.name), err)
@@ -188,19 +198,21 @@ func (k Key[T]) Delete(g *Gossip) error {
 	return g.DeleteInfo(k.name)
 }
 
-// SetAll writes any number of values of the family of k, as [Gossip.AddInfos] does: each under the key that
-// [Key.For] makes of its suffix, with its Value, Stamp and TTL. So values may come from [Key.All]. If you
-// change such a value, clear its Stamp, or it may lose to the old one. The TTL of k does not count: a value
-// without one lives for ever.
+// SetAll writes any number of values in k's family, as [Gossip.AddInfos] does. For each suffix and KeyInfo that
+// values yields, it writes k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's own TTL, so a
+// value with a zero TTL never expires.
 //
-// SetAll refuses each value that has an Err. It returns the errors of AddInfos, which may wrap an
-// [*EncodeError] or the Err of the first refused value.
+// The output of [Key.All] is valid input. If you modify a value from All, clear its Stamp, or the write may lose to
+// the existing entry.
+//
+// SetAll rejects any value whose Err is set. It returns the same errors as AddInfos, which in this case may wrap an
+// [*EncodeError] or the Err of the first rejected value.
 func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, KeyInfo[T]]) error {
 	b := new(bulk)
 	for suffix, v := range values {
 		member := k.For(suffix)
 		val, err := []byte(nil), v.Err
-		if err == nil { // otherwise, there is no value to encode
+		if err == nil { // a KeyInfo with an error has no value to encode
 			val, err = member.encode(g, v.Value)
 		}
 		if err != nil {
@@ -216,14 +228,14 @@ func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, 
 	return g.finishBulk(ctx, b)
 }
 
-// Codec encodes and decodes values. Any number of goroutines may call both functions at the same
-// time. Encode returns a new slice each time, and Decode copies what it keeps of its argument.
+// A Codec converts values of type T to and from bytes. Both functions must be safe for concurrent use. Encode must
+// return a new slice each time, and Decode must copy any part of its argument that it retains.
 type Codec[T any] struct {
-	Encode func(T) ([]byte, error) // its error is in an EncodeError
-	Decode func([]byte) (T, error) // its error is in a DecodeError, and so is a panic
+	Encode func(T) ([]byte, error) // errors are returned wrapped in an EncodeError
+	Decode func([]byte) (T, error) // errors and panics are returned wrapped in a DecodeError
 }
 
-// JSON returns the codec of package encoding/json for T.
+// JSON returns a Codec that encodes values of type T with [encoding/json].
 func JSON[T any]() Codec[T] {
 	return Codec[T]{
 		Encode: func(v T) ([]byte, error) { return json.Marshal(v) },
@@ -234,8 +246,8 @@ func JSON[T any]() Codec[T] {
 	}
 }
 
-// Proto returns the codec for a generated message, such as *gossippb.NodeDescriptor. Equal messages
-// have equal bytes.
+// Proto returns a Codec for a generated protocol buffer message type, such as *gossippb.NodeDescriptor. The
+// encoding is deterministic, so equal messages produce equal bytes.
 func Proto[T proto.Message]() Codec[T] {
 	return Codec[T]{
 		Encode: func(v T) ([]byte, error) {
@@ -249,48 +261,48 @@ func Proto[T proto.Message]() Codec[T] {
 	}
 }
 
-// EncodeError says that a value was not written, because it does not encode.
+// An EncodeError reports that a value was not written because it could not be encoded.
 type EncodeError struct {
-	Key    string // the key of the value
-	NodeID NodeID // this node
+	Key    string // the key being written
+	NodeID NodeID // the local node's ID
 	Err    error  // the codec's error, or one that wraps ErrTooLarge
 }
 
-// Error names the key and this node.
+// Error describes the failure, including the key and the local node's ID.
 func (e *EncodeError) Error() string {
 	return fmt.Sprintf("encode %s on node %d: %v", quoted(e.Key), e.NodeID, e.Err)
 }
 
-// Unwrap returns Err.
+// Unwrap returns e.Err.
 func (e *EncodeError) Unwrap() error { return e.Err }
 
-// DecodeError says that the value under a key does not decode to the type of the key.
-// [Gossip.GetInfo] still returns the bytes.
+// A DecodeError reports that a stored value could not be decoded as the type of its [Key]. The raw bytes are still
+// available from [Gossip.GetInfo].
 type DecodeError struct {
-	Key    string // the key of the value
-	NodeID NodeID // the node that wrote it
+	Key    string // the key being read
+	NodeID NodeID // the node that wrote the value
 	Err    error  // the codec's error, or one that wraps ErrTooLarge
 }
 
-// Error names the key and the node that wrote the value.
+// Error describes the failure, including the key and the node that wrote the value.
 func (e *DecodeError) Error() string {
 	return fmt.Sprintf("decode %s written by node %d: %v", quoted(e.Key), e.NodeID, e.Err)
 }
 
-// Unwrap returns Err.
+// Unwrap returns e.Err.
 func (e *DecodeError) Unwrap() error { return e.Err }
 
-// KeyInfo is an [Info] with its value decoded.
+// A KeyInfo is an [Info] together with its decoded value.
 type KeyInfo[T any] struct {
 	Info
-	Value T     // zero if Err is set
-	Err   error // nil, or a *DecodeError: Info.Value has the bytes
+	Value T     // the decoded value, or the zero value if Err is set
+	Err   error // a *DecodeError if Info.Value could not be decoded
 }
 
-// All yields the live infos of the family of k by suffix: those under the keys that [Key.For] makes
-// of k, in key order, as they were when the iteration began. It does not include k itself. An info
-// that does not decode, for example because a newer program wrote it, has Err set, and the
-// iteration goes on. Like [Gossip.Infos], All never blocks.
+// All returns an iterator over the live entries in k's family, not including k itself. It yields each entry's
+// suffix and decoded value in key order, from a snapshot taken when iteration begins. An entry that cannot be
+// decoded, for example because a newer version of the program wrote it, is yielded with Err set and does not stop
+// the iteration. Like [Gossip.Infos], All never blocks.
 func (k Key[T]) All(g *Gossip) iter.Seq2[string, KeyInfo[T]] {
 	return func(yield func(string, KeyInfo[T]) bool) {
 		bad := k.check(g)
@@ -308,21 +320,23 @@ func (k Key[T]) All(g *Gossip) iter.Seq2[string, KeyInfo[T]] {
 	}
 }
 
-// KeyEvent is an [Event] with its value decoded.
+// A KeyEvent is an [Event] together with its decoded value.
 type KeyEvent[T any] struct {
 	Event
-	Suffix string // for which Key.For made the key; "" if it did not
-	Value  T      // zero if the info is gone, or if Err is set
-	Err    error  // nil, or a *DecodeError: Event.Info has the bytes
+	Suffix string // the suffix passed to Key.For, or "" if the key has no suffix
+	Value  T      // the decoded value; zero if the entry was removed or Err is set
+	Err    error  // a *DecodeError if Info.Value could not be decoded
 }
 
-// Watch watches k alone, as [Gossip.Watch] does. A value that does not decode is an event with Err set, and
-// does not end the iteration. WatchOptions.Prefix has no effect. The error may also wrap ErrBadKey.
+// Watch is like [Gossip.Watch], but watches only the key k and decodes its values. A value that cannot be decoded
+// produces an event with Err set and does not stop the iteration. [WatchOptions.Prefix] is ignored. In addition to
+// the errors of Gossip.Watch, the error may wrap [ErrBadKey].
 func (k Key[T]) Watch(ctx context.Context, g *Gossip, opts *WatchOptions) (iter.Seq[KeyEvent[T]], error) {
 	return k.watch(ctx, g, keymatch.Exact(k.name), opts)
 }
 
-// WatchFamily is like Watch for all keys that [Key.For] makes of k. It does not include k itself.
+// WatchFamily is like [Key.Watch], but watches all keys in k's family, that is, all keys derived from k with
+// [Key.For]. It does not watch k itself.
 func (k Key[T]) WatchFamily(
 	ctx context.Context, g *Gossip, opts *WatchOptions,
 ) (iter.Seq[KeyEvent[T]], error) {

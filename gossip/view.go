@@ -17,46 +17,47 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// View reads a family of keys as one value, such as the instances of a service. An entry is the decoded value
-// of one key. Make a View with [Key.View]. Its methods may be called by any number of goroutines at once.
+// A View presents the entries under one key prefix as a typed map from suffix to value, such as the instances of a
+// service. Create a View with [Key.View]. It is safe for concurrent use.
 //
-// A View reads the infos of the node directly, and so shows the program's own writes at once, as
-// [Gossip.GetInfo] does. The family is complete once [Gossip.WaitCaughtUp] returns. A View needs no
-// end, and costs nothing until a program reads it.
+// A View reads directly from the node's replica, so, like [Gossip.GetInfo], it shows local writes immediately. It
+// is complete once [Gossip.WaitCaughtUp] has returned. A View need not be closed, and costs nothing until it is
+// read.
 //
-// A View decodes each value once, and returns the same value to all readers, so no reader may change what a
-// value points to. A View leaves out values that do not decode; [Key.All] yields them with their errors.
+// A View decodes each value once and returns the same decoded value to all readers, so readers must not modify
+// anything that a value points to. Values that cannot be decoded are omitted; use [Key.All] to see them and their
+// errors.
 type View[T any] struct {
 	g    *Gossip
 	key  Key[T]
 	opts ViewOptions[T]
 
-	decoded sync.Map     // by key: a *decoded[T]
-	size    atomic.Int64 // how many there are
-	sweepAt atomic.Int64 // size at which those go whose keys have gone
+	decoded sync.Map     // cache that maps each key to its *decoded[T]
+	size    atomic.Int64 // number of keys in the cache
+	sweepAt atomic.Int64 // cache size above which sweep runs
 }
 
-// decoded is the value of a record.
+// decoded is the cached result of decoding one record.
 type decoded[T any] struct {
 	rec   *core.Record
 	value T
-	bad   bool // it does not decode
+	bad   bool // decoding failed
 }
 
-// ViewOptions configures [Key.View]. nil is the zero value.
+// ViewOptions configures [Key.View]. A nil *ViewOptions is equivalent to the zero value.
 type ViewOptions[T any] struct {
-	// Version returns when a value was made, for values that know it, such as by their last heartbeat.
-	// [View.Update] then writes as [Gossip.AddInfoAt] does. nil: the latest write counts.
+	// Version returns the version of a value that carries its own, such as the time of its last heartbeat. If
+	// Version is set, [View.Update] makes versioned writes, as [Gossip.AddInfoAt] does. If it is nil, the last
+	// writer wins.
 	Version func(T) time.Time
 
-	// SkipGone leaves out the entries of nodes that have left, failed or started again since. Each
-	// entry belongs to the node that has written it last. What programs without a node write, by
-	// RPC, is left out, too.
+	// SkipGone omits entries whose writer has left, failed or restarted since writing them. An entry's writer is
+	// the node that wrote it last. Entries written over RPC by clients that are not nodes are omitted too.
 	SkipGone bool
 }
 
-// View returns the family of k as one value: the entries under the keys that [Key.For] makes of k. The error
-// wraps ErrConfig or ErrBadKey if k is declared wrongly.
+// View returns a [View] of k's family, the keys derived from k with [Key.For], on node g. The error wraps
+// [ErrConfig] or [ErrBadKey] if k is invalid.
 func (k Key[T]) View(g *Gossip, opts *ViewOptions[T]) (*View[T], error) {
 	if err := k.check(g); err != nil {
 		return nil, fmt.Errorf("create view of %s: %w", quoted(k.name), err)
@@ -68,7 +69,7 @@ func (k Key[T]) View(g *Gossip, opts *ViewOptions[T]) (*View[T], error) {
 	return v, nil
 }
 
-// Get returns the entry under suffix. It never blocks.
+// Get returns the value with the given suffix and reports whether the View contains it. It never blocks.
 func (v *View[T]) Get(suffix string) (value T, ok bool) {
 	now := v.g.now()
 	key := v.key.For(suffix).name
@@ -79,8 +80,8 @@ func (v *View[T]) Get(suffix string) (value T, ok bool) {
 	return v.decode(key, h)
 }
 
-// All yields the entries by suffix, in key order, as they were when the iteration began. All may
-// wait for another reader that sorts new keys, but never for the node.
+// All returns an iterator over the View's suffixes and values, in key order. It yields a snapshot taken when
+// iteration begins. All may wait for a concurrent reader that is sorting new keys, but never for the node.
 func (v *View[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		now := v.g.now()
@@ -97,16 +98,17 @@ func (v *View[T]) All() iter.Seq2[string, T] {
 	}
 }
 
-// includes reports whether v has h.
+// includes reports whether the entry h passes the View's SkipGone filter.
 func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
-	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() { // this node has what is stored
+	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() { // pending and restored entries count as this node's
 		return true
 	}
 	incarnation, _ := v.g.liveIncarnation(NodeID(h.rec.Node), now)
 	return incarnation != 0 && incarnation <= h.rec.Incarnation
 }
 
-// decode returns the value of h, which is under key.
+// decode returns the decoded value of h, the entry under key, using the cache if possible. It returns false if the
+// value cannot be decoded.
 func (v *View[T]) decode(key string, h visibleInfo) (value T, ok bool) {
 	if h.rec == nil {
 		value, err := v.key.decode(key, h.write.info())
@@ -118,7 +120,7 @@ func (v *View[T]) decode(key string, h visibleInfo) (value T, ok bool) {
 		return old.value, !old.bad
 	}
 	next := &decoded[T]{rec: h.rec}
-	if cached && old.rec.Value() == h.rec.Value() { // it was refreshed
+	if cached && old.rec.Value() == h.rec.Value() { // a new record with the same bytes
 		next.value, next.bad = old.value, old.bad
 	} else {
 		var err error
@@ -131,7 +133,8 @@ func (v *View[T]) decode(key string, h visibleInfo) (value T, ok bool) {
 	return next.value, !next.bad
 }
 
-// sweep drops the values that the node has no more, once there may be as many as others.
+// sweep evicts cached values whose records have been replaced or removed. It schedules the next sweep for when the
+// cache has doubled in size, which keeps the amortized cost constant.
 func (v *View[T]) sweep() {
 	kept := int64(0)
 	for key, d := range v.decoded.Range {
@@ -145,18 +148,19 @@ func (v *View[T]) sweep() {
 	v.sweepAt.Store(2*kept + 16)
 }
 
-// Update changes the entry under suffix to what change makes of it. old is a copy that change may
-// keep; found is false if the View has no such entry. Once Update returns, reads on this node show
-// the result. If change returns an error, Update returns it, and writes nothing.
+// Update performs a read-modify-write on the entry with the given suffix. It calls change with the current value
+// and writes the result. The argument old is a private copy, which change may modify or retain; found is false if
+// the View has no such entry. If change returns an error, Update writes nothing and returns that error. When Update
+// succeeds, local reads see the new value.
 //
-// Updates on one node lose nothing: if the entry has changed during a call of change, that is
-// called again. If several nodes write one entry at the same time, the latest write counts, and the
-// others are lost: see docs/guide/entries.md.
+// Updates on the same node are not lost: if the entry changes while change is running, Update calls change again.
+// Updates on different nodes are not coordinated, so the last writer wins and the other updates are lost. See
+// docs/guide/entries.md.
 //
-// Update waits until the node has processed the write, and so for Run. The error is as that of
-// [Gossip.AddInfos], or a [*DecodeError] if the old value does not decode. With
-// ViewOptions.Version, it wraps ErrExpired if the lifetime of the version is over, or ErrOldVersion if the
-// node holds the same version or a newer one.
+// Update blocks until the node is running and has processed the write. It returns the same errors as
+// [Gossip.AddInfos], or a [*DecodeError] if the current value cannot be decoded. With [ViewOptions.Version], the
+// error wraps [ErrExpired] if the new version's TTL has already elapsed, or [ErrOldVersion] if the node has the
+// same or a newer version.
 func (v *View[T]) Update(
 	ctx context.Context, suffix string, change func(old T, found bool) (T, error),
 ) error {
@@ -182,7 +186,8 @@ func (v *View[T]) Update(
 	}
 }
 
-// replace writes value, unless key has something else by now than before. It reports whether it has.
+// replace is a local compare-and-swap: it writes value only if the entry under key is still before. It reports
+// whether it wrote the value.
 func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, value T) (done bool, err error) {
 	val, err := key.encode(v.g, value)
 	if err != nil {
@@ -218,26 +223,27 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, v
 	return false, fmt.Errorf("update %s: %w", quoted(key.name), err)
 }
 
-// Changes yields the sorted suffixes of changed entries. The first batch lists all entries that
-// exist at the call, and is empty if there are none. Each later batch lists the entries that were
-// added, changed or removed since the batch before. A batch may also list an entry that has not
-// changed, or that the View leaves out.
+// Changes returns an iterator over batches of changed entries. Each batch is a sorted list of suffixes. The first
+// batch lists all entries that exist when Changes is called, and may be empty. Each later batch lists the entries
+// that were added, changed or removed since the previous batch. A batch may also list entries that have not
+// changed, or that the View omits.
 //
-// Changes bundles all changes that arrive while the consumer is busy. So a program that computes
-// something from all entries, such as a sorted ring, computes it once for many changes:
+// All changes that arrive while the consumer is busy go into one batch. A program that derives something from all
+// entries, such as a hash ring, therefore recomputes it once per batch instead of once per change:
 //
 //	for range changes {
 //		ring.Store(newRing(view.All()))
 //	}
 //
-// The iteration ends as that of [Gossip.Watch] does, and the error is the same. Changes begins at the call.
+// Changes starts tracking when it is called, not when iteration begins. It stops under the same conditions as
+// [Gossip.Watch], and returns the same errors.
 func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 	prefixes := []string{v.key.name + separator}
 	if v.opts.SkipGone {
 		prefixes = append(prefixes, KeyNodeIDPrefix+separator, KeySuspectPrefix+separator)
 	}
-	// An entry or a descriptor that is written again with the same bytes may belong to another life of its
-	// node, or end a suspicion.
+	// With SkipGone, even a write that leaves the value unchanged matters: it may come from a new incarnation of
+	// its node, or refute a suspicion, and so make an entry visible again.
 	w := newWatch(v.g, prefixes[0], WatchOptions{Mark: true, Redundant: v.opts.SkipGone})
 	w.wantsOriginChanges = v.opts.SkipGone
 	for _, prefix := range prefixes {
@@ -252,20 +258,23 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 	return iterate(ctx, w, c.next), nil
 }
 
-// viewChanges collects the changes of a View for one consumer.
+// viewChanges holds the state of one call to View.Changes.
 type viewChanges[T any] struct {
 	view     *View[T]
-	watch    *watch              // of the family and, with ViewOptions.SkipGone, of descriptors and suspicions
-	changed  map[string]struct{} // suffixes
-	excluded map[string]struct{} // changed entries that the View left out when next last returned them
-	begun    bool                // the consumer has had the first batch
+	watch    *watch              // watches the View's keys and, with SkipGone, descriptors and suspicions
+	changed  map[string]struct{} // suffixes to report in the next batch
+	excluded map[string]struct{} // suffixes that SkipGone excluded when they were last reported
+	begun    bool                // the first batch has been delivered
 
-	incarnations map[NodeID]uint64   // of each live node, as of the last checkOwners
-	suspected    map[NodeID]struct{} // nodes that may count as failed soon
-	stopTimer    func() bool         // for the first of them; nil: there is none. It may go off after the end
+	incarnations map[NodeID]uint64   // each live node's incarnation at the last call to checkOwners
+	suspected    map[NodeID]struct{} // nodes whose liveness checkOwners must check again
+
+	// stopTimer cancels the timer that wakes the consumer when the earliest suspicion times out. It is nil if no
+	// timer is set. The timer may still fire after the iteration has stopped.
+	stopTimer func() bool
 }
 
-// next returns the suffixes that have changed, if there are any.
+// next returns the next batch of changed suffixes, or false if no batch is ready. It does not block.
 func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 	batch, _ := c.watch.tryBatch()
 	for _, e := range batch {
@@ -298,15 +307,15 @@ func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 	return suffixes, true
 }
 
-// excludes reports whether the View leaves out the info under suffix.
+// excludes reports whether an entry with the given suffix exists but is hidden by SkipGone.
 func (c *viewChanges[T]) excludes(suffix string) bool {
 	now := c.view.g.now()
 	h, ok := c.view.g.lookup(c.view.key.For(suffix).name, now)
 	return ok && !c.view.includes(h, now)
 }
 
-// checkOwners adds the entries of all nodes that have failed, left or started since its last call
-// to changed.
+// checkOwners finds the nodes that have failed, left or started since the last call, and adds the suffixes of their
+// entries to c.changed. It then sets a timer for the next suspicion to time out.
 func (c *viewChanges[T]) checkOwners() {
 	g := c.view.g
 	now, next, changedOwners := g.now(), int64(math.MaxInt64), map[NodeID]bool{}

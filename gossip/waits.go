@@ -7,23 +7,23 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// Sync returns when this node has processed everything that was asked of it before:
+// Sync blocks until this node has processed all earlier calls. When it returns nil:
 //
-//   - Each earlier write, by AddInfo and the like, is visible to every read and on its way to the
-//     peers, or was refused.
-//   - Each registered Callback has returned from its calls for these writes, and for all other
-//     infos that the node had received by then.
-//   - The consumer of each watch with WatchOptions.Sync has dealt with these changes, and waits for
-//     the next.
+//   - Every earlier write, such as a call to AddInfo, has either been rejected, or is visible to all local reads
+//     and is being sent to peers.
+//   - Every registered [Callback] has returned from its calls for those writes, and for all other entries that the
+//     node had received by then.
+//   - The consumer of every watch with [WatchOptions.Sync] has handled those changes and is waiting for the next
+//     event.
 //
-// Sync does not wait for calls that are never made, because a newer info of the same key replaced
-// the older one, nor for a call of a Callback that was unregistered. Events queued for other
-// watches are left to their consumers.
+// Sync does not wait for peers to receive the writes. Nor does it wait for callback calls that were skipped because
+// a newer write superseded them, for callbacks that have been unregistered, or for watches without
+// WatchOptions.Sync.
 //
-// Sync waits for the node, before Run for that too, and for callbacks, however long they take. It
-// must not be called by a callback, nor under a lock that one needs.
+// Sync waits for the node to start, and for callbacks however long they take. It deadlocks if it is called from a
+// callback, or while holding a lock that a callback needs.
 //
-// The error wraps context.Cause(ctx) if ctx has ended, or ErrStopped if Run has.
+// The error wraps context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has stopped.
 func (g *Gossip) Sync(ctx context.Context) error {
 	if r := g.request(ctx, core.OpSync, untilCallbacksReturn); r.err != nil {
 		return fmt.Errorf("sync: %w", r.err)
@@ -31,40 +31,48 @@ func (g *Gossip) Sync(ctx context.Context) error {
 	return nil
 }
 
-// WaitCaughtUp returns when the node holds what its network held when it joined. A node that stops before
-// that may take the last copy of an info with it. So a rolling restart calls WaitCaughtUp after each node.
+// WaitCaughtUp blocks until the node has all the entries that the cluster had when the node joined. During a
+// rolling restart, call it on each restarted node before stopping the next. Otherwise, stopping the next node may
+// destroy the last copy of an entry.
 //
-// A node without resolvers has caught up when it starts. A node whose resolvers name nobody else
-// has caught up as soon as they have answered. If no node has caught up, as when a network starts
-// for the first time, it takes one to five seconds; a node that reaches only itself needs five. A node
-// that cannot reach the others that its resolvers name has caught up after a minute if its Store had
-// infos, and not before one answers if it had none: [Gossip.WaitJoined] returns for such a one, too.
+// If there is no peer to catch up from, the node counts as caught up as follows:
 //
-// WaitCaughtUp also waits for Run. The error wraps context.Cause(ctx) if ctx ends first, or
-// ErrStopped if Run does, or has.
+//   - A node without resolvers is caught up as soon as it starts.
+//   - A node whose resolvers list no other nodes is caught up as soon as they respond.
+//   - If no node in the cluster has caught up, as when a cluster first starts, it takes one to five seconds. A node
+//     that can reach only itself takes five.
+//   - A node that cannot reach any of the other nodes that its resolvers list is caught up after one minute if its
+//     Store had entries. If the Store had no entries, the node waits until a peer responds. [Gossip.WaitJoined]
+//     does not block in this case.
+//
+// WaitCaughtUp also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
+// [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 	if !isClosed(g.caughtUp) {
 		c := &command{Command: core.Command{Op: core.OpCatchUp}, reply: make(chan response, 1)}
-		_ = g.enqueue(c) // makes the core check at once; without it, the core checks later
+		_ = g.enqueue(c) // prompts the core to check now; if this fails, the core checks later anyway
 	}
 	return g.waitUntil(ctx, g.caughtUp, "the node has caught up")
 }
 
-// WaitJoined returns once a program that starts can rely on what it reads:
+// WaitJoined blocks until the node has either joined the cluster or found that no other node is reachable. Call it
+// at startup, before relying on reads.
 //
-//   - true: the node has joined others and holds what they know, as WaitCaughtUp says, and callbacks
-//     have been called for that.
-//   - false: nobody answers. The resolvers name nobody else, or each address has been tried twice, which
-//     takes about a second, or no link has come about in five seconds. The node has the infos that its
-//     Store keeps. It goes on looking for others, and joins them later.
+// It returns true if the node has joined and caught up (see [Gossip.WaitCaughtUp]), and callbacks have been called
+// for the entries it received.
 //
-// A node that has found others waits for them to answer, however long that takes: give ctx a limit.
-// WaitJoined waits for Run, too. It must not be called by a callback, nor under a lock that one needs.
+// It returns false if the node is alone: the resolvers list no other nodes, every address has been tried twice
+// (which takes about a second), or no link was established within five seconds. The node then has only the entries
+// from its Store. It keeps looking for peers and joins them when it finds them.
 //
-// If others answer and refuse the node, WaitJoined returns their reason: an error that wraps
-// transport.ErrUnauthorized for a wrong certificate or key, ErrUnauthorized, ErrOtherCluster or ErrVersion.
-// The node goes on trying then, too. Otherwise, the error wraps context.Cause(ctx) if ctx ends first, or
-// ErrStopped if Run does, or has.
+// Once the node has found a peer, it waits indefinitely for that peer's data, so ctx should have a deadline.
+// WaitJoined also waits for the node to start. It deadlocks if it is called from a callback, or while holding a
+// lock that a callback needs.
+//
+// If other nodes respond but refuse this node, WaitJoined returns their reason, and the node keeps trying. The
+// error then wraps [transport.ErrUnauthorized] for a wrong certificate or key, [ErrUnauthorized], [ErrOtherCluster]
+// or [ErrVersion]. Otherwise, the error wraps context.Cause(ctx) if ctx is done first, or [ErrStopped] if the node
+// stops or has stopped.
 func (g *Gossip) WaitJoined(ctx context.Context) (joined bool, err error) {
 	r := g.request(ctx, core.OpCatchUp, untilJoined)
 	if r.err == nil {
@@ -76,27 +84,29 @@ func (g *Gossip) WaitJoined(ctx context.Context) (joined bool, err error) {
 	return r.peers > 0, nil
 }
 
-// WaitRestored returns once the node holds what its Store has, see [Config].KeepInfos: reads find it, and a
-// write replaces it. That takes as long as the Store needs. Before, the node has no peers, and writes wait.
-// [Gossip.Start] waits by itself, for five seconds at most.
+// WaitRestored blocks until the node has loaded the entries persisted in its Store (see [Config.KeepInfos]). From
+// then on, reads return those entries and writes replace them. Until then, which can take as long as the Store
+// needs, the node has no peers and writes are queued. [Gossip.Start] calls WaitRestored automatically, with a
+// timeout of five seconds.
 //
-// WaitRestored also waits for Run. The error wraps context.Cause(ctx) if ctx ends first, or ErrStopped if Run
-// does, or has.
+// WaitRestored also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
+// [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitRestored(ctx context.Context) error {
 	return g.waitUntil(ctx, g.restored, "stored infos are there")
 }
 
-// WaitStored returns when all that this node has written or received before the call is in the
-// Store, as far as KeepInfos names it. Otherwise that takes up to two seconds, for which a crash of
-// all nodes loses it. If the Store fails, WaitStored waits until it works again.
+// WaitStored blocks until every entry under [Config.KeepInfos] that this node wrote or received before the call has
+// been persisted in the Store. Without WaitStored, persisting takes up to two seconds, during which a crash of all
+// nodes would lose the entry. If the Store is failing, WaitStored waits for it to recover.
 //
-// If the node has refused one of its own writes to a kept key, WaitStored returns the reason, such as
-// ErrLimit, without waiting. It succeeds again once that key has been written, or once the refusal has been
-// reported and a later write is accepted. Losing to a newer version is not a refusal. WaitStored cannot tell
-// whose write was refused, so concurrent writers should use [Gossip.Put] with WriteOptions.Stored.
+// If the node has rejected a local write to a persisted key, WaitStored immediately returns the reason, such as
+// [ErrLimit]. It succeeds again once that key has been written successfully, or once the rejection has been
+// reported and a later write has been accepted. Losing to a newer version does not count as a rejection. WaitStored
+// cannot tell which caller's write was rejected, so concurrent writers should use [Gossip.Put] with
+// [WriteOptions.Stored] instead.
 //
-// The error also wraps ErrConfig if no infos are kept, context.Cause(ctx) if ctx has ended, or
-// ErrStopped if Run has. If the Store fails then, the error also wraps Status.StoreError.
+// Otherwise, the error wraps [ErrConfig] if KeepInfos is empty, context.Cause(ctx) if ctx is done, or [ErrStopped]
+// if the node has stopped. If the Store is failing at that point, the error also wraps [Status.StoreError].
 func (g *Gossip) WaitStored(ctx context.Context) error {
 	err := fmt.Errorf("%w: KeepInfos is not set", ErrConfig)
 	if len(g.cfg.KeepInfos) > 0 {
@@ -108,7 +118,8 @@ func (g *Gossip) WaitStored(ctx context.Context) error {
 	return nil
 }
 
-// awaitStore waits until the changes so far are in the Store.
+// awaitStore waits until all changes made so far have been persisted. If the wait fails while the Store is failing,
+// the error includes the Store's error.
 func (g *Gossip) awaitStore(ctx context.Context, until waitKind) error {
 	err := g.request(ctx, core.OpSync, until).err
 	if why := g.snapshot.Load().storeError; err != nil && why != nil {
@@ -117,13 +128,13 @@ func (g *Gossip) awaitStore(ctx context.Context, until waitKind) error {
 	return err
 }
 
-// WaitMissing returns the descriptors of the nodes that were members when this node last ran, and that have
-// not been heard of since it started. It waits until this node has joined its network, or has found nobody,
-// and 30 seconds more for the others to come back. The Store remembers members if Config.KeepInfos is set;
-// otherwise there are none. Nobody may change the descriptors.
+// WaitMissing returns the descriptors of the nodes that were members during this node's previous run but have not
+// been seen since it restarted. It blocks until this node has joined the cluster or found no peers, and then for
+// another 30 seconds to let the others return. Members are persisted only if [Config.KeepInfos] is set; otherwise
+// the result is empty. The caller must not modify the result.
 //
-// WaitMissing also waits for Run. The error wraps context.Cause(ctx) if ctx ends first, or ErrStopped if Run
-// does, or has.
+// WaitMissing also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
+// [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitMissing(ctx context.Context) ([]*NodeDescriptor, error) {
 	if err := g.waitUntil(ctx, g.missingKnown, "missing nodes are known"); err != nil {
 		return nil, err
@@ -131,8 +142,8 @@ func (g *Gossip) WaitMissing(ctx context.Context) ([]*NodeDescriptor, error) {
 	return g.missing, nil
 }
 
-// waitUntil returns once done is closed, ctx has ended, or the node has stopped. what says in the error what
-// done stands for.
+// waitUntil blocks until done is closed, ctx is done or the node stops, and returns nil only in the first case. The
+// argument what describes the awaited condition in the error message.
 func (g *Gossip) waitUntil(ctx context.Context, done <-chan struct{}, what string) error {
 	if !isClosed(done) {
 		select {
@@ -163,16 +174,15 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// Leave takes the node out of the network: it deletes the node's descriptor and tells the peers. It
-// returns when the peers have confirmed that, with their number, or when ctx ends. The node runs
-// and answers reads until the context of Run ends, but publishes nothing more.
+// Leave removes this node from the cluster gracefully, by deleting its descriptor and notifying its peers. It
+// blocks until the peers have confirmed, or ctx is done, and returns the number of peers that confirmed. Afterward
+// the node can no longer write, but it keeps running and serving reads until the context passed to Run is done. If
+// the node has already left or has no ID, Leave returns 0 and nil.
 //
-// Leave waits for the node, before Run for that too. It must not be called under a lock that a
-// callback needs.
+// Leave also waits for the node to start. It must not be called while holding a lock that a callback needs.
 //
-// The error wraps context.Cause(ctx) if ctx has ended, which does not undo the leave, ErrStopped if
-// Run has ended, or ErrLimit as that of AddInfo does. A node that has left already, or has no ID,
-// has no peers to wait for: Leave returns 0 and nil.
+// The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves; [ErrStopped] if the node
+// has stopped; or [ErrLimit] if the command queue is full.
 func (g *Gossip) Leave(ctx context.Context) (peers int, err error) {
 	r := g.request(ctx, core.OpLeave, untilProcessed)
 	if r.err != nil {

@@ -13,44 +13,48 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 )
 
-// watch is a call of Watch or RegisterCallback.
+// A watch is one subscription to changes, created by Watch or RegisterCallback.
 type watch struct {
 	watchQueue
-	patterns           []keymatch.Pattern // it gets the keys that one of them matches
-	name               string             // of its goroutines
-	isUnregistered     atomic.Bool
-	wantsOriginChanges bool // it also gets what has only another writer: a stored info that the network has, too
+	patterns       []keymatch.Pattern // the watch receives keys that match any of these
+	name           string             // identifies the watch in logs and goroutine names
+	isUnregistered atomic.Bool
 
-	// A callback has a worker, which calls it as long as there are events.
-	isSystemConfig bool   // it gets system configs: also the last one if that has ended
-	isBusy         bool   // a worker runs; belongs to the loop
-	isCalling      bool   // a call has begun and not returned; belongs to the worker
-	onWorkerExit   func() // the loop calls it after each worker
+	// wantsOriginChanges makes the watch also report an entry whose value is unchanged but whose writer may have
+	// changed, as when an entry restored from the Store is replaced by the cluster's copy.
+	wantsOriginChanges bool
+
+	// The remaining fields are used only for callbacks. A callback runs on a worker goroutine, which exits when the
+	// queue is empty.
+	isSystemConfig bool   // the callback receives the last valid system config, even if deleted or expired
+	isBusy         bool   // a worker is running; accessed only by the event loop
+	isCalling      bool   // the callback is executing; accessed only by the worker
+	onWorkerExit   func() // called on the event loop each time a worker exits
 }
 
-// Watch yields the changes of all infos whose key matches pattern: first the infos that are known,
-// in key order, marked as Replay, then each change. The changes of one key come in the order of
-// their stamps. pattern is a regular expression as in [Gossip.RegisterCallback] or, with
-// WatchOptions.Prefix, a prefix of the keys.
+// Watch returns an iterator over changes to the entries whose keys match pattern. It first replays the existing
+// entries in key order, with [Event.Replay] set, and then yields changes as they happen. Changes to the same key
+// arrive in timestamp order. The pattern is a regular expression, as for [Gossip.RegisterCallback], or a key prefix
+// if [WatchOptions.Prefix] is set.
 //
-// The watch begins at the call, not at the first iteration: it misses no change after the call,
-// though the first ones may come as part of the replay. The watch and the iteration end when ctx
-// ends, when the loop over it is left, or when the node stops, before Run has returned. Events that
-// are queued then are not delivered. A watch can be iterated once: a second iteration yields
-// nothing. If it is never iterated, its queue takes memory until ctx ends.
+// The watch starts when Watch is called, not when iteration begins, so it misses no change made after the call; the
+// earliest changes may be folded into the replay. It stops when ctx is done, when the caller breaks out of the
+// loop, or when the node begins to stop. Events still queued at that point are discarded. The iterator can be used
+// only once; a second iteration yields nothing. If it is never used, its queue holds memory until ctx is done.
 //
-// A slow consumer delays nobody. Changes of one key that are queued for it are merged into one
-// event, compared with the last event of that key: an info that was added and is gone again is left
-// out, one that is gone and back is Updated. So the queue is bounded by the number of live keys and
-// of keys that the consumer still takes for live.
+// A slow consumer does not delay the node or other watches. Instead, queued changes to the same key are coalesced
+// into one event, relative to the last event delivered for that key. An entry that was added and then removed is
+// not reported at all, and an entry that was removed and then added again is reported as [Updated]. The queue
+// therefore holds at most one event for each key that is live or that the consumer believes to be live.
 //
-// With WatchOptions.Every, the consumer gets each change, and up to Buffer of them are queued. If there are
-// more, the oldest are dropped. The next event outside the replay says how many, including those that the
-// replay covers. The consumer may then read with [Gossip.Infos] what it must not miss.
+// With [WatchOptions.Every], changes are not coalesced, and up to [WatchOptions.Buffer] of them are queued. When
+// the buffer overflows, the oldest changes are dropped. The next event that is not part of the replay reports their
+// number in [Event.Dropped], which may include changes that the replay already reflected. The consumer can then
+// resynchronize with [Gossip.Infos].
 //
-// The error wraps ErrConfig for a bad pattern or option, ErrStopped if the node has stopped, or
-// ErrLimit as that of AddInfo does. Watch never blocks. The iteration blocks until there is an
-// event: before Run, there is none.
+// Watch itself never blocks. The iterator blocks until there is an event, and yields nothing before Run is called.
+// The error wraps [ErrConfig] if the pattern or an option is invalid, [ErrStopped] if the node has stopped, or
+// [ErrLimit] if the command queue is full.
 func (g *Gossip) Watch(ctx context.Context, pattern string, opts *WatchOptions) (iter.Seq[Event], error) {
 	w, err := g.watch(pattern, opts)
 	if err != nil {
@@ -59,9 +63,9 @@ func (g *Gossip) Watch(ctx context.Context, pattern string, opts *WatchOptions) 
 	return iterate(ctx, w, w.tryNext), nil
 }
 
-// WatchBatches is like [Gossip.Watch] for a consumer that handles many changes at once as easily as one: it
-// yields all events that are queued. The first batch is the replay, and is empty if no info was known. The
-// others have one event or more. A batch belongs to the caller. WatchOptions.Mark has no effect.
+// WatchBatches is like [Gossip.Watch], but yields all queued events as one slice. The first batch is the replay,
+// and is empty if no entries matched. Every later batch has at least one event. The caller owns each batch.
+// [WatchOptions.Mark] is ignored.
 func (g *Gossip) WatchBatches(
 	ctx context.Context, pattern string, opts *WatchOptions,
 ) (iter.Seq[[]Event], error) {
@@ -69,7 +73,7 @@ func (g *Gossip) WatchBatches(
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", quoted(pattern), err)
 	}
-	w.opts.Mark = true // it ends the first batch
+	w.opts.Mark = true // the Replayed event delimits the first batch
 	return iterate(ctx, w, w.tryBatch), nil
 }
 
@@ -87,7 +91,7 @@ func (g *Gossip) watch(text string, options *WatchOptions) (*watch, error) {
 	return g.watchPattern(p, text, opts)
 }
 
-// watchPattern registers a watch for the keys that p matches.
+// watchPattern creates and registers a watch for the keys that match p.
 func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions) (*watch, error) {
 	w := newWatch(g, text, opts, p)
 	if err := g.register(w, text); err != nil {
@@ -96,13 +100,14 @@ func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions
 	return w, nil
 }
 
-// newWatch returns a watch that is not registered yet.
+// newWatch returns a new watch. It receives no events until it is passed to register.
 func newWatch(g *Gossip, text string, opts WatchOptions, p ...keymatch.Pattern) *watch {
 	return &watch{patterns: p, name: "watch " + quoted(text),
 		watchQueue: watchQueue{g: g, opts: opts, wake: make(chan struct{}, 1)}}
 }
 
-// register queues w for the loop. what describes it.
+// register queues a command that adds w to the event loop's subscriptions. The argument what is the watched key or
+// pattern, which identifies the command to a simulated scheduler.
 func (g *Gossip) register(w *watch, what string) error {
 	q := &g.commands
 	q.mu.Lock()
@@ -118,7 +123,7 @@ func (g *Gossip) register(w *watch, what string) error {
 	return nil
 }
 
-// release ends w and frees its queue. It may be called any number of times.
+// release unregisters w and frees its queue. It is idempotent.
 func (w *watch) release() {
 	if w.isUnregistered.Swap(true) {
 		return
@@ -130,7 +135,8 @@ func (w *watch) release() {
 	w.g.inbox.put(message{kind: inUnregister, body: w})
 }
 
-// iterate returns the iteration over what try returns, until the watch ends.
+// iterate returns a single-use iterator over the values that the non-blocking function try produces. It releases w
+// when the iteration stops or ctx is done.
 func iterate[E any](ctx context.Context, w *watch, try func() (E, bool)) iter.Seq[E] {
 	stop := context.AfterFunc(ctx, w.release)
 	var begun atomic.Bool
@@ -151,7 +157,8 @@ func iterate[E any](ctx context.Context, w *watch, try func() (E, bool)) iter.Se
 	}
 }
 
-// next blocks until try returns something. It returns false if there will be nothing.
+// next blocks until try produces a value, and returns that value. It returns false if ctx is done or the node is
+// stopping.
 func next[E any](ctx context.Context, w *watch, try func() (E, bool)) (e E, ok bool) {
 	for {
 		if ctx.Err() != nil || w.g.stopping.Load() {
@@ -169,12 +176,15 @@ func next[E any](ctx context.Context, w *watch, try func() (E, bool)) (e E, ok b
 	}
 }
 
-// WaitFor returns the info under key as soon as predicate accepts it; a nil predicate accepts any. It calls
-// predicate on the goroutine of the caller: at once if there is an info, and then for each new one. Of the
-// infos that arrive during a call of predicate, it gets the latest only. It may get the first info twice.
+// WaitFor blocks until key has an entry that satisfies predicate, and returns that entry. A nil predicate accepts
+// any entry.
 //
-// The error wraps context.Cause(ctx) if ctx ends first, ErrStopped if Run does, or has, ErrBadKey,
-// or ErrLimit as that of AddInfo does.
+// The predicate runs on the caller's goroutine. It is called immediately if the key exists, and then for each new
+// write. If several writes arrive while it is running, it sees only the latest. It may be called twice for the
+// first entry.
+//
+// The error wraps context.Cause(ctx) if ctx is done first, [ErrStopped] if the node stops or has stopped,
+// [ErrBadKey] if the key is invalid, or [ErrLimit] if the command queue is full.
 func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) bool) (Info, error) {
 	fail := func(err error) (Info, error) {
 		return Info{}, fmt.Errorf("wait for info %s: %w", quoted(key), err)
@@ -203,32 +213,31 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 	return fail(ErrStopped)
 }
 
-// Callback is called with the key of an info and its new value. It owns content.
+// A Callback receives the key and the new value of an entry. It may retain or modify content.
 type Callback func(key string, content []byte)
 
-// RegisterCallback calls method for the infos whose key matches pattern: first for those that are
-// known, in key order, then for each new one. pattern is a regular expression that has to match a
-// part of the key. It is cheapest if it is a literal anchored at its beginning, as those of
-// [MakePrefixPattern] are, or at both ends.
+// RegisterCallback arranges for method to be called for each entry whose key matches pattern: first for the
+// existing entries, in key order, and then for each new write. The pattern is a regular expression that may match
+// any part of the key. Matching is fastest for a literal that is anchored at the start, like those from
+// [MakePrefixPattern], or at both ends.
 //
-// The calls of one registration are made one after the other, on a goroutine of their own. method may be
-// slow, or block for ever, without delaying the node or other callbacks. It may call any method of the Gossip
-// except Sync and WaitJoined, and must not call the stop that Start returned: these would wait for method
-// itself.
+// Calls to method are made one at a time, on a goroutine dedicated to this registration, and only once Run has been
+// called. A slow or blocked method does not delay the node or other callbacks. It may call any method of g except
+// Sync and WaitJoined, and must not call the stop function returned by Start, because all three wait for method to
+// return. If method panics, the panic is logged and counted, and later calls are still made.
 //
-// For each key, method sees newer and newer infos, but not all of them: of the infos that arrive during a
-// call, it gets the latest of each key. It is not called when an info is refreshed with the same bytes,
-// deleted, or expires. A call that panics is logged and counted, and the next one is made.
+// For each key, method sees writes in timestamp order, but may not see all of them: if a key is written several
+// times during a call, only the latest value is delivered. It is not called when an entry is deleted, expires, or
+// is rewritten with the same value; use [Gossip.Watch] for those events. It is called for this node's own writes,
+// which [Gossip.RegisterInfoCallback] can tell apart.
 //
-// unregister ends the registration. It may be called any number of times and from anywhere, method
-// included. After it has returned, no further call begins. It does not wait for a call that is
-// under way, or beginning, at that moment: what method uses has to outlive that call. The
-// registration also ends when the node notices that the context of Run has ended.
+// The returned function cancels the registration. It may be called more than once and from any goroutine, including
+// from method. No further call is dispatched after it returns, but it does not wait for a call that is running or
+// just starting, so anything that method uses must remain valid until that call returns. The registration is also
+// canceled when the node begins to stop.
 //
-// The error wraps ErrConfig for a bad pattern or a nil method, ErrStopped if the node has stopped, or
-// ErrLimit as that of AddInfo does. RegisterCallback never blocks. Before Run, method is not called.
-//
-// method is also called for what this node writes. [Gossip.RegisterInfoCallback] tells which infos those are.
+// RegisterCallback never blocks. The error wraps [ErrConfig] if the pattern is invalid or method is nil,
+// [ErrStopped] if the node has stopped, or [ErrLimit] if the command queue is full.
 func (g *Gossip) RegisterCallback(pattern string, method Callback) (unregister func(), err error) {
 	var call func(*core.Record)
 	if method != nil {
@@ -237,8 +246,8 @@ func (g *Gossip) RegisterCallback(pattern string, method Callback) (unregister f
 	return g.registerCallback(pattern, call)
 }
 
-// RegisterInfoCallback is like [Gossip.RegisterCallback] for a method that gets the whole Info, for
-// example to pass over what this node has written:
+// RegisterInfoCallback is like [Gossip.RegisterCallback], but passes the whole [Info] to method. For example, this
+// callback skips the node's own writes:
 //
 //	func(key string, info gossip.Info) {
 //		if info.Own {
@@ -247,7 +256,7 @@ func (g *Gossip) RegisterCallback(pattern string, method Callback) (unregister f
 //		...
 //	}
 //
-// method owns info.Value.
+// The callback may retain or modify info.Value.
 func (g *Gossip) RegisterInfoCallback(
 	pattern string, method func(key string, info Info),
 ) (unregister func(), err error) {
@@ -279,18 +288,18 @@ func newCallback(g *Gossip, p keymatch.Pattern, name string, method func(*core.R
 	return w
 }
 
-// CallbackStatus says whether a callback or a watch keeps up with the changes.
+// A CallbackStatus reports how far a callback or watch lags behind the node.
 type CallbackStatus struct {
-	Name string // `callback "^load:"` or `watch "load:"`, as in logs
+	Name string // the name used in logs, such as `callback "^load:"` or `watch "load:"`
 
-	// Behind is how long the oldest change waits that a callback has not returned from, or that the
-	// consumer of a watch has not taken. 0: none does. Behind is never far over 0 if the consumer is
-	// quick; if it stays high or grows, the consumer is too slow, or hangs.
+	// Behind is the age of the oldest change that has not been handled, or 0 if all have been. A change is handled
+	// when the callback returns or the watch's consumer receives it. Behind stays near 0 for a consumer that keeps
+	// up. If it stays high or keeps growing, the consumer is too slow or stuck.
 	Behind time.Duration
 }
 
-// Callbacks returns the registered callbacks and watches, those that are most behind first. It
-// returns none once the node stops. It does not wait for the node or for any callback.
+// Callbacks returns the status of all registered callbacks and watches, longest lag first. It returns nil once the
+// node has begun to stop. It does not wait for the node or for any callback.
 func (g *Gossip) Callbacks() (all []CallbackStatus) {
 	if g.stopping.Load() {
 		return nil

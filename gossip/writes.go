@@ -14,24 +14,27 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// AddInfoAt is AddInfo for data that have a version of their own: at is when the application made this
-// version. On every node, it replaces older infos only, whoever wrote them and in whatever order they arrive.
-// If this node holds a newer info, a recent newer deletion, or the same version with the same bytes, it writes
-// and sends nothing, and that is no error. So any number of nodes may add what they have loaded from a file. Of
-// two values with one version, that of the higher node ID stays. A deletion that was made more than
-// Timers.TombstoneTTL before the call does not apply, so a backup can restore the key.
+// AddInfoAt is like [Gossip.AddInfo], but for data that carries its own version: at is the time at which the
+// application created this version. On every node, the write replaces only older entries, regardless of which node
+// wrote them or the order in which they arrive. If two writes have the same version, the higher node ID wins.
 //
-// ttl counts from at. Reads show at as [Info.Stamp]. They see the value once the node has processed the call,
-// which [Gossip.Sync] waits for: before that, the node does not know whether it replaces what is there.
+// If this node already has a newer entry, a recent newer tombstone, or the same version with the same value,
+// AddInfoAt sends nothing and returns nil. Any number of nodes can therefore load the same file and write its
+// contents. A tombstone that is older than [Timers.TombstoneTTL] at the time of the call does not block the write,
+// so a deleted key can be restored from a backup.
 //
-// The error is as that of AddInfo. It also wraps ErrExpired if the lifetime is over, and ErrConfig
-// if at is not between 1970 and 2262. A version that is more than Timers.MaxSkew ahead of the clock
-// counts in Stats.ClocksAhead; a later AddInfo under the key still replaces it.
+// The TTL is measured from at, and reads report at as [Info.Stamp]. Unlike with AddInfo, local reads do not see the
+// value until the node has processed the call, because only then is it known whether the write wins. Use
+// [Gossip.Sync] to wait for that.
+//
+// AddInfoAt returns the same errors as AddInfo. In addition, the error wraps [ErrExpired] if the TTL has already
+// elapsed, or [ErrConfig] if at is not between the years 1970 and 2262. A version more than [Timers.MaxSkew] in the
+// future is counted in [Stats.ClocksAhead], and a later AddInfo of the same key still replaces it.
 func (g *Gossip) AddInfoAt(key string, val []byte, at time.Time, ttl time.Duration) error {
 	return g.addVersion(newWrite(key, val, ttl), at)
 }
 
-// addVersion submits c, which writes the version at of an info.
+// addVersion submits the write c with version at, and adds the key and version to any error.
 func (g *Gossip) addVersion(c *command, at time.Time) error {
 	if err := g.submitVersion(c, at); err != nil {
 		return fmt.Errorf("add info %s with version %v: %w", quoted(c.Key), at, err)
@@ -39,11 +42,11 @@ func (g *Gossip) addVersion(c *command, at time.Time) error {
 	return nil
 }
 
-// DeleteInfoAt is DeleteInfo for data that have a version of their own, as AddInfoAt is AddInfo. It
-// deletes infos of version at and older ones, on every node, and keeps them out.
+// DeleteInfoAt is like [Gossip.DeleteInfo], but for data that carries its own version (see [Gossip.AddInfoAt]). On
+// every node, it deletes the entry if its version is at or earlier, and blocks later writes of such versions.
 //
-// DeleteInfoAt has no effect of its own while the key has a deletion with a later stamp. It does not extend
-// the retention of that deletion, and a versioned write that overrides that deletion takes effect.
+// If the key already has a tombstone with a later timestamp, DeleteInfoAt has no effect. In particular, it does not
+// extend that tombstone's retention, and it does not block a versioned write that overrides that tombstone.
 func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	c := &command{Command: core.Command{Op: core.OpDelete, Key: key}}
 	if err := g.submitVersion(c, at); err != nil {
@@ -52,7 +55,8 @@ func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	return nil
 }
 
-// submitVersion submits c with the stamp of a version, which must leave room for later stamps.
+// submitVersion submits c with at as its timestamp. It rejects a version at the end of the timestamp range, because
+// no later write could supersede it.
 func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	if at.Unix() <= 0 || at.Unix() >= math.MaxInt64/int64(time.Second) {
 		return fmt.Errorf("%w: version must be between the years 1970 and 2262", ErrConfig)
@@ -62,12 +66,12 @@ func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	}
 	c.Stamp = wire.Stamp{Wall: at.UnixNano()}
 	if c.Op == core.OpDelete {
-		c.Stamp.Logical = 1 // it also wins over the info of that version
+		c.Stamp.Logical = 1 // a deletion wins over a write of the same version
 	}
 	return g.submit(c)
 }
 
-// checkAge returns an error if the lifetime of a version made at that time is over.
+// checkAge returns an error wrapping ErrExpired if an entry with version at and the given TTL has already expired.
 func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 	if age := g.cfg.Clock.Now().Round(0).Sub(at.Round(0)); ttl > 0 && age >= ttl {
 		return fmt.Errorf("%w: TTL of %v has elapsed since the version's timestamp", ErrExpired, ttl)
@@ -75,20 +79,21 @@ func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 	return nil
 }
 
-// AddInfos writes any number of infos, for example all that a program has loaded from a file. Where
-// AddInfo would return ErrLimit, since many calls are queued, AddInfos waits for the node. When it
-// returns, reads on this node see the infos, and they are on their way to the peers.
+// AddInfos writes any number of entries, for example everything that a program has loaded from a file. If the
+// command queue is full, it waits instead of returning [ErrLimit] as AddInfo does. When it returns, the entries are
+// visible to local reads and are being sent to peers.
 //
-// Of each Info, the Value, the Stamp and the TTL count. Without a Stamp, the info is written as by
-// [Gossip.AddInfo]: it replaces whatever is there, so check that what you load has its times. With one, it
-// is written as by [Gossip.AddInfoAt]: it replaces older infos only, and is passed over if its lifetime is
-// over. So the infos that [Gossip.Infos] of one node yields can be written to another network as they are.
+// Only the Value, Stamp and TTL of each Info are used. An Info with a zero Stamp is written as by [Gossip.AddInfo]
+// and overwrites any existing value, so make sure that restored data includes its timestamps. An Info with a Stamp
+// is written as by [Gossip.AddInfoAt]: it replaces only older entries, and is skipped if it has already expired.
+// The output of [Gossip.Infos] can therefore be copied unchanged to another cluster.
 //
-// An info that cannot be written stops none of the others. The error then has their number, and
-// wraps that of the first one: see AddInfo, and ErrLimit if the node holds Limits.Infos. AddInfos
-// stops early if the error wraps context.Cause(ctx), since ctx has ended, or ErrStopped.
+// If an entry cannot be written, AddInfos continues with the rest. It then returns an error that gives the number
+// of failures and wraps the first of them, which is one of the errors of AddInfo, or ErrLimit if the node has
+// reached [Limits.Infos]. AddInfos stops early only if ctx is done or the node stops, in which case the error wraps
+// context.Cause(ctx) or [ErrStopped].
 //
-// AddInfos waits for the node, before Run for that too, but not for callbacks.
+// AddInfos blocks until the node is running and has processed the writes. It does not wait for callbacks.
 func (g *Gossip) AddInfos(ctx context.Context, infos iter.Seq2[string, Info]) error {
 	b := new(bulk)
 	for key, info := range infos {
@@ -99,8 +104,8 @@ func (g *Gossip) AddInfos(ctx context.Context, infos iter.Seq2[string, Info]) er
 	return g.finishBulk(ctx, b)
 }
 
-// addToBulk queues the write of an info of b, once there is room. It returns an error if there is no use
-// in further writes.
+// addToBulk queues one write of the bulk operation b, waiting if the command queue is full. It records a rejected
+// write in b, and returns an error only if the whole operation must stop.
 func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) error {
 	b.size++
 	err := g.addOne(b, key, info)
@@ -119,7 +124,7 @@ func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) 
 	return nil
 }
 
-// finishBulk waits until the node has processed b.
+// finishBulk waits until the node has processed all writes of b, and returns the operation's result.
 func (g *Gossip) finishBulk(ctx context.Context, b *bulk) error {
 	if err := g.awaitProcessed(ctx); err != nil {
 		return fmt.Errorf("bulk write stopped after queuing all %d entries: %w", b.size, err)
@@ -140,25 +145,29 @@ func (g *Gossip) awaitProcessed(ctx context.Context) error {
 	return g.request(ctx, core.OpSync, untilProcessed).err
 }
 
-// AddInfo writes val under key and spreads it through the network. It replaces the value under key,
-// whichever node wrote that. After ttl, the info is gone on every node. A ttl of 0, or of more than
-// 100 years, means for ever.
+// AddInfo sets key to val and replicates the write to the rest of the cluster. It replaces any existing value,
+// regardless of which node wrote it. The entry expires on every node after ttl. A ttl of 0, or of more than 100
+// years, means that it never expires.
 //
-// AddInfo copies val, checks its arguments and returns. It never blocks, so it may be called under any lock.
-// Reads on this node see the value immediately, with its final stamp. The one exception is a write made before
-// the Store is read: it gets a later stamp if it has to replace a stored info with a stamp in the future.
-// An info that is written before Run waits for it, and its lifetime
-// begins then. When Run ends, it hands the last writes to the peers, if there are any.
+// AddInfo validates its arguments, queues a copy of val and returns. It never blocks, so it is safe to call while
+// holding a lock. Local reads see the new value immediately, with its final timestamp. The one exception is a write
+// made before the node has read its Store: if it replaces a stored entry whose timestamp is in the future, its own
+// timestamp is moved later.
 //
-// The error wraps
+// A write made before Run is queued, and its TTL starts when the node does. When the node stops, it first hands its
+// remaining writes to its peers, if it has any.
 //
-//   - ErrNoNodeID, ErrBadKey or ErrTooLarge, or ErrConfig for a negative ttl;
-//   - ErrLimit if more calls are queued than Limits.Commands and Limits.CommandBytes allow;
-//   - ErrOtherCluster for another value under KeyClusterID;
-//   - ErrStopped after Leave, or when Run has ended.
+// The returned error wraps one of:
 //
-// A problem that turns up later, for example that Limits.Infos is reached, is logged, counted and
-// told to the Observer. Use [Gossip.Put] to learn whether the node has accepted a write.
+//   - [ErrNoNodeID], [ErrBadKey] or [ErrTooLarge]
+//   - [ErrConfig], if ttl is negative
+//   - [ErrLimit], if the command queue has reached [Limits.Commands] or [Limits.CommandBytes]
+//   - [ErrOtherCluster], if key is [KeyClusterID] and val is not this node's cluster ID
+//   - [ErrStopped], if the node has left the cluster or stopped
+//
+// The node may still reject the write after AddInfo has returned, for example because it has reached
+// [Limits.Infos]. It then logs the rejection, counts it and reports it to the [Observer]. Use [Gossip.Put] to find
+// out whether a write was accepted.
 func (g *Gossip) AddInfo(key string, val []byte, ttl time.Duration) error {
 	return g.add(newWrite(key, val, ttl))
 }
@@ -167,7 +176,7 @@ func newWrite(key string, val []byte, ttl time.Duration) *command {
 	return &command{Command: core.Command{Op: core.OpAdd, Key: key, Value: string(val), TTL: int64(ttl)}}
 }
 
-// add submits c, which writes an info, and says in an error which one.
+// add submits the write c, and adds the key to any error.
 func (g *Gossip) add(c *command) error {
 	if err := g.submit(c); err != nil {
 		return fmt.Errorf("add info %s: %w", quoted(c.Key), err)
@@ -175,7 +184,7 @@ func (g *Gossip) add(c *command) error {
 	return nil
 }
 
-// AddInfoProto encodes msg and writes it as AddInfo does.
+// AddInfoProto marshals msg and writes it with [Gossip.AddInfo].
 func (g *Gossip) AddInfoProto(key string, msg proto.Message, ttl time.Duration) error {
 	val, err := proto.MarshalOptions{Deterministic: true}.Marshal(msg)
 	if err != nil {
@@ -184,10 +193,12 @@ func (g *Gossip) AddInfoProto(key string, msg proto.Message, ttl time.Duration) 
 	return g.AddInfo(key, val, ttl)
 }
 
-// DeleteInfo deletes the info under key on every node. As long as nodes remember that (see [Timers]), no
-// older write brings it back. The key need not have an info: one may be on its way, so each call costs a
-// write. Like AddInfo, DeleteInfo never blocks, reads on this node see the result at once, and the errors are
-// the same.
+// DeleteInfo deletes key on every node by writing a tombstone. An older write cannot bring the key back for as long
+// as nodes retain the tombstone (see [Timers]). DeleteInfo writes a tombstone even if the key does not exist
+// locally, because a write to it may still be in flight.
+//
+// Like [Gossip.AddInfo], DeleteInfo never blocks, is visible to local reads immediately, and returns the same
+// errors.
 func (g *Gossip) DeleteInfo(key string) error {
 	if err := g.submit(&command{Command: core.Command{Op: core.OpDelete, Key: key}}); err != nil {
 		return fmt.Errorf("delete info %s: %w", quoted(key), err)
@@ -195,8 +206,8 @@ func (g *Gossip) DeleteInfo(key string) error {
 	return nil
 }
 
-// submit checks a write, and queues it for the loop. AddInfo returns its error. The core may still refuse the
-// write, in writeFor, but readers of this node may have seen it by then.
+// submit validates a write or deletion and queues it for the event loop. The core may still reject the write later,
+// after local readers have already seen it.
 func (g *Gossip) submit(c *command) error {
 	if err := g.checkInfo(c.Key, len(c.Value)); err != nil {
 		return err
