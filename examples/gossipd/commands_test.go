@@ -119,7 +119,7 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
-		"/":           "This node is well, and alone.",
+		"/":           "This node is healthy and has no peers.",
 		"/state.json": `"ok"`,
 		"/metrics":    "grapevine_caught_up 1\n",
 	} {
