@@ -2,15 +2,15 @@ module github.com/grapevine-go/grapevine
 
 go 1.25.0
 
-// Importers get at least the versions that this file names. So each is the lowest that passes the tests, and
-// its comment says why. internal/lint/archtest fails if a version is raised without its comment.
+// These versions are the minimum that importers get, so each is the lowest that passes the tests, and its comment
+// gives the reason. A test in internal/lint/archtest fails if a version is raised without updating its comment.
 require (
-	github.com/benbjohnson/clock v1.3.0 // v1.3.0: with older ones, a function that stops its own timer hangs
-	github.com/golang/mock v1.5.0 // v1.5.0: older ones do not notice missing calls at the end of a test
+	github.com/benbjohnson/clock v1.3.0 // v1.3.0: in older versions, a callback that stops its own timer deadlocks
+	github.com/golang/mock v1.5.0 // v1.5.0: older versions do not report missing calls at the end of a test
 	github.com/google/go-cmp v0.6.0 // v0.6.0: gRPC requires it
 	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // v0.6.1-0.20240319094008-0393e58bdf10: gRPC requires it
 	golang.org/x/net v0.26.0 // v0.26.0: gRPC requires it
-	google.golang.org/grpc v1.66.2 // v1.66.2: older ones link package testing, and before v1.66.0 there is no CodecV2
+	google.golang.org/grpc v1.66.2 // v1.66.2: older versions link package testing, and CodecV2 was added in v1.66.0
 	google.golang.org/protobuf v1.34.1 // v1.34.1: gRPC requires it
 )
 

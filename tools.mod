@@ -2,7 +2,7 @@ module github.com/grapevine-go/grapevine
 
 go 1.26.0
 
-// Imported by .ci/protogen, which go mod tidy does not see.
+// Required by .ci/protogen. go mod tidy would remove it, because it skips directories that begin with a dot.
 require github.com/bufbuild/protocompile v0.14.1
 
 require (

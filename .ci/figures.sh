@@ -1,12 +1,15 @@
-# Sourced by run and full: the figures that the protocol is held to, by examples/simulate. Times are in one-way latencies.
-# A figure has the value that is wanted, and behind it the one that it is held to, where it does not get there yet:
-# docs/benchmarks.md says what is measured. What is held leaves room for other seeds.
+# Simulation scenarios that check the protocol's performance metrics ("figures") with examples/simulate. .ci/run and
+# .ci/full source this file. Times are in units of the one-way link latency; docs/benchmarks.md defines the metrics.
+#
+# Each metric has a target. A metric that does not meet its target yet also has a higher limit, which leaves a margin
+# for variation between seeds. A scenario fails only if a metric exceeds its limit.
 
-# seed is the first one of a run of figures. full sets it to one that nobody has tried before.
+# seed is the first random seed of each simulation. .ci/full replaces it with a new value on every run.
 seed=1
-broken=()
+failures=()
 
-# simulate runs examples/simulate with the flags, and keeps its figures for at_most. It prints the command that does so again.
+# simulate runs examples/simulate with the given flags and saves the metrics for at_most. It prints the command that
+# reproduces the run.
 simulate() {
 	if [ ! -x "$out/simulate" ]; then go build -o "$out/simulate" ./examples/simulate; fi
 	flags=("$@" -seed "$seed")
@@ -14,30 +17,31 @@ simulate() {
 	"$out/simulate" "${flags[@]}" -json 2>"$out/errors" | tail -n 1 >"$out/figures" || { cat "$out/errors"; fail "examples/simulate ${flags[*]}"; }
 }
 
-# figure prints a figure, $1, of the last simulation.
+# figure prints the value of metric $1 in the last simulation.
 figure() { grep -o "\"$1\":[-0-9.e+]*" "$out/figures" | cut -d: -f2; }
 
-# exceeds reports whether $1 is more than $2.
+# exceeds reports whether the number $1 is greater than the number $2.
 exceeds() { awk -v a="$1" -v b="$2" 'BEGIN { exit !(a > b) }'; }
 
-# at_most prints a figure, $1, of the last simulation, and what is wanted, $2. It is broken if it is more than $3, or $2 if
-# there is no $3; never if $3 is -.
+# at_most prints metric $1 of the last simulation next to its target, $2, and records a failure if the metric exceeds
+# the limit $3. The limit defaults to the target, and "-" means that there is no limit.
 at_most() {
-	local value held=${3:-$2} verdict=""
+	local value limit=${3:-$2} verdict=""
 	value=$(figure "$1")
-	if exceeds "$value" "$2"; then verdict="not there yet, held to $held"; fi
-	if [ "$held" != - ] && exceeds "$value" "$held"; then
-		verdict="BROKEN, held to $held"
-		broken+=("$1 is $value, at most $held: go run ./examples/simulate ${flags[*]}$(culprit "$1" "$held")")
+	if exceeds "$value" "$2"; then verdict="above target, limit $limit"; fi
+	if [ "$limit" != - ] && exceeds "$value" "$limit"; then
+		verdict="FAILED, limit $limit"
+		failures+=("$1 is $value, want at most $limit: go run ./examples/simulate ${flags[*]}$(first_failing_seed "$1" "$limit")")
 	fi
-	printf '%-32s %10s   wanted at most %-8s %s\n' "$1" "$value" "$2" "$verdict"
+	printf '%-32s %10s   target %-8s %s\n' "$1" "$value" "$2" "$verdict"
 }
 
-# none_of prints figures that have to be 0.
-none_of() { for name; do at_most "$name" 0; done; }
+# want_zero checks that each of the given metrics is 0.
+want_zero() { for name; do at_most "$name" 0; done; }
 
-# culprit prints the first seed of a simulation of many that alone exceeds what a figure, $1, is held to, $2.
-culprit() {
+# first_failing_seed reruns the trials of the last simulation one at a time, and prints the first seed for which metric $1
+# exceeds the limit $2.
+first_failing_seed() {
 	local trials=1 i name=$1 bound=$2 all=("${flags[@]}") one
 	for ((i = 0; i < ${#all[@]}; i++)); do if [ "${all[i]}" = -trials ]; then trials=${all[i + 1]}; fi; done
 	if ((trials == 1)); then return; fi
@@ -45,19 +49,19 @@ culprit() {
 		one=("${all[@]}" -trials 1 -seed $((seed + i)))
 		"$out/simulate" "${one[@]}" -json 2>/dev/null | tail -n 1 >"$out/one"
 		if exceeds "$(grep -o "\"$name\":[-0-9.e+]*" "$out/one" | cut -d: -f2)" "$bound"; then
-			echo "; seed $((seed + i)) alone does: -trials 1 -seed $((seed + i))"
+			echo "; seed $((seed + i)) alone exceeds the limit: -trials 1 -seed $((seed + i))"
 			return
 		fi
 	done
-	echo "; no seed alone does"
+	echo "; no single seed exceeds the limit"
 }
 
-# verdict fails if a figure was broken.
+# verdict fails if any metric exceeded its limit.
 verdict() {
-	if ((${#broken[@]})); then fail "$(printf '%s\n' "${broken[@]}")"; fi
+	if ((${#failures[@]})); then fail "$(printf '%s\n' "${failures[@]}")"; fi
 }
 
-# The figures, by what happens; behind the name, how many nodes there are.
+# The scenarios follow. The number in each name is the size of the cluster.
 
 settled_10() {
 	simulate -nodes 10 -trials 20 -updates 100
@@ -78,7 +82,8 @@ settled_100() {
 }
 
 settled_1000() {
-	simulate -nodes 1000 -trials "${1:-3}" -updates 120 # of 60, some node is next to three writers, and sends 1.4 times the mean
+	# With only 60 updates, some node is a neighbor of three writers and sends 1.4 times the mean.
+	simulate -nodes 1000 -trials "${1:-3}" -updates 120
 	at_most copies_mean 1.01
 	at_most last_mean 4.5
 	at_most hops_max 5
@@ -97,16 +102,16 @@ placed_1000() {
 first_100() {
 	simulate -nodes 100 -sponsor known -trials "${1:-10}"
 	at_most copies_first 1.05
-	none_of undelivered
+	want_zero undelivered
 	simulate -nodes 100 -sponsor dead -trials "${1:-3}"
 	at_most copies_first 1.5 1.7
-	none_of undelivered
+	want_zero undelivered
 }
 
 first_1000() {
 	simulate -nodes 1000 -sponsor known
 	at_most copies_first 1.05
-	none_of undelivered
+	want_zero undelivered
 }
 
 cold_100() {
@@ -114,9 +119,9 @@ cold_100() {
 	at_most cold_time 20 24
 	at_most cold_copies 1.05
 	at_most cold_frames_per_node 13.3
-	none_of undelivered
+	want_zero undelivered
 	simulate -nodes 100 -cold -kill 5 -trials "${1:-10}"
-	none_of undelivered
+	want_zero undelivered
 }
 
 cold_1000() {
@@ -124,12 +129,12 @@ cold_1000() {
 	at_most cold_time 35
 	at_most cold_copies 1.05
 	at_most cold_frames_per_node 19.9
-	none_of undelivered
-	simulate -nodes 1000 -cold -dial 2 # a dial costs a handshake
+	want_zero undelivered
+	simulate -nodes 1000 -cold -dial 2 # include the latency of a handshake in each dial
 	at_most cold_time 60 -
 	at_most cold_copies 1.1
 	at_most cold_frames_per_node 29.9
-	none_of undelivered
+	want_zero undelivered
 }
 
 join_1000() {
@@ -137,70 +142,72 @@ join_1000() {
 	at_most join_copies 1.05 1.08
 	at_most join_state_time 3 8
 	at_most join_extra_bytes 45000
-	none_of undelivered
+	want_zero undelivered
 }
 
 loss_10() {
 	simulate -nodes 10 -loss 0.05 -datagram -trials "${1:-20}"
-	none_of undelivered
+	want_zero undelivered
 }
 
 loss_100() {
 	simulate -nodes 100 -loss 0.05 -datagram
-	none_of undelivered
+	want_zero undelivered
 }
 
 loss_1000() {
 	simulate -nodes 1000 -loss 0.05
-	at_most delivery_p99 9.3 10.5 # nodes that ask and advertise earlier after a late push get there in 8.5, and send a quarter more control bytes
+	# Grafting and announcing sooner after a late push would lower this to 8.5, but cost 25% more control bytes.
+	at_most delivery_p99 9.3 10.5
 	at_most copies_mean 1.2
-	none_of undelivered
+	want_zero undelivered
 	simulate -nodes 1000 -loss 0.05 -eager 2
 	at_most delivery_p99 6.2 7
 	at_most copies_mean 2
-	none_of undelivered
+	want_zero undelivered
 }
 
 datagrams_1000() {
 	simulate -nodes 1000 -loss 0.05 -datagram
 	at_most bytes_over_floor 4 5
 	at_most delivery_p99 15
-	none_of undelivered
+	want_zero undelivered
 }
 
 crash_10() {
 	simulate -nodes 10 -kill 1 -trials 200
 	at_most stall_max 15
-	none_of disconnected undelivered
+	want_zero disconnected undelivered
 	simulate -nodes 10 -kill 1 -silent -trials 200
 	at_most stall_max 20
-	none_of disconnected undelivered
+	want_zero disconnected undelivered
 }
 
 crash_100() {
 	simulate -nodes 100 -kill 30 -trials 10
 	at_most last_mean 12
-	none_of undelivered
+	want_zero undelivered
 }
 
 churn_1000() {
 	simulate -nodes 1000 -churn 0.01 "$@"
 	at_most delivery_p999 12 20
-	none_of undelivered
+	want_zero undelivered
 }
 
-# partition is what a healed network is held to; it is to be as flat as a settled one of as many nodes.
+# partition checks a cluster after a partition has healed. Paths should be as short as in a stable cluster of the
+# same size. $1 is the limit of heal_p99, and $2 and $3 are the target and the limit of hops_max.
 partition() {
-	none_of undelivered
+	want_zero undelivered
 	at_most heal_p99 20 "$1"
 	at_most heal_copies 1.5
 	at_most hops_max "$2" "$3"
-	none_of cut_vertices
+	want_zero cut_vertices
 }
 
 partition_10() {
 	simulate -nodes 10 -partition 24h
-	none_of undelivered cut_vertices
+	want_zero undelivered cut_vertices
 }
 
 partition_100() {
@@ -217,7 +224,7 @@ load_300() {
 	simulate -nodes 300 -rate 1
 	at_most bytes_over_floor 1.45
 	at_most delivery_p99 4.5 5
-	none_of undelivered
+	want_zero undelivered
 }
 
 zones_999() {
@@ -230,8 +237,8 @@ clocks_20() {
 	local nodes
 	for nodes in 20 2; do
 		simulate -nodes "$nodes" -skew 1h -trials "${1:-3}"
-		none_of expired_early immortal pinned
-		exceeds "$(figure clock_remarks)" 0 || broken+=("no event says that a clock is wrong: go run ./examples/simulate ${flags[*]}")
+		want_zero expired_early immortal pinned
+		exceeds "$(figure clock_remarks)" 0 || failures+=("no node reported the clock skew: go run ./examples/simulate ${flags[*]}")
 	done
 }
 
@@ -246,5 +253,5 @@ large_10000() {
 	at_most hops_max 5
 	at_most heap_mb 4096
 	at_most wall_ms 60000 -
-	[ "$(grep -o '"trace":"[0-9a-f]*"' "$out/large" | sort -u | wc -l)" = 1 ] || broken+=("10,000 nodes: the traces differ")
+	[ "$(grep -o '"trace":"[0-9a-f]*"' "$out/large" | sort -u | wc -l)" = 1 ] || failures+=("10,000 nodes: the traces differ")
 }

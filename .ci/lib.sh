@@ -1,57 +1,60 @@
-# Sourced by run and full: where to stand, headlines, and the steps both have.
+# Shared setup and helper functions of the CI scripts. Sourcing this file changes to the root of the repository and
+# creates $out, a temporary directory that is removed on exit.
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 export CI=true
-unset GOWORK # gossip/metrics and examples/gossipd have a go.work, by which they use this clone
+unset GOWORK # gossip/metrics and examples/gossipd need their go.work files to build against this clone
 
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
-# step prints the headline of a step, with the seconds since the start.
+# step prints the headline of a step and the number of seconds since the script started.
 step() { printf '\n=== %s (%d s)\n' "$*" "$SECONDS"; }
 
-# fail ends the run with a message.
+# fail prints an error message and exits with status 1.
 fail() { printf '\nFAIL: %s\n' "$*" >&2; exit 1; }
 
-if [ -n "$(go env GOWORK)" ]; then fail "move $(go env GOWORK) away: it changes what is tested"; fi
+if [ -n "$(go env GOWORK)" ]; then fail "remove or rename $(go env GOWORK): a workspace changes which module versions are tested"; fi
 
-# modules runs a command in the root of each module: of this one, of examples/downstream, which is one like a user's, and of
-# those that need other libraries.
+# modules runs a command in the root module and in each of the modules listed below.
 modules() {
 	local dir
 	for dir in . "${others[@]}" "${foreign[@]}"; do (cd "$dir" && "$@"); done
 }
+# others lists the nested modules whose tests exercise Grapevine. They also run under the race detector.
 others=(gossip/metrics examples/downstream examples/boltstore examples/websocket examples/gossipd)
-# Tests of these, if any, are about other libraries.
+# foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
 foreign=(examples/compare examples/raft examples/silences .ci/page .ci/typecheck .ci/kubernetes)
 
-# compiler makes sure that there is a C compiler, which the race detector needs.
+# compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {
 	if ! echo '#include <stdlib.h>' | "$(go env CC)" -E - >/dev/null 2>&1; then debian gcc libc6-dev; fi
 }
 
-# browser makes sure that there are Chromium, and npm for what judges the page there.
+# browser installs Chromium and npm if they are missing. .ci/page uses npm to fetch its accessibility checker.
 browser() {
 	command -v chromium >/dev/null || debian chromium chromium-sandbox fonts-dejavu-core
 	command -v npm >/dev/null || debian npm
 }
 
-# get_prometheus finds Prometheus and its promtool. Otherwise it unpacks those of Debian, since to install them would start them.
+# get_prometheus sets $prometheus and $promtool to the paths of these programs. If they are missing, it unpacks the
+# Debian package into $out, because installing the package would start a Prometheus server.
 get_prometheus() {
 	if promtool=$(command -v promtool) && prometheus=$(command -v prometheus); then return; fi
-	debian # only updates the list of packages
+	debian # without arguments, this only updates the package index
 	(cd "$out" && apt-get download -qq -o APT::Sandbox::User=root prometheus && dpkg -x prometheus_*.deb prometheus)
 	promtool=$out/prometheus/usr/bin/promtool prometheus=$out/prometheus/usr/bin/prometheus
 }
 
-# page checks the page of gossip/inspect in Chromium, with $1 nodes. Screenshots go to .ci/out/page.
+# page tests the status page of gossip/inspect in Chromium, on a cluster of $1 nodes. Screenshots go to .ci/out/page.
 page() {
 	browser
 	go -C .ci/page run . -nodes "$1"
 }
 
-# together runs commands at the same time, and prints what each says, one after the other.
+# together runs its arguments as concurrent commands and prints their output in argument order. It fails if any
+# command fails.
 together() {
 	local dir i all=("$@") pids=() failed=()
 	dir=$(mktemp -d -p "$out")
@@ -66,15 +69,15 @@ together() {
 	if ((${#failed[@]})); then fail "$(printf '%s\n' "${failed[@]}")"; fi
 }
 
-# idly runs a command that leaves more processor time to those that run beside it.
-idly() {
+# low_priority runs a command at low priority, so that it does not starve the commands that run concurrently with it.
+low_priority() {
 	renice -n 5 "$BASHPID" >/dev/null
 	"$@"
 }
 
-# debian updates the list of Debian's packages, and installs some.
+# debian updates the apt package index and installs the given packages, if any.
 debian() {
-	command -v apt-get >/dev/null || fail "install these, or what has another name here: $*"
+	command -v apt-get >/dev/null || fail "apt-get is not available; install these packages or their equivalents: $*"
 	local sudo=()
 	if ((EUID != 0)); then sudo=(sudo); fi
 	"${sudo[@]}" apt-get update -qq
@@ -82,15 +85,18 @@ debian() {
 	"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$@" >/dev/null
 }
 
-# race runs tests under the race detector, in a random order that it prints. Packages that match single run on one goroutine:
-# there the detector takes ten times as long, and has nothing to find. Of these packages, it runs only the tests that match
-# several, which start goroutines. Simulated runs outside this module get fewer seeds than without the detector. Without GORACE, each process
-# would sleep for a second at its end.
+# race runs the tests under the race detector, in a random order whose seed it prints. Its arguments are passed to
+# go test: .ci/run passes -short, and the "races" part of .ci/full runs the complete tests, without -short.
+#
+# The packages that match $single do most of their work on one goroutine, where the detector is ten times slower and
+# cannot find anything. From these packages, race runs only the tests that match $several, which start goroutines.
+# Simulations in the nested modules use fewer seeds than usual. GORACE disables the detector's one-second sleep at
+# the exit of each process.
 race() {
 	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle=on -count=1 -timeout=20m "$@")
 	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|internal/acceptance|gossiptest/sim)(/|$)'
 	local several='Production|Seeds|Traces|^TestPut|Replica|^TestWaitStored'
-	together race_most "idly race_simulator" "idly race_others" # a test waits or takes one processor, for the most part
+	together race_most "low_priority race_simulator" "low_priority race_others" # most tests sleep or use only one CPU
 }
 race_most() { go list ./... | grep -Ev "$single" | xargs "${tests[@]}"; }
 race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search ./internal/acceptance/durabilitytest; }
@@ -99,27 +105,28 @@ race_others() {
 	for dir in "${others[@]}"; do (cd "$dir" && GOSSIPTEST_RUNS=10 "${tests[@]}" ./...); done
 }
 
-# functions prints the test functions of this module whose names begin with $1, each behind the folder of its package.
+# functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".
 functions() {
 	go list -f '{{range .TestGoFiles}}{{$.Dir}}/{{.}} {{end}}{{range .XTestGoFiles}}{{$.Dir}}/{{.}} {{end}}' ./... |
 		xargs grep -oE "^func $1\w*" | sed -E 's|/[^/]*:func | |'
 }
 
-# seeds simulates as many schedules of faults as $1 says, which nobody has tried before. $2 is the test that draws them,
-# TestSeeds if there is none. A failure names its seed.
+# seeds simulates $1 random fault schedules with the test $2 (default TestSeeds). The seeds are derived from the
+# current time, so every run explores new schedules. A failure prints its seed.
 seeds() {
 	local base=$((EPOCHSECONDS * 100000))
-	echo "seeds from $base on"
+	echo "first seed: $base"
 	GOGC=800 go test -count=1 -v -timeout=1h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$base" -seeds="$1"
 }
 
-# meetings simulates as many networks as $1 says whose resolvers name some nodes, nobody or the dead at first.
+# meetings simulates the bootstrap of $1 clusters whose resolvers initially return only some of the nodes, no nodes,
+# or dead nodes.
 meetings() {
 	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base=$((EPOCHSECONDS * 100000)) -meetings="$1" | grep -v '^    .*: seed .*one network after [0-9]*s$'
 }
 
-# fuzz runs each fuzz target for a time, $1. It minimises next to nothing: that may take all of the time, and is for
-# who looks into a failure.
+# fuzz runs each fuzz target for the duration $1. It all but disables the minimization of inputs, which could use up
+# the whole duration and is only useful when debugging a failure.
 fuzz() {
 	functions Fuzz >"$out/targets"
 	local package target
@@ -136,8 +143,8 @@ fuzz() {
 	done <"$out/targets"
 }
 
-# example runs a program of the examples, $1, with the arguments behind it. Its exit status is the verdict; of what it
-# prints, the last line is shown, and all of it if it fails.
+# example runs the example program $1 with the remaining arguments. It prints the last line of the output if the
+# program succeeds. Otherwise it prints all of the output and fails.
 example() {
 	echo "--- go run ./examples/$*"
 	local text
