@@ -1,9 +1,9 @@
-// Kubernetes checks manifests as a cluster would, without one:
+// Kubernetes validates manifests offline, without a Kubernetes cluster:
 //
 //	kubernetes FILE...
 //
-// Each document has to fit the type of the API that it names, without unknown fields. Pods have to be allowed
-// where the Pod Security Standard "restricted" is enforced.
+// Each YAML document must decode into its API type without unknown fields, and each pod template must satisfy the
+// "restricted" Pod Security Standard.
 package main
 
 import (
@@ -36,7 +36,7 @@ func main() {
 	}
 }
 
-// check returns all that is wrong with a manifest.
+// check validates the manifest at path and returns all of its problems as one error.
 func check(path string) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -66,10 +66,10 @@ func check(path string) error {
 	if err := errors.Join(errs...); err != nil || pods > 0 {
 		return err
 	}
-	return errors.New("it has no StatefulSet or Deployment whose pods could be checked")
+	return errors.New("manifest has no StatefulSet or Deployment to check")
 }
 
-// decode returns a document as the type that its apiVersion and kind name.
+// decode strictly decodes a YAML document into the type given by its apiVersion and kind.
 func decode(types *runtime.Scheme, document []byte) (runtime.Object, error) {
 	var kind runtime.TypeMeta
 	if err := yaml.Unmarshal(document, &kind); err != nil {
@@ -83,14 +83,14 @@ func decode(types *runtime.Scheme, document []byte) (runtime.Object, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", kind.Kind, err)
 	}
-	unknown, err := json.UnmarshalStrict(text, object) // like the API server, it tells upper from lower case
+	unknown, err := json.UnmarshalStrict(text, object) // case-sensitive, like the API server
 	if err := errors.Join(append(unknown, err)...); err != nil {
 		return nil, fmt.Errorf("%s: %w", kind.Kind, err)
 	}
 	return object, nil
 }
 
-// restricted returns what the standard forbids in a pod.
+// restricted returns an error if pod violates the "restricted" Pod Security Standard.
 func restricted(pod *core.PodTemplateSpec) error {
 	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
 	if err != nil {

@@ -19,30 +19,30 @@ import (
 	"time"
 )
 
-// cluster runs one process with a node on each of its hosts. One DNS name has the addresses of all hosts. A
-// method that fails ends the test.
+// A cluster runs one node process on each of its hosts, and a DNS server that resolves one name to the addresses of
+// all hosts. Methods that do not return an error call t.Fatal on failure.
 type cluster struct {
 	t     *testing.T
-	ctx   context.Context // ends with the test, and when it is interrupted
+	ctx   context.Context // canceled when the test ends or is interrupted
 	net   *network
-	dir   string // with the programs' sockets and logs
+	dir   string // directory for the control sockets and logs of the processes
 	nodes []*process
-	names *process
-	wrote []string // keys that were written and have to last
+	dns   *process
+	wrote []string // keys written so far, which every node must eventually have
 }
 
-// process is a program that runs at a host.
+// A process is a node or the DNS server, running in the network namespace of its host.
 type process struct {
 	host, addr string
-	cmd        *exec.Cmd // nil: it does not run
+	cmd        *exec.Cmd // nil while the process is not running
 	starts     int
 	client     *http.Client
 }
 
 const port = "7946"
 
-// newCluster makes the hosts and starts the name server with further arguments, but no node. The logs stay if
-// the test fails.
+// newCluster creates the hosts and starts the DNS server with the given extra arguments. It does not start any
+// node. If the test fails, the logs are kept.
 func newCluster(t *testing.T, nodes int, arguments ...string) *cluster {
 	dir, err := os.MkdirTemp("", "hosts")
 	if err != nil {
@@ -50,35 +50,35 @@ func newCluster(t *testing.T, nodes int, arguments ...string) *cluster {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log("the logs are in ", dir)
+			t.Log("logs kept in", dir)
 		} else {
 			os.RemoveAll(dir)
 		}
 	})
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
 	t.Cleanup(stop)
-	c := &cluster{t: t, ctx: ctx, net: newNetwork(t), dir: dir, names: &process{host: "names", addr: "10.99.0.254"}}
-	c.net.add(c.names.host, c.names.addr)
+	c := &cluster{t: t, ctx: ctx, net: newNetwork(t), dir: dir, dns: &process{host: "names", addr: "10.99.0.254"}}
+	c.net.add(c.dns.host, c.dns.addr)
 	for i := range nodes {
 		p := &process{host: fmt.Sprint("host", i+1), addr: fmt.Sprint("10.99.0.", i+1)}
 		c.nodes = append(c.nodes, p)
 		c.net.add(p.host, p.addr)
 	}
-	c.start(c.names, append([]string{"names", "-listen", c.names.addr + ":53"}, arguments...)...)
-	c.name()
+	c.start(c.dns, append([]string{"names", "-listen", c.dns.addr + ":53"}, arguments...)...)
+	c.updateDNS()
 	return c
 }
 
-// must ends the test if there is an error beside the answer of a program.
-func (c *cluster) must(answer string, err error) string {
+// must returns response, or fails the test if err is not nil.
+func (c *cluster) must(response string, err error) string {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer
+	return response
 }
 
-// start starts this program at the host of p, and returns when it answers.
+// start runs the test binary with args on p's host, and waits until its control socket accepts connections.
 func (c *cluster) start(p *process, args ...string) {
 	p.starts++
 	path := filepath.Join(c.dir, p.host)
@@ -93,12 +93,12 @@ func (c *cluster) start(p *process, args ...string) {
 	if err := p.cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}
-	c.t.Cleanup(func() { c.end(p, syscall.SIGKILL) })
+	c.t.Cleanup(func() { c.stop(p, syscall.SIGKILL) })
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", control)
 	}
 	p.client = &http.Client{Transport: &http.Transport{DialContext: dial}}
-	c.within(patience, func() error {
+	c.eventually(timeout, func() error {
 		conn, err := dial(c.ctx, "", "")
 		if err == nil {
 			conn.Close()
@@ -107,14 +107,14 @@ func (c *cluster) start(p *process, args ...string) {
 	})
 }
 
-// run starts a node that does not run.
-func (c *cluster) run(i int) {
+// startNode starts node i, which must not be running.
+func (c *cluster) startNode(i int) {
 	p := c.nodes[i]
-	c.start(p, "node", "-id", fmt.Sprint(i+1), "-listen", p.addr+":"+port, "-seed", name+":"+port, "-dns", c.names.addr+":53")
+	c.start(p, "node", "-id", fmt.Sprint(i+1), "-listen", p.addr+":"+port, "-seed", seedName+":"+port, "-dns", c.dns.addr+":53")
 }
 
-// end ends a program and waits for it.
-func (c *cluster) end(p *process, sig syscall.Signal) {
+// stop sends sig to p and waits for it to exit. It does nothing if p is not running.
+func (c *cluster) stop(p *process, sig syscall.Signal) {
 	if p.cmd == nil {
 		return
 	}
@@ -125,19 +125,19 @@ func (c *cluster) end(p *process, sig syscall.Signal) {
 	}
 }
 
-// name gives the name the addresses that the hosts have now.
-func (c *cluster) name() {
+// updateDNS points seedName at the current addresses of the hosts.
+func (c *cluster) updateDNS() {
 	form := url.Values{}
 	for _, p := range c.nodes {
 		form.Add("ip", p.addr)
 	}
-	c.must(c.names.ask(c.ctx, "set", form))
+	c.must(c.dns.call(c.ctx, "set", form))
 }
 
-// ask asks a program for something.
-func (p *process) ask(ctx context.Context, what string, form url.Values) (string, error) {
+// call sends an HTTP request to p's control socket and returns the response body.
+func (p *process) call(ctx context.Context, path string, form url.Values) (string, error) {
 	body := strings.NewReader(form.Encode())
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+p.host+"/"+what, body)
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+p.host+"/"+path, body)
 	if err != nil {
 		return "", err
 	}
@@ -147,42 +147,41 @@ func (p *process) ask(ctx context.Context, what string, form url.Values) (string
 		return "", err
 	}
 	defer r.Body.Close()
-	answer, err := io.ReadAll(r.Body)
+	response, err := io.ReadAll(r.Body)
 	if err == nil && r.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %s", p.host, what, answer)
+		err = fmt.Errorf("%s: %s: %s", p.host, path, response)
 	}
-	return string(answer), err
+	return string(response), err
 }
 
-// write writes an info at a node, which all nodes have to have in the end.
+// write writes a new key on node i and records it in c.wrote.
 func (c *cluster) write(i int) {
 	key := fmt.Sprintf("write:%06d", len(c.wrote))
-	c.must(c.nodes[i].ask(c.ctx, "write", url.Values{"key": {key}, "value": {fmt.Sprint("by node ", i+1)}}))
+	c.must(c.nodes[i].call(c.ctx, "write", url.Values{"key": {key}, "value": {fmt.Sprint("by node ", i+1)}}))
 	c.wrote = append(c.wrote, key)
 }
 
-// complete returns an error that names the first node that lacks a write, and the write.
-func (c *cluster) complete() error {
+// checkWrites returns an error if any node is missing a key in c.wrote.
+func (c *cluster) checkWrites() error {
 	for i, p := range c.nodes {
-		text, err := p.ask(c.ctx, "keys", url.Values{"prefix": {"write:"}})
+		text, err := p.call(c.ctx, "keys", url.Values{"prefix": {"write:"}})
 		if err != nil {
 			return err
 		}
-		have := strings.Fields(text) // sorted
+		have := strings.Fields(text) // the node returns its keys in sorted order
 		has := func(key string) bool { _, ok := slices.BinarySearch(have, key); return ok }
-		if lacks := slices.DeleteFunc(slices.Clone(c.wrote), has); len(lacks) > 0 {
-			return fmt.Errorf("node %d lacks %d of %d writes, the first %s", i+1, len(lacks), len(c.wrote), lacks[0])
+		if missing := slices.DeleteFunc(slices.Clone(c.wrote), has); len(missing) > 0 {
+			return fmt.Errorf("node %d is missing %d of %d writes, starting with %s", i+1, len(missing), len(c.wrote), missing[0])
 		}
 	}
 	return nil
 }
 
-// same returns an error unless all nodes have the same number of infos with that prefix, n, and the same
-// ones.
-func (c *cluster) same(prefix string, n int) error {
+// checkSame returns an error unless all nodes have the same n entries under prefix.
+func (c *cluster) checkSame(prefix string, n int) error {
 	first := ""
 	for i, p := range c.nodes {
-		sum, err := p.ask(c.ctx, "sum", url.Values{"prefix": {prefix}})
+		sum, err := p.call(c.ctx, "sum", url.Values{"prefix": {prefix}})
 		if err != nil {
 			return err
 		}
@@ -190,7 +189,7 @@ func (c *cluster) same(prefix string, n int) error {
 			first = sum
 		}
 		if sum != first || !strings.HasPrefix(sum, fmt.Sprint(n, " ")) {
-			return fmt.Errorf("node %d has %s of %s*, and node 1 %s, want %d", i+1, sum, prefix, first, n)
+			return fmt.Errorf("node %d has count and checksum %q for %s*, node 1 has %q; want %d identical entries", i+1, sum, prefix, first, n)
 		}
 	}
 	return nil
@@ -204,8 +203,8 @@ func (c *cluster) sleep(d time.Duration) {
 	}
 }
 
-// within asks f again and again until it returns no error. After limit, the last one ends the test.
-func (c *cluster) within(limit time.Duration, f func() error) {
+// eventually polls f until it returns nil. If f still fails after limit, its last error fails the test.
+func (c *cluster) eventually(limit time.Duration, f func() error) {
 	c.t.Helper()
 	for end := time.Now().Add(limit); ; c.sleep(20 * time.Millisecond) {
 		err := f()

@@ -1,6 +1,6 @@
-// Package hosts tests nodes as they are deployed: seven processes, each on a host of its own with its own address,
-// that know one DNS name. Hosts are network namespaces of this machine, so it needs root, Linux, iproute2 and
-// nftables; .ci/hosts sees to that.
+// Package hosts tests a realistic deployment: seven processes, each on its own host with its own IP address, that
+// find each other through one DNS name. The hosts are network namespaces, so the tests require root, Linux,
+// iproute2 and nftables. Run them with .ci/hosts.
 package hosts
 
 import (
@@ -14,9 +14,10 @@ import (
 	"time"
 )
 
-// TestMain runs the test, or what the test has started this program again for.
+// TestMain runs the tests. The tests also re-execute this binary as a node or a DNS server, selected by the first
+// argument.
 func TestMain(m *testing.M) {
-	programs := map[string]func([]string) error{"node": runNode, "names": runNames}
+	programs := map[string]func([]string) error{"node": runNode, "names": runDNS}
 	if len(os.Args) > 1 && programs[os.Args[1]] != nil {
 		if err := programs[os.Args[1]](os.Args[2:]); err != nil {
 			log.Fatal("hosts: ", err)
@@ -27,24 +28,25 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	nodes    = 7
-	healed   = 3 * time.Second // in which all has to be everywhere once a fault is over
-	infos    = 100_000         // that a rolling restart must not lose
-	restarts = 5               // of all nodes, one after the other
+	nodes       = 7
+	healTimeout = 3 * time.Second // time allowed for all writes to reach all nodes after a fault ends
+	infos       = 100_000         // number of entries that must survive the rolling restarts
+	restarts    = 5               // number of rolling restarts of the whole cluster
 )
 
-// TestHosts goes through all faults.
+// TestHosts takes one cluster through crashes, an unplugged cable, a partition and rolling restarts, and checks
+// that no write is lost.
 func TestHosts(t *testing.T) {
 	c := newCluster(t, nodes)
 	for _, step := range []struct {
 		what string
 		do   func(*cluster)
 	}{
-		{"seven nodes start at once", begin},
-		{"two are killed, and come back at other addresses", kill},
-		{"one is unplugged for 10 s", unplug},
-		{"the network is in two parts for 30 s", part},
-		{fmt.Sprintf("all restart one after the other with %d infos, %d times", infos, restarts), roll},
+		{"seven nodes start concurrently", startAll},
+		{"two nodes are killed and restart with new addresses", kill},
+		{"one node is unplugged for 10 s", unplug},
+		{"the network is partitioned for 30 s", partition},
+		{fmt.Sprintf("rolling restart with %d entries, %d times", infos, restarts), rollingRestart},
 	} {
 		began := time.Now()
 		step.do(c)
@@ -52,15 +54,15 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-func begin(c *cluster) {
+func startAll(c *cluster) {
 	for i := range c.nodes {
-		c.run(i)
+		c.startNode(i)
 	}
-	c.within(patience, func() error { return c.same("node:", nodes) })
+	c.eventually(timeout, func() error { return c.checkSame("node:", nodes) })
 }
 
-// writing has nodes that run write for a time, one after the other.
-func (c *cluster) writing(d time.Duration) {
+// writeFor writes on randomly chosen running nodes for the duration d.
+func (c *cluster) writeFor(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); c.sleep(50 * time.Millisecond) {
 		if i := rand.IntN(nodes); c.nodes[i].cmd != nil {
 			c.write(i)
@@ -68,39 +70,39 @@ func (c *cluster) writing(d time.Duration) {
 	}
 }
 
-// heal waits until every write is on all nodes.
-func (c *cluster) heal() {
+// waitConverged waits until every write has reached every node.
+func (c *cluster) waitConverged() {
 	began := time.Now()
-	c.within(healed, c.complete)
-	c.t.Logf("%d writes are everywhere after %.1f s", len(c.wrote), time.Since(began).Seconds())
+	c.eventually(healTimeout, c.checkWrites)
+	c.t.Logf("%d writes reached all nodes after %.1f s", len(c.wrote), time.Since(began).Seconds())
 }
 
 func kill(c *cluster) {
 	killed := []int{0, 4}
 	for _, i := range killed {
-		c.end(c.nodes[i], syscall.SIGKILL)
+		c.stop(c.nodes[i], syscall.SIGKILL)
 	}
-	c.writing(5 * time.Second)
+	c.writeFor(5 * time.Second)
 	for _, i := range killed {
 		c.nodes[i].addr = fmt.Sprint("10.99.0.", 100+i)
 		c.net.move(c.nodes[i].host, c.nodes[i].addr)
 	}
-	c.name()
+	c.updateDNS()
 	for _, i := range killed {
-		c.run(i)
+		c.startNode(i)
 	}
-	c.heal()
+	c.waitConverged()
 }
 
 func unplug(c *cluster) {
 	host := c.nodes[2].host
 	c.net.plug(host, false)
-	c.writing(10 * time.Second)
+	c.writeFor(10 * time.Second)
 	c.net.plug(host, true)
-	c.heal()
+	c.waitConverged()
 }
 
-func part(c *cluster) {
+func partition(c *cluster) {
 	var few []string
 	for _, p := range c.nodes[4:] {
 		few = append(few, p.addr)
@@ -108,23 +110,23 @@ func part(c *cluster) {
 	for _, p := range c.nodes[:4] {
 		c.net.block(p.host, few...)
 	}
-	c.writing(30 * time.Second)
+	c.writeFor(30 * time.Second)
 	for _, p := range c.nodes[:4] {
 		c.net.block(p.host)
 	}
-	c.heal()
+	c.waitConverged()
 }
 
-func roll(c *cluster) {
-	all := func() error { return c.same("fill:", infos) }
-	c.must(c.nodes[0].ask(c.ctx, "fill", url.Values{"infos": {fmt.Sprint(infos)}}))
-	c.within(patience, all)
+func rollingRestart(c *cluster) {
+	all := func() error { return c.checkSame("fill:", infos) }
+	c.must(c.nodes[0].call(c.ctx, "fill", url.Values{"infos": {fmt.Sprint(infos)}}))
+	c.eventually(timeout, all)
 	for range restarts {
 		for i, p := range c.nodes {
-			c.end(p, syscall.SIGTERM)
-			c.run(i)
-			c.must(p.ask(c.ctx, "caughtup", nil))
+			c.stop(p, syscall.SIGTERM)
+			c.startNode(i)
+			c.must(p.call(c.ctx, "caughtup", nil))
 		}
-		c.within(patience, all)
+		c.eventually(timeout, all)
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"testing"
 )
 
-// network is hosts of their own on this machine: network namespaces, each with a link to a switch in a further one.
-// Nothing in them reaches the machine's own network. They go when the test ends.
+// A network is a set of virtual hosts. Each host is a network namespace, connected to a bridge in a separate
+// namespace and isolated from the machine's real network. The namespaces are deleted when the test ends.
 type network struct {
 	t      *testing.T
-	prefix string // of the names of its namespaces
+	prefix string // prepended to the name of each namespace
 }
 
-// newNetwork makes a network without hosts.
+// newNetwork creates a network without hosts.
 func newNetwork(t *testing.T) *network {
 	n := &network{t: t, prefix: fmt.Sprint("gossip", os.Getpid(), "-")}
 	n.namespace("switch")
@@ -32,7 +32,7 @@ func (n *network) namespace(name string) {
 	n.t.Cleanup(func() { n.ip("netns", "del", n.prefix+name) })
 }
 
-// add makes a host with an address of 10.99.0.0/24.
+// add creates a host with the given address, which must be in 10.99.0.0/24.
 func (n *network) add(host, addr string) {
 	ns, sw := n.prefix+host, n.prefix+"switch"
 	n.namespace(host)
@@ -43,19 +43,20 @@ func (n *network) add(host, addr string) {
 	n.move(host, addr)
 }
 
-// move gives a host another address in place of the one it has.
+// move replaces the IP address of host with addr.
 func (n *network) move(host, addr string) {
 	n.ip("-n", n.prefix+host, "addr", "flush", "dev", "eth0")
 	n.ip("-n", n.prefix+host, "addr", "add", addr+"/24", "dev", "eth0")
 }
 
-// nameServers sets the name servers of a host, in the order in which it asks them. The host has search
-// domains, as each pod in Kubernetes does: so it looks for other names first.
-func (n *network) nameServers(host string, addrs ...string) {
-	dir := filepath.Join("/etc/netns", n.prefix+host) // "ip netns exec" shows its files in /etc
+// setDNSServers sets the DNS servers of host, in the order in which it queries them. It also configures search
+// domains like those of a Kubernetes pod, so each lookup first tries several names that do not exist.
+func (n *network) setDNSServers(host string, addrs ...string) {
+	// "ip netns exec" mounts the files in this directory over those in /etc.
+	dir := filepath.Join("/etc/netns", n.prefix+host)
 	n.t.Cleanup(func() {
 		os.RemoveAll(dir)
-		os.Remove(filepath.Dir(dir)) // unless others use it
+		os.Remove(filepath.Dir(dir)) // fails harmlessly if /etc/netns is not empty
 	})
 	text := "nameserver " + strings.Join(addrs, "\nnameserver ") + "\n" +
 		"search default.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n"
@@ -64,13 +65,14 @@ func (n *network) nameServers(host string, addrs ...string) {
 	}
 }
 
-// plug connects the cable of a host, or unplugs it.
+// plug connects host to the bridge if in is true, and disconnects it otherwise.
 func (n *network) plug(host string, in bool) {
 	state := map[bool]string{false: "down", true: "up"}[in]
 	n.ip("-n", n.prefix+"switch", "link", "set", host, state)
 }
 
-// block has a host drop everything from these addresses; with none, nothing any more.
+// block makes host drop all packets from addrs. It replaces the previous list, so calling it without addresses
+// unblocks everything.
 func (n *network) block(host string, addrs ...string) {
 	rules := "table ip gossip {}\ndelete table ip gossip\n"
 	if len(addrs) > 0 {
@@ -82,7 +84,7 @@ func (n *network) block(host string, addrs ...string) {
 	n.run(cmd)
 }
 
-// command returns a command that runs at a host, and ends with this process.
+// command returns a command that runs on host and is killed when the test process exits.
 func (n *network) command(host, name string, args ...string) *exec.Cmd {
 	cmd := exec.Command("ip", append([]string{"netns", "exec", n.prefix + host, name}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

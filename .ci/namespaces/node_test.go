@@ -24,14 +24,14 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// runNode is a process with a node, which the test steers by HTTP over a unix socket.
+// runNode is the main function of a node process. The test controls it with HTTP requests over a Unix socket.
 func runNode(args []string) error {
 	flags := flag.NewFlagSet("node", flag.ExitOnError)
 	id := flags.Uint64("id", 0, "node ID")
-	listen := flags.String("listen", "", "address to listen at")
-	seed := flags.String("seed", "", "resolver, as resolver.Parse reads it")
-	names := flags.String("dns", "", "address of the name server; those of the host by default")
-	advertise := flags.String("advertise", "", "address that peers dial; that listened at by default")
+	listen := flags.String("listen", "", "listen address")
+	seed := flags.String("seed", "", "seed, in the syntax of resolver.Parse")
+	names := flags.String("dns", "", "address of the DNS server (default: the host's DNS servers)")
+	advertise := flags.String("advertise", "", "address that peers dial (default: the listen address)")
 	streams := flags.Bool("streams", false, "use streamtransport in place of grpctransport")
 	control := flags.String("control", "", "path of the unix socket")
 	if err := flags.Parse(args); err != nil {
@@ -82,7 +82,7 @@ func runNode(args []string) error {
 	return stop()
 }
 
-// handler is what the test asks of a node.
+// handler serves the control requests that the test sends to a node.
 func handler(g *gossip.Gossip) http.Handler {
 	mux := http.NewServeMux()
 	reply := func(w http.ResponseWriter, err error) {
@@ -102,7 +102,7 @@ func handler(g *gossip.Gossip) http.Handler {
 			}
 			key := fmt.Sprint("fill:", i)
 			for err = g.AddInfo(key, value, 0); errors.Is(err, gossip.ErrLimit); err = g.AddInfo(key, value, 0) {
-				time.Sleep(10 * time.Millisecond) // the node takes in what waits for it
+				time.Sleep(10 * time.Millisecond) // let the node drain its command queue
 			}
 		}
 		reply(w, err)
@@ -111,7 +111,7 @@ func handler(g *gossip.Gossip) http.Handler {
 		n, sum := 0, [32]byte{}
 		for key, info := range g.Infos(r.FormValue("prefix")) {
 			one := sha256.Sum256(fmt.Appendf(nil, "%s=%s", key, info.Value))
-			for i := range sum { // whatever the order
+			for i := range sum { // XOR makes the checksum independent of iteration order
 				sum[i] ^= one[i]
 			}
 			n++
@@ -127,11 +127,12 @@ func handler(g *gossip.Gossip) http.Handler {
 	return mux
 }
 
-// runNames runs a name server with one name. The test changes its addresses by HTTP over a unix socket.
-func runNames(args []string) error {
+// runDNS is the main function of the DNS server process. The test sets the addresses of seedName with HTTP requests
+// over a Unix socket.
+func runDNS(args []string) error {
 	flags := flag.NewFlagSet("names", flag.ExitOnError)
-	listen := flags.String("listen", "", "address to listen at")
-	silent := flags.String("silent", "", "address that each further name has before that of a host")
+	listen := flags.String("listen", "", "listen address")
+	silent := flags.String("silent", "", "unresponsive address to return first for the names used by TestSilent")
 	control := flags.String("control", "", "path of the unix socket")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -151,12 +152,12 @@ func runNames(args []string) error {
 	}
 	return http.Serve(l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_ = r.ParseForm()
-		s.Set(name, r.Form["ip"]...)
+		s.Set(seedName, r.Form["ip"]...)
 	}))
 }
 
-// name is the one by which all nodes find each other.
-const name = "gossip.test"
+// seedName is the DNS name through which the nodes find each other.
+const seedName = "gossip.test"
 
-// patience is how long the test waits for what has to come soon.
-const patience = 30 * time.Second
+// timeout limits the wait for events that should happen promptly.
+const timeout = 30 * time.Second

@@ -19,27 +19,27 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 )
 
-const silentAddr = "10.99.0.253" // of a host that drops all packets
+const silentAddr = "10.99.0.253" // address of a host that drops all packets
 
-// TestSilent starts six nodes for each kind of seed. The first of their two name servers is silent, and so is
-// the first of the two addresses of each name. The nodes have to be one network within 15 s.
+// TestSilent checks that six nodes form a cluster within 15 s, for each kind of seed, although the first of their
+// two DNS servers and the first of the two addresses of each name drop all packets.
 func TestSilent(t *testing.T) {
 	c := newCluster(t, 6, "-silent", silentAddr)
 	c.net.add("silent", silentAddr)
 	c.net.block("silent", "10.99.0.0/24")
 	for _, p := range c.nodes {
-		c.net.nameServers(p.host, silentAddr, c.names.addr)
+		c.net.setDNSServers(p.host, silentAddr, c.dns.addr)
 	}
 	list := filepath.Join(c.dir, "peers")
 	if err := os.WriteFile(list, []byte("two.test:"+port+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, streams := range []bool{true, false} {
-		for _, seed := range []string{"names of members", "two.test:" + port, "dns=two.test:" + port, "tcp=two.test:" + port, "lb=two.test:" + port,
+		for _, seed := range []string{"advertised host names", "two.test:" + port, "dns=two.test:" + port, "tcp=two.test:" + port, "lb=two.test:" + port,
 			"srv=_gossip._tcp.test", "http-lb=lb.test/peers", "file=" + list} {
 			for i, p := range c.nodes {
 				args := []string{"node", "-id", fmt.Sprint(i + 1), "-listen", p.addr + ":" + port, fmt.Sprint("-streams=", streams)}
-				if seed == "names of members" {
+				if seed == "advertised host names" {
 					args = append(args, "-seed", c.nodes[0].addr+":"+port, "-advertise", fmt.Sprintf("n%d.test:%s", i+1, port))
 				} else {
 					args = append(args, "-seed", seed)
@@ -47,29 +47,31 @@ func TestSilent(t *testing.T) {
 				c.start(p, args...)
 			}
 			began := time.Now()
-			c.within(15*time.Second, func() error {
-				if err := c.same("node:", len(c.nodes)); err != nil {
+			c.eventually(15*time.Second, func() error {
+				if err := c.checkSame("node:", len(c.nodes)); err != nil {
 					return fmt.Errorf("%s, streams %v: %w", seed, streams, err)
 				}
 				return nil
 			})
-			if seed == "names of members" { // without the first node, they need links by these names
-				c.end(c.nodes[0], syscall.SIGKILL)
+			// Kill the seed, so that the other nodes must dial each other by their advertised host names.
+			if seed == "advertised host names" {
+				c.stop(c.nodes[0], syscall.SIGKILL)
 				rest := *c
 				rest.nodes = c.nodes[1:]
 				rest.write(0)
-				rest.within(15*time.Second, rest.complete)
+				rest.eventually(15*time.Second, rest.checkWrites)
 			}
-			t.Logf("%s, streams %v: one network after %.1f s", seed, streams, time.Since(began).Seconds())
+			t.Logf("%s, streams %v: cluster formed after %.1f s", seed, streams, time.Since(began).Seconds())
 			for _, p := range c.nodes {
-				c.end(p, syscall.SIGKILL)
+				c.stop(p, syscall.SIGKILL)
 			}
 		}
 	}
 }
 
-// serveSilent has the DNS server s answer for names whose first address is silent: two.test leads to the first
-// node, n1.test to n6.test to one node each, and lb.test to an HTTP server that names two.test.
+// serveSilent adds names to the DNS server s whose first address is the unresponsive address silent. The second
+// address of two.test is the first node, those of n1.test to n6.test are the six nodes, and that of lb.test is an
+// HTTP server that returns two.test as a seed.
 func serveSilent(s *dnstest.Server, silent string) error {
 	ip := netip.MustParseAddr(silent).As4()
 	s.Change(func(_ string, reply *dnsmessage.Message) bool {

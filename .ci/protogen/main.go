@@ -1,6 +1,6 @@
-// Protogen compiles a .proto file, and writes the Go code that the plugins make of it beside it. It needs nothing
-// but Go: the compiler is a library, the plugins are tools of tools.mod. Run it in the root of the module, since
-// the path from there gets into the code:
+// Protogen compiles a .proto file and writes the generated Go code next to it. It does not need protoc: the
+// compiler is a Go library, and the plugins are tools listed in tools.mod. Run it in the module root, because the
+// path of the file is embedded in the generated code:
 //
 //	go run -modfile=tools.mod ./.ci/protogen gossip/gossippb/gossip.proto
 package main
@@ -24,7 +24,9 @@ func main() {
 	log.SetPrefix("protogen: ")
 	compiler := protocompile.Compiler{Resolver: &protocompile.SourceResolver{}, SourceInfoMode: protocompile.SourceInfoStandard}
 	file := try(compiler.Compile(context.Background(), os.Args[1]))[0]
-	var files []*descriptorpb.FileDescriptorProto // those that it imports come first, and import none themselves
+	// Plugins expect dependencies before the file that imports them. The imported files have no imports of their
+	// own.
+	var files []*descriptorpb.FileDescriptorProto
 	for i := range file.Imports().Len() {
 		files = append(files, protoutil.ProtoFromFileDescriptor(file.Imports().Get(i)))
 	}
@@ -50,7 +52,7 @@ func try[T any](v T, err error) T {
 	return v
 }
 
-// generate hands the request to a plugin and writes the files it answers with.
+// generate runs the protoc plugin tool on request and writes the files that it returns.
 func generate(tool string, request *pluginpb.CodeGeneratorRequest) {
 	cmd := exec.Command("go", "tool", "-modfile=tools.mod", tool)
 	cmd.Stdin = bytes.NewReader(try(proto.Marshal(request)))

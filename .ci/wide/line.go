@@ -11,20 +11,21 @@ import (
 )
 
 const (
-	near = "10.98.0.1"
-	far  = "10.98.0.2"          // the same host, by way of the line
-	pace = 40 * time.Nanosecond // a byte, each way together
-	mtu  = 1500
+	near     = "10.98.0.1"
+	far      = "10.98.0.2"          // reaches the local host through the delay line
+	byteTime = 40 * time.Nanosecond // transmission time per byte (25 MB/s, shared by both directions)
+	mtu      = 1500
 )
 
-// across returns the address by which near is dialled over the line.
+// across rewrites a local listen address so that connections to it go through the delay line.
 func across(address string) string {
 	_, port, _ := net.SplitHostPort(address)
 	return net.JoinHostPort(far, port)
 }
 
-// openLine makes a network device that returns each packet after a delay, with its two addresses exchanged. So
-// the host talks to itself, with the windows that its kernel chooses. Many kernels lack netem.
+// openLine creates the delay line: a TUN device that sends each packet back after delay, with its source and
+// destination swapped. The host thus talks to itself over a slow path, using the kernel's real TCP windows. A netem
+// qdisc would be simpler, but many kernels do not include it.
 func openLine(delay time.Duration) error {
 	fd, err := syscall.Open("/dev/net/tun", syscall.O_RDWR|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -39,7 +40,7 @@ func openLine(delay time.Duration) error {
 	_, _, errno := syscall.Syscall(syscall.SYS_IOCTL, uintptr(fd), syscall.TUNSETIFF,
 		uintptr(unsafe.Pointer(&request)))
 	if errno != 0 {
-		return fmt.Errorf("make a device: %w", errno)
+		return fmt.Errorf("create TUN device: %w", errno)
 	}
 	for _, args := range [][]string{
 		{"addr", "add", near + "/24", "dev", "wide"},
@@ -54,13 +55,13 @@ func openLine(delay time.Duration) error {
 	return nil
 }
 
-// packet is one that is under way.
+// A packet is an IP packet in transit on the delay line.
 type packet struct {
 	due   time.Time
 	bytes []byte
 }
 
-// relay returns packets to the device until it is closed.
+// relay reflects packets back to the device until the device is closed.
 func relay(device *os.File, delay time.Duration) {
 	queue := make(chan packet, 1<<16)
 	go func() {
@@ -69,7 +70,7 @@ func relay(device *os.File, delay time.Duration) {
 			_, _ = device.Write(p.bytes)
 		}
 	}()
-	var free time.Time // when the line has carried what came before
+	var free time.Time // time at which the line finishes transmitting all earlier packets
 	for {
 		b := make([]byte, mtu)
 		n, err := device.Read(b)
@@ -85,7 +86,7 @@ func relay(device *os.File, delay time.Duration) {
 		if now := time.Now(); free.Before(now) {
 			free = now
 		}
-		free = free.Add(time.Duration(n) * pace)
+		free = free.Add(time.Duration(n) * byteTime)
 		queue <- packet{free.Add(delay), b[:n]}
 	}
 }

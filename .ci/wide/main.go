@@ -1,5 +1,5 @@
-// Command wide compares links with plain TCP over a long round trip, on a line of 25 MB a second. It needs
-// Linux and a network namespace of its own: .ci/full wide gives it one.
+// Command wide compares the throughput of the transports with plain TCP on an emulated 25 MB/s path with a long
+// round-trip time. It requires Linux and its own network namespace. Run it with ".ci/full wide".
 package main
 
 import (
@@ -18,20 +18,21 @@ import (
 )
 
 const (
-	rounds   = 3
-	transfer = 2 * time.Second // in each round, after as much time for TCP to find its speed
-	frame    = 64 << 10
-	usual    = 40 * time.Millisecond // a round trip
+	rounds     = 3
+	transfer   = 2 * time.Second // duration of each measurement, and of the warm-up before it
+	frame      = 64 << 10
+	defaultRTT = 40 * time.Millisecond // default round-trip time
 )
 
-// maxHeld is what a link may hold for a peer that has stopped to receive.
-var maxHeld = 1400 << 10
+// maxBuffered is the number of bytes that a link may buffer for a peer that has stopped reading. main scales it up
+// for round-trip times above the default.
+var maxBuffered = 1400 << 10
 
 func main() {
 	log.SetFlags(0)
-	roundTrip := flag.Duration("rtt", usual, "round trip")
+	roundTrip := flag.Duration("rtt", defaultRTT, "round-trip time")
 	flag.Parse()
-	maxHeld = int(max(*roundTrip, usual) * time.Duration(maxHeld) / usual)
+	maxBuffered = int(max(*roundTrip, defaultRTT) * time.Duration(maxBuffered) / defaultRTT)
 	if err := openLine(*roundTrip / 2); err != nil {
 		log.Fatal(err)
 	}
@@ -44,28 +45,29 @@ func main() {
 		log.Fatal(err)
 	}
 	var plain, overStream, overGRPC float64
-	for range rounds { // in turn, so that a busy machine slows all of them
+	for range rounds { // interleave the measurements, so that machine load affects them equally
 		plain += measure("plain TCP", openPlain())
 		overStream += measure("streamtransport", openLink(stream))
 		overGRPC += measure("grpctransport", openLink(grpc))
 	}
-	if *roundTrip > usual {
-		overGRPC = plain // its windows do not grow with the round trip
+	if *roundTrip > defaultRTT {
+		overGRPC = plain // skip the gRPC check: its flow-control windows do not grow with the round-trip time
 	}
 	if min(overStream, overGRPC) < plain/2 {
-		log.Fatal("FAIL: a link carries less than half of what plain TCP does")
+		log.Fatal("FAIL: a transport has less than half the throughput of plain TCP")
 	}
 }
 
-// pipe is a connection. Each call of recv takes some bytes.
+// A pipe is a connection under test. Its recv function returns the number of bytes that it read.
 type pipe struct {
 	send  func([]byte) error
 	recv  func() (int, error)
 	close func() error
-	held  int // the limit of what waits when nobody calls recv; 0: none
+	limit int // maximum number of bytes buffered while recv is not called; 0 means no limit
 }
 
-// measure returns how many MB a second arrive. It ends the program if too much waits when the peer stops.
+// measure returns the throughput of p in MB/s. It exits the program if p buffers too much data after the receiver
+// stops reading.
 func measure(name string, p pipe) float64 {
 	defer p.close()
 	var sent atomic.Int64
@@ -88,11 +90,11 @@ func measure(name string, p pipe) float64 {
 	}
 	receive(transfer)
 	speed := receive(transfer)
-	time.Sleep(time.Second) // the sender fills what there is
-	held := int(sent.Load()) - received
-	fmt.Printf("%-16s %5.1f MB/s; %6d KiB wait when the peer stops\n", name, speed, held>>10)
-	if p.held > 0 && held > p.held {
-		log.Fatalf("FAIL: more than %d KiB wait", p.held>>10)
+	time.Sleep(time.Second) // let the sender fill all buffers
+	buffered := int(sent.Load()) - received
+	fmt.Printf("%-16s %5.1f MB/s; %6d KiB buffered for a stalled peer\n", name, speed, buffered>>10)
+	if p.limit > 0 && buffered > p.limit {
+		log.Fatalf("FAIL: more than %d KiB buffered for a stalled peer", p.limit>>10)
 	}
 	return speed
 }
@@ -103,7 +105,7 @@ func openPlain() pipe {
 		log.Fatal(err)
 	}
 	defer l.Close()
-	dialled, err := net.Dial("tcp", across(l.Addr().String()))
+	dialed, err := net.Dial("tcp", across(l.Addr().String()))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -113,14 +115,14 @@ func openPlain() pipe {
 	}
 	b := make([]byte, frame)
 	return pipe{
-		send:  func(b []byte) error { _, err := dialled.Write(b); return err },
+		send:  func(b []byte) error { _, err := dialed.Write(b); return err },
 		recv:  func() (int, error) { return io.ReadFull(accepted, b) },
-		close: func() error { accepted.Close(); return dialled.Close() },
+		close: func() error { accepted.Close(); return dialed.Close() },
 	}
 }
 
 func openLink(t transport.Transport) pipe {
-	dialled, err := t.Dial(context.Background(), transport.MakeAddr("tcp", across(t.Addr().String())))
+	dialed, err := t.Dial(context.Background(), transport.MakeAddr("tcp", across(t.Addr().String())))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -129,9 +131,9 @@ func openLink(t transport.Transport) pipe {
 		log.Fatal(err)
 	}
 	return pipe{
-		send:  dialled.Send,
+		send:  dialed.Send,
 		recv:  func() (int, error) { b, err := accepted.Recv(); return len(b), err },
-		close: func() error { accepted.Close(); return dialled.Close() },
-		held:  maxHeld,
+		close: func() error { accepted.Close(); return dialed.Close() },
+		limit: maxBuffered,
 	}
 }

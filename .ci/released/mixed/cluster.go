@@ -13,43 +13,43 @@ import (
 	"strings"
 )
 
-// cluster is the nodes and what each of them should hold.
+// A cluster is a set of node processes and the entries that all of them should hold.
 type cluster struct {
-	ctx    context.Context // ends all processes
-	dir    string          // of stores and logs
-	events chan event      // what the nodes print
+	ctx    context.Context // kills all processes when canceled
+	dir    string          // directory for the stores and logs of the nodes
+	events chan event      // output of all nodes
 	env    []string        // added to the environment of each node
 	nodes  map[int]*node
-	want   map[string]string // by key
+	want   map[string]string // expected value of each key
 }
 
-// node is a process that runs one.
+// A node is a process that runs a build of .ci/released/node.
 type node struct {
-	cmd   *exec.Cmd
-	in    io.WriteCloser
-	addr  string            // "": not known yet
-	has   map[string]string // what it has printed
-	stats *traffic          // the answer to the last "stats" command; nil until it arrives
-	asked bool              // to end
-	ended bool
+	cmd      *exec.Cmd
+	in       io.WriteCloser
+	addr     string            // listen address; empty until the node prints it
+	has      map[string]string // the node's entries, according to its output
+	stats    *traffic          // response to the last "stats" command; nil until it arrives
+	stopping bool              // whether stop was called, so that an exit is expected
+	exited   bool
 }
 
-// event is a line that a node has printed, or its end.
+// An event is a line of output from a node or, if end is set, the end of its output.
 type event struct {
 	n    *node
 	line string
 	end  bool
 }
 
-// start starts a node with the addresses of all others, and returns once it listens.
+// start runs program as node id, with all running nodes as its seeds, and waits until it is listening.
 func (c *cluster) start(id int, program string) error {
-	folder := filepath.Join(c.dir, strconv.Itoa(id))
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	dir := filepath.Join(c.dir, strconv.Itoa(id))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	args := []string{strconv.Itoa(id), "127.0.0.1:0", folder}
+	args := []string{strconv.Itoa(id), "127.0.0.1:0", dir}
 	for _, n := range c.nodes {
-		if !n.ended {
+		if !n.exited {
 			args = append(args, n.addr)
 		}
 	}
@@ -84,12 +84,12 @@ func (c *cluster) start(id int, program string) error {
 	return c.until(func() bool { return n.addr != "" })
 }
 
-// until reads what the nodes print, line by line, until done returns true.
+// until processes the output of the nodes until done returns true.
 func (c *cluster) until(done func() bool) error {
 	for !done() {
 		select {
 		case e := <-c.events:
-			if err := e.n.hear(e); err != nil {
+			if err := e.n.handle(e); err != nil {
 				return err
 			}
 		case <-c.ctx.Done():
@@ -99,14 +99,14 @@ func (c *cluster) until(done func() bool) error {
 	return nil
 }
 
-func (n *node) hear(e event) error {
+func (n *node) handle(e event) error {
 	f := strings.Fields(e.line)
 	switch {
-	case e.end && !n.asked:
-		n.ended = true
-		return fmt.Errorf("%v has ended by itself", n.cmd.Args)
+	case e.end && !n.stopping:
+		n.exited = true
+		return fmt.Errorf("%v exited unexpectedly", n.cmd.Args)
 	case e.end:
-		n.ended = true
+		n.exited = true
 	case len(f) == 2 && f[0] == "at":
 		n.addr = f[1]
 	case len(f) == 3 && f[0] == "is":
@@ -118,12 +118,12 @@ func (n *node) hear(e event) error {
 	case len(f) == 2 && f[0] == "gone":
 		delete(n.has, f[1])
 	default:
-		return fmt.Errorf("node program prints %q", e.line)
+		return fmt.Errorf("unexpected output from node: %q", e.line)
 	}
 	return nil
 }
 
-// put has a node write an info, and drop delete one.
+// put tells node id to write an entry, and records the expected value.
 func (c *cluster) put(id int, key, value string) error { return c.putBy(id, "write", key, value) }
 
 func (c *cluster) putBy(id int, command, key, value string) error {
@@ -138,7 +138,7 @@ func (c *cluster) drop(id int, key string) error {
 	return err
 }
 
-// write has a node write n infos.
+// write tells node id to write n entries.
 func (c *cluster) write(id int, round string, n int) error {
 	for i := range n {
 		if err := c.put(id, key(id, round, i), strconv.Itoa(i)); err != nil {
@@ -160,10 +160,10 @@ func (c *cluster) agree() error {
 	})
 }
 
-// stop ends a node, as a crash would if it is killed.
+// stop shuts node id down cleanly, or kills it if kill is set, and waits for it to exit.
 func (c *cluster) stop(id int, kill bool) error {
 	n := c.nodes[id]
-	n.asked = true
+	n.stopping = true
 	end := n.in.Close
 	if kill {
 		end = n.cmd.Process.Kill
@@ -171,7 +171,7 @@ func (c *cluster) stop(id int, kill bool) error {
 	if err := end(); err != nil {
 		return err
 	}
-	if err := c.until(func() bool { return n.ended }); err != nil {
+	if err := c.until(func() bool { return n.exited }); err != nil {
 		return err
 	}
 	if err := n.cmd.Wait(); err != nil && !kill {
@@ -180,14 +180,14 @@ func (c *cluster) stop(id int, kill bool) error {
 	return nil
 }
 
-// wait returns once all processes have ended, which the end of ctx makes them.
+// wait waits for all processes to exit. The caller must cancel c.ctx first.
 func (c *cluster) wait() {
 	for _, n := range c.nodes {
-		for !n.ended {
+		for !n.exited {
 			if e := <-c.events; e.end {
-				e.n.ended = true
+				e.n.exited = true
 			}
 		}
-		_ = n.cmd.Wait() // an error where stop has waited already
+		_ = n.cmd.Wait() // fails harmlessly if stop has already called Wait
 	}
 }

@@ -1,13 +1,16 @@
-// Mixed runs a network of nodes of several builds, each a process, linked by gRPC on loopback:
+// Mixed tests a cluster whose nodes run different releases. Each node is a process, and the nodes connect over gRPC
+// on the loopback interface:
 //
-//	mixed <node program of a released commit>... <node program of today>
+//	mixed <node binary of an earlier release>... <current node binary>
 //
-// Every node has to hear of all writes and deletions of the others. Then nodes of today replace the released nodes, one by one, each with
-// the ID and the store of the node before. In the end all nodes stop, and what the last released node has stored has to come back. It takes
-// some seconds, and a minute at most. The exit status is 0 if all of that went well.
+// First, every node must receive all writes and deletions of the others. Then the nodes are upgraded one by one to
+// the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
+// from the store of the last node that ran an earlier release.
 //
-// For each released build, it also checks that today's node reads the whole store of that build, and that an idle
-// cluster of both builds stays quiet after its tombstones have aged.
+// For each earlier release, mixed also checks that the current build can read the whole store of that release, and
+// that an idle cluster of both builds stays quiet after its tombstones have aged.
+//
+// A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
 
 import (
@@ -22,13 +25,13 @@ import (
 )
 
 const (
-	nodes = 6  // that take turns with the builds at first
-	infos = 80 // that each node writes: the first released nodes compress frames of 32 and more
+	nodes = 6  // cluster size; the builds are assigned to the nodes round-robin
+	infos = 80 // entries per node and round; enough to trigger compression, which release 1 applies from 32 entries per frame
 )
 
 func main() {
 	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: mixed released... today")
+		fmt.Fprintln(os.Stderr, "usage: mixed released... current")
 		os.Exit(2)
 	}
 	if err := run(os.Args[1:]); err != nil {
@@ -37,21 +40,21 @@ func main() {
 	}
 }
 
-// A scenario runs on a cluster of its own, and reports its progress to step.
+// A scenario is a test that runs on its own cluster and reports its progress by calling step.
 type scenario func(c *cluster, step func(string, ...any)) error
 
 // run runs all scenarios concurrently, because they mostly wait for timers.
 func run(builds []string) error {
-	today := builds[len(builds)-1]
+	current := builds[len(builds)-1]
 	scenarios := map[string]scenario{
 		"rolling upgrade": func(c *cluster, step func(string, ...any)) error { return c.roll(builds, step) },
 	}
 	for i, released := range builds[:len(builds)-1] {
 		scenarios[fmt.Sprint("store of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.reopen(released, today, i+1, step)
+			return c.reopen(released, current, i+1, step)
 		}
 		scenarios[fmt.Sprint("idle with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.idle(released, today, step)
+			return c.idle(released, current, step)
 		}
 	}
 	results := make(chan error)
@@ -91,31 +94,31 @@ func (c *cluster) roll(builds []string, step func(string, ...any)) error {
 	if err := c.mix(builds, step); err != nil {
 		return err
 	}
-	today, kept := builds[len(builds)-1], 0
+	current, kept := builds[len(builds)-1], 0
 	for id := 1; id <= nodes; id++ {
 		build := (id - 1) % len(builds)
 		switch build {
-		case len(builds) - 1: // today's
+		case len(builds) - 1: // the node already runs the current build
 			continue
 		case len(builds) - 2:
 			if kept == 0 {
-				kept = id // it is the last one to be upgraded
+				kept = id // this node is upgraded last, by restore
 				continue
 			}
 		}
-		if err := c.upgrade(id, today); err != nil {
-			return fmt.Errorf("upgrade of node %d, of build %d: %w", id, build+1, err)
+		if err := c.upgrade(id, current); err != nil {
+			return fmt.Errorf("upgrade node %d from build %d: %w", id, build+1, err)
 		}
-		step("node %d is of today, with the store of build %d, and all have %d infos", id, build+1, len(c.want))
+		step("upgraded node %d from build %d; all nodes have %d entries", id, build+1, len(c.want))
 	}
-	if err := c.restore(kept, today); err != nil {
-		return fmt.Errorf("restart of all: %w", err)
+	if err := c.restore(kept, current); err != nil {
+		return fmt.Errorf("full cluster restart: %w", err)
 	}
-	step("after a stop of all, the store of node %d, a released one, had all %d infos", kept, len(c.want))
+	step("after a full restart, the store that node %d wrote with an earlier release had all %d entries", kept, len(c.want))
 	return c.stopAll()
 }
 
-// mix starts nodes of all builds, which write, change and delete infos.
+// mix starts nodes of all builds and checks that their writes, updates and deletions reach every node.
 func (c *cluster) mix(builds []string, step func(string, ...any)) error {
 	for id := 1; id <= nodes; id++ {
 		if err := c.start(id, builds[(id-1)%len(builds)]); err != nil {
@@ -128,9 +131,10 @@ func (c *cluster) mix(builds []string, step func(string, ...any)) error {
 	if err := c.agree(); err != nil {
 		return fmt.Errorf("first writes: %w", err)
 	}
-	step("%d nodes of %d builds have the %d infos of all", nodes, len(builds), len(c.want))
+	step("%d nodes of %d builds have all %d entries", nodes, len(builds), len(c.want))
 
-	for id := 1; id <= nodes; id++ { // at the next node, which is of the next build
+	// Each node updates and deletes entries written by the next node, which runs a different build.
+	for id := 1; id <= nodes; id++ {
 		for i := range infos / 4 {
 			if err := c.put(id, key(id%nodes+1, "first", i), "changed"); err != nil {
 				return err
@@ -143,11 +147,12 @@ func (c *cluster) mix(builds []string, step func(string, ...any)) error {
 	if err := c.agree(); err != nil {
 		return fmt.Errorf("changes and deletions: %w", err)
 	}
-	step("each has changed and deleted infos of a node of another build")
+	step("each node updated and deleted entries written by another build")
 	return nil
 }
 
-// upgrade replaces a node, while another one writes. Node 1 is killed.
+// upgrade restarts node id with program, and writes on another node while it is down. Node 1 is killed rather than
+// stopped cleanly, to cover crashes.
 func (c *cluster) upgrade(id int, program string) error {
 	if err := c.stop(id, id == 1); err != nil {
 		return err
@@ -164,7 +169,8 @@ func (c *cluster) upgrade(id int, program string) error {
 	return c.agree()
 }
 
-// restore stops all nodes, starts one with the store that it had, and the others once it has all infos.
+// restore stops all nodes and restarts node first alone, which must recover every entry from its store. It then
+// starts the other nodes.
 func (c *cluster) restore(first int, program string) error {
 	if err := c.stopAll(); err != nil {
 		return err
@@ -194,10 +200,10 @@ func (c *cluster) stopAll() error {
 	return nil
 }
 
-// key names the i-th info that node id writes in a round.
+// key returns the i-th key that node id writes in the given round.
 func key(id int, round string, i int) string { return fmt.Sprintf("app:%d:%s:%d", id, round, i) }
 
-// report says what each node lacks, and returns the end of its log.
+// report returns an error that lists, for each node, the entries that differ from c.want and the end of its log.
 func (c *cluster) report() error {
 	var errs []error
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
@@ -210,14 +216,14 @@ func (c *cluster) report() error {
 		}
 		for _, k := range slices.Sorted(maps.Keys(n.has)) {
 			if _, ok := c.want[k]; !ok {
-				wrong = append(wrong, k+" is there, and was deleted")
+				wrong = append(wrong, k+" is present, want deleted")
 			}
 		}
 		log, err := os.ReadFile(filepath.Join(c.dir, fmt.Sprint(id, ".log")))
 		if err != nil {
 			errs = append(errs, err)
 		}
-		errs = append(errs, fmt.Errorf("node %d (%s), %d infos differ, first %q; its log ends with\n%s",
+		errs = append(errs, fmt.Errorf("node %d (%s), %d entries differ, first %q; its log ends with\n%s",
 			id, n.cmd.Path, len(wrong), wrong[:min(3, len(wrong))], log[max(0, len(log)-2000):]))
 	}
 	return errors.Join(errs...)

@@ -7,11 +7,11 @@ import (
 
 const (
 	tombstoneTTL = 2 * time.Second
-	aged         = tombstoneTTL + 2*time.Second // by then, a released node has collected a tombstone
+	aged         = tombstoneTTL + 2*time.Second // age at which an earlier release has garbage-collected a tombstone
 	tombstones   = 200
 )
 
-// fill has node id write 2*tombstones keys without a TTL, and node deleter delete every other one.
+// fill writes 2*tombstones keys without a TTL on node id, and then deletes every second key on node deleter.
 func (c *cluster) fill(id, deleter int, round string) error {
 	for i := range 2 * tombstones {
 		if err := c.putBy(id, "set", key(id, round, i), "v"); err != nil {
@@ -29,13 +29,16 @@ func (c *cluster) fill(id, deleter int, round string) error {
 	return c.agree()
 }
 
-// reopen has a single released node write a store, and today's node open it twice: the first start converts
-// the store, and the second one reads the result. No peer can supply what the store loses.
+// reopen checks that the current build can read the store of an earlier release. It starts the current build twice:
+// the first start converts the store, and the second reads the result. The node runs alone, so no peer can supply
+// entries that the store loses.
 //
-// The store has values with and without a TTL, a recent tombstone, and old tombstones. If the released node
-// collects those, an old version is imported over one of them, which would delete it if it came back to life.
-func (c *cluster) reopen(released, today string, build int, step func(string, ...any)) error {
-	// Build 1 stores no infos, and build 2 never collects the tombstone of a value without a TTL.
+// The store holds values with and without a TTL, a recent tombstone, and old tombstones. If the earlier release
+// garbage-collects the old tombstones, an old version of one deleted key is imported. The import would be lost if
+// the conversion revived that key's tombstone.
+func (c *cluster) reopen(released, current string, build int, step func(string, ...any)) error {
+	// Release 1 does not persist entries, and release 2 never garbage-collects the tombstone of a value without a
+	// TTL.
 	keeps, collects := build > 1, build > 2
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
 	if err := c.start(1, released); err != nil {
@@ -66,25 +69,25 @@ func (c *cluster) reopen(released, today string, build int, step func(string, ..
 		if err := c.stop(1, false); err != nil {
 			return err
 		}
-		if err := c.start(1, today); err != nil {
+		if err := c.start(1, current); err != nil {
 			return err
 		}
 		if err := c.write(1, fmt.Sprint("start", start), 1); err != nil {
 			return err
 		}
 		if err := c.agree(); err != nil {
-			return fmt.Errorf("start %d of today's node: %w", start+1, err)
+			return fmt.Errorf("start %d of the current build: %w", start+1, err)
 		}
 	}
-	step("today's node has all %d infos after two starts", len(c.want))
+	step("the current build has all %d entries after two starts", len(c.want))
 	return c.stopAll()
 }
 
-// idle checks that a cluster of one released node and two of today's stops exchanging data once its tombstones
-// are older than TombstoneTTL, although only today's nodes retain them.
-func (c *cluster) idle(released, today string, step func(string, ...any)) error {
+// idle checks that a cluster of one node of an earlier release and two current nodes stops exchanging data once its
+// tombstones are older than TombstoneTTL, although only the current nodes retain them.
+func (c *cluster) idle(released, current string, step func(string, ...any)) error {
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
-	for i, program := range []string{released, today, today} {
+	for i, program := range []string{released, current, current} {
 		if err := c.start(i+1, program); err != nil {
 			return err
 		}
@@ -97,8 +100,8 @@ func (c *cluster) idle(released, today string, step func(string, ...any)) error 
 	}
 	time.Sleep(aged)
 
-	// Pings and the nodes' own infos take about half of these limits. A single transfer of the tombstones
-	// exceeds them. A busy machine may delay the last repair, so a noisy window is measured again until
+	// Pings and the nodes' own entries use about half of these limits, and a single transfer of the tombstones
+	// exceeds them. A busy machine may delay the last repair, so the measurement is repeated until it passes or
 	// c.ctx expires.
 	const window, maxInfos, maxBytes = 5 * time.Second, tombstones / 4, 3000
 	before, err := c.traffic()
@@ -109,7 +112,7 @@ func (c *cluster) idle(released, today string, step func(string, ...any)) error 
 			break
 		}
 		infos, bytes := after.infos-before.infos, after.bytes-before.bytes
-		step("three nodes received %d infos and %d bytes in %v", infos, bytes, window)
+		step("three nodes received %d entries and %d bytes in %v", infos, bytes, window)
 		if infos <= maxInfos && bytes <= maxBytes {
 			if err := c.agree(); err != nil {
 				return err
@@ -118,13 +121,13 @@ func (c *cluster) idle(released, today string, step func(string, ...any)) error 
 		}
 		before = after
 	}
-	return fmt.Errorf("want at most %d infos and %d bytes in %v: %w", maxInfos, maxBytes, window, err)
+	return fmt.Errorf("want at most %d entries and %d bytes in %v: %w", maxInfos, maxBytes, window, err)
 }
 
-// traffic is what nodes have received since they started.
+// traffic counts the entries and bytes that nodes have received since they started.
 type traffic struct{ infos, bytes int }
 
-// traffic returns the sum over all nodes.
+// traffic returns the total traffic received by all nodes.
 func (c *cluster) traffic() (sum traffic, err error) {
 	for _, n := range c.nodes {
 		n.stats = nil

@@ -1,9 +1,10 @@
-// Node is a program written against the first released commit. .ci/released/run compiles it with the module of each released commit, and
-// with that of today. It runs one node, takes writes from its standard input and prints what the node hears.
+// Node runs one gossip node for the compatibility tests. It executes commands from standard input and prints every
+// change that the node observes. It uses only the API of release 1, so that .ci/released/run can compile it against
+// every release and against the current tree.
 //
-//	node <id> <address> <folder of the store> <address of another node>...
+//	node <id> <address> <store directory> <seed address>...
 //
-// If $TOMBSTONE_TTL is set, it is the Timers.TombstoneTTL of the node.
+// If $TOMBSTONE_TTL is set, it overrides Timers.TombstoneTTL.
 package main
 
 import (
@@ -33,10 +34,10 @@ func main() {
 	}
 }
 
-// run runs the node until its standard input ends.
+// run runs the node until standard input is closed.
 func run(args []string) error {
 	if len(args) < 3 {
-		return errors.New("usage: node id address folder [address of another node ...]")
+		return errors.New("usage: node id address directory [seed address ...]")
 	}
 	id, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil {
@@ -55,10 +56,11 @@ func run(args []string) error {
 		return err
 	}
 	cfg := gossip.Config{
-		ClusterID: "released", NodeID: gossip.NodeID(id), Transport: t, Resolvers: seeds, Store: folder(args[2]),
+		ClusterID: "released", NodeID: gossip.NodeID(id), Transport: t, Resolvers: seeds, Store: dirStore(args[2]),
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)).With("id", id),
 	}
-	set := func(field string, value any) { // the first released commit lacks these fields
+	// Set these fields by reflection, because they do not exist in release 1.
+	set := func(field string, value any) {
 		if f := reflect.ValueOf(&cfg).Elem().FieldByName(field); f.IsValid() {
 			f.Set(reflect.ValueOf(value))
 		}
@@ -66,7 +68,7 @@ func run(args []string) error {
 	set("Name", "node "+args[0])
 	set("KeepInfos", []string{"app:"})
 	if text := os.Getenv("TOMBSTONE_TTL"); text != "" {
-		//lint:ignore SA1019 The first released commits have no other name for TombstoneTTL.
+		//lint:ignore SA1019 Earlier releases have only this name for TombstoneTTL.
 		if cfg.Timers.MaxTTL, err = time.ParseDuration(text); err != nil {
 			return errors.Join(err, t.Close())
 		}
@@ -81,9 +83,9 @@ func run(args []string) error {
 	}
 	stop := g.Start(context.Background())
 	fmt.Println("at", t.Addr())
-	told := make(chan struct{})
+	printed := make(chan struct{})
 	go func() {
-		defer close(told)
+		defer close(printed)
 		for e := range events {
 			if e.Kind == gossip.Deleted || e.Kind == gossip.Expired {
 				fmt.Println("gone", e.Key)
@@ -94,11 +96,11 @@ func run(args []string) error {
 	}()
 	err = write(g)
 	err = errors.Join(err, stop())
-	<-told
+	<-printed
 	return err
 }
 
-// versioned is the API that the first released commit lacks.
+// versioned is the part of the API for versioned writes, which does not exist in release 1.
 type versioned interface {
 	AddInfoAt(key string, val []byte, at time.Time, ttl time.Duration) error
 }
@@ -127,7 +129,7 @@ func write(g *gossip.Gossip) error {
 		case len(f) == 2 && f[0] == "delete":
 			err = g.DeleteInfo(f[1])
 		default:
-			err = fmt.Errorf("no command: %q", in.Text())
+			err = fmt.Errorf("unknown command: %q", in.Text())
 		}
 		if err != nil {
 			return err
@@ -136,13 +138,13 @@ func write(g *gossip.Gossip) error {
 	return in.Err()
 }
 
-// folder is a store on disk: a file for each key.
-type folder string
+// dirStore is a storage.Store that keeps each key in its own file in a directory.
+type dirStore string
 
-var _ storage.Store = folder("")
+var _ storage.Store = dirStore("")
 
-// Get reads the file of key.
-func (f folder) Get(_ context.Context, key string) ([]byte, error) {
+// Get returns the contents of the file for key.
+func (f dirStore) Get(_ context.Context, key string) ([]byte, error) {
 	b, err := os.ReadFile(filepath.Join(string(f), key))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("get %q: %w", key, storage.ErrNotFound)
@@ -150,8 +152,8 @@ func (f folder) Get(_ context.Context, key string) ([]byte, error) {
 	return b, err
 }
 
-// Put replaces the file of key as a whole.
-func (f folder) Put(_ context.Context, key string, value []byte) error {
+// Put atomically replaces the file for key.
+func (f dirStore) Put(_ context.Context, key string, value []byte) error {
 	name := filepath.Join(string(f), key)
 	if err := os.WriteFile(name+".new", value, 0o600); err != nil {
 		return err
@@ -159,8 +161,8 @@ func (f folder) Put(_ context.Context, key string, value []byte) error {
 	return os.Rename(name+".new", name)
 }
 
-// Delete removes the file of key.
-func (f folder) Delete(_ context.Context, key string) error {
+// Delete removes the file for key, if it exists.
+func (f dirStore) Delete(_ context.Context, key string) error {
 	if err := os.Remove(filepath.Join(string(f), key)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
