@@ -1,8 +1,9 @@
-// Package archtest answers whether the packages of a module keep to its architecture: what each may import, what the
-// pure ones may do, and what the sealed ones may show. It reads nothing but the sources.
+// Package archtest checks a module's source code against its architecture rules. The rules define what each package
+// may import, which packages must be deterministic ("pure"), and which must not expose internal types ("sealed").
+// See [Rule].
 //
-// Tests of the module run [Check] with [Rules]. A package without a rule is a finding as well, so that a new one is
-// classified on the day it appears.
+// This package's tests run [Check] with [Rules] on the repository. A package without a rule is also reported, so
+// every new package must be classified when it is added.
 package archtest
 
 import (
@@ -13,20 +14,22 @@ import (
 	"slices"
 )
 
-// Finding is one breach of a rule.
+// A Finding is a violation of a rule.
 type Finding struct {
-	File string // slash-separated, relative to the root of the module
-	Line int    // from 1
-	Text string // what is wrong, and where it is not plain, what to do about it
+	File string // slash-separated path, relative to the module root
+	Line int    // line number, starting at 1
+	Text string // description of the violation, with a remedy if it is not obvious
 }
 
 // String returns "file:line: text".
 func (f Finding) String() string { return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Text) }
 
-// Check holds every package under the root of fsys against the first of rules that matches it, and returns the
-// findings in order of file and line. fsys is the root of a module. Nested modules are taken for part of it;
-// directories named testdata or vendor, or beginning with "." or "_", and files with the build tag "ignore" are left
-// out. The error is about fsys, not about what the sources say: without one, no finding means that all is well.
+// Check checks each package in fsys against the first rule that matches it, and returns the findings sorted by file
+// and line. The root of fsys must contain go.mod.
+//
+// Nested modules are treated as part of the module. Check skips files with the build tag "ignore", and directories
+// that are named testdata or vendor or begin with "." or "_". It returns an error only if it cannot read the
+// module; syntax errors are reported as findings.
 func Check(fsys fs.FS, rules []Rule) ([]Finding, error) {
 	m, err := load(fsys)
 	if err != nil {

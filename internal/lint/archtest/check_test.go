@@ -11,10 +11,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/lint/archtest"
 )
 
-// tree is a module in memory: sources by file name. Lines count from 1.
+// A tree is an in-memory module. It maps file names to source code.
 type tree map[string]string
 
-// check returns the findings in a tree whose module is example.com/m.
+// check runs archtest.Check on the files, as module example.com/m, and returns the findings.
 func (files tree) check(t *testing.T, rules []archtest.Rule) []string {
 	t.Helper()
 	fsys := fstest.MapFS{"go.mod": {Data: []byte("module example.com/m\n\ngo 1.26\n")}}
@@ -47,22 +47,22 @@ func TestImports(t *testing.T) {
 			want: []string{"misc/a.go:2: package example.com/m/misc has no rule: classify it in internal/lint/archtest/rules.go"},
 		},
 		{
-			name:  "the package at the root imports one",
+			name:  "the root package imports another package",
 			files: tree{"m.go": "package m\n\nimport _ \"example.com/m/gossip\"\n"},
-			want:  []string{"m.go:3: package . must not import gossip: of this module, it may import []"},
+			want:  []string{"m.go:3: package . must not import gossip: allowed packages of this module are []"},
 		},
 		{
 			name:  "gossip imports an implementation",
 			files: tree{"gossip/a.go": "package gossip\n\nimport (\n\t_ \"example.com/m/transport\"\n\t_ \"example.com/m/transport/grpctransport\"\n)\n"},
-			want: []string{"gossip/a.go:5: package gossip must not import transport/grpctransport: of this module, it may import " +
+			want: []string{"gossip/a.go:5: package gossip must not import transport/grpctransport: allowed packages of this module are " +
 				`["transport" "resolver" "clock" "storage" "gossip/gossippb" "internal/core" "internal/node/*" "internal/syskeys" "internal/wire"]`},
 		},
 		{
 			name:  "an implementation imports gossip, and another one",
 			files: tree{"storage/filestore/a.go": "package filestore\n\nimport _ \"example.com/m/gossip\"\nimport _ \"example.com/m/storage/boltstore\"\n"},
 			want: []string{
-				`storage/filestore/a.go:3: package storage/filestore must not import gossip: of this module, it may import ["./..." "storage" "internal/platform/system" "gossip/gossippb"]`,
-				`storage/filestore/a.go:4: package storage/filestore must not import storage/boltstore: of this module, it may import ["./..." "storage" "internal/platform/system" "gossip/gossippb"]`,
+				`storage/filestore/a.go:3: package storage/filestore must not import gossip: allowed packages of this module are ["./..." "storage" "internal/platform/system" "gossip/gossippb"]`,
+				`storage/filestore/a.go:4: package storage/filestore must not import storage/boltstore: allowed packages of this module are ["./..." "storage" "internal/platform/system" "gossip/gossippb"]`,
 			},
 		},
 		{
@@ -73,14 +73,14 @@ func TestImports(t *testing.T) {
 			},
 		},
 		{
-			name:  "a contract imports a module",
+			name:  "a plugin interface imports a third-party module",
 			files: tree{"storage/a.go": "package storage\n\nimport _ \"go.etcd.io/bbolt\"\n"},
-			want:  []string{"storage/a.go:3: package storage must not import go.etcd.io/bbolt: of other modules, it may import []"},
+			want:  []string{"storage/a.go:3: package storage must not import go.etcd.io/bbolt: allowed third-party packages are []"},
 		},
 		{
 			name:  "a library whose path only begins like a permitted one",
 			files: tree{"clock/a.go": "package clock\n\nimport _ \"github.com/benbjohnson/clockwork\"\n"},
-			want:  []string{`clock/a.go:3: package clock must not import github.com/benbjohnson/clockwork: of other modules, it may import ["github.com/benbjohnson/clock"]`},
+			want:  []string{`clock/a.go:3: package clock must not import github.com/benbjohnson/clockwork: allowed third-party packages are ["github.com/benbjohnson/clock"]`},
 		},
 		{
 			name: "test support in production",
@@ -101,25 +101,25 @@ func TestImports(t *testing.T) {
 			},
 		},
 		{
-			name: "tests import what they like",
+			name: "tests may import anything",
 			files: tree{
 				"gossip/a.go":      "package gossip\n",
 				"gossip/a_test.go": "package gossip_test\n\nimport _ \"testing\"\nimport _ \"example.com/m/gossiptest\"\nimport _ \"github.com/golang/mock/gomock\"\n",
 			},
 		},
 		{
-			name: "examples see what is public",
+			name: "examples may import only public packages",
 			files: tree{
 				"examples/a/a.go":      "package main\n\nimport _ \"example.com/m/gossip\"\nimport _ \"google.golang.org/grpc\"\nimport _ \"example.com/m/internal/core\"\n",
 				"examples/a/a_test.go": "package main\n\nimport _ \"example.com/m/gossiptest\"\nimport _ \"example.com/m/internal/core\"\n",
 			},
 			want: []string{
-				`examples/a/a.go:5: package examples/a must not import internal/core: of this module, it may import ["..."]`,
-				"examples/a/a_test.go:4: tests of package examples/a must not import internal/core: they stand for a user's",
+				`examples/a/a.go:5: package examples/a must not import internal/core: allowed packages of this module are ["..."]`,
+				"examples/a/a_test.go:4: tests of package examples/a must not import internal/core: they may use only the public API",
 			},
 		},
 		{
-			name: "files that are no part of the module",
+			name: "ignored files and directories",
 			files: tree{
 				"gossip/testdata/a.go":    "package a\n\nimport _ \"testing\"\n",
 				"gossip/_old/a.go":        "package a\n\nimport _ \"testing\"\n",
@@ -128,7 +128,7 @@ func TestImports(t *testing.T) {
 			},
 		},
 		{
-			name:  "a file for another machine is a part of it",
+			name:  "files for other platforms are checked",
 			files: tree{"gossip/a.go": "//go:build plan9\n\npackage gossip\n\nimport _ \"testing\"\n"},
 			want:  []string{"gossip/a.go:5: package gossip must not import testing, which is for tests"},
 		},

@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// TestDependencies follows the imports of every package of the module all the way, through other modules too: whoever
-// imports one must not pay for what it does not use.
+// TestDependencies checks the transitive imports of every package in the module, so that users do not link heavy or
+// test-only libraries that they do not need.
 func TestDependencies(t *testing.T) {
 	tests := []struct {
-		library string   // packages with this path and below
-		users   []string // packages of the module that may depend on them; beside the examples, nothing else may
+		library string   // import path of the library, including its subpackages
+		users   []string // the only packages, apart from the examples, that may depend on the library
 	}{
 		{library: "google.golang.org/grpc", users: []string{"gossip/gossippb/gossipgrpc", "transport/grpctransport"}},
 		{library: "testing", users: []string{"gossiptest", "internal/testutil/dnstest", "internal/sim/simhost", "internal/sim/tracetest", "internal/testutil/testca", "gossiptest/conformance"}},
@@ -32,40 +32,42 @@ func TestDependencies(t *testing.T) {
 				if !ours || strings.HasPrefix(dir, "examples/") || slices.Contains(test.users, dir) {
 					continue
 				}
-				if way := to.from(path); way != nil {
-					t.Errorf("%s depends on %s", dir, strings.Join(way[1:], ", through which on "))
+				if chain := to.from(path); chain != nil {
+					t.Errorf("%s depends on %s", dir, strings.Join(chain[1:], " -> "))
 				}
 			}
 		})
 	}
 }
 
-// route finds the way from a package to a library.
+// A route searches the import graph for a chain of imports that leads to a library.
 type route struct {
-	imports map[string][]string // of each package
+	imports map[string][]string // direct imports of each package
 	library string
-	known   map[string][]string // the ways found so far, nil where there is none
+	known   map[string][]string // cached results of from
 }
 
-// from returns the packages on a way, that at path and that of the library included.
+// from returns a chain of imports from the package at path to the library, including both ends, or nil if there is
+// none.
 func (r route) from(path string) []string {
 	if path == r.library || strings.HasPrefix(path, r.library+"/") {
 		return []string{path}
 	}
-	if way, ok := r.known[path]; ok {
-		return way
+	if chain, ok := r.known[path]; ok {
+		return chain
 	}
 	r.known[path] = nil
 	for _, imported := range r.imports[path] {
-		if way := r.from(imported); way != nil {
-			r.known[path] = append([]string{path}, way...)
+		if chain := r.from(imported); chain != nil {
+			r.known[path] = append([]string{path}, chain...)
 			break
 		}
 	}
 	return r.known[path]
 }
 
-// load returns the imports of every package of the module, tests left out, and of all they depend on.
+// load returns the direct imports of every package in the module and of all their dependencies. It ignores test
+// files.
 func load(t *testing.T) map[string][]string {
 	t.Helper()
 	cmd := exec.Command("go", "list", "-deps", "-json=ImportPath,Imports", "./...")

@@ -5,8 +5,8 @@ import (
 	"go/types"
 )
 
-// checkExports reports every exported declaration of p that names an internal type of the module, or whose values show
-// one: in exported fields and methods, parameters, results and constraints.
+// checkExports reports each exported declaration of p that exposes an internal type of the module, directly or
+// through exported fields, methods, parameters, results or constraints.
 func (m *module) checkExports(p *pkg) {
 	info := &types.Info{Uses: make(map[*ast.Ident]types.Object)}
 	self := m.check(p, info, false)
@@ -15,11 +15,11 @@ func (m *module) checkExports(p *pkg) {
 		if !obj.Exported() {
 			continue
 		}
-		look := exports{module: m, self: self, pkg: p, name: name, seen: make(map[types.Type]bool)}
+		walker := exportWalker{module: m, self: self, pkg: p, name: name, seen: make(map[types.Type]bool)}
 		if alias, ok := obj.Type().(*types.Alias); ok && alias.Obj() == obj {
-			look.walk(obj, alias.Rhs())
+			walker.walk(obj, alias.Rhs())
 		} else {
-			look.walk(obj, obj.Type())
+			walker.walk(obj, obj.Type())
 		}
 	}
 	for _, f := range p.production() {
@@ -32,18 +32,19 @@ func (m *module) checkExports(p *pkg) {
 	}
 }
 
-// checkOrigin reports a type that is defined by the name of an internal one, which its own type does not show.
+// checkOrigin reports a declaration of the form "type T internalpkg.U". It inspects the syntax because go/types
+// records only the underlying type of T, not U.
 func (m *module) checkOrigin(p *pkg, spec *ast.TypeSpec, info *types.Info) {
 	origin, ok := ast.Unparen(spec.Type).(*ast.SelectorExpr)
 	if !ok {
 		return
 	}
 	if obj := info.Uses[origin.Sel]; obj != nil && m.internalType(obj) {
-		m.report(spec.Pos(), shows, p.dir, spec.Name.Name, types.ExprString(origin))
+		m.report(spec.Pos(), exposesFormat, p.dir, spec.Name.Name, types.ExprString(origin))
 	}
 }
 
-const shows = "sealed package %s: exported %s shows internal type %s"
+const exposesFormat = "sealed package %s: exported %s exposes internal type %s"
 
 // internalType reports whether obj is declared in an internal package of the module.
 func (m *module) internalType(obj types.Object) bool {
@@ -54,17 +55,18 @@ func (m *module) internalType(obj types.Object) bool {
 	return ours && internal(dir)
 }
 
-// exports looks through the type of one exported declaration.
-type exports struct {
+// An exportWalker searches the type of one exported declaration for internal types.
+type exportWalker struct {
 	*module
 	self *types.Package
 	pkg  *pkg
-	name string // of the declaration
+	name string // name of the exported declaration
 	seen map[types.Type]bool
 }
 
-// walk reports the internal types that t shows. at is the innermost declaration that t belongs to.
-func (x *exports) walk(at types.Object, t types.Type) {
+// walk reports the internal types that t exposes. Findings are positioned at at, the innermost declaration that
+// contains t.
+func (x *exportWalker) walk(at types.Object, t types.Type) {
 	if t == nil || x.seen[t] {
 		return
 	}
@@ -118,17 +120,17 @@ func (x *exports) walk(at types.Object, t types.Type) {
 	}
 }
 
-// named reports obj, a type, if it is internal, and the internal ones among its type arguments.
-func (x *exports) named(at types.Object, obj *types.TypeName, args *types.TypeList) {
+// named reports the named type obj if it is internal, and then walks its type arguments.
+func (x *exportWalker) named(at types.Object, obj *types.TypeName, args *types.TypeList) {
 	if x.internalType(obj) {
-		x.report(at.Pos(), shows, x.pkg.dir, x.name, obj.Pkg().Name()+"."+obj.Name())
+		x.report(at.Pos(), exposesFormat, x.pkg.dir, x.name, obj.Pkg().Name()+"."+obj.Name())
 	}
 	for arg := range args.Types() {
 		x.walk(at, arg)
 	}
 }
 
-func (x *exports) constraints(at types.Object, params *types.TypeParamList) {
+func (x *exportWalker) constraints(at types.Object, params *types.TypeParamList) {
 	for param := range params.TypeParams() {
 		x.walk(at, param.Constraint())
 	}

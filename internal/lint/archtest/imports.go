@@ -14,11 +14,11 @@ func (m *module) checkImports(p *pkg) {
 				// An example may be split into internal packages of its own, like any user's program.
 			case f.test:
 				if p.rule.Public && ours && internal(dir) {
-					m.report(spec.Pos(), "tests of package %s must not import %s: they stand for a user's", p.dir, dir)
+					m.report(spec.Pos(), "tests of package %s must not import %s: they may use only the public API", p.dir, dir)
 				}
 			case ours:
 				if !p.rule.allowed(p.root, dir) {
-					m.report(spec.Pos(), "package %s must not import %s: of this module, it may import %q", p.dir, dir, p.rule.Module)
+					m.report(spec.Pos(), "package %s must not import %s: allowed packages of this module are %q", p.dir, dir, p.rule.Module)
 				}
 			case below(importPath, testSupport):
 				if !p.rule.supportsTests(importPath) {
@@ -29,14 +29,14 @@ func (m *module) checkImports(p *pkg) {
 					m.report(spec.Pos(), "package %s must not import %s: its rule does not list it", p.dir, importPath)
 				}
 			case !below(importPath, p.rule.Libs):
-				m.report(spec.Pos(), "package %s must not import %s: of other modules, it may import %q", p.dir, importPath, p.rule.Libs)
+				m.report(spec.Pos(), "package %s must not import %s: allowed third-party packages are %q", p.dir, importPath, p.rule.Libs)
 			}
 		}
 	}
 }
 
-// supportsTests reports whether packages under r may import importPath, which is listed in testSupport, outside
-// their tests. The wildcard in Libs does not grant this permission.
+// supportsTests reports whether the non-test files of packages under r may import importPath, which is one of the
+// testSupport packages. The wildcard in Libs does not grant this permission.
 func (r *Rule) supportsTests(importPath string) bool {
 	if standard(importPath) {
 		return r.Testing

@@ -16,22 +16,22 @@ import (
 	"strings"
 )
 
-// module is the sources of a module.
+// A module holds the parsed source files of a Go module and the findings reported so far.
 type module struct {
 	fsys     fs.FS
-	path     string // what import paths of its packages begin with
+	path     string // module path from go.mod
 	fset     *token.FileSet
-	packages map[string]*pkg // by directory, relative to the root
-	dirs     []string        // of packages, sorted
+	packages map[string]*pkg // keyed by directory, relative to the module root
+	dirs     []string        // sorted keys of packages
 	types    map[string]*types.Package
 	findings []Finding
 }
 
-// pkg is the files of one directory, tests included.
+// A pkg holds the Go files of one directory, including tests.
 type pkg struct {
 	dir   string
 	rule  *Rule
-	root  string // see find
+	root  string // directory that "./..." refers to in rule.Module
 	files []*file
 }
 
@@ -69,12 +69,12 @@ func load(fsys fs.FS) (*module, error) {
 	return m, nil
 }
 
-// skipped reports whether the go command leaves out a directory of this name.
+// skipped reports whether the go command ignores directories with this name.
 func skipped(name string) bool {
 	return name == "testdata" || name == "vendor" || name[0] == '.' || name[0] == '_'
 }
 
-// modulePath returns what go.mod at the root of fsys says after "module".
+// modulePath returns the module path declared in the go.mod file at the root of fsys.
 func modulePath(fsys fs.FS) (string, error) {
 	text, err := fs.ReadFile(fsys, "go.mod")
 	if err != nil {
@@ -88,7 +88,8 @@ func modulePath(fsys fs.FS) (string, error) {
 	return "", errors.New("go.mod: no module line")
 }
 
-// parse adds the file to its package. A syntax error is a finding, and what stands before it is kept.
+// parse parses the named file and adds it to its package. A syntax error is reported as a finding, and the part of
+// the file that could be parsed is still checked.
 func (m *module) parse(name string) error {
 	text, err := fs.ReadFile(m.fsys, name)
 	if err != nil {
@@ -112,7 +113,7 @@ func (m *module) parse(name string) error {
 	return nil
 }
 
-// ignored reports whether a build constraint of the file needs the tag "ignore".
+// ignored reports whether f has a build constraint that requires the tag "ignore".
 func ignored(f *ast.File) bool {
 	for _, group := range f.Comments {
 		for _, c := range group.List {
@@ -127,7 +128,7 @@ func ignored(f *ast.File) bool {
 	return false
 }
 
-// production returns the files that are not tests.
+// production returns the non-test files of p.
 func (p *pkg) production() []*file {
 	var files []*file
 	for _, f := range p.files {
@@ -141,7 +142,7 @@ func (p *pkg) production() []*file {
 // importPath returns the import path of the package at dir.
 func (m *module) importPath(dir string) string { return path.Join(m.path, dir) }
 
-// dirOf is the inverse of importPath; ok is false if the path is not of this module.
+// dirOf is the inverse of importPath. It returns false if importPath is outside the module.
 func (m *module) dirOf(importPath string) (dir string, ok bool) {
 	if importPath == m.path {
 		return ".", true
@@ -149,7 +150,7 @@ func (m *module) dirOf(importPath string) (dir string, ok bool) {
 	return strings.CutPrefix(importPath, m.path+"/")
 }
 
-// pathOf returns the import path that spec names.
+// pathOf returns the unquoted import path of spec.
 func pathOf(spec *ast.ImportSpec) string {
 	importPath, err := strconv.Unquote(spec.Path.Value)
 	if err != nil {
@@ -158,7 +159,8 @@ func pathOf(spec *ast.ImportSpec) string {
 	return importPath
 }
 
-// standard reports whether the import path is of the standard library, in which no first segment has a dot.
+// standard reports whether importPath belongs to the standard library, that is, whether its first segment has no
+// dot.
 func standard(importPath string) bool {
 	first, _, _ := strings.Cut(importPath, "/")
 	return !strings.Contains(first, ".")

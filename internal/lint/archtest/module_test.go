@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/lint/archtest"
 )
 
-// TestModule holds this module against its rules.
+// TestModule checks this repository against its architecture rules.
 func TestModule(t *testing.T) {
 	findings, err := archtest.Check(os.DirFS("../../.."), archtest.Rules())
 	if err != nil {

@@ -20,7 +20,7 @@ func TestExampleImportsOwnInternalPackages(t *testing.T) {
 		"examples/ab/b.go":           "package main\n\n" + own,
 	}
 	rules := []archtest.Rule{{Package: "examples/...", Module: []string{"..."}, Public: true}}
-	const allowed = `: of this module, it may import ["..."]`
+	const allowed = `: allowed packages of this module are ["..."]`
 	want := []string{
 		"examples/a/internal/y/y.go:4: package examples/a/internal/y must not import internal/core" + allowed,
 		"examples/a/internal/z/z.go:3: package examples/a/internal/z must not import transport/internal/codec" + allowed,

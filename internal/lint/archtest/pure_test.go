@@ -9,13 +9,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/lint/archtest"
 )
 
-// TestPurity puts each breach into a pure package of its own.
+// TestPurity checks that each kind of violation in a pure package is reported.
 func TestPurity(t *testing.T) {
 	const (
-		rangeMap = ": sort its keys, or say why the order reaches no output with // order: <reason>"
-		rangeAny = ", of a type that cannot be told here: if it has an order, say which with // order: <reason>"
-		walkMap  = " goes in the order of a map: write slices.Sorted(maps.Keys(m)), or say why the order reaches no output with // order: <reason>"
-		global   = " draws from the global source: draw from one that was seeded"
+		rangeMap = ": sort its keys, or explain why the order cannot affect the output with // order: <reason>"
+		rangeAny = ", whose type is unknown: if its order is deterministic, explain why with // order: <reason>"
+		walkMap  = " iterates in random order: write slices.Sorted(maps.Keys(m)), or explain why the order cannot affect the output with // order: <reason>"
+		global   = " uses the global random source: use a seeded source"
 	)
 	tests := []struct {
 		name   string
@@ -60,11 +60,11 @@ func TestPurity(t *testing.T) {
 				"}",
 			},
 			want: []string{
-				"5: pure package internal/core: change of package variable table",
-				"6: pure package internal/core: change of package variable count",
-				"7: pure package internal/core: change of package variable self",
-				"8: pure package internal/core: change of package variable count",
-				"10: pure package internal/core: change of package variable wire.Default",
+				"5: pure package internal/core: assignment to package variable table",
+				"6: pure package internal/core: assignment to package variable count",
+				"7: pure package internal/core: assignment to package variable self",
+				"8: pure package internal/core: assignment to package variable count",
+				"10: pure package internal/core: assignment to package variable wire.Default",
 			},
 		},
 		{
@@ -166,7 +166,7 @@ func TestPurity(t *testing.T) {
 				"}",
 			},
 			want: []string{
-				`3: package internal/core must not import example.org/other: of other modules, it may import []`,
+				`3: package internal/core must not import example.org/other: allowed third-party packages are []`,
 				"9: pure package internal/core: range over list" + rangeAny,
 			},
 		},
@@ -197,13 +197,13 @@ func TestPurity(t *testing.T) {
 			},
 		},
 		{
-			name: "chance",
+			name: "randomness",
 			source: []string{
-				"import chance \"math/rand/v2\"",
+				"import random \"math/rand/v2\"",
 				"func f(seed uint64) int {",
-				"\tr := chance.New(chance.NewPCG(seed, 1))",
-				"\tchance.Shuffle(2, func(i, j int) {})",
-				"\treturn r.IntN(2) + chance.IntN(2) + chance.N(2)",
+				"\tr := random.New(random.NewPCG(seed, 1))",
+				"\trandom.Shuffle(2, func(i, j int) {})",
+				"\treturn r.IntN(2) + random.IntN(2) + random.N(2)",
 				"}",
 			},
 			want: []string{
@@ -224,14 +224,14 @@ func TestPurity(t *testing.T) {
 				"var seed = maphash.MakeSeed()",
 			},
 			want: []string{
-				"3: pure package internal/core: maphash.Hash is seeded by chance: say why no output shows it with // order: <reason>",
-				"5: pure package internal/core: maphash.MakeSeed is seeded by chance: say why no output shows it with // order: <reason>",
+				"3: pure package internal/core: maphash.Hash is randomly seeded: explain why the seed cannot affect the output with // order: <reason>",
+				"5: pure package internal/core: maphash.MakeSeed is randomly seeded: explain why the seed cannot affect the output with // order: <reason>",
 			},
 		},
 		{
 			name:   "dot import",
 			source: []string{"import . \"math/rand/v2\"", "var n = IntN(2)"},
-			want:   []string{"2: pure package internal/core: a dot import hides what it uses"},
+			want:   []string{"2: pure package internal/core: dot imports cannot be checked"},
 		},
 	}
 	for _, test := range tests {
@@ -252,7 +252,7 @@ func TestPurity(t *testing.T) {
 	}
 }
 
-// TestImpureImports names packages that a pure package must not have.
+// TestImpureImports checks that a pure package cannot import packages with side effects.
 func TestImpureImports(t *testing.T) {
 	for _, imported := range []string{
 		"time", "sync", "sync/atomic", "os", "net", "net/netip", "context", "log", "log/slog", "math/rand", "crypto/rand",

@@ -9,33 +9,33 @@ import (
 	"strings"
 )
 
-// purity looks through one file of a pure package.
+// purity checks one file of a pure package for nondeterminism and side effects.
 type purity struct {
 	*module
 	pkg    *pkg
 	info   *types.Info
-	scope  *types.Scope               // of the package
-	marks  map[int][]string           // by line, the comments that hold for it
-	sorted map[*ast.SelectorExpr]bool // uses of package maps whose order ends in a sort
+	scope  *types.Scope               // package-level scope
+	marks  map[int][]string           // comments that apply to each line, keyed by line number
+	sorted map[*ast.SelectorExpr]bool // calls such as maps.Keys whose result is passed directly to slices.Sorted
 }
 
-// checkPurity reports what a pure package must not do.
+// checkPurity reports each construct in p that is forbidden in a pure package. See [Rule.Pure].
 func (m *module) checkPurity(p *pkg) {
 	info := &types.Info{Types: make(map[ast.Expr]types.TypeAndValue), Uses: make(map[*ast.Ident]types.Object)}
 	checked := m.check(p, info, true)
 	for _, f := range p.production() {
-		look := purity{module: m, pkg: p, info: info, scope: checked.Scope(), marks: m.marks(f), sorted: make(map[*ast.SelectorExpr]bool)}
+		checker := purity{module: m, pkg: p, info: info, scope: checked.Scope(), marks: m.marks(f), sorted: make(map[*ast.SelectorExpr]bool)}
 		for _, spec := range f.syntax.Imports {
 			if spec.Name != nil && spec.Name.Name == "." {
-				look.breach(spec.Pos(), "a dot import hides what it uses")
+				checker.violation(spec.Pos(), "dot imports cannot be checked")
 			}
 		}
-		ast.Inspect(f.syntax, look.visit)
+		ast.Inspect(f.syntax, checker.visit)
 	}
 }
 
-// marks returns, by line, the comments that stand on it, or above it: in a group that ends on the line before and has
-// its lines to itself.
+// marks maps each line number of f to the comments that apply to that line: a comment on the line itself, and a
+// block of whole-line comments directly above it.
 func (m *module) marks(f *file) map[int][]string {
 	marks := make(map[int][]string)
 	for _, group := range f.syntax.Comments {
@@ -53,14 +53,14 @@ func (m *module) marks(f *file) map[int][]string {
 	return marks
 }
 
-// trails reports whether the group begins on a line with code.
+// trails reports whether the comment group starts after code on the same line.
 func (m *module) trails(f *file, group *ast.CommentGroup) bool {
 	before := f.text[:m.fset.Position(group.Pos()).Offset]
 	line := before[bytes.LastIndexByte(before, '\n')+1:]
 	return len(bytes.TrimSpace(line)) > 0
 }
 
-// marked reports whether a comment "// key: reason" stands on the line of pos or above it.
+// marked reports whether a comment of the form "// key: reason" is on the line of pos or directly above it.
 func (l *purity) marked(pos token.Pos, key string) bool {
 	return slices.ContainsFunc(l.marks[l.fset.Position(pos).Line], func(text string) bool {
 		reason, ok := strings.CutPrefix(text, key+":")
@@ -68,28 +68,28 @@ func (l *purity) marked(pos token.Pos, key string) bool {
 	})
 }
 
-func (l *purity) breach(pos token.Pos, what string) {
+func (l *purity) violation(pos token.Pos, what string) {
 	l.report(pos, "pure package %s: %s", l.pkg.dir, what)
 }
 
-// visit is called for every node of the file, from the outside in.
+// visit is the ast.Inspect callback that checks each syntax node.
 func (l *purity) visit(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.GoStmt:
-		l.breach(n.Pos(), "go statement")
+		l.violation(n.Pos(), "go statement")
 	case *ast.SelectStmt:
-		l.breach(n.Pos(), "select statement")
+		l.violation(n.Pos(), "select statement")
 	case *ast.ChanType:
-		l.breach(n.Pos(), "channel type")
+		l.violation(n.Pos(), "channel type")
 	case *ast.SendStmt:
-		l.breach(n.Pos(), "send to a channel")
+		l.violation(n.Pos(), "send to a channel")
 	case *ast.UnaryExpr:
 		if n.Op == token.ARROW {
-			l.breach(n.Pos(), "receive from a channel")
+			l.violation(n.Pos(), "receive from a channel")
 		}
 	case *ast.FuncDecl:
 		if n.Recv == nil && n.Name.Name == "init" {
-			l.breach(n.Pos(), "function init")
+			l.violation(n.Pos(), "function init")
 		}
 	case *ast.AssignStmt:
 		for _, target := range n.Lhs {
@@ -109,7 +109,7 @@ func (l *purity) visit(n ast.Node) bool {
 	return true
 }
 
-// assign reports a change of a variable that outlives its owner.
+// assign reports an assignment to a package-level variable, or to one of its fields or elements.
 func (l *purity) assign(target ast.Expr) {
 	for {
 		switch e := target.(type) {
@@ -121,13 +121,13 @@ func (l *purity) assign(target ast.Expr) {
 			target = e.X
 		case *ast.SelectorExpr:
 			if l.imported(e) != "" {
-				l.breach(e.Pos(), "change of package variable "+types.ExprString(e))
+				l.violation(e.Pos(), "assignment to package variable "+types.ExprString(e))
 				return
 			}
 			target = e.X
 		case *ast.Ident:
 			if v, ok := l.info.Uses[e].(*types.Var); ok && v.Parent() == l.scope {
-				l.breach(e.Pos(), "change of package variable "+e.Name)
+				l.violation(e.Pos(), "assignment to package variable "+e.Name)
 			}
 			return
 		default:
@@ -136,20 +136,21 @@ func (l *purity) assign(target ast.Expr) {
 	}
 }
 
-// ranges reports a loop in the order of a map, or in one that cannot be known.
+// ranges reports a range loop over a map, or over a value of unknown type, unless an "// order:" comment justifies
+// it.
 func (l *purity) ranges(n *ast.RangeStmt) {
 	if l.marked(n.Pos(), "order") {
 		return
 	}
 	switch t := l.info.TypeOf(n.X); {
 	case t == nil || t == types.Typ[types.Invalid]:
-		l.breach(n.Pos(), "range over "+types.ExprString(n.X)+", of a type that cannot be told here: if it has an order, say which with // order: <reason>")
+		l.violation(n.Pos(), "range over "+types.ExprString(n.X)+", whose type is unknown: if its order is deterministic, explain why with // order: <reason>")
 	case mayBeMap(t):
-		l.breach(n.Pos(), "range over map "+types.ExprString(n.X)+": sort its keys, or say why the order reaches no output with // order: <reason>")
+		l.violation(n.Pos(), "range over map "+types.ExprString(n.X)+": sort its keys, or explain why the order cannot affect the output with // order: <reason>")
 	}
 }
 
-// mayBeMap reports whether a value of type t can be a map: if t is one, or a type parameter that admits one.
+// mayBeMap reports whether t is a map type, or a type parameter whose constraint permits a map.
 func mayBeMap(t types.Type) bool {
 	switch u := t.Underlying().(type) {
 	case *types.Map:
@@ -170,7 +171,8 @@ func mayBeMap(t types.Type) bool {
 	return false
 }
 
-// call reports what is wrong with calling a function of the language, and notes which orders of maps are sorted away.
+// call reports calls of print, println and panic. It also records the argument of slices.Sorted, so that selector
+// accepts slices.Sorted(maps.Keys(m)).
 func (l *purity) call(n *ast.CallExpr) {
 	switch fun := n.Fun.(type) {
 	case *ast.Ident:
@@ -179,10 +181,10 @@ func (l *purity) call(n *ast.CallExpr) {
 		}
 		switch fun.Name {
 		case "print", "println":
-			l.breach(n.Pos(), fun.Name+" writes to standard error")
+			l.violation(n.Pos(), fun.Name+" writes to standard error")
 		case "panic":
 			if !l.marked(n.Pos(), "invariant") {
-				l.breach(n.Pos(), "panic: return an error, or name the invariant with // invariant: <reason>")
+				l.violation(n.Pos(), "panic: return an error, or name the invariant with // invariant: <reason>")
 			}
 		}
 	case *ast.SelectorExpr:
@@ -197,29 +199,29 @@ func (l *purity) call(n *ast.CallExpr) {
 	}
 }
 
-// selector reports uses of what an allowed import has to offer and a pure package must not touch.
+// selector reports uses of the impure functions of otherwise permitted packages, such as fmt.Println.
 func (l *purity) selector(n *ast.SelectorExpr) {
 	switch name := n.Sel.Name; l.imported(n) {
 	case "fmt":
 		if strings.HasPrefix(name, "Print") || slices.Contains([]string{"Scan", "Scanf", "Scanln"}, name) {
-			l.breach(n.Pos(), "fmt."+name+" uses the standard streams")
+			l.violation(n.Pos(), "fmt."+name+" uses the standard streams")
 		}
 	case "math/rand/v2":
 		if !slices.Contains([]string{"New", "NewPCG", "NewChaCha8", "NewZipf", "Rand", "Source", "PCG", "ChaCha8", "Zipf"}, name) {
-			l.breach(n.Pos(), "rand."+name+" draws from the global source: draw from one that was seeded")
+			l.violation(n.Pos(), "rand."+name+" uses the global random source: use a seeded source")
 		}
 	case "hash/maphash":
 		if slices.Contains([]string{"MakeSeed", "Hash"}, name) && !l.marked(n.Pos(), "order") {
-			l.breach(n.Pos(), "maphash."+name+" is seeded by chance: say why no output shows it with // order: <reason>")
+			l.violation(n.Pos(), "maphash."+name+" is randomly seeded: explain why the seed cannot affect the output with // order: <reason>")
 		}
 	case "maps":
 		if slices.Contains([]string{"All", "Keys", "Values", "DeleteFunc", "EqualFunc"}, name) && !l.sorted[n] && !l.marked(n.Pos(), "order") {
-			l.breach(n.Pos(), "maps."+name+" goes in the order of a map: write slices.Sorted(maps.Keys(m)), or say why the order reaches no output with // order: <reason>")
+			l.violation(n.Pos(), "maps."+name+" iterates in random order: write slices.Sorted(maps.Keys(m)), or explain why the order cannot affect the output with // order: <reason>")
 		}
 	}
 }
 
-// imported returns the import path of the package that n selects from, or "" if n does not select from a package.
+// imported returns the import path of pkg if n has the form pkg.Name, and "" otherwise.
 func (l *purity) imported(n *ast.SelectorExpr) string {
 	if id, ok := n.X.(*ast.Ident); ok {
 		if name, ok := l.info.Uses[id].(*types.PkgName); ok {

@@ -11,11 +11,11 @@ import (
 	"strings"
 )
 
-// check type-checks the production files of p, the bodies of functions only if asked to, and fills info in if there
-// is one.
+// check type-checks the non-test files of p and fills in info, which may be nil. Function bodies are checked only
+// if bodies is true.
 //
-// Types that come from other modules are unknown to it, and so are those that the exported declarations of the
-// standard library import from elsewhere in it. Errors are passed over: the compiler reports the real ones.
+// Types from other modules are not resolved, nor are most types that one standard library package imports from
+// another. Type errors are therefore expected and ignored; the compiler reports the real ones.
 func (m *module) check(p *pkg, info *types.Info, bodies bool) *types.Package {
 	cfg := types.Config{
 		Importer:                 importer(m.importPackage),
@@ -32,12 +32,13 @@ func (m *module) check(p *pkg, info *types.Info, bodies bool) *types.Package {
 	return checked
 }
 
-// importer makes a types.Importer of a function.
+// importer adapts a function to the types.Importer interface.
 type importer func(importPath string) (*types.Package, error)
 
 func (i importer) Import(importPath string) (*types.Package, error) { return i(importPath) }
 
-// importPackage imports what a package of the module imports.
+// importPackage returns the type information of an imported package, and caches it. Packages of other modules are
+// returned as empty placeholders.
 func (m *module) importPackage(importPath string) (*types.Package, error) {
 	if importPath == "unsafe" {
 		return types.Unsafe, nil
@@ -45,7 +46,8 @@ func (m *module) importPackage(importPath string) (*types.Package, error) {
 	if known := m.types[importPath]; known != nil {
 		return known, nil
 	}
-	m.types[importPath] = unknown(importPath) // for good, or until it is known: imports may be cyclic here
+	// Cache a placeholder first, so that an import cycle cannot cause infinite recursion.
+	m.types[importPath] = unknown(importPath)
 	if dir, ours := m.dirOf(importPath); ours && m.packages[dir] != nil {
 		m.types[importPath] = m.check(m.packages[dir], nil, false)
 	} else if standard(importPath) {
@@ -54,15 +56,16 @@ func (m *module) importPackage(importPath string) (*types.Package, error) {
 	return m.types[importPath], nil
 }
 
-// unknown returns a package of which nothing is known but a likely name.
+// unknown returns an empty placeholder package, named after the last segment of importPath.
 func unknown(importPath string) *types.Package {
 	p := types.NewPackage(importPath, path.Base(importPath))
 	p.MarkComplete()
 	return p
 }
 
-// importStandard type-checks the declarations of a package of the standard library, from its sources. Of its own
-// imports it follows only those that types of its results are made of: with all of them, this takes seconds.
+// importStandard type-checks the declarations of a standard library package from source. It follows only the
+// imports that are needed to resolve iterator and generic result types, because following all imports takes
+// seconds.
 func (m *module) importStandard(importPath string) *types.Package {
 	dir := filepath.Join(build.Default.GOROOT, "src", filepath.FromSlash(importPath))
 	entries, err := os.ReadDir(dir)

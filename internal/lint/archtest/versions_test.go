@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// TestLowestVersions: importers get at least the versions in go.mod, so a version that rises needs a reason. The reason
-// stands behind the version, and names it: a tool that raises versions leaves it as it is.
+// TestLowestVersions checks that each direct requirement in go.mod has a comment that justifies its version,
+// because raising a version forces an upgrade on every importer. The comment must repeat the version, so the test
+// fails when a tool upgrades a requirement and leaves the comment unchanged.
 func TestLowestVersions(t *testing.T) {
 	for _, dir := range []string{".", "gossip/metrics"} {
 		path := filepath.Join("..", "..", "..", dir, "go.mod")
@@ -29,11 +30,11 @@ func TestLowestVersions(t *testing.T) {
 			direct++
 			if !slices.Contains(strings.Fields(comment), fields[1]+":") {
 				t.Errorf("%s requires %s %s without a reason: go back to the lowest version that passes the tests, "+
-					"or write \"// %[3]s: REASON\" behind it", path, fields[0], fields[1])
+					"or write \"// %[3]s: REASON\" after it", path, fields[0], fields[1])
 			}
 		}
 		if !goVersion || direct == 0 {
-			t.Errorf("%s: go 1.25.0 is %t, and there are %d direct requirements, want true and some", path, goVersion, direct)
+			t.Errorf("%s: declares go 1.25.0: %t, direct requirements: %d; want true and at least 1", path, goVersion, direct)
 		}
 	}
 }
