@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// The tests in this file check that a node never drops an entry because other nodes lack it.
+// The tests in this file check that a node never drops an entry just because other nodes do not have it.
 
 // The nodes stop one by one and start again in the same order, so the node that missed the write runs alone
 // for more than a day.
@@ -73,7 +73,7 @@ func TestOnlyPersistentNodeReturns(t *testing.T) {
 	})
 }
 
-// The version of the write predates the partition, so its stamp does not show that the write is new.
+// The version of the write predates the partition, so peers cannot tell from its timestamp that the write is new.
 func TestVersionedWriteOnIsolatedNode(t *testing.T) {
 	run(t, 3, func(c *cluster) {
 		version := time.Now().Add(-hour)

@@ -9,10 +9,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// The tests in this file check that resource use is bounded, and that a node reports when a bound may have
-// revived a deleted key.
+// The tests in this file check that resource use is bounded, and that a node reports when one of the bounds may
+// have let a deleted key reappear.
 
-const mayComeBack = "deleted infos may come back"
+const mayReappear = "deleted entries may reappear"
 
 func TestRetentionExceededByAbsentNode(t *testing.T) {
 	for _, tc := range []struct {
@@ -52,9 +52,9 @@ func TestRetentionExceededByPartition(t *testing.T) {
 }
 
 func (c *cluster) wantRetentionExceeded(i int, want bool) {
-	count, lines := c.App(i).Stats().RetentionExceeded, c.logs[i].count(mayComeBack)
+	count, lines := c.App(i).Stats().RetentionExceeded, c.logs[i].count(mayReappear)
 	if (count > 0) != want || (lines > 0) != want {
-		c.Errorf("n%d has RetentionExceeded = %d and %d log lines %q, want reported = %v", i, count, lines, mayComeBack, want)
+		c.Errorf("n%d has RetentionExceeded = %d and %d log lines %q, want reported = %v", i, count, lines, mayReappear, want)
 	}
 }
 
@@ -141,12 +141,12 @@ func TestShortLivedKeysAreBounded(t *testing.T) {
 	}, withLimits(gossip.Limits{Infos: limit}))
 }
 
-// Every hour, one of two nodes restarts, creates a key and deletes the oldest one. The first retention period
-// fills the nodes with tombstones, and nothing may grow after it.
+// Every hour, one of two nodes restarts, creates a key and deletes the oldest key. Tombstones accumulate during the
+// first retention period. After that, memory, disk use and join traffic must stay flat.
 func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 	const (
 		tombstoneHours = 4
-		period         = 30 * tombstoneHours // hours of retention
+		period         = 30 * tombstoneHours // retention period in hours
 		live           = 20
 	)
 	type usage struct{ records, disk, join int }
@@ -174,7 +174,7 @@ func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 			p.disk = max(p.disk, c.disks[i].bytes())
 		}
 		for p, bytes := range joins {
-			// An occasional join transfers the state twice, so the 95th percentile stands in for the peak.
+			// An occasional join transfers the state twice, so use the 95th percentile instead of the maximum.
 			slices.Sort(bytes)
 			peaks[p].join = bytes[len(bytes)*95/100]
 		}

@@ -17,13 +17,14 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// Time is scaled so that a month takes few simulation steps. A day is Timers.TombstoneTTL, as it is by default.
+// Time is scaled down so that a month takes few simulation steps. Timers.TombstoneTTL is set to one scaled day,
+// matching its default of one real day.
 const (
 	hour = time.Minute
 	day  = 24 * hour
 )
 
-// absent is the value that cluster.want expects of a key without a live entry.
+// absent is the value that cluster.get returns for a key without a live entry.
 const absent = ""
 
 // A cluster is a set of simulated nodes that persist the keys under "config:".
@@ -31,8 +32,8 @@ type cluster struct {
 	*gossiptest.Cluster[*gossip.Gossip]
 	*gossiptest.Sim
 
-	logs  []*logRecorder // by node, across restarts
-	disks []*disk        // by node, across restarts
+	logs  []*logRecorder // log of each node, kept across restarts
+	disks []*disk        // disk usage of each node, kept across restarts
 }
 
 // An option changes the configuration of node i at each of its starts.
@@ -46,7 +47,7 @@ func withLimits(limits gossip.Limits) option {
 func run(t *testing.T, n int, scenario func(c *cluster), options ...option) {
 	t.Helper()
 	t.Setenv("GOSSIPTEST_SAVE", "0")
-	t.Setenv("GOSSIPTEST_SHRINK", "0") // a scenario makes no sense without its faults
+	t.Setenv("GOSSIPTEST_SHRINK", "0") // do not shrink a failure, because a scenario depends on all of its faults
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		s.SkipCheck()
 		c := &cluster{Sim: s}
@@ -83,7 +84,8 @@ func (c *cluster) must(err error) {
 	}
 }
 
-// store checks the result of a write on node i, and waits until the node has persisted the write.
+// store fails the test if err, the result of a write on node i, is not nil. It then waits until the node has
+// persisted the write.
 func (c *cluster) store(i int, err error) {
 	c.must(err)
 	c.must(c.App(i).WaitStored(c.Context()))
@@ -205,7 +207,7 @@ func (d *disk) bytes() (n int) {
 	return n
 }
 
-// meteredStore reports the writes to a store to a disk.
+// meteredStore wraps a Store and records the size of each stored value in a disk.
 type meteredStore struct {
 	storage.Store
 	disk *disk

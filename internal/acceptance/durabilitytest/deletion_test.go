@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// The tests in this file check that a deletion holds for the retention period.
+// The tests in this file check that a deleted key stays deleted for as long as its tombstone is retained.
 
 func TestDeletionHoldsAgainstAbsentNode(t *testing.T) {
 	run(t, 2, func(c *cluster) {
@@ -27,7 +27,7 @@ func TestDeletionHoldsAgainstAbsentNode(t *testing.T) {
 	})
 }
 
-// Each side has two nodes and deletes a key of its own.
+// Each side of the partition has two nodes and deletes a different key.
 func TestDeletionsHoldAcrossPartition(t *testing.T) {
 	run(t, 4, func(c *cluster) {
 		for _, key := range []string{"config:left", "config:right", "config:live"} {
@@ -111,7 +111,7 @@ func TestConvergenceAfterEarlyEviction(t *testing.T) {
 	}, withLimits(gossip.Limits{Infos: 64}))
 }
 
-// More keys expire than the node has room to remember.
+// More keys expire than the node can track. Evicting their records must not evict the tombstone.
 func TestExpiredKeysDoNotReviveDeletion(t *testing.T) {
 	run(t, 3, func(c *cluster) {
 		c.put(2, "config:flag", "on")

@@ -122,7 +122,8 @@ func TestFullPeerIsNoReplica(t *testing.T) {
 	})
 }
 
-// One writer uses up the room on all nodes. A write on another node must fail rather than vanish.
+// One writer fills all nodes to capacity. A write on another node must then fail with an error instead of being
+// lost silently.
 func TestPutReportsRefusal(t *testing.T) {
 	run(t, 3, func(c *cluster) {
 		c.put(1, "config:old", "v")

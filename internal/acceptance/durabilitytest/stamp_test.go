@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// The tests in this file check that the stamp of a write never changes.
+// The tests in this file check that the timestamp of a write never changes.
 
 func must(t *testing.T, err error) {
 	t.Helper()

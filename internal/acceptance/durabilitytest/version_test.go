@@ -98,7 +98,7 @@ func TestImportLosesToNewerWriteAcrossPartition(t *testing.T) {
 	})
 }
 
-// The tombstone has a stamp in the future, because it replaced a value from a node with a wrong clock.
+// The tombstone has a timestamp in the future, because it replaced a value from a node with a wrong clock.
 func TestWriteOverFutureTombstoneSurvivesRestart(t *testing.T) {
 	run(t, 2, func(c *cluster) {
 		c.putAt(0, "config:k", "wrong", time.Now().AddDate(1, 0, 0))
@@ -113,7 +113,7 @@ func TestWriteOverFutureTombstoneSurvivesRestart(t *testing.T) {
 	})
 }
 
-// Two defaults have the same version, so their writers break the tie.
+// Two nodes write a default value with the same version, so the identity of the writers breaks the tie.
 func TestTieBetweenDefaultsSurvivesRestart(t *testing.T) {
 	run(t, 2, func(c *cluster) {
 		c.partition(hour, 1)
@@ -140,8 +140,8 @@ func TestTieBetweenDefaultsSurvivesRestart(t *testing.T) {
 	})
 }
 
-// The importing node still holds the very version that it imports, so it has nothing new to send. The import
-// must nevertheless override the deletion that the node has missed, also for a value with a short lifetime.
+// The importing node already holds the version that it imports, so it has no new value to send. The import must
+// still override the deletion that the node missed, even if the value has a TTL.
 func TestImportOfHeldVersionWinsOverOldDeletion(t *testing.T) {
 	for _, ttl := range []time.Duration{0, 5 * day} {
 		run(t, 3, func(c *cluster) {

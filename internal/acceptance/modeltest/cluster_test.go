@@ -16,11 +16,12 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// app runs a node. It outlives the node, which may end by itself after its disk was copied.
+// An app wraps a node and keeps running after the node stops. A node may stop on its own with a duplicate ID after
+// its disk has been copied, and the simulator must not treat that as the application exiting.
 type app struct {
 	*gossip.Gossip
 	store *store
-	err   error // of Gossip.Run; valid once ended is closed
+	err   error // result of Gossip.Run; valid once ended is closed
 	ended chan struct{}
 }
 
@@ -34,12 +35,16 @@ func (a *app) Run(ctx context.Context) error {
 // node is the model's state of one host.
 type node struct {
 	disk *disk
-	held writeSet // writes that the running node is known to hold, unless superseded; nil: the node is down
-	fuse int      // store.fuse of the next run
-	last string   // the view that was last logged
+	// held is the set of writes that the running node is known to have, unless they were superseded. It is nil
+	// while the node is down.
+	held writeSet
+	// failAt is the value of store.failAt for the node's next incarnation.
+	failAt int
+	// last is the most recently logged view, used to log only changes.
+	last string
 }
 
-// cluster executes a plan, and tells the oracle what happens. Only the goroutine of the test uses it.
+// A cluster executes a plan and reports each operation to the oracle. It is used only by the test goroutine.
 type cluster struct {
 	oracle
 	plan    plan
@@ -50,10 +55,10 @@ type cluster struct {
 	cuts    []fault.Fault
 	began   time.Time
 	log     []string
-	err     error // the first broken promise
+	err     error // the first violated guarantee
 
-	// restamped reports that the stamp of an own write was not final. The plan continues with the new stamp,
-	// so that this error does not hide a loss.
+	// restamped is set if the timestamp of a write changed on the node that wrote it. The plan continues with the
+	// new timestamp, so that this error does not hide a later data loss.
 	restamped error
 }
 
@@ -89,7 +94,7 @@ func (c *cluster) newApp(h *gossiptest.Host) *app {
 	for i := range c.nodes {
 		seeds = append(seeds, transport.MakeAddr("sim", fmt.Sprint("n", i)))
 	}
-	a := &app{store: &store{host: h.Store(), disk: n.disk, fuse: n.fuse}, ended: make(chan struct{})}
+	a := &app{store: &store{host: h.Store(), disk: n.disk, failAt: n.failAt}, ended: make(chan struct{})}
 	cfg := h.Config()
 	cfg.Store, cfg.KeepInfos = a.store, n.disk.keep
 	cfg.Resolvers = []resolver.Resolver{resolver.Static(seeds...)}
@@ -120,7 +125,8 @@ func (c *cluster) fail(i int, err error) {
 
 func (c *cluster) up(i int) bool { return c.nodes[i].held != nil }
 
-// next returns the first node from i on, cyclically, that is up or down as requested, or -1.
+// next returns the first node at or after i, wrapping around, whose running state equals up. It returns -1 if there
+// is none.
 func (c *cluster) next(i int, up bool) int {
 	for k := range c.nodes {
 		if j := (i + k) % len(c.nodes); c.up(j) == up {
@@ -130,7 +136,7 @@ func (c *cluster) next(i int, up bool) int {
 	return -1
 }
 
-// call calls a method of a node that waits, with a timeout, and reports whether it has succeeded.
+// call calls a blocking method of node i with a timeout, and reports whether it succeeded.
 func (c *cluster) call(i int, method func(*gossip.Gossip, context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(c.sim.Context(), settling)
 	defer cancel()
@@ -146,7 +152,7 @@ func (c *cluster) view(i int) view {
 	for _, prefix := range keepSets[0] {
 		for key, info := range c.hosts.App(i).Infos(prefix) {
 			if !slices.Contains(keys, key) {
-				c.fail(i, fmt.Errorf("invented: nobody has written %s", key))
+				c.fail(i, fmt.Errorf("invented: %s was never written", key))
 			}
 			v[key] = entry{string(info.Value), info.Stamp}
 		}
@@ -154,17 +160,17 @@ func (c *cluster) view(i int) view {
 	return v
 }
 
-// observe checks what a running node shows, and returns it. If the node has ended because another has its
-// ID, observe restarts it, as a supervisor would.
+// observe checks the entries of running node i against the oracle and returns them. If the node has stopped because
+// of a duplicate ID, observe restarts it, as a supervisor would.
 func (c *cluster) observe(i int) view {
 	n, a := c.nodes[i], c.hosts.App(i)
 	select {
 	case <-a.ended:
 		if !errors.Is(a.err, gossip.ErrDuplicateNodeID) || !c.plan.keepID {
-			c.fail(i, fmt.Errorf("ended: %w", a.err))
+			c.fail(i, fmt.Errorf("stopped: %w", a.err))
 			return nil
 		}
-		c.logf("n%d has ended with a duplicate ID", i)
+		c.logf("n%d stopped with a duplicate ID", i)
 		c.crash(i)
 		c.start(i)
 	default:
@@ -182,7 +188,7 @@ func (c *cluster) observe(i int) view {
 	return v
 }
 
-// run lets time pass, and observes all running nodes at growing intervals.
+// run advances virtual time by d, and checks all running nodes at exponentially growing intervals.
 func (c *cluster) run(d time.Duration) {
 	for slice := ping; d >= 0 && c.err == nil; slice = min(2*slice, day) {
 		c.sim.RunFor(min(slice, d))
@@ -195,7 +201,7 @@ func (c *cluster) run(d time.Duration) {
 	}
 }
 
-// persist notes that everything that a node holds under its kept keys is on its disk.
+// persist records that every write that n holds under a KeepInfos prefix is now on its disk.
 func (n *node) persist() {
 	for w := range n.held {
 		if n.disk.keeps(w.key) {
@@ -232,7 +238,8 @@ func (c *cluster) stop(i int) {
 	n.held = nil
 }
 
-// start starts a node that is down, and checks what it shows before a frame can have reached it.
+// start starts node i if it is down, and checks the entries that it restores from disk before any peer can send it
+// data.
 func (c *cluster) start(i int) {
 	if c.up(i) || c.err != nil {
 		return
@@ -282,7 +289,7 @@ func (c *cluster) do(s step) {
 		n.disk = newDisk(n.disk.keep)
 	case doDamage:
 		c.crash(i)
-		c.logf("n%d has %q damaged, in way %d", i, n.disk.damage(s.pick), s.pick%3)
+		c.logf("n%d has %q damaged (mode %d)", i, n.disk.damage(s.pick), s.pick%3)
 		c.forgetExtinction()
 	case doBackup:
 		c.logf("n%d has its disk copied", i)
@@ -294,12 +301,12 @@ func (c *cluster) do(s step) {
 		if j := s.pick % len(c.nodes); j != i && len(c.nodes) > 2 {
 			cut.Nodes = []int{min(i, j), max(i, j)}
 		}
-		c.logf("nodes %v are cut off for %s", cut.Nodes, days(cut.For))
+		c.logf("nodes %v are isolated for %s", cut.Nodes, days(cut.For))
 		c.cuts = append(c.cuts, cut)
 		c.sim.Faults(cut)
 	case doJump:
 		by := []time.Duration{5 * time.Second, ping, day / 2, 3 * day, 40 * day}[s.pick/2%5]
-		c.skew += 2 * by // a node that has corrected its stamps is wrong again when the clock jumps back
+		c.skew += 2 * by // doubled, because a node that has corrected for the jump is off again when the clock jumps back
 		by *= time.Duration(s.pick%2*2 - 1)
 		c.logf("n%d has its clock off by %s for %s", i, days(by), days(s.span))
 		c.sim.Faults(fault.Fault{Kind: fault.Clock, At: c.sim.Now(), For: s.span, Nodes: []int{i}, Amount: by.Seconds()})
@@ -310,21 +317,22 @@ func (c *cluster) do(s step) {
 	}
 }
 
-// tear crashes a node in the middle of its writes to the Store, while it starts or while it stops.
+// tear crashes a node partway through its writes to the Store. A running node crashes during shutdown, and a
+// stopped node during startup.
 func (c *cluster) tear(s step) {
 	i, n := s.node, c.nodes[s.node]
 	if c.up(i) {
 		c.logf("n%d stops, and crashes at write %d to its Store", i, 1+s.pick%3)
-		c.hosts.App(i).store.fuse = 1 + s.pick%3
+		c.hosts.App(i).store.failAt = 1 + s.pick%3
 		c.fail(i, c.hosts.Stop(i))
 	} else {
-		n.fuse = 1 + s.pick%8
-		c.logf("n%d starts, and crashes at write %d to its Store", i, n.fuse)
+		n.failAt = 1 + s.pick%8
+		c.logf("n%d starts, and crashes at write %d to its Store", i, n.failAt)
 		c.hosts.Start(i)
 		c.sim.RunFor(3 * time.Second)
 		c.hosts.Crash(i)
 	}
-	n.held, n.fuse, n.disk.shown = nil, 0, nil
+	n.held, n.failAt, n.disk.shown = nil, 0, nil
 }
 
 // restore replaces a node's disk with a backup of it or, under KeepNodeID, with a copy of any disk.
@@ -343,14 +351,16 @@ func (c *cluster) restore(s step) {
 	c.forgetExtinction()
 }
 
-// forgetExtinction notes that a disk may have superseded values again.
+// forgetExtinction clears the extinct flag of all writes, because a restored or damaged disk may bring back
+// superseded values.
 func (c *cluster) forgetExtinction() {
 	for _, w := range c.writes {
 		w.extinct = false
 	}
 }
 
-// newWrite returns the write of a step, or nil if the step is a no-op. Only versioned writes have a stamp.
+// newWrite returns the write that step s performs, or nil if the step is a no-op. It sets the timestamp only for
+// versioned writes.
 func (c *cluster) newWrite(s step) *write {
 	w := &write{key: s.key, at: time.Now(), versioned: s.action != doPut && s.action != doDelete}
 	if s.action == doPut || s.action == doPutAt {
@@ -370,7 +380,7 @@ func (c *cluster) newWrite(s step) *write {
 	case s.action == doImport:
 		return nil
 	case choice < 4:
-		w.lo = time.Unix(1, 0) // a default
+		w.lo = time.Unix(1, 0) // a very old version, as used for default values
 	case choice < 6:
 		w.lo = w.at.Add(-s.span)
 	case choice < 7:
@@ -453,7 +463,7 @@ func (c *cluster) groups() [][]int {
 
 // settle waits until connected nodes must have converged, and checks that they have.
 func (c *cluster) settle() {
-	// A partition that ends meanwhile, or a node that restarts, begins the wait again.
+	// The wait starts over if a partition ends or a node restarts in the meantime.
 	state := func() string {
 		runs := 0
 		for i := range c.nodes {
@@ -463,7 +473,7 @@ func (c *cluster) settle() {
 	}
 	for was, tries := "", 0; was != state(); tries++ {
 		if tries > len(c.nodes)+len(c.cuts) {
-			c.fail(0, errors.New("ended: nodes keep ending with a duplicate ID"))
+			c.fail(0, errors.New("stopped: nodes keep stopping with a duplicate ID"))
 			return
 		}
 		was = state()
@@ -476,7 +486,8 @@ func (c *cluster) settle() {
 	}
 }
 
-// converged checks that the nodes of a group agree. What one of them holds is then held by all.
+// converged checks that the nodes of a group have the same entries, and records that each of them now holds the
+// writes that any of them held.
 func (c *cluster) converged(group []int) {
 	v, all := c.view(group[0]), writeSet{}
 	for _, i := range group {
@@ -487,7 +498,7 @@ func (c *cluster) converged(group []int) {
 			}
 		}
 		for w := range c.nodes[i].held {
-			// Nothing promises that an old deletion reaches nodes that have no value to delete.
+			// An old deletion is not guaranteed to reach nodes that have no value to delete.
 			if w.deletes() && time.Since(w.at) < day-c.slack() || !w.deletes() && w.value == v[w.key].value {
 				all[w] = true
 			}
@@ -501,7 +512,8 @@ func (c *cluster) converged(group []int) {
 	if len(group) < len(c.nodes) {
 		return
 	}
-	// No disk in use has another value, so none can excuse a loss from now on.
+	// All nodes and their disks now agree, so every other value is extinct. The oracle no longer accepts an extinct
+	// value as the explanation for a missing entry.
 	for _, w := range c.writes {
 		if !w.deletes() && w.value != v[w.key].value {
 			w.extinct = true

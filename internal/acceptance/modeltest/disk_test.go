@@ -13,13 +13,13 @@ import (
 
 // disk is the persistent state of a node: what the node has stored, and what the oracle expects of it.
 type disk struct {
-	keep   []string          // KeepInfos, which is copied with the disk
+	keep   []string          // the node's KeepInfos, which is copied along with the disk
 	mu     sync.Mutex        // guards values
-	values map[string][]byte // nil values are unreadable
+	values map[string][]byte // stored values by key; Get reports a nil value as damaged
 	held   writeSet          // writes that are known to be stored, unless superseded
 
-	// shown is what the node showed at the beginning and at the end of its last stop, during which writes of
-	// peers can arrive. It is nil unless that stop was clean.
+	// shown holds the node's entries before and after its last shutdown. They can differ, because writes from peers
+	// may arrive during the shutdown. It is nil unless the shutdown was clean.
 	shown []view
 }
 
@@ -54,18 +54,18 @@ func (d *disk) damage(pick int) string {
 		delete(d.values, key)
 	}
 	d.shown = nil
-	if strings.HasPrefix(key, "gossip.infos") { // the other keys hold no infos: see docs/guide/lifecycle.md
+	if strings.HasPrefix(key, "gossip.infos") { // the other keys hold no entries; see docs/guide/lifecycle.md
 		clear(d.held)
 	}
 	return key
 }
 
-// store gives one run of a node access to a disk. Each write also goes to the store of the simulated host,
+// A store gives one incarnation of a node access to a disk. Each write also calls the store of the simulated host,
 // which orders concurrent writes and fails them after a crash.
 type store struct {
-	host storage.Store
-	disk *disk
-	fuse int // if positive, the number of the write from which on all writes fail
+	host   storage.Store
+	disk   *disk
+	failAt int // if positive, the failAt-th write from now and all later writes fail
 }
 
 var errTorn = errors.New("the machine is going down")
@@ -76,10 +76,10 @@ func (s *store) write(ctx context.Context, key string, apply func()) error {
 	}
 	s.disk.mu.Lock()
 	defer s.disk.mu.Unlock()
-	if s.fuse == 1 {
+	if s.failAt == 1 {
 		return errTorn
 	}
-	s.fuse = max(s.fuse-1, 0)
+	s.failAt = max(s.failAt-1, 0)
 	apply()
 	return nil
 }

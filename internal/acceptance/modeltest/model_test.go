@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// try runs a plan, and returns its log and the first promise that it breaks.
+// try runs a plan and returns its log and the first violation of a guarantee, if any.
 func try(t *testing.T, p plan) (log []string, err error) {
 	t.Setenv("GOSSIPTEST_SEED", fmt.Sprint(p.seed))
 	report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
@@ -25,19 +25,19 @@ func try(t *testing.T, p plan) (log []string, err error) {
 	return log, err
 }
 
-// promise returns the first word of an error of try, which names the broken promise.
-func promise(err error) string {
+// guarantee returns the name of the violated guarantee, which is the first word of an error returned by try.
+func guarantee(err error) string {
 	word, _, _ := strings.Cut(fmt.Sprint(err), ":")
 	return word
 }
 
-// explain reduces a plan that fails with err, and describes the result.
+// explain shrinks a plan that fails with err to a minimal list of steps, and returns the log of the shrunk plan.
 func explain(t *testing.T, p plan, err error) string {
 	p.steps = fault.Minimize(p.steps, func(steps []step) bool {
 		smaller := p
 		smaller.steps = steps
 		_, got := try(t, smaller)
-		return promise(got) == promise(err)
+		return guarantee(got) == guarantee(err)
 	})
 	log, err := try(t, p)
 	return fmt.Sprintf("reduced to %d steps (1d is TombstoneTTL):\n%s\n%v", len(p.steps), strings.Join(log, "\n"), err)
@@ -50,7 +50,7 @@ func TestModel(t *testing.T) {
 			t.Fatalf("GRAPEVINE_MODEL is %q, want a count and a first seed, such as 2000,1", text)
 		}
 	}
-	// The oracle has to know every fault, so gossiptest must not remove any.
+	// The oracle must know exactly which faults occur, so gossiptest must not remove any while shrinking.
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")
 	broken := map[string]int{}
@@ -61,9 +61,9 @@ func TestModel(t *testing.T) {
 			continue
 		}
 		t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, err)
-		if broken[promise(err)]++; broken[promise(err)] == 1 {
+		if broken[guarantee(err)]++; broken[guarantee(err)] == 1 {
 			t.Log(explain(t, p, err))
 		}
 	}
-	t.Logf("%d plans from seed %d; failures by promise: %v", count, first, broken)
+	t.Logf("%d plans from seed %d; failures by guarantee: %v", count, first, broken)
 }

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// tolerance covers latencies, and stamps that run slightly ahead of the clock.
+// tolerance allows for network latency and for timestamps that run slightly ahead of the clock.
 const tolerance = 2 * time.Second
 
-// write is a call that wrote or deleted a key.
+// A write records one call that wrote or deleted a key.
 type write struct {
 	n         int // position in oracle.writes
 	key       string
-	value     string // unique, except that an import repeats an earlier write; "" for a deletion
+	value     string // empty for a deletion; otherwise unique, unless an import repeats an earlier write
 	versioned bool
-	at        time.Time // true time of the call
+	at        time.Time // time of the call, unaffected by clock faults
 	ttl       time.Duration
 
-	// The stamp is between lo and hi. They differ only for DeleteInfo, whose stamp no reader can see.
+	// lo and hi bound the timestamp of the write. They differ only for DeleteInfo, whose timestamp cannot be read.
 	lo, hi time.Time
-	saw    string // the value that the writer showed before the call
+	saw    string // the value of the key on the writing node just before the call
 
-	extinct bool // no node and no disk in use has the value any more
+	extinct bool // whether the value is gone from every node and from every disk in use
 }
 
 func (w *write) deletes() bool { return w.value == "" }
@@ -34,23 +34,23 @@ func (w *write) String() string {
 	return fmt.Sprintf("write #%d of %s=%s", w.n, w.key, w.value)
 }
 
-// writeSet is the writes that a node or disk is known to hold, unless something has superseded them.
+// A writeSet is the set of writes that a node or disk is known to hold, unless they have been superseded.
 type writeSet map[*write]bool
 
-// entry is what a node shows under a key. The zero entry means that the key is absent.
+// An entry is the value and timestamp that a node returns for a key. The zero entry means that the key is absent.
 type entry struct {
 	value string
 	stamp time.Time
 }
 
-// view is what a node shows.
+// A view is a snapshot of the entries of one node, by key.
 type view map[string]entry
 
-// oracle knows all writes so far, and decides what a node may show. Where the promises leave the outcome
-// open, methods named may... return true and methods named must... return false.
+// An oracle records all writes and decides which entries a node is allowed to return. Where the guarantees permit
+// either outcome, its may... methods return true and its must... methods return false.
 type oracle struct {
 	writes []*write
-	skew   time.Duration // bound on the error of any clock so far
+	skew   time.Duration // upper bound on the error of any node's clock so far
 }
 
 func (o *oracle) slack() time.Duration { return o.skew + tolerance }
@@ -60,8 +60,8 @@ func (o *oracle) exists(key string, f func(*write) bool) bool {
 	return slices.ContainsFunc(o.writes, func(w *write) bool { return w.key == key && f(w) })
 }
 
-// record adds a write. For DeleteInfo it derives the bounds of the stamp, which is the time of the writer's
-// clock, or just after a stamp that the writer knew.
+// record adds w to the history. For DeleteInfo it also derives bounds for the timestamp, which is either the time
+// on the writer's clock or just after a timestamp that the writer had seen.
 func (o *oracle) record(w *write, before entry) {
 	w.n, w.saw = len(o.writes), before.value
 	if w.deletes() && !w.versioned {
@@ -78,7 +78,7 @@ func (o *oracle) record(w *write, before entry) {
 	o.writes = append(o.writes, w)
 }
 
-// first returns the first write of a value, or nil if nobody has written it.
+// first returns the first write of value to key, or nil if there is none.
 func (o *oracle) first(key, value string) *write {
 	for _, w := range o.writes {
 		if w.key == key && w.value == value && !w.deletes() {
@@ -88,7 +88,7 @@ func (o *oracle) first(key, value string) *write {
 	return nil
 }
 
-// expiry returns the end of the lifetime of a write with a TTL, if all clocks are right.
+// expiry returns the time at which a write with a TTL expires, assuming that all clocks are correct.
 func (w *write) expiry() time.Time {
 	if w.versioned {
 		return w.lo.Add(w.ttl)
@@ -97,17 +97,18 @@ func (w *write) expiry() time.Time {
 }
 
 func (o *oracle) mayHaveExpired(w *write) bool {
-	// The lifetime of a version from the future begins at the call.
+	// If the version is in the future, the TTL counts from the time of the call.
 	return w.ttl > 0 && (!time.Now().Before(w.expiry().Add(-o.slack())) || time.Since(w.at) >= w.ttl-o.slack())
 }
 
-// mustHaveExpired is false once a clock was wrong, because lifetimes may pause while such a node is down.
+// mustHaveExpired reports whether w has certainly expired. It returns false after any clock fault, because TTLs may
+// pause while a node with a wrong clock is down.
 func (o *oracle) mustHaveExpired(w *write) bool {
 	return w.ttl > 0 && o.skew == 0 && time.Now().After(w.expiry().Add(tolerance))
 }
 
-// mayOverride and mustOverride report whether w is a versioned write that was made more than TombstoneTTL
-// after deletion d, and so takes effect whatever its version.
+// mayOverride and mustOverride report whether w is a versioned write made more than TombstoneTTL after deletion d.
+// Such a write overrides the deletion regardless of its version.
 func (o *oracle) mayOverride(w, d *write) bool {
 	return w.versioned && !w.deletes() && w.at.Sub(d.at) >= day-o.slack()
 }
@@ -116,7 +117,8 @@ func (o *oracle) mustOverride(w, d *write) bool {
 	return w.versioned && w.at.Sub(d.at) > day+o.slack()
 }
 
-// mayRemove reports whether x can make a key absent that had the value of w.
+// mayRemove reports whether x can remove the value of w, either by deleting it or by replacing it and then
+// expiring.
 func (o *oracle) mayRemove(x, w *write) bool {
 	if x.hi.Before(w.lo) {
 		return false
@@ -127,8 +129,8 @@ func (o *oracle) mayRemove(x, w *write) bool {
 	return o.mayHaveExpired(x)
 }
 
-// mayBeGone reports whether a node that held w may show nothing, or an older value. That requires a deletion
-// or an expiry: of w itself, or of a newer value that can have replaced it.
+// mayBeGone reports whether a node that held w is allowed to return no value, or an older one. This requires the
+// deletion or expiry of w itself, or of a newer value that may have replaced w.
 func (o *oracle) mayBeGone(w *write) bool {
 	return o.exists(w.key, func(u *write) bool {
 		replaces := !u.deletes() && !u.extinct && u.value != w.value && !u.lo.Before(w.lo)
@@ -136,9 +138,10 @@ func (o *oracle) mayBeGone(w *write) bool {
 	})
 }
 
-// mustSuppress reports whether deletion d forbids a node that holds it to show the value of w.
+// mustSuppress reports whether a node that holds deletion d must not return the value of w.
 func (o *oracle) mustSuppress(d, w *write) bool {
-	// Readers see only the time in a stamp, so equal times leave the order open, with these exceptions.
+	// The API exposes only the time part of a timestamp, so the order of writes with equal times is unknown, except
+	// in the following cases.
 	tie := d.saw == w.value && !d.versioned || d.versioned && (w.versioned || w.n < d.n)
 	if w.lo.After(d.lo) || w.lo.Equal(d.lo) && !tie {
 		return false
@@ -150,15 +153,16 @@ func (o *oracle) mustSuppress(d, w *write) bool {
 	})
 }
 
-// mayHaveLapsed reports whether deletion d may have ceased to apply to the value of w.
+// mayHaveLapsed reports whether deletion d may no longer apply to the value of w.
 func (o *oracle) mayHaveLapsed(d, w *write) bool {
-	// A write that overrides the deletion still loses to every newer value, even to a deleted one.
+	// Once a versioned write overrides the deletion, any newer value wins over that write, even a value that was
+	// deleted.
 	return time.Since(d.at) >= retention-tolerance ||
 		o.exists(d.key, func(v *write) bool { return o.mayOverride(v, d) && !v.lo.After(w.lo) })
 }
 
-// check returns an error if a node that holds the given writes must not show v. Otherwise it adds the writes
-// that v shows to held.
+// check returns an error if v is not a valid view for a node that holds the writes in held. It also adds the writes
+// that are visible in v to held.
 func (o *oracle) check(v view, held writeSet) error {
 	for _, key := range keys {
 		e, ok := v[key]
@@ -167,7 +171,7 @@ func (o *oracle) check(v view, held writeSet) error {
 		}
 		switch w := o.first(key, e.value); {
 		case w == nil:
-			return fmt.Errorf("invented: nobody has written %s=%s", key, e.value)
+			return fmt.Errorf("invented: %s=%s was never written", key, e.value)
 		case !e.stamp.Equal(w.lo):
 			return fmt.Errorf("stamp: %v has a stamp that is off by %v", w, e.stamp.Sub(w.lo))
 		case !o.exists(key, func(x *write) bool { return x.value == e.value && !o.mustHaveExpired(x) }):

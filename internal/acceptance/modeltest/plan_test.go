@@ -19,7 +19,7 @@ var (
 	keepSets = [][]string{{"a:", "b:"}, {"a:", "b:"}, {"a:", "b:"}, {"a:"}, {"b:"}, nil}
 )
 
-// action is what a step does.
+// An action is the kind of operation that a step performs.
 type action int
 
 const (
@@ -28,7 +28,7 @@ const (
 	doPutAt                   // AddInfoAt with a new value
 	doImport                  // AddInfoAt with the value and stamp of an earlier write, as from a backup
 	doDeleteAt                // DeleteInfoAt
-	doCrash                   // the node stays down
+	doCrash                   // the node crashes and stays down
 	doTear                    // the node crashes after a few more calls of its Store, and stays down
 	doStop                    // clean stop; the node stays down
 	doStart                   // starts a node that is down
@@ -38,10 +38,10 @@ const (
 	doDamage                  // the node crashes and one value on its disk is damaged
 	doBackup                  // copies the node's disk
 	doRestore                 // the node crashes and gets the latest copy of a disk
-	doPartition               // cuts some nodes off for a while
+	doPartition               // isolates some nodes for a while
 	doJump                    // the node's clock is wrong for a while
 	doWait                    // hours or weeks pass
-	doLongWait                // doWait for almost 30 days; only in motifs
+	doLongWait                // like doWait, but for almost 30 days; used only in motifs
 	doSettle                  // checks that connected nodes converge
 )
 
@@ -52,11 +52,11 @@ var weights = [...]int{
 	doWait: 9, doSettle: 5,
 }
 
-// motifs are sequences of actions on one key that independent choices would rarely produce. Those marked
-// other happen on another node than the rest. Each step of a motif is omitted now and then.
+// motifs are sequences of actions on one key that independent random choices would rarely produce. Actions marked
+// with the flag other run on a second node. Each action of a motif is occasionally skipped.
 var motifs = [][]action{
-	{doStop, doPut | other, doBlackout, doStart, doWait, doStart, doStart}, // the node without the write runs alone
-	{doPut, doCrash, doWipe | other, doStart | other, doWait, doStart},     // the only copy is absent
+	{doStop, doPut | other, doBlackout, doStart, doWait, doStart, doStart}, // the node that missed the write runs alone
+	{doPut, doCrash, doWipe | other, doStart | other, doWait, doStart},     // the node with the only copy is down
 	{doPartition, doPutAt, doCrash, doWait, doStart},                       // a write on the isolated side
 	{doPut, doSettle, doStop, doDelete | other, doWait, doRestart | other, doWait, doStart},
 	{doPut, doSettle, doPartition, doDelete, doWait, doRestart, doWait},
@@ -68,7 +68,7 @@ var motifs = [][]action{
 	{doPut, doSettle, doStop, doDelete | other, doPutAt | other, doWait, doStart},
 }
 
-// other marks an action in motifs.
+// other is a flag for actions in motifs. It runs the action on a second node.
 const other action = 1 << 8
 
 // step is one step of a plan. Every step is valid in every state, if only as a no-op, so that a failing plan
@@ -77,24 +77,24 @@ type step struct {
 	action action
 	node   int
 	key    string
-	ttl    time.Duration // of a write
-	stored bool          // a write is followed by WaitStored
-	span   time.Duration // of a wait, a partition or a wrong clock
+	ttl    time.Duration // TTL, if the step is a write
+	stored bool          // whether a write is followed by WaitStored
+	span   time.Duration // duration of a wait, a partition or a clock fault
 	pick   int           // random number for the remaining choices
 	pause  time.Duration // time until the next step
 }
 
-// plan is a cluster and what happens to it.
+// A plan is a cluster configuration and the steps to run on it.
 type plan struct {
 	seed   uint64
 	keeps  [][]string // KeepInfos of each node
-	keepID bool       // nodes use KeepNodeID, so that a disk can be copied to another node
+	keepID bool       // whether nodes use KeepNodeID, which allows copying a disk to another node
 	steps  []step
 }
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
-// newPlan generates the plan of a seed.
+// newPlan generates a plan deterministically from seed.
 func newPlan(seed uint64) plan {
 	r := rand.New(rand.NewPCG(seed, 0))
 	p := plan{seed: seed, keepID: r.IntN(2) == 0, keeps: [][]string{keepSets[0]}}
@@ -103,7 +103,8 @@ func newPlan(seed uint64) plan {
 	}
 	r.Shuffle(len(p.keeps), func(i, j int) { p.keeps[i], p.keeps[j] = p.keeps[j], p.keeps[i] })
 
-	// Each plan omits some actions. Otherwise, one fault would usually excuse the effects of another.
+	// Each plan omits some kinds of action. If every kind of fault occurred, the oracle would have to permit almost
+	// any outcome.
 	var actions []action
 	for a, weight := range weights {
 		a := action(a)
@@ -116,7 +117,7 @@ func newPlan(seed uint64) plan {
 		}
 	}
 	used := keys[r.IntN(len(keys)-1):]
-	left := oneOf(r, 2*day, 8*day, 32*day, 45*day) // limits the waits, and so the cost
+	left := oneOf(r, 2*day, 8*day, 32*day, 45*day) // budget for the total wait time, which bounds the cost of the plan
 	add := func(a action, node int, key string) {
 		s := step{
 			action: a, node: node, key: key,
@@ -127,7 +128,7 @@ func newPlan(seed uint64) plan {
 			pause:  oneOf(r, 0, 3*time.Millisecond, time.Second, 10*time.Second, 10*time.Second, ping),
 		}
 		s.span += time.Duration(r.Int64N(int64(s.span/4))) - s.span/8
-		if s.action == doLongWait { // it ends shortly before the retention of a preceding deletion
+		if s.action == doLongWait { // ends shortly before the tombstone of a preceding deletion is garbage-collected
 			s.action, s.span = doWait, retention-day-time.Duration(r.Int64N(int64(day)))
 		}
 		if s.action == doWait {
