@@ -38,6 +38,9 @@ func TestRetentionExceededByAbsentNode(t *testing.T) {
 }
 
 func TestRetentionExceededByPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: simulates a month-long partition")
+	}
 	run(t, 2, func(c *cluster) {
 		c.put(1, "config:deleted", "v")
 		c.put(1, "config:live", "v")
@@ -98,6 +101,9 @@ func TestTombstoneBudget(t *testing.T) {
 }
 
 func TestShortLivedKeysAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: writes 20,000 keys")
+	}
 	const (
 		limit      = 4000
 		perSecond  = 1000
@@ -144,6 +150,9 @@ func TestShortLivedKeysAreBounded(t *testing.T) {
 // Every hour, one of two nodes restarts, creates a key and deletes the oldest key. Tombstones accumulate during the
 // first retention period. After that, memory, disk use and join traffic must stay flat.
 func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: simulates 360 restarts")
+	}
 	const (
 		tombstoneHours = 4
 		period         = 30 * tombstoneHours // retention period in hours

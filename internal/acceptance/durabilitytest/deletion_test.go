@@ -29,6 +29,9 @@ func TestDeletionHoldsAgainstAbsentNode(t *testing.T) {
 
 // Each side of the partition has two nodes and deletes a different key.
 func TestDeletionsHoldAcrossPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: simulates a month-long partition")
+	}
 	run(t, 4, func(c *cluster) {
 		for _, key := range []string{"config:left", "config:right", "config:live"} {
 			c.put(0, key, "v")

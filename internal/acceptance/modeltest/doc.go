@@ -16,7 +16,8 @@
 // The oracle must stay independent of the implementation. It uses only the public API, and knows nothing about
 // digests, origins or the disk format.
 //
-// By default, go test runs a fixed sample of plans. GRAPEVINE_MODEL=count,seed runs count plans, starting at seed:
+// By default, go test runs a fixed sample of plans, or two with -short. GRAPEVINE_MODEL=count,seed runs count plans,
+// starting at seed:
 //
 //	GRAPEVINE_MODEL=2000,1000000 go test -timeout=1h ./internal/acceptance/modeltest
 //

@@ -45,6 +45,9 @@ func explain(t *testing.T, p plan, err error) string {
 
 func TestModel(t *testing.T) {
 	count, first := uint64(samplePlans), uint64(1)
+	if testing.Short() {
+		count = 2
+	}
 	if text := os.Getenv("GRAPEVINE_MODEL"); text != "" {
 		if _, err := fmt.Sscanf(text, "%d,%d", &count, &first); err != nil {
 			t.Fatalf("GRAPEVINE_MODEL is %q, want a count and a first seed, such as 2000,1", text)
