@@ -94,12 +94,12 @@ debian() {
 # the exit of each process.
 race() {
 	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle=on -count=1 -timeout=20m "$@")
-	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|internal/acceptance|gossiptest/sim)(/|$)'
-	local several='Production|Seeds|Traces|^TestPut|Replica|^TestWaitStored'
+	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|gossiptest/sim)(/|$)'
+	local several='Production|Seeds|Traces|^TestOutages$|^TestOverload$'
 	together race_most "low_priority race_simulator" "low_priority race_others" # most tests sleep or use only one CPU
 }
 race_most() { go list ./... | grep -Ev "$single" | xargs "${tests[@]}"; }
-race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search ./internal/acceptance/durabilitytest; }
+race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search; }
 race_others() {
 	local dir
 	for dir in "${others[@]}"; do (cd "$dir" && GOSSIPTEST_RUNS=10 "${tests[@]}" ./...); done
@@ -122,7 +122,7 @@ seeds() {
 # meetings simulates the bootstrap of $1 clusters whose resolvers initially return only some of the nodes, no nodes,
 # or dead nodes.
 meetings() {
-	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base=$((EPOCHSECONDS * 100000)) -meetings="$1" | grep -v '^    .*: seed .*one network after [0-9]*s$'
+	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base=$((EPOCHSECONDS * 100000)) -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
 }
 
 # fuzz runs each fuzz target for the duration $1. It all but disables the minimization of inputs, which could use up
