@@ -239,11 +239,7 @@ func (f *frameBuilder) bye() {
 	l := f.l
 	f.b = wire.AppendBye(f.b, *l.out.bye)
 	l.out.bye = nil
-	next := l.phase
-	if next == leaving {
-		next = byeSent
-	}
-	l.closeBy(f.w.now.Mono+f.w.cfg.Timers.Ping, next)
+	l.closeBy(f.w.now.Mono+f.w.cfg.Timers.Ping, max(l.phase, byeSent))
 }
 
 // send finishes the frame and hands it to the driver. An empty frame is sent only as a heartbeat.

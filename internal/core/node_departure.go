@@ -15,19 +15,14 @@ type departure struct {
 	*env
 	trees    *trees
 	pings    *pings
-	leaving  *pendingLeave // nil unless an OpLeave is in progress
-	draining *pendingDrain // nil unless an OpDrain is in progress
+	leaving  *pendingDeparture // nil unless an OpLeave is in progress
+	draining *pendingDeparture // nil unless an OpDrain is in progress
 }
 
-// pendingLeave is an OpLeave command that is waiting for peers to confirm.
-type pendingLeave struct {
+// pendingDeparture is an OpLeave or OpDrain command that is waiting for peers to confirm.
+type pendingDeparture struct {
 	n     uint64 // the N of the command
-	peers int    // number of peers that have confirmed
-}
-
-// pendingDrain is an OpDrain command that is waiting for peers to confirm.
-type pendingDrain struct {
-	n uint64 // the N of the command
+	peers int    // for OpLeave, the number of peers that have confirmed
 }
 
 // sent is called when all writes of o have been written to frames for l. If o is this node, any outstanding request
@@ -45,12 +40,11 @@ func (d *departure) sent(l *link, o *origin) {
 // leave starts handling the OpLeave command n. It returns true if there is no peer to wait for; otherwise the reply
 // is sent when all peers have confirmed.
 func (d *departure) leave(n uint64) (done bool) {
-	d.leaving = &pendingLeave{n: n}
-	if d.flushPeers() {
-		return false
+	if !d.flushPeers() {
+		return true
 	}
-	d.leaving = nil
-	return true
+	d.leaving = &pendingDeparture{n: n}
+	return false
 }
 
 // drain starts handling the OpDrain command n. It returns true if there is nothing to wait for, because the node
@@ -60,12 +54,11 @@ func (d *departure) drain(n uint64) (done bool) {
 	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.sync.commonDigest == digest }) {
 		return true
 	}
-	d.draining = &pendingDrain{n: n}
-	if d.flushPeers() {
-		return false
+	if !d.flushPeers() {
+		return true
 	}
-	d.draining = nil
-	return true
+	d.draining = &pendingDeparture{n: n}
+	return false
 }
 
 // flushPeers makes sure that the writes of every origin reach at least one peer, and asks every peer to confirm

@@ -80,9 +80,7 @@ func (c *Core) persisted(inc uint64) {
 		return // the incarnation was raised in the meantime, so wait for the newer one
 	}
 	c.state.on(onPersisted)
-	for _, l := range c.links.all {
-		c.links.wake(l)
-	}
+	c.links.wakeAll()
 	c.overlay.Start()
 }
 

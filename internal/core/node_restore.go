@@ -51,8 +51,7 @@ func (c *Core) restore() {
 	c.restorer.records, c.cfg.Stored = c.cfg.Stored, nil
 	skipped := 0
 	for _, rec := range c.restorer.records {
-		switch {
-		case c.store.KeyOf(&rec.Body) != nil:
+		if c.store.KeyOf(&rec.Body) != nil {
 			continue // the key is in Config.Base, or appears twice
 		}
 		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.capacity() { // the limit includes Limits.Spare, which peers may have filled before the restart

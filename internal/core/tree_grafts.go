@@ -204,7 +204,13 @@ func (t *trees) dropAdverts(o *origin) (lost bool) {
 // due queues the grafts and prunes whose timers have expired.
 func (t *trees) due() {
 	t.graftDue()
-	t.pruneDue()
+	t.delayedPrunes = slices.DeleteFunc(t.delayedPrunes, func(r delayedPrune) bool {
+		if r.at > t.now.Mono {
+			return false
+		}
+		t.unfollow(r.link, r.o)
+		return true
+	})
 }
 
 // next returns the deadline for due.
@@ -214,15 +220,4 @@ func (t *trees) next() int64 {
 		at = min(at, r.at)
 	}
 	return at
-}
-
-// pruneDue prunes the former parents whose grace period has ended.
-func (t *trees) pruneDue() {
-	t.delayedPrunes = slices.DeleteFunc(t.delayedPrunes, func(r delayedPrune) bool {
-		if r.at > t.now.Mono {
-			return false
-		}
-		t.unfollow(r.link, r.o)
-		return true
-	})
 }
