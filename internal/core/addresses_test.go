@@ -128,7 +128,7 @@ func TestLostMemberBehindReplacedOneIsGreeted(t *testing.T) {
 // Thousands of nodes have begun again under new IDs. The search for a lost member to greet takes
 // about as long as if they had new addresses too.
 func TestManyReplacedMembersCostLittle(t *testing.T) {
-	const nodes = 2000
+	nodes := workload[uint64](2000, 500)
 	cost := func(moved uint64) time.Duration {
 		w, p := nodeWithHandDials(t)
 		var parts []part

@@ -165,9 +165,9 @@ func events(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 // Cores that copy from their base only what they need put out the same, bit for bit, as cores that
 // copied all of it at once. Random events happen to both.
 func TestBaseCopyMakesNoDifference(t *testing.T) {
-	seeds := uint64(40)
-	if testing.Short() || raceEnabled {
-		seeds = 8
+	seeds := workload[uint64](40, 3)
+	if raceEnabled {
+		seeds = min(seeds, 8)
 	}
 	seed := maphash.MakeSeed()
 	untouched := 0

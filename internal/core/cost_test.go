@@ -92,6 +92,9 @@ func atMostTenfold(t *testing.T, what string, cost func() time.Duration, other s
 
 // That one more origin has written a key costs about as much however many have.
 func TestWriterCostsTheSameAmongMany(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures CPU time with 32,000 origins")
+	}
 	const origins, keys = 32_000, 2000
 	cost := func(keys uint64) time.Duration {
 		w, p := nodeWithPeer(t, nil)

@@ -25,7 +25,7 @@ func claimingInfo(o core.Origin, seq uint64, key string, claims uint64) []byte {
 func TestCoveredUpToFirstGap(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	const last = 200
-	for seed := range uint64(50) {
+	for seed := range workload[uint64](50, 10) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		w, p := nodeWithPeer(t, nil)
 		claimed := map[uint64]bool{}
@@ -178,7 +178,7 @@ func TestJoiningCostsFewBytes(t *testing.T) {
 
 // Compares the index of an origin's writes with the last write of each key.
 func TestIndexListsLastWrites(t *testing.T) {
-	for seed := range uint64(50) {
+	for seed := range workload[uint64](50, 10) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		w, p := nodeWithPeer(t, nil)
 		type write struct {

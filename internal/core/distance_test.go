@@ -57,6 +57,9 @@ func TestPeerThatEndsLinkIsNotSuspected(t *testing.T) {
 // A far node probes a member each second, and less and less often while none is near: each 64
 // seconds in the end. Once one was near, it begins again with a second.
 func TestVainProbesBecomeRarer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates 120 members for 20 minutes")
+	}
 	w := newWorld(1, nil)
 	w.handDials = true
 	w.start(1)

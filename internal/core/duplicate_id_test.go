@@ -88,7 +88,7 @@ func TestLaterProcessWithSameIDEnds(t *testing.T) {
 		{"nobody else is there, and a clock at 1970", -epoch, false, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range uint64(10) {
+			for seed := range workload[uint64](10, 2) {
 				first := tt.others + 1
 				w := nodesWithOneID(first+1, first, seed)
 				w.nodes[first+1].seeds = append(w.nodes[first+1].seeds, addrOf(uint64(first)))
@@ -149,7 +149,7 @@ func TestOneOfManyProcessesWithSameIDStays(t *testing.T) {
 		{"two that know only each other", 0, 0, 0, 0, 2, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range uint64(20) {
+			for seed := range workload[uint64](20, 2) {
 				first := tt.others + 1
 				w := nodesWithOneID(tt.others+tt.copies, first, seed)
 				if tt.isFull {
@@ -190,7 +190,7 @@ func TestOneOfManyProcessesWithSameIDStays(t *testing.T) {
 // A process was suspended for a minute, and another one has begun with its ID meanwhile. The
 // suspended one ends.
 func TestSuspendedProcessLosesTakenID(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range workload[uint64](20, 2) {
 		w := nodesWithOneID(4, 3, seed)
 		for i := 1; i <= 3; i++ {
 			w.launch(i)
@@ -215,7 +215,7 @@ func TestSuspendedProcessLosesTakenID(t *testing.T) {
 // begins with it later.
 func TestSuspendedProcessKeepsFreeID(t *testing.T) {
 	for _, pause := range []int64{2500 * ms, 60 * second} {
-		for seed := range uint64(10) {
+		for seed := range workload[uint64](10, 2) {
 			w := nodesWithOneID(4, 3, seed)
 			for i := 1; i <= 3; i++ {
 				w.launch(i)
@@ -237,7 +237,7 @@ func TestSuspendedProcessKeepsFreeID(t *testing.T) {
 // Two parts of a network have a node of one ID each. When the parts meet, the one that began first
 // stays.
 func TestHealedPartitionKeepsOlderProcess(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range workload[uint64](10, 2) {
 		w := nodesWithOneID(4, 3, seed)
 		for i := 1; i <= 4; i++ {
 			w.nodes[i].seeds = nil
@@ -281,7 +281,7 @@ func TestRestartIsNoDuplicate(t *testing.T) {
 		{"when it is missed", 3500 * ms, false, 0, false, 10 * ms},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range uint64(10) {
+			for seed := range workload[uint64](10, 2) {
 				w := nodesWithOneID(4, 3, seed)
 				for i := 1; i <= 3; i++ {
 					w.launch(i)
@@ -320,7 +320,7 @@ func TestRestartIsNoDuplicate(t *testing.T) {
 
 // A node claims its ID and crashes. When it is back, its own claim does not end it.
 func TestClaimOfCrashedNodeDoesNotEndIt(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range workload[uint64](10, 2) {
 		w := nodesWithOneID(4, 3, seed)
 		for i := 1; i <= 3; i++ {
 			w.launch(i)

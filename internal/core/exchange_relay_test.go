@@ -28,7 +28,7 @@ func (c *client) tell() []part {
 // Three nodes write the same few keys. A caller asks one of them now and then, and takes all that
 // it was told to a node that knows nobody. That node holds whatever it covers, or something newer.
 func TestExchangeCallerRelaysInfos(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range workload[uint64](60, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(4, func(c *core.Config) {
 			if seed%2 == 1 {

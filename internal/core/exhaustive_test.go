@@ -347,6 +347,8 @@ func TestTwoWritersExhaustive(t *testing.T) {
 			switch {
 			case os.Getenv(largerBound) != "":
 				sc.larger(&sc)
+			case testing.Short():
+				sc.crashes, sc.restarts, sc.ticks, sc.breaks = 0, 0, 0, 0 // only the delivery order varies
 			case raceEnabled:
 				sc.restarts, sc.ticks = 0, min(sc.ticks, 1)
 			}

@@ -29,7 +29,8 @@ func manyKey(i int) string { return fmt.Sprintf("many:%06d", i) }
 // TestManyInfosExpireInSteps has 100,000 infos expire at one instant on two linked nodes, and be forgotten at
 // another one. Each step handles a part of them, the last one comes before time passes, and the nodes agree.
 func TestManyInfosExpireInSteps(t *testing.T) {
-	const infos, ttl = 100_000, 3 * second
+	const ttl = 3 * second
+	infos := workload(100_000, 10_000)
 	w := linkedPair(func(cfg *core.Config) { cfg.Timers.TombstoneTTL = 5 * second })
 	p := w.admitted(t, 10, 1, wire.Chord)
 	sendMany(p, infos, ttl)
@@ -79,7 +80,8 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 // TestExpiredInfoIsGoneBeforeItsStep stops a node in the midst of many infos that expire together. Those that
 // no step has come to yet count as expired all the same: for new peers, for callers, and for writes.
 func TestExpiredInfoIsGoneBeforeItsStep(t *testing.T) {
-	const infos, ttl = 100_000, 2 * second
+	const ttl = 2 * second
+	infos := workload(100_000, 30_000)
 	w := newWorld(2, nil)
 	w.start(1)
 	p, caller := w.admitted(t, 10, 1, wire.Chord), w.client(t, 7)

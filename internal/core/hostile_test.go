@@ -44,6 +44,9 @@ func queuedPushes(t testing.TB, n int, stop func(i int) bool) (w *world, q *peer
 
 // A hostile frame costs about as much as a harmless one with the same parts.
 func TestFrameOrderDoesNotMultiplyCost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures CPU time with frames of 40,000 entries")
+	}
 	x := core.Origin{Node: 20, Incarnation: 100}
 	// infos are n of them, each of another key and a seq of its own.
 	infos := func(n int, seq func(i uint64) uint64) []part {

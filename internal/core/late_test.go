@@ -110,6 +110,9 @@ func TestRestoredDeletionKeepsItsAge(t *testing.T) {
 
 // TestQuietOriginWritesAgain has a node without a descriptor write after all have forgotten its life.
 func TestQuietOriginWritesAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates five nodes for 26 hours")
+	}
 	w := chain(5, nil)
 	w.add(1, "a", "v", second)
 	w.run(5 * second)
@@ -130,7 +133,7 @@ func TestQuietOriginWritesAgain(t *testing.T) {
 // it: the new one has no disk, and names no other node, so it takes itself for complete. The survivor has all
 // that there is. It dials the address of the first node again and again, so the two meet within seconds.
 func TestSurvivorMeetsReplacedSeed(t *testing.T) {
-	for k := range int64(12) {
+	for k := range workload[int64](12, 1) {
 		w := newWorld(2, func(c *core.Config) {
 			if c.Node == 2 {
 				c.Resolvers = 1

@@ -9,6 +9,9 @@ import (
 
 // TestNodeWithLeafReturnsLate cuts off a node that has a leaf, for two days.
 func TestNodeWithLeafReturnsLate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates four nodes for 54 hours, twice")
+	}
 	for _, dials := range []bool{false, true} {
 		w := newWorld(4, func(c *core.Config) {
 			c.Timers.Ping = 60 * second

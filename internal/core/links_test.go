@@ -22,7 +22,7 @@ func (w *world) links(a, b int) (n int, dialed bool) {
 // Two nodes dial each other at once, and their frames arrive in random order. The link that the
 // lower ID dialled is left; both ends agree without a message.
 func TestD15CrossingDialsLeaveOneLink(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range workload[uint64](300, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(2, nil)
 		w.handDials = true

@@ -54,7 +54,7 @@ func contents(c *core.Core, withHold bool) []string {
 // Has the same infos arrive in many orders, some of them several times. The node holds the same in
 // the end.
 func TestMergeIgnoresOrder(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range workload[uint64](100, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		infos := randomInfos(rng, 2+rng.IntN(12))
 		var want []string

@@ -29,7 +29,7 @@ func TestLaterProcessTakesAnotherID(t *testing.T) {
 		{"nobody else is there", 0, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range uint64(20) {
+			for seed := range workload[uint64](20, 2) {
 				first := tt.others + 1
 				later := first + 1
 				w := nodesWithOneID(later, first, seed)

@@ -144,7 +144,7 @@ func TestCutOffIsNotAlone(t *testing.T) {
 	w.start(2)
 	w.describe(2)
 	links := 0
-	for began := w.now; w.now < began+90*second; w.run(ms) {
+	for began := w.now; w.now < began+workload[int64](90, 10)*second; w.run(ms) {
 		if len(w.conns) > links { // node 1 is the one that was dialled
 			links = len(w.conns)
 			w.wire(1, 2).hold = true
@@ -164,7 +164,7 @@ func TestCutOffIsNotAlone(t *testing.T) {
 // first one has all of them when it says that it has caught up, unless it did so before it heard of the
 // second one.
 func TestCaughtUpWaitsForWhoRestores(t *testing.T) {
-	for _, infos := range []int{1, 20_000} {
+	for _, infos := range []int{1, workload(20_000, 1000)} {
 		for _, later := range []int64{0, 2500 * ms, 4500 * ms} {
 			w := newWorld(2, func(cfg *core.Config) { cfg.Resolvers = 1 })
 			for i := range w.nodes {

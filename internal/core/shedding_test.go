@@ -13,7 +13,7 @@ import (
 // wantLastingLinks fails the test if links end in a settled network where one node in oneIn can
 // only dial.
 func wantLastingLinks(t *testing.T, oneIn, maxPeers int) {
-	const nodes = 24
+	nodes := workload(24, 12)
 	w := newWorld(nodes, func(c *core.Config) { c.MaxPeers = maxPeers })
 	w.handDials = true
 	hidden := map[wire.Addr]bool{}

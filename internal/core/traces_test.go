@@ -28,7 +28,7 @@ func TestTracesAreRecorded(t *testing.T) {
 	}
 	every := 1
 	if testing.Short() {
-		every = 4
+		every = 10
 	}
 	tracetest.Check(t, "testdata/traces", runs, every)
 }

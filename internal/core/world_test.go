@@ -398,3 +398,11 @@ func encodeDescriptor(id uint64, forgets bool) string {
 	}
 	return string(b)
 }
+
+// workload returns full, or short if the tests run with -short.
+func workload[T any](full, short T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
