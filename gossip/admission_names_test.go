@@ -18,8 +18,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// TestNamesInCertificates has nodes dial a member with the certificates that authorities issue. The nodes
-// call themselves web-2.gossip.example.
+// TestNamesInCertificates checks admission with the kinds of certificates that CAs commonly issue. Each joining
+// node is named web-2.gossip.example, and must be admitted or refused according to the names in its certificate.
 func TestNamesInCertificates(t *testing.T) {
 	skipIfShort(t, "uses real sockets and real time")
 	const name = "web-2.gossip.example"
@@ -35,7 +35,7 @@ func TestNamesInCertificates(t *testing.T) {
 	for _, tt := range []struct {
 		about string
 		cert  x509.Certificate
-		want  error // nil: it gets in
+		want  error // nil if the node must be admitted
 	}{
 		{about: "a common name", cert: x509.Certificate{Subject: pkix.Name{CommonName: name}}},
 		{about: "no subject", cert: x509.Certificate{DNSNames: []string{"gossip.example", "all.gossip.example", name}}},

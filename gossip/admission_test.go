@@ -22,13 +22,13 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// members is the rule of the tests: node 7 has the name "node-7".
+// members is the admission policy of these tests. It admits the names "node-*" and maps "node-7" to ID 7.
 var members = gossip.Admission{Names: []string{"node-*"}, NodeID: func(name string) gossip.NodeID {
-	id, _ := strconv.ParseUint(strings.TrimPrefix(name, "node-"), 10, 64) // 0: none
+	id, _ := strconv.ParseUint(strings.TrimPrefix(name, "node-"), 10, 64) // 0 if the name has no number
 	return gossip.NodeID(id)
 }}
 
-// refusals collects what a node logs and reports of refused links.
+// refusals is a slog.Handler that collects the errors a node logs for refused links and failed dials.
 type refusals struct {
 	errs chan error
 	slog.Handler
@@ -40,7 +40,7 @@ func newRefusals() *refusals {
 
 func (r *refusals) Enabled(context.Context, slog.Level) bool { return true }
 
-// Handle keeps the error of each warning about a link that was refused or could not be opened.
+// Handle records the error of each "link refused" or "dial failed" warning.
 func (r *refusals) Handle(_ context.Context, rec slog.Record) error {
 	if rec.Level < slog.LevelWarn || rec.Message != "link refused" && rec.Message != "dial failed" {
 		return nil
@@ -57,12 +57,13 @@ func (r *refusals) Handle(_ context.Context, rec slog.Record) error {
 	return nil
 }
 
-// WithAttrs and WithGroup return r, so that loggers made of it report to it, too.
+// WithAttrs and WithGroup return r, so that derived loggers also report to r.
 func (r *refusals) WithAttrs([]slog.Attr) slog.Handler { return r }
 func (r *refusals) WithGroup(string) slog.Handler      { return r }
 
-// TestOnlyMembersGetIn has a stranger of each kind dial a member. Both ends log why it is refused.
-func TestOnlyMembersGetIn(t *testing.T) {
+// TestOnlyMembersAreAdmitted dials a member with several kinds of invalid credentials. Both ends must log why the
+// link was refused.
+func TestOnlyMembersAreAdmitted(t *testing.T) {
 	authority, other := testca.New(t), testca.New(t)
 	named := func(name string) *x509.Certificate {
 		return &x509.Certificate{Subject: pkix.Name{CommonName: name}}
@@ -88,7 +89,7 @@ func TestOnlyMembersGetIn(t *testing.T) {
 				config := &tls.Config{Certificates: certs, RootCAs: authority.Pool, ClientCAs: authority.Pool,
 					ClientAuth: tls.RequireAndVerifyClientCert}
 				config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-					return &certs[0], nil // also one that the server does not want
+					return &certs[0], nil // even if the server does not trust its CA
 				}
 				tr, err := listen(config)
 				if err != nil {
@@ -101,7 +102,7 @@ func TestOnlyMembersGetIn(t *testing.T) {
 					t.Fatal(err)
 				}
 				stop := g.Start(t.Context())
-				t.Cleanup(func() { _ = stop() }) // a barred node has an error
+				t.Cleanup(func() { _ = stop() }) // a banned node returns an error
 				return g, seen, tr.Addr()
 			}
 			for _, tt := range []struct {
@@ -113,7 +114,7 @@ func TestOnlyMembersGetIn(t *testing.T) {
 				text    string
 			}{
 				{name: "no certificate", certs: []tls.Certificate{{}}, want: gossip.ErrUnauthorized, text: "certificate"},
-				{name: "another authority", certs: []tls.Certificate{other.Issue(t, named("node-2"))},
+				{name: "another CA", certs: []tls.Certificate{other.Issue(t, named("node-2"))},
 					want: gossip.ErrUnauthorized, text: "unknown"},
 				{name: "expired", certs: []tls.Certificate{authority.Issue(t, expired)},
 					want: gossip.ErrUnauthorized, text: "expired"},

@@ -10,23 +10,24 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// forDays has a node ping, and refresh its own infos, so rarely that a test of several days takes little.
+// forDays lengthens the ping and refresh intervals of cfg, so that simulating several days takes little CPU time.
 func forDays(cfg gossip.Config) gossip.Config {
 	cfg.Timers.Ping, cfg.Timers.Sentinel, cfg.Timers.ClusterID = time.Minute, time.Hour, time.Hour
 	return cfg
 }
 
-// TestEndedInfoStaysAwayOverLongStop has node 3 miss the end of an info. All nodes are then down for a week,
-// which is longer than they remember an info that has ended. Time counts only while the network runs.
-func TestEndedInfoStaysAwayOverLongStop(t *testing.T) {
+// TestRemovedEntryStaysRemovedAfterClusterOutage removes an entry while node 3 is down, and then stops all nodes
+// for a week, which is longer than TombstoneTTL. The entry must not reappear, because tombstones age only while the
+// cluster runs.
+func TestRemovedEntryStaysRemovedAfterClusterOutage(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for _, tt := range []struct {
 		name string
 		end  func(g *gossip.Gossip, key string) error
-		runs time.Duration // after that
+		runs time.Duration // how long the cluster runs after the removal
 	}{
 		{"deleted", (*gossip.Gossip).DeleteInfo, 3 * time.Hour},
-		{"replaced by one that lives for an hour", func(g *gossip.Gossip, key string) error {
+		{"replaced by one with a TTL of an hour", func(g *gossip.Gossip, key string) error {
 			return g.AddInfo(key, []byte("new"), time.Hour)
 		}, 10 * time.Minute},
 	} {
@@ -61,10 +62,10 @@ func TestEndedInfoStaysAwayOverLongStop(t *testing.T) {
 	}
 }
 
-// TestCutOffNodeDropsWhatWasDeleted cuts a node off for 50 hours. Meanwhile, the others delete an info.
-// Once it is back, the node gets the aged tombstone and tells its application. An
-// info that the node wrote while it was cut off reaches the others.
-func TestCutOffNodeDropsWhatWasDeleted(t *testing.T) {
+// TestPartitionedNodeAppliesMissedDeletion partitions a node for 50 hours, during which the others delete an entry.
+// After the partition heals, the node must apply the old tombstone and notify its watch, and the entry that it
+// wrote while partitioned must reach the others.
+func TestPartitionedNodeAppliesMissedDeletion(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes := make([]*gossip.Gossip, 4)

@@ -10,14 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestRefusedPeersBackOff links two nodes whose limits differ, so that each link is refused. The
-// pauses between their links grow up to eight seconds for each node, whichever of them dials.
+// TestRefusedPeersBackOff connects two nodes with different limits, so that every link is refused. Each node must
+// back off to eight seconds between attempts, whichever of them dials.
 func TestRefusedPeersBackOff(t *testing.T) {
 	tests := []struct {
 		name    string
 		limits  gossip.Limits
 		infos   int
-		size    int // of each info
+		size    int // bytes per value
 		refused func(gossip.Refusals) uint64
 	}{
 		{

@@ -51,8 +51,8 @@ func (o *observed) observer() *gossip.Observer {
 	}
 }
 
-// pair starts nodes 1 and 2 with a link between them, and observes node 1. unharmed fails the test
-// if the link has ended since.
+// pair starts nodes 1 and 2 with a link between them, and observes node 1. The returned function unharmed fails the
+// test if that link has closed or no longer carries writes.
 func pair(
 	t *testing.T, net *gossiptest.Network, change func(*gossip.Config),
 ) (o *observed, a *gossip.Gossip, unharmed func()) {
@@ -75,7 +75,7 @@ func pair(
 		if len(o.down) > 0 && slices.ContainsFunc(o.down, func(p gossip.Peer) bool {
 			return p.NodeID == 2
 		}) {
-			t.Error("the link between 1 and 2 has ended")
+			t.Error("the link between nodes 1 and 2 was closed")
 		}
 		mustAdd(t, a, "from 1", "v")
 		mustAdd(t, b, "from 2", "v")
@@ -96,7 +96,7 @@ func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 		mustAdd(t, g, "k", "v")
 		pass(time.Second)
 		if got := g.Stats().RefusedUs.OtherCluster; got == 0 {
-			t.Error("Stats of node 3 do not count the refusal by node 1")
+			t.Error("Stats of node 3 does not count the refusal by node 1")
 		}
 		for _, o := range []*observed{near, &far} {
 			if len(o.refused) == 0 {
@@ -110,7 +110,7 @@ func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 			t.Errorf("refused %+v, want node 3 at n3", got)
 		}
 		if a.Stats().Refused.OtherCluster == 0 {
-			t.Error("Stats of node 1 do not count the refusal")
+			t.Error("Stats of node 1 does not count the refusal")
 		}
 		wantInfo(t, a, "k", "")
 		if s := g.Status(); s.Ready || len(s.Links) > 0 && s.Links[0].Admitted {
@@ -120,7 +120,7 @@ func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 	})
 }
 
-// hello returns the first frame of a foreign dialler.
+// hello returns the first frame of a hand-written peer with ID 9. If change is not nil, it edits the frame first.
 func hello(change func(*gossippb.Request)) []byte {
 	r := &gossippb.Request{
 		NodeId: 9,
@@ -138,11 +138,12 @@ func hello(change func(*gossippb.Request)) []byte {
 	return b
 }
 
-// TestBadFrameEndsLink makes a foreign dialler send frames that break the protocol.
-func TestBadFrameEndsLink(t *testing.T) {
+// TestBadFrameClosesLink sends frames that violate the protocol. The node must close that link, report the refusal,
+// and leave its other link alone.
+func TestBadFrameClosesLink(t *testing.T) {
 	info := func(change func(*gossippb.Info)) []byte {
 		i := &gossippb.Info{
-			// of "k", "v"
+			// The checksum is the CRC-32 of key "k" and value "v".
 			Value: &gossippb.Value{RawBytes: []byte("v"), Checksum: proto.Uint32(0x7eb6749a),
 				Timestamp: &gossippb.Timestamp{WallTime: 1}},
 			NodeId:      9,
@@ -159,7 +160,7 @@ func TestBadFrameEndsLink(t *testing.T) {
 	keyed := func(key string) []byte {
 		sum := crc32.ChecksumIEEE([]byte(key + "v"))
 		written := key
-		if !utf8.ValidString(key) { // no protobuf encoder writes such a key
+		if !utf8.ValidString(key) { // the encoder rejects invalid UTF-8, so patch it in afterward
 			written = strings.Repeat("#", len(key))
 		}
 		i := &gossippb.Info{
@@ -276,7 +277,7 @@ func TestBadFrameEndsLink(t *testing.T) {
 					t.Errorf("Recv on the link with the bad frame = %v, want ErrClosed", err)
 				}
 				if got := tt.count(a.Stats()); got != 1 {
-					t.Errorf("Stats count %d refusals, want 1: %+v", got, a.Stats().Refused)
+					t.Errorf("Stats counts %d refusals, want 1: %+v", got, a.Stats().Refused)
 				}
 				if len(o.refused) != 1 || !errors.Is(o.refused[0], tt.want) {
 					t.Errorf("the Observer got %v, want one %v", o.refused, tt.want)
@@ -293,13 +294,13 @@ func TestBadFrameEndsLink(t *testing.T) {
 	}
 }
 
-// TestOtherClusterIDIsRefused makes a peer pass on the ID of another cluster. The node refuses that
-// info and no other.
+// TestOtherClusterIDIsRefused makes a peer send a cluster-id entry that names another cluster. The node must refuse
+// that entry and keep its other link.
 func TestOtherClusterIDIsRefused(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var log logBuffer
 		o, a, unharmed := pair(t, net, func(cfg *gossip.Config) {
-			// no node publishes a cluster ID by default yet
+			// A long sentinel interval keeps the nodes from publishing their own cluster ID during the test.
 			cfg.Logger, cfg.Timers.Sentinel = log.logger(), time.Hour
 		})
 		stranger := net.Listen("stranger")
@@ -334,7 +335,7 @@ func TestOtherClusterIDIsRefused(t *testing.T) {
 			t.Error("the ID of another cluster has closed Connected")
 		}
 		if got := a.Stats().InfosRefused; got != 1 {
-			t.Errorf("Stats count %d refused infos, want 1", got)
+			t.Errorf("Stats counts %d refused entries, want 1", got)
 		}
 		if want := []string{"cluster-id: gossip: cluster ID mismatch"}; !slices.Equal(o.infos, want) {
 			t.Errorf("the Observer got %q, want %q", o.infos, want)
@@ -346,7 +347,7 @@ func TestOtherClusterIDIsRefused(t *testing.T) {
 	})
 }
 
-// drain receives frames until link ends.
+// drain receives frames until link closes, and returns the error from Recv.
 func drain(link transport.Link) error {
 	for {
 		if _, err := link.Recv(); err != nil {
@@ -355,8 +356,8 @@ func drain(link transport.Link) error {
 	}
 }
 
-// TestLinksWithoutHelloAreBounded opens more links than a node accepts, and sends nothing over
-// them. They keep no peer out.
+// TestLinksWithoutHelloAreBounded opens more links than a node accepts and sends nothing on them. The idle links
+// must not prevent a real peer from joining.
 func TestLinksWithoutHelloAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		_, a, unharmed := pair(t, net, func(cfg *gossip.Config) { cfg.MaxPeers = 2 })
@@ -370,7 +371,7 @@ func TestLinksWithoutHelloAreBounded(t *testing.T) {
 		synctest.Wait()
 		if got := a.Stats(); got.Accepts-got.AcceptsDropped > 4*2+16 ||
 			got.AcceptsDropped < 100-4*2-16 {
-			t.Errorf("of %d accepted links, %d were closed at once, want all but 24", got.Accepts,
+			t.Errorf("of %d accepted links, %d were closed immediately, want all but 24", got.Accepts,
 				got.AcceptsDropped)
 		}
 		late := start(t, config(net, 3))
@@ -411,8 +412,8 @@ func TestObserverGetsLinkEvents(t *testing.T) {
 	})
 }
 
-// TestHangingObserverDoesNotDelayNode checks that events which a hanging Observer does not get are
-// counted.
+// TestHangingObserverDoesNotDelayNode blocks the Observer. The node must keep running and count the events that it
+// drops.
 func TestHangingObserverDoesNotDelayNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		free := make(chan struct{})
@@ -429,10 +430,10 @@ func TestHangingObserverDoesNotDelayNode(t *testing.T) {
 		pass(0)
 		s := g.Stats()
 		if s.InfosRefused < 1990 {
-			t.Errorf("Stats count %d infos refused, want all but 4", s.InfosRefused)
+			t.Errorf("Stats counts %d entries refused, want all but 4", s.InfosRefused)
 		}
 		if s.EventsDropped+1024+1 < s.InfosRefused {
-			t.Errorf("%d infos were refused and %d events dropped, want at most 1025 events queued",
+			t.Errorf("%d entries were refused and %d events dropped, want at most 1025 events queued",
 				s.InfosRefused, s.EventsDropped)
 		}
 		if !strings.Contains(log.String(), "limit reached") {

@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestBarredNodeStaysOut bars a node, which stops, tries it again in vain, and is let in at last.
-func TestBarredNodeStaysOut(t *testing.T) {
+// TestBannedNodeStaysOut bans a node. The node must stop, be refused when it restarts, and rejoin only after Unbar.
+func TestBannedNodeStaysOut(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		first := start(t, among(network, 1))
 		second := start(t, among(network, 2))
@@ -24,23 +24,23 @@ func TestBarredNodeStaysOut(t *testing.T) {
 		}
 		pass(100 * time.Millisecond)
 		if !isClosed(third.Done()) {
-			t.Fatal("the barred node still runs")
+			t.Fatal("the banned node is still running")
 		}
 		if err := stop(); !errors.Is(err, gossip.ErrBarred) || !strings.Contains(err.Error(), "the machine was stolen") {
-			t.Errorf("Run of the barred node: %v, want ErrBarred and why", err)
+			t.Errorf("Run of the banned node: %v, want ErrBarred with the reason", err)
 		}
 		pass(time.Minute)
 
 		third, stop = startStop(t, among(network, 3))
 		pass(10 * time.Second)
 		if !isClosed(third.Done()) {
-			t.Error("the barred node runs again")
+			t.Error("the banned node keeps running after a restart")
 		}
 		if err := stop(); !errors.Is(err, gossip.ErrBarred) {
-			t.Errorf("second Run of the barred node: %v, want ErrBarred", err)
+			t.Errorf("second Run of the banned node: %v, want ErrBarred", err)
 		}
 		if _, err := second.Gossip(t.Context(), newCaller(3, 1).request()); !errors.Is(err, gossip.ErrBarred) {
-			t.Errorf("a call of the barred node: %v, want ErrBarred", err)
+			t.Errorf("a call of the banned node: %v, want ErrBarred", err)
 		}
 
 		if err := second.Unbar(3); err != nil {
@@ -50,7 +50,7 @@ func TestBarredNodeStaysOut(t *testing.T) {
 		third = start(t, among(network, 3))
 		pass(10 * time.Second)
 		if _, err := third.GetInfo(gossip.MakeNodeIDKey(1)); err != nil {
-			t.Errorf("once it is let in, the node lacks an info: %v", err)
+			t.Errorf("after Unbar, the node is missing an entry: %v", err)
 		}
 		if err := first.Bar(0, ""); !errors.Is(err, gossip.ErrConfig) {
 			t.Errorf("Bar(0) = %v, want ErrConfig", err)
@@ -58,8 +58,9 @@ func TestBarredNodeStaysOut(t *testing.T) {
 	})
 }
 
-// TestBarredNodeIsCutOff bars a node of a release that does not stop by itself.
-func TestBarredNodeIsCutOff(t *testing.T) {
+// TestBannedNodeIsDisconnected bans a peer that ignores the ban, as earlier releases do. The node must close its
+// link to that peer.
+func TestBannedNodeIsDisconnected(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		first := start(t, among(network, 1))
 		link, err := network.Listen("stranger").Dial(t.Context(), transport.MakeAddr("mem", "n1"))
@@ -78,10 +79,10 @@ func TestBarredNodeIsCutOff(t *testing.T) {
 		}
 		pass(2 * time.Second)
 		if ids := first.Incoming(); slices.Contains(ids, 9) {
-			t.Errorf("the node still has a link to the barred one: %v", ids)
+			t.Errorf("the node still has a link to the banned node: %v", ids)
 		}
 		if got := first.Stats().Refused.Barred; got != 1 {
-			t.Errorf("Stats count %d refusals of barred nodes, want 1", got)
+			t.Errorf("Stats counts %d refusals of banned nodes, want 1", got)
 		}
 	})
 }

@@ -48,7 +48,7 @@ func benchNodes(b *testing.B, n int) []*gossip.Gossip {
 	return nodes
 }
 
-// BenchmarkBurst adds infos of 256 bytes at one node, and waits until all nodes have all of them.
+// BenchmarkBurst adds entries of 256 bytes at one node, and waits until all nodes have all of them.
 func BenchmarkBurst(b *testing.B) {
 	const infos = 10_000
 	for _, n := range []int{1, 2, 16} {
@@ -111,7 +111,7 @@ func BenchmarkGetInfo(b *testing.B) {
 	})
 }
 
-// mustAddB adds n infos, and returns when the node has processed them.
+// mustAddB adds n entries, and returns when the node has processed them.
 func mustAddB(b *testing.B, g *gossip.Gossip, n int) {
 	b.Helper()
 	var told sync.WaitGroup
@@ -129,7 +129,7 @@ func mustAddB(b *testing.B, g *gossip.Gossip, n int) {
 	told.Wait()
 }
 
-// BenchmarkRestart measures how long Start takes with infos of 200 bytes on a local disk.
+// BenchmarkRestart measures how long Start takes with entries of 200 bytes on a local disk.
 func BenchmarkRestart(b *testing.B) {
 	for _, infos := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint("infos=", infos), func(b *testing.B) { benchRestart(b, infos) })
@@ -173,12 +173,12 @@ func benchRestart(b *testing.B, infos int) {
 	stop()
 	for b.Loop() {
 		g, stop := boot()
-		if err := g.WaitRestored(b.Context()); err != nil { // Start waits for five seconds at most
+		if err := g.WaitRestored(b.Context()); err != nil { // Start waits only five seconds for the Store
 			b.Fatal(err)
 		}
 		b.StopTimer()
 		if n := countInfos(g, "kept:"); n != infos {
-			b.Fatalf("the node has %d infos, want %d", n, infos)
+			b.Fatalf("the node has %d entries, want %d", n, infos)
 		}
 		stop()
 		b.StartTimer()

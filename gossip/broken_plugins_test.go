@@ -66,7 +66,7 @@ func (b *brokenLink) Recv() ([]byte, error) {
 type brokenStore struct {
 	get   func() ([]byte, error)
 	put   func() error
-	first int // how many calls of Put succeed before put is called
+	first int // number of Put calls that succeed before put is used
 }
 
 func (b *brokenStore) Get(context.Context, string) ([]byte, error) {
@@ -86,7 +86,7 @@ func (b *brokenStore) Put(context.Context, string, []byte) error {
 
 func (b *brokenStore) Delete(context.Context, string) error { return nil }
 
-// frozenClock always shows the same time. Its timers fire.
+// frozenClock always returns the same time, but its timers still fire.
 type frozenClock struct{ at time.Time }
 
 func (c frozenClock) Now() time.Time { return c.at }

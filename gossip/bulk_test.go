@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// numbered yields n infos with their numbers as values.
+// numbered yields n entries with their numbers as values.
 func numbered(n int) iter.Seq2[string, gossip.Info] {
 	return func(yield func(string, gossip.Info) bool) {
 		for i := range n {
@@ -27,9 +27,9 @@ func numbered(n int) iter.Seq2[string, gossip.Info] {
 	}
 }
 
-// TestAddInfosWaitsForRoom writes many times more infos than may be queued, with and without a
-// version, while a callback never returns.
-func TestAddInfosWaitsForRoom(t *testing.T) {
+// TestAddInfosWaitsForQueueCapacity writes 100 times more entries than the command queue holds, with and without
+// explicit versions, while a callback is blocked. All entries must be applied and replicated.
+func TestAddInfosWaitsForQueueCapacity(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Limits.Commands = 10
@@ -43,7 +43,7 @@ func TestAddInfosWaitsForRoom(t *testing.T) {
 		loaded := time.Now().Add(-time.Hour)
 		if err := g.AddInfos(t.Context(), func(yield func(string, gossip.Info) bool) {
 			for key, info := range numbered(1000) {
-				if i := len(info.Value); i == 1 { // the first ten
+				if i := len(info.Value); i == 1 { // k:0 to k:9 get an explicit version
 					info.Stamp = loaded
 				}
 				if !yield(key, info) {
@@ -54,19 +54,20 @@ func TestAddInfosWaitsForRoom(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if n := countInfos(g, "k:"); n != 1000 { // at once
-			t.Errorf("%d infos are there, want 1000", n)
+		if n := countInfos(g, "k:"); n != 1000 { // visible as soon as AddInfos returns
+			t.Errorf("found %d entries, want 1000", n)
 		}
 		wantInfo(t, g, "k:7", "newer than its version")
 		pass(time.Second)
 		if n := countInfos(other, "k:"); n != 1000 {
-			t.Errorf("the other node has %d infos, want 1000", n)
+			t.Errorf("the other node has %d entries, want 1000", n)
 		}
 	})
 }
 
-// TestAddInfosNamesWhatIsRefused has infos refused by the caller's goroutine and by the node.
-func TestAddInfosNamesWhatIsRefused(t *testing.T) {
+// TestAddInfosReportsRefusedEntries checks the error for entries that fail validation in the calling goroutine and
+// for entries that the node refuses later.
+func TestAddInfosReportsRefusedEntries(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Limits.Infos = 50
@@ -86,8 +87,9 @@ func TestAddInfosNamesWhatIsRefused(t *testing.T) {
 	})
 }
 
-// TestAddInfosEnds ends the context and the node while AddInfos waits for it.
-func TestAddInfosEnds(t *testing.T) {
+// TestAddInfosReturnsOnCancelOrStop checks that AddInfos returns an error when its context expires or the node has
+// stopped.
+func TestAddInfosReturnsOnCancelOrStop(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Limits.Commands = 10
@@ -109,8 +111,9 @@ func TestAddInfosEnds(t *testing.T) {
 	})
 }
 
-// TestAddInfosTakesWhatInfosYields moves the infos of one network to another.
-func TestAddInfosTakesWhatInfosYields(t *testing.T) {
+// TestAddInfosAcceptsOutputOfInfos copies entries from one cluster to another. Values, timestamps and expiry times
+// must be preserved.
+func TestAddInfosAcceptsOutputOfInfos(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		from, to := start(t, config(net, 1)), start(t, config(gossiptest.NewNetwork(nil, nil), 1))
 		mustAdd(t, from, "k:1", "for ever")
@@ -128,13 +131,14 @@ func TestAddInfosTakesWhatInfosYields(t *testing.T) {
 			return all
 		}
 		if got, want := text(to), text(from); len(want) != 2 || !slices.Equal(got, want) {
-			t.Errorf("moved infos: %q, want %q", got, want)
+			t.Errorf("moved entries: %q, want %q", got, want)
 		}
 	})
 }
 
-// TestSetAllTakesWhatAllYields writes a family with a value that does not encode.
-func TestSetAllTakesWhatAllYields(t *testing.T) {
+// TestSetAllAcceptsOutputOfAll checks that SetAll writes the valid values of a batch, and reports the values that
+// fail to encode or that All could not decode.
+func TestSetAllAcceptsOutputOfAll(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		load := gossip.NewKey("load", gossip.JSON[float64](), nil)
@@ -160,8 +164,9 @@ func TestSetAllTakesWhatAllYields(t *testing.T) {
 	})
 }
 
-// TestSetAllRefusesWhatDidNotDecode gives SetAll a value that did not decode. Its codec would panic at nil.
-func TestSetAllRefusesWhatDidNotDecode(t *testing.T) {
+// TestSetAllRefusesUndecodedValue passes SetAll a value that failed to decode. SetAll must not call Encode on it,
+// because this codec would panic on nil.
+func TestSetAllRefusesUndecodedValue(t *testing.T) {
 	type counter struct{ n byte }
 	counters := gossip.NewKey("counter", gossip.Codec[*counter]{
 		Encode: func(c *counter) ([]byte, error) { return []byte{c.n}, nil },

@@ -15,12 +15,11 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// TestBurstBusyGRPC writes infos of 100 to 256 random bytes at one of 16 nodes, as fast as AddInfo
-// takes them. The nodes are linked over gRPC on loopback. All infos have to arrive at all nodes, and
-// no node may refuse another. GRAPEVINE_BURST is the number of infos. .ci/full runs the test with
-// 300,000, beside processes that keep all processors busy. Only then does the test hold the nodes to
-// what differs from run to run: how many copies arrive, how many links end, and how much memory a
-// delivery takes. In a short burst, that depends on when links and trees settle.
+// TestBurstBusyGRPC writes entries of 100 to 256 random bytes on one of 16 nodes, as fast as AddInfo accepts them,
+// over gRPC on loopback. Every entry must reach every node, and no node may refuse another. GRAPEVINE_BURST sets
+// the number of entries; .ci/full uses 300,000 while other processes load all CPUs. The limits on duplicates,
+// closed links and allocations are checked only if it is set, because in a short burst they depend on when the
+// broadcast trees stabilize.
 func TestBurstBusyGRPC(t *testing.T) {
 	skipIfShort(t, "uses real sockets and real time")
 	const nodes = 16
@@ -36,7 +35,7 @@ func TestBurstBusyGRPC(t *testing.T) {
 	c := startCluster(t, nodes)
 	defer c.stop(t)
 	if text != "" {
-		c.settle(7 * time.Second) // nodes end surplus links up to five seconds after the last node has joined
+		c.settle(7 * time.Second) // nodes close surplus links up to five seconds after the last join
 	}
 	done := c.waitForInfos(t, gossip.MakePrefixPattern("burst"), infos)
 	before, ended := c.received(), c.ended.Load()
@@ -52,7 +51,7 @@ func TestBurstBusyGRPC(t *testing.T) {
 		key, value := fmt.Sprint("burst:", i), val[:100+rng.IntN(157)]
 		err := c.nodes[0].AddInfo(key, value, time.Hour)
 		for ; errors.Is(err, gossip.ErrLimit); err = c.nodes[0].AddInfo(key, value, time.Hour) {
-			time.Sleep(10 * time.Millisecond) // the node processes its queue
+			time.Sleep(10 * time.Millisecond) // let the node drain its queue
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -72,7 +71,7 @@ func TestBurstBusyGRPC(t *testing.T) {
 			}
 			if testing.Verbose() && time.Now().Unix()%5 == 0 {
 				got := c.received()
-				t.Logf("%v: %.3f taken, %.3f copies, %d links ended",
+				t.Logf("%v: %.3f taken, %.3f copies, %d links closed",
 					time.Since(begin).Round(time.Second), float64(now)/deliveries,
 					float64(got.InfosReceived-before.InfosReceived)/deliveries,
 					c.ended.Load()-ended)
@@ -84,24 +83,24 @@ func TestBurstBusyGRPC(t *testing.T) {
 	runtime.ReadMemStats(&memoryAfter)
 	allocs := float64(memoryAfter.Mallocs-memory.Mallocs) / deliveries
 	bytes := float64(memoryAfter.TotalAlloc-memory.TotalAlloc) / deliveries
-	t.Logf("%d infos at %d nodes after %v: %.3f copies of each, %d links ended, %.2f allocations and %.0f bytes a delivery",
+	t.Logf("%d entries at %d nodes after %v: %.3f copies of each, %d links closed, %.2f allocations and %.0f bytes a delivery",
 		infos, nodes, time.Since(begin).Round(time.Millisecond), copies, c.ended.Load()-ended, allocs, bytes)
 	if share := float64(taken()) / deliveries; share < 1 {
-		t.Errorf("%.1f %% of all infos have arrived, and none in the last minute", 100*share)
+		t.Errorf("%.1f %% of all entries have arrived, and none in the last minute", 100*share)
 	}
 	if n := c.refused.Load(); n > 0 {
-		t.Errorf("nodes have refused each other %d times, want none", n)
+		t.Errorf("nodes refused each other %d times, want none", n)
 	}
 	if text == "" {
 		return
 	}
 	if copies > 1.2 {
-		t.Errorf("each node received %.3f copies of each info, want 1.2 at most", copies)
+		t.Errorf("each node received %.3f copies of each entry, want 1.2 at most", copies)
 	}
-	if allocs > 5.5*copies || bytes > 2800*copies { // each further copy costs, too
+	if allocs > 5.5*copies || bytes > 2800*copies { // duplicates allocate too
 		t.Errorf("a delivery takes %.2f allocations and %.0f bytes, want %.2f and %.0f at most", allocs, bytes, 5.5*copies, 2800*copies)
 	}
 	if n := c.ended.Load() - ended; n > 0 {
-		t.Errorf("%d links have ended, want none", n)
+		t.Errorf("%d links were closed, want none", n)
 	}
 }

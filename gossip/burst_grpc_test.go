@@ -18,10 +18,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// BenchmarkBurstGRPC writes 10,000 infos of 256 random bytes at one of 16 nodes, as fast as AddInfo takes
-// them. The nodes are linked over gRPC on loopback. The benchmark waits until callbacks at all
-// nodes have got all infos. Processor time is that of the whole process: all nodes, both ends of
-// every link, and the kernel's part.
+// BenchmarkBurstGRPC writes 10,000 entries of 256 random bytes on one of 16 nodes, as fast as AddInfo accepts them,
+// over gRPC on loopback. It waits until the callbacks on all nodes have seen every entry. The reported CPU time
+// covers the whole process: all nodes, both ends of every link, and system time.
 func BenchmarkBurstGRPC(b *testing.B) {
 	const nodes, infos = 16, 10_000
 	keys, vals := make([]string, infos), make([][]byte, infos)
@@ -67,12 +66,12 @@ func BenchmarkBurstGRPC(b *testing.B) {
 // cluster is a set of nodes in one process, linked over gRPC.
 type cluster struct {
 	nodes []*gossip.Gossip
-	addrs []transport.Addr // of the first three
+	addrs []transport.Addr // addresses of the first three nodes, which are the seeds
 	stops []func() error
-	links chan struct{} // holds a token after a link began or ended
-	ended atomic.Int64  // links that have ended, counted at both ends
+	links chan struct{} // signaled when a link opens or closes
+	ended atomic.Int64  // number of closed links, counted at both ends
 
-	refused atomic.Int64 // links that need attention, as Observer.Refused says
+	refused atomic.Int64 // number of calls to Observer.Refused
 }
 
 // startCluster starts n nodes that know the addresses of the first three. It returns once each node
@@ -123,7 +122,7 @@ func startCluster(b testing.TB, n int) *cluster {
 	return c
 }
 
-// waitForInfos returns a channel that is closed when every node has got n infos whose keys match
+// waitForInfos returns a channel that is closed when every node has got n entries whose keys match
 // pattern.
 func (c *cluster) waitForInfos(b testing.TB, pattern string, n int) <-chan struct{} {
 	b.Helper()
@@ -143,7 +142,7 @@ func (c *cluster) waitForInfos(b testing.TB, pattern string, n int) <-chan struc
 	return done
 }
 
-// settle waits until no link has begun or ended for the given time.
+// settle waits until no link has opened or closed for the given duration.
 func (c *cluster) settle(still time.Duration) {
 	timer := time.NewTimer(still)
 	defer timer.Stop()

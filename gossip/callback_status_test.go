@@ -11,8 +11,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestCallbacksTellWhoIsBehind has a callback that hangs, a watch that nobody reads, and quick ones.
-func TestCallbacksTellWhoIsBehindSinceTheStart(t *testing.T) {
+// TestCallbacksReportLagSinceStart blocks a callback that was registered before Start. Callbacks must report how
+// long it has been behind.
+func TestCallbacksReportLagSinceStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
 		if err != nil {
@@ -34,7 +35,9 @@ func TestCallbacksTellWhoIsBehindSinceTheStart(t *testing.T) {
 	})
 }
 
-func TestCallbacksTellWhoIsBehind(t *testing.T) {
+// TestCallbacksReportLag registers a blocked callback, an unread watch and a fast callback. Callbacks must report
+// the lag of each, the slowest first.
+func TestCallbacksReportLag(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		g := start(t, config(network, 1))
 		blocked := make(chan struct{})
@@ -61,14 +64,14 @@ func TestCallbacksTellWhoIsBehind(t *testing.T) {
 
 		mustAdd(t, g, "slow", "v")
 		pass(time.Second)
-		mustAdd(t, g, "slow", "w") // waits for the first call
+		mustAdd(t, g, "slow", "w") // queued behind the blocked call
 		pass(time.Second)
 		want(gossip.CallbackStatus{Name: `callback "^slow"`, Behind: 2 * time.Second},
 			gossip.CallbackStatus{Name: `watch "slow"`, Behind: 2 * time.Second},
 			gossip.CallbackStatus{Name: `callback ""`})
 
 		cancel()
-		blocked <- struct{}{} // ends the first call
+		blocked <- struct{}{} // unblocks the first call
 		synctest.Wait()
 		want(gossip.CallbackStatus{Name: `callback "^slow"`, Behind: time.Second},
 			gossip.CallbackStatus{Name: `callback ""`})

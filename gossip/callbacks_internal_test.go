@@ -10,13 +10,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// These tests reach rare states of the queue for a callback.
+// These tests drive a callback's queue directly, to reach states that are rare in a running node.
 
 func record(key string, wall int64) *core.Record {
 	return &core.Record{Body: wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}}.With(key, "")}
 }
 
-// callbackQueue returns the queue of a callback that has got these infos when it was registered.
+// callbackQueue returns the queue of a new callback whose initial replay consists of the given records.
 func callbackQueue(replay ...*core.Record) *watch {
 	w := newCallback(&Gossip{inbox: newInbox()}, keymatch.Pattern{}, "", func(*core.Record) {})
 	w.addReplay(newReplay(replay, 1))
@@ -86,7 +86,7 @@ func TestQueuedRecordsCoveredByReplayAreDropped(t *testing.T) {
 		changeOf(core.Updated, "c", 2), changeOf(core.Added, "d", 1), changeOf(core.Deleted, "d", 2)} {
 		w.push(c)
 	}
-	// the replay has the same a, an older b and a newer c
+	// Compared with the queue, the replay has the same version of a, an older b and a newer c.
 	w.addReplay(newReplay([]*core.Record{record("a", 1), record("b", 1), record("c", 3)}, 1))
 	if got, want := queuedKeys(w), "a1 b2 c3 "; got != want {
 		t.Errorf("with the replay, %q is queued, want %q", got, want)

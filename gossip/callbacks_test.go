@@ -28,7 +28,7 @@ func (c *calls) add(key string, content []byte) {
 	clear(content) // content belongs to the callback
 }
 
-// want fails the test unless the calls since the last want are these.
+// want fails the test unless the calls made since the previous check equal want.
 func (c *calls) want(t *testing.T, want ...string) {
 	t.Helper()
 	synctest.Wait()
@@ -79,11 +79,11 @@ func TestCallbackGetsKnownInfosThenChanges(t *testing.T) {
 		c.want(t, "k:0=new")
 		mustAdd(t, g, "k:0", "newer")
 		c.want(t, "k:0=newer")
-		mustAdd(t, g, "k:0", "newer") // same bytes: refreshed
+		mustAdd(t, g, "k:0", "newer") // the value is unchanged, so there is no call
 		mustAdd(t, g, "other", "new")
 		mustDelete(t, g, "k:0")
 		c.want(t)
-		mustAdd(t, g, "k:0", "newer") // same bytes again, but the key was deleted
+		mustAdd(t, g, "k:0", "newer") // same value, but the key was deleted in between
 		c.want(t, "k:0=newer")
 	})
 }
@@ -121,8 +121,8 @@ func TestCallbackRegisteredBeforeRun(t *testing.T) {
 	})
 }
 
-// TestSlowCallbackGetsLatestOfEachKey blocks one callback. That delays no other, and afterwards it
-// gets the latest info of each key.
+// TestSlowCallbackGetsLatestOfEachKey blocks one callback. Other callbacks must not be delayed, and once unblocked
+// it must receive only the latest value of each key.
 func TestSlowCallbackGetsLatestOfEachKey(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -145,13 +145,13 @@ func TestSlowCallbackGetsLatestOfEachKey(t *testing.T) {
 		close(free)
 		slow.want(t, "k1=97", "k2=98", "k0=99")
 		if got := a.Stats(); got.CallbacksCoalesced != 96 || got.Callbacks != 104 {
-			t.Errorf("Stats count %d calls and %d coalesced, want 104 and 96", got.Callbacks,
+			t.Errorf("Stats counts %d calls and %d coalesced, want 104 and 96", got.Callbacks,
 				got.CallbacksCoalesced)
 		}
 	})
 }
 
-// TestSlowCallbackSkipsDeletedKeys deletes infos that are queued for a blocked callback.
+// TestSlowCallbackSkipsDeletedKeys deletes entries that are queued for a blocked callback.
 func TestSlowCallbackSkipsDeletedKeys(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -172,8 +172,8 @@ func TestSlowCallbackSkipsDeletedKeys(t *testing.T) {
 	})
 }
 
-// TestCallbackIsCalledAgainAfterPanic makes one callback panic or end its goroutine. The next call
-// is made, and other callbacks go on.
+// TestCallbackIsCalledAgainAfterPanic makes a callback panic or call runtime.Goexit. It must still receive later
+// changes, and other callbacks must be unaffected.
 func TestCallbackIsCalledAgainAfterPanic(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -204,7 +204,7 @@ func TestCallbackIsCalledAgainAfterPanic(t *testing.T) {
 			bad.want(t, "k9=v")
 			good.want(t, "k9=v")
 			if got := g.Stats().CallbackPanics; got != 4 {
-				t.Errorf("%s: Stats count %d, want 4", tt.name, got)
+				t.Errorf("%s: Stats counts %d, want 4", tt.name, got)
 			}
 			if got := strings.Count(log.String(), "callback panicked"); got != 4 {
 				t.Errorf("%s: logged %d times, want 4:\n%s", tt.name, got, &log)
@@ -213,8 +213,8 @@ func TestCallbackIsCalledAgainAfterPanic(t *testing.T) {
 	}
 }
 
-// TestCallbackMayCallGossipUnderLock calls methods of the node in a callback, under a lock that
-// other goroutines hold while they do the same.
+// TestCallbackMayCallGossipUnderLock calls the node from a callback while holding a lock that another goroutine
+// also holds while it calls the node. This must not deadlock.
 func TestCallbackMayCallGossipUnderLock(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))

@@ -17,14 +17,14 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// among returns the configuration of node id on net. Its resolver may name all other nodes.
+// among is like config, but gives every node, including node 1, a resolver that returns the nodes on network.
 func among(network *gossiptest.Network, id gossip.NodeID) gossip.Config {
 	cfg := config(network, id)
 	cfg.Resolvers = []resolver.Resolver{network.Resolver()}
 	return cfg
 }
 
-// caughtUpIn returns how long g takes to catch up.
+// caughtUpIn waits until g has caught up and returns how long that took. It fails the test after a minute.
 func caughtUpIn(t *testing.T, g *gossip.Gossip) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -39,7 +39,7 @@ func caughtUpIn(t *testing.T, g *gossip.Gossip) time.Duration {
 	return time.Since(begin)
 }
 
-// countInfos returns the number of infos of g whose keys begin with prefix.
+// countInfos returns the number of entries of g whose keys begin with prefix.
 func countInfos(g *gossip.Gossip, prefix string) (n int) {
 	for range g.Infos(prefix) {
 		n++
@@ -47,9 +47,9 @@ func countInfos(g *gossip.Gossip, prefix string) (n int) {
 	return n
 }
 
-// TestRollingRestartAtNewAddresses restarts four nodes in turn, each at a new address, as soon as
-// the one before has caught up. A node knows only the addresses that the others had when it
-// started. After each restart, the next node has to hear of the new one.
+// TestRollingRestartAtNewAddresses restarts four nodes in turn, each at a new address, as soon as the previous one
+// has caught up. A node knows only the addresses that the others had when it started. After each restart, a write
+// on the restarted node must reach the next node.
 func TestRollingRestartAtNewAddresses(t *testing.T) {
 	skipIfShort(t, "restarts a whole cluster")
 	for _, latency := range []time.Duration{100 * time.Microsecond, 100 * time.Millisecond} {
@@ -84,7 +84,7 @@ func restartAtNewAddresses(t *testing.T, latency time.Duration) {
 			caughtUpIn(t, all[i])
 			value := fmt.Sprint(k)
 			mustAdd(t, all[i], "k", value)
-			next := (i + 1) % nodes // restarts now
+			next := (i + 1) % nodes // the node that restarts next
 			if all[next] == nil {
 				continue
 			}
@@ -92,15 +92,14 @@ func restartAtNewAddresses(t *testing.T, latency time.Duration) {
 			_, err := all[next].WaitFor(ctx, "k", func(in gossip.Info) bool { return string(in.Value) == value })
 			cancel()
 			if err != nil {
-				t.Fatalf("restart %d: node %d does not hear of node %d", k, next+1, i+1)
+				t.Fatalf("restart %d: node %d did not receive the write of node %d", k, next+1, i+1)
 			}
 		}
 	})
 }
 
-// TestRollingRestartLosesNoInfo restarts all nodes of a network five times, one after the other.
-// Each restart begins as soon as the node before has caught up. In one case the writers rest
-// meanwhile, in the other they keep writing.
+// TestRollingRestartLosesNoInfo restarts all nodes five times, each as soon as the previous one has caught up, with
+// and without concurrent writes. No entry may be lost.
 func TestRollingRestartLosesNoInfo(t *testing.T) {
 	for _, tt := range []struct {
 		nodes, infos int
@@ -119,7 +118,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 		t.Run(fmt.Sprintf("%d nodes, writing %v", tt.nodes, tt.writing), func(t *testing.T) {
 			bubble(t, func(t *testing.T, network *gossiptest.Network) {
 				network.SetLatency(100 * time.Millisecond)
-				// large enough that a link cannot hold all infos at once
+				// The values are large enough that a link cannot buffer all entries.
 				value := strings.Repeat("v", 500)
 				nodes := make([]*gossip.Gossip, tt.nodes)
 				stops := make([]func() error, tt.nodes)
@@ -137,7 +136,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 					go func() {
 						for n := 0; !isClosed(end); n++ {
 							_ = writer.AddInfo(fmt.Sprint("w", n%10), []byte(fmt.Sprint(n)), 0)
-							// so that some info is always on its way
+							// Write often enough that some entry is always in flight.
 							time.Sleep(10 * time.Millisecond)
 						}
 					}()
@@ -149,7 +148,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 						nodes[i], stops[i] = startStop(t, among(network, gossip.NodeID(i+1)))
 						slowest = max(slowest, caughtUpIn(t, nodes[i]))
 						if got := countInfos(nodes[i], "k"); got != tt.infos {
-							t.Fatalf("node %d has caught up with %d infos, want %d", i+1, got,
+							t.Fatalf("node %d has caught up with %d entries, want %d", i+1, got,
 								tt.infos)
 						}
 					}
@@ -158,7 +157,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 				t.Logf("the slowest node had caught up after %v", slowest)
 				for i, g := range nodes {
 					if got := countInfos(g, "k"); got != tt.infos {
-						t.Errorf("node %d holds %d infos, want %d", i+1, got, tt.infos)
+						t.Errorf("node %d holds %d entries, want %d", i+1, got, tt.infos)
 					}
 					stopIn(t, stops[i])
 				}
@@ -167,12 +166,12 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 	}
 }
 
-// TestFirstNodesCatchUpWithinTwoSeconds starts a network in which no node can catch up from another
-// one.
+// TestFirstNodesCatchUpWithinTwoSeconds starts all nodes of a new cluster together, so that none has a caught-up
+// peer. All must still catch up within two seconds.
 func TestFirstNodesCatchUpWithinTwoSeconds(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
-		// Make all nodes listen before the first one starts. Otherwise, its resolvers may name nobody
-		// else, and it has caught up at once.
+		// Make all nodes listen before the first one starts. Otherwise its resolver might return no other node, and
+		// it would catch up immediately.
 		var configs []gossip.Config
 		for id := range gossip.NodeID(5) {
 			configs = append(configs, among(network, id+1))
@@ -186,7 +185,7 @@ func TestFirstNodesCatchUpWithinTwoSeconds(t *testing.T) {
 		for i, g := range nodes {
 			caughtUpIn(t, g)
 			if got := countInfos(g, "k"); got != len(nodes) {
-				t.Errorf("node %d holds %d infos, want %d", i+1, got, len(nodes))
+				t.Errorf("node %d holds %d entries, want %d", i+1, got, len(nodes))
 			}
 		}
 		if took := time.Since(begin); took > 2*time.Second {
@@ -195,12 +194,12 @@ func TestFirstNodesCatchUpWithinTwoSeconds(t *testing.T) {
 	})
 }
 
-// TestCatchUpWaitsForPeerToCatchUp makes a node join through a peer that has not caught up, because
-// the node with all infos is unreachable for two seconds, or for good.
+// TestCatchUpWaitsForPeerToCatchUp makes a node join through a peer that has not caught up, because the only node
+// with all entries is partitioned or has crashed. Neither may report that it has caught up during the partition.
 func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	const infos = 20_000
-	value := strings.Repeat("v", 500) // large enough that a link cannot hold all infos at once
+	value := strings.Repeat("v", 500) // large enough that a link cannot buffer all entries
 	for _, crash := range []bool{false, true} {
 		t.Run(fmt.Sprint("crash ", crash), func(t *testing.T) {
 			bubble(t, func(t *testing.T, network *gossiptest.Network) {
@@ -225,11 +224,11 @@ func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
 				pass(2 * time.Second)
 				had := countInfos(second, "k")
 				if had == infos || countInfos(third, "k") != had {
-					t.Fatalf("the second node holds %d infos, the third %d, want equal parts of %d",
+					t.Fatalf("the second node holds %d entries, the third %d, want equal parts of %d",
 						had, countInfos(third, "k"), infos)
 				}
 				if second.Status().CaughtUp || third.Status().CaughtUp {
-					t.Errorf("with %d of %d infos, CaughtUp = %v and %v, want false", had, infos,
+					t.Errorf("with %d of %d entries, CaughtUp = %v and %v, want false", had, infos,
 						second.Status().CaughtUp, third.Status().CaughtUp)
 				}
 				want := infos
@@ -241,15 +240,16 @@ func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
 				took := max(caughtUpIn(t, second), caughtUpIn(t, third))
 				t.Logf("caught up %v later", took)
 				if a, b := countInfos(second, "k"), countInfos(third, "k"); a != want || b != want {
-					t.Errorf("caught up with %d and %d infos, want %d", a, b, want)
+					t.Errorf("caught up with %d and %d entries, want %d", a, b, want)
 				}
-				_ = stop() // a crash, which closes the transport
+				_ = stop() // returns an error after a crash, which closes the transport
 			})
 		})
 	}
 }
 
-// TestLoneNodeCatchesUp starts nodes that reach no other node.
+// TestLoneNodeCatchesUp starts a node whose resolvers lead to no other node. It must catch up on its own within the
+// expected time.
 func TestLoneNodeCatchesUp(t *testing.T) {
 	missing := resolver.Func(func(context.Context) ([]transport.Addr, error) {
 		return nil, fmt.Errorf("look up: %w",
@@ -299,8 +299,8 @@ func TestLoneNodeCatchesUp(t *testing.T) {
 	}
 }
 
-// TestNodeWithUnreachableSeedsDoesNotCatchUp starts a node that cannot reach the others which its
-// resolvers name.
+// TestNodeWithUnreachableSeedsDoesNotCatchUp checks that a node does not report that it has caught up while its
+// seeds are unreachable.
 func TestNodeWithUnreachableSeedsDoesNotCatchUp(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		cfg := config(network, 1)

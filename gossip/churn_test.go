@@ -17,9 +17,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestThousandCallbacksKeepUpWithUpdates updates a key 16 times a second for a minute of a manual
-// clock, with a thousand callbacks. One callback spends the minute in its first call. Each other
-// callback gets every update before the next one is due, and the heap does not grow.
+// TestThousandCallbacksKeepUpWithUpdates updates a key 16 times a second for one minute of a manual clock, with a
+// thousand callbacks. One callback blocks for the whole minute. Every other callback must receive each update
+// before the next is due, and the heap must not grow.
 func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // for synctest.Wait; no time passes in the bubble
 		const interval = time.Second / 16
@@ -49,7 +49,7 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 				}
 			})
 		}
-		var slow []time.Time // times of the updates that the slow callback gets
+		var slow []time.Time // times of the updates that the slow callback received
 		free := make(chan struct{})
 		register(t, g, "^k$", func(_ string, content []byte) {
 			slow = append(slow, time.Unix(0, int64(binary.BigEndian.Uint64(content))))
@@ -73,7 +73,7 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 			}
 			synctest.Wait()
 			if i == updates-1 {
-				// all values would be 1.7 MB, 8 bytes a call 7 MB
+				// Retaining every value would take 1.7 MB, and leaking 8 bytes per call would take 7 MB.
 				if grown := heap() - before; grown > 1<<20 {
 					t.Errorf("the heap has grown by %d bytes in %d updates, want none", grown,
 						updates*9/10)
@@ -121,8 +121,8 @@ func goroutines() int {
 	return strings.Count(string(buf[:runtime.Stack(buf, true)]), "synctest bubble "+bubble)
 }
 
-// TestCallbackAndWatchChurn makes four nodes write 20,000 updates and deletions, while callbacks
-// and watches begin and end on each node.
+// TestCallbackAndWatchChurn makes four nodes perform 20,000 updates and deletions while callbacks and watches are
+// added and removed. Events must stay in order, the nodes must converge, and no goroutine may leak.
 func TestCallbackAndWatchChurn(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const nodes, updates, keys = 4, 20_000, 25
@@ -157,7 +157,7 @@ func TestCallbackAndWatchChurn(t *testing.T) {
 	})
 }
 
-// churn writes at g, while callbacks and watches begin and end.
+// churn writes to g while it repeatedly adds and removes callbacks and watches.
 func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 	begun := 0
 	begin := func() (end func()) {
@@ -214,8 +214,9 @@ func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 	end()
 }
 
-// follow watches all keys, and checks that the events of each key follow from the ones before. end
-// leaves the loop over the watch, or ends its context.
+// follow watches the keys of the churn test and checks that each event is consistent with the previous event for
+// its key. The returned function stops the watch: by breaking out of its loop if leave is true, and otherwise by
+// canceling its context.
 func follow(t *testing.T, g *gossip.Gossip, opts *gossip.WatchOptions) (end func(leave bool)) {
 	ctx, cancel := context.WithCancel(t.Context())
 	seq, err := g.Watch(ctx, "^k", opts)
@@ -248,7 +249,7 @@ func follow(t *testing.T, g *gossip.Gossip, opts *gossip.WatchOptions) (end func
 	})
 	return func(leave bool) {
 		enough.Store(leave)
-		if leave { // at the next event
+		if leave { // the loop notices only at its next event
 			mustAdd(t, g, fmt.Sprintf("k%d:0", g.GetNodeID()),
 				strconv.Itoa(int(time.Now().UnixNano())))
 		} else {

@@ -23,7 +23,7 @@ func TestNodesFollowManualClock(t *testing.T) {
 		var nodes []*gossip.Gossip
 		for id := range gossip.NodeID(3) {
 			cfg := config(net, id+1)
-			// no node publishes a sentinel by default at the instant that the test checks
+			// A long sentinel interval keeps a node from publishing a sentinel at the instant that the test checks.
 			cfg.Clock, cfg.Timers.Sentinel = clk, time.Hour
 			g, err := gossip.New(cfg)
 			if err != nil {
@@ -62,16 +62,16 @@ func TestNodesFollowManualClock(t *testing.T) {
 		for _, stop := range stops {
 			stopIn(t, stop)
 		}
-		advance(time.Millisecond) // for frames on the way in the network
+		advance(time.Millisecond) // deliver the frames that are still in flight
 		if got := clk.Pending(); got != 0 {
 			t.Errorf("%d timers run after all nodes have stopped", got)
 		}
 	})
 }
 
-// TestClocksOf1970CorrectNobody has most nodes begin in 1970, as boards without a battery do. A node that
-// knows the time keeps it.
-func TestClocksOf1970CorrectNobody(t *testing.T) {
+// TestClocksAt1970DoNotCorrectOthers starts most nodes in 1970, like boards without a clock battery. A node with
+// the right time must not adjust its clock to theirs.
+func TestClocksAt1970DoNotCorrectOthers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		for id := range gossip.NodeID(3) {
 			cfg := config(net, id+1)
@@ -86,9 +86,9 @@ func TestClocksOf1970CorrectNobody(t *testing.T) {
 	})
 }
 
-// TestSlowLinksAreNoWrongClock links nodes over slow links. Nodes with the right time do not correct their
-// clock. A node whose clock is an hour ahead corrects it.
-func TestSlowLinksAreNoWrongClock(t *testing.T) {
+// TestLatencyIsNotMistakenForClockSkew connects nodes over slow links. Nodes with the right time must not adjust
+// their clocks, and a node that is an hour ahead must.
+func TestLatencyIsNotMistakenForClockSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: 400 * time.Millisecond})
 		var nodes []*gossip.Gossip
@@ -112,7 +112,8 @@ func TestSlowLinksAreNoWrongClock(t *testing.T) {
 	})
 }
 
-// simClock is a clock that starts the goroutines of a node and releases its commands.
+// simClock is a clock that implements the simulator's scheduling hooks. It records the goroutines and commands that
+// a node hands to it.
 type simClock struct {
 	clock.Clock
 	mu      sync.Mutex // guards what follows

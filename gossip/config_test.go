@@ -46,9 +46,9 @@ func TestNewReportsAllProblems(t *testing.T) {
 	}
 }
 
-// TestNewRefusesAddressThatPeersRefuse gives New a Transport whose address is not UTF-8. Peers would refuse
-// each frame with it.
-func TestNewRefusesAddressThatPeersRefuse(t *testing.T) {
+// TestNewRefusesNonUTF8Address checks that New rejects a Transport whose address is not UTF-8, because peers would
+// refuse every frame that contains it.
+func TestNewRefusesNonUTF8Address(t *testing.T) {
 	for _, addr := range []transport.Addr{transport.MakeAddr("mem", "\xff"), transport.MakeAddr("\xff", "n1")} {
 		_, err := gossip.New(gossip.Config{Transport: advertising{addr: addr}})
 		if !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "not UTF-8") {
@@ -57,11 +57,12 @@ func TestNewRefusesAddressThatPeersRefuse(t *testing.T) {
 	}
 }
 
-// TestMaxTTLStillWorks sets how long deletions are remembered by the present name, the former one, or both.
+// TestMaxTTLStillWorks sets the tombstone retention through Timers.TombstoneTTL, through its former name MaxTTL,
+// and through both.
 func TestMaxTTLStillWorks(t *testing.T) {
 	for _, tt := range []struct {
 		timers gossip.Timers
-		want   int // deletions that a node remembers after two hours
+		want   int // tombstones left after two hours
 		fails  bool
 	}{
 		{timers: gossip.Timers{}, want: 1},
@@ -85,13 +86,14 @@ func TestMaxTTLStillWorks(t *testing.T) {
 			mustDelete(t, g, "k")
 			pass(2 * time.Hour)
 			if got := g.Status().Deletions; got != tt.want {
-				t.Errorf("with %+v, the node remembers %d deletions, want %d", tt.timers, got, tt.want)
+				t.Errorf("with %+v, the node has %d tombstones, want %d", tt.timers, got, tt.want)
 			}
 		})
 	}
 }
 
-// TestNewRefusesNumbersThatOverflow passes numbers that are meant as "no limit".
+// TestNewRefusesNumbersThatOverflow sets limits to math.MaxInt, as a caller might to mean "no limit". New must
+// reject each of them.
 func TestNewRefusesNumbersThatOverflow(t *testing.T) {
 	net := gossiptest.NewNetwork(nil, nil)
 	most := config(net, 1)
@@ -110,9 +112,9 @@ func TestNewRefusesNumbersThatOverflow(t *testing.T) {
 	}
 }
 
-// TestNewRefusesToKeepDefaultSentinel: the value of a sentinel shows whether a node has
-// KeepSentinel set, so a cluster ID must not equal the default value.
-func TestNewRefusesToKeepDefaultSentinel(t *testing.T) {
+// TestNewRefusesDefaultSentinelAsClusterID checks that a node with KeepSentinel cannot use the default sentinel
+// value as its cluster ID. Nodes use that value to tell whether any node has KeepSentinel set.
+func TestNewRefusesDefaultSentinelAsClusterID(t *testing.T) {
 	net := gossiptest.NewNetwork(nil, nil)
 	cfg := config(net, 1)
 	cfg.ClusterID = "by default"

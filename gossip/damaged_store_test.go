@@ -14,10 +14,10 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// TestDamagedNumbersInStore damages what a node has stored about itself, between two of its runs. It
-// starts each time, warns of each value once, and has its infos. It has its ID, too, unless both places
-// of that are damaged.
-func TestDamagedNumbersInStore(t *testing.T) {
+// TestDamagedIDOrIncarnationInStore corrupts a node's persisted ID and incarnation between two runs. The node must
+// start, warn once per damaged value, and still have its entries. It must also keep its ID, unless both copies of
+// the ID are damaged.
+func TestDamagedIDOrIncarnationInStore(t *testing.T) {
 	const incarnation, id, copied = "gossip.incarnation", "gossip.node", "gossip.node.copy"
 	for _, tt := range []struct {
 		name    string
@@ -69,7 +69,7 @@ func testDamagedNumbers(t *testing.T, store storage.Store, damaged []string, new
 				last = n
 			}
 			if changed, may := p.GetNodeID() != id, run == 0 || newID && run == 2; changed != may {
-				t.Errorf("run %d has ID %d after %d; want another one: %t", run, p.GetNodeID(), id, may)
+				t.Errorf("run %d has ID %d after %d; want a new ID: %t", run, p.GetNodeID(), id, may)
 			}
 			id = p.GetNodeID()
 			want := 0

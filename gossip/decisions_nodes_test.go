@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestD19KeepSentinel: a node with KeepSentinel writes the cluster ID with a TTL of 2 min and the
-// sentinel with one of 10 s, and refreshes both at half of that. Two such nodes do no harm.
+// TestD19KeepSentinel checks that a node with KeepSentinel writes the cluster ID with a TTL of two minutes and the
+// sentinel with a TTL of ten seconds, and refreshes each after half its TTL. Two such nodes must not conflict.
 func TestD19KeepSentinel(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var nodes []*gossip.Gossip
@@ -49,8 +49,8 @@ func TestD19KeepSentinel(t *testing.T) {
 	})
 }
 
-// TestD21NoIOUnderLocks: while a resolver, a dial and a callback hang, every method returns, and
-// infos flow.
+// TestD21NoIOUnderLocks blocks a resolver, a dial and a callback. The node's methods must still return immediately,
+// and entries must still replicate.
 func TestD21NoIOUnderLocks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		free := make(chan struct{})
@@ -103,8 +103,8 @@ func TestD21NoIOUnderLocks(t *testing.T) {
 	})
 }
 
-// TestD22RestartedNodeReplacesItsInfos: a node that restarts with its ID gets its earlier infos
-// back from the others, and its new writes replace them, even without a Store.
+// TestD22RestartedNodeReplacesItsInfos restarts a node with the same ID and no Store. It must get its earlier
+// entries back from its peer, and its new writes must replace them.
 func TestD22RestartedNodeReplacesItsInfos(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a := start(t, config(net, 1))
@@ -124,9 +124,9 @@ func TestD22RestartedNodeReplacesItsInfos(t *testing.T) {
 	})
 }
 
-// TestD25DefaultSentinel: if no node has KeepSentinel set, the node with the lowest ID publishes
-// the sentinel, with the value "by default". When that node is gone, the next one takes over, and
-// no node ever reports a partition. A lone node with resolvers publishes none.
+// TestD25DefaultSentinel checks that if no node sets KeepSentinel, the node with the lowest ID publishes the
+// sentinel, with the value "by default". When that node stops, the next one must take over without a partition
+// being reported. An isolated node that has resolvers must not publish a sentinel.
 func TestD25DefaultSentinel(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		lone := config(net, 4)
@@ -181,8 +181,8 @@ func TestD25DefaultSentinel(t *testing.T) {
 	})
 }
 
-// TestDescriptorAddressChanges: GetNodeIDAddress returns the new address once a node publishes it,
-// and none once the node has left.
+// TestDescriptorAddressChanges checks that GetNodeIDAddress returns a node's new address once the node publishes
+// it, and an error once the node has left.
 func TestDescriptorAddressChanges(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))

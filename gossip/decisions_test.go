@@ -20,11 +20,11 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestD01 to TestD28 check one decision each. They are in this file, in related files of this
-// package, or in internal/core. docs/guide/from-cockroachdb.md lists them.
+// TestD01 to TestD28 each check one of the design decisions listed in docs/guide/from-cockroachdb.md. They are
+// spread over this package and internal/core.
 
-// TestD02NegativeTTLIsAnError: a negative TTL is an error, and nothing is stored. A TTL of more
-// than 100 years means for ever.
+// TestD02NegativeTTLIsAnError checks that a write with a negative TTL fails and stores nothing, and that an entry
+// with a TTL of more than 100 years never expires.
 func TestD02NegativeTTLIsAnError(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -43,7 +43,7 @@ func TestD02NegativeTTLIsAnError(t *testing.T) {
 			wantInfo(t, g, "k", "v")
 			for _, info := range g.Infos("k") {
 				if !info.Expires.IsZero() || info.TTL != 0 {
-					t.Errorf("with ttl %d, the info has TTL %v and expires at %v, want never", ttl,
+					t.Errorf("with ttl %d, the entry has TTL %v and expires at %v, want never", ttl,
 						info.TTL, info.Expires)
 				}
 			}
@@ -51,11 +51,11 @@ func TestD02NegativeTTLIsAnError(t *testing.T) {
 	})
 }
 
-// TestD03ExpiredInfoIsAbsent: no method returns an expired info, and its key can be written again.
-// This holds from the instant of expiry, even if the loop has not processed it.
+// TestD03ExpiredInfoIsAbsent checks that no method returns an expired entry, and that its key can be written again.
+// This must hold from the instant of expiry, even before the event loop has processed it.
 func TestD03ExpiredInfoIsAbsent(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var ahead atomic.Int64 // how far the time of timers is ahead
+		var ahead atomic.Int64 // nanoseconds by which the clock of node 1 is ahead of its timers
 		cfg := config(net, 1)
 		cfg.Clock = clock.From(func() time.Time {
 			return time.Now().Add(time.Duration(ahead.Load()))
@@ -100,8 +100,8 @@ func TestD03ExpiredInfoIsAbsent(t *testing.T) {
 	})
 }
 
-// TestD05BytesAreCopied: the caller may change what it has passed or received, without effect on
-// the node.
+// TestD05BytesAreCopied checks that the caller may modify any slice that it has passed to a node or received from
+// it, without affecting the node.
 func TestD05BytesAreCopied(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -128,7 +128,7 @@ func TestD05BytesAreCopied(t *testing.T) {
 			}
 			wantInfo(t, g, "k", "value")
 		}
-		spoil(a) // infos that a has not processed yet
+		spoil(a) // a has not processed the write yet
 		pass(10 * time.Millisecond)
 		c.want(t, "k=value")
 		for _, g := range []*gossip.Gossip{a, b} {
@@ -146,8 +146,8 @@ func TestD05BytesAreCopied(t *testing.T) {
 	})
 }
 
-// TestD06Patterns: a pattern of MakePrefixPattern matches the prefix exactly. Any other pattern
-// matches part of a key.
+// TestD06Patterns checks that a pattern from MakePrefixPattern matches exactly that prefix, while a plain pattern
+// matches anywhere in a key.
 func TestD06Patterns(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -163,9 +163,9 @@ func TestD06Patterns(t *testing.T) {
 	})
 }
 
-// TestD07Callbacks: a bad pattern is an error. Known infos come first, by key, then the writes of
-// each key in order. A delete or expiry causes no call. A panic is logged and counted. After
-// unregister, there is no call.
+// TestD07Callbacks checks the contract of RegisterCallback. An invalid pattern is an error. Existing entries are
+// delivered first, sorted by key, and then the writes to each key in order. Deletion and expiry cause no call. A
+// panic is logged and counted. There are no calls after unregister.
 func TestD07Callbacks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var log logBuffer
@@ -209,7 +209,7 @@ func TestD07Callbacks(t *testing.T) {
 		}
 		if got := g.Stats().CallbackPanics; got != 1 ||
 			!strings.Contains(log.String(), "callback panicked") {
-			t.Errorf("Stats count %d panics, want 1; the log is\n%s", got, &log)
+			t.Errorf("Stats counts %d panics, want 1; the log is\n%s", got, &log)
 		}
 		mustDelete(t, g, "k00")
 		if err := g.AddInfo("k01", []byte("short"), time.Second); err != nil {
@@ -223,8 +223,8 @@ func TestD07Callbacks(t *testing.T) {
 	})
 }
 
-// TestD08SameBytesCauseNoCall: writing the same bytes again causes no call, however often and on
-// whichever node. This also holds if a watch with Redundant follows the key.
+// TestD08SameBytesCauseNoCall checks that rewriting a key with the same value, on any node, does not invoke a
+// callback, even if a watch with Redundant follows the key.
 func TestD08SameBytesCauseNoCall(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -243,15 +243,15 @@ func TestD08SameBytesCauseNoCall(t *testing.T) {
 	})
 }
 
-// TestD09ClusterIDConnects: the cluster ID closes Connected, whether it comes over a link that this
-// node dialled or accepted, or is written here.
+// TestD09ClusterIDConnects checks that the cluster-id entry closes the Connected channel, whether it is written
+// locally or arrives over a dialed or an accepted link.
 func TestD09ClusterIDConnects(t *testing.T) {
 	for writer := range 2 {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var nodes []*gossip.Gossip
 			for id := range gossip.NodeID(2) {
 				cfg := config(net, id+1)
-				cfg.Timers.Sentinel = time.Hour // no node publishes the cluster ID by default
+				cfg.Timers.Sentinel = time.Hour // keeps the nodes from publishing the cluster ID themselves
 				nodes = append(nodes, start(t, cfg))
 			}
 			pass(time.Second)
@@ -273,9 +273,9 @@ func TestD09ClusterIDConnects(t *testing.T) {
 	}
 }
 
-// TestD10NodeDescriptor: SetNodeDescriptor sets the ID before it writes the first descriptor, so
-// the descriptor has the node as its origin. A second ID, ID 0 and an empty address are errors, and
-// change nothing.
+// TestD10NodeDescriptor checks that SetNodeDescriptor sets the node ID before it writes the first descriptor, so
+// that the node is the descriptor's origin. A different ID, ID 0 and an empty address must be rejected without
+// effect.
 func TestD10NodeDescriptor(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 0))
@@ -295,14 +295,14 @@ func TestD10NodeDescriptor(t *testing.T) {
 		pass(time.Millisecond)
 		for key, info := range g.Infos("node:") {
 			if key != "node:7" || info.NodeID != 7 {
-				t.Errorf("%s is an info of node %d, want node:7 of node 7", key, info.NodeID)
+				t.Errorf("%s is an entry of node %d, want node:7 of node 7", key, info.NodeID)
 			}
 		}
 	})
 }
 
-// TestD11BadValuesDoNotStopNode: no value under keys like that of the system config ends a node,
-// nor does a lack of resolvers.
+// TestD11BadValuesDoNotStopNode checks that a node keeps running when it has no resolvers and when invalid values
+// are written to the system config key or to similar keys.
 func TestD11BadValuesDoNotStopNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -319,13 +319,12 @@ func TestD11BadValuesDoNotStopNode(t *testing.T) {
 			t.Errorf("Status = %+v, want one that is ready", s)
 		}
 		if got := g.Stats().BadSystemConfigs; got != 1 {
-			t.Errorf("Stats count %d bad system configs, want 1", got)
+			t.Errorf("Stats counts %d bad system configs, want 1", got)
 		}
 	})
 }
 
-// TestD12InfosAreSentOnce: a node sends an info to a peer once. While nothing changes, no info
-// crosses a link.
+// TestD12InfosAreSentOnce checks that no entry is sent again once all nodes have it.
 func TestD12InfosAreSentOnce(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var nodes []*gossip.Gossip
@@ -345,14 +344,14 @@ func TestD12InfosAreSentOnce(t *testing.T) {
 			before := g.Stats().InfosReceived
 			pass(time.Minute)
 			if got := g.Stats().InfosReceived - before; got != 0 {
-				t.Errorf("%d infos came to node %d, want none: there was nothing new", got, id+1)
+				t.Errorf("%d entries came to node %d, want none because nothing changed", got, id+1)
 			}
 		}
 	})
 }
 
-// TestD14IncomingFollowsLinks: a peer is listed as long as its link lives, whatever local address
-// it claims to have.
+// TestD14IncomingFollowsLinks checks that Incoming lists a peer for as long as its link is open, whatever local
+// address the peer claims.
 func TestD14IncomingFollowsLinks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		_, a, unharmed := pair(t, net, nil)
@@ -363,7 +362,7 @@ func TestD14IncomingFollowsLinks(t *testing.T) {
 			t.Fatal(err)
 		}
 		first := hello(func(r *gossippb.Request) {
-			// the address of another peer
+			// Claim the address of another peer.
 			r.LAddr = &gossippb.UnresolvedAddr{Network: "mem", Address: "n2"}
 		})
 		if err := link.Send(first); err != nil {
@@ -376,15 +375,15 @@ func TestD14IncomingFollowsLinks(t *testing.T) {
 		link.Close()
 		pass(10 * time.Millisecond)
 		if got := a.Incoming(); !slices.Equal(got, []gossip.NodeID{2}) {
-			t.Errorf("after the link of node 9 has ended, Incoming = %v, want node 2", got)
+			t.Errorf("after the link of node 9 closed, Incoming = %v, want node 2", got)
 		}
 		unharmed()
 	})
 }
 
-// TestD27WrongChecksumEndsLink: one value with a wrong checksum ends the link, and the node takes
-// no info of that frame.
-func TestD27WrongChecksumEndsLink(t *testing.T) {
+// TestD27WrongChecksumClosesLink sends a frame in which one value has a wrong checksum. The node must close the
+// link and apply no entry from that frame.
+func TestD27WrongChecksumClosesLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		o, a, unharmed := pair(t, net, nil)
 		stranger := net.Listen("stranger")

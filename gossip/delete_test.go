@@ -9,9 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestDeleteOfInfoOnItsWay has a node delete an info that has not reached it yet, twice: there is a deletion
-// under the key the second time.
-func TestDeleteOfInfoOnItsWay(t *testing.T) {
+// TestDeleteOfEntryInFlight deletes a key on one node while an earlier write to it is still in flight from another.
+// The deletion must win, also in the second round, when the key already has a tombstone.
+func TestDeleteOfEntryInFlight(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		caughtUpIn(t, b)
@@ -29,7 +29,8 @@ func TestDeleteOfInfoOnItsWay(t *testing.T) {
 	})
 }
 
-// TestFullNodeDeletesAbsentInfo deletes keys without an info where there is no room for another one.
+// TestFullNodeDeletesAbsentInfo deletes an absent key on a node that is at Limits.Infos. The deletion must not
+// count as a refused write.
 func TestFullNodeDeletesAbsentInfo(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -45,7 +46,7 @@ func TestFullNodeDeletesAbsentInfo(t *testing.T) {
 			pass(time.Second)
 		}
 		if got := g.Stats().InfosRefused; before == 0 || got != before {
-			t.Errorf("%d infos are refused before the deletes, and %d after them; want some, and the same", before, got)
+			t.Errorf("%d entries are refused before the deletes, and %d after them; want some, and the same", before, got)
 		}
 	})
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestBadDescriptorIsAnError writes values that are not descriptors under the keys of descriptors.
+// TestBadDescriptorIsAnError writes invalid values under descriptor keys. Looking up those nodes must return an
+// error.
 func TestBadDescriptorIsAnError(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -57,7 +58,7 @@ func TestSetNodeDescriptor(t *testing.T) {
 		}
 		desc.Build = "changed after it was set"
 		if got := a.GetNodeID(); got != 7 {
-			t.Errorf("GetNodeID = %d at once, want 7", got)
+			t.Errorf("GetNodeID = %d right after SetNodeDescriptor, want 7", got)
 		}
 		mustAdd(t, a, "k", "v") // an ID is enough to publish
 		if err := a.SetNodeDescriptor(descriptor(8, "n0")); !errors.Is(err, gossip.ErrNodeIDSet) {
@@ -126,8 +127,9 @@ func TestApplicationDescriptorReplacesDefault(t *testing.T) {
 	}
 }
 
-// TestDescriptorOfAttributes sets descriptors that have neither ID nor address nor name.
-func TestDescriptorOfAttributes(t *testing.T) {
+// TestSetPartialDescriptor sets descriptors without an ID, address or name. The node must fill in those fields
+// without modifying the caller's descriptor.
+func TestSetPartialDescriptor(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Name = "web-1"
@@ -160,8 +162,9 @@ func TestDescriptorOfAttributes(t *testing.T) {
 	})
 }
 
-// TestDescriptorRefusesBytes puts bytes where a descriptor has text. The error names the node and the field.
-func TestDescriptorRefusesBytes(t *testing.T) {
+// TestDescriptorRefusesInvalidUTF8 checks that the error for invalid UTF-8 in a descriptor names the node and the
+// field.
+func TestDescriptorRefusesInvalidUTF8(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 7))
 		for _, tt := range []struct {
@@ -183,8 +186,9 @@ func TestDescriptorRefusesBytes(t *testing.T) {
 	})
 }
 
-// TestDescriptorWaitsForKeptID sets attributes before the node knows which ID its Store has.
-func TestDescriptorWaitsForKeptID(t *testing.T) {
+// TestDescriptorWaitsForPersistedID sets a descriptor before the node has loaded its ID from the Store. The latest
+// descriptor must be published once the ID is known.
+func TestDescriptorWaitsForPersistedID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 0)
 		cfg.KeepNodeID, cfg.Store = true, new(storage.Memory)
@@ -219,7 +223,8 @@ func TestDescriptorWaitsForKeptID(t *testing.T) {
 	})
 }
 
-// TestDefaultDescriptorIgnoresCommandLimit fills the queue for commands before the node starts.
+// TestDefaultDescriptorIgnoresCommandLimit fills the command queue before the node starts. The node must still
+// publish its descriptor.
 func TestDefaultDescriptorIgnoresCommandLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)

@@ -20,7 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// wantOutgoing fails the test unless g has dialled exactly these nodes.
+// wantOutgoing fails the test unless g has dialed exactly these nodes.
 func wantOutgoing(t *testing.T, g *gossip.Gossip, want ...gossip.NodeID) {
 	t.Helper()
 	if got := g.Outgoing(); !slices.Equal(got, want) {
@@ -37,8 +37,8 @@ func mustParse(t *testing.T, spec string) resolver.Resolver {
 	return r
 }
 
-// TestOnlyDialerKnowsName starts nodes whose seed is a name that no name server knows. The Dialer
-// of their transport does. The certificates are valid for that name only, in the form of name servers.
+// TestOnlyDialerKnowsName uses a seed name that DNS does not know but the transport's Dialer does. The nodes must
+// connect, although their certificates are valid only for the Punycode form of that name.
 func TestOnlyDialerKnowsName(t *testing.T) {
 	dnstest.Start(t)
 	const name = "bücher.consul:7946"
@@ -83,9 +83,9 @@ func TestOnlyDialerKnowsName(t *testing.T) {
 	}
 }
 
-// TestNameServerFails starts a node with two seeds. Only the node's Dialer knows the second name. The
-// name server answers wrongly, or not at all, in a different way in each case.
-func TestNameServerFails(t *testing.T) {
+// TestJoinDespiteDNSFailure starts a node with two seed names, of which the second is known only to its Dialer. The
+// node must join whether the DNS server gives a wrong answer or none.
+func TestJoinDespiteDNSFailure(t *testing.T) {
 	names := dnstest.Start(t)
 	lying, err := dnstest.Listen("127.0.0.1:0")
 	if err != nil {
@@ -108,7 +108,7 @@ func TestNameServerFails(t *testing.T) {
 		{what: "knows another host by that name", server: lying.InMemory(), within: 7 * time.Second},
 		{what: "cannot be reached", within: time.Second,
 			server: asking(func(context.Context) (net.Conn, error) { return nil, errors.New("refused") })},
-		{what: "is silent", within: 16 * time.Second, // the time limit of resolvers, and then the dials
+		{what: "is silent", within: 16 * time.Second, // the resolver timeout plus time to dial
 			server: asking(func(ctx context.Context) (net.Conn, error) {
 				client, server := net.Pipe()
 				context.AfterFunc(ctx, func() { client.Close(); server.Close() })
@@ -137,7 +137,8 @@ func TestNameServerFails(t *testing.T) {
 	}
 }
 
-// knowing returns t with a Dial that knows one name, and else the names of the network.
+// knowing wraps t so that dialing the TCP address name reaches the given in-memory node. Other addresses are dialed
+// unchanged.
 func knowing(t transport.Transport, name, node string) transport.Transport {
 	return &brokenTransport{Transport: t,
 		dial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
@@ -148,9 +149,9 @@ func knowing(t transport.Transport, name, node string) transport.Transport {
 		}}
 }
 
-// TestNameOfDialerIsNoFailure checks that a resolver stops counting as failing once a node has answered
-// at a name that only the Dialer knows.
-func TestNameOfDialerIsNoFailure(t *testing.T) {
+// TestNameKnownToDialerIsNotResolverError checks that failed lookups of a name stop counting as resolver errors
+// once the Dialer has reached a node by that name.
+func TestNameKnownToDialerIsNotResolverError(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		start(t, config(network, 1))
 		cfg := config(network, 2)
@@ -163,15 +164,15 @@ func TestNameOfDialerIsNoFailure(t *testing.T) {
 		pass(time.Hour)
 		wantOutgoing(t, g, 1)
 		if got := g.Stats().ResolverErrors; got != 1 {
-			t.Errorf("Stats count %d errors of the resolver in an hour, want 1", got)
+			t.Errorf("Stats counts %d resolver errors in an hour, want 1", got)
 		}
 	})
 }
 
-// TestNameAppears starts two nodes whose seed is a name that does not exist yet, as that of a
-// headless service of Kubernetes. The first takes itself for the first node after 5 s. The second
-// finds it soon after the name has appeared, and then dials the addresses only.
-func TestNameAppears(t *testing.T) {
+// TestJoinAfterSeedNameAppears starts two nodes whose seed name does not exist yet, as with a headless Kubernetes
+// service. After five seconds, the first node must conclude that it is alone. Once the name resolves, the nodes
+// must find each other promptly and stop dialing the unresolved name.
+func TestJoinAfterSeedNameAppears(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		name := transport.MakeAddr("tcp", "pods.test:1")
 		var pods names
@@ -184,7 +185,7 @@ func TestNameAppears(t *testing.T) {
 			return addrs, err
 		})
 		var nodes []*gossip.Gossip
-		var dialed atomic.Int64 // dials of the name
+		var dialed atomic.Int64 // number of dials to the unresolved name
 		for id := range gossip.NodeID(2) {
 			cfg := config(network, id+1)
 			cfg.Resolvers = []resolver.Resolver{seed}
@@ -199,7 +200,7 @@ func TestNameAppears(t *testing.T) {
 			nodes = append(nodes, start(t, cfg))
 		}
 		if took := caughtUpIn(t, nodes[0]); took < 5*time.Second || took > 6*time.Second {
-			t.Errorf("the first node takes itself for that after %v, want 5s", took)
+			t.Errorf("the first node caught up alone after %v, want 5s", took)
 		}
 		pass(time.Minute)
 		pods.set(1, 2)
@@ -208,7 +209,7 @@ func TestNameAppears(t *testing.T) {
 		before := dialed.Load()
 		pass(10 * time.Minute)
 		if got := dialed.Load(); got != before || got == 0 {
-			t.Errorf("nodes have dialled the name %d times before the name server knew it, and %d times then", before, got-before)
+			t.Errorf("nodes have dialed the name %d times before it resolved and %d times after; want some and none", before, got-before)
 		}
 	})
 }

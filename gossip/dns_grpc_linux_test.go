@@ -15,10 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestNodesJoinByOneDNSName starts six nodes at once, over gRPC. All know the same DNS name, which
-// has the addresses of all six in random order. They have to form one network. With
-// GRAPEVINE_FULL=1, the test does this 200 times. Linux has all addresses of 127.0.0.0/8 without
-// configuration.
+// TestNodesJoinByOneDNSName starts six gRPC nodes together, all with one seed name that resolves to their six
+// addresses in random order. They must form one cluster. GRAPEVINE_FULL=1 repeats this 200 times. The test is
+// limited to Linux, where all of 127.0.0.0/8 is usable without configuration.
 func TestNodesJoinByOneDNSName(t *testing.T) {
 	skipIfShort(t, "uses real sockets and real time")
 	starts := 3

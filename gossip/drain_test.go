@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// startStop runs a node that the test itself stops.
+// startStop starts a node and returns it with its stop function, for tests that stop the node themselves.
 func startStop(t *testing.T, cfg gossip.Config) (*gossip.Gossip, func() error) {
 	t.Helper()
 	g, err := gossip.New(cfg)
@@ -23,7 +23,7 @@ func startStop(t *testing.T, cfg gossip.Config) (*gossip.Gossip, func() error) {
 	return g, stop
 }
 
-// stopIn stops a node and returns how long that took.
+// stopIn calls stop, fails the test if it returns an error, and returns how long it took.
 func stopIn(t *testing.T, stop func() error) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -33,8 +33,9 @@ func stopIn(t *testing.T, stop func() error) time.Duration {
 	return time.Since(begin)
 }
 
-// TestStopHandsLastWritesToPeers stops nodes, or makes them leave, right after a write.
-func TestStopHandsLastWritesToPeers(t *testing.T) {
+// TestStopFlushesLastWritesToPeers stops a node right after a burst of writes, with and without Leave. Its peers
+// must receive the writes.
+func TestStopFlushesLastWritesToPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		others := []*gossip.Gossip{start(t, config(net, 1)), start(t, config(net, 2)),
 			start(t, config(net, 3))}
@@ -62,7 +63,7 @@ func TestStopHandsLastWritesToPeers(t *testing.T) {
 	})
 }
 
-// TestStopWithoutNewWritesIsImmediate stops a node that has written nothing lately.
+// TestStopWithoutNewWritesIsImmediate checks that a node without recent writes stops immediately and sends nothing.
 func TestStopWithoutNewWritesIsImmediate(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
@@ -79,7 +80,8 @@ func TestStopWithoutNewWritesIsImmediate(t *testing.T) {
 	})
 }
 
-// TestStopDoesNotWaitLongForPeers stops a node whose peers do not confirm its last write.
+// TestStopDoesNotWaitLongForPeers stops a node whose peers cannot confirm its last write. It must give up after a
+// bounded wait and log a warning.
 func TestStopDoesNotWaitLongForPeers(t *testing.T) {
 	for _, tt := range []struct{ shutdown, want time.Duration }{
 		{shutdown: 0, want: time.Second},
@@ -100,7 +102,7 @@ func TestStopDoesNotWaitLongForPeers(t *testing.T) {
 			}
 			got := log.of("node is stopping before its peers confirmed its last writes", slog.LevelWarn)
 			if len(got) != 1 {
-				t.Errorf("%d warnings that the peers lack infos, want one: %v", len(got),
+				t.Errorf("%d warnings about unconfirmed writes, want one: %v", len(got),
 					log.of("", slog.LevelWarn))
 			}
 		})

@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// process is a node that may end by itself.
+// process is a running node that may stop on its own, for example because its ID is in use.
 type process struct {
 	*gossip.Gossip
 	addr  string
@@ -25,10 +25,10 @@ type process struct {
 	err   error         // result of Run
 	ran   time.Duration // how long Run took
 	up    bool
-	stop  func() // ends the node, and waits for Run
+	stop  func() // stops the node and waits for Run to return
 }
 
-// launch runs a node until the end of the test, or until it ends by itself.
+// launch runs a node until the test ends or the node stops on its own.
 func launch(t *testing.T, cfg gossip.Config) *process {
 	t.Helper()
 	p := &process{addr: cfg.Transport.Addr().String(), log: logged(&cfg), ended: make(chan struct{}), up: true}
@@ -49,18 +49,17 @@ func launch(t *testing.T, cfg gossip.Config) *process {
 	return p
 }
 
-// wantDuplicate fails the test unless p has ended in time with an error that names the process at
-// addr.
+// wantDuplicate fails the test unless p stopped within five seconds with an ErrDuplicateNodeID that mentions addr.
 func (p *process) wantDuplicate(t *testing.T, addr string) {
 	t.Helper()
 	if p.up || !errors.Is(p.err, gossip.ErrDuplicateNodeID) ||
 		!strings.Contains(fmt.Sprint(p.err), addr) || p.ran > 5*time.Second {
-		t.Errorf("the node at %s has ended: %t, after %v, with %v; "+
+		t.Errorf("the node at %s stopped: %t, after %v, with %v; "+
 			"want ErrDuplicateNodeID that names %s within 5s", p.addr, !p.up, p.ran, p.err, addr)
 	}
 }
 
-// image returns a copy of the store of a node.
+// image returns a copy of a node's persisted incarnation and peers, as on a machine cloned from a disk image.
 func image(t *testing.T, from *storage.Memory) storage.Store {
 	t.Helper()
 	to := new(storage.Memory)
@@ -79,9 +78,9 @@ func image(t *testing.T, from *storage.Memory) storage.Store {
 	return to
 }
 
-// TestSecondNodeWithSameIDStops starts a second node with an ID that is in use, with or without a
-// copy of the first node's store. Its Run returns ErrDuplicateNodeID with the address of the first
-// node. The first node runs on, keeps its links, and logs the address of the second.
+// TestSecondNodeWithSameIDStops starts a second node with an ID that is in use, with or without a copy of the first
+// node's Store. Its Run must return ErrDuplicateNodeID with the first node's address. The first node must keep
+// running, keep its links, and log the second node's address.
 func TestSecondNodeWithSameIDStops(t *testing.T) {
 	for _, copied := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -101,7 +100,7 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 				pass(10 * time.Second)
 				second.wantDuplicate(t, first.addr)
 				if !first.up {
-					t.Fatalf("the first node has ended with %v", first.err)
+					t.Fatalf("the first node stopped with %v", first.err)
 				}
 				const text = "duplicate node ID: another process tried to use it; this node keeps the ID"
 				warnings := first.log.of(text, slog.LevelWarn)
@@ -118,8 +117,8 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 	}
 }
 
-// TestOneOfFiveNodesWithSameIDStays starts five machines from one image at the same instant, with
-// clocks at 1970 or at the current time. Only one runs on.
+// TestOneOfFiveNodesWithSameIDStays starts five clones of one disk image at the same instant, with clocks at 1970
+// or at the current time. Exactly one must keep running.
 func TestOneOfFiveNodesWithSameIDStays(t *testing.T) {
 	for _, offset := range []time.Duration{0, -30 * 365 * 24 * time.Hour} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -159,9 +158,9 @@ func TestOneOfFiveNodesWithSameIDStays(t *testing.T) {
 	}
 }
 
-// TestRefusedDuplicateCausesNoDials stops nodes 9, 20 and 5. A node with the ID 5 starts where 9 and 20
-// were. Then the first node 5 comes back, and is refused. The others must not dial the address of the
-// three again and again.
+// TestRefusedDuplicateCausesNoDials stops nodes 9, 20 and 5, and starts a new node 5 at the address that 9 and 20
+// had. The original node 5 then restarts and is refused. The other nodes must not keep redialing the reused
+// address.
 func TestRefusedDuplicateCausesNoDials(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		run := func(id gossip.NodeID, addr string, disk storage.Store) *process {
@@ -190,7 +189,7 @@ func TestRefusedDuplicateCausesNoDials(t *testing.T) {
 		first := run(5, "n5", disk)
 		pass(20 * time.Second)
 		if !errors.Is(first.err, gossip.ErrDuplicateNodeID) {
-			t.Errorf("the first node has ended with %v, want ErrDuplicateNodeID", first.err)
+			t.Errorf("the first node stopped with %v, want ErrDuplicateNodeID", first.err)
 		}
 		if n := links() - before; n > 3 {
 			t.Errorf("the duplicate has had %d new links in 20 s, want 3 at most", n)

@@ -11,7 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestGossipBehindBalancer sends each request to the other of two nodes.
+// TestGossipBehindBalancer alternates requests between two nodes, as a load balancer would. The caller and the
+// nodes must receive all of each other's writes.
 func TestGossipBehindBalancer(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes := []*gossip.Gossip{start(t, config(net, 1)), start(t, config(net, 2))}
@@ -41,13 +42,13 @@ func TestGossipBehindBalancer(t *testing.T) {
 			}
 		}
 		if covered != c.seq {
-			t.Errorf("node 1 covers %d of the caller, want %d", covered, c.seq)
+			t.Errorf("node 1 has the caller's writes up to %d, want %d", covered, c.seq)
 		}
 	})
 }
 
-// TestGossipRedirects checks that a full node names an alternate, and still stores the infos of the
-// request.
+// TestGossipRedirects checks that a node at capacity returns a redirect target, but still applies the entries in
+// the request.
 func TestGossipRedirects(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -57,7 +58,7 @@ func TestGossipRedirects(t *testing.T) {
 		c := newCaller(50, 1)
 		if n := c.call(t, a, c.write("k", "v", time.Now())); n != 0 ||
 			c.last.GetAlternate().GetAddress() != "n2" || c.last.GetMaxSeq() != 0 {
-			t.Errorf("the response is %v, want an alternate and no infos", c.last)
+			t.Errorf("the response is %v, want an alternate and no entries", c.last)
 		}
 		pass(100 * time.Millisecond)
 		wantInfo(t, b, "k", "v")
@@ -74,7 +75,8 @@ func TestGossipRedirects(t *testing.T) {
 	})
 }
 
-// TestGossipPagesBehindBalancer: infos that take several responses also arrive through a balancer.
+// TestGossipPagesBehindBalancer checks that a caller behind a load balancer receives all entries even if they need
+// several responses.
 func TestGossipPagesBehindBalancer(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes := []*gossip.Gossip{start(t, config(net, 1)), start(t, config(net, 2))}
@@ -88,7 +90,7 @@ func TestGossipPagesBehindBalancer(t *testing.T) {
 			c.call(t, nodes[i%2], c.request())
 		}
 		if got := len(c.infos); got < infos {
-			t.Errorf("after 12 requests, the caller has %d infos, want all %d", got, infos)
+			t.Errorf("after 12 requests, the caller has %d entries, want all %d", got, infos)
 		}
 	})
 }

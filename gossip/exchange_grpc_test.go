@@ -31,7 +31,7 @@ type loopback struct {
 	listeners map[string]*inMemory
 }
 
-// inMemory is a listener in memory. It is its own address.
+// inMemory is an in-memory net.Listener on a loopback network.
 type inMemory struct {
 	net    *loopback
 	addr   transport.Addr
@@ -83,7 +83,8 @@ func (l *inMemory) Close() error {
 
 func (l *inMemory) Addr() net.Addr { return l.addr }
 
-// serve returns a gRPC transport that listens on l, on a server of its own or on a shared one.
+// serve returns a gRPC transport that listens on l. If shared is true, the transport is registered on a separate
+// grpc.Server, as an application would do.
 func serve(
 	t *testing.T, l net.Listener, shared bool, opts *grpctransport.Options,
 ) transport.Transport {
@@ -109,8 +110,8 @@ func serve(
 	return tr
 }
 
-// TestGossipOverGRPC sends the requests of one ordinary client to two nodes in turn. One of them is
-// restarted meanwhile.
+// TestGossipOverGRPC balances the requests of a plain gRPC client over two nodes, and restarts one of them. Writes
+// must keep flowing in both directions.
 func TestGossipOverGRPC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := &loopback{listeners: map[string]*inMemory{}}
@@ -192,7 +193,7 @@ func TestGossipOverGRPC(t *testing.T) {
 		if by := exchange(c.request()); by != 2 || c.infos["after"] != "the restart" {
 			t.Errorf("node %d answered last, and the caller has %q", by, c.infos)
 		}
-		// the first start of node 2 may have lost some
+		// Resend earlier writes, which the previous incarnation of node 2 may have lost.
 		exchange(c.repeat(c.write("k", "again", time.Now())))
 		pass(100 * time.Millisecond)
 		wantInfo(t, a, "k", "again")
@@ -200,8 +201,8 @@ func TestGossipOverGRPC(t *testing.T) {
 	})
 }
 
-// TestCallerReadsWhatItWrote writes many infos by one call, and reads the first and the last of them on the
-// node right after the response.
+// TestCallerReadsWhatItWrote writes many entries in one call. The first and last of them must be readable on the
+// node as soon as the response arrives.
 func TestCallerReadsWhatItWrote(t *testing.T) {
 	skipIfShort(t, "uses real sockets and real time")
 	for name, exchange := range map[string]func(context.Context, *gossip.Gossip, string, *gossippb.Request) error{
@@ -244,8 +245,8 @@ func TestCallerReadsWhatItWrote(t *testing.T) {
 	}
 }
 
-// TestGossipOverGRPCRefused checks the answers that an ordinary client gets to requests that are
-// refused.
+// TestGossipOverGRPCRefused checks the responses and status codes that a plain gRPC client gets for refused
+// requests.
 func TestGossipOverGRPCRefused(t *testing.T) {
 	for _, shared := range []bool{false, true} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -276,7 +277,7 @@ func TestGossipOverGRPCRefused(t *testing.T) {
 		r = newCaller(50, 1).write("k", "v", time.Now())
 		r.Delta["k"].Seq = 0
 		if resp, err := client.Gossip(t.Context(), r); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("an info without a seq is answered %v, %v", resp, err)
+			t.Errorf("an entry without a seq is answered %v, %v", resp, err)
 		}
 		resp, err := client.Gossip(t.Context(), &gossippb.Request{})
 		if status.Code(err) != codes.InvalidArgument {

@@ -18,13 +18,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// caller is a client that can only make requests.
+// caller is a client that has no link and talks to nodes only through the request/response method Gossip.
 type caller struct {
 	id, incarnation, seq uint64
 	last                 *gossippb.Response
 	infos                map[string]string
-	wrote                map[string]*gossippb.Info // the latest info of each key
-	covered              uint64                    // infos that arrived at the last node
+	wrote                map[string]*gossippb.Info // the caller's latest write to each key
+	covered              uint64                    // the node that answered last has all of the caller's writes up to this sequence number
 }
 
 func newCaller(id, incarnation uint64) *caller {
@@ -32,7 +32,7 @@ func newCaller(id, incarnation uint64) *caller {
 		infos: map[string]string{}, wrote: map[string]*gossippb.Info{}}
 }
 
-// request returns a request for the infos since the last response.
+// request returns a request for the entries since the last response.
 func (c *caller) request() *gossippb.Request {
 	return &gossippb.Request{
 		NodeId: c.id, Incarnation: c.incarnation, ClusterId: "test", MaxSeq: c.last.GetMaxSeq(),
@@ -40,7 +40,7 @@ func (c *caller) request() *gossippb.Request {
 	}
 }
 
-// write returns a request with one more info of the caller.
+// write returns a request that carries one new write by the caller.
 func (c *caller) write(key, value string, at time.Time) *gossippb.Request {
 	c.seq++
 	r := c.request()
@@ -58,7 +58,7 @@ func (c *caller) write(key, value string, at time.Time) *gossippb.Request {
 	return r
 }
 
-// repeat adds to r the infos that the node which answered last has not got.
+// repeat adds to r the caller's writes that the most recent responder is missing.
 func (c *caller) repeat(r *gossippb.Request) *gossippb.Request {
 	for key, in := range c.wrote {
 		if in.GetSeq() > c.covered {
@@ -69,7 +69,7 @@ func (c *caller) repeat(r *gossippb.Request) *gossippb.Request {
 	return r
 }
 
-// note records a response, and returns how many infos it had.
+// note records a response, and returns how many entries it had.
 func (c *caller) note(r *gossippb.Response) int {
 	if was, is := c.last.GetCursor(), r.GetCursor(); was.GetNodeId() != is.GetNodeId() ||
 		was.GetIncarnation() != is.GetIncarnation() {
@@ -97,12 +97,12 @@ func (c *caller) call(t *testing.T, g *gossip.Gossip, r *gossippb.Request) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Wait() // g answers before it publishes the caller in its Status
+	synctest.Wait() // g responds before its Status lists the caller
 	return c.note(resp)
 }
 
-// TestGossipExchangesNewInfos: the first answer has all infos at once, later ones wait for new
-// infos. All nodes get what the caller writes.
+// TestGossipExchangesNewInfos checks that the first response returns all entries immediately, that later responses
+// wait for new entries, and that the caller's writes reach all nodes.
 func TestGossipExchangesNewInfos(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -120,13 +120,13 @@ func TestGossipExchangesNewInfos(t *testing.T) {
 
 		if n := c.call(t, a, c.request()); n != 0 || time.Since(begin) < 150*time.Millisecond ||
 			time.Since(begin) > 250*time.Millisecond {
-			t.Errorf("without new infos, the response has %d infos after %v", n, time.Since(begin))
+			t.Errorf("without new entries, the response has %d entries after %v", n, time.Since(begin))
 		}
 		begin = time.Now()
 		time.AfterFunc(50*time.Millisecond, func() { mustAdd(t, b, "b", "2") })
 		if n := c.call(t, a, c.request()); n != 1 || c.infos["b"] != "2" ||
 			time.Since(begin) > 60*time.Millisecond {
-			t.Errorf("after a write, the response has %d infos after %v; the caller has %q", n,
+			t.Errorf("after a write, the response has %d entries after %v; the caller has %q", n,
 				time.Since(begin), c.infos)
 		}
 
@@ -136,13 +136,13 @@ func TestGossipExchangesNewInfos(t *testing.T) {
 			wantInfo(t, g, "c", "3")
 			for key, info := range g.Infos("c") {
 				if key == "c" && (info.NodeID != 50 || info.Hops != i+1) {
-					t.Errorf("c is an info of node %d over %d hops, want 50 and %d", info.NodeID,
+					t.Errorf("c is an entry of node %d over %d hops, want 50 and %d", info.NodeID,
 						info.Hops, i+1)
 				}
 			}
 		}
 		if _, ok := c.infos["c"]; ok {
-			t.Error("the response has the caller's own info")
+			t.Error("the response has the caller's own entry")
 		}
 
 		pass(2 * time.Second)
@@ -152,8 +152,8 @@ func TestGossipExchangesNewInfos(t *testing.T) {
 	})
 }
 
-// TestGossipOmitsTTLStampAfter2262 makes a caller write an info that expires later than a ttl_stamp
-// can express.
+// TestGossipOmitsTTLStampAfter2262 writes an entry whose expiry time overflows the ttl_stamp field. Responses must
+// omit the field rather than send a negative value.
 func TestGossipOmitsTTLStampAfter2262(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -175,7 +175,8 @@ func TestGossipOmitsTTLStampAfter2262(t *testing.T) {
 	})
 }
 
-// TestGossipReturnsAllInfosAfterRestart restarts the node between two requests, without a Store.
+// TestGossipReturnsAllInfosAfterRestart restarts a node without a Store between two requests. The caller's cursor
+// is then stale, and the node must send all entries again.
 func TestGossipReturnsAllInfosAfterRestart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
@@ -184,7 +185,7 @@ func TestGossipReturnsAllInfosAfterRestart(t *testing.T) {
 		pass(time.Second)
 		c := newCaller(50, 1)
 		c.call(t, g, c.request())
-		for i := range 50 { // as many sequence numbers as in the first start
+		for i := range 50 { // advance the sequence numbers of the first incarnation
 			mustAdd(t, g, "often", fmt.Sprint(i))
 			pass(10 * time.Millisecond)
 		}
@@ -196,7 +197,7 @@ func TestGossipReturnsAllInfosAfterRestart(t *testing.T) {
 		g = start(t, config(net, 2))
 		mustAdd(t, g, "new", "2")
 		pass(time.Second)
-		clear(c.infos) // the node sends all infos again
+		clear(c.infos) // the node sends all entries again
 		if c.call(t, g, c.write("mine", "2", time.Now())); c.infos["new"] != "2" ||
 			c.infos["old"] != "1" || c.last.GetMaxSeq() <= before {
 			t.Errorf("after the restart, the caller gets %q, up to %d after %d", c.infos,
@@ -206,8 +207,8 @@ func TestGossipReturnsAllInfosAfterRestart(t *testing.T) {
 	})
 }
 
-// TestGossipCallerRepeatsLostInfos stops a node before it has passed on the infos of a caller. The
-// caller sees from a Range that they are missing, and sends them to another node.
+// TestGossipCallerRepeatsLostInfos stops a node before it has forwarded a caller's write. The caller must be able
+// to detect the gap from another node's Range and fill it.
 func TestGossipCallerRepeatsLostInfos(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -217,14 +218,14 @@ func TestGossipCallerRepeatsLostInfos(t *testing.T) {
 		c := newCaller(50, 1)
 		net.Silence(cfg.Transport.Addr())
 		if c.call(t, dies, c.write("lost", "1", time.Now())); c.covered != 1 {
-			t.Errorf("node 3 covers %d, want 1", c.covered)
+			t.Errorf("node 3 has the caller's writes up to %d, want 1", c.covered)
 		}
 		stopIn(t, stop)
 		if c.call(t, a, c.write("k", "2", time.Now())); c.covered != 0 {
-			t.Errorf("node 1 covers %d, want 0: it lacks the first", c.covered)
+			t.Errorf("node 1 has the caller's writes up to %d, want 0 because the first is missing", c.covered)
 		}
 		if c.call(t, a, c.repeat(c.write("l", "3", time.Now()))); c.covered != 3 {
-			t.Errorf("node 1 covers %d, want 3", c.covered)
+			t.Errorf("node 1 has the caller's writes up to %d, want 3", c.covered)
 		}
 		pass(100 * time.Millisecond)
 		for _, g := range []*gossip.Gossip{a, b} {
@@ -235,8 +236,8 @@ func TestGossipCallerRepeatsLostInfos(t *testing.T) {
 	})
 }
 
-// TestGossipHoldsInfosBehindLostRequest: after a lost request, the node holds back newer infos of
-// the caller until a request brings the lost ones. Repeating that request has no effect.
+// TestGossipHoldsInfosBehindLostRequest checks that after a lost request, a node does not forward the caller's
+// later writes until the gap is filled, and that repeating a request has no effect.
 func TestGossipHoldsInfosBehindLostRequest(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -247,7 +248,7 @@ func TestGossipHoldsInfosBehindLostRequest(t *testing.T) {
 		pass(100 * time.Millisecond)
 		wantInfo(t, a, "next", "2")
 		if _, err := b.GetInfo("next"); !errors.Is(err, gossip.ErrNotFound) {
-			t.Errorf("GetInfo at the other node of an info behind a gap = %v, want ErrNotFound",
+			t.Errorf("GetInfo at the other node of an entry behind a gap = %v, want ErrNotFound",
 				err)
 		}
 
@@ -265,12 +266,12 @@ func TestGossipHoldsInfosBehindLostRequest(t *testing.T) {
 			}
 		}
 		if got := b.Stats().InfosTaken; got != taken {
-			t.Errorf("the same request again adds %d infos, want none", got-taken)
+			t.Errorf("the same request again adds %d entries, want none", got-taken)
 		}
 	})
 }
 
-// TestGossipErrors checks the errors for refused requests of all kinds and sizes.
+// TestGossipErrors checks the error for each kind of invalid or refused request.
 func TestGossipErrors(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -326,10 +327,10 @@ func TestGossipErrors(t *testing.T) {
 		if resp, err := g.Gossip(t.Context(), r); err != nil || len(resp.GetDelta()) == 0 {
 			t.Errorf("Gossip with numbers of all sizes = %v, %v", resp, err)
 		}
-		// The only place is taken, and the node knows no alternate.
+		// The only connection slot is taken, and the node knows no redirect target.
 		_, err := g.Gossip(t.Context(), newCaller(50, 1).request())
 		if !errors.Is(err, gossip.ErrLimit) {
-			t.Errorf("without a place, Gossip = %v, want ErrLimit", err)
+			t.Errorf("without a connection slot, Gossip = %v, want ErrLimit", err)
 		}
 		if _, err := g.Gossip(t.Context(), nil); !errors.Is(err, gossip.ErrLimit) {
 			t.Errorf("Gossip(nil) = %v, want ErrLimit", err)
@@ -337,7 +338,7 @@ func TestGossipErrors(t *testing.T) {
 	})
 }
 
-// TestGossipEndsWithContextOrRun checks what ends a call that waits.
+// TestGossipEndsWithContextOrRun checks that a waiting call returns when its context is canceled or the node stops.
 func TestGossipEndsWithContextOrRun(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cause := errors.New("enough")
@@ -374,7 +375,7 @@ func TestGossipEndsWithContextOrRun(t *testing.T) {
 		if err := <-ended; !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("when Run ends: %v, want ErrStopped", err)
 		}
-		for i := range 100 { // more than may wait at once
+		for i := range 100 { // more than the limit on waiting requests
 			if _, err := g.Gossip(t.Context(), c.request()); !errors.Is(err, gossip.ErrStopped) {
 				t.Fatalf("request %d after Run: %v, want ErrStopped", i, err)
 			}
@@ -382,12 +383,12 @@ func TestGossipEndsWithContextOrRun(t *testing.T) {
 	})
 }
 
-// TestGossipLimitsWaitingRequests: the number of waiting requests is limited, and each request gets
-// an answer. They wait for Run, so that none of them makes room for another.
+// TestGossipLimitsWaitingRequests checks that the number of waiting requests is limited, and that every request
+// gets a response. The requests are made before Run, so that none can finish early and free a slot.
 func TestGossipLimitsWaitingRequests(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		cfg.MaxPeers = 1 // 20 open links
+		cfg.MaxPeers = 1 // allows 20 open links or waiting requests
 		g, err := gossip.New(cfg)
 		if err != nil {
 			t.Fatal(err)

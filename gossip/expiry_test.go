@@ -12,11 +12,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
 
-// stepClock is a clock that counts what the steps of a node change.
+// stepClock is a clock that traces the steps of a node's core and counts the entries that expire.
 type stepClock struct {
 	clock.Clock
-	expired int // infos
-	most    int // of them in one step
+	expired int // total number of expired entries
+	most    int // largest number that expired in one step
 }
 
 var _ simhook.Tracer = (*stepClock)(nil)
@@ -34,8 +34,8 @@ func (c *stepClock) Step(_ core.Now, _ *core.Input, out *core.Outputs) {
 	c.most = max(c.most, n)
 }
 
-// TestManyInfosExpireInSteps has many infos expire at one instant. No step of a node
-// handles more than a part of them, a watch yields the end of each, and no time passes until the last one.
+// TestManyInfosExpireInSteps makes many entries expire at the same instant. A node must spread the work over
+// several steps without delaying it, and a watch must see every expiry.
 func TestManyInfosExpireInSteps(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const infos, most, ttl = 20_000, 5000, time.Minute
@@ -60,16 +60,16 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 		}
 		for range infos {
 			if e, _ := w.next(); e.Kind != gossip.Expired {
-				t.Fatalf("event %q, want the end of an info", eventText(e))
+				t.Fatalf("event %q, want an expiry", eventText(e))
 			}
 		}
 		if late := time.Since(at.Add(ttl)); late > 10*time.Millisecond {
-			t.Errorf("the last info ends %v late", late)
+			t.Errorf("the last entry expired %v late", late)
 		}
 		pass(time.Second)
 		for i, c := range clocks {
 			if c.expired != infos || c.most > most {
-				t.Errorf("node %d has expired %d infos, at most %d in a step, want %d and %d",
+				t.Errorf("node %d has expired %d entries, at most %d in a step, want %d and %d",
 					i+1, c.expired, c.most, infos, most)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestExplainPending asks for an info that was written before Run.
+// TestExplainPending checks that Explain reports an entry written before Run as pending.
 func TestExplainPending(t *testing.T) {
 	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 1))
 	if err != nil {
@@ -26,7 +26,7 @@ func TestExplain(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a := start(t, config(net, 1))
 		if _, err := a.Explain("k"); !errors.Is(err, gossip.ErrNotFound) {
-			t.Errorf("Explain without an info = %v, want ErrNotFound", err)
+			t.Errorf("Explain without an entry = %v, want ErrNotFound", err)
 		}
 		written := time.Now()
 		if err := a.AddInfo("k", []byte("v"), time.Hour); err != nil {
@@ -34,10 +34,10 @@ func TestExplain(t *testing.T) {
 		}
 		if e, err := a.Explain("k"); err != nil || e.Key != "k" || string(e.Info.Value) != "v" ||
 			e.Info.NodeID != 1 {
-			t.Errorf("Explain of a new info = %+v, %v", e, err)
+			t.Errorf("Explain of a new entry = %+v, %v", e, err)
 		}
 		pass(10 * time.Second)
-		b := start(t, config(net, 2)) // gets the info 10 seconds after the write
+		b := start(t, config(net, 2)) // gets the entry 10 seconds after the write
 		pass(5 * time.Second)
 
 		own, err := a.Explain("k")
@@ -76,8 +76,9 @@ func TestExplain(t *testing.T) {
 	})
 }
 
-// TestExplainHasNoPeerAfterLinkEnds ends the link over which an info came.
-func TestExplainHasNoPeerAfterLinkEnds(t *testing.T) {
+// TestExplainHasNoPeerAfterLinkCloses checks that Explain reports no Peer once the link that delivered the entry
+// has closed.
+func TestExplainHasNoPeerAfterLinkCloses(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, stop := startStop(t, config(net, 1))
 		mustAdd(t, a, "k", "v")
@@ -86,12 +87,13 @@ func TestExplainHasNoPeerAfterLinkEnds(t *testing.T) {
 		stopIn(t, stop)
 		pass(time.Second)
 		if e, err := b.Explain("k"); err != nil || e.Peer != (gossip.Peer{}) || e.Info.NodeID != 1 {
-			t.Errorf("Explain = %+v, %v, want an info of node 1 and no Peer", e, err)
+			t.Errorf("Explain = %+v, %v, want an entry of node 1 and no Peer", e, err)
 		}
 	})
 }
 
-// TestExplainNeverNamesCallerAsPeer: a caller has a place but no link, so no info has it as a Peer.
+// TestExplainNeverNamesCallerAsPeer checks that Explain never reports a request/response caller as the Peer,
+// because a caller has a connection slot but no link.
 func TestExplainNeverNamesCallerAsPeer(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -104,11 +106,11 @@ func TestExplainNeverNamesCallerAsPeer(t *testing.T) {
 			t.Fatalf("Status().Links = %+v, want the caller", links)
 		}
 		if e, err := g.Explain("k"); err != nil || e.Peer != (gossip.Peer{}) {
-			t.Errorf("Explain of an own info = %+v, %v, want no Peer", e, err)
+			t.Errorf("Explain of an own entry = %+v, %v, want no Peer", e, err)
 		}
 		if e, err := g.Explain("c"); err != nil || e.Info.NodeID != 50 ||
 			e.Peer != (gossip.Peer{}) {
-			t.Errorf("Explain of an info from a caller = %+v, %v, want no Peer: the call is over",
+			t.Errorf("Explain of an entry from a caller = %+v, %v, want no Peer: the call is over",
 				e, err)
 		}
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestExtremeTimers starts nodes with timers that are very short or very long: one of them, or all.
-// The nodes link, pass on an info, keep their links, and rest in between.
+// TestExtremeTimers sets each timer, and then all timers, to very short and very long values. The nodes must
+// connect, replicate an entry and keep their links, without busy-looping.
 func TestExtremeTimers(t *testing.T) {
 	skipIfShort(t, "runs many scenarios")
 	timers := reflect.TypeFor[gossip.Timers]()
@@ -26,7 +26,7 @@ func TestExtremeTimers(t *testing.T) {
 	}
 	for _, d := range []time.Duration{1, time.Millisecond, time.Hour, math.MaxInt64} {
 		for _, name := range names {
-			rest := 500 * time.Millisecond // of a thousand pings a second
+			rest := 500 * time.Millisecond // short, because nodes may ping 1,000 times a second
 			if d >= time.Hour {
 				rest = 10 * time.Second
 			}
@@ -51,10 +51,10 @@ func TestExtremeTimers(t *testing.T) {
 
 func testTimers(t *testing.T, rest time.Duration, set func(*gossip.Config)) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		net.SetLatency(0) // else the shortest Timers.Dial ends each dial
+		net.SetLatency(0) // otherwise every dial would exceed the shortest Timers.Dial
 		clk := new(countingClock)
 		var nodes []*gossip.Gossip
-		var first transport.Addr // by which all join
+		var first transport.Addr // the seed for all other nodes
 		for id := range gossip.NodeID(4) {
 			cfg := config(net, id+1)
 			cfg.Clock, cfg.KeepSentinel = clk, id == 0
@@ -72,19 +72,19 @@ func testTimers(t *testing.T, rest time.Duration, set func(*gossip.Config)) {
 		for _, g := range nodes {
 			wantInfo(t, g, "k", "v")
 			if s := g.Stats(); len(g.Status().Links) == 0 || s.Dials+s.Accepts > 10 {
-				t.Errorf("node %d has %d links after %d dials of its own and %d of others, want links that last",
+				t.Errorf("node %d has %d links after %d dials of its own and %d of others, want stable links",
 					g.GetNodeID(), len(g.Status().Links), s.Dials, s.Accepts)
 			}
 		}
 	})
 }
 
-// countingClock ends the test if nodes look at it all the time. They do so in each step.
+// countingClock detects a busy loop by panicking after too many calls to Now. A node calls Now in every step.
 type countingClock struct{ looks atomic.Int64 }
 
 func (c *countingClock) Now() time.Time {
-	if c.looks.Add(1) > 2_000_000 { // a ping each millisecond takes 400,000
-		panic("the nodes do not rest")
+	if c.looks.Add(1) > 2_000_000 { // pinging every millisecond needs about 400,000 calls
+		panic("the nodes are busy-looping")
 	}
 	return time.Now()
 }

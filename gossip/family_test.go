@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// picky is a codec that knows only the value "old". It fails on "new" and panics on "newest".
+// picky is a codec that decodes only the value "old". It returns an error for "new" and panics on anything else.
 var picky = gossip.Codec[string]{
 	Encode: func(v string) ([]byte, error) { return []byte(v), nil },
 	Decode: func(b []byte) (string, error) {
@@ -46,9 +46,9 @@ func TestKeySuffix(t *testing.T) {
 	}
 }
 
-// TestKeyAllYieldsFamily lists a family with values that the codec does not know: they have an
-// error and do not end the iteration.
-func TestKeyAllYieldsFamily(t *testing.T) {
+// TestKeyAllYieldsUndecodableValues checks that All yields every entry under a key prefix. A value that does not
+// decode must be reported with an error and must not stop the iteration.
+func TestKeyAllYieldsUndecodableValues(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		for key, val := range map[string]string{
@@ -96,13 +96,14 @@ func TestKeyAllOfWrongKey(t *testing.T) {
 			}
 		}
 		if n != 1 {
-			t.Errorf("All yields %d infos, want 1", n)
+			t.Errorf("All yields %d entries, want 1", n)
 		}
 	})
 }
 
-// TestWatchFamilyGoesOnAfterUnknownValues watches the family of TestKeyAllYieldsFamily.
-func TestWatchFamilyGoesOnAfterUnknownValues(t *testing.T) {
+// TestWatchFamilyContinuesAfterDecodeError checks that a value that does not decode yields an event with an error
+// and does not stop the watch.
+func TestWatchFamilyContinuesAfterDecodeError(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		for key, val := range map[string]string{"f:1": "newest", "f:2": "new", "f:3": "old"} {
@@ -170,7 +171,7 @@ func TestKeySetWithTTL(t *testing.T) {
 			}
 			for _, info := range key.All(g) {
 				if info.TTL != ttl {
-					t.Errorf("SetWithTTL of %v writes an info with TTL %v", ttl, info.TTL)
+					t.Errorf("SetWithTTL of %v writes an entry with TTL %v", ttl, info.TTL)
 				}
 			}
 		}
@@ -180,7 +181,8 @@ func TestKeySetWithTTL(t *testing.T) {
 	})
 }
 
-// TestKeySetReturnsEncodeError makes the codec fail, and a value too large for its key.
+// TestKeySetReturnsEncodeError checks that Set returns an EncodeError if the codec fails or the value exceeds
+// MaxSize.
 func TestKeySetReturnsEncodeError(t *testing.T) {
 	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 7))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// writer is a node that writes an info as soon as it starts.
+// writer is a node that writes an entry as soon as it starts.
 type writer struct {
 	g *gossip.Gossip
 	h *gossiptest.Host
@@ -30,8 +30,8 @@ func (a *writer) Run(ctx context.Context) error {
 	return stop()
 }
 
-// TestCopiesOfOneStore starts five hosts with copies of one Store, all at once, and restarts some and all of
-// them. In the end, each has an ID, a descriptor and an info of its own.
+// TestCopiesOfOneStore starts five hosts together with copies of one Store, and then restarts some or all of them.
+// Each must end up with a unique ID, under which all hosts see its descriptor and its entry.
 func TestCopiesOfOneStore(t *testing.T) {
 	seeds := 20
 	if testing.Short() {

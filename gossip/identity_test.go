@@ -17,8 +17,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// container returns the configuration of a node whose Store keeps its ID. It has another name and
-// address at each start.
+// container returns the configuration of a node that persists its ID in store. Like a container, it may have a
+// different name and address on each start.
 func container(net *gossiptest.Network, name string, store storage.Store) gossip.Config {
 	return gossip.Config{
 		ClusterID: "test", Name: name, Transport: net.Listen(name), Resolvers: []resolver.Resolver{net.Resolver()},
@@ -26,7 +26,7 @@ func container(net *gossiptest.Network, name string, store storage.Store) gossip
 	}
 }
 
-// TestStoreKeepsNodeID restarts all nodes under other names. They keep their IDs and their infos.
+// TestStoreKeepsNodeID restarts all nodes under different names. They must keep their IDs and their entries.
 func TestStoreKeepsNodeID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
@@ -36,7 +36,7 @@ func TestStoreKeepsNodeID(t *testing.T) {
 			for i := range stores {
 				all[i] = launch(t, container(net, fmt.Sprint("run", run, "-", i), &stores[i]))
 				if run == 0 {
-					mustAdd(t, all[i].Gossip, fmt.Sprint("kept:", i), "v") // though it has no ID yet
+					mustAdd(t, all[i].Gossip, fmt.Sprint("kept:", i), "v") // allowed although the node has no ID yet
 				}
 			}
 			pass(20 * time.Second)
@@ -46,7 +46,7 @@ func TestStoreKeepsNodeID(t *testing.T) {
 				}
 				ids[i] = p.GetNodeID()
 				if n := countInfos(p.Gossip, "kept:"); n != 2 {
-					t.Errorf("run %d: node %d has %d infos, want 2", run, i, n)
+					t.Errorf("run %d: node %d has %d entries, want 2", run, i, n)
 				}
 				if name, want := all[1-i].NodeName(ids[i]), fmt.Sprint("run", run, "-", i); name != want {
 					t.Errorf("run %d: the other node calls it %q, want %q", run, name, want)
@@ -62,8 +62,9 @@ func TestStoreKeepsNodeID(t *testing.T) {
 	})
 }
 
-// TestNodeIDOutlivesEarlyStop stops a node while a slow Store still writes its new ID. The next run has that ID.
-func TestNodeIDOutlivesEarlyStop(t *testing.T) {
+// TestNodeIDSurvivesEarlyStop stops a node while a slow Store is still writing its new ID. The next run must have
+// the same ID.
+func TestNodeIDSurvivesEarlyStop(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		base := new(storage.Memory)
 		store := &gossipfake.Store{Base: base, PutFunc: func(ctx context.Context, key string, value []byte) error {
@@ -87,11 +88,11 @@ func TestNodeIDOutlivesEarlyStop(t *testing.T) {
 	})
 }
 
-// TestFirstNodeIDOfStore starts nodes on Stores that have no ID yet.
+// TestFirstNodeIDOfStore checks which ID a node adopts when its Store has no valid ID.
 func TestFirstNodeIDOfStore(t *testing.T) {
 	for _, tt := range []struct {
 		name, index string
-		damaged     bool // there was an ID
+		damaged     bool // the Store has a corrupt ID
 		configured  gossip.NodeID
 		want        gossip.NodeID
 	}{
@@ -113,7 +114,7 @@ func TestFirstNodeIDOfStore(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				for _, configured := range []gossip.NodeID{tt.configured, 99} { // the first start decides
+				for _, configured := range []gossip.NodeID{tt.configured, 99} { // the second run must ignore Config.NodeID
 					cfg := container(net, fmt.Sprint("n", configured), &store)
 					cfg.NodeID = configured
 					p := launch(t, cfg)
@@ -128,8 +129,8 @@ func TestFirstNodeIDOfStore(t *testing.T) {
 	}
 }
 
-// TestCopiedStores starts three nodes, one after the other or all at once, with copies of one Store.
-// All run on, with IDs of their own that survive a restart. What they have written at once is theirs.
+// TestCopiedStores starts three nodes with copies of one Store, together or one after another. All must keep
+// running with unique IDs that survive a restart, and writes made right after Start must carry the final ID.
 func TestCopiedStores(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Minute} {
 		t.Run(pause.String(), func(t *testing.T) {
@@ -164,7 +165,7 @@ func TestCopiedStores(t *testing.T) {
 						seen[id], ids[i] = true, id
 						for j, other := range all {
 							if e, err := other.Explain(fmt.Sprint("by:", i)); err != nil || e.Info.NodeID != id {
-								t.Errorf("run %d: node %d has the info of node %d from %d, %v; want %d", run, j, i, e.Info.NodeID, err, id)
+								t.Errorf("run %d: node %d has the entry of node %d from %d, %v; want %d", run, j, i, e.Info.NodeID, err, id)
 							}
 							if desc, err := other.GetNodeDescriptor(id); err != nil || desc.GetAddress().GetAddress() != p.addr {
 								t.Errorf("run %d: node %d has descriptor %v, %v of node %d, want address %s", run, j, desc, err, i, p.addr)
@@ -183,8 +184,8 @@ func TestCopiedStores(t *testing.T) {
 	}
 }
 
-// TestJoinedUnderNewNodeID waits for a node to join whose ID another one keeps. It has joined once it is
-// back with its new ID.
+// TestJoinedUnderNewNodeID starts a node whose persisted ID is in use by another node. It must switch to a new ID,
+// and WaitJoined must report that it has joined.
 func TestJoinedUnderNewNodeID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
@@ -207,14 +208,15 @@ func TestJoinedUnderNewNodeID(t *testing.T) {
 			t.Errorf("the node has ID %d and links to %v, want another ID and a link", id, p.Outgoing())
 		}
 		if down := p.log.of("link down", slog.LevelInfo); len(down) != 1 || !strings.Contains(fmt.Sprint(down[0].attrs), "switching to a new ID") {
-			t.Errorf("links ended: %v, want one, since the node takes a new ID", down)
+			t.Errorf("links closed: %v, want one, because the node switches to a new ID", down)
 		}
 	})
 }
 
-// TestNodeIDLostLater has two copies of one Store meet after they have run in two networks for a
-// while. The application may have passed on the ID, so one of them ends. Its next start has a new ID.
-func TestNodeIDLostLater(t *testing.T) {
+// TestDuplicatePersistedIDFoundLater runs two copies of one Store in separate clusters, and then merges the
+// clusters. By then the application may depend on the ID, so one node must stop rather than switch IDs. It must
+// have a new ID on its next start.
+func TestDuplicatePersistedIDFoundLater(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
 		var parts [2]*process
@@ -241,7 +243,7 @@ func TestNodeIDLostLater(t *testing.T) {
 			lost = 1
 		}
 		if !parts[1-lost].up || !errors.Is(parts[lost].err, gossip.ErrDuplicateNodeID) {
-			t.Fatalf("the nodes have ended with %v and %v, want one ErrDuplicateNodeID", parts[0].err, parts[1].err)
+			t.Fatalf("the nodes stopped with %v and %v, want one ErrDuplicateNodeID", parts[0].err, parts[1].err)
 		}
 		if id, err := stores[lost].Get(t.Context(), "gossip.node"); err != nil || string(id) == "7" {
 			t.Errorf("the node that has lost its ID will start with %s, %v", id, err)
@@ -249,13 +251,13 @@ func TestNodeIDLostLater(t *testing.T) {
 		next := launch(t, container(net, "next", &stores[lost]))
 		pass(time.Minute)
 		if !next.up || !parts[1-lost].up {
-			t.Errorf("the nodes have ended with %v and %v, want both to run", next.err, parts[1-lost].err)
+			t.Errorf("the nodes stopped with %v and %v, want both to run", next.err, parts[1-lost].err)
 		}
 	})
 }
 
-// TestBarredNodeKeepsNodeID bars a node, which does not come back under another ID.
-func TestBarredNodeKeepsNodeID(t *testing.T) {
+// TestBannedNodeKeepsNodeID checks that a banned node does not evade the ban by restarting with a new ID.
+func TestBannedNodeKeepsNodeID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		var store storage.Memory
@@ -268,7 +270,7 @@ func TestBarredNodeKeepsNodeID(t *testing.T) {
 		pass(10 * time.Second)
 		for range 3 {
 			if !errors.Is(barred.err, gossip.ErrBarred) || barred.GetNodeID() != id {
-				t.Fatalf("the barred node has ended with %v and ID %d, want ErrBarred and %d", barred.err, barred.GetNodeID(), id)
+				t.Fatalf("the banned node stopped with %v and ID %d, want ErrBarred and %d", barred.err, barred.GetNodeID(), id)
 			}
 			barred = launch(t, container(net, "again", &store))
 			pass(10 * time.Second)

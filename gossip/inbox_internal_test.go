@@ -38,8 +38,8 @@ func TestInboxKeepsOrder(t *testing.T) {
 	wg.Wait()
 }
 
-// TestInboxLimitsCallsPerBatch: messages from links wait for a few calls of the application at
-// most. The calls stay in order.
+// TestInboxLimitsCallsPerBatch checks that a message from a link waits behind at most one batch of application
+// calls, and that the calls stay in order.
 func TestInboxLimitsCallsPerBatch(t *testing.T) {
 	b := newInbox()
 	const calls = 10 * maxCallsPerBatch
@@ -93,7 +93,7 @@ func TestInboxFreesLargeBatches(t *testing.T) {
 	}
 	b.take()
 	if got := cap(b.spare); got != 0 {
-		t.Errorf("after a large batch, the inbox keeps room for %d messages, want none", got)
+		t.Errorf("after a large batch, the inbox retains capacity for %d messages, want none", got)
 	}
 	b.put(message{})
 	if got := len(b.take()); got != 1 {

@@ -9,10 +9,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestReleasedStoreKeepsCollectedDeletionsCollected opens a Store that release 0e286598 wrote. That node
-// deleted kept:collected and kept:imported, ran for 30 hours, restored kept:imported with its old version,
-// and deleted kept:recent. All three tombstones are still in its chunks.
-func TestReleasedStoreKeepsCollectedDeletionsCollected(t *testing.T) {
+// TestOldStoreDoesNotReviveCollectedTombstones opens a Store written by release 3. That node deleted kept:collected
+// and kept:imported, ran for 30 hours, restored kept:imported with its old version, and deleted kept:recent. All
+// three tombstones are still in its chunks, but only the recent one may be loaded.
+func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {
 	data, err := os.ReadFile("testdata/store-0e286598.json")
 	if err != nil {
 		t.Fatal(err)

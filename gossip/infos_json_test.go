@@ -17,8 +17,8 @@ import (
 // shownValue is what GetInfosAsJSON shows of a value.
 type shownValue struct {
 	RawBytes []byte `json:"raw_bytes"`
-	Text     any    `json:"text"`    // nil: left out
-	Decoded  any    `json:"decoded"` // nil: left out
+	Text     any    `json:"text"`    // nil if the field is omitted
+	Decoded  any    `json:"decoded"` // nil if the field is omitted
 }
 
 func showInfos(t *testing.T, g *gossip.Gossip) map[string]shownValue {
@@ -49,7 +49,7 @@ func TestInfosAsJSONShowText(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		val  string
-		text any // nil: none
+		text any // nil if the field must be omitted
 	}{
 		{val: "plain", text: "plain"},
 		{val: "größer\r\n\t<1>", text: "größer\r\n\t<1>"},
@@ -59,7 +59,7 @@ func TestInfosAsJSONShowText(t *testing.T) {
 		{val: "\x08\x01"},
 		{val: "end\x00"},
 	} {
-		mustAdd(t, g, "node:web", tt.val) // no descriptor, though it begins like one
+		mustAdd(t, g, "node:web", tt.val) // has the descriptor prefix, but is not a descriptor key
 		got := showInfos(t, g)["node:web"]
 		if string(got.RawBytes) != tt.val || got.Text != tt.text || got.Decoded != nil {
 			t.Errorf("%q is shown as %+v, want text %v", tt.val, got, tt.text)
@@ -67,7 +67,8 @@ func TestInfosAsJSONShowText(t *testing.T) {
 	}
 }
 
-// TestInfosAsJSONShowMessages decodes what every node knows the type of.
+// TestInfosAsJSONShowMessages checks that the JSON dump decodes the built-in message types: descriptors and the
+// system config.
 func TestInfosAsJSONShowMessages(t *testing.T) {
 	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 0))
 	if err != nil {
@@ -107,7 +108,7 @@ func TestInfosAsJSONShowMessages(t *testing.T) {
 		}},
 	} {
 		if diff := cmp.Diff(want, infos[key].Decoded); diff != "" {
-			t.Errorf("%s is decoded otherwise (-want +got):\n%s", key, diff)
+			t.Errorf("%s is decoded incorrectly (-want +got):\n%s", key, diff)
 		}
 	}
 	mustAdd(t, g, gossip.KeySystemConfig, "\xff")
@@ -117,7 +118,7 @@ func TestInfosAsJSONShowMessages(t *testing.T) {
 	}
 }
 
-// TestShowAsJSON registers keys with one of two nodes.
+// TestShowAsJSON registers codecs on one of two nodes. Only that node must show decoded values.
 func TestShowAsJSON(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -146,13 +147,13 @@ func TestShowAsJSON(t *testing.T) {
 			"loads:1":     nil,
 		} {
 			if diff := cmp.Diff(want, here[key].Decoded); diff != "" {
-				t.Errorf("%s is decoded otherwise (-want +got):\n%s", key, diff)
+				t.Errorf("%s is decoded incorrectly (-want +got):\n%s", key, diff)
 			}
 			if got, ok := there[key]; !ok || got.Decoded != nil {
 				t.Errorf("node 2, which has no codec, shows %s as %+v, %v", key, got, ok)
 			}
 		}
-		if err := gossip.NewKey("load", picky, nil).ShowAsJSON(a); err != nil { // replaces that of loads
+		if err := gossip.NewKey("load", picky, nil).ShowAsJSON(a); err != nil { // replaces the codec of loads
 			t.Fatal(err)
 		}
 		if got := showInfos(t, a)["load:1"].Decoded; got != nil {
@@ -164,14 +165,14 @@ func TestShowAsJSON(t *testing.T) {
 	})
 }
 
-// loud is a value that cannot be shown.
+// loud is a value whose MarshalJSON panics.
 type loud struct{}
 
 func (loud) MarshalJSON() ([]byte, error) { panic("on purpose") }
 
-// TestInfosAsJSONOutliveBrokenCodecs registers codecs that fail, panic, or change their argument. The
-// JSON then lacks the field decoded, and nothing else.
-func TestInfosAsJSONOutliveBrokenCodecs(t *testing.T) {
+// TestInfosAsJSONSurvivesBrokenCodecs registers codecs that fail, panic or modify their argument. The JSON must
+// omit the "decoded" field and be otherwise complete.
+func TestInfosAsJSONSurvivesBrokenCodecs(t *testing.T) {
 	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 1))
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +192,7 @@ func TestInfosAsJSONOutliveBrokenCodecs(t *testing.T) {
 	}
 	infos := showInfos(t, g)
 	if len(infos) != 7 {
-		t.Errorf("%d infos are shown, want 7", len(infos))
+		t.Errorf("%d entries are shown, want 7", len(infos))
 	}
 	for key, got := range infos {
 		want := shownValue{RawBytes: []byte("v"), Text: "v"}
@@ -199,12 +200,12 @@ func TestInfosAsJSONOutliveBrokenCodecs(t *testing.T) {
 			want = shownValue{RawBytes: []byte("1"), Text: "1"}
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
-			t.Errorf("%s is shown otherwise (-want +got):\n%s", key, diff)
+			t.Errorf("%s is shown incorrectly (-want +got):\n%s", key, diff)
 		}
 	}
 }
 
-// showAs writes an info and has its value shown as decode returns it.
+// showAs writes an entry under key and registers decode as its decoder for the JSON dump.
 func showAs[T any](t *testing.T, g *gossip.Gossip, key string, decode func([]byte) (T, error)) error {
 	t.Helper()
 	mustAdd(t, g, key, "v")

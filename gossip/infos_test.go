@@ -19,8 +19,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestD26WritesAreChecked: a key has 1 to Limits.Key bytes of UTF-8, and a value at most
-// Limits.Value bytes. Anything else that is wrong with a write is an error at once, too.
+// TestD26WritesAreChecked checks that AddInfo rejects invalid writes immediately. A key must be 1 to Limits.Key
+// bytes of UTF-8, and a value at most Limits.Value bytes.
 func TestD26WritesAreChecked(t *testing.T) {
 	net := gossiptest.NewNetwork(nil, nil)
 	cfg := config(net, 1)
@@ -82,9 +82,8 @@ func TestNodeWithoutIDPublishesNothing(t *testing.T) {
 	wantInfo(t, g, "k", "")
 }
 
-// TestOwnWritesAreSeenAtOnce reads writes before Run, when the loop processes nothing, and after
-// it.
-func TestOwnWritesAreSeenAtOnce(t *testing.T) {
+// TestOwnWritesAreVisibleImmediately checks that a node reads its own writes before, during and after Run.
+func TestOwnWritesAreVisibleImmediately(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
 		if err != nil {
@@ -123,7 +122,7 @@ func TestOwnWritesAreSeenAtOnce(t *testing.T) {
 				t.Errorf("Infos has %+v", k)
 			}
 			if !infos["twice"].Expires.IsZero() {
-				t.Errorf("an info without a TTL expires: %+v", infos["twice"])
+				t.Errorf("an entry without a TTL expires: %+v", infos["twice"])
 			}
 		}
 		look("before Run")
@@ -142,7 +141,7 @@ func TestInfosAreSortedAndMerged(t *testing.T) {
 			mustAdd(t, g, key, "old")
 		}
 		pass(0)
-		// The loop has probably not processed either of them. The result is the same if it has.
+		// The event loop may or may not have processed these writes. The result must be the same either way.
 		mustAdd(t, g, "bb", "new")
 		mustAdd(t, g, "c", "new")
 		mustDelete(t, g, "d")
@@ -198,7 +197,7 @@ func TestProtoRoundTrip(t *testing.T) {
 			t.Errorf("GetInfoProto = %v, %v", &got, err)
 		}
 		if err := g.GetInfoProto("none", &got); !errors.Is(err, gossip.ErrNotFound) {
-			t.Errorf("GetInfoProto without an info = %v, want ErrNotFound", err)
+			t.Errorf("GetInfoProto without an entry = %v, want ErrNotFound", err)
 		}
 		mustAdd(t, g, "k", "\xff\xff")
 		if err := g.GetInfoProto("k", &got); err == nil || errors.Is(err, gossip.ErrNotFound) {
@@ -246,8 +245,8 @@ func TestGetInfosAsJSON(t *testing.T) {
 	})
 }
 
-// TestWriteInfosAsJSON checks that the text is what package encoding/json writes, however many
-// infos there are.
+// TestWriteInfosAsJSON checks that the streamed output is identical to that of encoding/json, for any number of
+// entries.
 func TestWriteInfosAsJSON(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -267,7 +266,7 @@ func TestWriteInfosAsJSON(t *testing.T) {
 				Infos map[string]json.RawMessage `json:"infos"`
 			}
 			if err := json.Unmarshal(text.Bytes(), &got); err != nil || len(got.Infos) != tt.infos {
-				t.Errorf("%q: %d infos, %v, want %d", tt.prefix, len(got.Infos), err, tt.infos)
+				t.Errorf("%q: %d entries, %v, want %d", tt.prefix, len(got.Infos), err, tt.infos)
 			}
 			encoder := json.NewEncoder(&want)
 			encoder.SetIndent("", "  ")
@@ -282,13 +281,13 @@ func TestWriteInfosAsJSON(t *testing.T) {
 		reader, writer := io.Pipe()
 		_ = reader.CloseWithError(full)
 		if err := g.WriteInfosAsJSON(writer, ""); !errors.Is(err, full) {
-			t.Errorf("where nothing can be written, the error is %v", err)
+			t.Errorf("WriteInfosAsJSON to a failing writer = %v, want the writer's error", err)
 		}
 	})
 }
 
-// TestInfosAfter reads the infos page by page, with writes that the node has not processed yet: in
-// a simulated run, it does so once time passes.
+// TestInfosAfter reads entries page by page while half of the writes are still pending. It uses the simulator,
+// where a node processes writes only when time advances.
 func TestInfosAfter(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *gossip.Gossip {
@@ -331,14 +330,14 @@ func TestInfosAfter(t *testing.T) {
 				}
 			}
 			if !slices.Equal(got, want) {
-				s.Errorf("pages of %d have %d infos, want %d", size, len(got), len(want))
+				s.Errorf("pages of %d have %d entries, want %d", size, len(got), len(want))
 			}
 		}
 		infos := g.InfosAfter("k:", "k:099")
 		for range 2 {
 			for key := range infos {
 				if key != "k:100" {
-					s.Errorf("behind k:099 comes %s, want k:100 each time", key)
+					s.Errorf("the key after k:099 is %s, want k:100 each time", key)
 				}
 				break
 			}
@@ -346,7 +345,8 @@ func TestInfosAfter(t *testing.T) {
 	})
 }
 
-// TestPendingWritesAreBounded fills the queue of a node that does not run.
+// TestPendingWritesAreBounded fills the command queue of a node that is not running. Further writes must fail with
+// ErrLimit.
 func TestPendingWritesAreBounded(t *testing.T) {
 	net := gossiptest.NewNetwork(nil, nil)
 	for _, tt := range []struct {

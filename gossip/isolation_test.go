@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestIsolationWarningNamesReason makes a node fail to join, for each possible reason. After 5
-// seconds, one warning and Status name the reason.
+// TestIsolationWarningNamesReason makes a node fail to join in several ways. After five seconds, one warning and
+// Status.Attempts must give the reason.
 func TestIsolationWarningNamesReason(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	ends := func(err error) func(*gossip.Config) {
@@ -50,7 +50,7 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 		{name: "other cluster", change: func(cfg *gossip.Config) { cfg.ClusterID = "staging" },
 			want: `n1: gossip: cluster ID mismatch: the peer has "test", this node has "staging"`,
 			is:   gossip.ErrOtherCluster},
-		{name: "time-out", change: func(cfg *gossip.Config) {
+		{name: "timeout", change: func(cfg *gossip.Config) {
 			cfg.Transport = &brokenTransport{Transport: cfg.Transport,
 				dial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
 					<-ctx.Done()
@@ -89,15 +89,15 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 				}
 				pass(time.Hour)
 				if got := len(log.of("no link to any peer", slog.LevelWarn)); got < 12 || got > 20 {
-					t.Errorf("%d warnings in an hour, want one each 5 minutes in the end", got)
+					t.Errorf("%d warnings in an hour, want one every 5 minutes in the end", got)
 				}
 			})
 		})
 	}
 }
 
-// TestIsolationWarningNamesLastRefusal has a node refuse its only peer again and again, whoever has dialled: the
-// peer's values are larger than it takes.
+// TestIsolationWarningNamesLastRefusal makes a node repeatedly refuse its only peer, which sends an oversized
+// value. The isolation warning must give that reason, whichever node dialed.
 func TestIsolationWarningNamesLastRefusal(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -111,17 +111,17 @@ func TestIsolationWarningNamesLastRefusal(t *testing.T) {
 		warnings := log.of("no link to any peer", slog.LevelWarn)
 		for _, w := range warnings {
 			if why := w.attrs["why"].String(); !strings.Contains(why, "n1: gossip: peer misbehaved") {
-				t.Errorf("a node without a link says why: %q, want the reason for which it has refused n1", why)
+				t.Errorf("isolation warning has why=%q, want the reason that n1 was refused", why)
 			}
 		}
 		if len(warnings) == 0 {
-			t.Error("a node without a link does not say so")
+			t.Error("no isolation warning was logged")
 		}
 	})
 }
 
-// TestEndOfIsolationIsLogged starts the seed late. The log shows the end of the isolation, and
-// Status has no more Attempts.
+// TestEndOfIsolationIsLogged starts the seed late. The node must log that it is no longer isolated and clear
+// Status.Attempts.
 func TestEndOfIsolationIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 2)
@@ -170,7 +170,7 @@ func TestIsolationWarningIsBounded(t *testing.T) {
 	})
 }
 
-// TestFirstNodeLogsNoWarning starts a first node, which has no peers yet.
+// TestFirstNodeLogsNoWarning checks that the first node of a cluster does not warn about having no peers.
 func TestFirstNodeLogsNoWarning(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for name, resolvers := range map[string][]resolver.Resolver{

@@ -12,9 +12,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestManyRunsOfAJob has a job without a link write one key at each run, with a new incarnation, far more
-// often at one instant than Limits.Origins allows. Each life ends with the next, so none is refused.
-func TestManyRunsOfAJob(t *testing.T) {
+// TestManyIncarnationsOfOneCaller simulates a short-lived job that writes one key through Gossip on each run. There
+// are far more runs than Limits.Origins allows, but none may be refused, because each incarnation supersedes the
+// previous one.
+func TestManyIncarnationsOfOneCaller(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const job, limit, runs = 50, 30, 200
 		var nodes []*gossip.Gossip
@@ -55,7 +56,7 @@ func TestManyRunsOfAJob(t *testing.T) {
 				t.Errorf("node %d has %q, %v, want the value of the last run", i+1, val, err)
 			}
 			if hits := g.Stats().LimitHits; hits > 0 {
-				t.Errorf("node %d: %d hits of a limit", i+1, hits)
+				t.Errorf("node %d: %d limit hits", i+1, hits)
 			}
 		}
 	})

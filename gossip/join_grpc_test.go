@@ -14,9 +14,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// TestLargeStateComesOnceGRPC has a node join three others that hold 20,000 infos. It links to all of
-// them while the infos are on their way, and may get hardly any twice.
-func TestLargeStateComesOnceGRPC(t *testing.T) {
+// TestLargeStateIsTransferredOnceGRPC joins a node to three others that hold 20,000 entries. It connects to all
+// three during the transfer, but must receive few duplicates.
+func TestLargeStateIsTransferredOnceGRPC(t *testing.T) {
 	skipIfShort(t, "uses real sockets and real time")
 	const infos = 20_000
 	c := startCluster(t, 3)
@@ -48,8 +48,8 @@ func TestLargeStateComesOnceGRPC(t *testing.T) {
 	for g.Stats().InfosTaken < infos && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
-	time.Sleep(200 * time.Millisecond) // further copies may be on their way
+	time.Sleep(200 * time.Millisecond) // duplicates may still be in flight
 	if s := g.Stats(); s.InfosTaken < infos || s.InfosReceived > infos*11/10 {
-		t.Errorf("of %d infos, %d have come, in %d copies; want all, and 1.1 copies at most", infos, s.InfosTaken, s.InfosReceived)
+		t.Errorf("of %d entries, %d have come, in %d copies; want all, and 1.1 copies at most", infos, s.InfosTaken, s.InfosReceived)
 	}
 }

@@ -26,7 +26,7 @@ func TestNodeJoinsDespiteBadResolver(t *testing.T) {
 		name   string
 		bad    func(*gossip.Config) resolver.Resolver
 		errors bool
-		alone  bool // as far as the node can know, it is the first node
+		alone  bool // the node should conclude that it is the first in the cluster
 		logged string
 	}{
 		{name: "no address", bad: func(*gossip.Config) resolver.Resolver {
@@ -72,7 +72,7 @@ func TestNodeJoinsDespiteBadResolver(t *testing.T) {
 					t.Errorf("Status = %+v", s)
 				}
 				if got := g.Stats().ResolverErrors > 0; got != tt.errors {
-					t.Errorf("Stats count resolver errors: %v, want %v", got, tt.errors)
+					t.Errorf("Stats counts resolver errors: %v, want %v", got, tt.errors)
 				}
 				if !strings.Contains(log.String(), tt.logged) {
 					t.Errorf("%q is not logged:\n%.2000s", tt.logged, &log)
@@ -81,7 +81,7 @@ func TestNodeJoinsDespiteBadResolver(t *testing.T) {
 					t.Errorf("%d lines are logged in a minute", got)
 				}
 
-				// A good resolver beside the bad one works.
+				// Adding a working resolver must let the node join.
 				good := resolver.Static(transport.MakeAddr("mem", "n1"))
 				if err := g.SetResolvers([]resolver.Resolver{tt.bad(&cfg), good}); err != nil {
 					t.Fatal(err)
@@ -95,8 +95,8 @@ func TestNodeJoinsDespiteBadResolver(t *testing.T) {
 	}
 }
 
-// TestAnswerOfSlowResolverIsUsed has a resolver that always answers after the end of the round, and
-// one that names only the node itself.
+// TestAnswerOfSlowResolverIsUsed checks that a node joins through a resolver that always responds after the lookup
+// round is over. Its other resolver returns only its own address.
 func TestAnswerOfSlowResolverIsUsed(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a := config(net, 1)
@@ -117,8 +117,8 @@ func TestAnswerOfSlowResolverIsUsed(t *testing.T) {
 	})
 }
 
-// TestNodeJoinsAfterFailedDial makes the first dial of an address fail in each way that a transport
-// can fail.
+// TestNodeJoinsAfterFailedDial makes the first dial fail in each way that a transport can fail. The node must log
+// the failure and still join.
 func TestNodeJoinsAfterFailedDial(t *testing.T) {
 	free := func(ctx context.Context) { <-ctx.Done() }
 	for _, tt := range []struct {
@@ -167,7 +167,7 @@ func TestNodeJoinsAfterFailedDial(t *testing.T) {
 					t.Errorf("Outgoing = %v, want node 1", got)
 				}
 				if g.Stats().DialsFailed == 0 || !strings.Contains(log.String(), tt.want) {
-					t.Errorf("Stats count %d failed dials; the log is\n%s", g.Stats().DialsFailed,
+					t.Errorf("Stats counts %d failed dials; the log is\n%s", g.Stats().DialsFailed,
 						&log)
 				}
 			})
@@ -175,7 +175,8 @@ func TestNodeJoinsAfterFailedDial(t *testing.T) {
 	}
 }
 
-// lateTimers is a clock whose timers of one duration fire while they are stopped.
+// lateTimers is a clock that simulates losing the race with Stop: a timer of the given duration fires when it is
+// stopped.
 type lateTimers struct {
 	clock.Clock
 	duration time.Duration
@@ -196,12 +197,12 @@ func (c lateTimers) AfterFunc(d time.Duration, f func()) clock.Timer {
 
 func (t lateTimer) Stop() bool {
 	if t.Timer.Stop() {
-		t.f() // its message comes after the one that the loop is handling
+		t.f() // the timeout is queued behind the message that the loop is handling
 	}
 	return false
 }
 
-// TestDialMaySucceedAtTimeout makes a dial succeed just before its timeout.
+// TestDialMaySucceedAtTimeout fires a dial's timeout just as the dial succeeds. The link must be kept.
 func TestDialMaySucceedAtTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
@@ -211,7 +212,7 @@ func TestDialMaySucceedAtTimeout(t *testing.T) {
 		g := start(t, cfg)
 		pass(time.Second)
 		if s := g.Stats(); s.Dials != 1 || s.DialsFailed != 0 {
-			t.Errorf("Stats count %d dials and %d failed, want 1 and 0", s.Dials, s.DialsFailed)
+			t.Errorf("Stats counts %d dials and %d failed, want 1 and 0", s.Dials, s.DialsFailed)
 		}
 		if got := g.Outgoing(); !slices.Equal(got, []gossip.NodeID{1}) {
 			t.Errorf("Outgoing = %v, want node 1", got)
@@ -219,8 +220,8 @@ func TestDialMaySucceedAtTimeout(t *testing.T) {
 	})
 }
 
-// TestHangingDialsAreBounded uses a transport that ignores contexts. The number of its goroutines
-// is limited, and links that it returns too late are closed.
+// TestHangingDialsAreBounded uses a transport whose Dial ignores its context. The number of blocked dials must be
+// bounded, and links that Dial returns too late must be closed.
 func TestHangingDialsAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		peer := net.Listen("peer")
@@ -249,7 +250,7 @@ func TestHangingDialsAreBounded(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := drain(link); !errors.Is(err, transport.ErrClosed) {
-				t.Errorf("Recv on a link that was dialled too late = %v, want ErrClosed", err)
+				t.Errorf("Recv on a link that was dialed too late = %v, want ErrClosed", err)
 			}
 		}
 		if s := g.Status(); len(s.Links) > 0 {

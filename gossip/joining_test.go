@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// joined returns what WaitJoined says of g, and how long it takes.
+// joined calls g.WaitJoined and returns its result and how long it took.
 func joined(t *testing.T, g *gossip.Gossip) (bool, time.Duration) {
 	t.Helper()
 	begin := time.Now()
@@ -28,7 +28,8 @@ func joined(t *testing.T, g *gossip.Gossip) (bool, time.Duration) {
 	return is, time.Since(begin)
 }
 
-// TestWaitJoinedAlone starts nodes with a stored info that nobody answers.
+// TestWaitJoinedAlone restarts a node whose seeds do not respond. WaitJoined must return false in time, with the
+// persisted entry readable.
 func TestWaitJoinedAlone(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -66,9 +67,9 @@ func TestWaitJoinedAlone(t *testing.T) {
 	}
 }
 
-// TestWaitJoinedHasWhatOthersKnow joins a network whose infos take a callback some time. Then it
-// starts a network anew, all nodes at once.
-func TestWaitJoinedHasWhatOthersKnow(t *testing.T) {
+// TestWaitJoinedWaitsForClusterState checks that WaitJoined returns only after a slow callback has seen the
+// cluster's entries, and that nodes which start together have each other's entries when it returns.
+func TestWaitJoinedWaitsForClusterState(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		first := start(t, among(net, 1))
 		for i := range 10 {
@@ -87,23 +88,23 @@ func TestWaitJoinedHasWhatOthersKnow(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var configs []gossip.Config
 		for i := range 5 {
-			configs = append(configs, config(net, gossip.NodeID(i+2))) // so that all have a resolver
+			configs = append(configs, config(net, gossip.NodeID(i+2))) // skip ID 1, which gets no resolver
 		}
 		var nodes []*gossip.Gossip
-		for i, cfg := range configs { // all listen: the resolver of the first one names the others
+		for i, cfg := range configs { // all are listening, so the first node's resolver returns the others
 			nodes = append(nodes, start(t, cfg))
 			mustAdd(t, nodes[i], fmt.Sprint("k:", i), "v")
 		}
 		for i, g := range nodes {
 			if is, took := joined(t, g); !is || took > 2*time.Second || countInfos(g, "k:") != 5 {
-				t.Errorf("node %d: WaitJoined = %t after %v, with %d infos; want true within 2s, with 5", i, is, took, countInfos(g, "k:"))
+				t.Errorf("node %d: WaitJoined = %t after %v, with %d entries; want true within 2s, with 5", i, is, took, countInfos(g, "k:"))
 			}
 		}
 	})
 }
 
-// TestJoinDespiteSilentSeeds joins a network whose seeds are one live node and three addresses that take
-// connections and say nothing. WaitJoined returns within two seconds all the same.
+// TestJoinDespiteSilentSeeds uses one live seed and three that accept connections but never respond. WaitJoined
+// must still return within two seconds.
 func TestJoinDespiteSilentSeeds(t *testing.T) {
 	for seed := range uint64(20) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -126,9 +127,8 @@ func TestJoinDespiteSilentSeeds(t *testing.T) {
 	}
 }
 
-// TestNewNodesWaitForSlowSeed starts three nodes in a row that know nobody but each other, and the
-// last one a node that has run for long and answers only after four seconds. None of them takes
-// itself for one of the first before that.
+// TestNewNodesWaitForSlowSeed starts a chain of three new nodes, of which only one knows an established node that
+// is unreachable for four seconds. None may conclude in the meantime that it is founding a new cluster.
 func TestNewNodesWaitForSlowSeed(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		old := config(net, 1)
@@ -149,14 +149,14 @@ func TestNewNodesWaitForSlowSeed(t *testing.T) {
 		for i, g := range nodes {
 			joined(t, g)
 			if _, err := g.GetInfo("k"); err != nil {
-				t.Errorf("node %d has joined without the info: %v", i+2, err)
+				t.Errorf("node %d has joined without the entry: %v", i+2, err)
 			}
 		}
 	})
 }
 
-// TestWaitJoinedRefused has a network refuse two nodes: one of another cluster, and one whose transport has a
-// wrong key. WaitJoined returns the reason of each refusal.
+// TestWaitJoinedRefused checks that WaitJoined returns the reason when a node is refused for a wrong cluster ID or
+// for bad credentials.
 func TestWaitJoinedRefused(t *testing.T) {
 	for _, want := range []error{gossip.ErrOtherCluster, transport.ErrUnauthorized} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -19,9 +19,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestStoreOfSomebodyElse starts nodes with the Store of another node or cluster, or of a newer
-// program. Run ends before anybody hears of the node.
-func TestStoreOfSomebodyElse(t *testing.T) {
+// TestForeignStoreIsRefused starts a node with a Store written by another node, another cluster or a newer release.
+// Run must fail before the node connects to any peer.
+func TestForeignStoreIsRefused(t *testing.T) {
 	for _, tt := range []struct{ name, index, want string }{
 		{name: "another node", index: `{"version":1,"node":7,"first":1,"next":1}`, want: "belongs to node 7, but this is node 2. To use its entries, start with that ID"},
 		{name: "another cluster", index: `{"version":1,"node":2,"cluster":"prod","first":1,"next":1}`, want: `belongs to cluster "prod", but this node is in cluster "test"`},
@@ -43,12 +43,13 @@ func TestStoreOfSomebodyElse(t *testing.T) {
 					t.Errorf("Run() = %v, want ErrOtherStore that says %q", err, tt.want)
 				}
 				if s := other.Stats(); s.Accepts > 0 {
-					t.Error("the node has linked to others")
+					t.Error("the node connected to a peer")
 				}
 			})
 		})
 	}
-	bubble(t, func(t *testing.T, net *gossiptest.Network) { // that adopts the cluster of its first peer
+	// A node without a cluster ID adopts its first peer's, which conflicts with the one in its Store.
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store storage.Memory
 		if err := store.Put(t.Context(), "gossip.infos", []byte(`{"version":1,"node":2,"cluster":"prod","first":1,"next":1}`)); err != nil {
 			t.Fatal(err)
@@ -60,7 +61,7 @@ func TestStoreOfSomebodyElse(t *testing.T) {
 		pass(time.Minute)
 		stopIn(t, stop)
 		start(t, config(net, 1))
-		for run := range 3 { // what one run writes does not let the next one in
+		for run := range 3 { // the writes of one run must not make the next run succeed
 			cfg.Transport = net.Listen("n2")
 			g, err := gossip.New(cfg)
 			if err != nil {
@@ -80,8 +81,9 @@ func TestStoreOfSomebodyElse(t *testing.T) {
 	}
 }
 
-// TestDamagedInfosAreIgnored damages one of several chunks. The node says so, and has the others.
-func TestDamagedInfosAreIgnored(t *testing.T) {
+// TestDamagedChunkIsSkipped corrupts one of several chunks. The node must count the error and load the other
+// chunks.
+func TestDamagedChunkIsSkipped(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -101,18 +103,18 @@ func TestDamagedInfosAreIgnored(t *testing.T) {
 		}
 		nodes, stop = startKeeping(t, net, stores[:])
 		if keys := slices.Sorted(maps.Keys(maps.Collect(nodes[0].Infos("kept:")))); !slices.Equal(keys, []string{"kept:0", "kept:2"}) {
-			t.Errorf("the node has %q, want the infos of the chunks that are whole", keys)
+			t.Errorf("the node has %q, want the entries of the intact chunks", keys)
 		}
 		if n := nodes[0].Stats().StoreErrors; n != 1 {
-			t.Errorf("%d errors of the store, want 1", n)
+			t.Errorf("%d store errors, want 1", n)
 		}
 		stop(0)
 	})
 }
 
-// TestKeptInfosOfFailingStore has a Store that fails for a minute, while infos change all the time.
-// The network does not notice, and in the end everything is stored.
-func TestKeptInfosOfFailingStore(t *testing.T) {
+// TestPersistAfterStoreRecovers makes the Store fail for a minute while entries keep changing. Once it recovers,
+// all changes must be persisted.
+func TestPersistAfterStoreRecovers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		var full atomic.Bool
@@ -143,9 +145,9 @@ func TestKeptInfosOfFailingStore(t *testing.T) {
 	})
 }
 
-// TestKeptInfosTakeLittleRoom writes the same keys again and again. The Store never has much more
-// than what the node holds.
-func TestKeptInfosTakeLittleRoom(t *testing.T) {
+// TestStoreSizeIsBounded overwrites the same keys many times. The size of the Store must stay within a small
+// multiple of the live data.
+func TestStoreSizeIsBounded(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
@@ -188,9 +190,9 @@ func TestKeptInfosTakeLittleRoom(t *testing.T) {
 	})
 }
 
-// TestStalledStoreDelaysNobody has a Store that takes infos for ever to write. The node serves its
-// network, and stops in time.
-func TestStalledStoreDelaysNobody(t *testing.T) {
+// TestStalledStoreDoesNotBlockNode uses a Store whose writes of entries never return. The node must keep
+// replicating, stop in time, and report that changes were lost.
+func TestStalledStoreDoesNotBlockNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		store := &gossipfake.Store{Base: &memory, PutFunc: func(ctx context.Context, key string, value []byte) error {
@@ -219,18 +221,18 @@ func TestStalledStoreDelaysNobody(t *testing.T) {
 			t.Errorf("the node takes %v to stop", took)
 		}
 		if !strings.Contains(log.String(), "failed to persist entries") {
-			t.Errorf("the log does not say that infos are lost:\n%s", log.String())
+			t.Errorf("the log does not say that entries are lost:\n%s", log.String())
 		}
 	})
 }
 
-// TestDamagedIndex damages one of the two indices, or both. The node has all its infos, at each start.
+// TestDamagedIndex corrupts the index, its copy, or both. The node must still load its entries on every start.
 func TestDamagedIndex(t *testing.T) {
 	for _, damaged := range [][]string{{"gossip.infos"}, {"gossip.infos.copy"}, {"gossip.infos", "gossip.infos.copy"}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var stores [1]storage.Memory
 			nodes, stop := startKeeping(t, net, stores[:])
-			for i := range 20 { // most of these writes begin anew, behind the chunks of before
+			for i := range 20 { // most of these writes trigger a compaction into new chunks
 				mustAdd(t, nodes[0], "kept:large", fmt.Sprint(i, strings.Repeat(".", 700_000)))
 				pass(2 * time.Second)
 			}
@@ -250,9 +252,9 @@ func TestDamagedIndex(t *testing.T) {
 	}
 }
 
-// TestDamagedIndexAfterYears damages both indices of a node that has written so much that the numbers of its
-// chunks are large. The node finds its infos.
-func TestDamagedIndexAfterYears(t *testing.T) {
+// TestDamagedIndexWithLargeChunkNumbers corrupts both copies of the index of a long-lived Store, whose chunk
+// numbers are large. The node must still find its entries.
+func TestDamagedIndexWithLargeChunkNumbers(t *testing.T) {
 	for _, first := range []uint64{1<<12 - 5, 1<<40 - 5} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var stores [1]storage.Memory
@@ -261,12 +263,12 @@ func TestDamagedIndexAfterYears(t *testing.T) {
 				t.Fatal(err)
 			}
 			nodes, stop := startKeeping(t, net, stores[:])
-			for i := 0; ; i++ { // most of these writes begin anew, behind the chunks of before
+			for i := 0; ; i++ { // most of these writes trigger a compaction into new chunks
 				if _, err := stores[0].Get(t.Context(), "gossip.infos.place"); err == nil {
 					break
 				}
 				if i == 100 {
-					t.Fatal("the node does not note where its chunks are")
+					t.Fatal("the node did not persist the location of its chunks")
 				}
 				mustAdd(t, nodes[0], "kept:large", fmt.Sprint(i, strings.Repeat(".", 700_000)))
 				pass(2 * time.Second)
@@ -289,7 +291,7 @@ func TestDamagedIndexAfterYears(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := g.Run(t.Context()); err == nil {
-				t.Error("the node starts without its infos while the Store is busy")
+				t.Error("the node starts without its entries while the Store is busy")
 			}
 			nodes, stop = startKeeping(t, net, stores[:])
 			wantInfo(t, nodes[0], "kept:k", "v")
@@ -298,9 +300,9 @@ func TestDamagedIndexAfterYears(t *testing.T) {
 	}
 }
 
-// TestSlowStoreKeepsInfos has a Store that takes ten seconds to read the infos of the last run. So
-// many infos change meanwhile that the node would write all anew, if it had the old ones.
-func TestSlowStoreKeepsInfos(t *testing.T) {
+// TestSlowLoadDoesNotLoseEntries uses a Store that takes ten seconds to load. Enough entries change in the meantime
+// to trigger a compaction, which must not discard the entries that are not loaded yet.
+func TestSlowLoadDoesNotLoseEntries(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
@@ -329,9 +331,9 @@ func TestSlowStoreKeepsInfos(t *testing.T) {
 	})
 }
 
-// TestUnreadableInfosAreKept has a Store that cannot read some infos for one run, in which so much
-// changes that the node would write all infos anew. In the next run, all are there.
-func TestUnreadableInfosAreKept(t *testing.T) {
+// TestUnreadableChunkSurvivesCompaction makes a chunk unreadable for one run, in which enough changes to trigger a
+// compaction. The next run must have both the old and the new entries.
+func TestUnreadableChunkSurvivesCompaction(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -358,8 +360,8 @@ func TestUnreadableInfosAreKept(t *testing.T) {
 	})
 }
 
-// TestEmptiedStore empties the Store of a node that runs. The node says so, and writes everything again: with
-// the next change, or when it stops.
+// TestEmptiedStore empties the Store of a running node. The node must log this and persist everything again, with
+// the next change or when it stops.
 func TestEmptiedStore(t *testing.T) {
 	for _, changes := range []bool{true, false} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -13,9 +13,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestKeptInfosAreWrittenOnce counts what a node gives to its Store: in a burst, each info once, and
-// then one value for each second in which something changes.
-func TestKeptInfosAreWrittenOnce(t *testing.T) {
+// TestEntriesArePersistedOnce measures a node's writes to its Store. A burst must persist each entry once, and a
+// later change must cost about one Put.
+func TestEntriesArePersistedOnce(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		puts, size := 0, 0
@@ -48,9 +48,9 @@ func TestKeptInfosAreWrittenOnce(t *testing.T) {
 	})
 }
 
-// TestChangingInfoIsStored writes an info anew more often than the Store answers. A crash loses the changes
-// of two seconds at most.
-func TestChangingInfoIsStored(t *testing.T) {
+// TestFrequentlyUpdatedEntryIsPersisted updates an entry faster than the Store responds. A crash must lose at most
+// two seconds of updates.
+func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk countingStore
 		store := &gossipfake.Store{Base: &disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
@@ -69,14 +69,15 @@ func TestChangingInfoIsStored(t *testing.T) {
 		value, err := start(t, keeping(net, 1, crashed)).GetInfo("kept:k")
 		n, _ := strconv.Atoi(string(value))
 		if lost := (changes - n) * int(pause); err != nil || lost > int(2*time.Second) {
-			t.Errorf("after a crash, the info is %q, %v: %v are lost", value, err, time.Duration(lost))
+			t.Errorf("after a crash, the entry is %q, %v: %v are lost", value, err, time.Duration(lost))
 		}
 	})
 }
 
-// TestCrashedWriteLeavesNothing has chunks in the Store that no index counts, from a write that a
-// crash has cut short. Once their infos are deleted and forgotten, nothing brings them back.
-func TestCrashedWriteLeavesNothing(t *testing.T) {
+// TestOrphanedChunksAreDeleted plants chunks that no index refers to, as a crash during a write leaves them. The
+// node must delete them, because they could otherwise bring back entries after their tombstones are
+// garbage-collected.
+func TestOrphanedChunksAreDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -86,7 +87,7 @@ func TestCrashedWriteLeavesNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for n := 10; n < 13; n++ { // the index counts chunks below 10
+		for n := 10; n < 13; n++ { // the index refers only to chunks below 10
 			if err := stores[0].Put(t.Context(), fmt.Sprint("gossip.infos.", n), chunk); err != nil {
 				t.Fatal(err)
 			}

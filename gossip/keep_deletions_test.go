@@ -14,19 +14,19 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestForgottenDeletionsAreStored deletes 20 stored infos, in ways that have the node forget the deletions
-// before the Store has them. After a restart, the infos are still gone.
-func TestForgottenDeletionsAreStored(t *testing.T) {
+// TestCollectedTombstonesArePersisted deletes 20 persisted entries in ways that make the node garbage-collect the
+// tombstones before it can persist them. The entries must still be gone after a restart.
+func TestCollectedTombstonesArePersisted(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	const infos = 20
 	for _, tt := range []struct {
 		name   string
-		full   bool          // the disk, until all is deleted
-		later  time.Duration // from these deletions to others
+		full   bool          // the disk is full until all deletions are done
+		later  time.Duration // delay before the other keys are deleted
 		others int
 	}{
-		{name: "more deletions within a second than the node remembers", others: 100},
-		{name: "the disk is full for longer than the node remembers", full: true, later: 2 * time.Minute, others: 1},
+		{name: "more deletions in a second than the tombstone limit", others: 100},
+		{name: "the disk is full for longer than the tombstone retention", full: true, later: 2 * time.Minute, others: 1},
 		{name: "the disk is full for many deletions", full: true, others: 40_000},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -65,16 +65,16 @@ func TestForgottenDeletionsAreStored(t *testing.T) {
 				pass(2 * time.Minute)
 				stopIn(t, stop)
 				if n := countInfos(start(t, keeping(net, 1, &memory)), "kept:"); n > 0 {
-					t.Errorf("after a restart, %d deleted infos are back", n)
+					t.Errorf("after a restart, %d deleted entries are back", n)
 				}
 			})
 		})
 	}
 }
 
-// TestInfosOfFormerPrefix restarts a node with KeepInfos that no longer name some of the stored infos. The
-// Store goes on with these: what is deleted stays so, and the others are there at each start.
-func TestInfosOfFormerPrefix(t *testing.T) {
+// TestEntriesOfRemovedPrefix restarts a node whose KeepInfos no longer covers some persisted entries. Those entries
+// must stay in the Store, and deleting one must still be persisted.
+func TestEntriesOfRemovedPrefix(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store storage.Memory
 		cfg := keeping(net, 1, &store)
@@ -96,7 +96,7 @@ func TestInfosOfFormerPrefix(t *testing.T) {
 		g, stop = startStop(t, cfg)
 		caughtUpIn(t, g)
 		wantInfo(t, g, "former:deleted", "")
-		clock.offset.Add(int64(time.Minute)) // so that the node writes all infos anew
+		clock.offset.Add(int64(time.Minute)) // a clock step triggers a compaction
 		pass(time.Minute)
 		stopIn(t, stop)
 		wantInfo(t, start(t, keeping(net, 1, &store)), "former:other", "v")

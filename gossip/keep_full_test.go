@@ -13,10 +13,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 )
 
-// TestCrashAfterFailedIndex has a node write all infos anew, and fail at the second index. By the next
-// attempt, an info has grown, so the infos are in other chunks. Whenever the node crashes, the Store has all
-// of them, also if an index is damaged after that.
-func TestCrashAfterFailedIndex(t *testing.T) {
+// TestCrashAfterFailedIndexWrite fails a compaction at the write of the index copy. An entry grows before the
+// retry, which moves the chunk boundaries. A crash at any point must lose no entry, even if the index is then
+// corrupted too.
+func TestCrashAfterFailedIndexWrite(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk countingStore
@@ -41,11 +41,11 @@ func TestCrashAfterFailedIndex(t *testing.T) {
 		}
 		pass(5 * time.Second)
 		crashes, full = nil, true
-		clock.offset.Add(int64(time.Minute)) // so that the node writes all infos anew
+		clock.offset.Add(int64(time.Minute)) // a clock step triggers a compaction
 		mustAdd(t, g, "other", "v")
 		pass(1100 * time.Millisecond)
 		if full {
-			t.Fatal("the node has not written all infos")
+			t.Fatal("the node has not written all entries")
 		}
 		mustAdd(t, g, "kept:0", strings.Repeat(".", 900_000))
 		pass(time.Minute)
@@ -57,7 +57,7 @@ func TestCrashAfterFailedIndex(t *testing.T) {
 				}
 				g, stop := startStop(t, keeping(net, 1, &countingStore{values: values}))
 				if n := countInfos(g, "kept:"); n != infos {
-					t.Errorf("after a crash at step %d, the node has %d infos, want %d; damaged: %q",
+					t.Errorf("after a crash at step %d, the node has %d entries, want %d; damaged: %q",
 						i, n, infos, damaged)
 				}
 				stopIn(t, stop)

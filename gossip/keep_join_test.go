@@ -16,13 +16,14 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// countingStore counts the bytes that a node writes, and copies the values that a crash would leave on disk.
+// countingStore is an in-memory Store that counts the bytes written and records snapshots of what a crash would
+// leave on disk.
 type countingStore struct {
 	mu      sync.Mutex // guards what follows
 	values  map[string][]byte
-	written int                   // bytes
-	fail    func(key string) bool // whether Put fails; nil: it never does
-	crashes []map[string][]byte   // values before each Delete
+	written int                   // total bytes passed to Put
+	fail    func(key string) bool // reports whether Put should fail; may be nil
+	crashes []map[string][]byte   // a snapshot of values before each Delete
 }
 
 func (s *countingStore) Get(_ context.Context, key string) ([]byte, error) {
@@ -57,9 +58,9 @@ func (s *countingStore) Delete(_ context.Context, key string) error {
 	return nil
 }
 
-// TestWritesGrowWithTheChange has a node that keeps 20 MB change a little each second. It writes at most
-// twice what has changed and 4 KiB a change, and few values.
-func TestWritesGrowWithTheChange(t *testing.T) {
+// TestWriteAmplificationIsBounded makes small, frequent changes on a node that persists 20 MB. Each change may cost
+// at most twice its size plus 4 KiB, and the number of chunks must stay small.
+func TestWriteAmplificationIsBounded(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	for _, tt := range []struct{ size, keys int }{{10, 600}, {20_000, 600}, {20_000, 25}, {20_000, 12}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -88,9 +89,9 @@ func TestWritesGrowWithTheChange(t *testing.T) {
 	}
 }
 
-// TestCrashWhileChunksAreJoined crashes a node at each step in which it joins small chunks. Whatever it had
-// stored is there, and an info that has expired stays so, though the clock was set back.
-func TestCrashWhileChunksAreJoined(t *testing.T) {
+// TestCrashWhileMergingChunks simulates a crash at each step of merging small chunks. No persisted entry may be
+// lost, and an expired entry must stay expired even though the clock was set back.
+func TestCrashWhileMergingChunks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		g, stop := startStop(t, keeping(net, 1, &store))
@@ -108,15 +109,15 @@ func TestCrashWhileChunksAreJoined(t *testing.T) {
 		}
 		stopIn(t, stop)
 		if len(store.crashes) < 10 {
-			t.Errorf("%d chunks were joined, want many at once", len(store.crashes))
+			t.Errorf("%d chunks were merged, want at least 10", len(store.crashes))
 		}
 		for i, values := range store.crashes {
 			cfg := keeping(net, 1, &countingStore{values: values})
 			cfg.Clock = newWallClock(-time.Hour)
 			g, stop := startStop(t, cfg)
-			// The last change is written once the others are joined.
+			// The last change is missing, because it is written only after the merge.
 			if n := countInfos(g, "kept:"); n != changes {
-				t.Errorf("after a crash at step %d, the node has %d infos, want %d", i, n, changes)
+				t.Errorf("after a crash at step %d, the node has %d entries, want %d", i, n, changes)
 			}
 			wantInfo(t, g, "kept:last", fmt.Sprint(changes-2))
 			wantInfo(t, g, "kept:short", "")
@@ -125,9 +126,9 @@ func TestCrashWhileChunksAreJoined(t *testing.T) {
 	})
 }
 
-// TestDeletionsGrowOlderInJoinedChunks has a node join chunks many hours after it has deleted 50 infos. It
-// restarts, and collects the deletions at the end of their retention, but not sooner if it has crashed.
-func TestDeletionsGrowOlderInJoinedChunks(t *testing.T) {
+// TestTombstonesKeepAgingInMergedChunks merges chunks many hours after 50 deletions. After a restart, the node must
+// garbage-collect the tombstones when their retention ends. A crash during the merge must not make it do so early.
+func TestTombstonesKeepAgingInMergedChunks(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
@@ -151,29 +152,29 @@ func TestDeletionsGrowOlderInJoinedChunks(t *testing.T) {
 		}
 		stopIn(t, stop)
 		if len(store.crashes) == 0 {
-			t.Fatal("the node has joined no chunks")
+			t.Fatal("the node merged no chunks")
 		}
 		for i, values := range store.crashes {
 			g, stop := startStop(t, configure(&countingStore{values: values}))
 			if n := g.Status().Deletions; n < deletions {
-				t.Errorf("after a crash at step %d, the node remembers %d deletions, want %d", i, n, deletions)
+				t.Errorf("after a crash at step %d, the node has %d tombstones, want %d", i, n, deletions)
 			}
 			stopIn(t, stop)
 		}
 		g = start(t, configure(&store))
 		pass(time.Hour)
 		if n := g.Status().Deletions; n < deletions {
-			t.Errorf("after 17 hours, the node remembers %d deletions, want %d", n, deletions)
+			t.Errorf("after 17 hours, the node has %d tombstones, want %d", n, deletions)
 		}
 		pass(12 * time.Hour)
 		if n := g.Status().Deletions; n >= deletions {
-			t.Errorf("after 30 hours, the node still remembers %d deletions", n)
+			t.Errorf("after 30 hours, the node still has %d tombstones", n)
 		}
 	})
 }
 
-// TestLostChunkIsWrittenAgain removes a chunk from the Store of a node that runs. The node notices it when it
-// joins chunks, and writes all its infos again, in one case at the second attempt.
+// TestLostChunkIsWrittenAgain removes a chunk from the Store of a running node. The node must notice when it merges
+// chunks, and persist all entries again, even if its first attempt fails.
 func TestLostChunkIsWrittenAgain(t *testing.T) {
 	for _, fails := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -191,7 +192,7 @@ func TestLostChunkIsWrittenAgain(t *testing.T) {
 			}
 			stopIn(t, stop)
 			if n := g.Stats().StoreErrors; n == 0 || fails && n != 2 {
-				t.Errorf("%d errors of the Store, want one, and one more if a write fails: %t", n, fails)
+				t.Errorf("%d store errors, want one, and one more if a write fails: %t", n, fails)
 			}
 			cfg := keeping(net, 1, &store)
 			var log logBuffer
@@ -199,16 +200,16 @@ func TestLostChunkIsWrittenAgain(t *testing.T) {
 			again := start(t, cfg)
 			n := countInfos(again, "kept:")
 			if n != changes || strings.Contains(log.String(), "skipped unreadable persisted entries") {
-				t.Errorf("after a restart, the node has %d infos, want %d. Its log:\n%s",
+				t.Errorf("after a restart, the node has %d entries, want %d. Its log:\n%s",
 					n, changes, log.String())
 			}
 		})
 	}
 }
 
-// TestFailedWriteLeavesNothing has a write fail after some of its chunks. By the next one, the infos have
-// smaller values. Nothing is left of the larger ones.
-func TestFailedWriteLeavesNothing(t *testing.T) {
+// TestFailedWriteLeavesNoStaleChunks fails a write after some of its chunks, and shrinks the values before the
+// retry. No chunk with the large values may remain.
+func TestFailedWriteLeavesNoStaleChunks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		g := start(t, keeping(net, 1, &store))
@@ -241,8 +242,8 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	})
 }
 
-// TestStoreStaysSmallAfterManyDeletions stores more deletions than Limits.Infos, and restarts the node. The
-// node then writes the same keys again and again.
+// TestStoreStaysSmallAfterManyDeletions restarts a node that has persisted more tombstones than Limits.Infos, and
+// then overwrites the same keys many times. The size of the Store must stay bounded.
 func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -276,9 +277,9 @@ func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 	})
 }
 
-// TestFewDeletionsAreStored deletes many more infos than a node may hold. The node writes its whole Store
-// anew, with as many deletions as it remembers.
-func TestFewDeletionsAreStored(t *testing.T) {
+// TestPersistedTombstonesAreBounded deletes far more entries than a node may hold, and then forces a full rewrite
+// of the Store. Only the tombstones that the node still has may be written.
+func TestPersistedTombstonesAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		cfg := keeping(net, 1, &store)
@@ -296,7 +297,7 @@ func TestFewDeletionsAreStored(t *testing.T) {
 			deletions += strings.Count(string(value), "kept:")
 		}
 		if deletions != 50 {
-			t.Errorf("the Store has %d deletions, want 50, which is Limits.Infos and a quarter", deletions)
+			t.Errorf("the Store has %d tombstones, want 50, which is Limits.Infos and a quarter", deletions)
 		}
 	})
 }

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// TestKilledProcesses kills all processes of a network and starts them again, each time with another clock
-// that is off by up to an hour. As soon as a node answers, a client reads, changes and deletes there. For
-// what the node had stored, nothing is missing, and no later write loses. A barred node hears nothing. The
-// number of rounds is GRAPEVINE_KILLS.
+// TestKilledProcesses repeatedly kills all processes of a cluster and restarts them, each time with one clock off
+// by up to an hour. A client reads, updates and deletes on each node as soon as it responds. No persisted entry may
+// be missing, every new write must win, and a banned node must receive nothing. GRAPEVINE_KILLS sets the number of
+// rounds.
 func TestKilledProcesses(t *testing.T) {
 	skipIfShort(t, "starts and kills real processes")
-	const nodes = 5 // of which the last one is barred
+	const nodes = 5 // the last node is banned
 	rounds := 2
 	if text := os.Getenv("GRAPEVINE_KILLS"); text != "" {
 		n, err := strconv.Atoi(text)
@@ -74,16 +74,16 @@ func TestKilledProcesses(t *testing.T) {
 			k.ask(t, "store")
 		}
 		if got := all[nodes-1].ask(t, "get", own(0, "changed")); got != "nothing" {
-			t.Errorf("round %d: the barred node has heard of %q", round, got)
+			t.Errorf("round %d: the banned node received %q", round, got)
 		}
-		time.Sleep(time.Duration(rng.Int64N(int64(time.Second)))) // the next kill comes at any time
+		time.Sleep(time.Duration(rng.Int64N(int64(time.Second)))) // kill at a random time
 		for _, k := range all {
 			if err := k.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 				t.Fatal(err)
 			}
 		}
 		for _, k := range all {
-			_ = k.cmd.Wait() // that it was killed
+			_ = k.cmd.Wait() // the error only reports the kill
 		}
 	}
 }

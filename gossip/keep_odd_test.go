@@ -14,14 +14,15 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestStoreLikeAMap has a Store that returns no error for a key that it lacks, as a map does. Run says so.
-func TestStoreLikeAMap(t *testing.T) {
+// TestStoreWithoutErrNotFound uses a Store that returns no error for a missing key, like a map. Run must fail with
+// an error that explains the contract.
+func TestStoreWithoutErrNotFound(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		var gets atomic.Int64
 		store := &gossipfake.Store{Base: &memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 			if gets.Add(1) > 1000 {
-				return nil, errors.New("the node reads on and on")
+				return nil, errors.New("too many reads")
 			}
 			value, _ := memory.Get(ctx, key)
 			return value, nil
@@ -37,8 +38,9 @@ func TestStoreLikeAMap(t *testing.T) {
 	})
 }
 
-// TestInfosOfTheFirstSecond has a clock that begins in 1970, or before, as that of a test may.
-func TestInfosOfTheFirstSecond(t *testing.T) {
+// TestPersistNearUnixEpoch checks that entries are persisted and loaded when the clock is near or before 1970, as a
+// test clock may be.
+func TestPersistNearUnixEpoch(t *testing.T) {
 	for _, seconds := range []int64{-5, 0, 5} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var store storage.Memory
@@ -47,7 +49,7 @@ func TestInfosOfTheFirstSecond(t *testing.T) {
 				cfg.Clock = frozenClock{time.Unix(seconds, 0)}
 				g, stop := startStop(t, cfg)
 				if n := countInfos(g, "kept:"); n != i {
-					t.Errorf("start %d at second %d finds %d infos", i, seconds, n)
+					t.Errorf("start %d at second %d finds %d entries", i, seconds, n)
 				}
 				mustAdd(t, g, "kept:k", "v")
 				stopIn(t, stop)

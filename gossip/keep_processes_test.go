@@ -22,12 +22,12 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// keeperProcess is the environment variable that makes this test binary a node. It has the node's ID, the
-// folder of its Store, how far its clock is ahead, and the addresses of others.
+// keeperProcess names the environment variable that makes this test binary run as a node. Its value holds the node
+// ID, the Store directory, the clock offset and the seed addresses, separated by spaces.
 const keeperProcess = "GRAPEVINE_KEEPER"
 
-// TestKeptInfosSurviveAllProcesses stops all five processes of a network and starts them again. Every
-// info is there, with its stamp. GRAPEVINE_KEPT is the number of infos.
+// TestKeptInfosSurviveAllProcesses stops all five processes of a cluster and restarts them. Every entry must be
+// restored with its timestamp. GRAPEVINE_KEPT sets the number of entries.
 func TestKeptInfosSurviveAllProcesses(t *testing.T) {
 	skipIfShort(t, "starts and kills real processes")
 	if args := os.Getenv(keeperProcess); args != "" {
@@ -74,7 +74,7 @@ func TestKeptInfosSurviveAllProcesses(t *testing.T) {
 	}
 }
 
-// keeperChild is another process, which is a node.
+// keeperChild is a child process that runs a node and takes commands on its standard input.
 type keeperChild struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
@@ -101,7 +101,7 @@ func startKeeper(t *testing.T, id int, dir string, ahead time.Duration, seeds []
 	return k
 }
 
-// ask has the node do something, and returns its answer.
+// ask sends a command to the child process and returns its response.
 func (k *keeperChild) ask(t *testing.T, words ...any) string {
 	t.Helper()
 	if _, err := fmt.Fprintln(k.in, words...); err != nil {
@@ -114,12 +114,13 @@ func (k *keeperChild) line(t *testing.T) string {
 	t.Helper()
 	text, err := k.out.ReadString('\n')
 	if err != nil {
-		t.Fatalf("a node has ended: %v", err)
+		t.Fatalf("a child process exited: %v", err)
 	}
 	return strings.TrimSpace(text)
 }
 
-// runKeeper is a node that does what it reads, line by line, until there is nothing more.
+// runKeeper is the main function of a child process. It runs a node and executes one command per line until
+// standard input is closed.
 func runKeeper(t *testing.T, args []string) {
 	id, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil {
@@ -162,7 +163,7 @@ func runKeeper(t *testing.T, args []string) {
 	stopIn(t, stop)
 }
 
-// obey does what the words say, and returns an answer.
+// obey executes one command from the parent process and returns the response.
 func obey(ctx context.Context, g *gossip.Gossip, words []string) (answer string, err error) {
 	number := func() (n int) {
 		n, err = strconv.Atoi(words[1])
@@ -180,7 +181,7 @@ func obey(ctx context.Context, g *gossip.Gossip, words []string) (answer string,
 		}))
 	case "sum":
 		n := number()
-		if err := g.Sync(ctx); err != nil { // the stamps of writes that wait are not final
+		if err := g.Sync(ctx); err != nil { // pending writes have no final timestamp yet
 			return "", err
 		}
 		for countInfos(g, "kept:") < n {

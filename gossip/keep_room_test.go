@@ -14,12 +14,12 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestSavingRoomDelaysNoChange writes large infos anew until the node rewrites its Store to save room. That
-// is slow, or fails, since the disk is full. A small change gets into the Store all the same.
-func TestSavingRoomDelaysNoChange(t *testing.T) {
+// TestCompactionDoesNotBlockChanges overwrites large entries until the node compacts its Store. The compaction is
+// slow, or fails because the disk is full. A small change must be persisted regardless.
+func TestCompactionDoesNotBlockChanges(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	for _, full := range []bool{false, true} {
-		for rounds := 1; rounds <= 4; rounds++ { // one of these makes the small change begin the rewriting
+		for rounds := 1; rounds <= 4; rounds++ { // for one of these counts, the small change triggers the compaction
 			t.Run(fmt.Sprintf("full=%t,rounds=%d", full, rounds), func(t *testing.T) {
 				bubble(t, func(t *testing.T, net *gossiptest.Network) {
 					memory, isFull := new(storage.Memory), new(atomic.Bool)

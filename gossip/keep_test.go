@@ -17,14 +17,15 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// keeping returns the configuration of node id, which keeps the infos of "kept:" in store.
+// keeping returns the configuration of a node that persists the entries with the prefix "kept:" in store.
 func keeping(net *gossiptest.Network, id gossip.NodeID, store storage.Store) gossip.Config {
 	cfg := among(net, id)
 	cfg.Store, cfg.KeepInfos = store, []string{"kept:"}
 	return cfg
 }
 
-// startKeeping starts such nodes, and returns them with a function that stops one.
+// startKeeping starts one persisting node per store and waits until all have caught up. It returns the nodes and a
+// function that stops the node with index i.
 func startKeeping(t *testing.T, net *gossiptest.Network, stores []storage.Memory) ([]*gossip.Gossip, func(i int)) {
 	t.Helper()
 	nodes, stops := make([]*gossip.Gossip, len(stores)), make([]func() error, len(stores))
@@ -40,9 +41,9 @@ func startKeeping(t *testing.T, net *gossiptest.Network, stores []storage.Memory
 	}
 }
 
-// TestKeptInfosSurviveRestartOfAllNodes stops all nodes of a network and starts them again. Node 3
-// has stopped before, and its Store has older values than those of the others.
-func TestKeptInfosSurviveRestartOfAllNodes(t *testing.T) {
+// TestPersistedEntriesSurviveClusterRestart stops all nodes and restarts them. Node 3 stopped earlier, so its Store
+// is stale. All nodes must end up with the latest values, their timestamps and their remaining TTLs.
+func TestPersistedEntriesSurviveClusterRestart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -92,7 +93,7 @@ func TestKeptInfosSurviveRestartOfAllNodes(t *testing.T) {
 					t.Errorf("node %d: %s has the stamp %v, want %v", i+1, key, info.Stamp, stamps[1])
 				case key == "kept:for an hour":
 					if left := time.Until(info.Expires); left < 49*time.Minute || left > 50*time.Minute {
-						t.Errorf("node %d: %s lives for %v, want 50 minutes", i+1, key, left)
+						t.Errorf("node %d: %s expires in %v, want 50 minutes", i+1, key, left)
 					}
 				}
 			}
@@ -106,12 +107,13 @@ func TestKeptInfosSurviveRestartOfAllNodes(t *testing.T) {
 	})
 }
 
-// TestKeptInfosLikeThoseOfNodes keeps infos whose keys begin like those that nodes write by themselves.
-func TestKeptInfosLikeThoseOfNodes(t *testing.T) {
+// TestKeysWithSystemPrefixesArePersisted checks that application keys are persisted even if they share a prefix
+// with system keys such as descriptors.
+func TestKeysWithSystemPrefixesArePersisted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store storage.Memory
 		keys := []string{"node:web", "duplicate:invoice-17", "suspect:x"}
-		for run := range 3 { // the second one writes what is stored anew
+		for run := range 3 { // the second run rewrites the Store
 			cfg := keeping(net, 1, &store)
 			cfg.KeepInfos = []string{"node:", "duplicate:", "suspect:"}
 			g, stop := startStop(t, cfg)
@@ -127,8 +129,8 @@ func TestKeptInfosLikeThoseOfNodes(t *testing.T) {
 	})
 }
 
-// TestRestartedNodeAddsWhatIsMissing restarts one of two nodes. The other has lost some infos, and
-// gets only these.
+// TestRestartedNodeAddsWhatIsMissing checks that a restarted node restores the entries that its peer has lost, and
+// does not resend entries that the peer already has.
 func TestRestartedNodeAddsWhatIsMissing(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
@@ -145,7 +147,7 @@ func TestRestartedNodeAddsWhatIsMissing(t *testing.T) {
 		pass(time.Second)
 		for i, g := range nodes {
 			if n := countInfos(g, "kept:"); n != infos {
-				t.Errorf("node %d has %d infos, want %d", i+1, n, infos)
+				t.Errorf("node %d has %d entries, want %d", i+1, n, infos)
 			}
 		}
 		before := nodes[1].Stats()
@@ -154,16 +156,15 @@ func TestRestartedNodeAddsWhatIsMissing(t *testing.T) {
 		caughtUpIn(t, g)
 		pass(10 * time.Second)
 		if n := nodes[1].Stats().InfosTaken - before.InfosTaken; n > 10 {
-			t.Errorf("a node that restarts alone writes %d infos that are there, want its own few", n)
+			t.Errorf("a node that restarts alone resent %d entries, want at most 10", n)
 		}
 		stop(1)
 	})
 }
 
-// TestStoredInfosWithoutNetwork starts a node with stored infos whose resolver fails. Reads find the
-// infos at once. Then so many infos change that the node writes its whole Store anew. The stored infos stay
-// in it.
-func TestStoredInfosWithoutNetwork(t *testing.T) {
+// TestPersistedEntriesWhileIsolated restarts a node whose resolver fails, and changes enough to trigger a
+// compaction. The entries loaded from the Store must survive it and be readable immediately on the next start.
+func TestPersistedEntriesWhileIsolated(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -194,9 +195,9 @@ func TestStoredInfosWithoutNetwork(t *testing.T) {
 	})
 }
 
-// TestDeleteBeforeInfosAreThere deletes infos that the node has not got yet: one is in its Store,
-// the other at a peer. They do not come back.
-func TestDeleteBeforeInfosAreThere(t *testing.T) {
+// TestDeleteBeforeEntryArrives deletes two keys right after a restart: one is in the node's Store, and the other
+// exists only on a peer. Neither may reappear.
+func TestDeleteBeforeEntryArrives(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -217,9 +218,9 @@ func TestDeleteBeforeInfosAreThere(t *testing.T) {
 	})
 }
 
-// TestWriteAndStopAtOnce starts a node, writes and stops it, while the Store takes its time to
-// answer.
-func TestWriteAndStopAtOnce(t *testing.T) {
+// TestWriteThenStopImmediately writes and stops a node right after starting it on a slow Store. The write must be
+// persisted.
+func TestWriteThenStopImmediately(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		store := &gossipfake.Store{Base: &memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
@@ -234,12 +235,13 @@ func TestWriteAndStopAtOnce(t *testing.T) {
 		g := start(t, keeping(net, 1, &memory))
 		caughtUpIn(t, g)
 		if n := countInfos(g, "kept:"); n != 3 {
-			t.Errorf("%d infos are there, want 3", n)
+			t.Errorf("found %d entries, want 3", n)
 		}
 	})
 }
 
-// TestWaitStored has each write in the Store as soon as WaitStored returns.
+// TestWaitStored checks that a write is in the Store when WaitStored returns, and that WaitStored keeps waiting
+// while the Store fails.
 func TestWaitStored(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
@@ -266,7 +268,7 @@ func TestWaitStored(t *testing.T) {
 			value := fmt.Sprintf("value %d.", i)
 			mustAdd(t, g, "kept:k", value)
 			if i%2 == 1 {
-				time.Sleep(1005 * time.Millisecond) // so that a write is under way
+				time.Sleep(1005 * time.Millisecond) // so that a write to the Store is in flight
 			}
 			begin := time.Now()
 			if err := g.WaitStored(t.Context()); err != nil {
@@ -284,11 +286,11 @@ func TestWaitStored(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if err := g.WaitStored(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("WaitStored with a full disk = %v, want that the time is over", err)
+			t.Errorf("WaitStored with a full disk = %v, want DeadlineExceeded", err)
 		}
 		down.Store(false)
 		if err := g.WaitStored(t.Context()); err != nil || !strings.Contains(stored(), "lost for now") {
-			t.Errorf("WaitStored once there is room = %v", err)
+			t.Errorf("WaitStored after the Store recovered = %v", err)
 		}
 		if err := start(t, config(net, 2)).WaitStored(t.Context()); !errors.Is(err, gossip.ErrConfig) {
 			t.Errorf("WaitStored without KeepInfos = %v, want ErrConfig", err)

@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestMemberReturnsTwiceWithinASecond has a member leave and return twice between two writes to the Store of
-// another node. That node finds all its infos after a restart.
+// TestMemberReturnsTwiceWithinASecond makes a member leave and rejoin repeatedly between two writes to another
+// node's Store. That node must still load its entries after a restart.
 func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
@@ -36,8 +36,9 @@ func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 	})
 }
 
-// TestKeysTwiceInAChunk reads chunks with each info twice. Earlier releases could write that for descriptors.
-func TestKeysTwiceInAChunk(t *testing.T) {
+// TestDuplicateKeysInChunk loads chunks that contain each entry twice. Earlier releases could write such chunks for
+// descriptors.
+func TestDuplicateKeysInChunk(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		g, stop := startStop(t, keeping(net, 1, &store))
@@ -46,7 +47,7 @@ func TestKeysTwiceInAChunk(t *testing.T) {
 		stopIn(t, stop)
 		for key, value := range store.values {
 			if header, infos, ok := bytes.Cut(value, []byte("\n")); ok && bytes.HasPrefix(header, []byte("grapevine infos")) {
-				_, _, ping := protowire.ConsumeField(infos) // their chunks have none
+				_, _, ping := protowire.ConsumeField(infos) // skip the leading ping field, which earlier releases did not write
 				store.values[key] = slices.Concat(header, []byte("\n"), infos[ping:], infos[ping:])
 			}
 		}
@@ -54,7 +55,7 @@ func TestKeysTwiceInAChunk(t *testing.T) {
 	})
 }
 
-// wantStored starts node 1 with its store again, which has "kept:a".
+// wantStored restarts node 1 with store, and fails the test unless it loads "kept:a" without logging an error.
 func wantStored(t *testing.T, net *gossiptest.Network, store *countingStore) {
 	t.Helper()
 	var log logBuffer

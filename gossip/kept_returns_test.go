@@ -16,9 +16,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestServerThatRanAloneJoinsCluster has a node run for three hours without any address of others. Its
-// operator then adds a resolver, and restarts it within ten seconds. The cluster is two days old.
-func TestServerThatRanAloneJoinsCluster(t *testing.T) {
+// TestStandaloneNodeJoinsCluster runs a node without seeds for three hours, and then restarts it with a resolver
+// for a cluster that is two days old. The node must keep the entry that it wrote alone.
+func TestStandaloneNodeJoinsCluster(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
@@ -42,9 +42,9 @@ func TestServerThatRanAloneJoinsCluster(t *testing.T) {
 	})
 }
 
-// TestOnlyKeeperReturnsToEmptyNodes has all nodes of a network stop at once. Those without a Store start
-// again, and hold nothing. The one that keeps infos follows a day later.
-func TestOnlyKeeperReturnsToEmptyNodes(t *testing.T) {
+// TestOnlyPersistingNodeReturnsLate stops all nodes. The nodes without a Store restart empty, and the only node
+// with a Store follows 30 hours later. It must keep its entry.
+func TestOnlyPersistingNodeReturnsLate(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		_, stop1 := startStop(t, forDays(among(net, 1)))
@@ -65,8 +65,8 @@ func TestOnlyKeeperReturnsToEmptyNodes(t *testing.T) {
 	})
 }
 
-// missDeletion starts three nodes, of which number 3 keeps infos on disk. It is down for two days, while the
-// others delete "kept:deleted". missDeletion returns these others.
+// missDeletion starts three nodes, of which node 3 persists entries in disk. It then stops node 3, deletes
+// "kept:deleted" on another node, and lets 50 hours pass. It returns the two nodes that are still running.
 func missDeletion(t *testing.T, net *gossiptest.Network, disk storage.Store) (others []*gossip.Gossip) {
 	t.Helper()
 	for id := range gossip.NodeID(2) {
@@ -82,9 +82,9 @@ func missDeletion(t *testing.T, net *gossiptest.Network, disk storage.Store) (ot
 	return others
 }
 
-// TestOnlyKeeperIsAway starts the only node that keeps infos after two days, in which the others have deleted
-// one.
-func TestOnlyKeeperIsAway(t *testing.T) {
+// TestOnlyPersistingNodeMissesDeletion restarts the only node with a Store after it has missed a deletion for two
+// days. The deleted entry must not reappear.
+func TestOnlyPersistingNodeMissesDeletion(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
@@ -97,9 +97,9 @@ func TestOnlyKeeperIsAway(t *testing.T) {
 	})
 }
 
-// TestKeeperGetsResolversBeforeStart has a node with infos on its disk get its resolvers between New and
-// Start. It joins as any other node that restarts.
-func TestKeeperGetsResolversBeforeStart(t *testing.T) {
+// TestPersistingNodeGetsResolversBeforeStart calls SetResolvers between New and Start on a node with persisted
+// entries. It must rejoin like any restarted node and keep its entries.
+func TestPersistingNodeGetsResolversBeforeStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		start(t, forDays(among(net, 1)))
@@ -126,14 +126,15 @@ func TestKeeperGetsResolversBeforeStart(t *testing.T) {
 		wantInfo(t, g, "kept:k", "v")
 		stopIn(t, stop)
 		if strings.Contains(log.String(), "was away") {
-			t.Errorf("the node has begun anew:\n%s", &log)
+			t.Errorf("the node reset its state:\n%s", &log)
 		}
 	})
 }
 
-// TestLeavesAsItReturns starts a node that was down for two days, and has it leave before it has compared its
-// disk with the network. So it goes where a deployment is rolled back. The node then starts once more.
-func TestLeavesAsItReturns(t *testing.T) {
+// TestLeaveRightAfterLongDowntime restarts a node that has missed a deletion for two days, and makes it leave
+// before it has compared its Store with the cluster, as when a deployment is rolled back. The deleted entry must
+// not reappear on the next start.
+func TestLeaveRightAfterLongDowntime(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
@@ -154,9 +155,9 @@ func TestLeavesAsItReturns(t *testing.T) {
 	})
 }
 
-// TestOutdatedInfoIsGoneFromDisk has a node lose an info that the others have deleted while it was down for
-// two days. The info stays away when the node restarts once more.
-func TestOutdatedInfoIsGoneFromDisk(t *testing.T) {
+// TestMissedDeletionIsPersisted restarts a node that has missed a deletion for two days. The entry must stay
+// deleted across further restarts.
+func TestMissedDeletionIsPersisted(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [3]storage.Memory
@@ -188,10 +189,10 @@ func TestOutdatedInfoIsGoneFromDisk(t *testing.T) {
 	})
 }
 
-// TestDeletedInfoStaysAwayThoughNodeCrashes has a node miss a deletion, for two days. Three seconds after it
-// starts again, before it has caught up, it crashes. It then starts once more. In one case, part of its Store
-// is damaged, so the node writes all infos anew before it crashes.
-func TestDeletedInfoStaysAwayThoughNodeCrashes(t *testing.T) {
+// TestMissedDeletionSurvivesCrash restarts a node that has missed a deletion for two days, and crashes it three
+// seconds later, before it has caught up. The entry must not reappear on the next start. In one case a damaged
+// chunk makes the node rewrite its Store before the crash.
+func TestMissedDeletionSurvivesCrash(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for _, isDamaged := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -224,9 +225,9 @@ func TestDeletedInfoStaysAwayThoughNodeCrashes(t *testing.T) {
 	}
 }
 
-// TestShortStopsDoNotAddUp stops a node for 21 hours, and soon again for three. Each stop is
-// shorter than deletions are remembered. So the others take what the node wrote while it was cut
-// off, before the second one.
+// TestShortStopsDoNotAddUp stops a node for 21 hours and soon afterward for three more. Each downtime is shorter
+// than TombstoneTTL, so the other nodes must accept a write that the node made while partitioned before the second
+// one.
 func TestShortStopsDoNotAddUp(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
@@ -252,9 +253,10 @@ func TestShortStopsDoNotAddUp(t *testing.T) {
 	})
 }
 
-// TestDeletionHeardOnReturnIsRemembered has a node come back after 20 hours, and hear of a deletion. Soon it
-// is the only one that knows of it. Six hours later, a node returns that has missed the deletion.
-func TestDeletionHeardOnReturnIsRemembered(t *testing.T) {
+// TestTombstoneLearnedAfterDowntimeIsRetained makes a node learn of a deletion after 20 hours of downtime, and
+// become the only node with the tombstone. It must still have the tombstone six hours later, when a node that
+// missed the deletion returns.
+func TestTombstoneLearnedAfterDowntimeIsRetained(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [2]storage.Memory
@@ -281,7 +283,7 @@ func TestDeletionHeardOnReturnIsRemembered(t *testing.T) {
 	})
 }
 
-// damageNextChunk puts a chunk behind the others that nobody can read.
+// damageNextChunk appends a corrupt chunk after the existing ones.
 func damageNextChunk(t *testing.T, disk storage.Store) {
 	t.Helper()
 	for n := 1; ; n++ {
@@ -295,7 +297,7 @@ func damageNextChunk(t *testing.T, disk storage.Store) {
 	}
 }
 
-// mortalStore is a Store that takes nothing more once its process is dead.
+// mortalStore is a Store that rejects all changes while dead is set, to simulate a crashed process.
 type mortalStore struct {
 	storage.Memory
 	dead atomic.Bool

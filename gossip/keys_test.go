@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// TestKeyNames: all programs that share a network have to use the same keys.
+// TestKeyNames pins the well-known key names, which all programs in a cluster must agree on.
 func TestKeyNames(t *testing.T) {
 	for _, tt := range []struct{ got, want string }{
 		{gossip.KeyClusterID, "cluster-id"},

@@ -18,8 +18,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestD28RunOnce: a Gossip runs once. Run owns the Transport and closes it, and returns nil when
-// the program stops the node.
+// TestD28RunOnce checks that a node can run only once, and that Run closes the Transport and returns nil when the
+// application stops the node.
 func TestD28RunOnce(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -87,13 +87,14 @@ func TestMethodsAfterStop(t *testing.T) {
 		}
 		lost := g.Stats().CommandsDropped
 		if _, err := g.GetInfo("k"); (err == nil) != (lost == 0) {
-			t.Errorf("GetInfo of an info added before stop: %v, with %d dropped commands", err,
+			t.Errorf("GetInfo of an entry added before stop: %v, with %d dropped commands", err,
 				lost)
 		}
 	})
 }
 
-// TestD17ShutdownIsBounded stops a node while callbacks and plug-ins of every kind hang.
+// TestD17ShutdownIsBounded stops a node while a callback and every kind of plugin are blocked. Stopping must time
+// out with an error that names them.
 func TestD17ShutdownIsBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		free := make(chan struct{})
@@ -138,8 +139,8 @@ func TestD17ShutdownIsBounded(t *testing.T) {
 	})
 }
 
-// TestRunReturnsIfTransportCloseHangs makes the transport close with an error, after Run has
-// stopped waiting for it.
+// TestRunReturnsIfTransportCloseHangs blocks Transport.Close past the shutdown timeout. Run must return an error
+// that names the blocked call.
 func TestRunReturnsIfTransportCloseHangs(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -156,8 +157,8 @@ func TestRunReturnsIfTransportCloseHangs(t *testing.T) {
 	})
 }
 
-// TestStopWaitsForCallback stops a node during a call of a callback. stop waits for that call, and
-// no other is made.
+// TestStopWaitsForCallback stops a node during a callback. Stopping must wait for that call, and no further call
+// may start.
 func TestStopWaitsForCallback(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
@@ -182,7 +183,8 @@ func TestStopWaitsForCallback(t *testing.T) {
 	})
 }
 
-// TestPanicAfterStopIsCounted makes a callback panic when the log is closed already.
+// TestPanicAfterStopIsCounted makes a callback panic after the node has stopped logging. The panic must still be
+// counted.
 func TestPanicAfterStopIsCounted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
@@ -198,7 +200,7 @@ func TestPanicAfterStopIsCounted(t *testing.T) {
 		pass(time.Millisecond)
 		stopIn(t, stop)
 		if s := g.Stats(); s.CallbackPanics != 1 || s.EventsDropped != 1 {
-			t.Errorf("Stats count %d panics and %d events dropped, want 1 each", s.CallbackPanics,
+			t.Errorf("Stats counts %d panics and %d events dropped, want 1 each", s.CallbackPanics,
 				s.EventsDropped)
 		}
 	})
@@ -232,7 +234,7 @@ func TestConnectedAndSentinel(t *testing.T) {
 			t.Errorf("linked: Status = %+v", s)
 		}
 		c := start(t, config(net, 3))
-		pass(time.Minute) // the keeper refreshes the sentinel
+		pass(time.Minute) // node 1 keeps refreshing the sentinel
 		if s := c.Status(); !s.Ready {
 			t.Errorf("with the keeper: Status = %+v", s)
 		}
@@ -269,7 +271,7 @@ func TestLeave(t *testing.T) {
 		if err != nil || peers != 2 {
 			t.Errorf("Leave = %d, %v, want 2 peers", peers, err)
 		}
-		// the node has no resolvers, so it misses nobody
+		// Node 1 has no resolvers, so it must not consider itself partitioned.
 		if s := a.Status(); s.Ready || s.Partitioned {
 			t.Errorf("after Leave, Status is %+v, want one that is neither ready nor partitioned",
 				s)
@@ -353,8 +355,9 @@ func TestSetResolvers(t *testing.T) {
 	})
 }
 
-// TestResolversSetBeforeStart has a node get its resolvers between New and Start, where time passes between
-// any two steps, as it does outside a bubble. The node waits for what its network knows.
+// TestResolversSetBeforeStart calls SetResolvers between New and Start, with a clock that advances on every
+// reading, as a real clock does. The node must not report that it has caught up before it has the cluster's
+// entries.
 func TestResolversSetBeforeStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a := config(net, 1)
@@ -377,12 +380,12 @@ func TestResolversSetBeforeStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := g.GetInfo("k"); err != nil {
-			t.Errorf("the node has caught up without an info of its network: %v", err)
+			t.Errorf("the node has caught up without an entry of its network: %v", err)
 		}
 	})
 }
 
-// passingClock is a clock that shows a later time with each call.
+// passingClock is a clock that returns a later time on each call to Now.
 type passingClock struct {
 	clock.Clock
 	calls atomic.Int64

@@ -17,15 +17,15 @@ import (
 
 const refusesMore = "the transport's frame limit is below the configured Limits; larger entries will be refused"
 
-// TestLimitsOverThoseOfTheTransport writes infos that Limits allow, over a transport that carries less. Those
-// that do not fit are refused. The largest that fits reaches all nodes, and no link ends.
-func TestLimitsOverThoseOfTheTransport(t *testing.T) {
+// TestLimitsAboveTransportLimit configures Limits above the transport's maximum frame size. Writes that do not fit
+// must be refused, the largest one that fits must reach all nodes, and no link may close.
+func TestLimitsAboveTransportLimit(t *testing.T) {
 	const key = "large"
 	for _, tt := range []struct {
 		name    string
 		limits  gossip.Limits
-		carried int // largest frame of the transport
-		most    int // largest value
+		carried int // the transport's maximum frame size in bytes
+		most    int // size in bytes of the largest value that must fit
 		warns   int
 	}{
 		{"asked for", gossip.Limits{Value: 6 << 20, Frame: 7 << 20}, 4 << 20, 4<<20 - 8<<10 - len(key), 1},
@@ -56,12 +56,12 @@ func TestLimitsOverThoseOfTheTransport(t *testing.T) {
 				pass(time.Second)
 				for i, g := range nodes {
 					if got, err := g.GetInfo(key); len(got) != tt.most {
-						t.Errorf("node %d has %d bytes of the largest info, %v, want %d",
+						t.Errorf("node %d has %d bytes of the largest entry, %v, want %d",
 							i+1, len(got), err, tt.most)
 					}
 					wantInfo(t, g, "small", "1")
 					if n := len(logs[i].of(refusesMore, slog.LevelWarn)); n != tt.warns {
-						t.Errorf("node %d logs %d times that the transport carries less, want %d",
+						t.Errorf("node %d logs %d warnings about the transport's frame limit, want %d",
 							i+1, n, tt.warns)
 					}
 					if bad := logs[i].of("link down", slog.LevelInfo); len(bad) > 0 {
@@ -73,10 +73,10 @@ func TestLimitsOverThoseOfTheTransport(t *testing.T) {
 	}
 }
 
-// silentLimit wraps a transport, and hides how large its frames may be.
+// silentLimit wraps a transport and hides its maximum frame size.
 type silentLimit struct{ transport.Transport }
 
-// TestTransportWithoutALimit leaves Limits as they are.
+// TestTransportWithoutALimit checks that Limits apply unchanged if the transport reports no maximum frame size.
 func TestTransportWithoutALimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -90,14 +90,14 @@ func TestTransportWithoutALimit(t *testing.T) {
 
 const takesLess = "peer has lower size limits than this node; configure the same limits on all nodes"
 
-// TestPeerWithLowerLimits links nodes with different limits. Those that may write more than a peer takes say
-// so once, though the links end and come back.
+// TestPeerWithLowerLimits connects nodes with different limits. A node that may write more than its peer accepts
+// must warn once, however often they reconnect.
 func TestPeerWithLowerLimits(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		limits := []gossip.Limits{
 			{Value: 2 << 20, Frame: 3 << 20},
 			{},
-			{Value: 2 << 20, Frame: 4 << 20}, // differs from the first in nothing that matters
+			{Value: 2 << 20, Frame: 4 << 20}, // differs from the first only in Frame, which needs no warning
 		}
 		logs := make([]*entries, len(limits))
 		for i, l := range limits {
@@ -132,8 +132,8 @@ func TestPeerWithLowerLimits(t *testing.T) {
 	})
 }
 
-// TestPeerWithSmallerFrames has a node with default limits write many small infos. A peer that takes only
-// small frames gets them all.
+// TestPeerWithSmallerFrames writes many small entries on a node with default limits. A peer that accepts only small
+// frames must receive them all.
 func TestPeerWithSmallerFrames(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const infos = 1000
@@ -156,18 +156,18 @@ func TestPeerWithSmallerFrames(t *testing.T) {
 				got++
 			}
 			if got != infos {
-				t.Errorf("the peer has %d infos under %q, want %d", got, prefix, infos)
+				t.Errorf("the peer has %d entries under %q, want %d", got, prefix, infos)
 			}
 		}
 		if n := two.Stats().Refused.Misbehaved; n > 0 {
-			t.Errorf("the peer has ended %d links", n)
+			t.Errorf("the peer closed %d links", n)
 		}
 	})
 }
 
-// TestStoredInfoOverTheLimits restarts nodes with lower limits than a stored info needs. It stays where it is
-// stored, and ends no link.
-func TestStoredInfoOverTheLimits(t *testing.T) {
+// TestPersistedEntryExceedsLimits restarts nodes with limits too low for one of their persisted entries. The entry
+// must stay on the nodes that persisted it, without being replicated or closing any link.
+func TestPersistedEntryExceedsLimits(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:2])
@@ -178,7 +178,7 @@ func TestStoredInfoOverTheLimits(t *testing.T) {
 		stop(0)
 		stop(1)
 
-		for range 2 { // the Store keeps it, too
+		for range 2 { // the second run checks that the entry is still in the Store
 			var again []*gossip.Gossip
 			var logs []*entries
 			var stops []func() error
@@ -196,15 +196,15 @@ func TestStoredInfoOverTheLimits(t *testing.T) {
 					want, lines = "", 0
 				}
 				if got, _ := g.GetInfo("kept:large"); string(got) != want {
-					t.Errorf("node %d has %d bytes of the large info, want %d", i+1, len(got), len(want))
+					t.Errorf("node %d has %d bytes of the large entry, want %d", i+1, len(got), len(want))
 				}
 				wantInfo(t, g, "kept:small", "1")
 				stays := logs[i].of("persisted entry exceeds the size limits and will not be replicated", slog.LevelWarn)
 				if n := len(stays); n != lines {
-					t.Errorf("node %d logs %d times that an info stays, want %d", i+1, n, lines)
+					t.Errorf("node %d logs %d warnings about the oversized entry, want %d", i+1, n, lines)
 				}
 				if s := g.Stats(); s.Refused.Misbehaved > 0 {
-					t.Errorf("node %d has ended %d links", i+1, s.Refused.Misbehaved)
+					t.Errorf("node %d closed %d links", i+1, s.Refused.Misbehaved)
 				}
 			}
 			for _, stop := range stops {
@@ -214,9 +214,9 @@ func TestStoredInfoOverTheLimits(t *testing.T) {
 	})
 }
 
-// TestCallerOverTheTransport has a caller without a link write an info that Limits allow, and the transport
-// does not carry. The node refuses the request, since the info would end its links.
-func TestCallerOverTheTransport(t *testing.T) {
+// TestCallerEntryExceedsTransportLimit makes a request/response caller write an entry that Limits allow but the
+// transport cannot carry. The node must refuse it, because forwarding it would close its links.
+func TestCallerEntryExceedsTransportLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Limits = gossip.Limits{Value: 6 << 20, Frame: 7 << 20}

@@ -7,20 +7,21 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// nullLink takes all frames.
+// nullLink is a link that discards all frames.
 type nullLink struct{ transport.Link }
 
 func (nullLink) Send([]byte) error { return nil }
 func (nullLink) Close() error      { return nil }
 
-// nullCopier keeps none of them.
+// nullCopier is a nullLink that declares that it does not retain sent frames.
 type nullCopier struct{ nullLink }
 
 func (nullCopier) CopiesFrames() {}
 
-// TestMemoryOfSentFramesIsUsedAgain: frames that the link may keep are left alone.
-func TestMemoryOfSentFramesIsUsedAgain(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection would free the memory
+// TestSentFrameBuffersAreReused checks that the buffer of a sent frame is reused only if the link declares that it
+// copies frames.
+func TestSentFrameBuffersAreReused(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a garbage collection would empty the pool
 	for _, tt := range []struct {
 		name string
 		conn transport.Link
@@ -30,16 +31,16 @@ func TestMemoryOfSentFramesIsUsedAgain(t *testing.T) {
 		{"may keep", nullLink{}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for frameMemory(12345) != nil { // what other tests have sent
+			for frameMemory(12345) != nil { // drain the buffers left by other tests
 			}
 			k := &link{conn: tt.conn, out: make(chan []byte, 100)}
-			for range cap(k.out) { // with -race, a sync.Pool loses some
+			for range cap(k.out) { // with -race, a sync.Pool drops some items at random
 				k.out <- make([]byte, 12345)
 			}
 			close(k.out)
 			(&Gossip{inbox: newInbox()}).write(k)
 			if got := len(frameMemory(12345)) == 12345; got != tt.want {
-				t.Errorf("the memory of a sent frame is used again: %v, want %v", got, tt.want)
+				t.Errorf("buffer of a sent frame reused: %v, want %v", got, tt.want)
 			}
 		})
 	}

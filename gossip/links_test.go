@@ -17,8 +17,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestNodeDialsAgainAfterBrokenLink makes the first link of a node fail in each way that a bad
-// transport can fail. The next link works.
+// TestNodeDialsAgainAfterBrokenLink makes a node's first link fail in each way that a faulty transport can fail.
+// The next link must work.
 func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -90,7 +90,8 @@ func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 	}
 }
 
-// TestUnsentLastFrameDoesNotKeepLink refuses a peer that does not read.
+// TestUnsentLastFrameDoesNotKeepLink refuses a peer that does not read. The link must close after a second,
+// although its final frame could not be sent.
 func TestUnsentLastFrameDoesNotKeepLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -115,7 +116,7 @@ func TestUnsentLastFrameDoesNotKeepLink(t *testing.T) {
 							f := frames[0]
 							frames = frames[1:]
 							if len(frames) == 0 {
-								time.Sleep(time.Millisecond) // the answer to the Hello is being sent
+								time.Sleep(time.Millisecond) // wait until the response to the Hello is being sent
 							}
 							return f, nil
 						}
@@ -161,8 +162,8 @@ func TestTransportCloseErrorIsLogged(t *testing.T) {
 	})
 }
 
-// TestD24ClusterIDIsAdopted: a node without a cluster ID adopts that of its first peer. From then
-// on, it refuses other clusters in the first frame.
+// TestD24ClusterIDIsAdopted checks that a node without a cluster ID adopts that of its first peer, and from then on
+// refuses nodes of other clusters.
 func TestD24ClusterIDIsAdopted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
@@ -187,7 +188,8 @@ func TestD24ClusterIDIsAdopted(t *testing.T) {
 	})
 }
 
-// TestMaxPeers makes more nodes join through one node than it accepts links.
+// TestMaxPeers joins many nodes through one seed. No node may exceed MaxPeers, and redirects must still let all of
+// them join.
 func TestMaxPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var nodes []*gossip.Gossip
@@ -221,12 +223,12 @@ func TestMaxPeers(t *testing.T) {
 			}
 		}
 		if redirected == 0 || redirectedUs == 0 {
-			t.Errorf("Stats count %d redirects, and %d at the other end", redirected, redirectedUs)
+			t.Errorf("Stats counts %d redirects, and %d at the other end", redirected, redirectedUs)
 		}
 	})
 }
 
-// TestParentsSetsCopiesOfEachInfo: only nodes with Parents 2 receive each info from two peers.
+// TestParentsSetsCopiesOfEachInfo checks that only nodes with Parents set to 2 receive each entry from two peers.
 func TestParentsSetsCopiesOfEachInfo(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var nodes []*gossip.Gossip
@@ -255,7 +257,7 @@ func TestParentsSetsCopiesOfEachInfo(t *testing.T) {
 		write()
 		for i, g := range nodes[1:] {
 			copies := float64(g.Stats().InfosReceived-before[i+1]) / updates
-			// the sentinel adds a few
+			// Sentinel refreshes add a few extra entries.
 			if want := float64(max(1, (i+1)%3)); copies < want || copies > want*1.3 {
 				t.Errorf("node %d has received %v copies of each update, want %v", i+2, copies,
 					want)
@@ -264,7 +266,8 @@ func TestParentsSetsCopiesOfEachInfo(t *testing.T) {
 	})
 }
 
-// TestRestartedNodeJoins restarts a node with its ID, with and without a Store.
+// TestRestartedNodeJoins restarts a node with the same ID, with and without a Store. Its new writes must reach its
+// peer.
 func TestRestartedNodeJoins(t *testing.T) {
 	for _, remembers := range []bool{true, false} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -289,7 +292,7 @@ func TestRestartedNodeJoins(t *testing.T) {
 	}
 }
 
-// TestInfosLimitIsLogged makes a peer send more infos than Limits.Infos allows.
+// TestInfosLimitIsLogged makes a peer send more entries than Limits.Infos allows.
 func TestInfosLimitIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -308,8 +311,8 @@ func TestInfosLimitIsLogged(t *testing.T) {
 	})
 }
 
-// TestD04ClockAhead: a write over an info with a stamp in the future gets a later stamp, so that it
-// wins.
+// TestD04ClockAhead runs a node whose clock is an hour ahead. The skew must be reported and corrected, and a later
+// write on another node must still replace an entry with a future timestamp.
 func TestD04ClockAhead(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -318,13 +321,13 @@ func TestD04ClockAhead(t *testing.T) {
 		ahead := config(net, 2)
 		ahead.Clock = aheadClock{time.Hour}
 		g, h := start(t, cfg), start(t, ahead)
-		for i := range 10 { // before the peers have corrected the clock of that node
+		for i := range 10 { // write before the node has corrected its clock
 			pass(10 * time.Millisecond)
 			mustAdd(t, h, fmt.Sprint("k", i), "v")
 		}
 		pass(time.Minute)
 		if got := g.Stats().ClocksAhead; got < 10 {
-			t.Errorf("Stats count %d infos ahead, want 10", got)
+			t.Errorf("Stats counts %d entries ahead, want 10", got)
 		}
 		if got := strings.Count(log.String(), "another node's clock is ahead"); got != 1 {
 			t.Errorf("%d warnings in a minute, want 1", got)
@@ -333,20 +336,21 @@ func TestD04ClockAhead(t *testing.T) {
 		mustAdd(t, h, "late", "v")
 		pass(time.Second)
 		if got := g.Stats().ClocksAhead; got != before {
-			t.Errorf("Stats count an info that was written after the clock was corrected")
+			t.Errorf("Stats counts an entry that was written after the clock was corrected")
 		}
 		if s, r := h.Status(), g.Status(); (s.ClockOffset+time.Hour).Abs() > 10*time.Millisecond ||
 			r.ClockOffset != 0 {
 			t.Errorf("ClockOffset = %v at the node whose clock is an hour ahead, and %v at another",
 				s.ClockOffset, r.ClockOffset)
 		}
-		mustAdd(t, g, "k0", "mine") // replaces the info that g has read
+		mustAdd(t, g, "k0", "mine") // must win over the entry with the future timestamp
 		pass(time.Second)
 		wantInfo(t, h, "k0", "mine")
 	})
 }
 
-// TestObserverIsCalledAgainAfterPanic makes an Observer panic or end its goroutine.
+// TestObserverIsCalledAgainAfterPanic makes an Observer panic or call runtime.Goexit. It must still receive later
+// events.
 func TestObserverIsCalledAgainAfterPanic(t *testing.T) {
 	for name, end := range map[string]func(){"panic": func() {
 		panic("boom")
@@ -364,7 +368,7 @@ func TestObserverIsCalledAgainAfterPanic(t *testing.T) {
 				t.Errorf("%s: the Observer was called %d times, want more than once", name, heard)
 			}
 			if got := g.Stats().EventsDropped; name == "panic" && got != uint64(heard) {
-				t.Errorf("%s: Stats count %d dropped events, want %d", name, got, heard)
+				t.Errorf("%s: Stats counts %d dropped events, want %d", name, got, heard)
 			}
 		})
 	}
@@ -390,10 +394,10 @@ func TestPeerString(t *testing.T) {
 	}
 }
 
-// TestFullNetworkKeepsLinks has room for one more key on six nodes, and each writes one at the same time. No
-// link ends, all nodes hold all, and a key that everybody knows stays up to date. Once there is room, nodes
-// write new keys again.
-func TestFullNetworkKeepsLinks(t *testing.T) {
+// TestFullClusterKeepsLinks makes six nodes each write a new key when the cluster has capacity for only one more.
+// No link may close, all six keys must replicate, and existing keys must still be updatable, while a further new
+// key is refused.
+func TestFullClusterKeepsLinks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const limit = 60
 		var nodes []*gossip.Gossip
@@ -430,7 +434,7 @@ func TestFullNetworkKeepsLinks(t *testing.T) {
 			}
 		}
 		if n := ended.Load(); n > 0 || nodes[0].Stats().LimitHits > 0 {
-			t.Errorf("%d links have ended, and %d peers were over the limit, want none",
+			t.Errorf("%d links were closed, and %d peers were over the limit, want none",
 				n, nodes[0].Stats().LimitHits)
 		}
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestRepeatedLogEventsAreLimited opens one link after the other for a minute, and sends garbage
-// over each. The log has a few lines, which count the omitted ones. The Observer gets each event.
+// TestRepeatedLogEventsAreLimited opens links and sends garbage on them for a minute. The log must have only a few
+// lines, which count the omitted events, while the Observer receives every event.
 func TestRepeatedLogEventsAreLimited(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -59,7 +59,8 @@ func TestRepeatedLogEventsAreLimited(t *testing.T) {
 	})
 }
 
-// TestBothEndsLogRefusal makes a node of another cluster try to join for a day.
+// TestBothEndsLogRefusal lets a node of another cluster try to join for four hours. Both ends must log the refusal,
+// at a limited rate.
 func TestBothEndsLogRefusal(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -81,13 +82,13 @@ func TestBothEndsLogRefusal(t *testing.T) {
 		pass(4 * time.Hour)
 		for i, log := range logs {
 			if got := len(log.of("link refused", slog.LevelWarn)); got < 20 || got > 32 {
-				t.Errorf("node %d logs %d refusals in 4 hours, want one each 10 minutes", i+1, got)
+				t.Errorf("node %d logs %d refusals in 4 hours, want one every 10 minutes", i+1, got)
 			}
 		}
 	})
 }
 
-// TestLinkDownLogsReason ends links in every possible way.
+// TestLinkDownLogsReason closes links for several reasons. Every "link down" line must give the reason.
 func TestLinkDownLogsReason(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var logs []*entries
@@ -107,7 +108,7 @@ func TestLinkDownLogsReason(t *testing.T) {
 			}
 			stops = append(stops, g.Start(t.Context()))
 		}
-		pass(time.Minute) // until the nodes end surplus links
+		pass(time.Minute) // until the nodes close surplus links
 		net.Silence(addr(2))
 		pass(10 * time.Second)
 		for _, stop := range stops {
@@ -129,13 +130,13 @@ func TestLinkDownLogsReason(t *testing.T) {
 			"surplus link: one of the two nodes has enough other links",
 		} {
 			if reasons[want] == 0 {
-				t.Errorf("no link has ended with %q: %v", want, reasons)
+				t.Errorf("no link was closed with %q: %v", want, reasons)
 			}
 		}
 	})
 }
 
-// refuser is a transport that refuses peers by itself.
+// refuser is a transport that lets a test report refusals through the OnRefused hook.
 type refuser struct {
 	transport.Transport
 	refused func(from transport.Addr, err error)
@@ -143,8 +144,8 @@ type refuser struct {
 
 func (r *refuser) OnRefused(f func(from transport.Addr, err error)) { r.refused = f }
 
-// TestRefusalByTransportIsReported reports a bad certificate that only the transport has seen, to
-// the log and the Observer.
+// TestRefusalByTransportIsReported checks that a refusal that only the transport sees, such as a bad certificate,
+// reaches the log, the Observer and Stats.
 func TestRefusalByTransportIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -167,15 +168,15 @@ func TestRefusalByTransportIsReported(t *testing.T) {
 		}
 		if len(heard) != 1 || !errors.Is(heard[0], gossip.ErrUnauthorized) ||
 			g.Stats().Refused.Unauthorized != 1 {
-			t.Errorf("the Observer got %v, and Stats count %d, want one refusal", heard,
+			t.Errorf("the Observer got %v, and Stats counts %d, want one refusal", heard,
 				g.Stats().Refused.Unauthorized)
 		}
-		// a TLS alert: the peer refuses
+		// A TLS alert means that the peer refused this node.
 		tr.refused(transport.MakeAddr("mem", "stranger"),
 			&stdnet.OpError{Op: "remote error", Err: bad})
 		pass(time.Second)
 		if len(heard) != 2 || !heard[1].ByPeer || g.Stats().RefusedUs.Unauthorized != 1 {
-			t.Errorf("the Observer got %v, and Stats count %d, want a refusal by the peer", heard,
+			t.Errorf("the Observer got %v, and Stats counts %d, want a refusal by the peer", heard,
 				g.Stats().RefusedUs.Unauthorized)
 		}
 		tr.refused(transport.MakeAddr("mem", "silent"), fmt.Errorf("no handshake: %w", os.ErrDeadlineExceeded))
@@ -187,8 +188,8 @@ func TestRefusalByTransportIsReported(t *testing.T) {
 	})
 }
 
-// TestTooLargeFrameIsLoggedAsWarning ends a link because the transport refuses a frame. The same
-// frame would end the next link.
+// TestTooLargeFrameIsLoggedAsWarning closes a link because the transport refuses a frame as too large. This must be
+// a warning, because the same frame would close the next link too.
 func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)

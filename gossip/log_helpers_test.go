@@ -32,15 +32,15 @@ func (b *logBuffer) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(b, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// entry is one line of a log.
+// entry is one log record.
 type entry struct {
 	level slog.Level
 	text  string
 	attrs map[string]slog.Value
-	after time.Duration // since the beginning of the bubble
+	after time.Duration // time since the log was created
 }
 
-// entries is a slog.Handler that keeps log records from level Info on.
+// entries is a slog.Handler that records everything at level Info or above.
 type entries struct {
 	began time.Time
 	mu    sync.Mutex // guards all
@@ -63,14 +63,14 @@ func (l *entries) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// logged sets the Logger of cfg to one that records entries, and returns these.
+// logged sets cfg.Logger to a recording logger and returns its records.
 func logged(cfg *gossip.Config) *entries {
 	l := &entries{began: time.Now()}
 	cfg.Logger = slog.New(l)
 	return l
 }
 
-// of returns the entries with that text, from a level on. "" means any text.
+// of returns the records with the given message at level from or above. An empty text matches every message.
 func (l *entries) of(text string, from slog.Level) (found []entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// sources is a slog.Handler that keeps the files in which events of each text arose.
+// sources is a slog.Handler that counts, for each message, the source files it was logged from.
 type sources struct {
 	slog.Handler
 	mu    sync.Mutex // guards files
@@ -35,8 +35,8 @@ func (s *sources) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// TestLogNamesSource: with AddSource, a handler names the place where an event arises, also if the
-// event comes from another goroutine, waits for the end of a pause, or ends the node.
+// TestLogNamesSource checks that a log record's source is the place where the event occurred, even if the event
+// comes from another goroutine, is delayed by rate limiting, or occurs during shutdown.
 func TestLogNamesSource(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
@@ -58,11 +58,11 @@ func TestLogNamesSource(t *testing.T) {
 			"node started":                  "run.go",
 			"link up":                       "log_core_events.go",
 			"callback panicked":             "watch_dispatch.go",
-			"resolver failed":               "join_resolve.go", // once a minute, so most wait for the end of a pause
-			"failed to close the transport": "run.go",          // after the loop has ended
+			"resolver failed":               "join_resolve.go", // most of these are delayed by rate limiting
+			"failed to close the transport": "run.go",          // logged after the event loop has stopped
 		} {
 			if got := log.files[text]; len(got) != 1 || got[file] == 0 {
-				t.Errorf("%q arises in %v, want %s", text, got, file)
+				t.Errorf("%q was logged from %v, want %s", text, got, file)
 			}
 		}
 		if n := log.files["resolver failed"]["join_resolve.go"]; n < 4 {

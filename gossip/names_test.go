@@ -16,14 +16,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// named returns the configuration of a node whose ID is made from its name.
+// named returns the configuration of a node whose ID is derived from its name. addr selects its address.
 func named(net *gossiptest.Network, addr gossip.NodeID, name string) gossip.Config {
 	cfg := config(net, addr)
 	cfg.NodeID, cfg.Name = 0, name
 	return cfg
 }
 
-// TestMakeNodeID holds IDs that nodes have had since their first release: they must not change.
+// TestMakeNodeID pins the IDs derived from several names, which must never change between releases, and checks many
+// more names for collisions.
 func TestMakeNodeID(t *testing.T) {
 	for name, want := range map[string]gossip.NodeID{
 		"web-1": 3455875367268260, "web-2": 1709704626426685, "a": 3564032869835195,
@@ -83,8 +84,8 @@ func TestCheckName(t *testing.T) {
 	}
 }
 
-// TestNames runs nodes with a name only, with a name and an ID, and with an ID only. The others know
-// the names from the first link on.
+// TestNames runs nodes with only a name, with a name and an ID, and with only an ID. The names must appear in
+// lookups, Status, Observer events and logs.
 func TestNames(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		web := gossip.MakeNodeID("web-1")
@@ -134,7 +135,8 @@ func TestNames(t *testing.T) {
 	})
 }
 
-// TestDescriptorHasName sets a descriptor on nodes with a name.
+// TestDescriptorHasName checks that SetNodeDescriptor fills in Config.Name and rejects a conflicting or invalid
+// name.
 func TestDescriptorHasName(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, named(net, 1, "web-1")), start(t, config(net, 2))
@@ -158,7 +160,7 @@ func TestDescriptorHasName(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := b.NodeName(2); got != "second" {
-			t.Errorf("NodeName at once = %q, want second", got)
+			t.Errorf("NodeName right after SetNodeDescriptor = %q, want second", got)
 		}
 		pass(time.Second)
 		if got, err := b.GetNodeDescriptor(a.GetNodeID()); err != nil || got.GetName() != "web-1" ||
@@ -171,7 +173,7 @@ func TestDescriptorHasName(t *testing.T) {
 	})
 }
 
-// at is a Transport that advertises another address than its own.
+// at is a Transport that advertises addr instead of its real address.
 type at struct {
 	transport.Transport
 	addr transport.Addr
@@ -179,9 +181,9 @@ type at struct {
 
 func (a at) Addr() transport.Addr { return a.addr }
 
-// TestDuplicateIDNamesBothNodes starts a second node with the ID of another one: with the same name,
-// or with another name, as if the two names had the same hash. The second node dials the first one,
-// or hears of it from a third. Copied machines may advertise one address, too.
+// TestDuplicateIDNamesBothNodes starts a second node with an ID that is in use, under the same name or under a
+// different one, as after a hash collision. The error and the log must identify the other process, whether the two
+// meet directly or through a third node, and even if they advertise the same address.
 func TestDuplicateIDNamesBothNodes(t *testing.T) {
 	for _, c := range []struct{ test, name, via, addr string }{
 		{test: "same name", name: "web-1"},
@@ -226,8 +228,8 @@ func TestDuplicateIDNamesBothNodes(t *testing.T) {
 	}
 }
 
-// TestHostileNames has a peer send names that no node can have, in its Hello and in its descriptor.
-// None reaches the log, the Observer or a caller.
+// TestHostileNames makes a peer send invalid names in its Hello and its descriptor. They must not reach the log,
+// the Observer or NodeName.
 func TestHostileNames(t *testing.T) {
 	for _, name := range []string{"x\nlevel=ERROR msg=forged", "\x1b[2Jforged",
 		"forged" + strings.Repeat("x", gossip.MaxName)} {
@@ -277,8 +279,8 @@ func TestHostileNames(t *testing.T) {
 	}
 }
 
-// TestNameInLargeDescriptor: pages and lists ask for the name of the writer of each info, so that must not
-// cost more where a peer has many attributes.
+// TestNameInLargeDescriptor checks that the cost of NodeName does not grow with the size of the descriptor, because
+// status pages call it for every entry.
 func TestNameInLargeDescriptor(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -294,8 +296,8 @@ func TestNameInLargeDescriptor(t *testing.T) {
 	})
 }
 
-// TestNameOfAnotherNode has node 2 write a descriptor for node 3, which has none.
-func TestNameOfAnotherNode(t *testing.T) {
+// TestNameInForeignDescriptorIsIgnored makes node 2 write a descriptor for node 3. NodeName must ignore it.
+func TestNameInForeignDescriptorIsIgnored(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		desc := descriptor(3, "n3")
@@ -305,7 +307,7 @@ func TestNameOfAnotherNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustAdd(t, b, gossip.MakeNodeIDKey(3), string(value))
-		for _, g := range []*gossip.Gossip{b, a} { // b: before the write is published
+		for _, g := range []*gossip.Gossip{b, a} { // b is checked while its write is still pending
 			if got := g.NodeName(3); got != "" {
 				t.Errorf("node %d: NodeName = %q, want none: node 2 wrote it", g.GetNodeID(), got)
 			}
@@ -331,7 +333,7 @@ func TestSharedAddressIsLoggedWithNames(t *testing.T) {
 		pass(time.Minute)
 		if want := `addr=shared nodes="[2 3]" names="[\"a b\" \"\"]" count=2`; !strings.Contains(
 			text.String(), want) {
-			t.Errorf("the log lacks %s:\n%s", want, text.String())
+			t.Errorf("the log is missing %s:\n%s", want, text.String())
 		}
 	})
 }

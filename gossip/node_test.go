@@ -11,13 +11,13 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// bubble runs f in a bubble of testing/synctest, on a network with a millisecond of latency. Nodes
-// have timers, so a test that waits in vain would not deadlock: time would pass for ever. After a
-// month, the test panics with all stacks.
+// bubble runs f in a testing/synctest bubble, with a network that has one millisecond of latency. Because nodes
+// always have timers running, a stuck test would advance fake time forever instead of deadlocking, so bubble panics
+// after a simulated month.
 func bubble(t *testing.T, f func(t *testing.T, net *gossiptest.Network)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		limit := time.AfterFunc(31*24*time.Hour, func() { panic(t.Name() + " waits in vain") })
+		limit := time.AfterFunc(31*24*time.Hour, func() { panic(t.Name() + " is stuck: a simulated month has passed") })
 		defer limit.Stop()
 		f(t, gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond}))
 	})
@@ -45,7 +45,7 @@ func config(net *gossiptest.Network, id gossip.NodeID) gossip.Config {
 	return cfg
 }
 
-// start runs a node until the end of the test. Run then has to return nil.
+// start runs a node until the test ends, and fails the test if Run returns an error.
 func start(t *testing.T, cfg gossip.Config) *gossip.Gossip {
 	t.Helper()
 	g, stop := startStop(t, cfg)
@@ -57,7 +57,7 @@ func start(t *testing.T, cfg gossip.Config) *gossip.Gossip {
 	return g
 }
 
-// pass lets d pass in the bubble, and waits until all goroutines are blocked.
+// pass advances the bubble's fake time by d and waits until all goroutines are blocked.
 func pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
@@ -70,7 +70,7 @@ func mustAdd(t *testing.T, g *gossip.Gossip, key, val string) {
 	}
 }
 
-// wantInfo fails the test unless g has val under key. "" means that there is no info.
+// wantInfo fails the test unless g has val under key. An empty val means that the key must be absent.
 func wantInfo(t *testing.T, g *gossip.Gossip, key, val string) {
 	t.Helper()
 	got, err := g.GetInfo(key)

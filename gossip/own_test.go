@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// infos records the calls of an info callback: "k=v" for an own info, "k=v by 2" for one of node 2.
+// infos records a call of an info callback, as "k=v" for a local write and "k=v by 2" for a write by node 2.
 func (c *calls) infos(key string, info gossip.Info) {
 	text := string(info.Value)
 	if !info.Own {
@@ -23,31 +23,31 @@ func (c *calls) infos(key string, info gossip.Info) {
 	clear(info.Value) // it belongs to the callback
 }
 
-// TestOwnInfos reads infos of two nodes in every way that says whose they are.
+// TestOwnInfos checks that Infos, Explain and WaitFor set Info.Own only for local writes.
 func TestOwnInfos(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		pass(time.Second)
 		mustAdd(t, a, "k:1", "v")
 		mustAdd(t, b, "k:2", "v")
-		for _, when := range []string{"before", "after"} { // the node has processed the write
+		for _, when := range []string{"before", "after"} { // the node processes the write
 			own := make(map[string]bool)
 			for key, info := range a.Infos("k:") {
 				own[key] = info.Own
 			}
 			if e, err := a.Explain("k:1"); err != nil || !e.Info.Own || !own["k:1"] || own["k:2"] {
-				t.Errorf("%s the write is processed: own infos %v, Explain = %+v, %v", when, own, e,
+				t.Errorf("%s the write is processed: own entries %v, Explain = %+v, %v", when, own, e,
 					err)
 			}
 			pass(time.Second)
 		}
 		if info, err := b.WaitFor(t.Context(), "k:1", nil); err != nil || info.Own {
-			t.Errorf("WaitFor on node 2 = %+v, %v, want an info of node 1", info, err)
+			t.Errorf("WaitFor on node 2 = %+v, %v, want an entry of node 1", info, err)
 		}
 	})
 }
 
-// TestOwnInfosBeforeRun reads a write that no loop has processed.
+// TestOwnInfosBeforeRun checks that Info.Own is set for a write that is still pending.
 func TestOwnInfosBeforeRun(t *testing.T) {
 	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 1))
 	if err != nil {
@@ -61,7 +61,8 @@ func TestOwnInfosBeforeRun(t *testing.T) {
 	}
 }
 
-// TestEventsSayWhoDeleted makes each node delete an info of the other.
+// TestEventsSayWhoDeleted makes each of two nodes delete the other's entry. Info.Own in the event must tell which
+// node deleted it.
 func TestEventsSayWhoDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -109,8 +110,8 @@ func TestInfoCallback(t *testing.T) {
 	})
 }
 
-// TestWatchSkipOwn makes both nodes write, refresh and delete, and a watch of node 1 leave out what
-// node 1 does.
+// TestWatchSkipOwn makes two nodes write, refresh and delete. A watch with SkipOwn on node 1 must see only the
+// changes of node 2.
 func TestWatchSkipOwn(t *testing.T) {
 	for _, every := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -126,7 +127,7 @@ func TestWatchSkipOwn(t *testing.T) {
 				mustAdd(t, a, "k:3", "v")
 				synctest.Wait()
 			}
-			if err := a.AddInfo("k:4", nil, time.Second); err != nil { // and then it expires
+			if err := a.AddInfo("k:4", nil, time.Second); err != nil { // its expiry must be skipped too
 				t.Fatal(err)
 			}
 			mustDelete(t, a, "k:3")
@@ -148,8 +149,8 @@ func TestWatchSkipOwn(t *testing.T) {
 	}
 }
 
-// TestWatchSkipOwnDropsReplacedEvents: while the consumer is busy, this node replaces what another
-// one has written. The consumer must not take the old value for the current one.
+// TestWatchSkipOwnDropsReplacedEvents overwrites a remote entry locally while its event is still queued. The event
+// must be dropped, or the consumer would mistake the old value for the current one.
 func TestWatchSkipOwnDropsReplacedEvents(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -166,8 +167,9 @@ func TestWatchSkipOwnDropsReplacedEvents(t *testing.T) {
 	})
 }
 
-// TestInfosOfEarlierLifeAreNotOwn restarts a node. Its infos come back from the other one.
-func TestInfosOfEarlierLifeAreNotOwn(t *testing.T) {
+// TestEntriesOfEarlierIncarnationAreNotOwn restarts a node. The entries that it gets back from its peer must not
+// have Info.Own set.
+func TestEntriesOfEarlierIncarnationAreNotOwn(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		other := start(t, config(net, 2))
 		cfg := config(net, 1)
@@ -190,12 +192,12 @@ func TestInfosOfEarlierLifeAreNotOwn(t *testing.T) {
 		mustAdd(t, g, "k:1", "second")
 		all.want(t, "k:1=second")
 		mustAdd(t, other, "k:2", "")
-		c.want(t, "added k:2=") // and no event before that
+		c.want(t, "added k:2=") // no event for the local write came first
 	})
 }
 
-// TestRestoredInfosAreNotOwn restarts all nodes. What comes back from the Store is new to the
-// application, also on the node that restores it.
+// TestRestoredInfosAreNotOwn restarts all nodes. Entries loaded from the Store are new to the application, so they
+// must not have Info.Own set, even on the node that wrote them.
 func TestRestoredInfosAreNotOwn(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
@@ -211,10 +213,10 @@ func TestRestoredInfosAreNotOwn(t *testing.T) {
 			c.want(t, "replay added kept:1=v")
 			for _, info := range g.Infos("kept:") {
 				if info.Own {
-					t.Errorf("node %d takes a restored info for its own: %+v", i+1, info)
+					t.Errorf("node %d reports a restored entry as Own: %+v", i+1, info)
 				}
 			}
-			mustAdd(t, g, "kept:1", "v") // now it is
+			mustAdd(t, g, "kept:1", "v") // now it is a local write, which the watch skips
 			c.want(t)
 		}
 		stop(0)
@@ -222,7 +224,7 @@ func TestRestoredInfosAreNotOwn(t *testing.T) {
 	})
 }
 
-// TestRestoredInfosAreNotTaken restarts a node without a network.
+// TestRestoredInfosAreNotTaken checks that Stats.InfosTaken does not count entries loaded from the Store.
 func TestRestoredInfosAreNotTaken(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
@@ -232,7 +234,7 @@ func TestRestoredInfosAreNotTaken(t *testing.T) {
 		nodes, stop = startKeeping(t, net, stores[:])
 		wantInfo(t, nodes[0], "kept:1", "v")
 		if n := nodes[0].Stats().InfosTaken; n != 0 {
-			t.Errorf("%d infos taken from nobody", n)
+			t.Errorf("InfosTaken = %d without peers, want 0", n)
 		}
 		stop(0)
 	})

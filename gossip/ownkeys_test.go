@@ -9,9 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestKeysLikeThoseOfNodesAreKept restarts a node that keeps all infos. Some keys begin like one that nodes
-// write.
-func TestKeysLikeThoseOfNodesAreKept(t *testing.T) {
+// TestKeysResemblingSystemKeysArePersisted restarts a node that persists all entries. Keys that merely start with
+// the name of a system key must be restored.
+func TestKeysResemblingSystemKeysArePersisted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		begin := func() (*gossip.Gossip, func() error) {

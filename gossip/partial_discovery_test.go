@@ -56,8 +56,8 @@ func wantMembers(t *testing.T, nodes ...*gossip.Gossip) {
 	}
 }
 
-// TestPairsMergeBehindOneName starts four nodes that know one DNS name. At first, it leads them to
-// each other in pairs, and later to any of them.
+// TestPairsMergeBehindOneName starts four nodes with one seed name, which first connects them in pairs and later
+// leads to any node. The pairs must merge into one cluster.
 func TestPairsMergeBehindOneName(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		service := transport.MakeAddr("mem", "service")
@@ -83,8 +83,8 @@ func TestPairsMergeBehindOneName(t *testing.T) {
 	})
 }
 
-// TestPairsMergeOnceResolversNameAll starts two pairs whose resolvers name only the pair itself,
-// and a little later all four nodes.
+// TestPairsMergeOnceResolversNameAll starts two pairs whose resolvers return only their own pair at first, and
+// later all four nodes. The pairs must merge.
 func TestPairsMergeOnceResolversNameAll(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var views [2]names
@@ -103,16 +103,16 @@ func TestPairsMergeOnceResolversNameAll(t *testing.T) {
 	})
 }
 
-// TestFirstNodeRejoinsAtNewAddress crashes the first node, which has no seeds, and starts it again
-// at another address, which the resolvers of the others name. A fourth node was in the network for
-// a while.
+// TestFirstNodeRejoinsAtNewAddress crashes the first node, which has no seeds, and restarts it at a new address
+// that the other nodes' resolvers return. They must reconnect to it, although a fourth node has joined and left in
+// the meantime.
 func TestFirstNodeRejoinsAtNewAddress(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var founder names
 		founder.set(1)
 		cfg := config(net, 1)
 		_, stop := startStop(t, cfg)
-		pass(time.Minute) // one after the other, as an orchestrator starts them
+		pass(time.Minute) // start the nodes one at a time, as an orchestrator does
 		two := start(t, withResolver(net, 2, &founder))
 		pass(time.Minute)
 		three := start(t, withResolver(net, 3, &founder))
@@ -125,7 +125,7 @@ func TestFirstNodeRejoinsAtNewAddress(t *testing.T) {
 		stopIn(t, end)
 		pass(time.Minute)
 		net.Crash(cfg.Transport.Addr())
-		_ = stop() // a crash has closed its transport
+		_ = stop() // returns an error because the crash closed the transport
 		pass(20 * time.Second)
 		founder.set(9)
 		cfg.Transport = net.Listen("n9")

@@ -36,9 +36,9 @@ func storesPeer(t *testing.T, store storage.Store, id gossip.NodeID) bool {
 	return strings.Contains(string(value), fmt.Sprintf(`"n%d"`, id))
 }
 
-// TestNetworkFindsItselfAfterEarlyStop stops all nodes within milliseconds, a second after their start. They
-// start again without resolvers.
-func TestNetworkFindsItselfAfterEarlyStop(t *testing.T) {
+// TestClusterReformsAfterEarlyStop stops all nodes almost simultaneously, a second after they start. They must have
+// persisted enough peer addresses to form a cluster again without resolvers.
+func TestClusterReformsAfterEarlyStop(t *testing.T) {
 	for _, leaves := range []bool{false, true} {
 		t.Run(fmt.Sprint("leaves=", leaves), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -57,7 +57,7 @@ func TestNetworkFindsItselfAfterEarlyStop(t *testing.T) {
 				pass(time.Second)
 				var stopping sync.WaitGroup
 				for i, stop := range stops {
-					pass(time.Duration(i%3) * 700 * time.Microsecond) // some news of others arrives in time
+					pass(time.Duration(i%3) * 700 * time.Microsecond) // stagger the stops, so that some nodes see others stop
 					stopping.Go(stop)
 				}
 				stopping.Wait()
@@ -85,8 +85,8 @@ func TestNetworkFindsItselfAfterEarlyStop(t *testing.T) {
 	}
 }
 
-// TestNodeComesBackAfterLeave has a node leave and stop three seconds after its start, before it stores its
-// peers for the first time. It starts again without resolvers.
+// TestNodeComesBackAfterLeave makes a node leave and stop before its first periodic write of peer addresses. It
+// must still rejoin without resolvers.
 func TestNodeComesBackAfterLeave(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		mustAdd(t, start(t, config(net, 1)), "k", "v")
@@ -103,8 +103,8 @@ func TestNodeComesBackAfterLeave(t *testing.T) {
 	})
 }
 
-// TestStopStoresCurrentPeers stops a node less than a minute after it has stored its only peer, which another
-// one has replaced meanwhile.
+// TestStopStoresCurrentPeers stops a node less than a minute after it persisted its only peer, which has since been
+// replaced. Stopping must persist the new peer.
 func TestStopStoresCurrentPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(peersStore)
@@ -125,8 +125,8 @@ func TestStopStoresCurrentPeers(t *testing.T) {
 	})
 }
 
-// TestStopStoresOtherMembers stops a node that has fewer links than it may store addresses. Those of other
-// members take the rest.
+// TestStopStoresOtherMembers stops a node that has fewer links than the number of addresses it may persist. It must
+// fill the list with other members.
 func TestStopStoresOtherMembers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		for id := gossip.NodeID(2); id <= 30; id++ {
@@ -146,7 +146,7 @@ func TestStopStoresOtherMembers(t *testing.T) {
 	})
 }
 
-// slowPut takes two seconds for the first Put of peers, even if the context ends meanwhile.
+// slowPut is a Store whose first write of peer addresses takes two seconds and ignores its context.
 type slowPut struct {
 	storage.Memory
 	begun atomic.Bool
@@ -159,9 +159,9 @@ func (s *slowPut) Put(_ context.Context, key string, value []byte) error {
 	return s.Memory.Put(context.Background(), key, value)
 }
 
-// TestLastPeersReplaceThoseOfWriteUnderWay stops a node while it stores its peers. Another one has come since
-// that write began.
-func TestLastPeersReplaceThoseOfWriteUnderWay(t *testing.T) {
+// TestFinalPeersReplaceWriteInFlight stops a node during a slow write of peer addresses, after another peer has
+// joined. The Store must end up with the newer list.
+func TestFinalPeersReplaceWriteInFlight(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(slowPut)
 		cfg := config(net, 1)
@@ -182,9 +182,9 @@ func TestLastPeersReplaceThoseOfWriteUnderWay(t *testing.T) {
 	})
 }
 
-// TestStopWithoutRoomForPeers stops a node whose Store takes no peers. Run ends well, and the error is
-// counted.
-func TestStopWithoutRoomForPeers(t *testing.T) {
+// TestStopWhenPersistingPeersFails stops a node whose Store rejects the peer addresses. Run must return nil, and
+// the error must be counted and logged.
+func TestStopWhenPersistingPeersFails(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
 		cfg := config(net, 2)
@@ -195,14 +195,14 @@ func TestStopWithoutRoomForPeers(t *testing.T) {
 		pass(time.Second)
 		stop()
 		if got := g.Stats().StoreErrors; got != 1 || !strings.Contains(log.String(), "disk full") {
-			t.Errorf("%d errors of the store, want 1 and a log line:\n%s", got, &log)
+			t.Errorf("%d store errors, want 1 and a log line:\n%s", got, &log)
 		}
 	})
 }
 
-// TestLeaveEndsWhileOthersLeave has most nodes of a network write, leave and stop within milliseconds. None waits
-// for a peer that has left itself.
-func TestLeaveEndsWhileOthersLeave(t *testing.T) {
+// TestLeaveReturnsWhileOthersLeave makes most nodes write, leave and stop within milliseconds. Leave must not wait
+// for a peer that has itself left.
+func TestLeaveReturnsWhileOthersLeave(t *testing.T) {
 	skipIfShort(t, "runs many scenarios")
 	for round := range 10 {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -20,12 +20,12 @@ import (
 
 const peersKey = "gossip.peers"
 
-// failingResolver stands for a DNS server that is down.
+// failingResolver simulates a DNS server that is down.
 var failingResolver = resolver.Func(func(context.Context) ([]transport.Addr, error) {
 	return nil, errors.New("no such host")
 })
 
-// run starts a node that the test itself stops.
+// run is like startStop, but its stop function fails the test if Run returns an error.
 func run(t *testing.T, cfg gossip.Config) (g *gossip.Gossip, stop func()) {
 	t.Helper()
 	g, end := startStop(t, cfg)
@@ -35,8 +35,8 @@ func run(t *testing.T, cfg gossip.Config) (g *gossip.Gossip, stop func()) {
 	}
 }
 
-// TestRestartWithoutDiscovery restarts a node at another address while its resolvers do not help.
-// The node dials the peers of its last run.
+// TestRestartWithoutDiscovery restarts a node at a new address while its resolvers return nothing useful. It must
+// rejoin through its persisted peer addresses.
 func TestRestartWithoutDiscovery(t *testing.T) {
 	silent := resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
 		<-ctx.Done()
@@ -89,8 +89,8 @@ func TestRestartWithoutDiscovery(t *testing.T) {
 	}
 }
 
-// TestStoreOfEarlierRelease opens a store that has only an incarnation, as releases before
-// "gossip.peers" leave it.
+// TestStoreOfEarlierRelease starts a node on a Store that has only an incarnation, as written by releases that did
+// not persist peers. The node must use it without a warning.
 func TestStoreOfEarlierRelease(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		last := uint64(time.Now().Add(time.Hour).UnixNano())
@@ -120,7 +120,7 @@ func TestStoreOfEarlierRelease(t *testing.T) {
 	})
 }
 
-// dialCounter counts the dials to an address.
+// dialCounter wraps the transport in cfg and returns a counter of its dials to the given address.
 func dialCounter(cfg *gossip.Config, to string) *atomic.Int64 {
 	dials := new(atomic.Int64)
 	good := cfg.Transport
@@ -134,7 +134,7 @@ func dialCounter(cfg *gossip.Config, to string) *atomic.Int64 {
 	return dials
 }
 
-// storePeers returns a store with the addresses of peers, as an earlier run leaves it.
+// storePeers returns a Store that holds the given peer addresses, as if from an earlier run.
 func storePeers(t *testing.T, addrs ...string) *storage.Memory {
 	t.Helper()
 	store := new(storage.Memory)
@@ -149,13 +149,14 @@ func storePeers(t *testing.T, addrs ...string) *storage.Memory {
 	return store
 }
 
-// TestStoredPeersAreDialledOnlyWithoutSeeds stores the addresses of nodes that are gone.
-func TestStoredPeersAreDialledOnlyWithoutSeeds(t *testing.T) {
+// TestStoredPeersAreDialedOnlyWithoutSeeds checks that persisted peer addresses are dialed only if the resolvers
+// return no seed, and that a node never dials its own.
+func TestStoredPeersAreDialedOnlyWithoutSeeds(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		resolvers []resolver.Resolver
-		first     bool // stored peers are dialled in the first minute
-		later     bool // stored peers are dialled after that
+		first     bool // stored peers are dialed in the first minute
+		later     bool // stored peers are dialed after that
 	}{
 		{name: "live seed", resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem",
 			"n1"))}},
@@ -178,11 +179,11 @@ func TestStoredPeersAreDialledOnlyWithoutSeeds(t *testing.T) {
 				start(t, cfg)
 				pass(70 * time.Second)
 				if got := gone.Swap(0) > 0; got != tt.first {
-					t.Errorf("stored peers are dialled at first: %v, want %v", got, tt.first)
+					t.Errorf("stored peers are dialed at first: %v, want %v", got, tt.first)
 				}
 				pass(10 * time.Minute)
 				if got := gone.Load() > 0; got != tt.later {
-					t.Errorf("stored peers are dialled later: %v, want %v", got, tt.later)
+					t.Errorf("stored peers are dialed later: %v, want %v", got, tt.later)
 				}
 				if itself.Load() > 0 {
 					t.Error("the node dials itself")
@@ -192,8 +193,8 @@ func TestStoredPeersAreDialledOnlyWithoutSeeds(t *testing.T) {
 	}
 }
 
-// TestStoredPeersAreForgottenAfterFirstLink stores two peers, of which one comes back later, while
-// the resolvers always fail. A minute after the first link, the other one is forgotten.
+// TestStoredPeersAreForgottenAfterFirstLink persists two peers, of which only one comes back, while the resolver
+// always fails. The node must stop dialing the other a minute after its first link.
 func TestStoredPeersAreForgottenAfterFirstLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 2)
@@ -211,13 +212,13 @@ func TestStoredPeersAreForgottenAfterFirstLink(t *testing.T) {
 		gone.Store(0)
 		pass(10 * time.Minute)
 		if got := gone.Load(); got != 0 {
-			t.Errorf("a stored peer was dialled %d times when its time was over, want 0", got)
+			t.Errorf("a stored peer was dialed %d times after it should have been dropped, want 0", got)
 		}
 	})
 }
 
-// TestStoredPeersAfterLongOutage restarts two nodes without resolvers while the network between them is cut.
-// The first read of stored peers fails. They link once the network works, though that takes two minutes.
+// TestStoredPeersAfterLongOutage restarts two nodes without resolvers during a two-minute partition, and fails
+// their first read of the persisted peers. They must connect once the partition heals.
 func TestStoredPeersAfterLongOutage(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var nodes []*gossip.Gossip
@@ -243,9 +244,9 @@ func TestStoredPeersAfterLongOutage(t *testing.T) {
 	})
 }
 
-// TestStoredPeersJoinParts starts a node that another one dials at once. Only its stored peers lead to the
-// other part of the network.
-func TestStoredPeersJoinParts(t *testing.T) {
+// TestStoredPeersMergeClusters starts a node that is immediately dialed by another. It must still dial its
+// persisted peers, which are the only way to the rest of the cluster.
+func TestStoredPeersMergeClusters(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		cfg := config(net, 2)
@@ -259,7 +260,8 @@ func TestStoredPeersJoinParts(t *testing.T) {
 	})
 }
 
-// TestUnreadableStoredPeersAreIgnored: the node starts, and logs the problem once.
+// TestUnreadableStoredPeersAreIgnored checks that a node with an invalid record of peer addresses starts anyway and
+// logs the problem once.
 func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 	many := `{"version":1,"peers":[` + strings.Repeat(`{"network":"mem","address":"x"},`,
 		16) + `{"network":"mem","address":"x"}]}`
@@ -301,11 +303,11 @@ func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 	}
 }
 
-// peersStore counts the accesses to the addresses of peers. A test can replace its Put.
+// peersStore is a Store that counts reads and writes of the peer addresses.
 type peersStore struct {
 	storage.Memory
 	gets, puts atomic.Int64
-	put        func(ctx context.Context) error // nil: works
+	put        func(ctx context.Context) error // if not nil, replaces writes of the peer addresses
 }
 
 func (s *peersStore) Get(ctx context.Context, key string) ([]byte, error) {
@@ -326,7 +328,8 @@ func (s *peersStore) Put(ctx context.Context, key string, value []byte) error {
 	return s.Memory.Put(ctx, key, value)
 }
 
-// TestPeersAreStoredRarely starts and stops peers all the time, and then lets them run.
+// TestPeersAreStoredRarely checks that peer addresses are persisted about once a minute under churn, and not at all
+// while nothing changes.
 func TestPeersAreStoredRarely(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -369,7 +372,7 @@ type mislabelled struct {
 
 func (m mislabelled) Addr() transport.Addr { return m.addr }
 
-// TestOwnAddressIsNotStored has a peer that advertises the address of the node itself.
+// TestOwnAddressIsNotStored checks that a node does not persist its own address when a peer advertises it.
 func TestOwnAddressIsNotStored(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(peersStore)
@@ -396,8 +399,8 @@ func TestOwnAddressIsNotStored(t *testing.T) {
 	})
 }
 
-// TestStoredPeersSurviveLossOfAllLinks stops all other nodes. The node needs their addresses after
-// a restart.
+// TestStoredPeersSurviveLossOfAllLinks stops a node's only peer. The node must keep the persisted address, which it
+// needs after a restart.
 func TestStoredPeersSurviveLossOfAllLinks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(peersStore)
@@ -415,8 +418,8 @@ func TestStoredPeersSurviveLossOfAllLinks(t *testing.T) {
 	})
 }
 
-// TestStoreErrorsForPeersAreHarmless uses a Store that fails or hangs for the addresses of peers
-// only.
+// TestStoreErrorsForPeersAreHarmless makes writes of peer addresses fail, block or panic. The node must keep
+// replicating.
 func TestStoreErrorsForPeersAreHarmless(t *testing.T) {
 	for _, tt := range []struct {
 		name   string

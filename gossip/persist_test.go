@@ -24,7 +24,7 @@ func TestStoreRemembersIncarnation(t *testing.T) {
 		for range 3 {
 			cfg := config(net, 1)
 			cfg.Store = store
-			// so that the clock does not tell the starts apart
+			// Freeze the clock, so that only the Store can distinguish the runs.
 			cfg.Clock = frozenClock{time.Unix(1, 0)}
 			g, stop := startStop(t, cfg)
 			synctest.Wait()
@@ -38,8 +38,8 @@ func TestStoreRemembersIncarnation(t *testing.T) {
 	})
 }
 
-// TestIncarnationOfReleasedNodeIsRead starts a node with the incarnation that a node of commit
-// e2615620 has stored, and with a clock that is behind it.
+// TestIncarnationOfReleasedNodeIsRead starts a node with an incarnation persisted by release 1 and a clock that is
+// behind it. The new incarnation must be slightly higher.
 func TestIncarnationOfReleasedNodeIsRead(t *testing.T) {
 	record, err := os.ReadFile("testdata/released-incarnation")
 	if err != nil {
@@ -65,8 +65,8 @@ func TestIncarnationOfReleasedNodeIsRead(t *testing.T) {
 	})
 }
 
-// TestNodeLeavesOtherKeysAlone has a node use all that it can use a Store for. Programs have the keys that do
-// not begin with "gossip.".
+// TestNodeLeavesOtherKeysAlone enables every feature that uses the Store. The node must touch only keys that start
+// with "gossip.", because all others belong to the application.
 func TestNodeLeavesOtherKeysAlone(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		base := new(storage.Memory)
@@ -133,8 +133,8 @@ func TestRunFailsIfStoreCannotBeRead(t *testing.T) {
 	})
 }
 
-// TestStopBeforeStoreAnswersDropsCommands stops a node whose Store does not answer in time. Its
-// commands are lost, and counted.
+// TestStopBeforeStoreAnswersDropsCommands stops a node before its Store has responded. The pending writes must be
+// dropped and counted.
 func TestStopBeforeStoreAnswersDropsCommands(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -162,7 +162,7 @@ func TestStopBeforeStoreAnswersDropsCommands(t *testing.T) {
 		stopIn(t, stop)
 		wg.Wait()
 		if got := g.Stats().CommandsDropped; got != 2 {
-			t.Errorf("Stats count %d dropped commands, want 2", got)
+			t.Errorf("Stats counts %d dropped commands, want 2", got)
 		}
 		for _, key := range []string{"k1", "k2"} {
 			wantInfo(t, g, key, "")
@@ -171,7 +171,8 @@ func TestStopBeforeStoreAnswersDropsCommands(t *testing.T) {
 	})
 }
 
-// TestNodeJoinsOnlyOnceStoreWorks uses a Store that fails at first.
+// TestNodeJoinsOnlyOnceStoreWorks uses a Store whose first writes fail. The node must send nothing until it has
+// persisted its incarnation.
 func TestNodeJoinsOnlyOnceStoreWorks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
@@ -184,10 +185,10 @@ func TestNodeJoinsOnlyOnceStoreWorks(t *testing.T) {
 			return nil
 		}}
 		g := start(t, cfg)
-		// the third attempt comes after 100 + 200 ms, the fourth 400 ms later
+		// The third attempt comes after 100 + 200 ms, and the fourth 400 ms later.
 		pass(600 * time.Millisecond)
 		if got := g.Stats(); got.StoreErrors != 3 || got.FramesSent != 0 {
-			t.Errorf("Stats count %d errors and %d frames, want 3 and 0", got.StoreErrors,
+			t.Errorf("Stats counts %d errors and %d frames, want 3 and 0", got.StoreErrors,
 				got.FramesSent)
 		}
 		if s := g.Status(); s.Ready || s.Incarnation != 0 {

@@ -2,5 +2,5 @@
 
 package gossip_test
 
-// raceEnabled is true where the race detector makes everything many times slower.
+// raceEnabled reports whether the race detector is on. Slow tests use it to reduce their workload.
 const raceEnabled = true

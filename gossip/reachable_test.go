@@ -24,10 +24,10 @@ type advertising struct {
 
 func (a advertising) Addr() transport.Addr { return a.addr }
 
-// TestMemberWithWrongAddressIsNamed has nodes that dial others, and that nobody can dial. A node that
-// tries to, since it wants a link, says so. There are four, since it may be that nobody wants a link
-// to one of them.
-func TestMemberWithWrongAddressIsNamed(t *testing.T) {
+// TestMemberWithWrongAddressIsReported runs nodes that can dial out but advertise an unreachable address. A node
+// that dials one must report it in Status and the log. There are four of them, because a given node might never be
+// dialed.
+func TestMemberWithWrongAddressIsReported(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		lost := map[gossip.NodeID]string{3: "nowhere", 6: "void", 9: "limbo", 12: "nirvana"}
@@ -57,14 +57,14 @@ func TestMemberWithWrongAddressIsNamed(t *testing.T) {
 	})
 }
 
-// choosy is a transport of nodes that do not accept the certificate of a peer.
+// choosy is a transport that rejects one peer's certificate until it is marked valid.
 type choosy struct {
 	transport.Transport
 	wrong *certificate
 }
 
 type certificate struct {
-	addr  transport.Addr // of the peer that has it
+	addr  transport.Addr // address of the peer that presents the certificate
 	valid atomic.Bool
 }
 
@@ -75,9 +75,9 @@ func (c choosy) Dial(ctx context.Context, to transport.Addr) (transport.Link, er
 	return c.Transport.Dial(ctx, to)
 }
 
-// TestMemberWithWrongCertificateIsNamed starts four nodes, and three refuse the certificate of the fourth.
-// They list it in Status.Unreachable until they accept its certificate.
-func TestMemberWithWrongCertificateIsNamed(t *testing.T) {
+// TestMemberWithWrongCertificateIsReported starts four nodes, three of which reject the certificate of the fourth.
+// They must list it in Status.Unreachable until the certificate is valid.
+func TestMemberWithWrongCertificateIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		var log logBuffer
 		configs := make([]gossip.Config, 4)
@@ -96,13 +96,13 @@ func TestMemberWithWrongCertificateIsNamed(t *testing.T) {
 		for _, g := range nodes {
 			for _, a := range g.Status().Unreachable {
 				if named++; a.Addr != wrong.addr || a.Node != 4 || !strings.Contains(a.Why, "valid for localhost") {
-					t.Errorf("node %d says that node %d cannot be dialled: %v", g.GetNodeID(), a.Node, a)
+					t.Errorf("node %d says that node %d cannot be dialed: %v", g.GetNodeID(), a.Node, a)
 				}
 			}
 		}
 		const text = "live member advertises an address that cannot be dialed"
 		if n := strings.Count(log.String(), text); n == 0 || n != named {
-			t.Errorf("%d nodes say that a member cannot be dialled, and the log %d times; want the same, and some", named, n)
+			t.Errorf("%d nodes say that a member cannot be dialed, and the log %d times; want the same, and some", named, n)
 		}
 		wrong.valid.Store(true)
 		pass(2 * time.Minute)
@@ -114,8 +114,8 @@ func TestMemberWithWrongCertificateIsNamed(t *testing.T) {
 	})
 }
 
-// TestMemberAtNewAddressIsReachable has a member vanish and come back at another address, while others still
-// dial the old one. Nobody lists the member as unreachable.
+// TestMemberAtNewAddressIsReachable makes a member vanish and return at a new address while others still dial the
+// old one. No node may report it as unreachable.
 func TestMemberAtNewAddressIsReachable(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for after := range 12 {
@@ -142,9 +142,9 @@ func TestMemberAtNewAddressIsReachable(t *testing.T) {
 	}
 }
 
-// TestNameOfRetiredSeed retires a seed, whose name no name server knows any more, and starts another node at
-// its address. The certificate of that node has another name, and peers accept it.
-func TestNameOfRetiredSeed(t *testing.T) {
+// TestAddressOfRetiredSeedIsReused removes a seed's name from DNS and starts another node at its address, with a
+// certificate for a different name. The peer must stop expecting the old name and connect.
+func TestAddressOfRetiredSeedIsReused(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		seed, retired := transport.MakeAddr("mem", "n2"), new(atomic.Bool)
 		cfg := config(network, 1)

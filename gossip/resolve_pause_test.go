@@ -11,8 +11,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestResolversAreAskedNoMoreOftenThanResolve counts how often a linked node asks its resolver.
-func TestResolversAreAskedNoMoreOftenThanResolve(t *testing.T) {
+// TestResolveIntervalIsRespected checks that a connected node calls its resolver about once per Timers.Resolve, and
+// no more often.
+func TestResolveIntervalIsRespected(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for _, pause := range []time.Duration{time.Minute, time.Hour, 24 * time.Hour} {
 		t.Run(fmt.Sprint(pause), func(t *testing.T) {

@@ -14,7 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// keepingHost is a node that keeps infos. Once it is barred, its process waits to be ended.
+// keepingHost is a simulated node that persists entries. If it is banned, its Run blocks until it is stopped
+// instead of failing.
 type keepingHost struct{ *gossip.Gossip }
 
 func (h keepingHost) Run(ctx context.Context) error {
@@ -26,10 +27,10 @@ func (h keepingHost) Run(ctx context.Context) error {
 	return err
 }
 
-// TestStoredStateCountsFromTheFirstMoment crashes all hosts and starts them again, each time with another
-// clock that is off by an hour. On each host, a client reads, changes and deletes infos as soon as
-// WaitRestored returns. It finds each stored info, its writes win, and a barred node receives none of them.
-func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
+// TestPersistedStateAppliesFromStart repeatedly crashes and restarts all hosts, each time with one clock off by an
+// hour. A client reads, updates and deletes on each host as soon as WaitRestored returns. It must find every
+// persisted entry, its writes must win, and a banned node must receive none of them.
+func TestPersistedStateAppliesFromStart(t *testing.T) {
 	skipIfShort(t, "runs many scenarios")
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		const hosts, barred, rounds = 5, 4, 4
@@ -99,7 +100,7 @@ func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
 				}
 			}
 			if got, err := c.App(barred).GetInfo("kept:changed:0"); err == nil && string(got) == fmt.Sprint(round) {
-				s.Errorf("round %d: the barred node has heard of a change", round)
+				s.Errorf("round %d: the banned node received a change", round)
 			}
 		}
 	})

@@ -19,7 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// storeWithInfo returns the Store of node 1, which has written kept:k.
+// storeWithInfo returns a Store in which node 1 has persisted the entry "kept:k".
 func storeWithInfo(t *testing.T, net *gossiptest.Network) *storage.Memory {
 	t.Helper()
 	var stores [1]storage.Memory
@@ -30,9 +30,9 @@ func storeWithInfo(t *testing.T, net *gossiptest.Network) *storage.Memory {
 	return &stores[0]
 }
 
-// TestClockIsSetAfterStart sets the clock while the node still looks for others. So the node writes all infos
-// anew that it has read from the Store. The next run reads them again.
-func TestClockIsSetAfterStart(t *testing.T) {
+// TestClockStepAfterStart steps the clock while a node is still looking for peers, which makes it rewrite the
+// entries that it loaded. The next run must still find them.
+func TestClockStepAfterStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := storeWithInfo(t, net)
 		for range 2 {
@@ -49,8 +49,8 @@ func TestClockIsSetAfterStart(t *testing.T) {
 	})
 }
 
-// TestVolumeComesBackEmpty has the Store fail as the node starts, and come back with nothing in it. The node
-// joins after that.
+// TestVolumeComesBackEmpty makes the Store fail as the node starts, and then return empty. The node must still
+// join.
 func TestVolumeComesBackEmpty(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		first := storeWithInfo(t, net)
@@ -86,9 +86,9 @@ func TestVolumeComesBackEmpty(t *testing.T) {
 	})
 }
 
-// TestClockOfOneIsAhead restarts three nodes, of which one has a clock that is an hour ahead: always, or
-// since the restart. An info that lives for 45 minutes is not over after two.
-func TestClockOfOneIsAhead(t *testing.T) {
+// TestRestartWithOneClockAhead restarts three nodes, one of which has a clock that is an hour ahead, either always
+// or since the restart. An entry with a TTL of 45 minutes must not expire early.
+func TestRestartWithOneClockAhead(t *testing.T) {
 	for _, always := range []bool{true, false} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var stores [3]storage.Memory
@@ -124,7 +124,7 @@ func TestClockOfOneIsAhead(t *testing.T) {
 	}
 }
 
-// TestCaughtUpWithoutID starts a node that has stored infos and no ID. It is ready like any other.
+// TestCaughtUpWithoutID checks that a node with persisted entries but no ID catches up like any other.
 func TestCaughtUpWithoutID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := storeWithInfo(t, net)
@@ -135,9 +135,9 @@ func TestCaughtUpWithoutID(t *testing.T) {
 	})
 }
 
-// TestStartIsInterrupted damages both indices, as a Store that moves damaged values away. The start that
-// finds that ends early. The next one has all infos.
-func TestStartIsInterrupted(t *testing.T) {
+// TestInterruptedIndexRecovery corrupts both copies of the index in a Store that removes damaged values when they
+// are read, and fails the start that discovers this. The next start must still load all entries.
+func TestInterruptedIndexRecovery(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		memory := storeWithInfo(t, net)
 		damaged, interrupted := map[string]bool{"gossip.infos": true, "gossip.infos.copy": true}, true
@@ -156,16 +156,16 @@ func TestStartIsInterrupted(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := g.Run(t.Context()); err == nil {
-			t.Error("the start that is interrupted succeeds")
+			t.Error("Run = nil for the interrupted start, want an error")
 		}
 		interrupted = false
 		wantInfo(t, start(t, keeping(net, 1, store)), "kept:k", "v")
 	})
 }
 
-// TestAllIsDamaged damages both indices and all infos, as a Store that moves damaged values away. The node
-// reports that it has lost them.
-func TestAllIsDamaged(t *testing.T) {
+// TestWholeStoreIsDamaged corrupts both copies of the index and all chunks, in a Store that removes damaged values
+// when they are read. The node must report the loss.
+func TestWholeStoreIsDamaged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		memory := storeWithInfo(t, net)
 		found := make(map[string]bool)
@@ -179,14 +179,14 @@ func TestAllIsDamaged(t *testing.T) {
 		}}))
 		caughtUpIn(t, g)
 		if n := g.Stats().StoreErrors; n != 1 {
-			t.Errorf("%d errors of the store, want 1", n)
+			t.Errorf("%d store errors, want 1", n)
 		}
 	})
 }
 
-// TestDamagedChunkTakesNoRoom has one chunk damaged, which is gone then. What the node writes after that
-// takes as little room as otherwise.
-func TestDamagedChunkTakesNoRoom(t *testing.T) {
+// TestDamagedChunkDoesNotPreventCompaction loses one chunk to corruption. The Store must stay as small as usual
+// under later writes.
+func TestDamagedChunkDoesNotPreventCompaction(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		memory, values, most, damaged := storeWithInfo(t, net), map[string]bool{}, 0, true
 		var mu sync.Mutex // guards values and most
@@ -219,14 +219,14 @@ func TestDamagedChunkTakesNoRoom(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if most > 20 {
-			t.Errorf("%d values are in the store for one info", most)
+			t.Errorf("%d values are in the store for one entry", most)
 		}
 	})
 }
 
-// TestStoredMembersAreOver reads what a release that knows no missing nodes would restore: the descriptors in
-// the Store are over, so it publishes nobody who is gone.
-func TestStoredMembersAreOver(t *testing.T) {
+// TestPersistedDescriptorsAreExpired checks that member descriptors are persisted in an expired form. An earlier
+// release that loads the Store then does not republish members that are gone.
+func TestPersistedDescriptorsAreExpired(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
 		_, stop := startKeeping(t, net, stores[:])
@@ -240,7 +240,7 @@ func TestStoredMembersAreOver(t *testing.T) {
 		_, frame, _ := strings.Cut(string(chunk), "\n")
 		f, err := wire.Decode([]byte(frame), wire.Limits{Frame: 1 << 20, Key: 1 << 10, Value: 1 << 20, Items: 100})
 		if err != nil || len(f.Infos) == 0 {
-			t.Fatalf("the chunk has %d infos, %v", len(f.Infos), err)
+			t.Fatalf("the chunk has %d entries, %v", len(f.Infos), err)
 		}
 		for i := range f.Infos {
 			if info := &f.Infos[i]; info.Key() != "node:2" || info.TTL == 0 || info.Age < info.TTL {

@@ -19,7 +19,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// wallClock is a clock that somebody sets: it is ahead by offset, and its monotonic time does not show that.
+// wallClock is a clock whose wall time is shifted by offset nanoseconds. Changing offset steps the wall time
+// without affecting the monotonic time.
 type wallClock struct {
 	clock.Clock
 	began  time.Time
@@ -36,10 +37,10 @@ func (c *wallClock) Times() (mono, wall int64) {
 	return int64(time.Since(c.began)) + 1, time.Now().UnixNano() + c.offset.Load()
 }
 
-// TestStoredInfosAreThereAtOnce restarts all nodes. As soon as Start returns, reads and callbacks of the
-// first one see what was stored. A write replaces it on all nodes, though the clock was set back by an
-// hour, and a deletion stays.
-func TestStoredInfosAreThereAtOnce(t *testing.T) {
+// TestPersistedEntriesAreVisibleAfterStart restarts all nodes. As soon as Start returns, reads and callbacks on the
+// first node must see the persisted entries. Its writes and deletions must win on all nodes, although its clock was
+// set back by an hour.
+func TestPersistedEntriesAreVisibleAfterStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -73,7 +74,7 @@ func TestStoredInfosAreThereAtOnce(t *testing.T) {
 			wantInfo(t, g, "kept:deleted", "")
 		}
 		if n := calls.Load(); n != 1 {
-			t.Errorf("a callback was called %d times for an info that has not changed, want once", n)
+			t.Errorf("a callback was called %d times for an entry that has not changed, want once", n)
 		}
 		if err := errors.Join(end(), endSecond(), endThird()); err != nil {
 			t.Fatal(err)
@@ -81,7 +82,7 @@ func TestStoredInfosAreThereAtOnce(t *testing.T) {
 	})
 }
 
-// infoOf returns the info under key, the zero Info if there is none.
+// infoOf returns the entry under key, or the zero Info if there is none.
 func infoOf(g *gossip.Gossip, key string) gossip.Info {
 	for k, info := range g.Infos(key) {
 		if k == key {
@@ -91,9 +92,9 @@ func infoOf(g *gossip.Gossip, key string) gossip.Info {
 	return gossip.Info{}
 }
 
-// TestBarredStaysOutWhileOthersRestart bars a node whose supervisor starts it again and again. The others,
-// which have that on disk, restart all at once. It never gets in.
-func TestBarredStaysOutWhileOthersRestart(t *testing.T) {
+// TestBanSurvivesClusterRestart bans a node that a supervisor keeps restarting, and then restarts the other nodes,
+// which have persisted the ban. The banned node must never be admitted.
+func TestBanSurvivesClusterRestart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
 		start := func(id gossip.NodeID) (*gossip.Gossip, func() error) {
@@ -110,12 +111,12 @@ func TestBarredStaysOutWhileOthersRestart(t *testing.T) {
 		}
 		pass(10 * time.Second)
 		if err := stopThree(); !errors.Is(err, gossip.ErrBarred) {
-			t.Fatalf("Run of the barred node = %v, want ErrBarred", err)
+			t.Fatalf("Run of the banned node = %v, want ErrBarred", err)
 		}
 		if err := errors.Join(stopOne(), stopTwo()); err != nil {
 			t.Fatal(err)
 		}
-		three, stopThree := start(3) // it waits for them
+		three, stopThree := start(3) // already running when the others start
 		one, stopOne = start(1)
 		two, stopTwo := start(2)
 		mustAdd(t, one, "password", "new")
@@ -124,7 +125,7 @@ func TestBarredStaysOutWhileOthersRestart(t *testing.T) {
 				pass(100 * time.Millisecond)
 				wantInfo(t, three, "password", "")
 			}
-			_ = stopThree() // ErrBarred, or nil if nobody has told it yet
+			_ = stopThree() // ErrBarred, or nil if it has not learned of the ban yet
 			three, stopThree = start(3)
 		}
 		wantInfo(t, two, "password", "new")
@@ -135,10 +136,10 @@ func TestBarredStaysOutWhileOthersRestart(t *testing.T) {
 	})
 }
 
-// TestLastNodeIsReady restarts a node whose peers are gone. A node that stores infos has caught up after a
-// minute, even if its Store is empty. A node that stores none has not caught up, and neither has one that
-// others refuse: they may hold infos that it lacks.
-func TestLastNodeIsReady(t *testing.T) {
+// TestSoleSurvivorCatchesUp restarts a node whose peers are gone. A node that persists entries must eventually
+// consider itself caught up, even with an empty Store. A node that persists nothing must not, nor may one that is
+// being refused, because the others may have entries that it is missing.
+func TestSoleSurvivorCatchesUp(t *testing.T) {
 	for _, tt := range []struct {
 		name                    string
 		empty, forgets, refused bool
@@ -179,10 +180,10 @@ func TestLastNodeIsReady(t *testing.T) {
 	}
 }
 
-// TestClockIsSetWhileInfosAreStored writes on a machine that starts in 1970, as those without a battery do.
-// Then its clock is set, and ten minutes later it stops; or it loses its power as the clock is set. The info
-// has what is left of its hour.
-func TestClockIsSetWhileInfosAreStored(t *testing.T) {
+// TestClockStepPreservesPersistedTTL writes an entry with a one-hour TTL on a machine that boots in 1970, like one
+// without a clock battery. The clock is then set, and the node either stops ten minutes later or loses power
+// immediately. The entry must not expire early after a restart.
+func TestClockStepPreservesPersistedTTL(t *testing.T) {
 	for _, crashes := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var disk storage.Memory
@@ -211,20 +212,20 @@ func TestClockIsSetWhileInfosAreStored(t *testing.T) {
 			g, stop = startStop(t, cfg)
 			want := 40 * time.Minute
 			if crashes {
-				want = time.Hour // nobody knows how long the machine was off
+				want = time.Hour // the length of the downtime is unknown
 			}
 			if left := time.Until(infoOf(g, "kept:k").Expires); left < want-time.Minute || left > want+time.Minute {
-				t.Errorf("the machine crashes: %t; the info then lives for %v, want %v", crashes, left, want)
+				t.Errorf("the machine crashes: %t; the entry then expires in %v, want %v", crashes, left, want)
 			}
 			stopIn(t, stop)
 		})
 	}
 }
 
-// TestStoreIsSlowAtTheStart has a Store that takes 20 seconds to read. Start returns after five, and the log
-// says what the node waits for. Nobody hears of the node before, and a write made meanwhile replaces what
-// was stored.
-func TestStoreIsSlowAtTheStart(t *testing.T) {
+// TestSlowStoreAtStart uses a Store that takes 20 seconds to load. Start must return after five seconds, and the
+// log must say why. The node must not connect until it has loaded, and a write made in the meantime must replace
+// the persisted value.
+func TestSlowStoreAtStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
 		nodes, stop := startKeeping(t, net, stores[:])
@@ -252,7 +253,7 @@ func TestStoreIsSlowAtTheStart(t *testing.T) {
 			t.Errorf("the log does not say that the node waits for the store:\n%s", log.String())
 		}
 		if nodes[1].Stats().Accepts != accepted || g.Status().Incarnation != 0 {
-			t.Error("the node has linked before it has what is stored")
+			t.Error("the node connected before it loaded its Store")
 		}
 		if err := g.WaitRestored(t.Context()); err != nil {
 			t.Fatal(err)
@@ -271,8 +272,8 @@ func TestStoreIsSlowAtTheStart(t *testing.T) {
 	})
 }
 
-// TestStoredInfosWithoutID starts a node that has no ID yet, while another one has an older value. The node
-// gets its ID, and both have the newer one, which was on disk.
+// TestStoredInfosWithoutID restarts a node without an ID whose Store has a newer value than its peer. Once the node
+// gets its ID, the newer value must reach the peer.
 func TestStoredInfosWithoutID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
@@ -303,10 +304,9 @@ func TestStoredInfosWithoutID(t *testing.T) {
 	})
 }
 
-// TestJoinedMeansWhatOthersStored stops all nodes while one of them has a setting that the others have
-// missed, and starts them again within seconds. On each, a program waits until the node has joined, and
-// finds it.
-func TestJoinedMeansWhatOthersStored(t *testing.T) {
+// TestWaitJoinedIncludesPeersPersistedEntries stops a cluster in which only one node has persisted an entry, and
+// restarts the nodes in random order. Each node must have the entry when WaitJoined returns.
+func TestWaitJoinedIncludesPeersPersistedEntries(t *testing.T) {
 	for seed := range uint64(20) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var stores [3]storage.Memory
@@ -319,7 +319,7 @@ func TestJoinedMeansWhatOthersStored(t *testing.T) {
 			stop(1)
 
 			var configs []gossip.Config
-			for i := range stores { // first, so that the resolvers name all
+			for i := range stores { // listen first, so that the resolvers return all nodes
 				cfg := keeping(net, gossip.NodeID(i+1), &stores[i])
 				cfg.Resolvers = []resolver.Resolver{net.Resolver()}
 				configs = append(configs, cfg)
@@ -342,8 +342,8 @@ func TestJoinedMeansWhatOthersStored(t *testing.T) {
 	}
 }
 
-// TestFullNodeRestarts restarts a node that has taken more keys from its peer than it may write itself. It
-// has them at once.
+// TestFullNodeRestarts restarts a node that has received more keys from its peer than Limits.Infos lets it write
+// itself. It must load all of them.
 func TestFullNodeRestarts(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const limit, infos = 100, 110
@@ -365,7 +365,7 @@ func TestFullNodeRestarts(t *testing.T) {
 		}
 		g, stop = full()
 		if n := countInfos(g, "kept:"); n != infos {
-			t.Errorf("after a restart, the node has %d infos, want %d", n, infos)
+			t.Errorf("after a restart, the node has %d entries, want %d", n, infos)
 		}
 		stopIn(t, stop)
 	})

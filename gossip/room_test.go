@@ -10,9 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestLimitOfInfosIsNear has a node hold more and more infos. At four fifths of its limit it says once who
-// has written the most, and again only after there was room.
-func TestLimitOfInfosIsNear(t *testing.T) {
+// TestWarningNearEntryLimit fills a node with entries. At 80% of Limits.Infos it must warn once and name the top
+// writers, and warn again only after the count has dropped in between.
+func TestWarningNearEntryLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const limit = 100
 		cfg := config(net, 1)
@@ -34,7 +34,7 @@ func TestLimitOfInfosIsNear(t *testing.T) {
 		for _, tt := range []struct{ infos, want int }{{79, 0}, {80, 1}, {95, 1}} {
 			fill(tt.infos)
 			if n := strings.Count(log.String(), text); n != tt.want {
-				t.Errorf("at %d of %d infos, the log says %d times that there is little room, want %d",
+				t.Errorf("at %d of %d entries, the log says %d times that the limit is near, want %d",
 					tt.infos, limit, n, tt.want)
 			}
 		}
@@ -54,20 +54,20 @@ func TestLimitOfInfosIsNear(t *testing.T) {
 		}
 		fill(80)
 		if n := strings.Count(log.String(), text); n != 2 {
-			t.Errorf("after there was room, the log has %d such lines, want 2", n)
+			t.Errorf("after the count dropped and rose again, the log has %d such lines, want 2", n)
 		}
 	})
 }
 
-// TestEndedKeysTakeNoRoom writes one key after another, without a lifetime, and ends each. However many there
-// were, the next one finds room.
-func TestEndedKeysTakeNoRoom(t *testing.T) {
+// TestRemovedKeysDoNotCountTowardLimit writes many keys without a TTL and removes each one, by deletion or by
+// expiry. No write may be refused.
+func TestRemovedKeysDoNotCountTowardLimit(t *testing.T) {
 	for _, ends := range []struct {
 		name string
 		end  func(g *gossip.Gossip, key string) error
 	}{
 		{"deleted", (*gossip.Gossip).DeleteInfo},
-		{"replaced by one with a lifetime", func(g *gossip.Gossip, key string) error {
+		{"replaced by one with a TTL", func(g *gossip.Gossip, key string) error {
 			return g.AddInfo(key, []byte("ended"), time.Second)
 		}},
 	} {
@@ -85,7 +85,7 @@ func TestEndedKeysTakeNoRoom(t *testing.T) {
 					pass(2 * time.Second)
 				}
 				if s := g.Stats(); s.InfosRefused != 0 || s.LimitHits != 0 {
-					t.Errorf("%d writes were refused, and %d hits of a limit counted, want none", s.InfosRefused, s.LimitHits)
+					t.Errorf("%d writes were refused, and %d limit hits counted, want none", s.InfosRefused, s.LimitHits)
 				}
 			})
 		})

@@ -12,9 +12,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestSecondStartDisturbsNobody has a supervisor start another process with the ID of a running node, again
-// and again. No node sees the descriptor of the running one change, and none suspects it. It keeps its links.
-func TestSecondStartDisturbsNobody(t *testing.T) {
+// TestRepeatedDuplicateIDIsHarmless keeps starting a second process with the ID of a running node, as a supervisor
+// would. The running node must keep its links and its descriptor, and must not be suspected.
+func TestRepeatedDuplicateIDIsHarmless(t *testing.T) {
 	skipIfShort(t, "runs many scenarios")
 	for _, pause := range []time.Duration{50 * time.Millisecond, time.Second, 3 * time.Second} {
 		for _, copied := range []bool{false, true} {
@@ -54,7 +54,7 @@ func TestSecondStartDisturbsNobody(t *testing.T) {
 						select {
 						case <-second.ended:
 						case <-time.After(5 * time.Second):
-							t.Fatal("the second process runs on")
+							t.Fatal("the second process is still running")
 						}
 						second.wantDuplicate(t, all[2].addr)
 						pass(pause)
@@ -73,8 +73,8 @@ func TestSecondStartDisturbsNobody(t *testing.T) {
 	}
 }
 
-// TestRestartElsewhereIsSeen restarts a node at another address, at once. All others have the address within
-// a ping period, whether the process has ended or its host has vanished.
+// TestRestartElsewhereIsSeen restarts a node immediately at a new address. All nodes must learn the address within
+// a ping interval, whether the old process stopped or its host vanished.
 func TestRestartElsewhereIsSeen(t *testing.T) {
 	for _, vanishes := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestSlowResolver starts a node with a resolver that takes as long as one whose first two name servers are
-// silent. The node uses the answer at once, and does not wait for it if another resolver names somebody.
+// TestSlowResolver uses a resolver that is as slow as a lookup whose first two DNS servers time out. The node must
+// use the result as soon as it arrives, and must not wait for it if another resolver returns a live seed.
 func TestSlowResolver(t *testing.T) {
 	static := func(name string) resolver.Resolver { return resolver.Static(transport.MakeAddr("mem", name)) }
 	for _, tt := range []struct {
@@ -21,8 +21,8 @@ func TestSlowResolver(t *testing.T) {
 		within time.Duration
 	}{
 		{name: "alone", within: 11 * time.Second},
-		{name: "beside a dead address", beside: []resolver.Resolver{static("nobody")}, within: 11 * time.Second},
-		{name: "beside a good address", beside: []resolver.Resolver{static("n1")}, within: 300 * time.Millisecond},
+		{name: "with a dead address", beside: []resolver.Resolver{static("nobody")}, within: 11 * time.Second},
+		{name: "with a good address", beside: []resolver.Resolver{static("n1")}, within: 300 * time.Millisecond},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -42,7 +42,7 @@ func TestSlowResolver(t *testing.T) {
 				wantOutgoing(t, g, gossip.NodeID(1))
 				pass(time.Minute)
 				if got := g.Stats().ResolverErrors; got != 0 {
-					t.Errorf("Stats count %d errors of resolvers, want 0", got)
+					t.Errorf("Stats counts %d resolver errors, want 0", got)
 				}
 			})
 		})

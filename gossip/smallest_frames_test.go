@@ -9,8 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestNodeJoinsWithSmallestFrames uses a transport with the smallest frames that the contract
-// allows. A node that joins still gets all infos.
+// TestNodeJoinsWithSmallestFrames uses the smallest maximum frame size that a transport may have. A joining node
+// must still receive all entries.
 func TestNodeJoinsWithSmallestFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const infos = 2000
@@ -28,7 +28,7 @@ func TestNodeJoinsWithSmallestFrames(t *testing.T) {
 			got++
 		}
 		if got != infos {
-			t.Errorf("the node that joined has %d of %d infos", got, infos)
+			t.Errorf("the node that joined has %d of %d entries", got, infos)
 		}
 	})
 }

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// TestDelaysOfDecades counts infos that seem to have taken decades, since the clock of their node was wrong.
-func TestDelaysOfDecades(t *testing.T) {
+// TestHugeDelaysAreCapped records delays of decades, as a wrong clock on the writer produces. Each must be capped
+// at longestDelay.
+func TestHugeDelaysAreCapped(t *testing.T) {
 	var c counters
 	for range 10 {
 		c.addDelay(int64(50 * 365 * 24 * time.Hour))

@@ -11,19 +11,20 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestStatsTellHowLongInfosTake has three nodes, 10 ms from each other, until one link becomes slow.
-func TestStatsTellHowLongInfosTake(t *testing.T) {
+// TestStatsReportPropagationDelay checks the delay histogram on three nodes that are 10 ms apart. It then slows one
+// link, which must cause a graft.
+func TestStatsReportPropagationDelay(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		network.SetLatency(10 * time.Millisecond)
 		first := start(t, config(network, 1))
-		mustAdd(t, first, "old", "v") // the others join later
+		mustAdd(t, first, "old", "v") // written before the others join, so its age is not a delay
 		pass(time.Minute)
 		start(t, config(network, 2))
 		third := start(t, config(network, 3))
 		pass(time.Minute)
 		before := third.Stats()
 		if before.InfosTaken == 0 || before.DelaySum >= time.Minute {
-			t.Errorf("after joining: %d infos taken, delays of %v; want some, and less than a minute",
+			t.Errorf("after joining: %d entries taken, delays of %v; want some, and less than a minute",
 				before.InfosTaken, before.DelaySum)
 		}
 		for i := range 5 {
@@ -31,7 +32,7 @@ func TestStatsTellHowLongInfosTake(t *testing.T) {
 			pass(20 * time.Millisecond)
 		}
 		after, want := third.Stats(), before.Delays
-		want[6] += 5 // 8 to 16 ms
+		want[6] += 5 // the bucket for 8 to 16 ms
 		if sum := after.DelaySum - before.DelaySum; after.Delays != want || sum != 50*time.Millisecond {
 			t.Errorf("Delays = %v, and %v in all; want %v and 50ms", after.Delays, sum, want)
 		}
@@ -41,14 +42,14 @@ func TestStatsTellHowLongInfosTake(t *testing.T) {
 		mustAdd(t, first, "slow", "v")
 		pass(500 * time.Millisecond)
 		if _, err := third.GetInfo("slow"); err != nil || third.Stats().Grafts != after.Grafts+1 {
-			t.Errorf("over the other link: %v, and %d grafts after %d; want the info after one more", err,
+			t.Errorf("over the other link: %v, and %d grafts after %d; want the entry after one more", err,
 				third.Stats().Grafts, after.Grafts)
 		}
 	})
 }
 
-// TestDelaysCountFromTheWrite has a node write infos that are older than the write: versions of the
-// application, and what its Store has kept. Only their way to the other node counts as delay.
+// TestDelaysCountFromTheWrite writes entries with old timestamps, through AddInfoAt and by loading a Store. Only
+// their transit time may count as delay.
 func TestDelaysCountFromTheWrite(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		network.SetLatency(10 * time.Millisecond)
@@ -80,7 +81,7 @@ func TestDelaysCountFromTheWrite(t *testing.T) {
 		after := other.Stats()
 		infos, sum := after.InfosTaken-before.InfosTaken, after.DelaySum-before.DelaySum
 		if infos < 40 || sum > time.Duration(infos)*20*time.Millisecond {
-			t.Errorf("%d infos took %v in all, want 40 or more, and less than 20 ms each", infos, sum)
+			t.Errorf("%d entries took %v in all, want 40 or more, and less than 20 ms each", infos, sum)
 		}
 		for _, g := range []*gossip.Gossip{p.Gossip, other} {
 			if e, err := g.Explain("version9"); err != nil || e.Delay != 0 || e.Info.Age < 9*time.Hour {
@@ -90,7 +91,8 @@ func TestDelaysCountFromTheWrite(t *testing.T) {
 	})
 }
 
-// TestLinkStatusHasRoundTripAndBytes compares both ends of a link.
+// TestLinkStatusHasRoundTripAndBytes checks the round-trip time of a link, and that its two ends agree on the byte
+// counts.
 func TestLinkStatusHasRoundTripAndBytes(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		network.SetLatency(10 * time.Millisecond)
@@ -98,10 +100,10 @@ func TestLinkStatusHasRoundTripAndBytes(t *testing.T) {
 		second := start(t, config(network, 2))
 		pass(time.Second)
 		mustAdd(t, first, "k", string(make([]byte, 5000)))
-		pass(1050 * time.Millisecond) // no frame is under way
+		pass(1050 * time.Millisecond) // chosen so that no frame is in flight
 		accepted, dialed := first.Status().Links[0], second.Status().Links[0]
 		if dialed.RoundTrip != 20*time.Millisecond {
-			t.Errorf("the dialling end says a round trip of %v, want 20ms", dialed.RoundTrip)
+			t.Errorf("the dialing end reports a round trip of %v, want 20ms", dialed.RoundTrip)
 		}
 		if accepted.BytesSent < 5000 || accepted.BytesSent != dialed.BytesReceived ||
 			dialed.BytesSent == 0 || dialed.BytesSent != accepted.BytesReceived {

@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestConcurrentStopsBothWait makes two goroutines stop a node during a call of a callback. Both
-// wait until that call has ended.
+// TestConcurrentStopsBothWait stops a node from two goroutines during a callback. Both must wait until the callback
+// returns.
 func TestConcurrentStopsBothWait(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
@@ -41,9 +41,9 @@ func TestConcurrentStopsBothWait(t *testing.T) {
 	})
 }
 
-// TestStopEndsWaitsInCallbacks has callbacks that wait in vain, in every method that waits. The end
-// of the node ends these waits, so Run does not wait for the callbacks.
-func TestStopEndsWaitsInCallbacks(t *testing.T) {
+// TestStopUnblocksWaitsInCallbacks blocks callbacks in WaitFor, Sync and Watch. Stopping the node must unblock
+// them, so that Run returns immediately.
+func TestStopUnblocksWaitsInCallbacks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
 		if err != nil {
@@ -91,9 +91,9 @@ func TestStopEndsWaitsInCallbacks(t *testing.T) {
 	})
 }
 
-// TestHangingCallbackHidesNoLoss stops a node while a callback hangs and the disk is full. The error of Run
-// says both.
-func TestHangingCallbackHidesNoLoss(t *testing.T) {
+// TestBlockedCallbackDoesNotHideStoreError stops a node while a callback is blocked and the disk is full. The error
+// from Run must report both.
+func TestBlockedCallbackDoesNotHideStoreError(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		full := errors.New("disk full")

@@ -21,18 +21,18 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// dialer opens the connections under the links of a node.
+// dialer opens the connections that carry a node's links.
 type dialer func(context.Context, transport.Addr) (net.Conn, error)
 
-// medium is a transport, and what a stranger needs to speak like a peer on it.
+// medium describes a transport, and what a raw client must send to pass for a peer on it.
 type medium struct {
 	name    string
 	listen  func(dialer) (transport.Transport, error)
-	opening string      // what the end that dials sends first
-	tls     *tls.Config // secures that; nil: plaintext
+	opening string      // the first bytes that a dialing peer sends
+	tls     *tls.Config // TLS configuration, or nil for plaintext
 }
 
-// media returns the transports that a node may have.
+// media returns the transports to test.
 func media(t *testing.T) []medium {
 	secured := testca.New(t).Mutual(t, nil)
 	stream := func(c *tls.Config) func(dialer) (transport.Transport, error) {
@@ -52,17 +52,18 @@ func media(t *testing.T) []medium {
 	}
 }
 
-// only returns a dialer that reaches these addresses. Changed frames may name any address.
+// only returns a dialer that refuses all but the given addresses, because a mutated frame could contain any
+// address.
 func only(nodes ...transport.Addr) dialer {
 	return func(ctx context.Context, to transport.Addr) (net.Conn, error) {
 		if !slices.Contains(nodes, to) {
-			return nil, fmt.Errorf("%s is no node of this test", to)
+			return nil, fmt.Errorf("%s is not a node of this test", to)
 		}
 		return new(net.Dialer).DialContext(ctx, to.Network(), to.String())
 	}
 }
 
-// byteByByte is a connection that sends each byte by itself.
+// byteByByte is a connection that writes one byte at a time.
 type byteByByte struct{ net.Conn }
 
 func (c byteByByte) Write(b []byte) (int, error) {
@@ -105,18 +106,18 @@ func (l recordedLink) Send(frame []byte) error {
 
 const (
 	maxInfos = 2000        // Limits.Infos of the hub
-	patience = time.Minute // for what takes a moment on a machine that is not busy
+	patience = time.Minute // timeout for steps that are quick unless the machine is overloaded
 )
 
-// hub is a node on loopback with links to two peers, which reach nobody else. It holds 2 MB of
-// infos.
+// hub is the node under test. It listens on loopback, holds 2 MB of entries, and has links to two peers that can
+// reach only the hub.
 type hub struct {
 	medium
 	node   *gossip.Gossip
 	addr   transport.Addr
 	peers  [2]*gossip.Gossip
 	seen   *observed
-	wrote  int // by each peer
+	wrote  int // number of writes that each peer has made
 	lastID gossip.NodeID
 }
 
@@ -131,7 +132,7 @@ func startHub(t *testing.T, m medium) *hub {
 	h.addr = tr.Addr()
 	for i := range h.peers {
 		h.peers[i] = h.start(t, h.open(t, only(h.addr)), func(c *gossip.Config) {
-			c.MaxPeers = 1 // so that it does not look for further links, which it cannot have
+			c.MaxPeers = 1 // keeps the peer from trying to open more links
 		})
 	}
 	for i := range 256 {
@@ -168,8 +169,8 @@ func (h *hub) start(
 	return start(t, cfg)
 }
 
-// unharmed fails the test unless the links of the hub have been up all the time, and infos of each
-// peer reach the other.
+// unharmed fails the test unless the hub's links to its two peers have never closed and still carry writes in both
+// directions.
 func (h *hub) unharmed(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -181,23 +182,23 @@ func (h *hub) unharmed(t *testing.T) {
 		mustAdd(t, g, key, value)
 		is := func(in gossip.Info) bool { return string(in.Value) == value }
 		if _, err := h.peers[1-i].WaitFor(ctx, key, is); err != nil {
-			t.Errorf("an info does not get from one peer to the other: %v", err)
+			t.Errorf("an entry does not get from one peer to the other: %v", err)
 		}
 	}
 	h.seen.mu.Lock()
 	defer h.seen.mu.Unlock()
 	for _, p := range h.seen.down {
 		if p.NodeID == h.peers[0].GetNodeID() || p.NodeID == h.peers[1].GetNodeID() {
-			t.Errorf("the link to %v has ended", p)
+			t.Errorf("the link to %v was closed", p)
 		}
 	}
 }
 
-// join has a new node join over tr and leave again. In between, it must get an info of a peer, and
-// the peer its descriptor.
+// join makes a new node join over tr and leave again. In between, the node must receive an entry from a peer of the
+// hub, and that peer must receive the node's descriptor.
 func (h *hub) join(t *testing.T, tr transport.Transport) {
 	t.Helper()
-	t.Run("join", func(t *testing.T) { // its end stops the node
+	t.Run("join", func(t *testing.T) { // a subtest, so that the node stops when it finishes
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		g := h.start(t, tr, nil)
@@ -205,7 +206,7 @@ func (h *hub) join(t *testing.T, tr transport.Transport) {
 			t.Errorf("a new node does not join: %v", err)
 		}
 		if _, err := h.peers[0].WaitFor(ctx, gossip.MakeNodeIDKey(g.GetNodeID()), nil); err != nil {
-			t.Errorf("a peer does not hear of a new node: %v", err)
+			t.Errorf("a peer did not receive the new node's descriptor: %v", err)
 		}
 		if _, err := g.Leave(ctx); err != nil { // so that nobody suspects it
 			t.Error(err)

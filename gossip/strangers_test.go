@@ -26,9 +26,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestStrangersAtPort has a node hold its own against whoever reaches its port. Its links stay up,
-// infos travel through it, and new nodes join. Afterwards, the process needs at most a tenth more
-// memory and goroutines than before. With GRAPEVINE_FULL=1, there are ten times as many strangers.
+// TestStrangersAtPort floods a node's port with several kinds of misbehaving clients. Its links must stay up,
+// entries must keep flowing, and new nodes must be able to join. Afterward, the process may use at most 10% more
+// memory and goroutines than before. GRAPEVINE_FULL=1 runs ten times as many clients.
 func TestStrangersAtPort(t *testing.T) {
 	skipIfShort(t, "uses real sockets and real time")
 	for _, m := range media(t) {
@@ -36,7 +36,7 @@ func TestStrangersAtPort(t *testing.T) {
 			var frames [][]byte
 			for _, tt := range []struct {
 				name      string
-				strangers int // in a full run
+				strangers int // number of clients with GRAPEVINE_FULL=1
 				come      func(t *testing.T, h *hub, frames [][]byte, n int)
 			}{
 				{"frames byte by byte", 10, sendByteByByte},
@@ -44,8 +44,8 @@ func TestStrangersAtPort(t *testing.T) {
 				{"mutated frames", 1000, sendMutatedFrames},
 				{"silent connections", 10_000, connectAndSayNothing},
 				{"silent links", 1000, linkAndSayNothing},
-				{"more nodes than room", 1000, askForLinks},
-				{"more keys than room", 10, floodKeys},
+				{"more nodes than MaxPeers", 1000, askForLinks},
+				{"more keys than the limit", 10, floodKeys},
 			} {
 				t.Run(tt.name, func(t *testing.T) {
 					h := startHub(t, m)
@@ -58,13 +58,13 @@ func TestStrangersAtPort(t *testing.T) {
 					if os.Getenv("GRAPEVINE_FULL") != "1" {
 						n /= 10
 					}
-					tt.come(t, h, frames, max(1, n/20)) // fills pools and caches
+					tt.come(t, h, frames, max(1, n/20)) // warm up pools and caches
 					h.unharmed(t)
 					before := measure()
 					tt.come(t, h, frames, n)
 					h.unharmed(t)
 					after := settle(before)
-					t.Logf("%d strangers: before %v, after %v", n, before, after)
+					t.Logf("%d clients: before %v, after %v", n, before, after)
 					if !after.isNear(before) {
 						t.Errorf("the process needs %v, want at most a tenth more than %v", after, before)
 					}
@@ -74,7 +74,7 @@ func TestStrangersAtPort(t *testing.T) {
 	}
 }
 
-// usage is what the process needs.
+// usage is the heap size in bytes and the goroutine count of the process.
 type usage struct{ heap, goroutines int }
 
 func (u usage) String() string {
@@ -86,7 +86,7 @@ func (u usage) isNear(v usage) bool {
 	return u.heap <= v.heap*11/10 && u.goroutines <= v.goroutines*11/10
 }
 
-// measure returns the least of several readings.
+// measure returns the lowest usage of several readings.
 func measure() usage {
 	least := usage{math.MaxInt32, math.MaxInt32}
 	for range 3 {
@@ -98,7 +98,7 @@ func measure() usage {
 	return least
 }
 
-// settle waits until the process needs about as much as before, or patience ends.
+// settle waits until the usage is back near before, or until a timeout, and returns the last reading.
 func settle(before usage) usage {
 	end := time.Now().Add(patience)
 	for {
@@ -132,23 +132,23 @@ func each(n int, f func(i int)) {
 func (h *hub) connect(t *testing.T) net.Conn {
 	conn, err := net.Dial("tcp", h.addr.String())
 	if err != nil {
-		t.Errorf("a stranger cannot connect: %v", err)
+		t.Errorf("a client cannot connect: %v", err)
 		return nil
 	}
-	_ = conn.(*net.TCPConn).SetLinger(0) // its port is free once it is closed
+	_ = conn.(*net.TCPConn).SetLinger(0) // frees the port as soon as the connection is closed
 	_ = conn.SetDeadline(time.Now().Add(patience))
 	return conn
 }
 
-// links calls f with n links to the hub, several at a time. They stay open until the caller closes
-// them all, or patience ends.
+// links opens n links to the hub concurrently and calls f for each. They stay open until closeAll is called or a
+// timeout expires.
 func (h *hub) links(t *testing.T, n int, f func(i int, l transport.Link)) (closeAll func()) {
 	stranger := h.open(t, only(h.addr))
 	timer := time.AfterFunc(patience, func() { stranger.Close() })
 	each(n, func(i int) {
 		l, err := stranger.Dial(t.Context(), h.addr)
 		if err != nil {
-			t.Errorf("a stranger gets no link: %v", err)
+			t.Errorf("a client cannot open a link: %v", err)
 			return
 		}
 		f(i, l)
@@ -159,7 +159,7 @@ func (h *hub) links(t *testing.T, n int, f func(i int, l transport.Link)) (close
 	}
 }
 
-// sendByteByByte has nodes join that send each byte by itself.
+// sendByteByByte joins n nodes whose connections write one byte at a time.
 func sendByteByByte(t *testing.T, h *hub, _ [][]byte, n int) {
 	for range n {
 		h.join(t, h.open(t, func(ctx context.Context, to transport.Addr) (net.Conn, error) {
@@ -169,7 +169,7 @@ func sendByteByByte(t *testing.T, h *hub, _ [][]byte, n int) {
 	}
 }
 
-// sendRandomBytes sends random bytes. Half of the strangers send first what peers do.
+// sendRandomBytes opens n connections and sends random bytes. Half of them start with a valid preamble.
 func sendRandomBytes(t *testing.T, h *hub, _ [][]byte, n int) {
 	each(n, func(i int) {
 		conn := h.connect(t)
@@ -195,7 +195,7 @@ func sendRandomBytes(t *testing.T, h *hub, _ [][]byte, n int) {
 	})
 }
 
-// sendMutatedFrames sends the first frames of a link with a few changes.
+// sendMutatedFrames opens n links and sends randomly mutated copies of a real peer's first frames.
 func sendMutatedFrames(t *testing.T, h *hub, frames [][]byte, n int) {
 	defer h.links(t, n, func(i int, l transport.Link) {
 		defer l.Close()
@@ -232,10 +232,10 @@ func mutate(random *rand.Rand, frame []byte) []byte {
 	return b
 }
 
-// connectAndSayNothing opens connections, in several waves if there are too few file descriptors.
-// While they are open, a new node joins. The hub keeps only some of them.
+// connectAndSayNothing opens n idle connections, in several waves if file descriptors are scarce. The hub must keep
+// only a bounded number of them and still let a new node join.
 func connectAndSayNothing(t *testing.T, h *hub, _ [][]byte, n int) {
-	const most = 400 // goroutines for those it keeps, and for the node that joins
+	const most = 400 // goroutines allowed for the retained connections and the joining node
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)
@@ -251,7 +251,7 @@ func connectAndSayNothing(t *testing.T, h *hub, _ [][]byte, n int) {
 				conns = append(conns, conn)
 			}
 		}
-		h.join(t, h.open(t, only(h.addr))) // when the node has accepted all of them
+		h.join(t, h.open(t, only(h.addr))) // joins after the hub has accepted all idle connections
 		took := runtime.NumGoroutine() - before
 		for end := time.Now().Add(patience); took > most && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
@@ -266,14 +266,13 @@ func connectAndSayNothing(t *testing.T, h *hub, _ [][]byte, n int) {
 	}
 }
 
-// linkAndSayNothing opens links. While they are open, a new node joins.
+// linkAndSayNothing opens n idle links and checks that a new node can still join.
 func linkAndSayNothing(t *testing.T, h *hub, _ [][]byte, n int) {
 	defer h.links(t, n, func(int, transport.Link) {})()
 	h.join(t, h.open(t, only(h.addr)))
 }
 
-// hello returns the first frame of a node that dials the hub. It names the cluster and the version
-// of the first recorded one.
+// hello returns a Hello frame for node id, based on the first recorded frame.
 func (h *hub) hello(t *testing.T, frames [][]byte, id uint64, why gossippb.Reason) []byte {
 	r := new(gossippb.Request)
 	if err := proto.Unmarshal(frames[0], r); err != nil {
@@ -292,8 +291,8 @@ func encode(t *testing.T, r *gossippb.Request) []byte {
 	return b
 }
 
-// askForLinks has many nodes of the cluster ask for a link, and keep it though they are refused.
-// Meanwhile, a new node joins.
+// askForLinks makes n peers request a link and keep it open even if they are refused. The hub must respect MaxPeers
+// and still let a new node join.
 func askForLinks(t *testing.T, h *hub, frames [][]byte, n int) {
 	defer h.links(t, n, func(i int, l transport.Link) {
 		if l.Send(h.hello(t, frames, 1000+uint64(i), gossippb.Reason_CHORD)) == nil {
@@ -312,7 +311,7 @@ func askForLinks(t *testing.T, h *hub, frames [][]byte, n int) {
 	h.join(t, h.open(t, only(h.addr)))
 }
 
-// floodKeys has nodes write more keys than there may be, each with a short life.
+// floodKeys makes n peers write more short-lived keys than Limits.Infos allows.
 func floodKeys(t *testing.T, h *hub, frames [][]byte, n int) {
 	before := h.node.Stats().LimitHits
 	defer h.links(t, n, func(i int, l transport.Link) {
@@ -334,11 +333,11 @@ func floodKeys(t *testing.T, h *hub, frames [][]byte, n int) {
 	})()
 	for end := time.Now().Add(patience); h.node.Stats().LimitHits == before; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("no stranger has reached the limit: the node refused %+v", h.node.Stats().Refused)
+			t.Fatalf("no client reached the limit: the node refused %+v", h.node.Stats().Refused)
 		}
 	}
-	const most = maxInfos + maxInfos/4 + 10 // the last are descriptors
+	const most = maxInfos + maxInfos/4 + 10 // the 10 allows for descriptors
 	if n := h.node.Status().Infos; n > most {
-		t.Errorf("the node holds %d infos, want at most %d", n, most)
+		t.Errorf("the node holds %d entries, want at most %d", n, most)
 	}
 }

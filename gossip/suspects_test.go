@@ -17,8 +17,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestEndOfSuspicionIsLogged makes members crash, come back and leave. A node that has suspected
-// them logs what became of them.
+// TestEndOfSuspicionIsLogged makes a member fail, recover, be removed and leave. The nodes that suspected it must
+// log each outcome.
 func TestEndOfSuspicionIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var logs []*entries
@@ -58,7 +58,7 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 		}
 		net.Partition(addrs[:2], addrs[2:])
 		pass(30 * time.Second)
-		// as members.View.Forget does
+		// Delete the descriptor, as members.View.Forget does.
 		mustDelete(t, nodes[0], gossip.MakeNodeIDKey(3))
 		pass(time.Second)
 		if got := texts(); !slices.Contains(got, "removed") {
@@ -79,7 +79,8 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 	})
 }
 
-// TestSuspicionNamesDialError makes dials fail for reasons that need not lie with the peer.
+// TestSuspicionNamesDialError checks that the log blames a suspected member for not responding only if the dial
+// error is not a local problem, such as an expired certificate.
 func TestSuspicionNamesDialError(t *testing.T) {
 	for _, tt := range []struct {
 		err    error
@@ -124,8 +125,8 @@ func TestSuspicionNamesDialError(t *testing.T) {
 	}
 }
 
-// TestSharedAddressIsLogged has two members that advertise the same address. One warning names
-// both. A node that restarts with another ID causes no warning.
+// TestSharedAddressIsLogged checks that one warning names two members that advertise the same address, and that
+// restarting at the same address with a new ID causes no warning.
 func TestSharedAddressIsLogged(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -190,8 +191,8 @@ func TestUnauthorizedDialIsLoggedAsWarning(t *testing.T) {
 	})
 }
 
-// TestNodeWithoutFileDescriptorsSuspectsNobody ends the link to a live peer while the node cannot
-// open another. The node logs that, and suspects nobody.
+// TestNodeWithoutFileDescriptorsSuspectsNobody breaks the link to a live peer while the node is out of file
+// descriptors. The node must log the cause and must not suspect the peer.
 func TestNodeWithoutFileDescriptorsSuspectsNobody(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)

@@ -8,13 +8,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
-// TestAbandonedSyncIsFreed: calls of Sync whose contexts have ended leave nothing behind at a
-// hanging callback.
+// TestAbandonedSyncIsFreed checks that canceled Sync calls do not accumulate while a callback is blocked.
 func TestAbandonedSyncIsFreed(t *testing.T) {
 	l := newLoop(t.Context(), new(Gossip), new(core.Config))
 	r := callbackQueue(record("k", 1))
 	var e Event
-	r.pop(&e) // the callback has begun
+	r.pop(&e) // the callback is now running
 	l.subscriptions.index.Add(&r.patterns[0], r)
 	for n := range uint64(3) {
 		c := &command{Command: core.Command{N: n, Op: core.OpSync}, until: untilCallbacksReturn, reply: make(chan response, 1)}
@@ -30,12 +29,12 @@ func TestAbandonedSyncIsFreed(t *testing.T) {
 	}
 }
 
-// TestAbandonedSyncBeforeRemovedEvent: an info that comes and goes leaves its place in the queue behind the mark of
-// a Sync whose context has ended.
+// TestAbandonedSyncBeforeRemovedEvent adds and deletes entries behind the queue marker of a canceled Sync. The
+// abandoned markers must not accumulate.
 func TestAbandonedSyncBeforeRemovedEvent(t *testing.T) {
 	w := callbackQueue(record("k", 1))
 	var e Event
-	w.pop(&e) // the callback has begun
+	w.pop(&e) // the callback is now running
 	for range 3 {
 		c := &command{reply: make(chan response, 1)}
 		w.await(&syncCall{c: c})
@@ -46,12 +45,12 @@ func TestAbandonedSyncBeforeRemovedEvent(t *testing.T) {
 		c.abandoned.Store(true)
 	}
 	if w.live.size != 1 || len(w.syncs) != 1 {
-		t.Errorf("%d marks are queued and %d Syncs wait, want the last one only", w.live.size, len(w.syncs))
+		t.Errorf("%d markers are queued and %d Syncs wait, want the last one only", w.live.size, len(w.syncs))
 	}
 }
 
-// TestUnregisteredSystemConfigCallbackIsFreed checks that the loop forgets an unregistered
-// callback.
+// TestUnregisteredSystemConfigCallbackIsFreed checks that the event loop drops its reference to an unregistered
+// system config callback.
 func TestUnregisteredSystemConfigCallbackIsFreed(t *testing.T) {
 	g := &Gossip{inbox: newInbox(), records: new(readindex.Index)}
 	l := newLoop(t.Context(), g, new(core.Config))

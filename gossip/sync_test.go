@@ -14,8 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestSyncWaitsForCallbacks has quick and slow callbacks. When Sync returns, all of them have got
-// all infos.
+// TestSyncWaitsForCallbacks checks that when Sync returns, fast, slow and exiting callbacks have all seen every
+// earlier write.
 func TestSyncWaitsForCallbacks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -49,8 +49,8 @@ func TestSyncWaitsForCallbacks(t *testing.T) {
 	})
 }
 
-// TestSyncWaitsForTheNextBatch calls Sync during a call of a callback for which more infos are
-// queued.
+// TestSyncWaitsForTheNextBatch calls Sync while a callback is running and has more entries queued. Sync must wait
+// for those entries, but not for deleted or later ones.
 func TestSyncWaitsForTheNextBatch(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -84,7 +84,7 @@ func TestSyncWaitsForTheNextBatch(t *testing.T) {
 		}
 		mustAdd(t, g, "k6", "v")
 		synctest.Wait()
-		// after the call of Sync, so it does not wait for k7
+		// k7 is written after Sync is called, so Sync must not wait for it.
 		time.AfterFunc(time.Second, func() { mustAdd(t, g, "k7", "v") })
 		if err := g.Sync(t.Context()); err != nil {
 			t.Fatal(err)
@@ -92,11 +92,11 @@ func TestSyncWaitsForTheNextBatch(t *testing.T) {
 		if got := called.Load(); got != 5 {
 			t.Errorf("Sync returned after %d calls, want that for k6 and none for k7", got)
 		}
-		pass(time.Minute) // for the call with k7
+		pass(time.Minute) // let the call for k7 finish
 	})
 }
 
-// TestSyncReturnsDespiteEndlessUpdates has a callback for which new infos are always queued.
+// TestSyncReturnsDespiteEndlessUpdates checks that Sync returns even if a callback's queue is never empty.
 func TestSyncReturnsDespiteEndlessUpdates(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -115,11 +115,11 @@ func TestSyncReturnsDespiteEndlessUpdates(t *testing.T) {
 			t.Errorf("Sync returned after %d calls, want 2 at most", got)
 		}
 		unregister()
-		pass(time.Minute) // for the call under way, which uses the node
+		pass(time.Minute) // let the running call finish, because it uses the node
 	})
 }
 
-// TestSyncWaitsForSystemConfigs has a slow callback for the system config.
+// TestSyncWaitsForSystemConfigs checks that Sync waits for a slow system config callback.
 func TestSyncWaitsForSystemConfigs(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))

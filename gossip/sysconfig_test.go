@@ -27,7 +27,8 @@ func mustConfigure(t *testing.T, g *gossip.Gossip, name string) {
 	}
 }
 
-// wantZone fails the test unless g has that system config. "" means none.
+// wantZone fails the test unless the system config of g has the given zone. An empty name means that g must have no
+// system config.
 func wantZone(t *testing.T, g *gossip.Gossip, name string) {
 	t.Helper()
 	cfg := g.GetSystemConfig()
@@ -37,8 +38,7 @@ func wantZone(t *testing.T, g *gossip.Gossip, name string) {
 	}
 }
 
-// zones records the zone of a system config, and changes its argument, which belongs to the
-// callback.
+// zones records the zone of a system config. It then overwrites cfg, to check that the callback owns its argument.
 func (c *calls) zones(cfg *gossip.SystemConfig) {
 	c.add("zone", append([]byte(nil), cfg.Lookup([]byte("zone")).GetRawBytes()...))
 	clear(cfg.GetValues()[0].GetValue().GetRawBytes())
@@ -65,7 +65,7 @@ func TestSystemConfig(t *testing.T) {
 		wantZone(t, b, "")
 		early.want(t)
 		mustConfigure(t, a, "eu")
-		wantZone(t, a, "eu") // at once
+		wantZone(t, a, "eu") // visible locally without delay
 		pass(10 * time.Millisecond)
 		wantZone(t, b, "eu")
 		early.want(t, "zone=eu")
@@ -73,11 +73,11 @@ func TestSystemConfig(t *testing.T) {
 		late.want(t, "zone=eu")
 
 		clear(b.GetSystemConfig().GetValues()[0].GetValue().GetRawBytes())
-		wantZone(t, b, "eu") // cfg was a copy
+		wantZone(t, b, "eu") // GetSystemConfig returned a copy
 
 		mustConfigure(t, a, "eu")
 		pass(10 * time.Millisecond)
-		early.want(t) // same bytes: no call
+		early.want(t) // an unchanged value causes no call
 		mustConfigure(t, b, "us")
 		pass(10 * time.Millisecond)
 		wantZone(t, a, "us")
@@ -93,9 +93,9 @@ func TestSystemConfig(t *testing.T) {
 	})
 }
 
-// TestSystemConfigCallbackGetsWhatHasEnded deletes the info of a config while a callback is busy, or has just been
-// registered. It still gets the config, which the node keeps.
-func TestSystemConfigCallbackGetsWhatHasEnded(t *testing.T) {
+// TestSystemConfigCallbackGetsDeletedConfig deletes the system config entry while one callback is busy and another
+// has just been registered. Both must still receive the last config, which the node retains.
+func TestSystemConfigCallbackGetsDeletedConfig(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		var busy, late calls
@@ -115,8 +115,8 @@ func TestSystemConfigCallbackGetsWhatHasEnded(t *testing.T) {
 	})
 }
 
-// TestD18SystemConfigKeepsTheLastGoodOne: a value that does not decode is ignored, logged and
-// counted. The last good system config also stays after a delete and an expiry.
+// TestD18SystemConfigKeepsTheLastGoodOne checks that a system config that does not decode is ignored, logged and
+// counted, and that the last valid config survives deletion and expiry.
 func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var log logBuffer
@@ -131,7 +131,7 @@ func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 			mustAdd(t, a, gossip.KeySystemConfig, value)
 			pass(10 * time.Millisecond)
 			if got := b.Stats().BadSystemConfigs; got != count {
-				t.Errorf("Stats count %d bad system configs, want %d", got, count)
+				t.Errorf("Stats counts %d bad system configs, want %d", got, count)
 			}
 		}
 		bad("\xff", 1)
@@ -167,13 +167,13 @@ func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 		mustAdd(t, a, gossip.KeySystemConfig+"x", "\xff")
 		pass(time.Second)
 		if got := b.Stats().BadSystemConfigs; got != 2 {
-			t.Errorf("Stats count %d bad system configs, want still 2", got)
+			t.Errorf("Stats counts %d bad system configs, want still 2", got)
 		}
 	})
 }
 
-// TestSystemConfigCallbackIsIsolated blocks one callback and makes another panic. The others and
-// the node go on.
+// TestSystemConfigCallbackIsIsolated blocks one system config callback and makes another panic. The other callbacks
+// and the node must be unaffected.
 func TestSystemConfigCallbackIsIsolated(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -190,9 +190,9 @@ func TestSystemConfigCallbackIsIsolated(t *testing.T) {
 			c.want(t, "zone="+name)
 		}
 		close(free)
-		slow.want(t, "zone=eu", "zone=asia") // the latest after a slow call
+		slow.want(t, "zone=eu", "zone=asia") // the intermediate config was coalesced
 		if s := g.Stats(); s.CallbackPanics != 3 || s.CallbacksCoalesced != 1 {
-			t.Errorf("Stats count %d panics and %d updates coalesced, want 3 and 1",
+			t.Errorf("Stats counts %d panics and %d updates coalesced, want 3 and 1",
 				s.CallbackPanics, s.CallbacksCoalesced)
 		}
 	})

@@ -9,9 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestTombstoneTTLIsRaisedNodeByNode restarts three nodes, an hour apart, with a week in place of a day. Node
-// 4 is down from before that until three days later. It has missed a deletion, which the others still
-// remember.
+// TestTombstoneTTLIsRaisedNodeByNode raises TombstoneTTL from a day to a week in a rolling restart of three nodes.
+// Node 4 is down from before the change until three days after it, and misses a deletion. The other nodes must
+// still have the tombstone when it returns.
 func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -44,7 +44,7 @@ func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 		}
 		pass(3 * 24 * time.Hour)
 		if n := nodes[1].Status().Deletions; n == 0 {
-			t.Error("node 1 remembers no deletion after three days")
+			t.Error("node 1 has no tombstone after three days")
 		}
 		run(4, week)
 		pass(10 * time.Minute)

@@ -32,7 +32,7 @@ func TestKey(t *testing.T) {
 			t.Errorf("after For, the key is %q, want %q", got, want)
 		}
 		if _, err := seven.Value(g); !errors.Is(err, gossip.ErrNotFound) {
-			t.Errorf("Value without an info = %v, want ErrNotFound", err)
+			t.Errorf("Value without an entry = %v, want ErrNotFound", err)
 		}
 		want := load{CPU: 0.5, Name: "a"}
 		if err := seven.Set(g, want); err != nil {

@@ -25,8 +25,8 @@ func TestUnregister(t *testing.T) {
 	})
 }
 
-// TestUnregisterBeforeRun ends registrations with every form of pattern before the node has
-// processed them.
+// TestUnregisterBeforeRun unregisters callbacks with every form of pattern before the node has processed the
+// registrations. None may be called.
 func TestUnregisterBeforeRun(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
@@ -101,7 +101,7 @@ func TestUnregisteredCallbackIsFreed(t *testing.T) {
 			}
 			unregisters[i]()
 		}
-		for range 3 { // new messages replace the references in reused memory
+		for range 3 { // overwrite stale references in reused buffers
 			mustAdd(t, g, "other", "v")
 			sync()
 		}

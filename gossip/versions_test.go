@@ -10,8 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestVersionsLoseToNewerOnes has two nodes add versions of the same keys, the newer one first or last.
-func TestVersionsLoseToNewerOnes(t *testing.T) {
+// TestNewerVersionWins writes explicit versions of the same keys on two nodes, in both orders. The newer version
+// must always win.
+func TestNewerVersionWins(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		pass(time.Second)
@@ -51,9 +52,9 @@ func TestVersionsLoseToNewerOnes(t *testing.T) {
 	})
 }
 
-// TestReplicasMayLoadOneFile has ten nodes add the same infos, one node after the other. Only the first
-// one sends anything.
-func TestReplicasMayLoadOneFile(t *testing.T) {
+// TestIdenticalVersionsAreSentOnce makes ten nodes add the same versioned entries in turn, as if loading one file.
+// Only the first node's writes may be replicated.
+func TestIdenticalVersionsAreSentOnce(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const nodes, infos = 10, 100
 		var all [nodes]*gossip.Gossip
@@ -74,8 +75,8 @@ func TestReplicasMayLoadOneFile(t *testing.T) {
 		for _, g := range all {
 			taken += g.Stats().InfosTaken
 		}
-		if most := uint64((nodes - 1) * (infos + 50)); taken > most { // the nodes have some infos of their own
-			t.Errorf("%d infos were taken from peers, want %d at most", taken, most)
+		if most := uint64((nodes - 1) * (infos + 50)); taken > most { // the 50 allows for system entries
+			t.Errorf("%d entries were taken from peers, want %d at most", taken, most)
 		}
 	})
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestViewOfRestoredEntries restarts a node that stores infos. Its view shows a stored entry of its earlier
-// start, until the network says that it has the entry, too. The consumer of Changes has to learn of that.
+// TestViewOfRestoredEntries restarts a node whose view has SkipGone set and shows a persisted entry from the
+// previous incarnation. Once the cluster confirms that it has the entry too, the view must hide it and report that
+// through Changes.
 func TestViewOfRestoredEntries(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))

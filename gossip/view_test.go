@@ -17,7 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// instance is an entry of the family that these tests use.
+// instance is the value type of the views in these tests.
 type instance struct {
 	Addr string
 	Seen int64 // Unix time
@@ -36,7 +36,7 @@ func instances(decoded *int) gossip.Key[instance] {
 	return gossip.NewKey("instances", codec, nil)
 }
 
-// to returns a change for Update that ignores the old instance.
+// to returns an update function for View.Update that ignores the old value and returns i and err.
 func to(i instance, err error) func(instance, bool) (instance, error) {
 	return func(instance, bool) (instance, error) { return i, err }
 }
@@ -52,7 +52,7 @@ func mustView(
 	return v
 }
 
-// namesIn returns the suffixes of the entries, each with its address.
+// namesIn returns the entries of v as a space-separated list of suffix=address pairs.
 func namesIn(v *gossip.View[instance]) string {
 	var all []string
 	for name, i := range v.All() {
@@ -61,7 +61,7 @@ func namesIn(v *gossip.View[instance]) string {
 	return strings.Join(all, " ")
 }
 
-// TestViewDecodesOnce reads a family again and again, on the node that writes and on another one.
+// TestViewDecodesOnce reads a view repeatedly. Each value must be decoded only once, until it changes.
 func TestViewDecodesOnce(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, h := start(t, config(net, 1)), start(t, config(net, 2))
@@ -91,7 +91,7 @@ func TestViewDecodesOnce(t *testing.T) {
 				}
 			}
 		}
-		if err := key.For("2").Set(g, instance{Addr: "a"}); err != nil { // the same again
+		if err := key.For("2").Set(g, instance{Addr: "a"}); err != nil { // rewrites the same value
 			t.Fatal(err)
 		}
 		pass(time.Second)
@@ -109,8 +109,8 @@ func TestViewDecodesOnce(t *testing.T) {
 	})
 }
 
-// TestViewUpdate has goroutines count in one entry. Updates on one node lose nothing, and are read
-// back at once.
+// TestViewUpdate updates one entry from several goroutines. No update on the same node may be lost, and each must
+// be visible when Update returns.
 func TestViewUpdate(t *testing.T) {
 	for _, opts := range []*gossip.ViewOptions[instance]{
 		nil,
@@ -142,7 +142,7 @@ func TestViewUpdate(t *testing.T) {
 			}
 			wg.Wait()
 			if i, _ := v.Get("i"); len(i.Tags) != writers*each {
-				t.Errorf("%d updates are left of %d", len(i.Tags), writers*each)
+				t.Errorf("%d of %d updates survived", len(i.Tags), writers*each)
 			}
 			refused := errors.New("refused")
 			if err := v.Update(t.Context(), "i", to(instance{}, refused)); err != refused {
@@ -174,14 +174,14 @@ func TestViewUpdate(t *testing.T) {
 			brief := gossip.NewKey("instances", gossip.JSON[instance](), &gossip.KeyOptions{TTL: time.Second})
 			v = mustView(t, g, brief, opts)
 			if err := v.Update(t.Context(), "late", to(instance{Seen: 1}, nil)); !errors.Is(err, gossip.ErrExpired) {
-				t.Errorf("an update to a version whose lifetime is over returns %v, want ErrExpired", err)
+				t.Errorf("an update to a version whose TTL has passed returns %v, want ErrExpired", err)
 			}
 		})
 	}
 }
 
-// TestViewUpdateInSimulation has goroutines count in one entry of a simulated node, which takes
-// calls of one instant in an order of its own.
+// TestViewUpdateInSimulation updates one entry from several goroutines on a simulated node. No update may be lost,
+// although the simulator reorders calls made at the same instant.
 func TestViewUpdateInSimulation(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
@@ -209,12 +209,12 @@ func TestViewUpdateInSimulation(t *testing.T) {
 		}
 		s.RunFor(3 * time.Second)
 		if i, _ := v.Get("i"); i.Seen != writers*each {
-			s.Errorf("%d updates are left of %d", i.Seen, writers*each)
+			s.Errorf("%d of %d updates survived", i.Seen, writers*each)
 		}
 	})
 }
 
-// TestViewUpdateAtLimit has a node refuse a new entry, since it holds as many infos as it may.
+// TestViewUpdateAtLimit checks that Update returns ErrLimit for a new key on a node that is at Limits.Infos.
 func TestViewUpdateAtLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
@@ -236,7 +236,7 @@ func TestViewUpdateAtLimit(t *testing.T) {
 	})
 }
 
-// TestViewKeepsNoDeletedValues reads large values one by one, and deletes each.
+// TestViewKeepsNoDeletedValues reads and deletes large values one at a time. The view must not retain their memory.
 func TestViewKeepsNoDeletedValues(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -276,7 +276,8 @@ func TestViewKeepsNoDeletedValues(t *testing.T) {
 	})
 }
 
-// TestViewChanges bundles changes, and begins with all entries.
+// TestViewChanges checks that Changes first yields all existing entries, and then batches the changes made while
+// the consumer is busy.
 func TestViewChanges(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -330,7 +331,7 @@ func TestViewChanges(t *testing.T) {
 			}
 		}()
 		pass(time.Minute)
-		for range changes { // it can be iterated once, and this does not end that
+		for range changes { // a second iteration yields nothing and must not stop the first
 			t.Error("a second iteration yields something")
 		}
 		set("d")
@@ -341,7 +342,8 @@ func TestViewChanges(t *testing.T) {
 	})
 }
 
-// TestViewOfOwnedEntries has nodes leave, fail and come back. Their entries go and come with them.
+// TestViewOfOwnedEntries makes nodes leave, fail and return. A view with SkipGone must hide and show their entries
+// accordingly.
 func TestViewOfOwnedEntries(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -351,7 +353,7 @@ func TestViewOfOwnedEntries(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		seen := map[string]string{} // as a consumer knows it who looks at what has changed
+		seen := map[string]string{} // the state that a consumer reconstructs from Changes
 		go func() {
 			for changed := range changes {
 				for _, name := range changed {

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// TestFullDisk has a Store without room for infos. The node says so until a write has succeeded.
+// TestFullDisk fills the disk. WaitStored and Status must report the error until a write of entries succeeds.
 func TestFullDisk(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
@@ -30,7 +30,7 @@ func TestFullDisk(t *testing.T) {
 		var log logBuffer
 		cfg.Logger = log.logger()
 		g := start(t, cfg)
-		other := start(t, among(net, 2)) // so that addresses of peers are stored, too, which works
+		other := start(t, among(net, 2)) // successful writes of peer addresses must not clear the error
 		caughtUpIn(t, other)
 		full.Store(true)
 		mustAdd(t, g, "kept:k", "v")
@@ -58,9 +58,9 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestStoredInfoIsReplaced writes an info anew just as a write to the Store begins that somebody waits for.
-// The Store has one of the two values once the wait is over.
-func TestStoredInfoIsReplaced(t *testing.T) {
+// TestWaitStoredWhileEntryIsReplaced overwrites an entry just as the write that WaitStored is waiting for begins.
+// The Store must have one of the two values when WaitStored returns.
+func TestWaitStoredWhileEntryIsReplaced(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		var g *gossip.Gossip

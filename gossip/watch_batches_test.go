@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestWatchMarksEndOfReplay checks that an event says when all known infos have come, also if there are none.
+// TestWatchMarksEndOfReplay checks that a Replayed event follows the initial entries, even if there are none.
 func TestWatchMarksEndOfReplay(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -40,7 +40,7 @@ func TestWatchMarksEndOfReplay(t *testing.T) {
 	})
 }
 
-// TestWatchBatches checks that the known infos come as one batch, and that changes are bundled while the
+// TestWatchBatches checks that the initial entries arrive as one batch, and that changes are batched while the
 // consumer is busy.
 func TestWatchBatches(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -122,7 +122,7 @@ func TestSyncWaitsForWatch(t *testing.T) {
 						written++
 					}
 					pass(pause)
-					mustAdd(t, g, fmt.Sprint("k", written), "v") // the consumer may be busy with those before
+					mustAdd(t, g, fmt.Sprint("k", written), "v") // the consumer may still be busy with earlier writes
 					written++
 					if err := g.Sync(t.Context()); err != nil {
 						t.Fatal(err)
@@ -135,7 +135,7 @@ func TestSyncWaitsForWatch(t *testing.T) {
 				synced := make(chan error, 1)
 				go func() { synced <- g.Sync(t.Context()) }()
 				synctest.Wait()
-				cancel() // a watch that has ended is not waited for
+				cancel() // Sync must not wait for a canceled watch
 				pass(time.Millisecond)
 				select {
 				case err := <-synced:
@@ -145,16 +145,15 @@ func TestSyncWaitsForWatch(t *testing.T) {
 				default:
 					t.Error("Sync waits for a watch that has ended")
 				}
-				pass(time.Minute) // the consumer ends
+				pass(time.Minute) // let the consumer finish
 			})
 		})
 	}
 }
 
-// TestSyncWaitsForNoMore has a consumer take a minute for each batch, or for each event of a short
-// queue. Sync waits for what came before it: neither for less, since others were dropped, nor for
-// more.
-func TestSyncWaitsForNoMore(t *testing.T) {
+// TestSyncWaitsOnlyForEarlierEvents uses a consumer that takes a minute per batch or event. Sync must wait for
+// exactly the events before it, even if later events overflow the queue.
+func TestSyncWaitsOnlyForEarlierEvents(t *testing.T) {
 	for _, every := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			g := start(t, config(net, 1))

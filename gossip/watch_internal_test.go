@@ -33,9 +33,9 @@ func takeAll(w *watch) string {
 	return told
 }
 
-// TestWatchMergesReplayWithChanges: a goroutine reads the replay of a watch while the loop queues
-// changes, which may be older or newer than the infos it reads. Only a test inside the package can
-// control that order.
+// TestWatchMergesReplayWithChanges checks how a watch merges its replay, which a goroutine reads, with the changes
+// that the event loop queues concurrently. The changes may be older or newer than the replay. Only an internal test
+// can control that order.
 func TestWatchMergesReplayWithChanges(t *testing.T) {
 	change := func(kind core.ChangeKind, key string, wall int64) core.Change {
 		return core.Change{Kind: kind, Record: record(key, wall)}
@@ -102,8 +102,8 @@ func TestWatchMergesReplayWithChanges(t *testing.T) {
 	}
 }
 
-// TestWatchSkipsKeyThatCameAndWent makes a key change, disappear, come back and disappear while the
-// consumer is busy.
+// TestWatchSkipsKeyThatCameAndWent updates, deletes, re-adds and deletes a key that the consumer has never seen. A
+// busy consumer must get no event.
 func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
 	w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{}, keymatch.Pattern{})
 	w.push(core.Change{Kind: core.Updated, Record: record("a", 2)})
@@ -116,8 +116,8 @@ func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
 	}
 }
 
-// TestWatchSkipsKeyDeletedAfterReplay: an info that was queued before the replay, which did not
-// find it, and that is deleted later, causes no event for a busy consumer.
+// TestWatchSkipsKeyDeletedAfterReplay queues a change for a key that the replay does not contain, and then deletes
+// the key. A busy consumer must get no event.
 func TestWatchSkipsKeyDeletedAfterReplay(t *testing.T) {
 	for _, kind := range []core.ChangeKind{core.Added, core.Updated, core.Refreshed} {
 		w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{Redundant: true}, keymatch.Pattern{})
@@ -130,9 +130,9 @@ func TestWatchSkipsKeyDeletedAfterReplay(t *testing.T) {
 	}
 }
 
-// TestWatchReplayReadDuringStep reads the replay between two moments of one step: the loop has
-// published the changes to readers, but not yet to watches. The consumer is either quick, or busy
-// from then on.
+// TestWatchReplayReadDuringStep reads the replay in the middle of a step, after the event loop has published the
+// changes to readers but before it has notified watches. The consumer must see each change once, whether it is fast
+// or busy.
 func TestWatchReplayReadDuringStep(t *testing.T) {
 	change := func(kind core.ChangeKind, wall int64) core.Change {
 		return core.Change{Kind: kind, Record: record("a", wall)}
@@ -172,7 +172,7 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 			if tt.known != nil {
 				g.records.Set(tt.known)
 			}
-			for _, c := range tt.step { // in the order of publish
+			for _, c := range tt.step { // same order as in the event loop
 				if c.Kind == core.Deleted || c.Kind == core.Expired {
 					g.records.Remove(c.Record.Key())
 				} else {
@@ -207,7 +207,7 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 	}
 }
 
-// TestReleasedWatchIsFreed checks what the loop keeps of a released watch.
+// TestReleasedWatchIsFreed checks that the event loop retains nothing of a released watch.
 func TestReleasedWatchIsFreed(t *testing.T) {
 	l := newLoop(t.Context(), &Gossip{inbox: newInbox(), records: new(readindex.Index)},
 		new(core.Config))
@@ -228,7 +228,7 @@ func TestReleasedWatchIsFreed(t *testing.T) {
 	}
 }
 
-// TestEndedWatchIsReleasedOnce ends watches in every possible way.
+// TestEndedWatchIsReleasedOnce stops a watch in every possible way. It must be unregistered exactly once.
 func TestEndedWatchIsReleasedOnce(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -287,7 +287,8 @@ func TestEndedWatchIsReleasedOnce(t *testing.T) {
 	}
 }
 
-// TestLeavingLoopReleasesWatch leaves the loop over a watch in every possible way.
+// TestLeavingLoopReleasesWatch leaves the range loop over a watch by break, panic and runtime.Goexit. Each must
+// release the watch.
 func TestLeavingLoopReleasesWatch(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -320,8 +321,8 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 	}
 }
 
-// TestWatchSkipOwnDuringReplay: this node replaces an info of another one while a goroutine reads
-// the replay, which still has the old info.
+// TestWatchSkipOwnDuringReplay overwrites a remote entry locally while the replay, which still has the old entry,
+// is being read. Only a watch with Every may see the old entry.
 func TestWatchSkipOwnDuringReplay(t *testing.T) {
 	for _, tt := range []struct {
 		every bool
@@ -342,8 +343,8 @@ func TestWatchSkipOwnDuringReplay(t *testing.T) {
 	}
 }
 
-// TestConsumersLearnTheStateOfAllKeys has keys come, change and go at random, while the replay comes at some
-// time, and the consumer now and then takes an event. In the end, it knows the latest record of each key.
+// TestConsumersLearnTheStateOfAllKeys adds, updates and deletes keys at random, with the replay arriving and the
+// consumer reading at random times. The consumer must end up with the latest record of each key.
 func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 	seeds := uint64(3000)
 	if testing.Short() {
@@ -398,7 +399,7 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 				t.Fatalf("seed %d: the consumer has %v of %q, want %v", seed, known[key], key, rec)
 			}
 		}
-		if !isCallback && len(known) != len(is) { // a callback does not hear of the end of an info
+		if !isCallback && len(known) != len(is) { // callbacks are not told about deletions
 			t.Fatalf("seed %d: the consumer knows %d keys, want %d", seed, len(known), len(is))
 		}
 		if w.live.size+w.replay.size != 0 {
@@ -407,9 +408,9 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 	}
 }
 
-// TestQueueKeepsNoFormerInfos replaces and removes events of a queue with an index. A key is a part of its info, so
-// the index may only have the keys of infos that are queued.
-func TestQueueKeepsNoFormerInfos(t *testing.T) {
+// TestQueueDoesNotRetainReplacedRecords replaces and removes events in an indexed queue. A key shares memory with
+// its record, so the index must refer only to the keys of queued records.
+func TestQueueDoesNotRetainReplacedRecords(t *testing.T) {
 	var q eventQueue
 	for i := range 2 * maxLinearSearch {
 		q.push(queuedEvent{rec: record(fmt.Sprint("k", i), 1)})
@@ -423,18 +424,18 @@ func TestQueueKeepsNoFormerInfos(t *testing.T) {
 	}
 	for key := range q.byKey {
 		if unsafe.StringData(key) != unsafe.StringData(q.find(key).rec.Key()) {
-			t.Errorf("the index has %s of an info that was replaced", key)
+			t.Errorf("the index has %s of an entry that was replaced", key)
 		}
 	}
 }
 
-// TestRecordsFreeDeletedInfos: the records for readers keep nothing of a deleted or expired info.
+// TestRecordsFreeDeletedInfos checks that the read index drops deleted and expired entries.
 func TestRecordsFreeDeletedInfos(t *testing.T) {
 	l := newLoop(t.Context(), &Gossip{records: new(readindex.Index)}, new(core.Config))
 	for _, kind := range []core.ChangeKind{core.Deleted, core.Expired} {
 		l.publishChanges([]core.Change{{Kind: core.Added, Record: record("k", 1)}}, core.Now{})
 		if l.g.records.Get("k") == nil {
-			t.Error("the record of an added info is missing")
+			t.Error("the record of an added entry is missing")
 		}
 		l.publishChanges([]core.Change{{Kind: kind, Record: record("k", 2)}}, core.Now{})
 		if l.g.records.Get("k") != nil {

@@ -13,8 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// eventText formats an event for comparison: "added k=v", with "replay " or "3 dropped: " before
-// it.
+// eventText formats an event for comparison, as in "added k=v", "replay added k=v" or "3 dropped: added k=v".
 func eventText(e gossip.Event) string {
 	s := fmt.Sprintf("%v %s", e.Kind, e.Key)
 	if e.Kind != gossip.Expired && e.Kind != gossip.Deleted {
@@ -29,14 +28,14 @@ func eventText(e gossip.Event) string {
 	return s
 }
 
-// consumer takes events one at a time.
+// consumer pulls the events of a watch one at a time.
 type consumer struct {
 	next func() (gossip.Event, bool)
 	stop func()
 }
 
-// watch begins a watch whose events the test takes. It ends with the test, or after a day of the
-// bubble, so that a missing event fails the test.
+// watch starts a watch and returns its consumer. The watch is canceled when the test ends or after a simulated day,
+// so that a missing event fails the test instead of hanging it.
 func watch(
 	t *testing.T, ctx context.Context, g *gossip.Gossip, pattern string, opts *gossip.WatchOptions,
 ) *consumer {
@@ -52,7 +51,7 @@ func watch(
 	return &consumer{next, stop}
 }
 
-// want fails the test unless the next events are these.
+// want fails the test unless the next events, formatted by eventText, equal want.
 func (c *consumer) want(t *testing.T, want ...string) {
 	t.Helper()
 	for _, w := range want {
@@ -90,7 +89,7 @@ func TestWatchYieldsKnownInfosThenChanges(t *testing.T) {
 		mustAdd(t, g, "other", "new")
 		mustAdd(t, g, "k3", "new")
 		c.want(t, "added k3=new")
-		mustAdd(t, g, "k3", "new") // refreshed
+		mustAdd(t, g, "k3", "new") // a refresh, which yields no event
 		pass(0)
 		mustAdd(t, g, "k3", "newer")
 		c.want(t, "updated k3=newer")
@@ -103,7 +102,7 @@ func TestWatchYieldsKnownInfosThenChanges(t *testing.T) {
 		before := time.Now()
 		c.want(t, "expired k4")
 		if waited := time.Since(before); waited != time.Second {
-			t.Errorf("the info with a TTL of 1s expired after %v", waited)
+			t.Errorf("the entry with a TTL of 1s expired after %v", waited)
 		}
 	})
 }
@@ -156,7 +155,8 @@ func TestEventKindString(t *testing.T) {
 	}
 }
 
-// TestWatchMergesChangesForSlowConsumer makes a key change in many ways while the consumer is busy.
+// TestWatchMergesChangesForSlowConsumer changes a key several times while the consumer is busy, and checks how the
+// changes are coalesced under each option.
 func TestWatchMergesChangesForSlowConsumer(t *testing.T) {
 	add := func(val string) func(*testing.T, *gossip.Gossip) {
 		return func(t *testing.T, g *gossip.Gossip) { mustAdd(t, g, "k", val) }
@@ -215,13 +215,14 @@ func TestWatchMergesChangesForSlowConsumer(t *testing.T) {
 			synctest.Wait()
 			t.Log(tt.name)
 			c.want(t, tt.want...)
-			mustAdd(t, g, "kz", "") // and no event before that
+			mustAdd(t, g, "kz", "") // a marker that shows there were no further events
 			c.want(t, "added kz=")
 		})
 	}
 }
 
-// TestWatchBeginsAtTheCall iterates long after the call of Watch.
+// TestWatchBeginsAtTheCall starts iterating an hour after calling Watch. The watch must cover the changes since the
+// call.
 func TestWatchBeginsAtTheCall(t *testing.T) {
 	for _, tt := range []struct {
 		opts *gossip.WatchOptions
@@ -262,7 +263,7 @@ func TestWatchDropsAreCounted(t *testing.T) {
 		}
 		c.want(t, "replay added k=old", "7 dropped: updated k=7", "updated k=8")
 		if got := g.Stats().WatchDropped; got != 7 {
-			t.Errorf("Stats count %d dropped events, want 7", got)
+			t.Errorf("Stats counts %d dropped events, want 7", got)
 		}
 	})
 }
@@ -306,7 +307,8 @@ func TestWatchErrors(t *testing.T) {
 	})
 }
 
-// TestWatchEnds ends watches in every possible way. Queued events are not delivered.
+// TestWatchEnds stops watches by breaking out of the loop, canceling the context and stopping the node. Queued
+// events must not be delivered after cancellation.
 func TestWatchEnds(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, err := gossip.New(config(net, 1))
@@ -344,6 +346,6 @@ func TestWatchEnds(t *testing.T) {
 			stopIn(t, stop)
 		})
 		stopped.want(t, "updated k=v2")
-		stopped.wantEnd(t) // waits for the stop
+		stopped.wantEnd(t) // blocks until the node stops
 	})
 }
