@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// forDays lengthens the ping and refresh intervals of cfg, so that simulating several days takes little CPU time.
-func forDays(cfg gossip.Config) gossip.Config {
+// withSlowTimers lengthens the ping and refresh intervals of cfg, so that simulating several days takes little CPU time.
+func withSlowTimers(cfg gossip.Config) gossip.Config {
 	cfg.Timers.Ping, cfg.Timers.Sentinel, cfg.Timers.ClusterID = time.Minute, time.Hour, time.Hour
 	return cfg
 }
@@ -37,7 +37,7 @@ func TestRemovedEntryStaysRemovedAfterClusterOutage(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				var stores [3]storage.Memory
-				nodes, stop := startKeeping(t, net, stores[:])
+				nodes, stop := startPersistent(t, net, stores[:])
 				mustAdd(t, nodes[2], "kept:ends", "old")
 				mustAdd(t, nodes[2], "kept:stays", "v")
 				pass(3 * time.Hour)
@@ -50,7 +50,7 @@ func TestRemovedEntryStaysRemovedAfterClusterOutage(t *testing.T) {
 				stop(0)
 				time.Sleep(7 * 24 * time.Hour)
 
-				nodes, stop = startKeeping(t, net, stores[:])
+				nodes, stop = startPersistent(t, net, stores[:])
 				pass(time.Second)
 				for i, g := range nodes {
 					wantInfo(t, g, "kept:ends", "")
@@ -71,12 +71,12 @@ func TestPartitionedNodeAppliesMissedDeletion(t *testing.T) {
 		nodes := make([]*gossip.Gossip, 4)
 		var last transport.Addr
 		for i := range nodes[1:] {
-			cfg := forDays(among(net, gossip.NodeID(i+1)))
+			cfg := withSlowTimers(configWithResolver(net, gossip.NodeID(i+1)))
 			last = cfg.Transport.Addr()
 			nodes[i+1] = start(t, cfg)
 		}
 		for _, g := range nodes[1:] {
-			caughtUpIn(t, g)
+			waitCaughtUp(t, g)
 		}
 		mustAdd(t, nodes[1], "deleted", "v")
 		mustAdd(t, nodes[3], "stays", "v")

@@ -21,8 +21,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// observed records the calls of an Observer.
-type observed struct {
+// observerCalls records the calls of an Observer.
+type observerCalls struct {
 	mu      sync.Mutex // guards what follows
 	refused []*gossip.RefusedError
 	infos   []string
@@ -30,7 +30,7 @@ type observed struct {
 	down    []gossip.Peer
 }
 
-func (o *observed) observer() *gossip.Observer {
+func (o *observerCalls) observer() *gossip.Observer {
 	return &gossip.Observer{
 		LinkUp: func(p gossip.Peer) { o.mu.Lock(); defer o.mu.Unlock(); o.up = append(o.up, p) },
 		LinkDown: func(p gossip.Peer) {
@@ -55,9 +55,9 @@ func (o *observed) observer() *gossip.Observer {
 // test if that link has closed or no longer carries writes.
 func pair(
 	t *testing.T, net *gossiptest.Network, change func(*gossip.Config),
-) (o *observed, a *gossip.Gossip, unharmed func()) {
+) (o *observerCalls, a *gossip.Gossip, unharmed func()) {
 	t.Helper()
-	o = new(observed)
+	o = new(observerCalls)
 	cfg := config(net, 1)
 	cfg.Observer = o.observer()
 	if change != nil {
@@ -88,7 +88,7 @@ func pair(
 func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		near, a, unharmed := pair(t, net, nil)
-		var far observed
+		var far observerCalls
 		cfg := config(net, 3)
 		cfg.ClusterID = "other"
 		cfg.Observer = far.observer()
@@ -98,7 +98,7 @@ func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 		if got := g.Stats().RefusedUs.OtherCluster; got == 0 {
 			t.Error("Stats of node 3 does not count the refusal by node 1")
 		}
-		for _, o := range []*observed{near, &far} {
+		for _, o := range []*observerCalls{near, &far} {
 			if len(o.refused) == 0 {
 				t.Fatal("the Observer got no refusal")
 			}
@@ -389,7 +389,7 @@ func TestLinksWithoutHelloAreBounded(t *testing.T) {
 
 func TestObserverGetsLinkEvents(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var o observed
+		var o observerCalls
 		cfg := config(net, 1)
 		cfg.Observer = o.observer()
 		cfg.Resolvers = nil

@@ -15,9 +15,9 @@ import (
 // TestBannedNodeStaysOut bans a node. The node must stop, be refused when it restarts, and rejoin only after Unbar.
 func TestBannedNodeStaysOut(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
-		first := start(t, among(network, 1))
-		second := start(t, among(network, 2))
-		third, stop := startStop(t, among(network, 3))
+		first := start(t, configWithResolver(network, 1))
+		second := start(t, configWithResolver(network, 2))
+		third, stop := startStop(t, configWithResolver(network, 3))
 		pass(10 * time.Second)
 		if err := first.Bar(3, "the machine was stolen"); err != nil {
 			t.Fatal(err)
@@ -31,7 +31,7 @@ func TestBannedNodeStaysOut(t *testing.T) {
 		}
 		pass(time.Minute)
 
-		third, stop = startStop(t, among(network, 3))
+		third, stop = startStop(t, configWithResolver(network, 3))
 		pass(10 * time.Second)
 		if !isClosed(third.Done()) {
 			t.Error("the banned node keeps running after a restart")
@@ -47,7 +47,7 @@ func TestBannedNodeStaysOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		pass(time.Minute)
-		third = start(t, among(network, 3))
+		third = start(t, configWithResolver(network, 3))
 		pass(10 * time.Second)
 		if _, err := third.GetInfo(gossip.MakeNodeIDKey(1)); err != nil {
 			t.Errorf("after Unbar, the node is missing an entry: %v", err)
@@ -62,7 +62,7 @@ func TestBannedNodeStaysOut(t *testing.T) {
 // link to that peer.
 func TestBannedNodeIsDisconnected(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
-		first := start(t, among(network, 1))
+		first := start(t, configWithResolver(network, 1))
 		link, err := network.Listen("stranger").Dial(t.Context(), transport.MakeAddr("mem", "n1"))
 		if err != nil {
 			t.Fatal(err)

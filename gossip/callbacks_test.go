@@ -117,7 +117,7 @@ func TestCallbackRegisteredBeforeRun(t *testing.T) {
 		c.want(t)
 		stop := g.Start(t.Context())
 		c.want(t, "k1=v", "k2=v")
-		stopIn(t, stop)
+		mustStop(t, stop)
 	})
 }
 

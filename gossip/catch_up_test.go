@@ -17,15 +17,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// among is like config, but gives every node, including node 1, a resolver that returns the nodes on network.
-func among(network *gossiptest.Network, id gossip.NodeID) gossip.Config {
+// configWithResolver is like config, but gives every node, including node 1, a resolver that returns the nodes on network.
+func configWithResolver(network *gossiptest.Network, id gossip.NodeID) gossip.Config {
 	cfg := config(network, id)
 	cfg.Resolvers = []resolver.Resolver{network.Resolver()}
 	return cfg
 }
 
-// caughtUpIn waits until g has caught up and returns how long that took. It fails the test after a minute.
-func caughtUpIn(t *testing.T, g *gossip.Gossip) time.Duration {
+// waitCaughtUp waits until g has caught up and returns how long that took. It fails the test after a minute.
+func waitCaughtUp(t *testing.T, g *gossip.Gossip) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -67,7 +67,7 @@ func restartAtNewAddresses(t *testing.T, latency time.Duration) {
 		for k := range nodes * rounds {
 			i := k % nodes
 			if stops[i] != nil {
-				stopIn(t, stops[i])
+				mustStop(t, stops[i])
 			}
 			cfg := gossip.Config{ClusterID: "test", NodeID: gossip.NodeID(i + 1), Transport: net.Listen(fmt.Sprint("n", k))}
 			var others []transport.Addr
@@ -81,7 +81,7 @@ func restartAtNewAddresses(t *testing.T, latency time.Duration) {
 			}
 			addrs[i] = cfg.Transport.Addr()
 			all[i], stops[i] = startStop(t, cfg)
-			caughtUpIn(t, all[i])
+			waitCaughtUp(t, all[i])
 			value := fmt.Sprint(k)
 			mustAdd(t, all[i], "k", value)
 			next := (i + 1) % nodes // the node that restarts next
@@ -123,7 +123,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 				nodes := make([]*gossip.Gossip, tt.nodes)
 				stops := make([]func() error, tt.nodes)
 				for i := range nodes {
-					nodes[i], stops[i] = startStop(t, among(network, gossip.NodeID(i+1)))
+					nodes[i], stops[i] = startStop(t, configWithResolver(network, gossip.NodeID(i+1)))
 				}
 				pass(10 * time.Second)
 				for k := range tt.infos {
@@ -132,7 +132,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 				pass(5 * time.Second)
 				end := make(chan struct{})
 				if tt.writing {
-					writer := start(t, among(network, 99))
+					writer := start(t, configWithResolver(network, 99))
 					go func() {
 						for n := 0; !isClosed(end); n++ {
 							_ = writer.AddInfo(fmt.Sprint("w", n%10), []byte(fmt.Sprint(n)), 0)
@@ -144,9 +144,9 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 				slowest := time.Duration(0)
 				for range 5 {
 					for i := range nodes {
-						stopIn(t, stops[i])
-						nodes[i], stops[i] = startStop(t, among(network, gossip.NodeID(i+1)))
-						slowest = max(slowest, caughtUpIn(t, nodes[i]))
+						mustStop(t, stops[i])
+						nodes[i], stops[i] = startStop(t, configWithResolver(network, gossip.NodeID(i+1)))
+						slowest = max(slowest, waitCaughtUp(t, nodes[i]))
 						if got := countInfos(nodes[i], "k"); got != tt.infos {
 							t.Fatalf("node %d has caught up with %d entries, want %d", i+1, got,
 								tt.infos)
@@ -159,7 +159,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 					if got := countInfos(g, "k"); got != tt.infos {
 						t.Errorf("node %d holds %d entries, want %d", i+1, got, tt.infos)
 					}
-					stopIn(t, stops[i])
+					mustStop(t, stops[i])
 				}
 			})
 		})
@@ -174,7 +174,7 @@ func TestFirstNodesCatchUpWithinTwoSeconds(t *testing.T) {
 		// it would catch up immediately.
 		var configs []gossip.Config
 		for id := range gossip.NodeID(5) {
-			configs = append(configs, among(network, id+1))
+			configs = append(configs, configWithResolver(network, id+1))
 		}
 		var nodes []*gossip.Gossip
 		for i, cfg := range configs {
@@ -183,7 +183,7 @@ func TestFirstNodesCatchUpWithinTwoSeconds(t *testing.T) {
 		}
 		begin := time.Now()
 		for i, g := range nodes {
-			caughtUpIn(t, g)
+			waitCaughtUp(t, g)
 			if got := countInfos(g, "k"); got != len(nodes) {
 				t.Errorf("node %d holds %d entries, want %d", i+1, got, len(nodes))
 			}
@@ -203,15 +203,15 @@ func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		t.Run(fmt.Sprint("crash ", crash), func(t *testing.T) {
 			bubble(t, func(t *testing.T, network *gossiptest.Network) {
-				cfg := among(network, 1)
+				cfg := configWithResolver(network, 1)
 				full := cfg.Transport.Addr()
 				first, stop := startStop(t, cfg)
-				caughtUpIn(t, first)
+				waitCaughtUp(t, first)
 				for k := range infos {
 					mustAdd(t, first, fmt.Sprint("k", k), value)
 				}
 				pass(time.Second)
-				second := start(t, among(network, 2))
+				second := start(t, configWithResolver(network, 2))
 				for countInfos(second, "k") == 0 {
 					pass(100 * time.Microsecond)
 				}
@@ -237,7 +237,7 @@ func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
 					want = had
 				}
 				network.Heal()
-				took := max(caughtUpIn(t, second), caughtUpIn(t, third))
+				took := max(waitCaughtUp(t, second), waitCaughtUp(t, third))
 				t.Logf("caught up %v later", took)
 				if a, b := countInfos(second, "k"), countInfos(third, "k"); a != want || b != want {
 					t.Errorf("caught up with %d and %d entries, want %d", a, b, want)
@@ -291,7 +291,7 @@ func TestLoneNodeCatchesUp(t *testing.T) {
 				if got := g.Status().CaughtUp; got != (tt.want == 0) {
 					t.Errorf("CaughtUp = %v right after the start", got)
 				}
-				if took := caughtUpIn(t, g); took < tt.want || took > tt.want+time.Second {
+				if took := waitCaughtUp(t, g); took < tt.want || took > tt.want+time.Second {
 					t.Errorf("caught up after %v, want %v", took, tt.want)
 				}
 			})

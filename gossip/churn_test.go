@@ -99,13 +99,13 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 	})
 }
 
-// orderly checks that the values of each key, which are numbers, increase.
-type orderly struct {
+// orderChecker checks that the values of each key, which are numbers, increase.
+type orderChecker struct {
 	t    *testing.T
 	last map[string]int
 }
 
-func (o *orderly) check(key string, content []byte) {
+func (o *orderChecker) check(key string, content []byte) {
 	n, err := strconv.Atoi(string(content))
 	if last, known := o.last[key]; err != nil || known && n <= last {
 		o.t.Errorf("got %s=%s after %d: %v", key, content, last, err)
@@ -162,7 +162,7 @@ func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 	begun := 0
 	begin := func() (end func()) {
 		begun++
-		o := &orderly{t: t, last: make(map[string]int)}
+		o := &orderChecker{t: t, last: make(map[string]int)}
 		var over atomic.Bool
 		late := 0
 		unregister := register(t, g, "^k", func(key string, content []byte) {

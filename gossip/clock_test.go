@@ -60,7 +60,7 @@ func TestNodesFollowManualClock(t *testing.T) {
 			}
 		}
 		for _, stop := range stops {
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 		advance(time.Millisecond) // deliver the frames that are still in flight
 		if got := clk.Pending(); got != 0 {
@@ -161,7 +161,7 @@ func TestSimulatedClockSchedulesNode(t *testing.T) {
 		if _, err := g.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		for _, want := range []string{"accept", "resolver 0", `callback "^k"`,
 			"close the transport"} {
 			if !slices.Contains(clk.started, want) {

@@ -54,7 +54,7 @@ func testDamagedNumbers(t *testing.T, store storage.Store, damaged []string, new
 		var id gossip.NodeID
 		var last uint64
 		for run := range 4 {
-			p := launch(t, container(net, fmt.Sprint("run", run), store))
+			p := launch(t, persistentIDConfig(net, fmt.Sprint("run", run), store))
 			if run == 0 {
 				mustAdd(t, p.Gossip, "kept:k", "v")
 			}

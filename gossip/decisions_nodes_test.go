@@ -119,7 +119,7 @@ func TestD22RestartedNodeReplacesItsInfos(t *testing.T) {
 			pass(time.Second)
 			wantInfo(t, a, "life", fmt.Sprint(life))
 			wantInfo(t, g, "life", fmt.Sprint(life))
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 	})
 }
@@ -162,7 +162,7 @@ func TestD25DefaultSentinel(t *testing.T) {
 		}
 		keeper(1, nodes...)
 		for dead := range gossip.NodeID(2) {
-			stopIn(t, stops[dead])
+			mustStop(t, stops[dead])
 			for range 20 {
 				pass(time.Second)
 				for _, g := range nodes[dead+1:] {
@@ -177,7 +177,7 @@ func TestD25DefaultSentinel(t *testing.T) {
 		}
 		wantInfo(t, l, gossip.KeySentinel, "")
 		wantInfo(t, l, gossip.KeyClusterID, "")
-		stopIn(t, stops[2])
+		mustStop(t, stops[2])
 	})
 }
 

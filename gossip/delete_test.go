@@ -14,7 +14,7 @@ import (
 func TestDeleteOfEntryInFlight(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
-		caughtUpIn(t, b)
+		waitCaughtUp(t, b)
 		pass(time.Minute)
 		net.SetLatency(50 * time.Millisecond)
 		for range 2 {

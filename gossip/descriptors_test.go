@@ -122,7 +122,7 @@ func TestApplicationDescriptorReplacesDefault(t *testing.T) {
 			if got, err := g.GetNodeDescriptor(1); err != nil || got.GetBuild() != "mine" {
 				t.Errorf("%s: GetNodeDescriptor = %v, %v", when, got, err)
 			}
-			stopIn(t, stop)
+			mustStop(t, stop)
 		})
 	}
 }
@@ -158,7 +158,7 @@ func TestSetPartialDescriptor(t *testing.T) {
 				t.Errorf("the other node has %v, %v, want web-1 at n1, zone %q", got, err, zone)
 			}
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 	})
 }
 
@@ -216,7 +216,7 @@ func TestDescriptorWaitsForPersistedID(t *testing.T) {
 			}
 			pass(time.Second)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if err := g.SetNodeDescriptor(&gossip.NodeDescriptor{Build: "v4"}); !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("SetNodeDescriptor after Run = %v, want ErrStopped", err)
 		}
@@ -239,6 +239,6 @@ func TestDefaultDescriptorIgnoresCommandLimit(t *testing.T) {
 		if _, err := g.GetNodeDescriptor(1); err != nil {
 			t.Error(err)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 	})
 }

@@ -128,7 +128,7 @@ func TestJoinDespiteDNSFailure(t *testing.T) {
 				start(t, config(network, 1))
 				cfg := config(network, 2)
 				cfg.Resolvers = []resolver.Resolver{mustParse(t, "none.test:1"), mustParse(t, "n1.test:1")}
-				cfg.Transport = knowing(cfg.Transport, "n1.test:1", "n1")
+				cfg.Transport = withDialAlias(cfg.Transport, "n1.test:1", "n1")
 				g := start(t, cfg)
 				pass(tt.within)
 				wantOutgoing(t, g, 1)
@@ -137,9 +137,9 @@ func TestJoinDespiteDNSFailure(t *testing.T) {
 	}
 }
 
-// knowing wraps t so that dialing the TCP address name reaches the given in-memory node. Other addresses are dialed
+// withDialAlias wraps t so that dialing the TCP address name reaches the given in-memory node. Other addresses are dialed
 // unchanged.
-func knowing(t transport.Transport, name, node string) transport.Transport {
+func withDialAlias(t transport.Transport, name, node string) transport.Transport {
 	return &brokenTransport{Transport: t,
 		dial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 			if to == transport.MakeAddr("tcp", name) {
@@ -159,7 +159,7 @@ func TestNameKnownToDialerIsNotResolverError(t *testing.T) {
 			return nil, &resolver.LookupError{Addrs: []transport.Addr{transport.MakeAddr("tcp", "n1.test:1")},
 				Err: errors.New("out of order")}
 		})}
-		cfg.Transport = knowing(cfg.Transport, "n1.test:1", "n1")
+		cfg.Transport = withDialAlias(cfg.Transport, "n1.test:1", "n1")
 		g := start(t, cfg)
 		pass(time.Hour)
 		wantOutgoing(t, g, 1)
@@ -175,7 +175,7 @@ func TestNameKnownToDialerIsNotResolverError(t *testing.T) {
 func TestJoinAfterSeedNameAppears(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		name := transport.MakeAddr("tcp", "pods.test:1")
-		var pods names
+		var pods fakeResolver
 		seed := resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
 			addrs, err := pods.Resolve(ctx)
 			if len(addrs) == 0 {
@@ -199,7 +199,7 @@ func TestJoinAfterSeedNameAppears(t *testing.T) {
 				}}
 			nodes = append(nodes, start(t, cfg))
 		}
-		if took := caughtUpIn(t, nodes[0]); took < 5*time.Second || took > 6*time.Second {
+		if took := waitCaughtUp(t, nodes[0]); took < 5*time.Second || took > 6*time.Second {
 			t.Errorf("the first node caught up alone after %v, want 5s", took)
 		}
 		pass(time.Minute)

@@ -73,7 +73,7 @@ func startOneName(t *testing.T, names *dnstest.Server) error {
 			t.Fatal(err)
 		}
 		stop := g.Start(t.Context())
-		defer stopIn(t, stop)
+		defer mustStop(t, stop)
 		all = append(all, g)
 	}
 	for i, g := range all {

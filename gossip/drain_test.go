@@ -23,8 +23,8 @@ func startStop(t *testing.T, cfg gossip.Config) (*gossip.Gossip, func() error) {
 	return g, stop
 }
 
-// stopIn calls stop, fails the test if it returns an error, and returns how long it took.
-func stopIn(t *testing.T, stop func() error) time.Duration {
+// mustStop calls stop, fails the test if it returns an error, and returns how long it took.
+func mustStop(t *testing.T, stop func() error) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	if err := stop(); err != nil {
@@ -50,7 +50,7 @@ func TestStopFlushesLastWritesToPeers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if took := stopIn(t, stop); took > 100*time.Millisecond {
+			if took := mustStop(t, stop); took > 100*time.Millisecond {
 				t.Errorf("stop %d took %v, want a few round trips of 2ms", i, took)
 			}
 			pass(100 * time.Millisecond)
@@ -71,7 +71,7 @@ func TestStopWithoutNewWritesIsImmediate(t *testing.T) {
 		mustAdd(t, g, "k", "v")
 		pass(5 * time.Second)
 		before := net.Stats().Frames
-		if took := stopIn(t, stop); took != 0 {
+		if took := mustStop(t, stop); took != 0 {
 			t.Errorf("stop took %v, want no time", took)
 		}
 		if sent := net.Stats().Frames - before; sent != 0 {
@@ -91,12 +91,12 @@ func TestStopDoesNotWaitLongForPeers(t *testing.T) {
 			start(t, config(net, 1))
 			cfg := config(net, 2)
 			cfg.Timers.Shutdown = tt.shutdown
-			log := logged(&cfg)
+			log := recordLog(&cfg)
 			g, stop := startStop(t, cfg)
 			pass(5 * time.Second)
 			net.Partition([]transport.Addr{cfg.Transport.Addr()})
 			mustAdd(t, g, "k", "v")
-			if took := stopIn(t, stop); took != tt.want {
+			if took := mustStop(t, stop); took != tt.want {
 				t.Errorf("with Timers.Shutdown %v, stop took %v, want %v", tt.shutdown, took,
 					tt.want)
 			}

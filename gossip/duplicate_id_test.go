@@ -20,7 +20,7 @@ import (
 type process struct {
 	*gossip.Gossip
 	addr  string
-	log   *entries
+	log   *logRecorder
 	ended chan struct{} // closed once Run has returned
 	err   error         // result of Run
 	ran   time.Duration // how long Run took
@@ -31,7 +31,7 @@ type process struct {
 // launch runs a node until the test ends or the node stops on its own.
 func launch(t *testing.T, cfg gossip.Config) *process {
 	t.Helper()
-	p := &process{addr: cfg.Transport.Addr().String(), log: logged(&cfg), ended: make(chan struct{}), up: true}
+	p := &process{addr: cfg.Transport.Addr().String(), log: recordLog(&cfg), ended: make(chan struct{}), up: true}
 	g, err := gossip.New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -59,8 +59,8 @@ func (p *process) wantDuplicate(t *testing.T, addr string) {
 	}
 }
 
-// image returns a copy of a node's persisted incarnation and peers, as on a machine cloned from a disk image.
-func image(t *testing.T, from *storage.Memory) storage.Store {
+// cloneStore returns a copy of a node's persisted incarnation and peers, as on a machine cloned from a disk image.
+func cloneStore(t *testing.T, from *storage.Memory) storage.Store {
 	t.Helper()
 	to := new(storage.Memory)
 	for _, key := range []string{"gossip.incarnation", "gossip.peers"} {
@@ -94,7 +94,7 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 			for i := range 3 {
 				cfg := config(net, 8+gossip.NodeID(i))
 				if cfg.NodeID = 7; copied {
-					cfg.Store = image(t, disk)
+					cfg.Store = cloneStore(t, disk)
 				}
 				second := launch(t, cfg)
 				pass(10 * time.Second)
@@ -133,7 +133,7 @@ func TestOneOfFiveNodesWithSameIDStays(t *testing.T) {
 			var all []*process
 			for i := range 5 {
 				cfg := config(net, 7+gossip.NodeID(i))
-				cfg.NodeID, cfg.Store = 7, image(t, disk)
+				cfg.NodeID, cfg.Store = 7, cloneStore(t, disk)
 				cfg.Clock = clock.From(func() time.Time {
 					return time.Now().Add(offset)
 				}, time.AfterFunc)

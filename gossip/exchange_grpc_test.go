@@ -182,7 +182,7 @@ func TestGossipOverGRPC(t *testing.T) {
 		wantInfo(t, a, "k", "5")
 		wantInfo(t, b, "k", "5")
 
-		stopIn(t, stopB)
+		mustStop(t, stopB)
 		pass(time.Second)
 		b, _ = node(2, "b2", true)
 		pass(time.Second)
@@ -293,7 +293,7 @@ func TestGossipOverGRPCRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.note(resp)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		resp, err = client.Gossip(t.Context(), c.request())
 		if status.Code(err) != codes.Unavailable {
 			t.Errorf("a node that has stopped answers %v, %v", resp, err)

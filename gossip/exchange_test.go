@@ -192,7 +192,7 @@ func TestGossipReturnsAllInfosAfterRestart(t *testing.T) {
 		c.call(t, g, c.write("mine", "1", time.Now()))
 		before := c.last.GetMaxSeq()
 		pass(100 * time.Millisecond)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		pass(time.Second)
 		g = start(t, config(net, 2))
 		mustAdd(t, g, "new", "2")
@@ -220,7 +220,7 @@ func TestGossipCallerRepeatsLostInfos(t *testing.T) {
 		if c.call(t, dies, c.write("lost", "1", time.Now())); c.covered != 1 {
 			t.Errorf("node 3 has the caller's writes up to %d, want 1", c.covered)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if c.call(t, a, c.write("k", "2", time.Now())); c.covered != 0 {
 			t.Errorf("node 1 has the caller's writes up to %d, want 0 because the first is missing", c.covered)
 		}
@@ -371,7 +371,7 @@ func TestGossipEndsWithContextOrRun(t *testing.T) {
 			ended <- err
 		}()
 		synctest.Wait()
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if err := <-ended; !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("when Run ends: %v, want ErrStopped", err)
 		}
@@ -417,6 +417,6 @@ func TestGossipLimitsWaitingRequests(t *testing.T) {
 			}
 		}
 		c.call(t, g, c.request())
-		stopIn(t, stop)
+		mustStop(t, stop)
 	})
 }

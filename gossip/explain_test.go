@@ -84,7 +84,7 @@ func TestExplainHasNoPeerAfterLinkCloses(t *testing.T) {
 		mustAdd(t, a, "k", "v")
 		b := start(t, config(net, 2))
 		pass(time.Second)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		pass(time.Second)
 		if e, err := b.Explain("k"); err != nil || e.Peer != (gossip.Peer{}) || e.Info.NodeID != 1 {
 			t.Errorf("Explain = %+v, %v, want an entry of node 1 and no Peer", e, err)

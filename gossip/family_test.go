@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// picky is a codec that decodes only the value "old". It returns an error for "new" and panics on anything else.
-var picky = gossip.Codec[string]{
+// strictCodec is a codec that decodes only the value "old". It returns an error for "new" and panics on anything else.
+var strictCodec = gossip.Codec[string]{
 	Encode: func(v string) ([]byte, error) { return []byte(v), nil },
 	Decode: func(b []byte) (string, error) {
 		switch string(b) {
@@ -58,7 +58,7 @@ func TestKeyAllYieldsUndecodableValues(t *testing.T) {
 			mustAdd(t, a, key, val)
 		}
 		pass(time.Second)
-		key := gossip.NewKey("f", picky, nil)
+		key := gossip.NewKey("f", strictCodec, nil)
 		var got []string
 		for suffix, info := range key.All(b) {
 			got = append(got, fmt.Sprintf("%s=%s", suffix, info.Value))
@@ -109,7 +109,7 @@ func TestWatchFamilyContinuesAfterDecodeError(t *testing.T) {
 		for key, val := range map[string]string{"f:1": "newest", "f:2": "new", "f:3": "old"} {
 			mustAdd(t, g, key, val)
 		}
-		key := gossip.NewKey("f", picky, nil)
+		key := gossip.NewKey("f", strictCodec, nil)
 		events, err := key.WatchFamily(t.Context(), g, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -135,7 +135,7 @@ func TestWatchFamilyContinuesAfterDecodeError(t *testing.T) {
 func TestKeyEventSuffixOfOneKey(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		family := gossip.NewKey("f", picky, nil)
+		family := gossip.NewKey("f", strictCodec, nil)
 		for _, tt := range []struct {
 			key  gossip.Key[string]
 			want string
@@ -164,7 +164,7 @@ func TestKeyEventSuffixOfOneKey(t *testing.T) {
 func TestKeySetWithTTL(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		key := gossip.NewKey("f", picky, &gossip.KeyOptions{TTL: time.Minute})
+		key := gossip.NewKey("f", strictCodec, &gossip.KeyOptions{TTL: time.Minute})
 		for _, ttl := range []time.Duration{time.Second, time.Hour, 0} {
 			if err := key.For("1").SetWithTTL(g, "old", ttl); err != nil {
 				t.Fatal(err)
@@ -190,14 +190,14 @@ func TestKeySetReturnsEncodeError(t *testing.T) {
 	}
 	boom := errors.New("boom")
 	broken := gossip.Codec[string]{Encode: func(string) ([]byte, error) { return nil, boom },
-		Decode: picky.Decode}
+		Decode: strictCodec.Decode}
 	for _, tt := range []struct {
 		key  gossip.Key[string]
 		want error
 		text string
 	}{
 		{key: gossip.NewKey("f", broken, nil), want: boom, text: `encode "f:1" on node 7: boom`},
-		{key: gossip.NewKey("f", picky, &gossip.KeyOptions{MaxSize: 2}), want: gossip.ErrTooLarge,
+		{key: gossip.NewKey("f", strictCodec, &gossip.KeyOptions{MaxSize: 2}), want: gossip.ErrTooLarge,
 			text: `encode "f:1" on node 7: gossip: too large: 3 bytes exceed MaxSize (2)`},
 	} {
 		err := tt.key.For("1").Set(g, "old")

@@ -17,9 +17,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// container returns the configuration of a node that persists its ID in store. Like a container, it may have a
+// persistentIDConfig returns the configuration of a node that persists its ID in store. Like a container, it may have a
 // different name and address on each start.
-func container(net *gossiptest.Network, name string, store storage.Store) gossip.Config {
+func persistentIDConfig(net *gossiptest.Network, name string, store storage.Store) gossip.Config {
 	return gossip.Config{
 		ClusterID: "test", Name: name, Transport: net.Listen(name), Resolvers: []resolver.Resolver{net.Resolver()},
 		Store: store, KeepNodeID: true, KeepInfos: []string{"kept:"}, Seed: 1,
@@ -34,7 +34,7 @@ func TestStoreKeepsNodeID(t *testing.T) {
 		for run := range 3 {
 			var all [2]*process
 			for i := range stores {
-				all[i] = launch(t, container(net, fmt.Sprint("run", run, "-", i), &stores[i]))
+				all[i] = launch(t, persistentIDConfig(net, fmt.Sprint("run", run, "-", i), &stores[i]))
 				if run == 0 {
 					mustAdd(t, all[i].Gossip, fmt.Sprint("kept:", i), "v") // allowed although the node has no ID yet
 				}
@@ -75,11 +75,11 @@ func TestNodeIDSurvivesEarlyStop(t *testing.T) {
 				return ctx.Err()
 			}
 		}}
-		p := launch(t, container(net, "first", store))
+		p := launch(t, persistentIDConfig(net, "first", store))
 		pass(time.Millisecond)
 		id := p.GetNodeID()
 		p.stop()
-		again := launch(t, container(net, "second", store))
+		again := launch(t, persistentIDConfig(net, "second", store))
 		pass(time.Second)
 		if got := again.GetNodeID(); got != id || id == 0 {
 			t.Errorf("after a restart, the node has ID %d, want %d", got, id)
@@ -115,7 +115,7 @@ func TestFirstNodeIDOfStore(t *testing.T) {
 					}
 				}
 				for _, configured := range []gossip.NodeID{tt.configured, 99} { // the second run must ignore Config.NodeID
-					cfg := container(net, fmt.Sprint("n", configured), &store)
+					cfg := persistentIDConfig(net, fmt.Sprint("n", configured), &store)
 					cfg.NodeID = configured
 					p := launch(t, cfg)
 					pass(10 * time.Second)
@@ -152,7 +152,7 @@ func TestCopiedStores(t *testing.T) {
 				for run := range 2 {
 					seen := make(map[gossip.NodeID]bool)
 					for i := range all {
-						all[i] = launch(t, container(net, fmt.Sprint("run", run, strings.Repeat("-", i)), &stores[i]))
+						all[i] = launch(t, persistentIDConfig(net, fmt.Sprint("run", run, strings.Repeat("-", i)), &stores[i]))
 						mustAdd(t, all[i].Gossip, fmt.Sprint("by:", i), "v")
 						pass(pause)
 					}
@@ -196,7 +196,7 @@ func TestJoinedUnderNewNodeID(t *testing.T) {
 		if err := store.Put(t.Context(), "gossip.node", []byte("7")); err != nil {
 			t.Fatal(err)
 		}
-		p := launch(t, container(net, "copy", &store))
+		p := launch(t, persistentIDConfig(net, "copy", &store))
 		if is, _ := joined(t, p.Gossip); !is {
 			t.Error("WaitJoined = false, want true")
 		}
@@ -230,7 +230,7 @@ func TestDuplicatePersistedIDFoundLater(t *testing.T) {
 			peer := config(net, gossip.NodeID(i+1))
 			peer.Resolvers = nil
 			start(t, peer)
-			cfg := container(net, name, &stores[i])
+			cfg := persistentIDConfig(net, name, &stores[i])
 			cfg.Resolvers = []resolver.Resolver{resolver.Static(peer.Transport.Addr())}
 			parts[i] = launch(t, cfg)
 		}
@@ -248,7 +248,7 @@ func TestDuplicatePersistedIDFoundLater(t *testing.T) {
 		if id, err := stores[lost].Get(t.Context(), "gossip.node"); err != nil || string(id) == "7" {
 			t.Errorf("the node that has lost its ID will start with %s, %v", id, err)
 		}
-		next := launch(t, container(net, "next", &stores[lost]))
+		next := launch(t, persistentIDConfig(net, "next", &stores[lost]))
 		pass(time.Minute)
 		if !next.up || !parts[1-lost].up {
 			t.Errorf("the nodes stopped with %v and %v, want both to run", next.err, parts[1-lost].err)
@@ -261,7 +261,7 @@ func TestBannedNodeKeepsNodeID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		var store storage.Memory
-		barred := launch(t, container(net, "barred", &store))
+		barred := launch(t, persistentIDConfig(net, "barred", &store))
 		pass(10 * time.Second)
 		id := barred.GetNodeID()
 		if err := g.Bar(id, "stolen"); err != nil {
@@ -272,7 +272,7 @@ func TestBannedNodeKeepsNodeID(t *testing.T) {
 			if !errors.Is(barred.err, gossip.ErrBarred) || barred.GetNodeID() != id {
 				t.Fatalf("the banned node stopped with %v and ID %d, want ErrBarred and %d", barred.err, barred.GetNodeID(), id)
 			}
-			barred = launch(t, container(net, "again", &store))
+			barred = launch(t, persistentIDConfig(net, "again", &store))
 			pass(10 * time.Second)
 		}
 	})
@@ -280,7 +280,7 @@ func TestBannedNodeKeepsNodeID(t *testing.T) {
 
 func TestKeepNodeIDProblems(t *testing.T) {
 	net := gossiptest.NewNetwork(nil, nil)
-	cfg := container(net, "n", nil)
+	cfg := persistentIDConfig(net, "n", nil)
 	cfg.KeepInfos = nil
 	cfg.Admission.NodeID = gossip.MakeNodeID
 	_, err := gossip.New(cfg)
@@ -296,7 +296,7 @@ func TestKeepNodeIDProblems(t *testing.T) {
 		}
 		return base.Get(ctx, key)
 	}}
-	g, err := gossip.New(container(net, "m", store))
+	g, err := gossip.New(persistentIDConfig(net, "m", store))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,8 +24,8 @@ func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {
 		}
 		pass(35 * time.Hour)
 		for run := range 2 { // the second run reads what the first has rewritten
-			g, stop := startStop(t, forDays(keeping(net, 1, &store)))
-			caughtUpIn(t, g)
+			g, stop := startStop(t, withSlowTimers(persistentConfig(net, 1, &store)))
+			waitCaughtUp(t, g)
 			wantInfo(t, g, "kept:live", "v")
 			wantInfo(t, g, "kept:imported", "backup")
 			wantInfo(t, g, "kept:collected", "")
@@ -34,7 +34,7 @@ func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {
 				t.Errorf("run %d has %d tombstones, want only that of kept:recent", run, got)
 			}
 			pass(time.Minute)
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 	})
 }

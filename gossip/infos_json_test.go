@@ -153,22 +153,22 @@ func TestShowAsJSON(t *testing.T) {
 				t.Errorf("node 2, which has no codec, shows %s as %+v, %v", key, got, ok)
 			}
 		}
-		if err := gossip.NewKey("load", picky, nil).ShowAsJSON(a); err != nil { // replaces the codec of loads
+		if err := gossip.NewKey("load", strictCodec, nil).ShowAsJSON(a); err != nil { // replaces the codec of loads
 			t.Fatal(err)
 		}
 		if got := showInfos(t, a)["load:1"].Decoded; got != nil {
 			t.Errorf("another codec decodes load:1 as %v", got)
 		}
-		if err := gossip.NewKey("", picky, nil).ShowAsJSON(a); !errors.Is(err, gossip.ErrBadKey) {
+		if err := gossip.NewKey("", strictCodec, nil).ShowAsJSON(a); !errors.Is(err, gossip.ErrBadKey) {
 			t.Errorf("ShowAsJSON without a name = %v, want ErrBadKey", err)
 		}
 	})
 }
 
-// loud is a value whose MarshalJSON panics.
-type loud struct{}
+// panickyJSON is a value whose MarshalJSON panics.
+type panickyJSON struct{}
 
-func (loud) MarshalJSON() ([]byte, error) { panic("on purpose") }
+func (panickyJSON) MarshalJSON() ([]byte, error) { panic("on purpose") }
 
 // TestInfosAsJSONSurvivesBrokenCodecs registers codecs that fail, panic or modify their argument. The JSON must
 // omit the "decoded" field and be otherwise complete.
@@ -183,7 +183,7 @@ func TestInfosAsJSONSurvivesBrokenCodecs(t *testing.T) {
 		showAs(t, g, "panics", func([]byte) (int, error) { panic("on purpose") }),
 		showAs(t, g, "not a number", func([]byte) (float64, error) { return math.NaN(), nil }),
 		showAs(t, g, "no JSON", func([]byte) (chan int, error) { return nil, nil }),
-		showAs(t, g, "loud", func([]byte) (loud, error) { return loud{}, nil }),
+		showAs(t, g, "loud", func([]byte) (panickyJSON, error) { return panickyJSON{}, nil }),
 		showAs(t, g, "clears", func(b []byte) (int, error) { clear(b); return 0, errors.New("on purpose") }),
 	} {
 		if err != nil {

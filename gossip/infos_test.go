@@ -129,7 +129,7 @@ func TestOwnWritesAreVisibleImmediately(t *testing.T) {
 		stop := g.Start(t.Context())
 		pass(0)
 		look("while it runs")
-		stopIn(t, stop)
+		mustStop(t, stop)
 		look("after Run")
 	})
 }

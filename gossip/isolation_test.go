@@ -75,7 +75,7 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 				cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem",
 					"n1"))}
 				tt.change(&cfg)
-				log := logged(&cfg)
+				log := recordLog(&cfg)
 				g := start(t, cfg)
 				pass(5*time.Second + time.Millisecond)
 				got := log.of("no link to any peer", slog.LevelWarn)
@@ -103,7 +103,7 @@ func TestIsolationWarningNamesLastRefusal(t *testing.T) {
 		g := start(t, config(net, 1))
 		cfg := config(net, 2)
 		cfg.Limits.Value = 100
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		start(t, cfg)
 		pass(time.Second)
 		mustAdd(t, g, "k", strings.Repeat("v", 101))
@@ -126,7 +126,7 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 2)
 		cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "n1"))}
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		g := start(t, cfg)
 		pass(time.Minute)
 		start(t, config(net, 1))
@@ -154,7 +154,7 @@ func TestIsolationWarningIsBounded(t *testing.T) {
 			addrs = append(addrs, transport.MakeAddr("mem", fmt.Sprint("nobody", i)))
 		}
 		cfg.Resolvers = []resolver.Resolver{resolver.Static(addrs...)}
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		g := start(t, cfg)
 		pass(time.Minute)
 		all := log.of("no link to any peer", slog.LevelWarn)
@@ -191,7 +191,7 @@ func TestFirstNodeLogsNoWarning(t *testing.T) {
 					dial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
 						return good.Dial(ctx, good.Addr())
 					}}
-				log := logged(&cfg)
+				log := recordLog(&cfg)
 				start(t, cfg)
 				pass(time.Hour)
 				if got := log.of("", slog.LevelWarn); len(got) > 0 {

@@ -44,7 +44,7 @@ func TestLargeStateIsTransferredOnceGRPC(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	stop := g.Start(context.Background())
-	defer stopIn(t, stop)
+	defer mustStop(t, stop)
 	for g.Stats().InfosTaken < infos && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}

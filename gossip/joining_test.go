@@ -52,10 +52,10 @@ func TestWaitJoinedAlone(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				var stores [1]storage.Memory
-				nodes, stop := startKeeping(t, net, stores[:])
+				nodes, stop := startPersistent(t, net, stores[:])
 				mustAdd(t, nodes[0], "kept:1", "v")
 				stop(0)
-				cfg := keeping(net, 1, &stores[0])
+				cfg := persistentConfig(net, 1, &stores[0])
 				cfg.Resolvers = []resolver.Resolver{tt.seed(net)}
 				g := start(t, cfg)
 				if is, took := joined(t, g); is || took > tt.in {
@@ -71,12 +71,12 @@ func TestWaitJoinedAlone(t *testing.T) {
 // cluster's entries, and that nodes which start together have each other's entries when it returns.
 func TestWaitJoinedWaitsForClusterState(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		first := start(t, among(net, 1))
+		first := start(t, configWithResolver(net, 1))
 		for i := range 10 {
 			mustAdd(t, first, fmt.Sprint("k:", i), "v")
 		}
 		pass(10 * time.Second)
-		g := start(t, among(net, 2))
+		g := start(t, configWithResolver(net, 2))
 		seen := 0
 		if _, err := g.RegisterCallback("^k:", func(string, []byte) { time.Sleep(100 * time.Millisecond); seen++ }); err != nil {
 			t.Fatal(err)

@@ -34,7 +34,7 @@ func TestForeignStoreIsRefused(t *testing.T) {
 				if err := store.Put(t.Context(), "gossip.infos", []byte(tt.index)); err != nil {
 					t.Fatal(err)
 				}
-				g, err := gossip.New(keeping(net, 2, &store))
+				g, err := gossip.New(persistentConfig(net, 2, &store))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -54,12 +54,12 @@ func TestForeignStoreIsRefused(t *testing.T) {
 		if err := store.Put(t.Context(), "gossip.infos", []byte(`{"version":1,"node":2,"cluster":"prod","first":1,"next":1}`)); err != nil {
 			t.Fatal(err)
 		}
-		cfg := keeping(net, 2, &store)
+		cfg := persistentConfig(net, 2, &store)
 		cfg.ClusterID = ""
 		alone, stop := startStop(t, cfg)
 		mustAdd(t, alone, "kept:alone", "v")
 		pass(time.Minute)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		start(t, config(net, 1))
 		for run := range 3 { // the writes of one run must not make the next run succeed
 			cfg.Transport = net.Listen("n2")
@@ -86,7 +86,7 @@ func TestForeignStoreIsRefused(t *testing.T) {
 func TestDamagedChunkIsSkipped(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		for i := range 3 {
 			mustAdd(t, nodes[0], fmt.Sprint("kept:", i), "v")
 			pass(2 * time.Second)
@@ -101,7 +101,7 @@ func TestDamagedChunkIsSkipped(t *testing.T) {
 		if err := stores[0].Put(t.Context(), chunk, value); err != nil {
 			t.Fatal(err)
 		}
-		nodes, stop = startKeeping(t, net, stores[:])
+		nodes, stop = startPersistent(t, net, stores[:])
 		if keys := slices.Sorted(maps.Keys(maps.Collect(nodes[0].Infos("kept:")))); !slices.Equal(keys, []string{"kept:0", "kept:2"}) {
 			t.Errorf("the node has %q, want the entries of the intact chunks", keys)
 		}
@@ -125,8 +125,8 @@ func TestPersistAfterStoreRecovers(t *testing.T) {
 			}
 			return memory.Put(ctx, key, value)
 		}}
-		g, stop := startStop(t, keeping(net, 1, store))
-		caughtUpIn(t, g)
+		g, stop := startStop(t, persistentConfig(net, 1, store))
+		waitCaughtUp(t, g)
 		for i := range 600 {
 			mustAdd(t, g, fmt.Sprint("kept:", i%100), fmt.Sprint(i))
 			pass(100 * time.Millisecond)
@@ -136,9 +136,9 @@ func TestPersistAfterStoreRecovers(t *testing.T) {
 		}
 		full.Store(false)
 		pass(2 * time.Minute)
-		stopIn(t, stop)
-		again := start(t, keeping(net, 1, &memory))
-		caughtUpIn(t, again)
+		mustStop(t, stop)
+		again := start(t, persistentConfig(net, 1, &memory))
+		waitCaughtUp(t, again)
 		for i := range 100 {
 			wantInfo(t, again, fmt.Sprint("kept:", i), fmt.Sprint(500+i))
 		}
@@ -169,8 +169,8 @@ func TestStoreSizeIsBounded(t *testing.T) {
 				return memory.Delete(ctx, key)
 			},
 		}
-		g := start(t, keeping(net, 1, store))
-		caughtUpIn(t, g)
+		g := start(t, persistentConfig(net, 1, store))
+		waitCaughtUp(t, g)
 		random := rand.NewChaCha8([32]byte{})
 		value := make([]byte, 10_000)
 		for i := range 10_000 {
@@ -202,12 +202,12 @@ func TestStalledStoreDoesNotBlockNode(t *testing.T) {
 			}
 			return memory.Put(ctx, key, value)
 		}}
-		cfg := keeping(net, 1, store)
+		cfg := persistentConfig(net, 1, store)
 		var log logBuffer
 		cfg.Logger = log.logger()
 		g, stop := startStop(t, cfg)
-		other := start(t, among(net, 2))
-		caughtUpIn(t, other)
+		other := start(t, configWithResolver(net, 2))
+		waitCaughtUp(t, other)
 		for i := range 10 {
 			mustAdd(t, g, "kept:k", fmt.Sprint(i))
 			pass(2 * time.Second)
@@ -231,7 +231,7 @@ func TestDamagedIndex(t *testing.T) {
 	for _, damaged := range [][]string{{"gossip.infos"}, {"gossip.infos.copy"}, {"gossip.infos", "gossip.infos.copy"}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var stores [1]storage.Memory
-			nodes, stop := startKeeping(t, net, stores[:])
+			nodes, stop := startPersistent(t, net, stores[:])
 			for i := range 20 { // most of these writes trigger a compaction into new chunks
 				mustAdd(t, nodes[0], "kept:large", fmt.Sprint(i, strings.Repeat(".", 700_000)))
 				pass(2 * time.Second)
@@ -244,7 +244,7 @@ func TestDamagedIndex(t *testing.T) {
 				}
 			}
 			for range 2 {
-				nodes, stop = startKeeping(t, net, stores[:])
+				nodes, stop = startPersistent(t, net, stores[:])
 				wantInfo(t, nodes[0], "kept:k", "v")
 				stop(0)
 			}
@@ -262,7 +262,7 @@ func TestDamagedIndexWithLargeChunkNumbers(t *testing.T) {
 			if err := stores[0].Put(t.Context(), "gossip.infos", index); err != nil {
 				t.Fatal(err)
 			}
-			nodes, stop := startKeeping(t, net, stores[:])
+			nodes, stop := startPersistent(t, net, stores[:])
 			for i := 0; ; i++ { // most of these writes trigger a compaction into new chunks
 				if _, err := stores[0].Get(t.Context(), "gossip.infos.place"); err == nil {
 					break
@@ -286,14 +286,14 @@ func TestDamagedIndexWithLargeChunkNumbers(t *testing.T) {
 				}
 				return stores[0].Get(ctx, key)
 			}}
-			g, err := gossip.New(keeping(net, 1, busy))
+			g, err := gossip.New(persistentConfig(net, 1, busy))
 			if err != nil {
 				t.Fatal(err)
 			}
 			if err := g.Run(t.Context()); err == nil {
 				t.Error("the node starts without its entries while the Store is busy")
 			}
-			nodes, stop = startKeeping(t, net, stores[:])
+			nodes, stop = startPersistent(t, net, stores[:])
 			wantInfo(t, nodes[0], "kept:k", "v")
 			stop(0)
 		})
@@ -306,7 +306,7 @@ func TestSlowLoadDoesNotLoseEntries(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:old", "v")
 		stop(0)
 		slow := &gossipfake.Store{Base: &stores[0], GetFunc: func(ctx context.Context, key string) ([]byte, error) {
@@ -315,7 +315,7 @@ func TestSlowLoadDoesNotLoseEntries(t *testing.T) {
 			}
 			return stores[0].Get(ctx, key)
 		}}
-		g, halt := startStop(t, keeping(net, 1, slow))
+		g, halt := startStop(t, persistentConfig(net, 1, slow))
 		const changes = 90_000
 		for i := range changes {
 			mustAdd(t, g, fmt.Sprint("kept:", i%100), fmt.Sprint(i))
@@ -323,8 +323,8 @@ func TestSlowLoadDoesNotLoseEntries(t *testing.T) {
 				pass(100 * time.Millisecond)
 			}
 		}
-		stopIn(t, halt)
-		nodes, stop = startKeeping(t, net, stores[:])
+		mustStop(t, halt)
+		nodes, stop = startPersistent(t, net, stores[:])
 		wantInfo(t, nodes[0], "kept:old", "v")
 		wantInfo(t, nodes[0], "kept:99", fmt.Sprint(changes-1))
 		stop(0)
@@ -336,7 +336,7 @@ func TestSlowLoadDoesNotLoseEntries(t *testing.T) {
 func TestUnreadableChunkSurvivesCompaction(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:old", "v")
 		stop(0)
 		store := &gossipfake.Store{Base: &stores[0], GetFunc: func(ctx context.Context, key string) ([]byte, error) {
@@ -345,15 +345,15 @@ func TestUnreadableChunkSurvivesCompaction(t *testing.T) {
 			}
 			return stores[0].Get(ctx, key)
 		}}
-		g, halt := startStop(t, keeping(net, 1, store))
-		caughtUpIn(t, g)
+		g, halt := startStop(t, persistentConfig(net, 1, store))
+		waitCaughtUp(t, g)
 		for i := range 30 {
 			mustAdd(t, g, "kept:new", fmt.Sprint(i, strings.Repeat(".", 200_000)))
 			pass(2 * time.Second)
 		}
 		wantInfo(t, g, "kept:old", "")
-		stopIn(t, halt)
-		nodes, stop = startKeeping(t, net, stores[:])
+		mustStop(t, halt)
+		nodes, stop = startPersistent(t, net, stores[:])
 		wantInfo(t, nodes[0], "kept:old", "v")
 		wantInfo(t, nodes[0], "kept:new", fmt.Sprint(29, strings.Repeat(".", 200_000)))
 		stop(0)
@@ -367,7 +367,7 @@ func TestEmptiedStore(t *testing.T) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var disk storage.Memory
 			keys := map[string]bool{}
-			cfg := keeping(net, 1, &gossipfake.Store{Base: &disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			cfg := persistentConfig(net, 1, &gossipfake.Store{Base: &disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
 				keys[key] = true
 				return disk.Put(ctx, key, value)
 			}})
@@ -392,10 +392,10 @@ func TestEmptiedStore(t *testing.T) {
 					t.Errorf("the ID of the node is not stored again: %v", err)
 				}
 			}
-			stopIn(t, end)
-			g, end = startStop(t, keeping(net, 1, &disk))
+			mustStop(t, end)
+			g, end = startStop(t, persistentConfig(net, 1, &disk))
 			wantInfo(t, g, "kept:a", "v")
-			stopIn(t, end)
+			mustStop(t, end)
 		})
 	}
 }

@@ -24,8 +24,8 @@ func TestEntriesArePersistedOnce(t *testing.T) {
 			size += len(value)
 			return memory.Put(ctx, key, value)
 		}}
-		g := start(t, keeping(net, 1, store))
-		caughtUpIn(t, g)
+		g := start(t, persistentConfig(net, 1, store))
+		waitCaughtUp(t, g)
 		pass(time.Minute)
 		puts, size = 0, 0
 		const infos, length = 10_000, 256
@@ -57,16 +57,16 @@ func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
 			time.Sleep(30 * time.Millisecond)
 			return disk.Get(ctx, key)
 		}}
-		g, stop := startStop(t, keeping(net, 1, store))
-		caughtUpIn(t, g)
+		g, stop := startStop(t, persistentConfig(net, 1, store))
+		waitCaughtUp(t, g)
 		const changes, pause = 1000, 20 * time.Millisecond
 		for i := range changes {
 			mustAdd(t, g, "kept:k", strconv.Itoa(i))
 			pass(pause)
 		}
 		crashed := &countingStore{values: maps.Clone(disk.values)}
-		stopIn(t, stop)
-		value, err := start(t, keeping(net, 1, crashed)).GetInfo("kept:k")
+		mustStop(t, stop)
+		value, err := start(t, persistentConfig(net, 1, crashed)).GetInfo("kept:k")
 		n, _ := strconv.Atoi(string(value))
 		if lost := (changes - n) * int(pause); err != nil || lost > int(2*time.Second) {
 			t.Errorf("after a crash, the entry is %q, %v: %v are lost", value, err, time.Duration(lost))
@@ -80,7 +80,7 @@ func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
 func TestOrphanedChunksAreDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:old", "v")
 		stop(0)
 		chunk, err := stores[0].Get(t.Context(), "gossip.infos.1")
@@ -92,7 +92,7 @@ func TestOrphanedChunksAreDeleted(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		_, stop = startKeeping(t, net, stores[:])
+		_, stop = startPersistent(t, net, stores[:])
 		pass(time.Second)
 		stop(0)
 		for n := 10; n < 13; n++ {

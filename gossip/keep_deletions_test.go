@@ -39,10 +39,10 @@ func TestCollectedTombstonesArePersisted(t *testing.T) {
 					}
 					return memory.Put(ctx, key, value)
 				}
-				cfg := keeping(net, 1, &gossipfake.Store{Base: &memory, PutFunc: put})
+				cfg := persistentConfig(net, 1, &gossipfake.Store{Base: &memory, PutFunc: put})
 				cfg.Limits.Infos, cfg.Timers.TombstoneTTL = 2*infos, time.Minute
 				g, stop := startStop(t, cfg)
-				caughtUpIn(t, g)
+				waitCaughtUp(t, g)
 				end := func(key string) {
 					mustAdd(t, g, key, "v")
 					mustDelete(t, g, key)
@@ -63,8 +63,8 @@ func TestCollectedTombstonesArePersisted(t *testing.T) {
 				}
 				full.Store(false)
 				pass(2 * time.Minute)
-				stopIn(t, stop)
-				if n := countInfos(start(t, keeping(net, 1, &memory)), "kept:"); n > 0 {
+				mustStop(t, stop)
+				if n := countInfos(start(t, persistentConfig(net, 1, &memory)), "kept:"); n > 0 {
 					t.Errorf("after a restart, %d deleted entries are back", n)
 				}
 			})
@@ -77,28 +77,28 @@ func TestCollectedTombstonesArePersisted(t *testing.T) {
 func TestEntriesOfRemovedPrefix(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store storage.Memory
-		cfg := keeping(net, 1, &store)
+		cfg := persistentConfig(net, 1, &store)
 		cfg.KeepInfos = []string{"kept:", "former:"}
 		g, stop := startStop(t, cfg)
 		mustAdd(t, g, "former:deleted", "v")
 		mustAdd(t, g, "former:other", "v")
-		stopIn(t, stop)
+		mustStop(t, stop)
 
-		g, stop = startStop(t, keeping(net, 1, &store))
-		caughtUpIn(t, g)
+		g, stop = startStop(t, persistentConfig(net, 1, &store))
+		waitCaughtUp(t, g)
 		mustDelete(t, g, "former:deleted")
 		pass(3 * time.Second)
-		stopIn(t, stop)
+		mustStop(t, stop)
 
-		cfg = keeping(net, 1, &store)
+		cfg = persistentConfig(net, 1, &store)
 		clock := newWallClock(0)
 		cfg.Clock = clock
 		g, stop = startStop(t, cfg)
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 		wantInfo(t, g, "former:deleted", "")
 		clock.offset.Add(int64(time.Minute)) // a clock step triggers a compaction
 		pass(time.Minute)
-		stopIn(t, stop)
-		wantInfo(t, start(t, keeping(net, 1, &store)), "former:other", "v")
+		mustStop(t, stop)
+		wantInfo(t, start(t, persistentConfig(net, 1, &store)), "former:other", "v")
 	})
 }

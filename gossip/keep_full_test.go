@@ -22,7 +22,7 @@ func TestCrashAfterFailedIndexWrite(t *testing.T) {
 		var disk countingStore
 		var crashes []map[string][]byte
 		full := false
-		cfg := keeping(net, 1, &gossipfake.Store{Base: &disk,
+		cfg := persistentConfig(net, 1, &gossipfake.Store{Base: &disk,
 			PutFunc: func(ctx context.Context, key string, value []byte) error {
 				if full && key == "gossip.infos.copy" {
 					full = false
@@ -34,7 +34,7 @@ func TestCrashAfterFailedIndexWrite(t *testing.T) {
 		clock := newWallClock(0)
 		cfg.Clock = clock
 		g, stop := startStop(t, cfg)
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 		const infos = 20
 		for i := range infos {
 			mustAdd(t, g, fmt.Sprint("kept:", i), strings.Repeat(".", 400_000))
@@ -49,18 +49,18 @@ func TestCrashAfterFailedIndexWrite(t *testing.T) {
 		}
 		mustAdd(t, g, "kept:0", strings.Repeat(".", 900_000))
 		pass(time.Minute)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		for i, values := range crashes {
 			for _, damaged := range []string{"", "gossip.infos"} {
 				if damaged != "" {
 					values[damaged] = nil
 				}
-				g, stop := startStop(t, keeping(net, 1, &countingStore{values: values}))
+				g, stop := startStop(t, persistentConfig(net, 1, &countingStore{values: values}))
 				if n := countInfos(g, "kept:"); n != infos {
 					t.Errorf("after a crash at step %d, the node has %d entries, want %d; damaged: %q",
 						i, n, infos, damaged)
 				}
-				stopIn(t, stop)
+				mustStop(t, stop)
 			}
 		}
 	})

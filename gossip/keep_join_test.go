@@ -65,8 +65,8 @@ func TestWriteAmplificationIsBounded(t *testing.T) {
 	for _, tt := range []struct{ size, keys int }{{10, 600}, {20_000, 600}, {20_000, 25}, {20_000, 12}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var store countingStore
-			g := start(t, keeping(net, 1, &store))
-			caughtUpIn(t, g)
+			g := start(t, persistentConfig(net, 1, &store))
+			waitCaughtUp(t, g)
 			const large, changes = 20, 600
 			for i := range large {
 				mustAdd(t, g, fmt.Sprint("kept:large:", i), strings.Repeat(".", 1_000_000))
@@ -94,8 +94,8 @@ func TestWriteAmplificationIsBounded(t *testing.T) {
 func TestCrashWhileMergingChunks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
-		g, stop := startStop(t, keeping(net, 1, &store))
-		caughtUpIn(t, g)
+		g, stop := startStop(t, persistentConfig(net, 1, &store))
+		waitCaughtUp(t, g)
 		mustAdd(t, g, "kept:0", "v")
 		pass(2 * time.Second)
 		if err := g.AddInfo("kept:short", []byte("v"), 10*time.Second); err != nil {
@@ -107,12 +107,12 @@ func TestCrashWhileMergingChunks(t *testing.T) {
 			mustAdd(t, g, "kept:last", fmt.Sprint(changes))
 			pass(2 * time.Second)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if len(store.crashes) < 10 {
 			t.Errorf("%d chunks were merged, want at least 10", len(store.crashes))
 		}
 		for i, values := range store.crashes {
-			cfg := keeping(net, 1, &countingStore{values: values})
+			cfg := persistentConfig(net, 1, &countingStore{values: values})
 			cfg.Clock = newWallClock(-time.Hour)
 			g, stop := startStop(t, cfg)
 			// The last change is missing, because it is written only after the merge.
@@ -121,7 +121,7 @@ func TestCrashWhileMergingChunks(t *testing.T) {
 			}
 			wantInfo(t, g, "kept:last", fmt.Sprint(changes-2))
 			wantInfo(t, g, "kept:short", "")
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 	})
 }
@@ -134,12 +134,12 @@ func TestTombstonesKeepAgingInMergedChunks(t *testing.T) {
 		var store countingStore
 		const retention = 24 * time.Hour
 		configure := func(s *countingStore) gossip.Config {
-			cfg := forDays(keeping(net, 1, s))
+			cfg := withSlowTimers(persistentConfig(net, 1, s))
 			cfg.Timers.TombstoneTTL = retention / 30
 			return cfg
 		}
 		g, stop := startStop(t, configure(&store))
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 		began := time.Now()
 		const deletions = 50
 		for i := range deletions {
@@ -150,7 +150,7 @@ func TestTombstonesKeepAgingInMergedChunks(t *testing.T) {
 			mustAdd(t, g, "kept:last", "v")
 			pass(16 * time.Minute)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if len(store.crashes) == 0 {
 			t.Fatal("the node merged no chunks")
 		}
@@ -159,7 +159,7 @@ func TestTombstonesKeepAgingInMergedChunks(t *testing.T) {
 			if n := g.Status().Deletions; n < deletions {
 				t.Errorf("after a crash at step %d, the node has %d tombstones, want %d", i, n, deletions)
 			}
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 		g = start(t, configure(&store))
 		pass(time.Hour)
@@ -179,8 +179,8 @@ func TestLostChunkIsWrittenAgain(t *testing.T) {
 	for _, fails := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var store countingStore
-			g, stop := startStop(t, keeping(net, 1, &store))
-			caughtUpIn(t, g)
+			g, stop := startStop(t, persistentConfig(net, 1, &store))
+			waitCaughtUp(t, g)
 			store.fail = func(string) bool { return fails && g.Stats().StoreErrors == 1 }
 			const changes = 100
 			for i := range changes {
@@ -190,11 +190,11 @@ func TestLostChunkIsWrittenAgain(t *testing.T) {
 					delete(store.values, "gossip.infos.5")
 				}
 			}
-			stopIn(t, stop)
+			mustStop(t, stop)
 			if n := g.Stats().StoreErrors; n == 0 || fails && n != 2 {
 				t.Errorf("%d store errors, want one, and one more if a write fails: %t", n, fails)
 			}
-			cfg := keeping(net, 1, &store)
+			cfg := persistentConfig(net, 1, &store)
 			var log logBuffer
 			cfg.Logger = log.logger()
 			again := start(t, cfg)
@@ -212,8 +212,8 @@ func TestLostChunkIsWrittenAgain(t *testing.T) {
 func TestFailedWriteLeavesNoStaleChunks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
-		g := start(t, keeping(net, 1, &store))
-		caughtUpIn(t, g)
+		g := start(t, persistentConfig(net, 1, &store))
+		waitCaughtUp(t, g)
 		pass(5 * time.Second)
 		failures := 0
 		store.fail = func(key string) bool {
@@ -249,7 +249,7 @@ func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		begin := func() (*gossip.Gossip, func() error) {
-			cfg := keeping(net, 1, &store)
+			cfg := persistentConfig(net, 1, &store)
 			cfg.Limits.Infos = 40
 			return startStop(t, cfg)
 		}
@@ -258,15 +258,15 @@ func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 			mustAdd(t, g, fmt.Sprint("kept:", i), "v")
 			mustDelete(t, g, fmt.Sprint("kept:", i))
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		g, stop = begin()
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 		const keys, length = 20, 200_000
 		for i := range 10 * keys {
 			mustAdd(t, g, fmt.Sprint("kept:large:", i%keys), fmt.Sprint(i, strings.Repeat(".", length)))
 			pass(2 * time.Second)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		size := 0
 		for _, value := range store.values {
 			size += len(value)
@@ -282,7 +282,7 @@ func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 func TestPersistedTombstonesAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
-		cfg := keeping(net, 1, &store)
+		cfg := persistentConfig(net, 1, &store)
 		cfg.Limits.Infos = 40
 		g, stop := startStop(t, cfg)
 		for i := range 2000 {
@@ -291,7 +291,7 @@ func TestPersistedTombstonesAreBounded(t *testing.T) {
 		}
 		pass(5 * time.Second)
 		clear(store.values)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		deletions := 0
 		for _, value := range store.values {
 			deletions += strings.Count(string(value), "kept:")

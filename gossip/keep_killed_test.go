@@ -30,14 +30,14 @@ func TestKilledProcesses(t *testing.T) {
 	own := func(i int, what string) string { return fmt.Sprint("kept:", what, ":", i) }
 	for round := range rounds + 1 {
 		var addrs []string
-		var all []*keeperChild
+		var all []*childNode
 		off := rng.IntN(nodes - 1)
 		for i := range nodes {
 			ahead := time.Duration(0)
 			if i == off {
 				ahead = time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour
 			}
-			k := startKeeper(t, i+1, filepath.Join(dir, strconv.Itoa(i+1)), ahead, addrs)
+			k := startChildNode(t, i+1, filepath.Join(dir, strconv.Itoa(i+1)), ahead, addrs)
 			addrs = append(addrs, k.line(t))
 			all = append(all, k)
 			if i == nodes-1 {

@@ -27,7 +27,7 @@ func TestStoreWithoutErrNotFound(t *testing.T) {
 			value, _ := memory.Get(ctx, key)
 			return value, nil
 		}}
-		g, err := gossip.New(keeping(net, 1, store))
+		g, err := gossip.New(persistentConfig(net, 1, store))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,14 +45,14 @@ func TestPersistNearUnixEpoch(t *testing.T) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var store storage.Memory
 			for i := range 2 {
-				cfg := keeping(net, 1, &store)
+				cfg := persistentConfig(net, 1, &store)
 				cfg.Clock = frozenClock{time.Unix(seconds, 0)}
 				g, stop := startStop(t, cfg)
 				if n := countInfos(g, "kept:"); n != i {
 					t.Errorf("start %d at second %d finds %d entries", i, seconds, n)
 				}
 				mustAdd(t, g, "kept:k", "v")
-				stopIn(t, stop)
+				mustStop(t, stop)
 			}
 		})
 	}

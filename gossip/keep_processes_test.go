@@ -22,16 +22,16 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// keeperProcess names the environment variable that makes this test binary run as a node. Its value holds the node
+// childNodeEnv names the environment variable that makes this test binary run as a node. Its value holds the node
 // ID, the Store directory, the clock offset and the seed addresses, separated by spaces.
-const keeperProcess = "GRAPEVINE_KEEPER"
+const childNodeEnv = "GRAPEVINE_KEEPER"
 
 // TestKeptInfosSurviveAllProcesses stops all five processes of a cluster and restarts them. Every entry must be
 // restored with its timestamp. GRAPEVINE_KEPT sets the number of entries.
 func TestKeptInfosSurviveAllProcesses(t *testing.T) {
 	skipIfShort(t, "starts and kills real processes")
-	if args := os.Getenv(keeperProcess); args != "" {
-		runKeeper(t, strings.Fields(args))
+	if args := os.Getenv(childNodeEnv); args != "" {
+		runChildNode(t, strings.Fields(args))
 		return
 	}
 	const nodes = 5
@@ -46,10 +46,10 @@ func TestKeptInfosSurviveAllProcesses(t *testing.T) {
 	dir, before := t.TempDir(), ""
 	for round := range 2 {
 		begin := time.Now()
-		var all []*keeperChild
+		var all []*childNode
 		var addrs []string
 		for i := range nodes {
-			k := startKeeper(t, i+1, filepath.Join(dir, strconv.Itoa(i+1)), 0, addrs)
+			k := startChildNode(t, i+1, filepath.Join(dir, strconv.Itoa(i+1)), 0, addrs)
 			addrs = append(addrs, k.line(t))
 			all = append(all, k)
 		}
@@ -74,17 +74,17 @@ func TestKeptInfosSurviveAllProcesses(t *testing.T) {
 	}
 }
 
-// keeperChild is a child process that runs a node and takes commands on its standard input.
-type keeperChild struct {
+// childNode is a child process that runs a node and takes commands on its standard input.
+type childNode struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Reader
 }
 
-func startKeeper(t *testing.T, id int, dir string, ahead time.Duration, seeds []string) *keeperChild {
+func startChildNode(t *testing.T, id int, dir string, ahead time.Duration, seeds []string) *childNode {
 	t.Helper()
-	k := &keeperChild{cmd: exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestKeptInfosSurviveAllProcesses$")}
-	k.cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d %s %v %s", keeperProcess, id, dir, ahead, strings.Join(seeds, " ")))
+	k := &childNode{cmd: exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestKeptInfosSurviveAllProcesses$")}
+	k.cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d %s %v %s", childNodeEnv, id, dir, ahead, strings.Join(seeds, " ")))
 	k.cmd.Stderr = os.Stderr
 	in, err := k.cmd.StdinPipe()
 	if err != nil {
@@ -102,7 +102,7 @@ func startKeeper(t *testing.T, id int, dir string, ahead time.Duration, seeds []
 }
 
 // ask sends a command to the child process and returns its response.
-func (k *keeperChild) ask(t *testing.T, words ...any) string {
+func (k *childNode) ask(t *testing.T, words ...any) string {
 	t.Helper()
 	if _, err := fmt.Fprintln(k.in, words...); err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func (k *keeperChild) ask(t *testing.T, words ...any) string {
 	return k.line(t)
 }
 
-func (k *keeperChild) line(t *testing.T) string {
+func (k *childNode) line(t *testing.T) string {
 	t.Helper()
 	text, err := k.out.ReadString('\n')
 	if err != nil {
@@ -119,9 +119,9 @@ func (k *keeperChild) line(t *testing.T) string {
 	return strings.TrimSpace(text)
 }
 
-// runKeeper is the main function of a child process. It runs a node and executes one command per line until
+// runChildNode is the main function of a child process. It runs a node and executes one command per line until
 // standard input is closed.
-func runKeeper(t *testing.T, args []string) {
+func runChildNode(t *testing.T, args []string) {
 	id, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil {
 		t.Fatal(err)
@@ -154,17 +154,17 @@ func runKeeper(t *testing.T, args []string) {
 	stop := g.Start(t.Context())
 	fmt.Println(tr.Addr())
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
-		answer, err := obey(t.Context(), g, strings.Fields(in.Text()))
+		answer, err := runCommand(t.Context(), g, strings.Fields(in.Text()))
 		if err != nil {
 			t.Fatalf("%s: %v", in.Text(), err)
 		}
 		fmt.Println(answer)
 	}
-	stopIn(t, stop)
+	mustStop(t, stop)
 }
 
-// obey executes one command from the parent process and returns the response.
-func obey(ctx context.Context, g *gossip.Gossip, words []string) (answer string, err error) {
+// runCommand executes one command from the parent process and returns the response.
+func runCommand(ctx context.Context, g *gossip.Gossip, words []string) (answer string, err error) {
 	number := func() (n int) {
 		n, err = strconv.Atoi(words[1])
 		return n

@@ -36,8 +36,8 @@ func TestCompactionDoesNotBlockChanges(t *testing.T) {
 						}
 						return memory.Put(ctx, key, value)
 					}}
-					g, stop := startStop(t, keeping(net, 1, store))
-					caughtUpIn(t, g)
+					g, stop := startStop(t, persistentConfig(net, 1, store))
+					waitCaughtUp(t, g)
 					for range rounds {
 						for i := range 10 {
 							mustAdd(t, g, fmt.Sprint("kept:", i), strings.Repeat("v", 900_000))
@@ -56,9 +56,9 @@ func TestCompactionDoesNotBlockChanges(t *testing.T) {
 							t.Error(err)
 						}
 					}
-					stopIn(t, stop)
-					again := start(t, keeping(net, 1, memory))
-					caughtUpIn(t, again)
+					mustStop(t, stop)
+					again := start(t, persistentConfig(net, 1, memory))
+					waitCaughtUp(t, again)
 					wantInfo(t, again, "kept:x", "new")
 				})
 			})

@@ -17,27 +17,27 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// keeping returns the configuration of a node that persists the entries with the prefix "kept:" in store.
-func keeping(net *gossiptest.Network, id gossip.NodeID, store storage.Store) gossip.Config {
-	cfg := among(net, id)
+// persistentConfig returns the configuration of a node that persists the entries with the prefix "kept:" in store.
+func persistentConfig(net *gossiptest.Network, id gossip.NodeID, store storage.Store) gossip.Config {
+	cfg := configWithResolver(net, id)
 	cfg.Store, cfg.KeepInfos = store, []string{"kept:"}
 	return cfg
 }
 
-// startKeeping starts one persisting node per store and waits until all have caught up. It returns the nodes and a
+// startPersistent starts one persisting node per store and waits until all have caught up. It returns the nodes and a
 // function that stops the node with index i.
-func startKeeping(t *testing.T, net *gossiptest.Network, stores []storage.Memory) ([]*gossip.Gossip, func(i int)) {
+func startPersistent(t *testing.T, net *gossiptest.Network, stores []storage.Memory) ([]*gossip.Gossip, func(i int)) {
 	t.Helper()
 	nodes, stops := make([]*gossip.Gossip, len(stores)), make([]func() error, len(stores))
 	for i := range stores {
-		nodes[i], stops[i] = startStop(t, keeping(net, gossip.NodeID(i+1), &stores[i]))
+		nodes[i], stops[i] = startStop(t, persistentConfig(net, gossip.NodeID(i+1), &stores[i]))
 	}
 	for _, g := range nodes {
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 	}
 	return nodes, func(i int) {
 		t.Helper()
-		stopIn(t, stops[i])
+		mustStop(t, stops[i])
 	}
 }
 
@@ -46,7 +46,7 @@ func startKeeping(t *testing.T, net *gossiptest.Network, stores []storage.Memory
 func TestPersistedEntriesSurviveClusterRestart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		add := func(key, value string, ttl time.Duration) {
 			t.Helper()
 			if err := nodes[1].AddInfo(key, []byte(value), ttl); err != nil {
@@ -77,7 +77,7 @@ func TestPersistedEntriesSurviveClusterRestart(t *testing.T) {
 		stop(0)
 		time.Sleep(10 * time.Minute)
 
-		nodes, stop = startKeeping(t, net, stores[:])
+		nodes, stop = startPersistent(t, net, stores[:])
 		pass(time.Second)
 		for i, g := range nodes {
 			var got []string
@@ -114,17 +114,17 @@ func TestKeysWithSystemPrefixesArePersisted(t *testing.T) {
 		var store storage.Memory
 		keys := []string{"node:web", "duplicate:invoice-17", "suspect:x"}
 		for run := range 3 { // the second run rewrites the Store
-			cfg := keeping(net, 1, &store)
+			cfg := persistentConfig(net, 1, &store)
 			cfg.KeepInfos = []string{"node:", "duplicate:", "suspect:"}
 			g, stop := startStop(t, cfg)
-			caughtUpIn(t, g)
+			waitCaughtUp(t, g)
 			for _, key := range keys {
 				if run == 0 {
 					mustAdd(t, g, key, "v")
 				}
 				wantInfo(t, g, key, "v")
 			}
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 	})
 }
@@ -134,7 +134,7 @@ func TestKeysWithSystemPrefixesArePersisted(t *testing.T) {
 func TestRestartedNodeAddsWhatIsMissing(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		const infos = 1000
 		for i := range infos {
 			mustAdd(t, nodes[0], fmt.Sprint("kept:", i), "v")
@@ -143,7 +143,7 @@ func TestRestartedNodeAddsWhatIsMissing(t *testing.T) {
 		stop(0)
 		stop(1)
 		stores[1] = storage.Memory{}
-		nodes, stop = startKeeping(t, net, stores[:])
+		nodes, stop = startPersistent(t, net, stores[:])
 		pass(time.Second)
 		for i, g := range nodes {
 			if n := countInfos(g, "kept:"); n != infos {
@@ -152,8 +152,8 @@ func TestRestartedNodeAddsWhatIsMissing(t *testing.T) {
 		}
 		before := nodes[1].Stats()
 		stop(0)
-		g := start(t, keeping(net, 1, &stores[0]))
-		caughtUpIn(t, g)
+		g := start(t, persistentConfig(net, 1, &stores[0]))
+		waitCaughtUp(t, g)
 		pass(10 * time.Second)
 		if n := nodes[1].Stats().InfosTaken - before.InfosTaken; n > 10 {
 			t.Errorf("a node that restarts alone resent %d entries, want at most 10", n)
@@ -167,13 +167,13 @@ func TestRestartedNodeAddsWhatIsMissing(t *testing.T) {
 func TestPersistedEntriesWhileIsolated(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:old", "v")
 		mustAdd(t, nodes[0], "kept:both", "old")
 		stop(0)
 
 		alone := func() (*gossip.Gossip, func() error) {
-			cfg := keeping(net, 1, &stores[0])
+			cfg := persistentConfig(net, 1, &stores[0])
 			cfg.Resolvers = []resolver.Resolver{failingResolver}
 			return startStop(t, cfg)
 		}
@@ -200,12 +200,12 @@ func TestPersistedEntriesWhileIsolated(t *testing.T) {
 func TestDeleteBeforeEntryArrives(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:stored", "v")
 		mustAdd(t, nodes[0], "other", "v")
 		pass(2 * time.Second)
 		stop(0)
-		g := start(t, keeping(net, 1, &stores[0]))
+		g := start(t, persistentConfig(net, 1, &stores[0]))
 		for _, key := range []string{"kept:stored", "other"} {
 			mustDelete(t, g, key)
 		}
@@ -228,12 +228,12 @@ func TestWriteThenStopImmediately(t *testing.T) {
 			return memory.Get(ctx, key)
 		}}
 		for i := range 3 {
-			g, stop := startStop(t, keeping(net, 1, store))
+			g, stop := startStop(t, persistentConfig(net, 1, store))
 			mustAdd(t, g, fmt.Sprint("kept:", i), "v")
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
-		g := start(t, keeping(net, 1, &memory))
-		caughtUpIn(t, g)
+		g := start(t, persistentConfig(net, 1, &memory))
+		waitCaughtUp(t, g)
 		if n := countInfos(g, "kept:"); n != 3 {
 			t.Errorf("found %d entries, want 3", n)
 		}
@@ -253,7 +253,7 @@ func TestWaitStored(t *testing.T) {
 			}
 			return memory.Put(ctx, key, value)
 		}}
-		g := start(t, keeping(net, 1, store))
+		g := start(t, persistentConfig(net, 1, store))
 		stored := func() string {
 			var all strings.Builder
 			for n := 1; ; n++ {

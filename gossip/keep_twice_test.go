@@ -17,21 +17,21 @@ import (
 func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
-		g, stop := startStop(t, keeping(net, 1, &store))
-		caughtUpIn(t, g)
+		g, stop := startStop(t, persistentConfig(net, 1, &store))
+		waitCaughtUp(t, g)
 		pass(5 * time.Second)
 		mustAdd(t, g, "kept:a", "v")
 		for range 3 {
-			member, end := startStop(t, among(net, 2))
-			caughtUpIn(t, member)
+			member, end := startStop(t, configWithResolver(net, 2))
+			waitCaughtUp(t, member)
 			if _, err := member.Leave(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			stopIn(t, end)
+			mustStop(t, end)
 		}
-		start(t, among(net, 2))
+		start(t, configWithResolver(net, 2))
 		pass(5 * time.Second)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		wantStored(t, net, &store)
 	})
 }
@@ -41,10 +41,10 @@ func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 func TestDuplicateKeysInChunk(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
-		g, stop := startStop(t, keeping(net, 1, &store))
-		caughtUpIn(t, g)
+		g, stop := startStop(t, persistentConfig(net, 1, &store))
+		waitCaughtUp(t, g)
 		mustAdd(t, g, "kept:a", "v")
-		stopIn(t, stop)
+		mustStop(t, stop)
 		for key, value := range store.values {
 			if header, infos, ok := bytes.Cut(value, []byte("\n")); ok && bytes.HasPrefix(header, []byte("grapevine infos")) {
 				_, _, ping := protowire.ConsumeField(infos) // skip the leading ping field, which earlier releases did not write
@@ -59,7 +59,7 @@ func TestDuplicateKeysInChunk(t *testing.T) {
 func wantStored(t *testing.T, net *gossiptest.Network, store *countingStore) {
 	t.Helper()
 	var log logBuffer
-	cfg := keeping(net, 1, store)
+	cfg := persistentConfig(net, 1, store)
 	cfg.Logger = log.logger()
 	g := start(t, cfg)
 	if value, err := g.GetInfo("kept:a"); string(value) != "v" || strings.Contains(log.String(), "level=ERROR") {

@@ -23,20 +23,20 @@ func TestStandaloneNodeJoinsCluster(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		for id := range gossip.NodeID(3) {
-			start(t, forDays(keeping(net, id+1, new(storage.Memory))))
+			start(t, withSlowTimers(persistentConfig(net, id+1, new(storage.Memory))))
 		}
 		pass(48 * time.Hour)
-		cfg := forDays(keeping(net, 9, &disk))
+		cfg := withSlowTimers(persistentConfig(net, 9, &disk))
 		net.Partition([]transport.Addr{cfg.Transport.Addr()})
 		cfg.Resolvers = nil
 		g, stop := startStop(t, cfg)
 		mustAdd(t, g, "kept:own", "v")
 		pass(3 * time.Hour)
 		wantInfo(t, g, "kept:own", "v")
-		stopIn(t, stop)
+		mustStop(t, stop)
 		pass(10 * time.Second)
 		net.Heal()
-		g = start(t, forDays(keeping(net, 9, &disk)))
+		g = start(t, withSlowTimers(persistentConfig(net, 9, &disk)))
 		pass(10 * time.Minute)
 		wantInfo(t, g, "kept:own", "v")
 	})
@@ -47,19 +47,19 @@ func TestStandaloneNodeJoinsCluster(t *testing.T) {
 func TestOnlyPersistingNodeReturnsLate(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
-		_, stop1 := startStop(t, forDays(among(net, 1)))
-		_, stop2 := startStop(t, forDays(among(net, 2)))
-		g, stop3 := startStop(t, forDays(keeping(net, 3, &disk)))
+		_, stop1 := startStop(t, withSlowTimers(configWithResolver(net, 1)))
+		_, stop2 := startStop(t, withSlowTimers(configWithResolver(net, 2)))
+		g, stop3 := startStop(t, withSlowTimers(persistentConfig(net, 3, &disk)))
 		pass(time.Minute)
 		mustAdd(t, g, "kept:k", "v")
 		pass(3 * time.Hour)
-		stopIn(t, stop1)
-		stopIn(t, stop2)
-		stopIn(t, stop3)
-		start(t, forDays(among(net, 1)))
-		start(t, forDays(among(net, 2)))
+		mustStop(t, stop1)
+		mustStop(t, stop2)
+		mustStop(t, stop3)
+		start(t, withSlowTimers(configWithResolver(net, 1)))
+		start(t, withSlowTimers(configWithResolver(net, 2)))
 		pass(30 * time.Hour)
-		g = start(t, forDays(keeping(net, 3, &disk)))
+		g = start(t, withSlowTimers(persistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		wantInfo(t, g, "kept:k", "v")
 	})
@@ -70,13 +70,13 @@ func TestOnlyPersistingNodeReturnsLate(t *testing.T) {
 func missDeletion(t *testing.T, net *gossiptest.Network, disk storage.Store) (others []*gossip.Gossip) {
 	t.Helper()
 	for id := range gossip.NodeID(2) {
-		others = append(others, start(t, forDays(among(net, id+1))))
+		others = append(others, start(t, withSlowTimers(configWithResolver(net, id+1))))
 	}
-	g, stop := startStop(t, forDays(keeping(net, 3, disk)))
-	caughtUpIn(t, g)
+	g, stop := startStop(t, withSlowTimers(persistentConfig(net, 3, disk)))
+	waitCaughtUp(t, g)
 	mustAdd(t, g, "kept:deleted", "v")
 	pass(3 * time.Hour)
-	stopIn(t, stop)
+	mustStop(t, stop)
 	mustDelete(t, others[0], "kept:deleted")
 	pass(50 * time.Hour)
 	return others
@@ -89,7 +89,7 @@ func TestOnlyPersistingNodeMissesDeletion(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
-		g := start(t, forDays(keeping(net, 3, &disk)))
+		g := start(t, withSlowTimers(persistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		for _, x := range append(others, g) {
 			wantInfo(t, x, "kept:deleted", "")
@@ -102,14 +102,14 @@ func TestOnlyPersistingNodeMissesDeletion(t *testing.T) {
 func TestPersistingNodeGetsResolversBeforeStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
-		start(t, forDays(among(net, 1)))
-		start(t, forDays(among(net, 2)))
-		g, stop := startStop(t, forDays(keeping(net, 3, &disk)))
-		caughtUpIn(t, g)
+		start(t, withSlowTimers(configWithResolver(net, 1)))
+		start(t, withSlowTimers(configWithResolver(net, 2)))
+		g, stop := startStop(t, withSlowTimers(persistentConfig(net, 3, &disk)))
+		waitCaughtUp(t, g)
 		mustAdd(t, g, "kept:k", "v")
 		pass(3 * time.Hour)
-		stopIn(t, stop)
-		cfg := forDays(keeping(net, 3, &disk))
+		mustStop(t, stop)
+		cfg := withSlowTimers(persistentConfig(net, 3, &disk))
 		resolvers := cfg.Resolvers
 		cfg.Resolvers = nil
 		var log strings.Builder
@@ -124,7 +124,7 @@ func TestPersistingNodeGetsResolversBeforeStart(t *testing.T) {
 		stop = g.Start(t.Context())
 		pass(10 * time.Minute)
 		wantInfo(t, g, "kept:k", "v")
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if strings.Contains(log.String(), "was away") {
 			t.Errorf("the node reset its state:\n%s", &log)
 		}
@@ -138,7 +138,7 @@ func TestLeaveRightAfterLongDowntime(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
-		g, stop := startStop(t, forDays(keeping(net, 3, &disk)))
+		g, stop := startStop(t, withSlowTimers(persistentConfig(net, 3, &disk)))
 		for len(g.Status().Links) == 0 {
 			pass(time.Millisecond)
 		}
@@ -146,8 +146,8 @@ func TestLeaveRightAfterLongDowntime(t *testing.T) {
 			t.Error(err)
 		}
 		pass(2 * time.Second)
-		stopIn(t, stop)
-		g = start(t, forDays(keeping(net, 3, &disk)))
+		mustStop(t, stop)
+		g = start(t, withSlowTimers(persistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		for _, x := range append(others, g) {
 			wantInfo(t, x, "kept:deleted", "")
@@ -164,26 +164,26 @@ func TestMissedDeletionIsPersisted(t *testing.T) {
 		var nodes [3]*gossip.Gossip
 		var stop func() error
 		for i := range nodes {
-			nodes[i], stop = startStop(t, forDays(keeping(net, gossip.NodeID(i+1), &disks[i])))
+			nodes[i], stop = startStop(t, withSlowTimers(persistentConfig(net, gossip.NodeID(i+1), &disks[i])))
 		}
 		for _, g := range nodes {
-			caughtUpIn(t, g)
+			waitCaughtUp(t, g)
 		}
 		mustAdd(t, nodes[2], "kept:deleted", "v")
 		mustAdd(t, nodes[2], "kept:stays", "v")
 		pass(3 * time.Hour)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		mustDelete(t, nodes[0], "kept:deleted")
 		pass(50 * time.Hour)
 		for range 3 {
-			nodes[2], stop = startStop(t, forDays(keeping(net, 3, &disks[2])))
-			caughtUpIn(t, nodes[2])
+			nodes[2], stop = startStop(t, withSlowTimers(persistentConfig(net, 3, &disks[2])))
+			waitCaughtUp(t, nodes[2])
 			pass(10 * time.Minute)
 			for _, g := range nodes {
 				wantInfo(t, g, "kept:deleted", "")
 				wantInfo(t, g, "kept:stays", "v")
 			}
-			stopIn(t, stop)
+			mustStop(t, stop)
 			pass(time.Minute)
 		}
 	})
@@ -196,27 +196,27 @@ func TestMissedDeletionSurvivesCrash(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for _, isDamaged := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			var disks [3]mortalStore
+			var disks [3]crashableStore
 			var nodes [3]*gossip.Gossip
 			var stop func() error
 			for i := range nodes {
-				nodes[i], stop = startStop(t, forDays(keeping(net, gossip.NodeID(i+1), &disks[i])))
+				nodes[i], stop = startStop(t, withSlowTimers(persistentConfig(net, gossip.NodeID(i+1), &disks[i])))
 			}
 			pass(time.Minute)
 			mustAdd(t, nodes[2], "kept:deleted", "v")
 			pass(3 * time.Hour)
-			stopIn(t, stop)
+			mustStop(t, stop)
 			mustDelete(t, nodes[0], "kept:deleted")
 			pass(50 * time.Hour)
 			if isDamaged {
 				damageNextChunk(t, &disks[2])
 			}
-			_, stop = startStop(t, forDays(keeping(net, 3, &disks[2])))
+			_, stop = startStop(t, withSlowTimers(persistentConfig(net, 3, &disks[2])))
 			pass(3 * time.Second)
 			disks[2].dead.Store(true)
 			_ = stop()
 			disks[2].dead.Store(false)
-			nodes[2] = start(t, forDays(keeping(net, 3, &disks[2])))
+			nodes[2] = start(t, withSlowTimers(persistentConfig(net, 3, &disks[2])))
 			pass(10 * time.Minute)
 			for _, g := range nodes {
 				wantInfo(t, g, "kept:deleted", "")
@@ -231,21 +231,21 @@ func TestMissedDeletionSurvivesCrash(t *testing.T) {
 func TestShortStopsDoNotAddUp(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
-		others := []*gossip.Gossip{start(t, forDays(among(net, 1))), start(t, forDays(among(net, 2)))}
-		g, stop := startStop(t, forDays(keeping(net, 3, &disk)))
+		others := []*gossip.Gossip{start(t, withSlowTimers(configWithResolver(net, 1))), start(t, withSlowTimers(configWithResolver(net, 2)))}
+		g, stop := startStop(t, withSlowTimers(persistentConfig(net, 3, &disk)))
 		mustAdd(t, g, "kept:first", "v")
 		pass(3 * time.Hour)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		pass(21 * time.Hour)
-		cfg := forDays(keeping(net, 3, &disk))
+		cfg := withSlowTimers(persistentConfig(net, 3, &disk))
 		g, stop = startStop(t, cfg)
 		pass(5 * time.Minute)
 		net.Partition([]transport.Addr{cfg.Transport.Addr()})
 		mustAdd(t, g, "kept:last", "v")
-		stopIn(t, stop)
+		mustStop(t, stop)
 		pass(3 * time.Hour)
 		net.Heal()
-		start(t, forDays(keeping(net, 3, &disk)))
+		start(t, withSlowTimers(persistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		for _, g := range others {
 			wantInfo(t, g, "kept:last", "v")
@@ -260,23 +260,23 @@ func TestTombstoneLearnedAfterDowntimeIsRetained(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [2]storage.Memory
-		one, stopOne := startStop(t, forDays(among(net, 1)))
-		_, stopTwo := startStop(t, forDays(keeping(net, 2, &disks[0])))
-		_, stopThree := startStop(t, forDays(keeping(net, 3, &disks[1])))
+		one, stopOne := startStop(t, withSlowTimers(configWithResolver(net, 1)))
+		_, stopTwo := startStop(t, withSlowTimers(persistentConfig(net, 2, &disks[0])))
+		_, stopThree := startStop(t, withSlowTimers(persistentConfig(net, 3, &disks[1])))
 		pass(time.Minute)
 		mustAdd(t, one, "kept:deleted", "v")
 		pass(3 * time.Hour)
-		stopIn(t, stopThree)
+		mustStop(t, stopThree)
 		pass(20 * time.Hour)
-		stopIn(t, stopTwo)
+		mustStop(t, stopTwo)
 		mustDelete(t, one, "kept:deleted")
-		_, stopThree = startStop(t, forDays(keeping(net, 3, &disks[1])))
+		_, stopThree = startStop(t, withSlowTimers(persistentConfig(net, 3, &disks[1])))
 		pass(5 * time.Minute)
-		stopIn(t, stopOne)
-		stopIn(t, stopThree)
-		three := start(t, forDays(keeping(net, 3, &disks[1])))
+		mustStop(t, stopOne)
+		mustStop(t, stopThree)
+		three := start(t, withSlowTimers(persistentConfig(net, 3, &disks[1])))
 		pass(6 * time.Hour)
-		two := start(t, forDays(keeping(net, 2, &disks[0])))
+		two := start(t, withSlowTimers(persistentConfig(net, 2, &disks[0])))
 		pass(10 * time.Minute)
 		wantInfo(t, two, "kept:deleted", "")
 		wantInfo(t, three, "kept:deleted", "")
@@ -297,20 +297,20 @@ func damageNextChunk(t *testing.T, disk storage.Store) {
 	}
 }
 
-// mortalStore is a Store that rejects all changes while dead is set, to simulate a crashed process.
-type mortalStore struct {
+// crashableStore is a Store that rejects all changes while dead is set, to simulate a crashed process.
+type crashableStore struct {
 	storage.Memory
 	dead atomic.Bool
 }
 
-func (s *mortalStore) Put(ctx context.Context, key string, value []byte) error {
+func (s *crashableStore) Put(ctx context.Context, key string, value []byte) error {
 	if s.dead.Load() {
 		return errors.New("dead")
 	}
 	return s.Memory.Put(ctx, key, value)
 }
 
-func (s *mortalStore) Delete(ctx context.Context, key string) error {
+func (s *crashableStore) Delete(ctx context.Context, key string) error {
 	if s.dead.Load() {
 		return errors.New("dead")
 	}

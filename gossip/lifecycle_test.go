@@ -32,7 +32,7 @@ func TestD28RunOnce(t *testing.T) {
 			t.Error("Done is closed while the node runs")
 		}
 		for range 2 {
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 		if err := g.Run(t.Context()); !errors.Is(err, gossip.ErrAlreadyRun) {
 			t.Errorf("Run after stop = %v, want ErrAlreadyRun", err)
@@ -67,7 +67,7 @@ func TestMethodsAfterStop(t *testing.T) {
 		g, stop := startStop(t, config(net, 1))
 		pass(time.Second)
 		mustAdd(t, g, "k", "v")
-		stopIn(t, stop)
+		mustStop(t, stop)
 		_, registerErr := g.RegisterCallback("", func(string, []byte) {})
 		_, leaveErr := g.Leave(t.Context())
 		for name, err := range map[string]error{
@@ -175,7 +175,7 @@ func TestStopWaitsForCallback(t *testing.T) {
 		stop := g.Start(t.Context())
 		pass(time.Millisecond)
 		before := time.Now()
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if took := time.Since(before); took != time.Second-time.Millisecond {
 			t.Errorf("stop took %v, want until the end of the call", took)
 		}
@@ -198,7 +198,7 @@ func TestPanicAfterStopIsCounted(t *testing.T) {
 		mustAdd(t, g, "k", "v")
 		stop := g.Start(t.Context())
 		pass(time.Millisecond)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if s := g.Stats(); s.CallbackPanics != 1 || s.EventsDropped != 1 {
 			t.Errorf("Stats counts %d panics and %d events dropped, want 1 each", s.CallbackPanics,
 				s.EventsDropped)
@@ -238,7 +238,7 @@ func TestConnectedAndSentinel(t *testing.T) {
 		if s := c.Status(); !s.Ready {
 			t.Errorf("with the keeper: Status = %+v", s)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 		pass(time.Minute)
 		for _, g := range []*gossip.Gossip{b, c} {
 			if s := g.Status(); s.Ready || !s.Partitioned || len(s.Links) != 1 {
@@ -322,7 +322,7 @@ func TestStopEndsLeave(t *testing.T) {
 			}
 		})
 		pass(100 * time.Millisecond)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		wg.Wait()
 	})
 }
@@ -367,7 +367,7 @@ func TestResolversSetBeforeStart(t *testing.T) {
 		}
 		pass(time.Second)
 		cfg := config(net, 2)
-		cfg.Resolvers, cfg.Clock = nil, &passingClock{Clock: clock.System()}
+		cfg.Resolvers, cfg.Clock = nil, &tickingClock{Clock: clock.System()}
 		g, err := gossip.New(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -385,13 +385,13 @@ func TestResolversSetBeforeStart(t *testing.T) {
 	})
 }
 
-// passingClock is a clock that returns a later time on each call to Now.
-type passingClock struct {
+// tickingClock is a clock that returns a later time on each call to Now.
+type tickingClock struct {
 	clock.Clock
 	calls atomic.Int64
 }
 
-func (c *passingClock) Now() time.Time { return c.Clock.Now().Add(time.Duration(c.calls.Add(1))) }
+func (c *tickingClock) Now() time.Time { return c.Clock.Now().Add(time.Duration(c.calls.Add(1))) }
 
 func TestRunEndsIfTransportCannotAccept(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-const refusesMore = "the transport's frame limit is below the configured Limits; larger entries will be refused"
+const frameLimitWarning = "the transport's frame limit is below the configured Limits; larger entries will be refused"
 
 // TestLimitsAboveTransportLimit configures Limits above the transport's maximum frame size. Writes that do not fit
 // must be refused, the largest one that fits must reach all nodes, and no link may close.
@@ -37,11 +37,11 @@ func TestLimitsAboveTransportLimit(t *testing.T) {
 				opts := gossiptest.NetworkOptions{Latency: time.Millisecond, MaxFrame: tt.carried}
 				net := gossiptest.NewNetwork(nil, &opts)
 				var nodes []*gossip.Gossip
-				var logs []*entries
+				var logs []*logRecorder
 				for id := range gossip.NodeID(4) {
 					cfg := config(net, id+1)
 					cfg.Limits = tt.limits
-					logs = append(logs, logged(&cfg))
+					logs = append(logs, recordLog(&cfg))
 					nodes = append(nodes, start(t, cfg))
 				}
 				pass(time.Second)
@@ -60,7 +60,7 @@ func TestLimitsAboveTransportLimit(t *testing.T) {
 							i+1, len(got), err, tt.most)
 					}
 					wantInfo(t, g, "small", "1")
-					if n := len(logs[i].of(refusesMore, slog.LevelWarn)); n != tt.warns {
+					if n := len(logs[i].of(frameLimitWarning, slog.LevelWarn)); n != tt.warns {
 						t.Errorf("node %d logs %d warnings about the transport's frame limit, want %d",
 							i+1, n, tt.warns)
 					}
@@ -73,14 +73,14 @@ func TestLimitsAboveTransportLimit(t *testing.T) {
 	}
 }
 
-// silentLimit wraps a transport and hides its maximum frame size.
-type silentLimit struct{ transport.Transport }
+// noFrameLimit wraps a transport and hides its maximum frame size.
+type noFrameLimit struct{ transport.Transport }
 
 // TestTransportWithoutALimit checks that Limits apply unchanged if the transport reports no maximum frame size.
 func TestTransportWithoutALimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		cfg.Transport = silentLimit{cfg.Transport}
+		cfg.Transport = noFrameLimit{cfg.Transport}
 		cfg.Limits = gossip.Limits{Value: 6 << 20, Frame: 7 << 20}
 		if err := start(t, cfg).AddInfo("large", make([]byte, 6<<20), 0); err != nil {
 			t.Error(err)
@@ -88,7 +88,7 @@ func TestTransportWithoutALimit(t *testing.T) {
 	})
 }
 
-const takesLess = "peer has lower size limits than this node; configure the same limits on all nodes"
+const lowerLimitsWarning = "peer has lower size limits than this node; configure the same limits on all nodes"
 
 // TestPeerWithLowerLimits connects nodes with different limits. A node that may write more than its peer accepts
 // must warn once, however often they reconnect.
@@ -99,11 +99,11 @@ func TestPeerWithLowerLimits(t *testing.T) {
 			{},
 			{Value: 2 << 20, Frame: 4 << 20}, // differs from the first only in Frame, which needs no warning
 		}
-		logs := make([]*entries, len(limits))
+		logs := make([]*logRecorder, len(limits))
 		for i, l := range limits {
 			cfg := config(net, gossip.NodeID(i+1))
 			cfg.Limits = l
-			logs[i] = logged(&cfg)
+			logs[i] = recordLog(&cfg)
 			start(t, cfg)
 		}
 		pass(10 * time.Second)
@@ -118,7 +118,7 @@ func TestPeerWithLowerLimits(t *testing.T) {
 			if ups := len(logs[i].of("link up", slog.LevelInfo)); ups < 3 {
 				t.Fatalf("node %d has had %d links, want several to each peer", i+1, ups)
 			}
-			got := logs[i].of(takesLess, slog.LevelWarn)
+			got := logs[i].of(lowerLimitsWarning, slog.LevelWarn)
 			if len(got) != want {
 				t.Errorf("node %d logs %+v, want %d lines", i+1, got, want)
 			}
@@ -170,7 +170,7 @@ func TestPeerWithSmallerFrames(t *testing.T) {
 func TestPersistedEntryExceedsLimits(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:2])
+		nodes, stop := startPersistent(t, net, stores[:2])
 		large := strings.Repeat("x", 500<<10)
 		mustAdd(t, nodes[0], "kept:large", large)
 		mustAdd(t, nodes[0], "kept:small", "1")
@@ -180,12 +180,12 @@ func TestPersistedEntryExceedsLimits(t *testing.T) {
 
 		for range 2 { // the second run checks that the entry is still in the Store
 			var again []*gossip.Gossip
-			var logs []*entries
+			var logs []*logRecorder
 			var stops []func() error
 			for i := range stores {
-				cfg := keeping(net, gossip.NodeID(i+1), &stores[i])
+				cfg := persistentConfig(net, gossip.NodeID(i+1), &stores[i])
 				cfg.Limits = gossip.Limits{Value: 100 << 10, Frame: 200 << 10}
-				logs = append(logs, logged(&cfg))
+				logs = append(logs, recordLog(&cfg))
 				g, stop := startStop(t, cfg)
 				again, stops = append(again, g), append(stops, stop)
 			}
@@ -208,7 +208,7 @@ func TestPersistedEntryExceedsLimits(t *testing.T) {
 				}
 			}
 			for _, stop := range stops {
-				stopIn(t, stop)
+				mustStop(t, stop)
 			}
 		}
 	})

@@ -286,7 +286,7 @@ func TestRestartedNodeJoins(t *testing.T) {
 				stop := g.Start(t.Context())
 				pass(2 * time.Second)
 				wantInfo(t, a, "life", fmt.Sprint(life))
-				stopIn(t, stop)
+				mustStop(t, stop)
 			}
 		})
 	}

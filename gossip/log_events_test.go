@@ -20,7 +20,7 @@ import (
 func TestRepeatedLogEventsAreLimited(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		refused := 0
 		cfg.Observer = &gossip.Observer{Refused: func(*gossip.RefusedError) { refused++ }}
 		_, stop := startStop(t, cfg)
@@ -40,7 +40,7 @@ func TestRepeatedLogEventsAreLimited(t *testing.T) {
 		}
 		pass(30 * time.Second)
 		for range 2 {
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 		lines, told := log.of("link refused", slog.LevelWarn), 0
 		for _, e := range lines {
@@ -67,7 +67,7 @@ func TestBothEndsLogRefusal(t *testing.T) {
 		a, b := config(net, 1), config(net, 2)
 		b.ClusterID = "staging"
 		b.Resolvers = []resolver.Resolver{resolver.Static(a.Transport.Addr())}
-		logs := []*entries{logged(&a), logged(&b)}
+		logs := []*logRecorder{recordLog(&a), recordLog(&b)}
 		start(t, a)
 		start(t, b)
 		pass(time.Second)
@@ -91,7 +91,7 @@ func TestBothEndsLogRefusal(t *testing.T) {
 // TestLinkDownLogsReason closes links for several reasons. Every "link down" line must give the reason.
 func TestLinkDownLogsReason(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var logs []*entries
+		var logs []*logRecorder
 		var stops []func() error
 		addr := func(id int) transport.Addr {
 			return transport.MakeAddr("mem", fmt.Sprint("n", id))
@@ -101,7 +101,7 @@ func TestLinkDownLogsReason(t *testing.T) {
 			if id > 0 {
 				cfg.Resolvers = []resolver.Resolver{resolver.Static(addr(1))}
 			}
-			logs = append(logs, logged(&cfg))
+			logs = append(logs, recordLog(&cfg))
 			g, err := gossip.New(cfg)
 			if err != nil {
 				t.Fatal(err)
@@ -112,7 +112,7 @@ func TestLinkDownLogsReason(t *testing.T) {
 		net.Silence(addr(2))
 		pass(10 * time.Second)
 		for _, stop := range stops {
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 		reasons := map[string]int{}
 		for i, log := range logs {
@@ -149,7 +149,7 @@ func (r *refuser) OnRefused(f func(from transport.Addr, err error)) { r.refused 
 func TestRefusalByTransportIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		tr := &refuser{Transport: cfg.Transport}
 		cfg.Transport = tr
 		var heard []*gossip.RefusedError
@@ -193,7 +193,7 @@ func TestRefusalByTransportIsReported(t *testing.T) {
 func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		began := time.Now()
 		cfg.Transport = &brokenTransport{Transport: cfg.Transport,
 			accepted: func(link transport.Link) transport.Link {

@@ -40,20 +40,20 @@ type entry struct {
 	after time.Duration // time since the log was created
 }
 
-// entries is a slog.Handler that records everything at level Info or above.
-type entries struct {
+// logRecorder is a slog.Handler that records everything at level Info or above.
+type logRecorder struct {
 	began time.Time
 	mu    sync.Mutex // guards all
 	all   []entry
 }
 
-func (l *entries) Enabled(_ context.Context, level slog.Level) bool {
+func (l *logRecorder) Enabled(_ context.Context, level slog.Level) bool {
 	return level >= slog.LevelInfo
 }
-func (l *entries) WithAttrs([]slog.Attr) slog.Handler { panic("not used") }
-func (l *entries) WithGroup(string) slog.Handler      { panic("not used") }
+func (l *logRecorder) WithAttrs([]slog.Attr) slog.Handler { panic("not used") }
+func (l *logRecorder) WithGroup(string) slog.Handler      { panic("not used") }
 
-func (l *entries) Handle(_ context.Context, r slog.Record) error {
+func (l *logRecorder) Handle(_ context.Context, r slog.Record) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := entry{level: r.Level, text: r.Message, attrs: map[string]slog.Value{},
@@ -63,15 +63,15 @@ func (l *entries) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// logged sets cfg.Logger to a recording logger and returns its records.
-func logged(cfg *gossip.Config) *entries {
-	l := &entries{began: time.Now()}
+// recordLog sets cfg.Logger to a recording logger and returns its records.
+func recordLog(cfg *gossip.Config) *logRecorder {
+	l := &logRecorder{began: time.Now()}
 	cfg.Logger = slog.New(l)
 	return l
 }
 
 // of returns the records with the given message at level from or above. An empty text matches every message.
-func (l *entries) of(text string, from slog.Level) (found []entry) {
+func (l *logRecorder) of(text string, from slog.Level) (found []entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.all {

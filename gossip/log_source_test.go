@@ -53,7 +53,7 @@ func TestLogNamesSource(t *testing.T) {
 		}
 		mustAdd(t, g, "k", "v")
 		pass(20 * time.Minute)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		for text, file := range map[string]string{
 			"node started":                  "run.go",
 			"link up":                       "log_core_events.go",

@@ -90,8 +90,8 @@ func TestNames(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		web := gossip.MakeNodeID("web-1")
 		cfg := named(net, 1, "web-1")
-		log := logged(&cfg)
-		var o observed
+		log := recordLog(&cfg)
+		var o observerCalls
 		cfg.Observer = o.observer()
 		a := start(t, cfg)
 		cfg = config(net, 2)
@@ -173,13 +173,13 @@ func TestDescriptorHasName(t *testing.T) {
 	})
 }
 
-// at is a Transport that advertises addr instead of its real address.
-type at struct {
+// renamedTransport is a Transport that advertises addr instead of its real address.
+type renamedTransport struct {
 	transport.Transport
 	addr transport.Addr
 }
 
-func (a at) Addr() transport.Addr { return a.addr }
+func (a renamedTransport) Addr() transport.Addr { return a.addr }
 
 // TestDuplicateIDNamesBothNodes starts a second node with an ID that is in use, under the same name or under a
 // different one, as after a hash collision. The error and the log must identify the other process, whether the two
@@ -198,7 +198,7 @@ func TestDuplicateIDNamesBothNodes(t *testing.T) {
 				seed, addr := cfg.Transport.Addr(), "n2"
 				if c.addr != "" {
 					addr = c.addr
-					cfg.Transport = at{cfg.Transport, transport.MakeAddr("mem", addr)}
+					cfg.Transport = renamedTransport{cfg.Transport, transport.MakeAddr("mem", addr)}
 				}
 				first := launch(t, cfg)
 				if c.via != "" {
@@ -211,7 +211,7 @@ func TestDuplicateIDNamesBothNodes(t *testing.T) {
 				cfg.NodeID = first.GetNodeID()
 				cfg.Resolvers = []resolver.Resolver{resolver.Static(seed)}
 				if c.addr != "" {
-					cfg.Transport = at{cfg.Transport, transport.MakeAddr("mem", addr)}
+					cfg.Transport = renamedTransport{cfg.Transport, transport.MakeAddr("mem", addr)}
 				}
 				second := launch(t, cfg)
 				pass(10 * time.Second)
@@ -235,7 +235,7 @@ func TestHostileNames(t *testing.T) {
 		"forged" + strings.Repeat("x", gossip.MaxName)} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var text logBuffer
-			var o observed
+			var o observerCalls
 			cfg := config(net, 1)
 			cfg.Logger, cfg.Observer = text.logger(), o.observer()
 			g, b := start(t, cfg), start(t, config(net, 2))

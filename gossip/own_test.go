@@ -178,7 +178,7 @@ func TestEntriesOfEarlierIncarnationAreNotOwn(t *testing.T) {
 		pass(time.Second)
 		mustAdd(t, g, "k:1", "first")
 		pass(time.Second)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		cfg.Transport = net.Listen("n1")
 		g = start(t, cfg)
 		c := watch(t, t.Context(), g, "^k:", &gossip.WatchOptions{SkipOwn: true})
@@ -201,13 +201,13 @@ func TestEntriesOfEarlierIncarnationAreNotOwn(t *testing.T) {
 func TestRestoredInfosAreNotOwn(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:1", "v")
 		pass(time.Second)
 		stop(0)
 		stop(1)
 
-		nodes, stop = startKeeping(t, net, stores[:])
+		nodes, stop = startPersistent(t, net, stores[:])
 		for i, g := range nodes {
 			c := watch(t, t.Context(), g, "^kept:", &gossip.WatchOptions{SkipOwn: true})
 			c.want(t, "replay added kept:1=v")
@@ -228,10 +228,10 @@ func TestRestoredInfosAreNotOwn(t *testing.T) {
 func TestRestoredInfosAreNotTaken(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:1", "v")
 		stop(0)
-		nodes, stop = startKeeping(t, net, stores[:])
+		nodes, stop = startPersistent(t, net, stores[:])
 		wantInfo(t, nodes[0], "kept:1", "v")
 		if n := nodes[0].Stats().InfosTaken; n != 0 {
 			t.Errorf("InfosTaken = %d without peers, want 0", n)

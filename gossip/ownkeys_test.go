@@ -29,12 +29,12 @@ func TestKeysResemblingSystemKeysArePersisted(t *testing.T) {
 			mustAdd(t, g, key, "v")
 		}
 		pass(10 * time.Second)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		g, stop = begin()
 		pass(10 * time.Second)
 		for _, key := range keys {
 			wantInfo(t, g, key, "v")
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 	})
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// names is a resolver whose answer a test can change.
-type names struct {
+// fakeResolver is a resolver whose answer a test can change.
+type fakeResolver struct {
 	mu  sync.Mutex // guards all
 	all []transport.Addr
 }
 
-func (n *names) set(ids ...gossip.NodeID) {
+func (n *fakeResolver) set(ids ...gossip.NodeID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.all = nil
@@ -29,7 +29,7 @@ func (n *names) set(ids ...gossip.NodeID) {
 	}
 }
 
-func (n *names) Resolve(context.Context) ([]transport.Addr, error) {
+func (n *fakeResolver) Resolve(context.Context) ([]transport.Addr, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.all), nil
@@ -87,7 +87,7 @@ func TestPairsMergeBehindOneName(t *testing.T) {
 // later all four nodes. The pairs must merge.
 func TestPairsMergeOnceResolversNameAll(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var views [2]names
+		var views [2]fakeResolver
 		views[0].set(1, 2)
 		views[1].set(3, 4)
 		var nodes []*gossip.Gossip
@@ -108,7 +108,7 @@ func TestPairsMergeOnceResolversNameAll(t *testing.T) {
 // the meantime.
 func TestFirstNodeRejoinsAtNewAddress(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var founder names
+		var founder fakeResolver
 		founder.set(1)
 		cfg := config(net, 1)
 		_, stop := startStop(t, cfg)
@@ -122,7 +122,7 @@ func TestFirstNodeRejoinsAtNewAddress(t *testing.T) {
 		if _, err := four.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		stopIn(t, end)
+		mustStop(t, end)
 		pass(time.Minute)
 		net.Crash(cfg.Transport.Addr())
 		_ = stop() // returns an error because the crash closed the transport

@@ -31,7 +31,7 @@ func run(t *testing.T, cfg gossip.Config) (g *gossip.Gossip, stop func()) {
 	g, end := startStop(t, cfg)
 	return g, func() {
 		t.Helper()
-		stopIn(t, end)
+		mustStop(t, end)
 	}
 }
 
@@ -364,13 +364,13 @@ func TestPeersAreStoredRarely(t *testing.T) {
 	})
 }
 
-// mislabelled is a transport that advertises a wrong address.
-type mislabelled struct {
+// wrongAddrTransport is a transport that advertises a wrong address.
+type wrongAddrTransport struct {
 	transport.Transport
 	addr transport.Addr
 }
 
-func (m mislabelled) Addr() transport.Addr { return m.addr }
+func (m wrongAddrTransport) Addr() transport.Addr { return m.addr }
 
 // TestOwnAddressIsNotStored checks that a node does not persist its own address when a peer advertises it.
 func TestOwnAddressIsNotStored(t *testing.T) {
@@ -380,7 +380,7 @@ func TestOwnAddressIsNotStored(t *testing.T) {
 		cfg.Store = store
 		cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "n2"))}
 		other := config(net, 2)
-		other.Transport = mislabelled{other.Transport, cfg.Transport.Addr()}
+		other.Transport = wrongAddrTransport{other.Transport, cfg.Transport.Addr()}
 		other.Resolvers = nil
 		start(t, other)
 		g := start(t, cfg)

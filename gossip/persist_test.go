@@ -33,7 +33,7 @@ func TestStoreRemembersIncarnation(t *testing.T) {
 				t.Errorf("incarnation %d after %d", got, last)
 			}
 			last = got
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 	})
 }
@@ -159,7 +159,7 @@ func TestStopBeforeStoreAnswersDropsCommands(t *testing.T) {
 			}
 		})
 		pass(10 * time.Millisecond)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		wg.Wait()
 		if got := g.Stats().CommandsDropped; got != 2 {
 			t.Errorf("Stats counts %d dropped commands, want 2", got)

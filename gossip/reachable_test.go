@@ -57,8 +57,8 @@ func TestMemberWithWrongAddressIsReported(t *testing.T) {
 	})
 }
 
-// choosy is a transport that rejects one peer's certificate until it is marked valid.
-type choosy struct {
+// certChecker is a transport that rejects one peer's certificate until it is marked valid.
+type certChecker struct {
 	transport.Transport
 	wrong *certificate
 }
@@ -68,7 +68,7 @@ type certificate struct {
 	valid atomic.Bool
 }
 
-func (c choosy) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+func (c certChecker) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	if to == c.wrong.addr && !c.wrong.valid.Load() {
 		return nil, &tls.CertificateVerificationError{Err: errors.New("valid for localhost")}
 	}
@@ -88,7 +88,7 @@ func TestMemberWithWrongCertificateIsReported(t *testing.T) {
 		wrong := &certificate{addr: configs[3].Transport.Addr()}
 		var nodes []*gossip.Gossip
 		for _, cfg := range configs {
-			cfg.Transport = choosy{cfg.Transport, wrong}
+			cfg.Transport = certChecker{cfg.Transport, wrong}
 			nodes = append(nodes, start(t, cfg))
 		}
 		pass(5 * time.Minute)

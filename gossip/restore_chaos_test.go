@@ -14,11 +14,11 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// keepingHost is a simulated node that persists entries. If it is banned, its Run blocks until it is stopped
+// persistentHost is a simulated node that persists entries. If it is banned, its Run blocks until it is stopped
 // instead of failing.
-type keepingHost struct{ *gossip.Gossip }
+type persistentHost struct{ *gossip.Gossip }
 
-func (h keepingHost) Run(ctx context.Context) error {
+func (h persistentHost) Run(ctx context.Context) error {
 	err := h.Gossip.Run(ctx)
 	if errors.Is(err, gossip.ErrBarred) {
 		<-ctx.Done()
@@ -27,21 +27,21 @@ func (h keepingHost) Run(ctx context.Context) error {
 	return err
 }
 
-// TestPersistedStateAppliesFromStart repeatedly crashes and restarts all hosts, each time with one clock off by an
+// TestStoredStateCountsFromTheFirstMoment repeatedly crashes and restarts all hosts, each time with one clock off by an
 // hour. A client reads, updates and deletes on each host as soon as WaitRestored returns. It must find every
 // persisted entry, its writes must win, and a banned node must receive none of them.
-func TestPersistedStateAppliesFromStart(t *testing.T) {
+func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
 	skipIfShort(t, "runs many scenarios")
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		const hosts, barred, rounds = 5, 4, 4
-		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) keepingHost {
+		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) persistentHost {
 			cfg := h.Config()
 			cfg.KeepInfos = []string{"kept:", gossip.KeyBarredPrefix + ":"}
 			g, err := gossip.New(cfg)
 			if err != nil {
 				s.Fatal(err)
 			}
-			return keepingHost{g}
+			return persistentHost{g}
 		})
 		do := func(err error) {
 			if err != nil {

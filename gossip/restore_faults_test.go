@@ -23,7 +23,7 @@ import (
 func storeWithInfo(t *testing.T, net *gossiptest.Network) *storage.Memory {
 	t.Helper()
 	var stores [1]storage.Memory
-	nodes, stop := startKeeping(t, net, stores[:])
+	nodes, stop := startPersistent(t, net, stores[:])
 	mustAdd(t, nodes[0], "kept:k", "v")
 	pass(3 * time.Second)
 	stop(0)
@@ -36,7 +36,7 @@ func TestClockStepAfterStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := storeWithInfo(t, net)
 		for range 2 {
-			cfg := keeping(net, 1, store)
+			cfg := persistentConfig(net, 1, store)
 			cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "n9"))}
 			clock := newWallClock(0)
 			cfg.Clock = clock
@@ -44,7 +44,7 @@ func TestClockStepAfterStart(t *testing.T) {
 			wantInfo(t, g, "kept:k", "v")
 			clock.offset.Add(int64(2 * time.Second))
 			pass(time.Hour)
-			stopIn(t, stop)
+			mustStop(t, stop)
 		}
 	})
 }
@@ -54,13 +54,13 @@ func TestClockStepAfterStart(t *testing.T) {
 func TestVolumeComesBackEmpty(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		first := storeWithInfo(t, net)
-		other := start(t, among(net, 2))
-		caughtUpIn(t, other)
+		other := start(t, configWithResolver(net, 2))
+		waitCaughtUp(t, other)
 		const works, away, empty = 0, 1, 2
 		var state atomic.Int32
 		var second storage.Memory
 		gone := errors.New("no such device")
-		g := start(t, keeping(net, 1, &gossipfake.Store{
+		g := start(t, persistentConfig(net, 1, &gossipfake.Store{
 			GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 				switch state.Load() {
 				case away:
@@ -96,7 +96,7 @@ func TestRestartWithOneClockAhead(t *testing.T) {
 				var nodes []*gossip.Gossip
 				var stops []func() error
 				for i := range stores {
-					cfg := keeping(net, gossip.NodeID(i+1), &stores[i])
+					cfg := persistentConfig(net, gossip.NodeID(i+1), &stores[i])
 					if i == 0 && (always || life == 1) {
 						cfg.Clock = newWallClock(time.Hour)
 					}
@@ -104,7 +104,7 @@ func TestRestartWithOneClockAhead(t *testing.T) {
 					nodes, stops = append(nodes, g), append(stops, stop)
 				}
 				for _, g := range nodes {
-					caughtUpIn(t, g)
+					waitCaughtUp(t, g)
 				}
 				pass(10 * time.Second)
 				if life == 0 {
@@ -117,7 +117,7 @@ func TestRestartWithOneClockAhead(t *testing.T) {
 					wantInfo(t, g, "kept:k", "v")
 				}
 				for _, stop := range stops {
-					stopIn(t, stop)
+					mustStop(t, stop)
 				}
 			}
 		})
@@ -128,10 +128,10 @@ func TestRestartWithOneClockAhead(t *testing.T) {
 func TestCaughtUpWithoutID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := storeWithInfo(t, net)
-		caughtUpIn(t, start(t, among(net, 2)))
-		cfg := keeping(net, 1, store)
+		waitCaughtUp(t, start(t, configWithResolver(net, 2)))
+		cfg := persistentConfig(net, 1, store)
 		cfg.NodeID, cfg.Resolvers = 0, []resolver.Resolver{net.Resolver()}
-		caughtUpIn(t, start(t, cfg))
+		waitCaughtUp(t, start(t, cfg))
 	})
 }
 
@@ -151,7 +151,7 @@ func TestInterruptedIndexRecovery(t *testing.T) {
 			}
 			return memory.Get(ctx, key)
 		}}
-		g, err := gossip.New(keeping(net, 1, store))
+		g, err := gossip.New(persistentConfig(net, 1, store))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +159,7 @@ func TestInterruptedIndexRecovery(t *testing.T) {
 			t.Error("Run = nil for the interrupted start, want an error")
 		}
 		interrupted = false
-		wantInfo(t, start(t, keeping(net, 1, store)), "kept:k", "v")
+		wantInfo(t, start(t, persistentConfig(net, 1, store)), "kept:k", "v")
 	})
 }
 
@@ -169,7 +169,7 @@ func TestWholeStoreIsDamaged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		memory := storeWithInfo(t, net)
 		found := make(map[string]bool)
-		g := start(t, keeping(net, 1, &gossipfake.Store{Base: memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		g := start(t, persistentConfig(net, 1, &gossipfake.Store{Base: memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 			value, err := memory.Get(ctx, key)
 			if err != nil || found[key] || !strings.HasPrefix(key, "gossip.infos") {
 				return value, err
@@ -177,7 +177,7 @@ func TestWholeStoreIsDamaged(t *testing.T) {
 			found[key] = true
 			return nil, errors.Join(storage.ErrDamaged, memory.Delete(ctx, key))
 		}}))
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 		if n := g.Stats().StoreErrors; n != 1 {
 			t.Errorf("%d store errors, want 1", n)
 		}
@@ -190,7 +190,7 @@ func TestDamagedChunkDoesNotPreventCompaction(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		memory, values, most, damaged := storeWithInfo(t, net), map[string]bool{}, 0, true
 		var mu sync.Mutex // guards values and most
-		g := start(t, keeping(net, 1, &gossipfake.Store{
+		g := start(t, persistentConfig(net, 1, &gossipfake.Store{
 			GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 				if key == "gossip.infos.1" && damaged {
 					damaged = false
@@ -229,7 +229,7 @@ func TestDamagedChunkDoesNotPreventCompaction(t *testing.T) {
 func TestPersistedDescriptorsAreExpired(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
-		_, stop := startKeeping(t, net, stores[:])
+		_, stop := startPersistent(t, net, stores[:])
 		pass(3 * time.Second)
 		stop(0)
 		stop(1)

@@ -43,7 +43,7 @@ func (c *wallClock) Times() (mono, wall int64) {
 func TestPersistedEntriesAreVisibleAfterStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		for _, key := range []string{"kept:read", "kept:written", "kept:deleted"} {
 			mustAdd(t, nodes[0], key, "old")
 		}
@@ -53,7 +53,7 @@ func TestPersistedEntriesAreVisibleAfterStart(t *testing.T) {
 			stop(i)
 		}
 
-		cfg := keeping(net, 1, &stores[0])
+		cfg := persistentConfig(net, 1, &stores[0])
 		cfg.Clock = newWallClock(-time.Hour)
 		first, end := startStop(t, cfg)
 		if got := infoOf(first, "kept:read"); string(got.Value) != "old" || !got.Stamp.Equal(before.Stamp) || got.Own || got.NodeID != 1 {
@@ -65,8 +65,8 @@ func TestPersistedEntriesAreVisibleAfterStart(t *testing.T) {
 		}
 		mustAdd(t, first, "kept:written", "new")
 		mustDelete(t, first, "kept:deleted")
-		second, endSecond := startStop(t, keeping(net, 2, &stores[1]))
-		third, endThird := startStop(t, keeping(net, 3, &stores[2]))
+		second, endSecond := startStop(t, persistentConfig(net, 2, &stores[1]))
+		third, endThird := startStop(t, persistentConfig(net, 3, &stores[2]))
 		pass(30 * time.Second)
 		for _, g := range []*gossip.Gossip{first, second, third} {
 			wantInfo(t, g, "kept:read", "old")
@@ -98,7 +98,7 @@ func TestBanSurvivesClusterRestart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
 		start := func(id gossip.NodeID) (*gossip.Gossip, func() error) {
-			cfg := keeping(net, id, &stores[id-1])
+			cfg := persistentConfig(net, id, &stores[id-1])
 			cfg.KeepInfos = []string{gossip.KeyBarredPrefix + ":"}
 			return startStop(t, cfg)
 		}
@@ -147,7 +147,7 @@ func TestSoleSurvivorCatchesUp(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				var stores [2]storage.Memory
-				nodes, stop := startKeeping(t, net, stores[:])
+				nodes, stop := startPersistent(t, net, stores[:])
 				if !tt.empty {
 					mustAdd(t, nodes[1], "kept:k", "v")
 				}
@@ -155,7 +155,7 @@ func TestSoleSurvivorCatchesUp(t *testing.T) {
 				addr := net.Listen("gone").Addr()
 				stop(0)
 				stop(1)
-				cfg := keeping(net, 1, &stores[0])
+				cfg := persistentConfig(net, 1, &stores[0])
 				if tt.refused {
 					other := config(net, 3)
 					other.ClusterID, other.Resolvers = "other", nil
@@ -195,7 +195,7 @@ func TestClockStepPreservesPersistedTTL(t *testing.T) {
 				return disk.Put(ctx, key, value)
 			}}
 			clock := newWallClock(time.Minute - time.Duration(time.Now().UnixNano())) // in 1970
-			cfg := keeping(net, 1, store)
+			cfg := persistentConfig(net, 1, store)
 			cfg.Clock = clock
 			g, stop := startStop(t, cfg)
 			if err := g.AddInfo("kept:k", []byte("v"), time.Hour); err != nil {
@@ -208,7 +208,7 @@ func TestClockStepPreservesPersistedTTL(t *testing.T) {
 			if err := stop(); err != nil && !crashes {
 				t.Fatal(err)
 			}
-			cfg = keeping(net, 1, &disk)
+			cfg = persistentConfig(net, 1, &disk)
 			g, stop = startStop(t, cfg)
 			want := 40 * time.Minute
 			if crashes {
@@ -217,7 +217,7 @@ func TestClockStepPreservesPersistedTTL(t *testing.T) {
 			if left := time.Until(infoOf(g, "kept:k").Expires); left < want-time.Minute || left > want+time.Minute {
 				t.Errorf("the machine crashes: %t; the entry then expires in %v, want %v", crashes, left, want)
 			}
-			stopIn(t, stop)
+			mustStop(t, stop)
 		})
 	}
 }
@@ -228,13 +228,13 @@ func TestClockStepPreservesPersistedTTL(t *testing.T) {
 func TestSlowStoreAtStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:read", "old")
 		mustAdd(t, nodes[0], "kept:written", "old")
 		pass(3 * time.Second)
 		stop(0)
 
-		cfg := keeping(net, 1, &gossipfake.Store{Base: &stores[0], GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		cfg := persistentConfig(net, 1, &gossipfake.Store{Base: &stores[0], GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 			if key == "gossip.infos.1" {
 				time.Sleep(20 * time.Second)
 			}
@@ -264,7 +264,7 @@ func TestSlowStoreAtStart(t *testing.T) {
 		wantInfo(t, g, "kept:read", "old")
 		pass(2 * time.Second)
 		wantInfo(t, nodes[1], "kept:written", "new")
-		stopIn(t, end)
+		mustStop(t, end)
 		if err := g.WaitRestored(t.Context()); !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("WaitRestored after the end = %v, want ErrStopped", err)
 		}
@@ -277,7 +277,7 @@ func TestSlowStoreAtStart(t *testing.T) {
 func TestStoredInfosWithoutID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
-		nodes, stop := startKeeping(t, net, stores[:])
+		nodes, stop := startPersistent(t, net, stores[:])
 		mustAdd(t, nodes[1], "kept:k", "old")
 		pass(3 * time.Second)
 		stop(1)
@@ -285,9 +285,9 @@ func TestStoredInfosWithoutID(t *testing.T) {
 		mustAdd(t, nodes[0], "kept:only", "v")
 		stop(0)
 
-		other := start(t, keeping(net, 2, &stores[1]))
-		caughtUpIn(t, other)
-		cfg := keeping(net, 1, &stores[0])
+		other := start(t, persistentConfig(net, 2, &stores[1]))
+		waitCaughtUp(t, other)
+		cfg := persistentConfig(net, 1, &stores[0])
 		cfg.NodeID, cfg.Resolvers = 0, []resolver.Resolver{net.Resolver()}
 		g := start(t, cfg)
 		wantInfo(t, g, "kept:only", "v")
@@ -310,7 +310,7 @@ func TestWaitJoinedIncludesPeersPersistedEntries(t *testing.T) {
 	for seed := range uint64(20) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var stores [3]storage.Memory
-			nodes, stop := startKeeping(t, net, stores[:])
+			nodes, stop := startPersistent(t, net, stores[:])
 			mustAdd(t, nodes[0], "kept:else", "v")
 			pass(3 * time.Second)
 			stop(0)
@@ -320,7 +320,7 @@ func TestWaitJoinedIncludesPeersPersistedEntries(t *testing.T) {
 
 			var configs []gossip.Config
 			for i := range stores { // listen first, so that the resolvers return all nodes
-				cfg := keeping(net, gossip.NodeID(i+1), &stores[i])
+				cfg := persistentConfig(net, gossip.NodeID(i+1), &stores[i])
 				cfg.Resolvers = []resolver.Resolver{net.Resolver()}
 				configs = append(configs, cfg)
 			}
@@ -353,12 +353,12 @@ func TestFullNodeRestarts(t *testing.T) {
 		}
 		var disk storage.Memory
 		full := func() (*gossip.Gossip, func() error) {
-			cfg := keeping(net, 2, &disk)
+			cfg := persistentConfig(net, 2, &disk)
 			cfg.Limits.Infos = limit
 			return startStop(t, cfg)
 		}
 		g, stop := full()
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 		pass(5 * time.Second)
 		if err := errors.Join(stop(), stopOther()); err != nil {
 			t.Fatal(err)
@@ -367,6 +367,6 @@ func TestFullNodeRestarts(t *testing.T) {
 		if n := countInfos(g, "kept:"); n != infos {
 			t.Errorf("after a restart, the node has %d entries, want %d", n, infos)
 		}
-		stopIn(t, stop)
+		mustStop(t, stop)
 	})
 }

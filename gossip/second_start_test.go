@@ -48,7 +48,7 @@ func TestRepeatedDuplicateIDIsHarmless(t *testing.T) {
 					for range min(100, 40*time.Second/pause) {
 						cfg := config(net, 8)
 						if cfg.NodeID = 3; copied {
-							cfg.Store = image(t, disk)
+							cfg.Store = cloneStore(t, disk)
 						}
 						second := launch(t, cfg)
 						select {

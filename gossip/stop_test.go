@@ -31,7 +31,7 @@ func TestConcurrentStopsBothWait(t *testing.T) {
 		var stopping sync.WaitGroup
 		for range 2 {
 			stopping.Go(func() {
-				stopIn(t, stop)
+				mustStop(t, stop)
 				if took, want := time.Since(begin), time.Second-time.Millisecond; took != want {
 					t.Errorf("stop took %v, want until the end of the call: %v", took, want)
 				}
@@ -81,7 +81,7 @@ func TestStopUnblocksWaitsInCallbacks(t *testing.T) {
 			t.Errorf("%d waits ended before the node, want none", got)
 		}
 		begin := time.Now()
-		stopIn(t, stop)
+		mustStop(t, stop)
 		if took := time.Since(begin); took != 0 {
 			t.Errorf("stop took %v, want no time", took)
 		}
@@ -103,7 +103,7 @@ func TestBlockedCallbackDoesNotHideStoreError(t *testing.T) {
 			}
 			return memory.Put(ctx, key, value)
 		}
-		g, stop := startStop(t, keeping(net, 1, &gossipfake.Store{Base: &memory, PutFunc: put}))
+		g, stop := startStop(t, persistentConfig(net, 1, &gossipfake.Store{Base: &memory, PutFunc: put}))
 		release := make(chan struct{})
 		defer close(release)
 		hang := func(string, []byte) { <-release }

@@ -24,16 +24,16 @@ import (
 // dialer opens the connections that carry a node's links.
 type dialer func(context.Context, transport.Addr) (net.Conn, error)
 
-// medium describes a transport, and what a raw client must send to pass for a peer on it.
-type medium struct {
+// transportKind describes a transport, and what a raw client must send to pass for a peer on it.
+type transportKind struct {
 	name    string
 	listen  func(dialer) (transport.Transport, error)
 	opening string      // the first bytes that a dialing peer sends
 	tls     *tls.Config // TLS configuration, or nil for plaintext
 }
 
-// media returns the transports to test.
-func media(t *testing.T) []medium {
+// transportKinds returns the transports to test.
+func transportKinds(t *testing.T) []transportKind {
 	secured := testca.New(t).Mutual(t, nil)
 	stream := func(c *tls.Config) func(dialer) (transport.Transport, error) {
 		return func(d dialer) (transport.Transport, error) {
@@ -42,7 +42,7 @@ func media(t *testing.T) []medium {
 	}
 	const greeting = "grapevine/1\n"
 	const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
-	return []medium{
+	return []transportKind{
 		{name: "stream", listen: stream(nil), opening: greeting},
 		{name: "tls", listen: stream(secured), opening: greeting, tls: secured},
 		{name: "grpc", opening: "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + emptySettings,
@@ -52,9 +52,9 @@ func media(t *testing.T) []medium {
 	}
 }
 
-// only returns a dialer that refuses all but the given addresses, because a mutated frame could contain any
+// dialOnly returns a dialer that refuses all but the given addresses, because a mutated frame could contain any
 // address.
-func only(nodes ...transport.Addr) dialer {
+func dialOnly(nodes ...transport.Addr) dialer {
 	return func(ctx context.Context, to transport.Addr) (net.Conn, error) {
 		if !slices.Contains(nodes, to) {
 			return nil, fmt.Errorf("%s is not a node of this test", to)
@@ -105,33 +105,33 @@ func (l recordedLink) Send(frame []byte) error {
 }
 
 const (
-	maxInfos = 2000        // Limits.Infos of the hub
-	patience = time.Minute // timeout for steps that are quick unless the machine is overloaded
+	maxInfos    = 2000        // Limits.Infos of the hub
+	stepTimeout = time.Minute // timeout for steps that are quick unless the machine is overloaded
 )
 
 // hub is the node under test. It listens on loopback, holds 2 MB of entries, and has links to two peers that can
 // reach only the hub.
 type hub struct {
-	medium
+	transportKind
 	node   *gossip.Gossip
 	addr   transport.Addr
 	peers  [2]*gossip.Gossip
-	seen   *observed
+	seen   *observerCalls
 	wrote  int // number of writes that each peer has made
 	lastID gossip.NodeID
 }
 
 // startHub returns a hub whose links are up. It runs until the end of the test.
-func startHub(t *testing.T, m medium) *hub {
+func startHub(t *testing.T, m transportKind) *hub {
 	t.Helper()
-	h := &hub{medium: m, seen: new(observed)}
-	tr := h.open(t, only())
+	h := &hub{transportKind: m, seen: new(observerCalls)}
+	tr := h.open(t, dialOnly())
 	h.node = h.start(t, tr, func(c *gossip.Config) {
 		c.Observer, c.Limits.Infos = h.seen.observer(), maxInfos
 	})
 	h.addr = tr.Addr()
 	for i := range h.peers {
-		h.peers[i] = h.start(t, h.open(t, only(h.addr)), func(c *gossip.Config) {
+		h.peers[i] = h.start(t, h.open(t, dialOnly(h.addr)), func(c *gossip.Config) {
 			c.MaxPeers = 1 // keeps the peer from trying to open more links
 		})
 	}
@@ -173,7 +173,7 @@ func (h *hub) start(
 // directions.
 func (h *hub) unharmed(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	h.wrote++
 	value := fmt.Sprint(h.wrote)
@@ -199,7 +199,7 @@ func (h *hub) unharmed(t *testing.T) {
 func (h *hub) join(t *testing.T, tr transport.Transport) {
 	t.Helper()
 	t.Run("join", func(t *testing.T) { // a subtest, so that the node stops when it finishes
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 		defer cancel()
 		g := h.start(t, tr, nil)
 		if _, err := g.WaitFor(ctx, "from:0", nil); err != nil {

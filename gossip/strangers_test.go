@@ -31,7 +31,7 @@ import (
 // memory and goroutines than before. GRAPEVINE_FULL=1 runs ten times as many clients.
 func TestStrangersAtPort(t *testing.T) {
 	skipIfShort(t, "uses real sockets and real time")
-	for _, m := range media(t) {
+	for _, m := range transportKinds(t) {
 		t.Run(m.name, func(t *testing.T) {
 			var frames [][]byte
 			for _, tt := range []struct {
@@ -50,7 +50,7 @@ func TestStrangersAtPort(t *testing.T) {
 				t.Run(tt.name, func(t *testing.T) {
 					h := startHub(t, m)
 					if frames == nil {
-						first := &recorder{Transport: h.open(t, only(h.addr))}
+						first := &recorder{Transport: h.open(t, dialOnly(h.addr))}
 						h.join(t, first)
 						frames = first.frames
 					}
@@ -100,7 +100,7 @@ func measure() usage {
 
 // settle waits until the usage is back near before, or until a timeout, and returns the last reading.
 func settle(before usage) usage {
-	end := time.Now().Add(patience)
+	end := time.Now().Add(stepTimeout)
 	for {
 		after := measure()
 		if after.isNear(before) || time.Now().After(end) {
@@ -110,8 +110,8 @@ func settle(before usage) usage {
 	}
 }
 
-// each calls f for the numbers below n, several at a time.
-func each(n int, f func(i int)) {
+// forEachConcurrently calls f for the numbers below n, several at a time.
+func forEachConcurrently(n int, f func(i int)) {
 	var all sync.WaitGroup
 	numbers := make(chan int)
 	for range 16 {
@@ -136,16 +136,16 @@ func (h *hub) connect(t *testing.T) net.Conn {
 		return nil
 	}
 	_ = conn.(*net.TCPConn).SetLinger(0) // frees the port as soon as the connection is closed
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(stepTimeout))
 	return conn
 }
 
 // links opens n links to the hub concurrently and calls f for each. They stay open until closeAll is called or a
 // timeout expires.
 func (h *hub) links(t *testing.T, n int, f func(i int, l transport.Link)) (closeAll func()) {
-	stranger := h.open(t, only(h.addr))
-	timer := time.AfterFunc(patience, func() { stranger.Close() })
-	each(n, func(i int) {
+	stranger := h.open(t, dialOnly(h.addr))
+	timer := time.AfterFunc(stepTimeout, func() { stranger.Close() })
+	forEachConcurrently(n, func(i int) {
 		l, err := stranger.Dial(t.Context(), h.addr)
 		if err != nil {
 			t.Errorf("a client cannot open a link: %v", err)
@@ -163,7 +163,7 @@ func (h *hub) links(t *testing.T, n int, f func(i int, l transport.Link)) (close
 func sendByteByByte(t *testing.T, h *hub, _ [][]byte, n int) {
 	for range n {
 		h.join(t, h.open(t, func(ctx context.Context, to transport.Addr) (net.Conn, error) {
-			conn, err := only(h.addr)(ctx, to)
+			conn, err := dialOnly(h.addr)(ctx, to)
 			return byteByByte{conn}, err
 		}))
 	}
@@ -171,7 +171,7 @@ func sendByteByByte(t *testing.T, h *hub, _ [][]byte, n int) {
 
 // sendRandomBytes opens n connections and sends random bytes. Half of them start with a valid preamble.
 func sendRandomBytes(t *testing.T, h *hub, _ [][]byte, n int) {
-	each(n, func(i int) {
+	forEachConcurrently(n, func(i int) {
 		conn := h.connect(t)
 		if conn == nil {
 			return
@@ -251,9 +251,9 @@ func connectAndSayNothing(t *testing.T, h *hub, _ [][]byte, n int) {
 				conns = append(conns, conn)
 			}
 		}
-		h.join(t, h.open(t, only(h.addr))) // joins after the hub has accepted all idle connections
+		h.join(t, h.open(t, dialOnly(h.addr))) // joins after the hub has accepted all idle connections
 		took := runtime.NumGoroutine() - before
-		for end := time.Now().Add(patience); took > most && time.Now().Before(end); {
+		for end := time.Now().Add(stepTimeout); took > most && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 			took = runtime.NumGoroutine() - before
 		}
@@ -269,7 +269,7 @@ func connectAndSayNothing(t *testing.T, h *hub, _ [][]byte, n int) {
 // linkAndSayNothing opens n idle links and checks that a new node can still join.
 func linkAndSayNothing(t *testing.T, h *hub, _ [][]byte, n int) {
 	defer h.links(t, n, func(int, transport.Link) {})()
-	h.join(t, h.open(t, only(h.addr)))
+	h.join(t, h.open(t, dialOnly(h.addr)))
 }
 
 // hello returns a Hello frame for node id, based on the first recorded frame.
@@ -308,7 +308,7 @@ func askForLinks(t *testing.T, h *hub, frames [][]byte, n int) {
 	if admitted > gossip.MaxPeers {
 		t.Errorf("the node has admitted %d links, want at most %d", admitted, gossip.MaxPeers)
 	}
-	h.join(t, h.open(t, only(h.addr)))
+	h.join(t, h.open(t, dialOnly(h.addr)))
 }
 
 // floodKeys makes n peers write more short-lived keys than Limits.Infos allows.
@@ -331,7 +331,7 @@ func floodKeys(t *testing.T, h *hub, frames [][]byte, n int) {
 			ok = l.Send(encode(t, &gossippb.Request{Delta: delta})) == nil
 		}
 	})()
-	for end := time.Now().Add(patience); h.node.Stats().LimitHits == before; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(stepTimeout); h.node.Stats().LimitHits == before; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("no client reached the limit: the node refused %+v", h.node.Stats().Refused)
 		}

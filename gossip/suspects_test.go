@@ -21,12 +21,12 @@ import (
 // log each outcome.
 func TestEndOfSuspicionIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var logs []*entries
+		var logs []*logRecorder
 		var nodes []*gossip.Gossip
 		var addrs []transport.Addr
 		for id := range gossip.NodeID(4) {
 			cfg := config(net, id+1)
-			logs = append(logs, logged(&cfg))
+			logs = append(logs, recordLog(&cfg))
 			nodes = append(nodes, start(t, cfg))
 			addrs = append(addrs, cfg.Transport.Addr())
 		}
@@ -91,7 +91,7 @@ func TestSuspicionNamesDialError(t *testing.T) {
 	} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			cfg := config(net, 1)
-			log := logged(&cfg)
+			log := recordLog(&cfg)
 			good := cfg.Transport
 			expired := false
 			cfg.Transport = &brokenTransport{Transport: good,
@@ -106,7 +106,7 @@ func TestSuspicionNamesDialError(t *testing.T) {
 			_, stop := startStop(t, config(net, 2))
 			pass(time.Second)
 			expired = true
-			stopIn(t, stop)
+			mustStop(t, stop)
 			pass(10 * time.Second)
 			all := log.of("", slog.LevelWarn)
 			i := slices.IndexFunc(all, func(e entry) bool {
@@ -131,13 +131,13 @@ func TestSharedAddressIsLogged(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		start(t, cfg)
 		for _, id := range []gossip.NodeID{2, 3} {
 			cfg := config(net, id)
 			_, stop := startStop(t, cfg)
 			pass(10 * time.Second)
-			stopIn(t, stop)
+			mustStop(t, stop)
 			again := config(net, id+10)
 			again.Transport = net.Listen(fmt.Sprint("n", id))
 			start(t, again)
@@ -170,10 +170,10 @@ func (inContainer) Addr() transport.Addr { return transport.MakeAddr("mem", "172
 func TestUnauthorizedDialIsLoggedAsWarning(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
-		var log *entries
+		var log *logRecorder
 		for id := gossip.NodeID(2); id <= 3; id++ {
 			cfg := config(net, id)
-			log = logged(&cfg)
+			log = recordLog(&cfg)
 			good, other := cfg.Transport, transport.MakeAddr("mem", fmt.Sprint("n", 5-id))
 			cfg.Transport = &brokenTransport{Transport: good,
 				dial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
@@ -196,7 +196,7 @@ func TestUnauthorizedDialIsLoggedAsWarning(t *testing.T) {
 func TestNodeWithoutFileDescriptorsSuspectsNobody(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		log := logged(&cfg)
+		log := recordLog(&cfg)
 		good := cfg.Transport
 		full := false
 		cfg.Transport = &brokenTransport{Transport: good,

@@ -168,7 +168,7 @@ func TestSyncErrors(t *testing.T) {
 		}
 		register(t, g, "^k", func(string, []byte) { <-free })
 		time.AfterFunc(time.Second, func() {
-			stopIn(t, stop)
+			mustStop(t, stop)
 		})
 		if err := g.Sync(t.Context()); !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("Sync as Run ends = %v, want ErrStopped", err)
@@ -235,7 +235,7 @@ func TestWaitForErrors(t *testing.T) {
 		mustDelete(t, g, "own")
 		stop := g.Start(t.Context())
 		time.AfterFunc(time.Second, func() {
-			stopIn(t, stop)
+			mustStop(t, stop)
 		})
 		if _, err := g.WaitFor(t.Context(), "own", nil); !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("WaitFor as Run ends = %v, want ErrStopped", err)

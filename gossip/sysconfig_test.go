@@ -211,7 +211,7 @@ func TestSystemConfigCallbackErrors(t *testing.T) {
 		wantZone(t, g, "eu") // before Run
 		stop := g.Start(t.Context())
 		pass(time.Second)
-		stopIn(t, stop)
+		mustStop(t, stop)
 		wantZone(t, g, "eu")
 		_, err = g.RegisterSystemConfigCallback(func(*gossip.SystemConfig) {})
 		if !errors.Is(err, gossip.ErrStopped) {

@@ -21,7 +21,7 @@ func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 			stops [5]func() error
 		)
 		run := func(id gossip.NodeID, ttl time.Duration) {
-			cfg := forDays(keeping(net, id, &disks[id]))
+			cfg := withSlowTimers(persistentConfig(net, id, &disks[id]))
 			cfg.Timers.TombstoneTTL = ttl
 			nodes[id], stops[id] = startStop(t, cfg)
 		}
@@ -31,7 +31,7 @@ func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 		mustAdd(t, nodes[4], "kept:deleted", "v")
 		mustAdd(t, nodes[4], "kept:stays", "v")
 		pass(3 * time.Hour)
-		stopIn(t, stops[4])
+		mustStop(t, stops[4])
 		if err := nodes[1].DeleteInfo("kept:deleted"); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +39,7 @@ func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 		const week = 7 * gossip.DefaultTombstoneTTL
 		for id := range gossip.NodeID(3) {
 			pass(time.Hour)
-			stopIn(t, stops[id+1])
+			mustStop(t, stops[id+1])
 			run(id+1, week)
 		}
 		pass(3 * 24 * time.Hour)
@@ -51,7 +51,7 @@ func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 		for id, g := range nodes[1:] {
 			wantInfo(t, g, "kept:deleted", "")
 			wantInfo(t, g, "kept:stays", "v")
-			stopIn(t, stops[id+1])
+			mustStop(t, stops[id+1])
 		}
 	})
 }

@@ -42,7 +42,7 @@ func TestUnregisterBeforeRun(t *testing.T) {
 		stop := g.Start(t.Context())
 		other.want(t, "k=v")
 		c.want(t)
-		stopIn(t, stop)
+		mustStop(t, stop)
 	})
 }
 

@@ -59,7 +59,7 @@ func TestIdenticalVersionsAreSentOnce(t *testing.T) {
 		const nodes, infos = 10, 100
 		var all [nodes]*gossip.Gossip
 		for i := range all {
-			all[i] = start(t, among(net, gossip.NodeID(i+1)))
+			all[i] = start(t, configWithResolver(net, gossip.NodeID(i+1)))
 		}
 		pass(10 * time.Second)
 		made := time.Now().Add(-time.Minute)

@@ -36,8 +36,8 @@ func instances(decoded *int) gossip.Key[instance] {
 	return gossip.NewKey("instances", codec, nil)
 }
 
-// to returns an update function for View.Update that ignores the old value and returns i and err.
-func to(i instance, err error) func(instance, bool) (instance, error) {
+// replaceWith returns an update function for View.Update that ignores the old value and returns i and err.
+func replaceWith(i instance, err error) func(instance, bool) (instance, error) {
 	return func(instance, bool) (instance, error) { return i, err }
 }
 
@@ -145,19 +145,19 @@ func TestViewUpdate(t *testing.T) {
 				t.Errorf("%d of %d updates survived", len(i.Tags), writers*each)
 			}
 			refused := errors.New("refused")
-			if err := v.Update(t.Context(), "i", to(instance{}, refused)); err != refused {
+			if err := v.Update(t.Context(), "i", replaceWith(instance{}, refused)); err != refused {
 				t.Errorf("Update returns %v, want the error of change", err)
 			}
 			err := v.Update(t.Context(), "i", func(old instance, _ bool) (instance, error) {
 				old.Seen++
-				return old, v.Update(t.Context(), "other", to(instance{Seen: 1}, nil))
+				return old, v.Update(t.Context(), "other", replaceWith(instance{Seen: 1}, nil))
 			})
 			if err != nil {
 				t.Errorf("an update within an update returns %v", err)
 			}
 			mustAdd(t, g, "instances:bad", "of a newer program")
 			undecodable := new(gossip.DecodeError)
-			err = v.Update(t.Context(), "bad", to(instance{}, nil))
+			err = v.Update(t.Context(), "bad", replaceWith(instance{}, nil))
 			if _, lost := v.Get("bad"); !errors.As(err, &undecodable) || lost {
 				t.Errorf("the update of a value that does not decode returns %v", err)
 			}
@@ -173,7 +173,7 @@ func TestViewUpdate(t *testing.T) {
 			}
 			brief := gossip.NewKey("instances", gossip.JSON[instance](), &gossip.KeyOptions{TTL: time.Second})
 			v = mustView(t, g, brief, opts)
-			if err := v.Update(t.Context(), "late", to(instance{Seen: 1}, nil)); !errors.Is(err, gossip.ErrExpired) {
+			if err := v.Update(t.Context(), "late", replaceWith(instance{Seen: 1}, nil)); !errors.Is(err, gossip.ErrExpired) {
 				t.Errorf("an update to a version whose TTL has passed returns %v, want ErrExpired", err)
 			}
 		})
@@ -228,7 +228,7 @@ func TestViewUpdateAtLimit(t *testing.T) {
 		now := func(instance) time.Time { return time.Now() }
 		for _, opts := range []*gossip.ViewOptions[instance]{nil, {Version: now}} {
 			v := mustView(t, g, instances(nil), opts)
-			err := v.Update(t.Context(), "i", to(instance{}, nil))
+			err := v.Update(t.Context(), "i", replaceWith(instance{}, nil))
 			if !errors.Is(err, gossip.ErrLimit) {
 				t.Errorf("Update of a full node returns %v, want ErrLimit", err)
 			}

@@ -21,7 +21,7 @@ func TestFullDisk(t *testing.T) {
 		var memory storage.Memory
 		var full atomic.Bool
 		noSpace := errors.New("no space left on device")
-		cfg := keeping(net, 1, &gossipfake.Store{Base: &memory, PutFunc: func(ctx context.Context, key string, value []byte) error {
+		cfg := persistentConfig(net, 1, &gossipfake.Store{Base: &memory, PutFunc: func(ctx context.Context, key string, value []byte) error {
 			if full.Load() && strings.HasPrefix(key, "gossip.infos") {
 				return noSpace
 			}
@@ -30,8 +30,8 @@ func TestFullDisk(t *testing.T) {
 		var log logBuffer
 		cfg.Logger = log.logger()
 		g := start(t, cfg)
-		other := start(t, among(net, 2)) // successful writes of peer addresses must not clear the error
-		caughtUpIn(t, other)
+		other := start(t, configWithResolver(net, 2)) // successful writes of peer addresses must not clear the error
+		waitCaughtUp(t, other)
 		full.Store(true)
 		mustAdd(t, g, "kept:k", "v")
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -65,7 +65,7 @@ func TestWaitStoredWhileEntryIsReplaced(t *testing.T) {
 		var memory storage.Memory
 		var g *gossip.Gossip
 		var replace, stored atomic.Bool
-		g = start(t, keeping(net, 1, &gossipfake.Store{Base: &memory,
+		g = start(t, persistentConfig(net, 1, &gossipfake.Store{Base: &memory,
 			GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 				if replace.CompareAndSwap(true, false) {
 					mustAdd(t, g, "kept:k", "new value")
@@ -80,7 +80,7 @@ func TestWaitStoredWhileEntryIsReplaced(t *testing.T) {
 				return memory.Put(ctx, key, value)
 			},
 		}))
-		caughtUpIn(t, g)
+		waitCaughtUp(t, g)
 		mustAdd(t, g, "kept:other", "v")
 		pass(5 * time.Second)
 		replace.Store(true)

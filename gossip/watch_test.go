@@ -343,7 +343,7 @@ func TestWatchEnds(t *testing.T) {
 		cancel()
 		ended.wantEnd(t)
 		time.AfterFunc(time.Second, func() {
-			stopIn(t, stop)
+			mustStop(t, stop)
 		})
 		stopped.want(t, "updated k=v2")
 		stopped.wantEnd(t) // blocks until the node stops
