@@ -51,6 +51,7 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 			want: `n1: gossip: cluster ID mismatch: the peer has "test", this node has "staging"`,
 			is:   gossip.ErrOtherCluster},
 		{name: "timeout", change: func(cfg *gossip.Config) {
+			cfg.Timers.Dial = 4 * time.Second // the default of 5s would race with the first warning
 			cfg.Transport = &brokenTransport{Transport: cfg.Transport,
 				dial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
 					<-ctx.Done()
