@@ -151,7 +151,8 @@ func TestSlowCallbackGetsLatestOfEachKey(t *testing.T) {
 	})
 }
 
-// TestSlowCallbackSkipsDeletedKeys deletes entries that are queued for a blocked callback.
+// TestSlowCallbackSkipsDeletedKeys deletes an entry that is queued for a blocked callback. The callback must not
+// receive it.
 func TestSlowCallbackSkipsDeletedKeys(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))

@@ -14,7 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// TestNodesFollowManualClock runs nodes with a clock that the test moves.
+// TestNodesFollowManualClock checks that timestamps and expiry times come from Config.Clock, and that stopped nodes
+// leave no timers behind.
 func TestNodesFollowManualClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // for synctest.Wait; no time passes in the bubble
 		clk := gossiptest.NewClock(time.Unix(1000, 0))

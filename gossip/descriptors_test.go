@@ -95,7 +95,8 @@ func TestSetNodeDescriptor(t *testing.T) {
 	})
 }
 
-// TestApplicationDescriptorReplacesDefault sets a descriptor on a node with a configured ID.
+// TestApplicationDescriptorReplacesDefault checks that a descriptor set before or during Run replaces the default
+// one.
 func TestApplicationDescriptorReplacesDefault(t *testing.T) {
 	for _, when := range []string{"before Run", "after Run"} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {

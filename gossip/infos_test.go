@@ -374,7 +374,8 @@ func TestPendingWritesAreBounded(t *testing.T) {
 	}
 }
 
-// TestConcurrentWrites makes many goroutines write and read one key, before and during Run.
+// TestConcurrentWrites writes and reads from many goroutines. Each goroutine must read its own writes, and the
+// value of a shared key must not change when the node processes them.
 func TestConcurrentWrites(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))

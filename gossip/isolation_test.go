@@ -146,7 +146,8 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 	})
 }
 
-// TestIsolationWarningIsBounded checks how many addresses one log line names.
+// TestIsolationWarningIsBounded gives a node 100 dead seeds. The warning must list only eight of them, and
+// Status.Attempts only 64.
 func TestIsolationWarningIsBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 2)

@@ -292,7 +292,8 @@ func TestRestartedNodeJoins(t *testing.T) {
 	}
 }
 
-// TestInfosLimitIsLogged makes a peer send more entries than Limits.Infos allows.
+// TestInfosLimitIsLogged checks that the node counts and logs it when a peer sends more entries than Limits.Infos
+// allows.
 func TestInfosLimitIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)

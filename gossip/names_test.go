@@ -316,7 +316,8 @@ func TestNameInForeignDescriptorIsIgnored(t *testing.T) {
 	})
 }
 
-// TestSharedAddressIsLoggedWithNames has two nodes advertise one address.
+// TestSharedAddressIsLoggedWithNames makes two nodes advertise the same address. The warning must give their IDs
+// and names.
 func TestSharedAddressIsLoggedWithNames(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var text logBuffer
