@@ -21,8 +21,8 @@
 //		// 6. Report InDeadline at out.Next.
 //	}
 //
-// Times are int64 nanoseconds on the monotonic clock, unless they are described as wall times. The constant
-// never stands for a deadline that is not set.
+// Times are int64 nanoseconds on the monotonic clock, unless they are described as wall times. A deadline
+// that is not set has the value of the constant "never".
 //
 // # Terms
 //
@@ -34,7 +34,7 @@
 //   - A node's high-water mark (mark, Covered) for an origin is the sequence number up to which it has every
 //     write, or a newer write of the same key. A record above the mark is out of order (uncovered).
 //   - A frame completes (claims) a range of writes once the receiver has all of them, which advances the
-//     receiver's mark. A superseded-write marker (standin) stands for a write in the range that another origin
+//     receiver's mark. A stand-in (superseded-write marker) represents a write in the range that another origin
 //     has overwritten.
 //   - In an origin's broadcast tree, the parent pushes writes to this node. Other peers send announcements
 //     (adverts), and may serve as backup parents (alternates).
@@ -78,7 +78,7 @@
 //
 // InDown, or three ping intervals without a frame, leads to Core.detach. For each origin that arrived over the
 // link, trees.parentLost grafts a backup parent. An origin without a backup has no parent until a peer announces
-// it. The overlay dials another peer, and suspicions probes the lost one.
+// it. The overlay dials another peer, and the failure detector dials the lost one.
 //
 // # Invariants
 //
