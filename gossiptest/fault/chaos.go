@@ -8,30 +8,31 @@ import (
 	"time"
 )
 
-// Chaos configures random schedules. The zero value of a field means its default.
+// Chaos configures the generation of random schedules. A zero field selects its default.
 type Chaos struct {
 	Count  int           // number of faults; zero means 8
-	From   time.Duration // earliest start of a fault
+	From   time.Duration // earliest time at which a fault may start
 	Within time.Duration // all faults end within this time after From; zero means 20s
 	Min    time.Duration // minimum duration of a fault; zero means 500ms
 	Max    time.Duration // maximum duration of a fault; zero means 6s, or Within if that is less
 
-	// Kinds are the kinds to choose from; nil means [DefaultKinds]. Each kind occurs at least once
-	// if Count is large enough.
+	// Kinds lists the kinds of fault to choose from. If it is nil, [DefaultKinds] is used. Every kind occurs at
+	// least once if Count is at least len(Kinds).
 	Kinds []Kind
 }
 
-// DefaultKinds returns the kinds that any application should survive if it uses reliable links and keeps its
-// state in a store: partitions, one-way cuts, slow links, losses, crashes, restarts, silence and pauses.
+// DefaultKinds returns the faults that any application should survive if it uses reliable links and persists its
+// state: partitions, one-way partitions, slow links, frame loss, crashes, restarts, black holes ([Silence]) and
+// pauses.
 func DefaultKinds() []Kind {
 	return []Kind{Partition, OneWay, Slow, Loss, Crash, Restart, Silence, Pause}
 }
 
-// Schedule generates a schedule for the given number of nodes. The same seed always gives the same
-// schedule. Schedule panics if c is invalid.
+// Schedule generates a random schedule for the given number of nodes. The same seed always produces the same
+// schedule. Schedule panics if c is invalid or if there are fewer than two nodes.
 //
-// The draws for a fault depend only on the seed and its number, so increasing Count does not change
-// the other faults.
+// Each fault depends only on the seed and its own index, so increasing Count adds faults without changing the
+// existing ones.
 func (c Chaos) Schedule(nodes int, seed uint64) Schedule {
 	c = c.withDefaults(nodes)
 	order := rand.New(rand.NewPCG(seed, 0x6b696e6473)).Perm(len(c.Kinds))
@@ -75,13 +76,14 @@ func (c Chaos) withDefaults(nodes int) Chaos {
 	return c
 }
 
-// generator generates faults.
+// generator generates random faults for a given number of nodes.
 type generator struct {
 	*rand.Rand
 	nodes int
 }
 
-// between returns a random time from a to b, rounded down to 10 ms unless that is less than a.
+// between returns a random duration in [a, b]. The result is rounded down to a multiple of 10ms, unless rounding
+// would take it below a.
 func (g generator) between(a, b time.Duration) time.Duration {
 	d := a + time.Duration(g.Int64N(int64(b-a)+1))
 	if step := 10 * time.Millisecond; d.Truncate(step) >= a {
@@ -96,10 +98,10 @@ func (g generator) randomNodes(n int) []int {
 	return some
 }
 
-// fewNodes returns at least one random node, and at most a third of all.
+// fewNodes returns a random subset of the nodes: at least one, and otherwise no more than a third of them.
 func (g generator) fewNodes() []int { return g.randomNodes(1 + g.IntN(max(g.nodes/3, 1))) }
 
-// fault generates a fault of a kind, without start and duration.
+// fault returns a random fault of kind k. The caller sets At and For.
 func (g generator) fault(k Kind) Fault {
 	f := Fault{Kind: k}
 	switch k {

@@ -1,7 +1,8 @@
-// Package fault describes the faults of a network as data. A [Fault] is one fault with a start and
-// a duration, and a [Schedule] is a list of them. Schedules can be generated at random ([Chaos]),
-// printed and parsed, stored as text or JSON, pasted into a program as a Go literal, and reduced to
-// the faults that cause a failure ([Schedule.Shrink]).
+// Package fault describes network and node faults as data, for use with the simulators in gossiptest.
+//
+// A [Fault] is a single fault with a start time and a duration, and a [Schedule] is a list of faults. A schedule
+// can be generated at random ([Chaos]), saved and loaded as text or JSON, printed as a Go literal to paste into a
+// test, and reduced to the faults that cause a failure ([Schedule.Shrink]).
 package fault
 
 import (
@@ -14,24 +15,24 @@ import (
 	"time"
 )
 
-// Fault is a temporary fault of some nodes or of the network. Nodes are numbered from 0.
+// Fault is a temporary failure of some nodes or of the network. Nodes are numbered from 0.
 type Fault struct {
-	Kind   Kind          // the kind of fault, which determines which other fields are used
-	At     time.Duration // start, measured from the start of the network
-	For    time.Duration // duration
+	Kind   Kind          // determines which of the other fields are used
+	At     time.Duration // start time, relative to the start of the simulation
+	For    time.Duration // how long the fault lasts
 	Nodes  []int         // the affected nodes
-	To     []int         // the other nodes, for faults between two groups
-	Every  time.Duration // period of a fault that flaps
-	Amount float64       // strength of the fault; the unit depends on Kind
+	To     []int         // the receiving nodes of a OneWay fault
+	Every  time.Duration // how long a flapping fault stays in each state
+	Amount float64       // severity of the fault; the unit depends on Kind
 }
 
 // End returns the time at which the fault ends.
 func (f *Fault) End() time.Duration { return f.At + f.For }
 
-// Concerns reports whether Nodes contains the node.
+// Concerns reports whether node is in f.Nodes.
 func (f *Fault) Concerns(node int) bool { return slices.Contains(f.Nodes, node) }
 
-// Check returns all errors in the fault, given the number of nodes in the network.
+// Check validates the fault for a network with the given number of nodes. The error lists every problem found.
 func (f *Fault) Check(nodes int) error {
 	if !f.Kind.valid() {
 		return fmt.Errorf("fault: no kind %d", uint8(f.Kind))
@@ -68,7 +69,7 @@ func (f *Fault) Check(nodes int) error {
 	return nil
 }
 
-// String returns the fault as one line of text that [Parse] reads:
+// String returns the fault as a line of text in the format that [Parse] accepts:
 //
 //	partition at 16.63s for 2.98s nodes 0,2
 func (f Fault) String() string {
@@ -93,7 +94,7 @@ func list(nodes []int) string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(nodes), "[]"), " ", ",")
 }
 
-// GoString returns the fault as a Go literal, for %#v.
+// GoString returns the fault as a Go literal. It implements the %#v verb.
 func (f Fault) GoString() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "fault.Fault{Kind: fault.%s, At: %s", f.Kind.ident(), literal(f.At))
@@ -115,7 +116,7 @@ func (f Fault) GoString() string {
 	return b.String() + "}"
 }
 
-// ident returns the name of the kind's constant.
+// ident returns the Go identifier of the constant k, such as "StoreSlow".
 func (k Kind) ident() string {
 	if k == OneWay {
 		return "OneWay"
@@ -127,7 +128,7 @@ func (k Kind) ident() string {
 	return b.String()
 }
 
-// literal returns d as a Go expression, in the largest unit that divides it.
+// literal returns d as a Go expression, using the largest unit that divides it evenly.
 func literal(d time.Duration) string {
 	for _, u := range []struct {
 		d    time.Duration
@@ -141,7 +142,7 @@ func literal(d time.Duration) string {
 	return strconv.FormatInt(int64(d), 10)
 }
 
-// faultJSON is the JSON form of a Fault, with durations as text.
+// faultJSON is the JSON encoding of a Fault, in which durations are strings.
 type faultJSON struct {
 	Kind   Kind    `json:"kind"`
 	At     string  `json:"at"`
@@ -152,8 +153,8 @@ type faultJSON struct {
 	Amount float64 `json:"amount,omitempty"`
 }
 
-// MarshalJSON returns the fault as a JSON object. Its names are those of the fields in lower case,
-// and durations have the text form of package time.
+// MarshalJSON encodes the fault as a JSON object. The keys are the field names in lower case, and durations are
+// formatted by [time.Duration.String].
 func (f Fault) MarshalJSON() ([]byte, error) {
 	j := faultJSON{Kind: f.Kind, At: f.At.String(), For: f.For.String(), Nodes: f.Nodes, To: f.To, Amount: f.Amount}
 	if f.Every != 0 {
@@ -162,7 +163,7 @@ func (f Fault) MarshalJSON() ([]byte, error) {
 	return json.Marshal(j)
 }
 
-// UnmarshalJSON reads the output of MarshalJSON.
+// UnmarshalJSON decodes the format that [Fault.MarshalJSON] produces.
 func (f *Fault) UnmarshalJSON(data []byte) error {
 	var j faultJSON
 	if err := json.Unmarshal(data, &j); err != nil {

@@ -5,67 +5,69 @@ import (
 	"slices"
 )
 
-// Kind is a kind of fault.
+// Kind identifies the type of a [Fault].
 type Kind uint8
 
-// The kinds of a [Fault]. The comments say which fields a kind uses besides At and For. Loss, Burst,
-// Datagrams, Duplicate and Reorder affect all links, whatever Nodes has. All other kinds affect Nodes.
+// The kinds of [Fault]. Each comment names the fields that the kind uses in addition to At and For. Loss, Burst,
+// Datagrams, Duplicate and Reorder affect every link and ignore Nodes. All other kinds affect only Nodes.
 const (
-	// Faults of the network.
-	Partition Kind = iota + 1 // Nodes are cut off from all others
+	// Network faults.
+	Partition Kind = iota + 1 // Nodes are partitioned from all other nodes
 	OneWay                    // nothing sent by Nodes reaches the nodes in To
-	Flap                      // Nodes are cut off for Every, connected for Every, cut off again, and so on
-	Slow                      // frames from and to Nodes take Amount times as long, 1 to 1000
-	Loss                      // streams lose a share of Amount of their frames, to 0.9, and send them again
-	// like Loss, but streams lose everything they send during bursts of 50 ms, for a share of
-	// Amount of the time
+	Flap                      // Nodes alternate between partitioned and connected, for Every each
+	Slow                      // the latency to and from Nodes is multiplied by Amount (1 to 1000)
+	Loss                      // a fraction Amount (at most 0.9) of frames is lost and retransmitted
+	// Burst is like Loss, but the losses come in bursts of 50ms during which every frame is lost. Amount is the
+	// fraction of the time spent in bursts.
 	Burst
-	Bandwidth // Nodes send at most Amount bytes a second, one frame after the other
+	Bandwidth // Nodes send at most Amount bytes per second, one frame at a time
 
-	// Faults of nodes.
-	Crash   // Nodes crash, and restart at the end of the fault
-	Wipe    // like Crash, but Nodes lose the contents of their stores
-	Restart // Nodes crash and restart at once: For is zero
-	Silence // Nodes, even those that are down, neither send nor receive, and restart at the end
-	// Nodes freeze: events and received frames wait until the end of the fault. Timers of package
-	// time cannot be stopped, and continue
+	// Node faults.
+	Crash   // Nodes crash, and restart when the fault ends
+	Wipe    // like Crash, but Nodes also lose the contents of their stores
+	Restart // Nodes crash and restart immediately; For must be zero
+	// Silence turns Nodes into black holes that neither send nor receive, even if they were already down. They
+	// restart when the fault ends.
+	Silence
+	// Pause freezes Nodes: their events and incoming frames are queued until the fault ends. Timers from package
+	// time cannot be paused and still fire.
 	Pause
-	// the wall clocks of Nodes are Amount seconds ahead. In package gossiptest these are the clocks
-	// that Host.Clock returns. The fault does not reach time.Now, which shows the same time on all
-	// hosts: they run in one synctest bubble, and a bubble has one clock
+	// Clock sets the wall clocks of Nodes ahead by Amount seconds. In package gossiptest it affects the clock that
+	// Host.Clock returns. It does not affect time.Now, because all hosts run in one synctest bubble and share its
+	// clock.
 	Clock
-	Drift // the clocks of Nodes gain Amount seconds each second, -0.5 to 1; see Clock
+	Drift // the clocks of Nodes gain Amount seconds per second (-0.5 to 1); see Clock
 
-	// Faults of links that break the contract of package transport.
-	Datagrams // a share of Amount of all frames is lost for good
-	Duplicate // a share of Amount of all frames arrives twice
-	Reorder   // a share of Amount of all frames arrives one latency late, after later frames
+	// Link faults that violate the contract of package transport.
+	Datagrams // a fraction Amount of frames is dropped and never retransmitted
+	Duplicate // a fraction Amount of frames is delivered twice
+	Reorder   // a fraction Amount of frames is delayed by one latency and may be overtaken
 
-	// Faults of resolvers and stores. An empty Nodes means all nodes. Only gossiptest.Run takes these. The
-	// store is Host.Store, and not the files in Host.Dir.
+	// Resolver and store faults, which only gossiptest.Run supports. If Nodes is empty, they affect every node.
+	// Store faults affect Host.Store, not the files in Host.Dir.
 	ResolverEmpty // resolvers return no addresses
 	ResolverStale // resolvers keep returning the addresses from before the fault
-	ResolverSlow  // resolvers take Amount seconds
+	ResolverSlow  // each lookup takes Amount seconds
 	ResolverError // resolvers return errors
-	ResolverFlap  // resolvers return no addresses for Every, the right ones for Every, none again, and so on
-	StoreError    // stores return errors; a gossip node that starts meanwhile ends with that error
-	StoreSlow     // store operations take Amount seconds
+	ResolverFlap  // resolvers alternate between empty and correct results, for Every each
+	StoreError    // stores return errors; a gossip node that starts during the fault fails
+	StoreSlow     // each store operation takes Amount seconds
 	StoreTorn     // a crash during a write leaves only the first half of the value
-	StoreLost     // a crash undoes everything that the store has confirmed since the start of the fault
+	StoreLost     // a crash loses every write acknowledged since the fault began
 
-	// The processors of Nodes are busy with other programs. Each event at a node, such as a
-	// frame, a timer of Host.Clock or the end of a call, takes Amount seconds, up to 1, and later ones wait,
-	// in order. To open a link takes twelve times as long. The code between events takes no time, and timers
-	// of package time are on time
+	// Overload simulates CPU contention on Nodes. Each event at a node, such as an incoming frame, a Host.Clock
+	// timer or the completion of a call, takes Amount seconds (at most 1), and later events queue behind it.
+	// Opening a link takes twelve times as long. The code that runs between events still takes no time, and timers
+	// from package time are not delayed.
 	Overload
 
-	// Add a new kind here, whatever its group, since each keeps its number.
+	// Add new kinds here, regardless of their group, so that existing kinds keep their numeric values.
 )
 
 // spec defines which fields a kind requires, and the range of Amount.
 type spec struct {
 	name     string
-	nodes    bool // required
+	nodes    bool // Nodes is required
 	to       bool
 	every    bool
 	instant  bool // For must be zero
@@ -74,14 +76,16 @@ type spec struct {
 
 const day = 24 * 60 * 60
 
-// specs has a row for each kind. Its name has to match that of the constant: "store-slow" for StoreSlow.
-// Check looks at Amount if max is not 0. A new kind also needs:
+// specs describes each kind. The name must correspond to the constant, such as "store-slow" for StoreSlow. Check
+// validates Amount only if max is nonzero.
 //
-//   - if it has an Amount, a case in generator.fault (chaos.go), which draws it;
-//   - its effect: in internal/sim/simhost/store.go if it changes what a call of a store or resolver does; in
-//     internal/sim/simhost/faults.go only if something has to happen as the fault begins or ends;
-//   - for a fault of the network, its effect in internal/sim/activefaults, which Weather and sim/search use, too;
-//   - a row in each test that lists all kinds: these fail until it has one.
+// To add a kind, also do the following:
+//   - If it uses Amount, add a case to generator.fault in chaos.go.
+//   - If it changes the behavior of a store or resolver call, implement it in internal/sim/simhost/store.go. If it
+//     needs an action when the fault begins or ends, add the action to internal/sim/simhost/faults.go.
+//   - If it is a network fault, implement it in internal/sim/activefaults, which gossiptest.Weather and sim/search
+//     also use.
+//   - Add it to the tests that list every kind. They fail until you do.
 var specs = [...]spec{
 	Partition:     {name: "partition", nodes: true},
 	OneWay:        {name: "oneway", nodes: true, to: true},
@@ -112,7 +116,7 @@ var specs = [...]spec{
 	StoreLost:     {name: "store-lost"},
 }
 
-// Kinds returns all kinds, in order.
+// Kinds returns all kinds in numeric order.
 func Kinds() []Kind {
 	var all []Kind
 	for k := range specs[1:] {
@@ -131,8 +135,7 @@ func (k Kind) String() string {
 	return fmt.Sprintf("Kind(%d)", uint8(k))
 }
 
-// OfNetwork reports whether faults of this kind affect the network and its links, not the nodes,
-// resolvers or stores.
+// OfNetwork reports whether k is a network or link fault, as opposed to a node, resolver or store fault.
 func (k Kind) OfNetwork() bool {
 	return k >= Partition && k <= Bandwidth || k >= Datagrams && k <= Reorder
 }
@@ -145,7 +148,7 @@ func (k Kind) MarshalText() ([]byte, error) {
 	return []byte(k.String()), nil
 }
 
-// UnmarshalText sets k to the kind with the given name. It fails if there is none.
+// UnmarshalText sets k to the kind with the given name. It returns an error if the name is unknown.
 func (k *Kind) UnmarshalText(text []byte) error {
 	i := slices.IndexFunc(specs[:], func(s spec) bool { return s.name == string(text) })
 	if i <= 0 {

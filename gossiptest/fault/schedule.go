@@ -12,7 +12,7 @@ import (
 // Schedule is a list of faults, in any order.
 type Schedule []Fault
 
-// End returns the time at which the last fault ends, 0 if there is none.
+// End returns the time at which the last fault ends, or 0 if s is empty.
 func (s Schedule) End() (end time.Duration) {
 	for i := range s {
 		end = max(end, s[i].End())
@@ -20,7 +20,7 @@ func (s Schedule) End() (end time.Duration) {
 	return end
 }
 
-// Check returns all errors in the schedule, given the number of nodes in the network.
+// Check validates the schedule for a network with the given number of nodes. The error lists every problem found.
 func (s Schedule) Check(nodes int) error {
 	var errs []error
 	for i := range s {
@@ -29,7 +29,7 @@ func (s Schedule) Check(nodes int) error {
 	return errors.Join(errs...)
 }
 
-// String returns the schedule as text that [Parse] reads, with one line for each fault.
+// String returns the schedule in the text format that [Parse] accepts, one fault per line.
 func (s Schedule) String() string {
 	var b strings.Builder
 	for i := range s {
@@ -38,7 +38,7 @@ func (s Schedule) String() string {
 	return b.String()
 }
 
-// GoString returns the schedule as a Go literal, for %#v.
+// GoString returns the schedule as a Go literal. It implements the %#v verb.
 func (s Schedule) GoString() string {
 	var b strings.Builder
 	b.WriteString("fault.Schedule{\n")
@@ -48,8 +48,8 @@ func (s Schedule) GoString() string {
 	return b.String() + "}"
 }
 
-// Parse reads the text of a schedule. It skips empty lines and lines that begin with "#". Its
-// errors name the line. Parse does not check whether the faults are valid: see [Schedule.Check].
+// Parse parses a schedule in the format of [Schedule.String]. It skips blank lines and lines that begin with "#".
+// Errors include the line number. Parse checks only the syntax; use [Schedule.Check] to validate the faults.
 func Parse(text string) (Schedule, error) {
 	var s Schedule
 	n := 0
@@ -68,7 +68,8 @@ func Parse(text string) (Schedule, error) {
 	return s, nil
 }
 
-// ParseFault reads one fault from the fields of its line: its kind, followed by pairs of a name and a value.
+// ParseFault parses one line of a schedule that has been split into fields. The first field is the kind, and the
+// rest are name-value pairs.
 func ParseFault(fields []string) (Fault, error) {
 	var f Fault
 	if len(fields) == 0 {
@@ -119,17 +120,18 @@ func numbers(value string) (list []int, err error) {
 	return list, nil
 }
 
-// shortest is the minimum duration to which a fault is shortened.
+// minShrunkDuration is the shortest duration to which Shrink reduces a fault.
 const shortest = 10 * time.Millisecond
 
-// Shrink returns a minimal part of s for which fails still returns true: without any one of its
-// faults, or with half the duration of one, fails returns false. fails must return true for s, and
-// must always return the same result for the same schedule. Shrink first calls fails with an empty
-// schedule. If that returns true, the faults are not the cause, and Shrink returns nil. In total it
-// calls fails at most about len(s)*len(s) times. It does not change s.
+// Shrink reduces a failing schedule to a minimal one that still fails: removing any fault from the result, or
+// halving its duration, makes fails return false. Shrink does not modify s.
 //
-// Shrink removes faults by delta debugging: A. Zeller, R. Hildebrandt, Simplifying and Isolating
-// Failure-Inducing Input, 2002, algorithm ddmin.
+// The function fails must be deterministic and must return true for s. Shrink first tries the empty schedule and
+// returns nil if it also fails, because the faults are then not the cause. It calls fails at most about
+// len(s)*len(s) times.
+//
+// Faults are removed with the ddmin delta debugging algorithm (A. Zeller and R. Hildebrandt, "Simplifying and
+// Isolating Failure-Inducing Input", 2002).
 func (s Schedule) Shrink(fails func(Schedule) bool) Schedule {
 	if len(s) == 0 || fails(nil) {
 		return nil
@@ -145,13 +147,14 @@ func (s Schedule) Shrink(fails func(Schedule) bool) Schedule {
 			left = shorter
 		}
 	}
-	return minimize(left, fails) // with shorter faults, others may have become unnecessary
+	return minimize(left, fails) // shortening some faults may have made others unnecessary
 }
 
-// Minimize returns a minimal part of a list for which fails still returns true: without any one of
-// its elements, fails returns false. It returns nil if fails returns true for nil. Like [Schedule.Shrink],
-// it requires that fails returns true for the whole list, and calls it about len(list)*len(list)
-// times at most. It does not change the list.
+// Minimize is like [Schedule.Shrink] for any list. It returns a sublist for which fails returns true, and from
+// which no single element can be removed without fails returning false. It returns nil if fails(nil) is true.
+//
+// The function fails must return true for the whole list. Minimize calls it at most about len(list)*len(list) times
+// and does not modify the list.
 func Minimize[T any](list []T, fails func([]T) bool) []T {
 	if len(list) == 0 || fails(nil) {
 		return nil
@@ -159,7 +162,7 @@ func Minimize[T any](list []T, fails func([]T) bool) []T {
 	return minimize(list, fails)
 }
 
-// minimize removes as many elements as possible, except for the last one.
+// minimize removes elements from s for as long as fails stays true. It never tries the empty list.
 func minimize[S ~[]T, T any](s S, fails func(S) bool) S {
 	for parts := 2; len(s) >= 2; {
 		size, smaller := (len(s)+parts-1)/parts, false

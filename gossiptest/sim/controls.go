@@ -9,8 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// Crash ends the process of the node. The node loses everything it holds, except what
-// [Options.KeepInfos] names, and its peers see their links end. Crash does nothing if the node is down.
+// Crash kills the node's process. The node loses its entries unless [Options.KeepInfos] is set, and its peers see
+// their links to it close. Crash does nothing if the node is already down.
 func (s *Swarm) Crash(node int) {
 	n := &s.nodes[node]
 	if !n.running() {
@@ -21,7 +21,8 @@ func (s *Swarm) Crash(node int) {
 	s.halt(n)
 }
 
-// Silence ends the node together with its host: its peers are not notified, and dials to it time out.
+// Silence stops the node and turns its host into a black hole: its peers are not notified, and dials to it time
+// out.
 func (s *Swarm) Silence(node int) {
 	n := &s.nodes[node]
 	if n.running() {
@@ -31,21 +32,23 @@ func (s *Swarm) Silence(node int) {
 	s.net.Silence(node)
 }
 
-// Restart starts the node again: empty, and remembering only the incarnation of its last run, and what
-// [Options.KeepInfos] names. If the node is running, it crashes first. A peer that still has a link with
-// an earlier run learns that it has ended when it next sends a frame.
+// Restart starts the node again, crashing it first if it is running. The node remembers only its previous
+// incarnation number and, with [Options.KeepInfos], its persisted entries. A peer that still has a link to an
+// earlier incarnation discovers that the link is closed when it next sends a frame.
 func (s *Swarm) Restart(node int) {
 	s.Crash(node)
 	s.boot(&s.nodes[node])
 }
 
-// Wipe empties the node's store: its next run will know neither the incarnation of this one nor its infos.
+// Wipe erases the node's store, so that it next starts without its previous incarnation number or any persisted
+// entries.
 func (s *Swarm) Wipe(node int) { s.nodes[node].stored = 0 }
 
-// Churn makes random running nodes crash during d. Each second, the given share of all nodes
-// crashes, spread over that second. Each of them restarts empty after pause. The draws for a node
-// depend only on the node and the number of seconds since the call. So other faults do not
-// change them, and Churn does not change the draws of other faults.
+// Churn crashes random running nodes for the duration d. In each second, the fraction share of all nodes crashes at
+// random times, and each of those nodes restarts after pause. Churn panics unless share is between 0 and 1.
+//
+// The random choices for a node depend only on the seed, the node and the number of seconds since the call, so
+// Churn and other faults do not affect each other's choices.
 func (s *Swarm) Churn(share float64, pause, d time.Duration) {
 	if !(share >= 0 && share <= 1) {
 		panic(fmt.Sprintf("sim: Churn: share is %v, want 0 to 1", share))
@@ -53,7 +56,7 @@ func (s *Swarm) Churn(share float64, pause, d time.Duration) {
 	s.churn(share, pause, s.in(d), 0)
 }
 
-// churn schedules the crashes of second n, and then the next call.
+// churn schedules the crashes for the nth second of a Churn call, and then schedules itself for the next second.
 func (s *Swarm) churn(share float64, pause time.Duration, end time.Duration, n uint64) {
 	if s.Now() >= end {
 		return
@@ -87,16 +90,18 @@ func (s *Swarm) churn(share float64, pause time.Duration, end time.Duration, n u
 	s.After(time.Second, func() { s.churn(share, pause, end, n+1) })
 }
 
-// SetLoss sets the share of frames that are lost from now on. A stream sends a lost frame again: it arrives
-// four mean latencies later, eight if it is lost twice, and so on. All later frames in that direction of the
-// link wait for it. A lost datagram is gone, and its link stays up; this simulates a transport that breaks
-// the contract of a link. SetLoss panics unless stream is from 0 to 0.9 and datagram from 0 to 1.
+// SetLoss sets the fractions of frames that are lost from now on. It panics unless stream is between 0 and 0.9 and
+// datagram is between 0 and 1.
+//
+// A stream loss is repaired by retransmission: the frame arrives four mean latencies late, eight if it is lost
+// twice, and so on, and it blocks all later frames in that direction of the link. A datagram loss is permanent and
+// leaves the link open, which simulates a transport that violates the link contract.
 func (s *Swarm) SetLoss(stream, datagram float64) {
 	checkLoss(stream, datagram)
 	s.net.SetLoss(stream, datagram)
 }
 
-// Loss returns the shares of frames that are lost now, as passed to SetLoss or set in [Options].
+// Loss returns the current loss rates, as set by [Swarm.SetLoss] or in [Options].
 func (s *Swarm) Loss() (stream, datagram float64) { return s.net.Loss() }
 
 func checkLoss(stream, datagram float64) {
@@ -105,8 +110,8 @@ func checkLoss(stream, datagram float64) {
 	}
 }
 
-// Slow multiplies the latency of all frames sent from now on to or from the node by factor; 1
-// restores the normal latency. Dials take no longer. Slow panics unless factor is from 1 to 1000.
+// Slow multiplies the latency of future frames to and from the node by factor. A factor of 1 restores the normal
+// latency. Dials are not affected. Slow panics unless factor is between 1 and 1000.
 func (s *Swarm) Slow(node int, factor float64) {
 	if !(factor >= 1 && factor <= 1000) {
 		panic(fmt.Sprintf("sim: Slow: factor of n%d is %v, want 1 to 1000", node, factor))
@@ -114,8 +119,8 @@ func (s *Swarm) Slow(node int, factor float64) {
 	s.net.Slow(node, factor)
 }
 
-// SetBandwidth limits what the node sends from now on to rate bytes a second, one frame after the
-// other; 0 removes the limit. It panics if rate is negative or NaN.
+// SetBandwidth limits the node to sending rate bytes per second, one frame at a time. A rate of 0 removes the
+// limit. SetBandwidth panics if rate is negative or NaN.
 func (s *Swarm) SetBandwidth(node int, rate float64) {
 	if !(rate >= 0) {
 		panic(fmt.Sprintf("sim: SetBandwidth: rate of n%d is %v, want 0 or more", node, rate))
@@ -123,14 +128,14 @@ func (s *Swarm) SetBandwidth(node int, rate float64) {
 	s.net.SetBandwidth(node, rate)
 }
 
-// Busy makes each step of the node take cost of its processor's time from now on: for a frame that arrives
-// or has been sent, a timer, or the end of a dial. To open a link, or to give up a dial, takes twelve times
-// as long. What happens to the nodes of that processor meanwhile waits, in order, and a dial that has waited
-// for longer than [Options.DialTimeout] fails. 0 restores steps that take no time. Busy panics if cost is
+// Busy simulates CPU load. From now on, each step of the node occupies its processor for cost. A step handles a
+// received frame, a completed send, a timer or a completed dial. Opening a link or abandoning a dial costs twelve
+// times as much. Meanwhile, the inputs of all nodes on that processor are queued in order, and a dial that waits
+// longer than [Options.DialTimeout] fails. A cost of 0 makes steps instantaneous again. Busy panics if cost is
 // negative.
 //
-// A step of a real node takes tens of microseconds. If busy loops of other programs leave a tenth of the
-// processor to the nodes, it takes ten times as long.
+// For reference, a step of a real node takes tens of microseconds, or ten times as long if other programs use 90%
+// of the CPU.
 func (s *Swarm) Busy(node int, cost time.Duration) {
 	if cost < 0 {
 		panic(fmt.Sprintf("sim: Busy: cost of n%d is %v, want no negative one", node, cost))
@@ -138,8 +143,8 @@ func (s *Swarm) Busy(node int, cost time.Duration) {
 	s.net.SetWork(node, cost)
 }
 
-// Partition splits the network into the given groups of nodes. Nodes in no group form another one.
-// It replaces an earlier partition, and keeps one-way cuts.
+// Partition splits the network into the given groups of nodes. Nodes that are not listed form one additional group.
+// The partition replaces any earlier one; blocks set by [Swarm.OneWay] remain.
 func (s *Swarm) Partition(groups ...[]int) {
 	part := make([]int, len(s.nodes))
 	for g, nodes := range groups {
@@ -150,19 +155,18 @@ func (s *Swarm) Partition(groups ...[]int) {
 	s.net.Partition(func(node int) int { return part[node] })
 }
 
-// OneWay stops all frames from each node of from to each node of to, but not in the other
-// direction. It adds to earlier cuts and to a partition. A dial in either direction times out,
-// since its answer has to come back.
+// OneWay blocks all frames from the nodes in from to the nodes in to, but not in the reverse direction. It adds to
+// earlier one-way blocks and to any partition. Dials time out in both directions, because a dial needs a round
+// trip.
 func (s *Swarm) OneWay(from, to []int) { s.net.OneWay(from, to) }
 
-// Heal ends the partition and all one-way cuts. A link that lost something to a cut stays dead, and the nodes
-// have to find out: in both directions if both were cut, otherwise in the direction that was cut.
+// Heal removes the partition and all one-way blocks. A link that dropped a frame while it was blocked stays dead in
+// each direction that was blocked, and the nodes must detect the failure themselves.
 func (s *Swarm) Heal() { s.net.Heal() }
 
-// SetClock sets the node's wall clock ahead of the time of the Swarm by offset, or behind if offset
-// is negative. From now on both clocks of the node gain drift seconds each second. So the wall
-// clock jumps, and the monotonic clock does not. A node keeps its clocks across crashes. SetClock
-// panics unless drift is from -0.5 to 1.
+// SetClock sets the node's wall clock to the Swarm's time plus offset, which may be negative. The monotonic clock
+// does not jump. From now on, both clocks gain drift seconds per second. The settings survive crashes. SetClock
+// panics unless drift is between -0.5 and 1.
 func (s *Swarm) SetClock(node int, offset time.Duration, drift float64) {
 	if !(drift >= -0.5 && drift <= 1) {
 		panic(fmt.Sprintf("sim: SetClock: drift of n%d is %v, want -0.5 to 1", node, drift))
@@ -170,5 +174,5 @@ func (s *Swarm) SetClock(node int, offset time.Duration, drift float64) {
 	s.net.SetClock(node, offset, drift)
 }
 
-// Clock returns how far the node's wall clock is ahead of the time of the Swarm.
+// Clock returns how far the node's wall clock is ahead of the Swarm's time.
 func (s *Swarm) Clock(node int) time.Duration { return s.net.Clock(node) }

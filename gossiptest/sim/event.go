@@ -12,26 +12,27 @@ import (
 // EventKind is the kind of an [Event].
 type EventKind uint8
 
-// The kinds of an [Event], and the fields they set besides At, Node and Kind.
+// The kinds of [Event]. Each comment names the fields that are set in addition to At, Node and Kind.
 const (
 	NodeUp    EventKind = iota // the node has started
-	NodeDown                   // the node has crashed or fallen silent: Text is "crash" or "silence"
+	NodeDown                   // the node has stopped; Text is "crash" or "silence"
 	LinkUp                     // the node has admitted Link to Peer
-	LinkDown                   // an admitted Link to Peer has ended, while the node keeps running
-	FrameSent                  // to Peer over Link: Bytes
-	// from Peer over Link: Bytes, Control, Parts, Writes; Text is "ping" if the frame contains nothing else
+	LinkDown                   // an admitted Link to Peer has closed while the node is running
+	FrameSent                  // the node has sent a frame of size Bytes to Peer over Link
+	// FrameReceived reports a frame from Peer over Link, and sets Bytes, Control, Parts and Writes. Text is "ping"
+	// if the frame contains only a ping.
 	FrameReceived
-	FrameLost   // on the way to Peer over Link, for good: Bytes
-	InfoWritten // Write, Key, Bytes; Text is "delete" for a deletion
-	InfoLearned // Write, Key, Hops; Peer is the writer
-	InfoExpired // Write, Key: the info's lifetime has ended at the node
-	Remark      // the node reports something to its operator: Text, and the Key or Peer concerned, if any
+	FrameLost   // a frame of size Bytes to Peer over Link was permanently lost
+	InfoWritten // a local write; sets Write, Key and Bytes; Text is "delete" for a deletion
+	InfoLearned // the node has received an entry written by Peer; sets Write, Key and Hops
+	InfoExpired // an entry has expired at the node; sets Write and Key
+	Remark      // an event that a real node would log; sets Text, and Key or Peer if relevant
 )
 
 // String returns the name of k, in lower case.
 func (k EventKind) String() string { return nameOf("EventKind", uint8(k), eventKinds[:]) }
 
-// nameOf returns the name of a constant, or its type and number if it has none.
+// nameOf returns names[k], or a string of the form "kind(k)" if k is out of range.
 func nameOf(kind string, k uint8, names []string) string {
 	if int(k) < len(names) {
 		return names[k]
@@ -45,21 +46,23 @@ var eventKinds = [...]string{
 	InfoWritten: "written", InfoLearned: "learned", InfoExpired: "expired", Remark: "remark",
 }
 
-// Event is something that happened in a Swarm.
+// Event describes something that happened in a Swarm. See [Options.OnEvent].
 type Event struct {
-	At      time.Duration // time since New
+	At      time.Duration // virtual time since New
 	Kind    EventKind     // what happened
 	Node    int           // the node where it happened
-	Peer    int           // the other node; -1: none
-	Link    int           // number of the link in the Swarm, from 1; 0: none
-	Bytes   int           // size of the frame, or of the info's key and value
-	Control int           // control bytes of the frame, as in [Stats]
+	Peer    int           // the other node involved, or -1 if there is none
+	Link    int           // ID of the link within the Swarm, starting at 1, or 0 if there is none
+	Bytes   int           // size of the frame, or of the entry's key and value
+	Control int           // protocol overhead of the frame in bytes; see [Stats]
 	Parts   Parts         // the contents of the frame
-	Writes  []int         // numbers of the writes in the frame, 0 if unknown; valid only during the call
-	Write   int           // number of the info's write in the Swarm, as in [Update]
-	Hops    int           // number of links the info crossed
-	Key     string        // of the info
-	Text    string        // depends on Kind
+	// Writes identifies the write ([Update.N]) behind each entry in the frame, with 0 for an unknown write. The
+	// slice is valid only during the callback.
+	Writes []int
+	Write  int    // identifies the write that created the entry; see [Update.N]
+	Hops   int    // number of links that the entry traveled over
+	Key    string // key of the entry
+	Text   string // additional detail, depending on Kind
 }
 
 func (s *Swarm) emit(e Event) {
@@ -102,8 +105,8 @@ func (s *Swarm) logArrival(f *wire.Frame, host int, l simnet.ID, bytes int) {
 	s.emit(e)
 }
 
-// logInfo reports that a node has written or received an info, or that it has expired there. u is
-// nil if the write is unknown.
+// logInfo reports to OnEvent that record r was written, received or expired at node n. u is the write that created
+// r, or nil if it is unknown.
 func (s *Swarm) logInfo(k EventKind, n *node, u *Update, r *core.Record) {
 	if s.opts.OnEvent == nil {
 		return
@@ -141,7 +144,7 @@ func (s *Swarm) logRemarks(n *node, events []core.Event) {
 		case core.LinkUp:
 			e.Kind = LinkUp
 		case core.LinkDown:
-			continue // reported by LinkDown of the watcher
+			continue // driver.LinkDown reports this event
 		default:
 			e.Kind, e.Text = Remark, remark(c.Kind)
 			if c.Kind == core.InfoRefused {
@@ -174,15 +177,15 @@ type ChangeKind uint8
 
 // The kinds of a [Change].
 const (
-	Added     ChangeKind = iota // the node held no info under the key
+	Added     ChangeKind = iota // the node had no live entry for the key
 	Updated                     // the value has changed
 	Refreshed                   // the same value was written again
-	Deleted                     // a node has deleted the info
-	Expired                     // the info's lifetime has ended
+	Deleted                     // the entry was deleted
+	Expired                     // the entry's TTL has elapsed
 )
 
-// changeKinds are the names of the kinds. coreKinds has the kinds of the changes of a core; all others are
-// Added.
+// changeKinds holds the name of each ChangeKind. coreKinds translates the core's change kinds; a kind that is not
+// listed maps to Added.
 var (
 	changeKinds = [...]string{Added: "added", Updated: "updated", Refreshed: "refreshed", Deleted: "deleted", Expired: "expired"}
 	coreKinds   = map[core.ChangeKind]ChangeKind{
@@ -193,15 +196,15 @@ var (
 // String returns the name of k, in lower case.
 func (k ChangeKind) String() string { return nameOf("ChangeKind", uint8(k), changeKinds[:]) }
 
-// Change is a change of what a node holds under a key.
+// Change describes a change to one key in a node's replica. See [Options.OnChange].
 type Change struct {
 	Node  int           // the node where it happened
 	Kind  ChangeKind    // what happened
-	Key   string        // of the info
-	Value string        // empty if Deleted or Expired
-	From  uint64        // NodeID of the writer of the current info or, if Deleted, of the deletion
-	Stamp time.Time     // time of that write
-	At    time.Duration // time since New
+	Key   string        // key of the entry
+	Value string        // new value; empty if Kind is Deleted or Expired
+	From  uint64        // NodeID of the node that wrote or deleted the entry
+	Stamp time.Time     // timestamp of the write or deletion
+	At    time.Duration // virtual time since New
 }
 
 // reportChange queues a change for OnChange.

@@ -10,13 +10,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Version identifies a write. Of the writes of a key, the one with the greatest Version wins.
+// Version identifies a write. Among writes to the same key, the one with the greatest Version wins.
 type Version struct {
-	Wall        int64  // physical part of the write's hybrid logical clock stamp, in nanoseconds since 1970
-	Logical     int32  // logical part of the stamp
+	Wall        int64  // physical part of the hybrid logical clock timestamp, in Unix nanoseconds
+	Logical     int32  // logical part of the timestamp
 	Node        int    // the writer
-	Incarnation uint64 // of the writer
-	Seq         uint64 // number of the write within that incarnation, from 1
+	Incarnation uint64 // the writer's incarnation
+	Seq         uint64 // sequence number of the write within the incarnation, starting at 1
 }
 
 // Compare returns -1 if v is older than w, 0 if they are equal, and 1 if v is newer.
@@ -25,36 +25,41 @@ func (v Version) Compare(w Version) int {
 		cmp.Compare(v.Incarnation, w.Incarnation), cmp.Compare(v.Seq, w.Seq))
 }
 
-// Entry is what a node stores under a key: an info, or the remains of a deleted or expired one.
+// Entry is what a node stores for a key: either a live value or the tombstone of a deleted or expired one.
 type Entry struct {
-	Key     string        // of the info
+	Key     string
 	Value   string        // empty unless Live
-	Version Version       // of the write or deletion
-	TTL     time.Duration // lifetime of the info, or of its remains at least; zero means for ever
-	Live    bool          // false if the info is deleted or has expired, and only its version is left
-	Deleted bool          // whether the entry is a deletion
-	Age     time.Duration // when the node got the info; zero for own writes, except by [Swarm.AddAt]
+	Version Version       // identifies the write or deletion
+	TTL     time.Duration // TTL of the value, or minimum retention of the tombstone; zero means forever
+	Live    bool          // false for a tombstone
+	Deleted bool          // whether the tombstone is from a deletion rather than from expiry
+	Age     time.Duration // age on arrival at the node; zero for local writes, except with [Swarm.AddAt]
 }
 
-// Origin describes what a node knows about an origin, one run of a writing node: how much it has of
-// its writes, and from which peers it receives them.
+// Origin describes a node's view of an origin (one incarnation of a writer): which of the origin's writes the node
+// has, and which peers forward them to it.
 type Origin struct {
 	Node        int    // the writer
-	Incarnation uint64 // of the writer in this run
-	Covered     uint64 // the node has every write up to this number, or a newer one of the same key
-	Parent      int    // peer that sends the writes; -1: none
-	Second      int    // second peer that sends them, mostly later, see [Options.Parents]; -1: none
+	Incarnation uint64 // the writer's incarnation
+	// Covered is the high-water mark: the node has every write of the origin up to this sequence number, or a newer
+	// write to the same key.
+	Covered uint64
+	// Parent is the peer that forwards the origin's writes, or -1 if there is none.
+	Parent int
+	// Second is the second parent, whose copies usually arrive later, or -1 if there is none. See
+	// [Options.Parents].
+	Second int
 }
 
-// Step describes an input of a node and the resulting changes. Its slices are valid only during the call.
+// Step describes the effects of one input to a node. Its slices are valid only during the call to the observer.
 type Step struct {
 	Node    int     // the node that took the step
-	Run     int     // number of the node's run, from 1; each run starts empty, but for Stored
-	Stored  []Entry // in the first step of a run, what the node had on disk, see [Options.KeepInfos]
-	Wrote   []Entry // what the node itself wrote
-	Changed []Entry // the new entries of all changed keys, in order, including own writes
+	Run     int     // how many times the node has been started, including this incarnation
+	Stored  []Entry // entries loaded from disk, on the first step only; see [Options.KeepInfos]
+	Wrote   []Entry // entries that the node itself wrote
+	Changed []Entry // new entry of each changed key, in order, including local writes
 	Links   bool    // whether the node's links have changed
-	Placed  bool    // placed by [Swarm.Place], and present since the time of their versions
+	Placed  bool    // the entries come from [Swarm.Place] and date from their versions' timestamps
 }
 
 // inspector is the part of [core.Core] that the inspection methods use.
@@ -69,8 +74,8 @@ type inspector interface {
 
 var _ inspector = (*core.Core)(nil)
 
-// Observe adds a function that is called after each step of each node from now on: after each
-// frame, write, timer or other input. f may read the Swarm, but must not change it.
+// Observe registers f to be called after every step of every node, that is, after each frame, write, timer or other
+// input. f may read the Swarm but must not modify it.
 func (s *Swarm) Observe(f func(Step)) { s.observers = append(s.observers, f) }
 
 func (s *Swarm) observe(n *node, in *core.Input, out *core.Outputs) {
@@ -96,8 +101,8 @@ func (s *Swarm) observe(n *node, in *core.Input, out *core.Outputs) {
 	for i := range out.Changes {
 		note(out.Changes[i].Record)
 	}
-	// A deletion of an expired info causes no change that the core reports, and neither does a version
-	// whose lifetime is over.
+	// The core reports no change when it deletes an entry that has already expired, or adds one whose TTL has
+	// already elapsed. Both are still writes that observers need to see, so look up the record directly.
 	if c := in.Command; c != nil && (c.Op == core.OpDelete || c.Op == core.OpAdd) && n.inspected != nil {
 		r := n.inspected.Record(c.Key)
 		shown := func(c core.Change) bool { return c.Record == r }
@@ -109,7 +114,7 @@ func (s *Swarm) observe(n *node, in *core.Input, out *core.Outputs) {
 	s.notifyObservers(st)
 }
 
-// observeWritten reports the writes of infos that exist before the nodes are placed.
+// observeWritten reports the initial entries of a placed cluster to the observers, as writes by their origins.
 func (s *Swarm) observeWritten(held []*core.Record) {
 	if len(s.observers) == 0 {
 		return
@@ -121,7 +126,7 @@ func (s *Swarm) observeWritten(held []*core.Record) {
 	}
 }
 
-// observeHeld reports the infos of other nodes that a placed node holds.
+// observeHeld reports to the observers that the placed node n holds the initial entries of all other nodes.
 func (s *Swarm) observeHeld(n *node, held []*core.Record) {
 	if len(s.observers) == 0 {
 		return
@@ -141,8 +146,8 @@ func (s *Swarm) notifyObservers(st Step) {
 	}
 }
 
-// entry describes what a node holds under a key. What it has from its disk keeps the Version of the
-// write that it comes from.
+// entry converts a record to an Entry. A record that was restored from disk keeps the Version of its original
+// write.
 func (d disk) entry(r *core.Record) Entry {
 	e := Entry{Key: r.Key(), Version: version(d.original(r)), TTL: time.Duration(r.TTL),
 		Live: r.State == wire.Live, Deleted: r.State == wire.Tombstone}
@@ -157,8 +162,8 @@ func version(r *core.Record) Version {
 	return Version{Wall: r.Stamp.Wall, Logical: r.Stamp.Logical, Node: int(r.Node) - 1, Incarnation: r.Incarnation, Seq: r.Seq}
 }
 
-// Entry returns what the node stores under the key, including the remains of infos. It returns
-// false if there is nothing or the node does not run.
+// Entry returns the node's entry for key, which may be a tombstone. It returns false if there is no entry or the
+// node is not running.
 func (s *Swarm) Entry(node int, key string) (Entry, bool) {
 	if n := &s.nodes[node]; n.inspected != nil {
 		if r := n.inspected.Record(key); r != nil {
@@ -188,8 +193,8 @@ func (s *Swarm) Origins(node int, yield func(Origin) bool) {
 	})
 }
 
-// Digest returns the hash of the node's coverage of all origins that it sends to its peers. It
-// returns zero if the node does not run.
+// Digest returns the hash of the node's version vector, as sent to its peers for anti-entropy. It returns zero if
+// the node is not running.
 func (s *Swarm) Digest(node int) uint64 {
 	if n := &s.nodes[node]; n.inspected != nil {
 		return n.inspected.Digest()
@@ -197,7 +202,7 @@ func (s *Swarm) Digest(node int) uint64 {
 	return 0
 }
 
-// Incarnation returns the incarnation of the node's current run, zero if it does not run.
+// Incarnation returns the node's current incarnation number, or zero if the node is not running.
 func (s *Swarm) Incarnation(node int) uint64 {
 	if n := &s.nodes[node]; n.inspected != nil {
 		return n.inspected.Incarnation()
@@ -205,8 +210,8 @@ func (s *Swarm) Incarnation(node int) uint64 {
 	return 0
 }
 
-// Backlog returns the number of origins waiting to be sent, advertised or requested on the node's
-// busiest link.
+// Backlog returns the length of the longest queue on any of the node's links, counted in origins with writes
+// waiting to be sent, announced or requested.
 func (s *Swarm) Backlog(node int) int {
 	n, most := &s.nodes[node], 0
 	if n.inspected == nil {
@@ -216,7 +221,7 @@ func (s *Swarm) Backlog(node int) int {
 	return most
 }
 
-// Degree returns how many of the node's admitted links it dialled, and how many others dialled.
+// Degree returns the number of the node's admitted links, split into outbound (dialed) and inbound (accepted).
 func (s *Swarm) Degree(node int) (dialed, accepted int) {
 	n := &s.nodes[node]
 	if !n.running() {
@@ -234,6 +239,6 @@ func (s *Swarm) Degree(node int) (dialed, accepted int) {
 	return dialed, accepted
 }
 
-// Reaches reports whether a frame sent now from one node to the other would arrive, apart from
-// random loss. Both nodes must be running.
+// Reaches reports whether a frame sent now from one node to the other would arrive, ignoring random loss. Both
+// nodes must be running.
 func (s *Swarm) Reaches(from, to int) bool { return s.net.Reaches(from, to) }

@@ -11,12 +11,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// disk holds the infos that a node keeps while it is down, by key, as their writers made them: see
-// [Options.KeepInfos]. It is a copy made at a crash, so it has no writes that could fail: faults of stores
-// are in internal/sim/simhost.
+// disk holds the entries that a node persists across restarts (see [Options.KeepInfos]), indexed by key and with
+// their original versions. It is a snapshot taken when the node stops, so writing to it cannot fail. Store faults
+// are simulated by internal/sim/simhost instead.
 type disk map[string]*core.Record
 
-// save writes what the node holds to its disk, at a time of its monotonic clock.
+// save snapshots the node's application entries to its disk. at is the node's current monotonic time.
 func (n *node) save(at int64) {
 	held := disk{}
 	n.inspected.Records(func(r *core.Record) bool {
@@ -28,8 +28,7 @@ func (n *node) save(at int64) {
 	n.disk, n.savedAt = held, at
 }
 
-// original returns the record that a node stored in an earlier run, if r is what a core has made of
-// it, else r.
+// original returns the record on disk from which r was restored, or r itself if r was not restored from disk.
 func (d disk) original(r *core.Record) *core.Record {
 	if on := d[r.Key()]; r.IsStored() && on != nil {
 		return on
@@ -37,14 +36,14 @@ func (d disk) original(r *core.Record) *core.Record {
 	return r
 }
 
-// read returns what a core begins with that was down for a time, in an order that differs between nodes, like
-// that of package gossip. The monotonic clock of a node goes on while the node is down, and so does the age
-// of infos, but not that of deletions.
+// read returns the records that a core restores after down nanoseconds of downtime. As in package gossip, their
+// order differs from node to node. A simulated node's monotonic clock keeps running during downtime, so live
+// entries age. Tombstones must not age, so their creation time is moved forward.
 func (d disk) read(instance uint64, down int64) []*core.Record {
 	var all []*core.Record
 	for _, r := range d { // order: sorted below
 		body := r.Body
-		body.Node, body.Seq, body.Again = 0, 0, false // no origin stands for it
+		body.Node, body.Seq, body.Again = 0, 0, false // a restored record has no origin
 		born := r.Born
 		if r.State != wire.Live {
 			born += down
@@ -58,7 +57,7 @@ func (d disk) read(instance uint64, down int64) []*core.Record {
 	return all
 }
 
-// entries returns what is on disk, in order of the keys.
+// entries returns the entries on disk, sorted by key.
 func (d disk) entries() []Entry {
 	var all []Entry
 	for _, key := range slices.Sorted(maps.Keys(d)) {

@@ -13,25 +13,27 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// node is a simulated node. Everything except the core survives a crash.
+// node is a simulated node. A crash discards its core and its in-memory entries; see halt.
 type node struct {
 	core      machine   // nil if the node is down
 	inspected inspector // the core, if it supports inspection
 	id        int32
 
-	commands uint64            // number of commands so far
-	stored   uint64            // incarnation in its store; 0: the store is empty, whatever disk says
-	disk     disk              // what it had on disk when it started, or has there while it is down
-	savedAt  int64             // monotonic time of that
-	seeds    []int             // nodes that its resolver returns; nil: the first Options.Seeds
-	trace    uint64            // hash of all inputs and outputs
-	reported map[uint64]uint64 // by incarnation, the last write reported to observers
+	commands uint64            // number of commands issued, used to match replies
+	stored   uint64            // persisted incarnation number; 0 means the store is empty and disk is ignored
+	disk     disk              // entries persisted when the node last stopped
+	savedAt  int64             // monotonic time at which disk was saved
+	seeds    []int             // what the resolver returns; nil means the first Options.Seeds nodes
+	trace    uint64            // running hash of the core's inputs and outputs
+	reported map[uint64]uint64 // last sequence number reported to observers, per incarnation
 
-	placed        []*core.Record         // live infos it was placed with, by index of key; shared
-	placedChanges map[int32]*core.Record // by index of key, changes to placed
-	live          []*core.Record         // live infos of all later keys, by index of key minus len(placed)
-	liveCount     int                    // number of live infos
-	liveSum       uint64                 // sum of their hashes
+	// The following fields mirror the node's live entries, indexed by writeLog key index. The initial entries of a
+	// placed cluster have the lowest indexes and are shared between nodes to save memory.
+	placed        []*core.Record
+	placedChanges map[int32]*core.Record // this node's overrides of placed; a nil value means removed
+	live          []*core.Record         // entries of all other keys, at key index minus len(placed)
+	liveCount     int                    // number of live entries
+	liveSum       uint64                 // sum of the hashes of the live entries
 }
 
 func (n *node) running() bool { return n.core != nil }
@@ -49,7 +51,7 @@ func (s *Swarm) nodeAt(a wire.Addr) (int32, bool) {
 	return int32(i), true
 }
 
-// Start starts the nodes now, in this order. It skips nodes that run.
+// Start starts the given nodes immediately, in order. It skips nodes that are already running.
 func (s *Swarm) Start(nodes ...int) {
 	for _, i := range nodes {
 		if n := &s.nodes[i]; !n.running() {
@@ -58,13 +60,13 @@ func (s *Swarm) Start(nodes ...int) {
 	}
 }
 
-// StartAll starts all nodes, each at a random instant within the given time from now.
+// StartAll schedules every node to start at a random time between now and now+within.
 func (s *Swarm) StartAll(within time.Duration) { s.net.StartAll(within) }
 
-// Running reports whether the node is running: it was started, and has not crashed or fallen silent since.
+// Running reports whether the node has been started and has not since crashed or been silenced.
 func (s *Swarm) Running(node int) bool { return s.nodes[node].running() }
 
-// boot starts a node that is down. The node remembers its incarnation, and what it has on disk.
+// boot starts a stopped node from its persisted incarnation number and entries.
 func (s *Swarm) boot(n *node) {
 	s.net.Boot(int(n.id))
 	cfg := s.opts.config(int(n.id), s.net.Boots(int(n.id)))
@@ -110,11 +112,11 @@ func (s *Swarm) command(n *node, c core.Command) error {
 	return nil
 }
 
-// step passes an input to the node's core and executes the outputs. They are valid until the node's
-// next step.
+// step passes an input to the node's core and executes the resulting outputs. The returned outputs are valid until
+// the node's next step.
 func (s *Swarm) step(n *node, in core.Input) *core.Outputs { return s.stepRaw(n, in, nil) }
 
-// stepRaw is step for an input that arrived as raw bytes.
+// stepRaw is like step, but also takes the encoded frame of the input, for the trace hash.
 func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
 	now := s.clock(n)
 	in.Waited = int64(s.net.Waited())
@@ -132,7 +134,8 @@ func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
 		})
 	}
 	s.logRemarks(n, out.Events)
-	for i := range out.Changes { // before the sends: observers want to know the writes in a frame
+	// Record the changes before sending, so that the writes in an outgoing frame are already in the write log.
+	for i := range out.Changes {
 		s.recordChange(n, &out.Changes[i])
 	}
 	for i := range out.Sends {
@@ -165,14 +168,14 @@ func (s *Swarm) clock(n *node) core.Now {
 	return core.Now{Mono: mono, Wall: epoch + mono + s.net.Offset(int(n.id))}
 }
 
-// dial starts a dial. Dials of the same step start in the order in which package simhost would let
-// their goroutines take turns.
+// dial starts a dial. Dials requested in the same step start in the order in which package simhost would schedule
+// their goroutines, so that both simulators behave alike.
 func (s *Swarm) dial(n *node, d core.Dial) {
 	host, to := int(n.id), s.dialTarget(n, d)
 	s.net.Task(0, simnet.Out, host, simnet.NameKey("dial "+d.Addr.Address, 0), func() { s.net.Dial(host, uint64(d.ID), to) })
 }
 
-// driver passes events of the network to the nodes of a Swarm.
+// driver delivers events from the simulated network to the nodes of a Swarm.
 type driver struct{ *Swarm }
 
 var (

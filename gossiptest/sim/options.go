@@ -11,27 +11,27 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Options configure a [Swarm]. The zero value of a field means its default.
+// Options configures a [Swarm]. A zero field selects its default.
 type Options struct {
 	Nodes int    // number of nodes, 1 to 1,000,000; required
-	Seed  uint64 // seed of all randomness
+	Seed  uint64 // seed for all random choices
 
 	Latency     time.Duration // mean one-way latency of a frame; zero means 10ms
 	Spread      Spread        // distribution of latencies around the mean
-	Jitter      float64       // its width, as a fraction of the mean; zero means 0.1, negative none
-	DialLatency time.Duration // additional time until a dialled link is open
+	Jitter      float64       // width of the distribution relative to the mean; zero means 0.1, negative means none
+	DialLatency time.Duration // extra time that it takes to open a link
 	DialTimeout time.Duration // time after which an unanswered dial fails; zero means 1s
 
-	// Distance returns the latency from one node to another, if it is not Latency everywhere.
-	// DialLatency scales in proportion. Distance is called once or twice for each link and dial, and
-	// must always return the same value for the same nodes.
+	// Distance, if not nil, returns the latency from one node to another and overrides Latency. DialLatency is
+	// scaled proportionally. Distance is called once or twice per link and per dial, and must always return the
+	// same value for the same pair of nodes.
 	Distance func(from, to int) time.Duration
 
-	Loss         float64 // share of frames that are lost and sent again, see [Swarm.SetLoss]
-	DatagramLoss float64 // share of frames that are lost for good
+	Loss         float64 // fraction of frames that are lost and retransmitted; see [Swarm.SetLoss]
+	DatagramLoss float64 // fraction of frames that are lost permanently
 
-	// Processors is the number of processors that the nodes share: node i runs on number i modulo
-	// Processors. Zero means that each node has one of its own. It only matters with [Swarm.Busy].
+	// Processors is the number of processors that the nodes share. Node i runs on processor i % Processors. Zero
+	// gives each node its own processor. The setting matters only with [Swarm.Busy].
 	Processors int
 
 	// Batch makes nodes handle their inputs in random batches, as a busy real node
@@ -40,59 +40,64 @@ type Options struct {
 	// back. Zero means that nodes do not batch.
 	Batch time.Duration
 
-	// each node's resolver returns this many nodes, the first ones, unless [Swarm.SetSeeds] changes
-	// it; zero means 3
+	// Seeds is the number of seed nodes. Every resolver returns nodes 0 to Seeds-1 unless [Swarm.SetSeeds]
+	// overrides it. Zero means 3.
 	Seeds         int
-	MaxPeers      int           // maximum number of links, dialled and accepted each; zero means 10
-	DescriptorTTL time.Duration // lifetime of node descriptors; zero means 2h
-	// Sentinel is the lifetime of the sentinel, the key whose absence tells nodes that they are cut
-	// off. The lifetime of the cluster ID is twelve times as long. Zero means neither exists.
+	MaxPeers      int           // limit on outbound links, and separately on inbound links; zero means 10
+	DescriptorTTL time.Duration // TTL of node descriptors; zero means 2h
+	// Sentinel is the TTL of the sentinel, the entry whose expiry tells a node that it is partitioned. The cluster
+	// ID entry has twelve times this TTL. If Sentinel is zero, neither entry is written.
 	Sentinel time.Duration
-	Timers   Timers // of the protocol
+	Timers   Timers // protocol timers
 
-	// KeepInfos has nodes keep the infos of the application on disk, like gossip.Config.KeepInfos. A
-	// node that restarts begins with all that it held when it went down, deletions included.
+	// KeepInfos makes nodes persist the application's entries, like gossip.Config.KeepInfos. A restarted node
+	// begins with every entry and tombstone that it held when it stopped.
 	KeepInfos bool
 
-	// Parents returns how many peers send a node the infos of each origin at the same time, 1 or 2,
-	// like gossip.Config.Parents; nil means 1 for all nodes. It is called whenever a node starts, and
-	// must always return the same value for the same node.
+	// Parents returns the number of parents (1 or 2) that a node has in each broadcast tree, like
+	// gossip.Config.Parents. If it is nil, every node has one parent. It is called whenever a node starts and must
+	// always return the same value for the same node.
 	Parents func(node int) int
 
-	// OnLearn is called when a node receives an info that another node wrote: once for each node
-	// and write, except where a newer write arrived first. It is called between two events, on the
-	// goroutine that runs the Swarm, and may call any method except RunFor and RunUntil.
+	// OnLearn is called when a node receives an entry that another node wrote. It is called once per node and
+	// write, unless a newer write to the key arrived first. It runs between events, on the goroutine that runs the
+	// Swarm, and may call any method except RunFor and RunUntil.
 	OnLearn func(Learned)
 
-	// OnChange is called for each change of the infos that a node holds, including its own writes.
-	// The rules of OnLearn apply. A crash empties a node without a call.
+	// OnChange is called for each change to a node's entries, including the node's own writes, under the same
+	// conditions as OnLearn. It is not called for the entries that a node loses in a crash.
 	OnChange func(Change)
 
-	// OnEvent is called during each event, on the goroutine that runs the Swarm. It must not look at
-	// anything but the event.
+	// OnEvent is called for each event, on the goroutine that runs the Swarm. Because it runs in the middle of a
+	// step, it must not access the Swarm.
 	OnEvent func(Event)
 }
 
-// Timers are the timers of the protocol. The zero value of a field means its default. What is longer
-// than those of gossip.Timers may be counts as the longest that these may.
+// Timers configures the protocol's timers. A zero field selects its default. Values above the maximums that
+// gossip.Timers allows are clamped.
 type Timers struct {
-	Ping   time.Duration // of pings on an idle link, which ends after three unanswered ones; zero means 1s
-	Advert time.Duration // how long an advert waits for a payload to travel with; zero means 20ms
-	Graft  time.Duration // how long a node waits before it asks for an advertised info; zero means 10ms
-	// interval between frames on a link, after a burst of two frames, or five once the network has
-	// settled; zero means 10ms
-	Pace         time.Duration
-	Resolve      time.Duration // minimum interval at which a lone node queries its resolver; zero means 1s
-	TombstoneTTL time.Duration // how long an expired info is remembered, and a 30th of that for a deletion; zero means 24h
-	MaxSkew      time.Duration // a stamp further ahead than this does not advance a node's clock; zero means 500ms
+	Ping   time.Duration // ping interval on an idle link, which closes after three missed pings; zero means 1s
+	Advert time.Duration // how long an announcement waits to be piggybacked on a payload; zero means 20ms
+	Graft  time.Duration // how long a node waits before requesting an announced entry; zero means 10ms
+	// Pace is the send rate limit of a link, as the interval between frames. Bursts of two frames are allowed, or
+	// five once the cluster is stable. Zero means 10ms.
+	Pace    time.Duration
+	Resolve time.Duration // minimum interval between resolver queries of an isolated node; zero means 1s
+	// TombstoneTTL is how long the tombstone of an expired entry is retained. The tombstone of a deletion is
+	// retained for 1/30 of this time. Zero means 24h.
+	TombstoneTTL time.Duration
+	// MaxSkew is how far in the future a received timestamp may be and still advance the node's hybrid logical
+	// clock. Zero means 500ms.
+	MaxSkew time.Duration
 
-	// MaxTTL is the former name of TombstoneTTL, and counts where that is zero.
+	// MaxTTL is the former name of TombstoneTTL. It is used if TombstoneTTL is zero.
 	//
 	// Deprecated: Use TombstoneTTL.
 	MaxTTL time.Duration
 }
 
-// The purposes of random numbers, hashed right after the seed. Package simnet uses other values.
+// Salts that are hashed with the seed to give each use of randomness an independent stream. They must differ from
+// the salts in package simnet.
 const (
 	saltCore     uint64 = 1
 	saltInstance uint64 = 2
@@ -102,18 +107,18 @@ const (
 	saltAnyone   uint64 = 10
 )
 
-// Limits of a simulated node: the defaults of a real one.
+// Size limits. The per-node limits match the defaults of a real node.
 const (
 	maxNodes = 1_000_000
 	maxInfos = 1 << 20
-	maxFrame = 2 << 20 // a core neither makes nor accepts larger frames
+	maxFrame = 2 << 20 // a core neither sends nor accepts larger frames
 	maxKey   = 1 << 10
 	maxValue = 1 << 20
 	maxItems = 1 << 16
 )
 
-// epoch is the wall-clock time at the start of every Swarm: midnight UTC of 1 January 2000, as in
-// testing/synctest bubbles.
+// epoch is the wall time at which every Swarm starts, in Unix nanoseconds. It is midnight UTC on January 1, 2000,
+// as in a testing/synctest bubble.
 const epoch = int64(946_684_800_000_000_000)
 
 // withDefaults returns o with all defaults filled in. It panics if an option is invalid.
@@ -152,10 +157,10 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Longer times count as these, so that their multiples and sums do not overflow.
+// Durations in Options are clamped to these limits, so that their sums and multiples cannot overflow.
 const (
-	day     = 24 * time.Hour // for periods
-	longest = 3650 * day     // for anything else
+	day     = 24 * time.Hour // limit for periodic timers
+	longest = 3650 * day     // limit for all other durations
 )
 
 // durationOr returns d, or unset if d is zero. It panics if d is negative.
@@ -180,7 +185,7 @@ func (o *Options) network(s *Swarm) simnet.Options {
 	return opts
 }
 
-// config returns the configuration of node i's core in the given run of the node.
+// config returns the core configuration for node i. boot is the number of times that the node has been started.
 func (o *Options) config(i, boot int) core.Config {
 	t := o.Timers
 	return core.Config{
@@ -198,7 +203,7 @@ func (o *Options) config(i, boot int) core.Config {
 			Resolve: int64(t.Resolve), TombstoneTTL: int64(t.TombstoneTTL), MaxSkew: int64(t.MaxSkew),
 		},
 		Sentinel: int64(o.Sentinel), ClusterLife: int64(o.Sentinel) * 12,
-		Buried: o.KeepInfos, // a restored deletion is a write, which observers want to know
+		Buried: o.KeepInfos, // observers need to see restored deletions, because they count as writes
 	}
 }
 
@@ -219,17 +224,17 @@ func limits() wire.Limits {
 	return wire.Limits{Frame: maxFrame, Key: maxKey, Value: maxValue, Items: maxItems}
 }
 
-// Spread is the distribution of a link's latencies around its mean. [Options.Jitter] sets the width.
+// Spread is the probability distribution of a link's latency. [Options.Jitter] sets its width.
 type Spread uint8
 
-// The distributions. The mean of each is the latency of the link.
+// The latency distributions. Each has the link's latency as its mean.
 const (
-	Uniform Spread = iota // uniform, within Jitter times the mean on either side
-	// at least 1-Jitter times the mean, plus an exponential tail; the standard deviation is Jitter
-	// times the mean
+	Uniform Spread = iota // uniform in the range mean ± Jitter*mean
+	// Exponential is a fixed minimum of (1-Jitter)*mean plus an exponential tail. The standard deviation is
+	// Jitter*mean.
 	Exponential
-	// log-normal, from 0 on with a heavier tail; the standard deviation is Jitter times the mean,
-	// and Jitter may exceed 1
+	// LogNormal has no minimum and a heavier tail than Exponential. The standard deviation is Jitter*mean, and
+	// Jitter may exceed 1.
 	LogNormal
 )
 
@@ -238,9 +243,8 @@ var spreads = [...]string{Uniform: "uniform", Exponential: "exponential", LogNor
 // String returns the name of s, in lower case.
 func (s Spread) String() string { return nameOf("Spread", uint8(s), spreads[:]) }
 
-// Zones returns a function for [Options.Distance]. zone holds the zone of each node, and
-// latency[a][b] the latency from zone a to zone b. Zones panics if latency is not square. The
-// caller must not change the slices afterwards.
+// Zones returns a function for [Options.Distance] in which node i is in zone[i], and latency[a][b] is the latency
+// from zone a to zone b. Zones panics if latency is not square. The caller must not modify the slices afterward.
 func Zones(zone []int, latency [][]time.Duration) func(from, to int) time.Duration {
 	for _, row := range latency {
 		if len(row) != len(latency) {

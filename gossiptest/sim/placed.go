@@ -11,18 +11,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Place starts all nodes at once, as a network that has existed for a long time. Each node holds
-// the descriptors of all nodes. The links are exactly those that the protocol aims for, as far as
-// [Options.MaxPeers] allows: a ring in the order of hashed node IDs, plus random chords. There is
-// no other history. In particular, no node is part of any node's tree yet. From then on the
-// protocol runs as usual. A node that crashes restarts empty.
+// Place starts all nodes as an already established cluster, skipping the join phase. Every node holds every
+// descriptor. The links form the topology that the protocol aims for, as far as [Options.MaxPeers] allows: a ring
+// ordered by hashed node ID, plus random links. There is no other history; in particular, no broadcast trees exist
+// yet. From then on the protocol runs normally, and a node that crashes restarts empty. Place panics if any node
+// has already been started.
 //
-// Even a large network costs little memory, since the nodes share what all of them hold. The
-// descriptors do not count as writes. The first of them is refreshed after a fourth of
-// [Options.DescriptorTTL] or later. Place panics if a node has been started before.
+// Even a large placed cluster needs little memory, because the nodes share the initial descriptors. These
+// descriptors do not count as writes, and none is refreshed before a quarter of [Options.DescriptorTTL] has passed.
 //
-// Functions added by [Swarm.Observe] see steps in which the nodes write their descriptors and then
-// receive those of the others.
+// Observers (see [Swarm.Observe]) see steps in which each node writes its descriptor and then receives all the
+// others.
 func (s *Swarm) Place() {
 	for i := range s.nodes {
 		if s.net.Boots(i) > 0 {
@@ -44,7 +43,8 @@ func (s *Swarm) Place() {
 		n := &s.nodes[i]
 		cfg := s.opts.config(i, 1)
 		cfg.Base = base
-		if ahead := s.Clock(i); ahead != 0 { // or its clock's error would count as elapsed time
+		// A node with a skewed clock needs its own base. Otherwise the skew would be mistaken for elapsed time.
+		if ahead := s.Clock(i); ahead != 0 {
 			cfg.Base = s.placedBase(ahead)
 		}
 		s.net.Boot(i)
@@ -57,7 +57,7 @@ func (s *Swarm) Place() {
 		s.observeHeld(n, held)
 	}
 	ring := base.Members()
-	degree := min(core.Degree(len(ring)), 2*s.opts.MaxPeers) // each node has dialled half of them
+	degree := min(core.Degree(len(ring)), 2*s.opts.MaxPeers) // each node dials half of its links and accepts the rest
 	for _, l := range placedLinks(s.opts.Seed, len(ring), degree) {
 		from, to := int(ring[l.from]-1), int(ring[l.to]-1)
 		reason := wire.Chord
@@ -70,19 +70,19 @@ func (s *Swarm) Place() {
 	}
 }
 
-// placedIncarnation returns the incarnation of all placed nodes, which begins before the first of
-// their descriptors.
+// placedIncarnation returns the incarnation number of all placed nodes. It is a wall time that precedes every
+// placed descriptor.
 func (s *Swarm) placedIncarnation() uint64 {
 	return uint64(epoch + int64(s.Now()) - int64(s.opts.DescriptorTTL)/4)
 }
 
-// placedBase returns the records of a placed node whose wall clock is ahead by the given time.
+// placedBase returns the initial records for a placed node whose wall clock is ahead by the given offset.
 func (s *Swarm) placedBase(ahead time.Duration) *core.Base {
 	now := core.Now{Mono: int64(s.Now()), Wall: epoch + int64(s.Now())}
 	records := make([]core.Record, len(s.nodes))
 	for i := range records {
 		ttl := int64(s.opts.DescriptorTTL)
-		// so that the descriptors are not all refreshed at once
+		// Give the descriptors random ages so that they are not all refreshed at the same time.
 		age := simnet.Below(simnet.Hash(s.opts.Seed, saltPlace, uint64(i)), ttl/4)
 		records[i] = core.Record{
 			Body:        wire.Body{Node: uint64(i) + 1, Seq: 1, Stamp: wire.Stamp{Wall: now.Wall - age}, TTL: ttl}.With(descriptorKey(i), s.descriptor(i)),
@@ -107,7 +107,8 @@ func (s *Swarm) descriptor(i int) string {
 	return string(b)
 }
 
-// establishLink tells the core at one end of a link that the link is long established. verdict is the peer's.
+// establishLink hands node's core an already established link l to the node other. verdict is the admission verdict
+// in the other node's Hello.
 func (s *Swarm) establishLink(node int, l simnet.ID, other int, verdict wire.Verdict, reason wire.Reason, base *core.Base) {
 	n, peer := &s.nodes[node], &s.nodes[other]
 	cfg := s.opts.config(other, s.net.Boots(other))
@@ -125,15 +126,15 @@ func (s *Swarm) establishLink(node int, l simnet.ID, other int, verdict wire.Ver
 	s.stepRaw(n, core.Input{Kind: core.InLinked, Link: core.LinkID(l), Frame: f}, raw)
 }
 
-// placedLink is a link from one node to another, both given by their positions in the ring.
+// placedLink is a link between two nodes, which are identified by their positions in the ring.
 type placedLink struct {
 	from, to int
 	ring     bool
 }
 
-// placedLinks returns the links of a ring of n nodes with chords, so that each node has the given number of
-// links. The chords form further rings in random orders, so that each node dials as many as it accepts. If
-// degree is odd, random pairs are added; if n is odd as well, one node has a link less.
+// placedLinks returns a ring of n nodes plus enough random links to give each node the given degree. The random
+// links form additional rings in random order, so that each node dials as many links as it accepts. If degree is
+// odd, the nodes are also linked in random pairs; if n is odd too, one node ends up one link short.
 func placedLinks(seed uint64, n, degree int) []placedLink {
 	var links []placedLink
 	there := map[[2]int]bool{}
@@ -170,10 +171,10 @@ func placedLinks(seed uint64, n, degree int) []placedLink {
 	return links
 }
 
-// chordOrder returns a random order of n nodes. Wherever linked(i) is true, free holds for the i-th
-// node and its successor, so that they can be linked. The successor of the last node is the first.
+// chordOrder returns a random permutation of n nodes in which neighbors can be linked: for every position i where
+// linked(i) is true, free is true for the nodes at i and (i+1)%n.
 func chordOrder(seed uint64, n int, linked func(i int) bool, free func(a, b int) bool) []int {
-	const tries = 1000 // enough except for very few nodes, which then lack some links
+	const tries = 1000 // may be exhausted in a tiny cluster, which then gets fewer links
 	var order []int
 	for try := range uint64(tries) {
 		order = order[:0]

@@ -9,16 +9,16 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Anyone is a seed for [Swarm.SetSeeds]. It stands for one address shared by all running nodes, as behind a
-// load balancer. Each dial reaches a random one of them, possibly the dialling node itself.
+// Anyone is a special seed for [Swarm.SetSeeds] that represents a load balancer in front of all running nodes. Each
+// dial to it reaches a random node, which may be the dialing node itself.
 const Anyone = -1
 
 // anyoneAddr is the address of Anyone.
 var anyoneAddr = wire.Addr{Network: "sim", Address: "anyone"}
 
-// SetSeeds makes the resolver of a node return these nodes from now on, instead of the first
-// [Options.Seeds]. They need not be running. Without seeds, the resolver returns no address.
-// SetSeeds panics if a seed is neither a node nor [Anyone].
+// SetSeeds makes the node's resolver return the given seeds instead of the first [Options.Seeds] nodes. The seeds
+// need not be running. If none are given, the resolver returns no addresses. SetSeeds panics if a seed is neither a
+// valid node nor [Anyone].
 func (s *Swarm) SetSeeds(node int, seeds ...int) {
 	for _, i := range seeds {
 		if i != Anyone && (i < 0 || i >= len(s.nodes)) {
@@ -28,7 +28,7 @@ func (s *Swarm) SetSeeds(node int, seeds ...int) {
 	s.nodes[node].seeds = append([]int{}, seeds...)
 }
 
-// Seeds returns the nodes that the resolver of a node returns, see [Swarm.SetSeeds].
+// Seeds returns the seeds that the node's resolver returns. See [Swarm.SetSeeds].
 func (s *Swarm) Seeds(node int) []int {
 	if seeds := s.nodes[node].seeds; seeds != nil {
 		return slices.Clone(seeds)
@@ -51,7 +51,7 @@ func (s *Swarm) addresses(node int) []wire.Addr {
 	return out
 }
 
-// dialTarget returns the node that a dial reaches, -1 if the address belongs to no node.
+// dialTarget returns the node that dial d reaches, or -1 if no node has the address.
 func (s *Swarm) dialTarget(from *node, d core.Dial) int {
 	if d.Addr == anyoneAddr {
 		var running []int

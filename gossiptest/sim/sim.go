@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// Swarm is a simulated network of nodes in virtual time. Create one with [New]. It must be used from one
-// goroutine at a time.
+// Swarm is a simulated cluster that runs in virtual time. Create one with [New]. A Swarm is not safe for concurrent
+// use.
 type Swarm struct {
 	opts    Options
 	newCore func(core.Config) machine
@@ -22,10 +22,10 @@ type Swarm struct {
 	observers []func(Step)
 	lastStep  Step // last step reported to observers; its slices are reused
 
-	learned     []Learned // learned infos not yet reported to OnLearn
-	changes     []Change  // changes not yet reported to OnChange
-	reporting   bool      // report is running
-	eventWrites []int     // reused for Event.Writes
+	learned     []Learned // queued calls to OnLearn
+	changes     []Change  // queued calls to OnChange
+	reporting   bool      // prevents reentrant calls to report
+	eventWrites []int     // reusable buffer for Event.Writes
 
 	stats Stats
 	err   error
@@ -33,8 +33,8 @@ type Swarm struct {
 
 // Sim is the former name of Swarm.
 //
-// Deprecated: Use Swarm, since gossiptest.Sim is something else: one run of a test with an application on a
-// few hosts.
+// Deprecated: Use Swarm. The name Sim is easily confused with gossiptest.Sim, which runs an application on a few
+// simulated hosts.
 type Sim = Swarm
 
 // machine is the part of [core.Core] that a Swarm drives.
@@ -78,11 +78,10 @@ func (s *Swarm) Seed() uint64 { return s.opts.Seed }
 // Latency returns the mean one-way latency of a frame.
 func (s *Swarm) Latency() time.Duration { return s.opts.Latency }
 
-// MaxPeers returns the maximum number of links that a node dials, and also that it accepts.
+// MaxPeers returns the limit on a node's outbound links. The same limit applies separately to its inbound links.
 func (s *Swarm) MaxPeers() int { return s.opts.MaxPeers }
 
-// Parents returns the maximum number of parents of the node in each tree: 1, or the result of
-// [Options.Parents].
+// Parents returns the maximum number of parents that the node has in each broadcast tree. See [Options.Parents].
 func (s *Swarm) Parents(node int) int { return s.opts.parents(node) }
 
 // Len returns the number of nodes, started or not.
@@ -91,24 +90,25 @@ func (s *Swarm) Len() int { return len(s.nodes) }
 // Now returns the virtual time since [New].
 func (s *Swarm) Now() time.Duration { return s.net.Now() }
 
-// Err returns the first error of the simulation itself, with the seed and the time. Possible
-// errors: a core broke the rules of its driver, a frame could not be decoded, a node gave up,
-// events kept causing events at the same instant without end, or a function called by the Swarm
-// panicked. After an error time stands still. It is not
-// an error if the protocol merely failed to achieve something.
+// Err returns the first fatal error in the simulation, annotated with the seed and the virtual time. It reports a
+// core that violated its driver's contract, a frame that could not be decoded, a node that stopped with a fatal
+// error, an endless chain of events at a single instant, or a callback that panicked. After an error, virtual time
+// no longer advances.
+//
+// Err does not report failures of the protocol itself, such as nodes that do not converge.
 func (s *Swarm) Err() error { return s.err }
 
 // RunFor advances the simulation by d.
 func (s *Swarm) RunFor(d time.Duration) { s.run(s.in(d)) }
 
-// in returns the instant in d, or the last one if there is none.
+// deadline returns the virtual time d from now, saturating instead of overflowing.
 func (s *Swarm) in(d time.Duration) time.Duration {
 	return s.Now() + min(max(d, 0), math.MaxInt64-s.Now())
 }
 
-// RunUntil advances the simulation until cond returns true. It calls cond now and then every tenth
-// of [Options.Latency]. If that takes longer than limit, it returns an error with the seed and the
-// first difference between two nodes. If [Swarm.Err] returns an error, so does RunUntil.
+// RunUntil advances the simulation until cond returns true. It calls cond immediately, and then at intervals of a
+// tenth of [Options.Latency]. If cond is still false after limit, RunUntil returns an error that includes the seed
+// and the first difference between two replicas. It also stops and returns [Swarm.Err] if the simulation fails.
 func (s *Swarm) RunUntil(cond func() bool, limit time.Duration) error {
 	end, step := s.in(limit), max(s.opts.Latency/10, 1)
 	for s.err == nil && !cond() {
@@ -120,7 +120,7 @@ func (s *Swarm) RunUntil(cond func() bool, limit time.Duration) error {
 			return fmt.Errorf("sim: seed %d: not within %v, at %v%s", s.opts.Seed, limit, s.Now(), text)
 		}
 		next := s.Now() + step
-		if at, ok := s.net.Next(); ok { // nothing changes before the next event
+		if at, ok := s.net.Next(); ok { // skip ahead, because cond cannot change before the next event
 			next = max(next, at)
 		}
 		s.run(min(next, end))
@@ -128,15 +128,16 @@ func (s *Swarm) RunUntil(cond func() bool, limit time.Duration) error {
 	return s.err
 }
 
-// After calls f in d, before anything else happens at that instant. f may call any method except RunFor and
-// RunUntil. Functions due at the same instant are called in the order of the calls of After.
+// After schedules f to be called after d of virtual time, before any other event at that instant. Functions that
+// are due at the same instant run in the order in which they were scheduled. f may call any method except RunFor
+// and RunUntil.
 func (s *Swarm) After(d time.Duration, f func()) { s.net.After(d, f) }
 
 // run advances the simulation through all events up to and including the given instant.
 func (s *Swarm) run(until time.Duration) {
 	ended := false
 	defer func() {
-		if !ended { // a callback panicked or ended the goroutine
+		if !ended { // a callback panicked or called runtime.Goexit
 			s.fail(errors.New("a function that was called has not returned"))
 		}
 	}()
@@ -151,15 +152,15 @@ func (s *Swarm) run(until time.Duration) {
 	ended = true
 }
 
-// fail records the first error, with the seed and the time.
+// fail records err, annotated with the seed and the time, unless an error is already recorded.
 func (s *Swarm) fail(err error) {
 	if s.err == nil {
 		s.err = fmt.Errorf("sim: seed %d, at %v: %w", s.opts.Seed, s.Now(), err)
 	}
 }
 
-// report calls OnLearn and OnChange for what has happened since. These may cause more, which it
-// reports as well.
+// report makes the queued calls to OnLearn and OnChange, including calls that the callbacks themselves cause to be
+// queued.
 func (s *Swarm) report() {
 	if s.reporting || len(s.learned) == 0 && len(s.changes) == 0 {
 		return
@@ -174,8 +175,8 @@ func (s *Swarm) report() {
 	s.learned, s.changes, s.reporting = s.learned[:0], s.changes[:0], false
 }
 
-// Trace returns a hash of all inputs and outputs of all cores so far, in order and with their
-// times. Two runs with equal Options and calls have equal traces.
+// Trace returns a hash of every node's inputs and outputs so far, including their order and timing. Two simulations
+// with the same Options and the same calls have the same trace.
 func (s *Swarm) Trace() uint64 {
 	h := uint64(len(s.nodes))
 	for i := range s.nodes {

@@ -8,24 +8,26 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Stats are totals since the start of a Swarm. Frames and their contents are counted when they arrive.
+// Stats holds totals since the start of a Swarm. Frames and their contents are counted on arrival.
 type Stats struct {
-	Steps   int // inputs processed by all cores
-	Dials   int // dial attempts
-	Frames  int // frames received
-	Bytes   int // bytes of these frames
-	Infos   int // copies of infos received
-	Control int // of frames: 16, plus the size without keys, values and 24 for each info
+	Steps  int // inputs processed by all nodes
+	Dials  int // dial attempts
+	Frames int // frames received
+	Bytes  int // total size of the frames received
+	Infos  int // copies of entries received, including duplicates
+	// Control is the protocol overhead in bytes. Each frame contributes its size plus 16 bytes of transport
+	// overhead, minus the key, the value and a 24-byte allowance for each entry in it.
+	Control int
 	Pings   int // frames that contain only a ping; Frames and Bytes include them
-	Quiet   int // control bytes of these
+	Quiet   int // the part of Control that comes from ping-only frames
 	Lost    int // frames that never arrived
-	Resent  int // losses of frames that were then sent again
-	Hops    int // maximum number of links that an info crossed
+	Resent  int // retransmissions of lost frames
+	Hops    int // maximum number of links that any entry traveled over
 }
 
 const (
-	frameCost = 16 // assumed overhead of the transport for each frame
-	infoCost  = 24 // allowance for each info, besides its key and value
+	frameCost = 16 // assumed transport overhead per frame, in bytes
+	infoCost  = 24 // bytes of metadata per entry that count as payload rather than overhead
 )
 
 // frame counts a received frame of the given size.
@@ -45,7 +47,7 @@ func isPing(f *wire.Frame) bool {
 		len(f.Origins)+len(f.Infos)+len(f.Ranges)+len(f.Standins)+len(f.Adverts)+len(f.Prunes)+len(f.Grafts)+len(f.Marks) == 0
 }
 
-// controlBytes returns the control bytes of a frame of the given size, see [Stats].
+// controlBytes returns the protocol overhead of frame f, whose encoded size is given. See [Stats.Control].
 func controlBytes(f *wire.Frame, size int) int {
 	size += frameCost
 	for i := range f.Infos {
@@ -61,7 +63,7 @@ func (s *Swarm) Stats() Stats {
 	return t
 }
 
-// Links returns the peers with which the node has admitted links, as the node sees it, sorted.
+// Links returns the sorted list of peers to which the node believes it has an admitted link.
 func (s *Swarm) Links(node int) []int {
 	n := &s.nodes[node]
 	if !n.running() {
@@ -101,8 +103,8 @@ func (s *Swarm) Parts() [][]int {
 	return parts
 }
 
-// Ring returns all nodes, started or not, in the order of the protocol's ring. Each node should be
-// linked to the next running one, and the last to the first.
+// Ring returns all nodes, whether started or not, in the order of the protocol's ring. Each node should have a link
+// to the next running node in the list, wrapping around at the end.
 func (s *Swarm) Ring() []int {
 	ring := make([]int, len(s.nodes))
 	for i, id := range s.placedBase(0).Members() {
@@ -111,19 +113,19 @@ func (s *Swarm) Ring() []int {
 	return ring
 }
 
-// Parts is the set of parts that a frame contains.
+// Parts is a bit set of the message types in a frame.
 type Parts uint16
 
-// The parts of a frame.
+// The message types that a frame can contain.
 const (
-	Hello   Parts = 1 << iota // the first frame in each direction, or one end's verdict on the other
-	Infos                     // infos, or the statement that the peer needs no infos of a certain writer
-	Adverts                   // announcements of infos that the peer may request
-	Grafts                    // requests for infos, and for those that follow
-	Prunes                    // requests to receive adverts instead of infos, or nothing
-	Marks                     // how much the sender has of each writer's infos
-	Ping                      // a hash of the marks, or the answer to one
-	Bye                       // the reason why the link ends
+	Hello   Parts = 1 << iota // the handshake, or the decision to admit or refuse the peer
+	Infos                     // entries, or the complete ranges and stand-ins that account for omitted writes
+	Adverts                   // announcements of entries that the peer may request
+	Grafts                    // requests for an origin's missing and future entries
+	Prunes                    // requests to stop sending an origin's entries, and at most announce them
+	Marks                     // the sender's high-water mark for each origin
+	Ping                      // a heartbeat with a digest of the high-water marks, or the response to one
+	Bye                       // the reason for closing the link
 )
 
 var parts = [...]string{"hello", "infos", "adverts", "grafts", "prunes", "marks", "ping", "bye"}

@@ -13,51 +13,51 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// writeLog records every write, and every copy that nodes receive.
+// writeLog records every write in a Swarm and tracks how it propagates. It assigns each key a small integer index.
 type writeLog struct {
 	keys   map[string]int32
-	names  []string  // names of keys, by index
-	latest []*Update // latest write of each key, by index
+	names  []string  // key names, by key index
+	latest []*Update // latest write, by key index
 	count  int       // number of writes
 
-	bodies  []*wire.Body  // latest written body of each key, by index
-	writers [][]runWrites // runs of each node
+	bodies  []*wire.Body  // body of the latest write, by key index
+	writers [][]runWrites // writes by node, grouped by incarnation
 }
 
-// runWrites holds the writes of a node in one run, in order.
+// runWrites holds the writes of one incarnation of a node, in sequence order.
 type runWrites []written
 
 type written struct {
-	stamp wire.Stamp // with the key, distinguishes it from the write with the same Seq in another run
+	stamp wire.Stamp // with the key, distinguishes writes of different incarnations that have the same Seq
 	key   int32
 	*Update
 }
 
-// Update describes how one write of an info has spread.
+// Update describes a write and how far it has propagated.
 type Update struct {
-	N       int           // number of the write in the Swarm, from 1
-	Key     string        // of the info
+	N       int           // ID of the write within the Swarm, starting at 1
+	Key     string        // the key that was written
 	Node    int           // the writer
-	Seq     uint64        // number of the write in the node's run, from 1
-	At      time.Duration // time of the write, since New
+	Seq     uint64        // sequence number within the writer's incarnation, starting at 1
+	At      time.Duration // virtual time of the write
 	Deleted bool          // whether the write was a deletion
 	Copies  int           // number of copies received by nodes, including duplicates
-	Nodes   int           // number of other nodes that have received it
-	Hops    int           // maximum number of links it crossed to reach one of them
-	Last    time.Duration // when the last of them received it, since New
-	Total   time.Duration // sum of the times it took to reach each of them
+	Nodes   int           // number of other nodes that have received the write
+	Hops    int           // maximum number of links that the write traveled over to reach a node
+	Last    time.Duration // virtual time at which the write last reached a new node
+	Total   time.Duration // sum of the delivery delays to all nodes reached
 }
 
-// Learned reports that a node has received an info that is new to it.
+// Learned reports that a node has received a write for the first time. See [Options.OnLearn].
 type Learned struct {
 	Node    int           // the receiving node
-	N       int           // number of the write, see [Update]
-	Key     string        // of the info
+	N       int           // ID of the write; see [Update.N]
+	Key     string        // the key that was written
 	From    int           // the writer
-	Seq     uint64        // number of the write in that run of From, from 1
-	Hops    int           // number of links it crossed
-	Written time.Duration // time of the write, since New
-	At      time.Duration // when Node received it, since New
+	Seq     uint64        // sequence number within the writer's incarnation, starting at 1
+	Hops    int           // number of links that the write traveled over
+	Written time.Duration // virtual time of the write
+	At      time.Duration // virtual time at which Node received the write
 	Deleted bool          // whether the write was a deletion
 }
 
@@ -76,7 +76,7 @@ func (k *writeLog) key(name string) int32 {
 	return i
 }
 
-// find returns the write that created an info, nil if it is unknown.
+// find returns the write that created b, or nil if the write is unknown.
 func (k *writeLog) find(b *wire.Body) *written {
 	if b.Node == 0 || b.Node > uint64(len(k.writers)) {
 		return nil
@@ -99,8 +99,8 @@ func (k *writeLog) countCopies(f *wire.Frame) {
 	}
 }
 
-// shareBodies replaces infos of a received frame by the identical ones of their writers, if these are the
-// latest of their keys, so that all nodes share the memory. It may be called concurrently with writes.
+// shareBodies saves memory by replacing each entry in a received frame with the writer's own identical copy, so
+// that all nodes share one key and value. It does so only for the latest write to each key.
 func (k *writeLog) shareBodies(f *wire.Frame) {
 	if len(f.Infos) == 0 {
 		return
@@ -117,7 +117,7 @@ func (k *writeLog) shareBodies(f *wire.Frame) {
 
 func (s *Swarm) recordChange(n *node, c *core.Change) {
 	if c.Kind == core.Buried {
-		return // told of for observers only
+		return // reported only to observers, by Swarm.observe
 	}
 	r := c.Record
 	w := s.writeLog.find(&n.disk.original(r).Body)
@@ -156,7 +156,8 @@ func (s *Swarm) recordChange(n *node, c *core.Change) {
 	}
 }
 
-// isWriter reports whether the node has written r in this run. That may be an info from its disk.
+// isWriter reports whether the node's current incarnation wrote r. Republishing an entry restored from disk counts
+// as writing it.
 func (n *node) isWriter(r *core.Record) bool {
 	return r.Node == uint64(n.id)+1 && (r.From == 0 || r.From == core.FromBase)
 }
@@ -181,7 +182,7 @@ func (s *Swarm) recordWrite(n *node, r *core.Record) *written {
 	return &runs[last][len(runs[last])-1]
 }
 
-// setLive sets what the node holds under a key; nil removes it.
+// setLive sets the node's live entry for the given key index. A nil r removes the entry.
 func (n *node) setLive(key int32, r *core.Record) {
 	if old := n.get(key); old != nil {
 		n.liveCount--
@@ -218,22 +219,22 @@ func (n *node) get(key int32) *core.Record {
 	return n.placed[key]
 }
 
-// Add writes an info at the node. The info lives for ttl; zero means for ever. Add returns an
-// error, which contains the seed, if the node does not run or refuses the info. After an error of
-// the Swarm it writes nothing and returns [Swarm.Err].
+// Add writes an entry at the node. The entry expires after ttl, or never if ttl is zero. Add returns an error,
+// which includes the seed, if the node is not running or rejects the entry. If the simulation has already failed,
+// Add writes nothing and returns [Swarm.Err].
 func (s *Swarm) Add(node int, key string, value []byte, ttl time.Duration) error {
 	return s.write(node, "add", core.Command{Op: core.OpAdd, Key: key, Value: string(value), TTL: int64(ttl)})
 }
 
-// AddAt writes an info that an application made age ago, and that its ttl counts from. The node writes
-// nothing if it has a newer one, a deletion included, or the same. AddAt returns the same errors as Add.
+// AddAt is like [Swarm.Add], but backdates the entry by age and counts ttl from that earlier time. It writes
+// nothing if the node already has the same entry, or a newer entry or tombstone. It returns the same errors as Add.
 func (s *Swarm) AddAt(node int, key string, value []byte, age, ttl time.Duration) error {
 	return s.write(node, "add", core.Command{
 		Op: core.OpAdd, Key: key, Value: string(value), TTL: int64(ttl), Stamp: wire.Stamp{Wall: epoch + int64(s.Now()-age)},
 	})
 }
 
-// Delete deletes an info at the node. It returns the same errors as Add.
+// Delete deletes the entry for key at the node. It returns the same errors as [Swarm.Add].
 func (s *Swarm) Delete(node int, key string) error {
 	return s.write(node, "delete", core.Command{Op: core.OpDelete, Key: key})
 }
@@ -249,8 +250,7 @@ func (s *Swarm) write(node int, what string, c core.Command) error {
 	return s.err
 }
 
-// Get returns the value that the node holds under the key, and whether there is one. The caller
-// owns the slice.
+// Get returns the node's value for key and reports whether there is one. The caller owns the returned slice.
 func (s *Swarm) Get(node int, key string) ([]byte, bool) {
 	if i, ok := s.writeLog.keys[key]; ok {
 		if r := s.nodes[node].get(i); r != nil {
@@ -260,7 +260,7 @@ func (s *Swarm) Get(node int, key string) ([]byte, bool) {
 	return nil, false
 }
 
-// Keys returns the sorted keys of the infos that the node holds.
+// Keys returns the sorted keys of the node's live entries.
 func (s *Swarm) Keys(node int) []string {
 	n := &s.nodes[node]
 	keys := make([]string, 0, n.liveCount)
@@ -273,11 +273,10 @@ func (s *Swarm) Keys(node int) []string {
 	return keys
 }
 
-// Count returns the number of infos that the node holds.
+// Count returns the number of live entries at the node.
 func (s *Swarm) Count(node int) int { return s.nodes[node].liveCount }
 
-// Update returns how far the newest write of the key has spread. It returns false if the key was
-// never written.
+// Update returns how far the latest write to key has propagated. It returns false if the key was never written.
 func (s *Swarm) Update(key string) (Update, bool) {
 	if i, ok := s.writeLog.keys[key]; ok && s.writeLog.latest[i] != nil {
 		return *s.writeLog.latest[i], true
@@ -285,7 +284,7 @@ func (s *Swarm) Update(key string) (Update, bool) {
 	return Update{}, false
 }
 
-// Updates returns how far each write has spread, ordered by node and then by time.
+// Updates returns how far each write has propagated, ordered by writer and then by time.
 func (s *Swarm) Updates() []Update {
 	var all []Update
 	for _, runs := range s.writeLog.writers {
@@ -298,14 +297,14 @@ func (s *Swarm) Updates() []Update {
 	return all
 }
 
-// Converged reports whether all running nodes hold the same infos. It is true if fewer than two
-// nodes run. The call is cheap.
+// Converged reports whether all running nodes hold the same live entries. It returns true if fewer than two nodes
+// are running. It compares only hashes, so it is cheap to call often.
 func (s *Swarm) Converged() bool {
 	_, _, differ := s.differing()
 	return !differ
 }
 
-// differing returns two running nodes with different infos. The first of them is the first running node.
+// differing returns the first running node and the first node whose entries differ from it, if there is one.
 func (s *Swarm) differing() (a, b *node, differ bool) {
 	for i := range s.nodes {
 		switch n := &s.nodes[i]; {
@@ -319,8 +318,9 @@ func (s *Swarm) differing() (a, b *node, differ bool) {
 	return nil, nil, false
 }
 
-// Diverged describes the first difference between the first running node and the first one that
-// differs from it: the smallest key. It returns "" if Converged is true.
+// Diverged describes one difference between two replicas, or returns "" if the nodes have converged. It compares
+// the first running node with the first node that differs from it, and reports the smallest key on which they
+// disagree.
 func (s *Swarm) Diverged() string {
 	a, b, differ := s.differing()
 	if !differ {

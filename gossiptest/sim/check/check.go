@@ -1,8 +1,8 @@
-// Package check verifies that a simulated network keeps the guarantees of the protocol. [Watch]
-// checks every step of every node against the rules that always hold. [Checker.Quiet] checks the
-// rules that hold once nothing is in flight.
+// Package check verifies that a simulated cluster upholds the protocol's guarantees. [Watch] checks every step of
+// every node against the invariants that must always hold. [Checker.Quiet] checks the properties that must hold
+// once no frames are in flight.
 //
-// The checker compares what nodes hold with a log of all writes, which no node has.
+// The checker keeps a global log of all writes and compares each node's replica with it.
 package check
 
 import (
@@ -12,35 +12,35 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Slack is how long an info may outlive its lifetime, since nodes measure its age while they hold
-// it but not while it travels.
+// Slack is how long an entry may outlive its TTL. Some slack is needed because nodes count the time that they hold
+// an entry, but not the time that it spends in transit.
 const Slack = 5 * time.Second
 
-// Checker checks a Swarm. Create one with [Watch].
+// Checker checks a Swarm for violations of the protocol's guarantees. Create one with [Watch].
 type Checker struct {
 	s              *sim.Swarm
 	log            log
 	nodes          []node
-	datagrams      bool // datagrams are lost: check Coverage and Merge only in Quiet
+	datagrams      bool // frames may be dropped, so Coverage and Merge are checked only in Quiet
 	missing        map[missingEntry]missingSince
-	parentsAtWrite map[string][]int // of each node at the last write of the key
-	rewrites       bool             // nodes have had infos on disk, which they may write again
+	parentsAtWrite map[string][]int // by key, each node's number of parents when the key was last written
+	rewrites       bool             // some node has restored entries from disk and may republish them
 	err            error
 }
 
-// Datagrams announces that frames are lost for good, although the contract of a link forbids it.
-// The rules [Coverage] and [Merge] are then checked only by [Checker.Quiet], because nodes need
-// time to notice the loss. Even then, a node may claim too many writes of an ended incarnation, if
-// the frame that distinguished it from the next one was lost.
+// Datagrams tells the checker that frames may be lost permanently, in violation of the link contract. The rules
+// [Coverage] and [Merge] are then checked only by [Checker.Quiet], because nodes need time to detect the loss.
+// High-water marks for past incarnations are not checked at all, because a node can overstate them if it missed the
+// frame that introduced the next incarnation.
 func (c *Checker) Datagrams() { c.datagrams = true }
 
-// node is the state of a node's current run, as last checked.
+// node is the last checked state of a node's current incarnation.
 type node struct {
 	run     int
-	latest  []sim.Version // latest version under each key, by index of the key
-	stored  []sim.Entry   // what it had on disk at its start
+	latest  []sim.Version // latest version seen, by key index
+	stored  []sim.Entry   // entries restored from disk that have not yet been replaced or expired
 	digest  uint64
-	covered []claim // in the order in which the node learned of the origins
+	covered []claim // high-water marks, in the order in which the node learned of the origins
 }
 
 // Watch starts checking a Swarm. It panics if a node has already been started or placed, since the
@@ -56,10 +56,10 @@ func Watch(s *sim.Swarm) *Checker {
 	return c
 }
 
-// Err returns the first [Violation], nil if there was none.
+// Err returns the first [Violation] found, or nil if there is none.
 func (c *Checker) Err() error { return c.err }
 
-// fail records the first violation.
+// fail records a violation of rule r, unless a violation is already recorded.
 func (c *Checker) fail(r Rule, format string, args ...any) {
 	if c.err == nil {
 		c.err = &Violation{Rule: r, Seed: c.s.Seed(), At: c.s.Now(), Text: fmt.Sprintf(format, args...)}
@@ -153,13 +153,13 @@ func (c *Checker) originCount(i int) int {
 	return known
 }
 
-// claim is how many writes of an origin a node covers.
+// highWaterMark is the sequence number up to which a node claims to have every write of an origin.
 type claim struct {
 	origin
 	writes uint64
 }
 
-// checkClaims checks all writes that a node has claimed since the last call.
+// checkMarks verifies each of the node's high-water marks that has changed since the last call.
 func (c *Checker) checkClaims(i int, n *node) {
 	k := 0
 	c.s.Origins(i, func(o sim.Origin) bool {
@@ -167,7 +167,7 @@ func (c *Checker) checkClaims(i int, n *node) {
 			n.covered = append(n.covered, claim{})
 		}
 		last := &n.covered[k]
-		if id := (origin{o.Node, o.Incarnation}); last.origin != id { // the node has forgotten another one
+		if id := (origin{o.Node, o.Incarnation}); last.origin != id { // positions shift when the node garbage-collects an origin
 			*last = claim{origin: id}
 		}
 		if o.Covered != last.writes {
@@ -179,9 +179,9 @@ func (c *Checker) checkClaims(i int, n *node) {
 	})
 }
 
-// checkClaim checks that a node has all writes of an origin that it claims to have, where it has claimed
-// those up to number from before. If it claims fewer now, it had forgotten the origin, whose writes were all
-// replaced: it has what replaced them.
+// checkMark verifies that node i has every write between its previous high-water mark for an origin, from, and its
+// current one, or a newer write to the same key. The mark decreases if the node garbage-collected the origin after
+// all of its writes were superseded. In that case the node must still have the superseding writes.
 func (c *Checker) checkClaim(i int, o sim.Origin, from uint64) {
 	if c.datagrams && c.s.Incarnation(o.Node) != o.Incarnation {
 		return
@@ -198,7 +198,7 @@ func (c *Checker) checkClaim(i int, o sim.Origin, from uint64) {
 		e, ok := c.s.Entry(i, w.entry.Key)
 		switch {
 		case ok && e.Version.Compare(w.entry.Version) >= 0:
-		case !e.Live && w.entry.TTL != 0 && c.s.Now() >= w.at+w.entry.TTL: // expired, and the node may forget it
+		case !e.Live && w.entry.TTL != 0 && c.s.Now() >= w.at+w.entry.TTL: // expired, so the node may have garbage-collected it
 		case !ok:
 			c.fail(Coverage, "n%d claims to have %s, but has nothing under the key", i, show(&w.entry))
 		default:

@@ -8,35 +8,37 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Grace is how long a node must have been linked to a peer that has a write it lacks, while no node
-// with that write has crashed. After that, the write must survive a crash of the nodes that have it.
+// Grace is the time that the protocol is given to pass on a write. Once a node that has the write has been linked
+// for this long to a peer that is missing it, and no holder has crashed in between, losing the write in a crash is
+// a violation.
 const Grace = 10 * time.Second
 
-// Flood is a reference model, the simplest possible network: every node immediately has everything
-// that any node has with which it can communicate in both directions, directly or through others.
-// It sees the same writes and faults as the [Checker] that created it.
+// Flood is a reference model of ideal replication: every write instantly reaches all nodes that are connected to
+// the writer in both directions, directly or through other nodes. It sees the same writes and faults as the
+// [Checker] that created it.
 type Flood struct {
 	c       *Checker
-	nodes   []map[string]sim.Version // versions that each node has, by key; nil if it is down
+	nodes   []map[string]sim.Version // each node's versions by key; nil for a node that is down
 	exposed map[string]exposure
-	fewer   map[string]bool // keys whose entry a node has lost since the last exposure
+	fewer   map[string]bool // keys for which a holder has crashed since their exposure was last reset
 	lost    map[string][]loss
-	at      time.Duration // time of the last Spread
+	at      time.Duration // virtual time of the last call to Spread
 }
 
-// exposure is how long a version of a key was one link away from a node that lacked it.
+// exposure records how long a version could have propagated: the time during which a node that had it was linked to
+// a node that did not.
 type exposure struct {
 	version sim.Version
 	time    time.Duration
 }
 
-// loss is a version of a key that was lost with the last node that had it.
+// loss records a version that was lost when the last node that held it stopped.
 type loss struct {
 	exposure
-	remaining sim.Version // newest version that another node had then; zero: none
+	remaining sim.Version // newest version of the key that survived on another node, or zero
 }
 
-// Flood starts a reference model. No node may have been started yet.
+// Flood creates a reference model for the checker's Swarm. It must be called before any node is started.
 func (c *Checker) Flood() *Flood {
 	f := &Flood{c: c, nodes: make([]map[string]sim.Version, c.s.Len()),
 		exposed: map[string]exposure{}, fewer: map[string]bool{}, lost: map[string][]loss{}}
@@ -60,7 +62,8 @@ func (f *Flood) take(node int, key string, v sim.Version) {
 	}
 }
 
-// restore gives a node what it had on disk, which was not lost with its last run.
+// restore adds an entry that a node loaded from disk to the model. The entry survived the crash, so recorded losses
+// of its key can no longer excuse an older version.
 func (f *Flood) restore(node int, e *sim.Entry) {
 	f.take(node, e.Key, e.Version)
 	for i := range f.lost[e.Key] {
@@ -70,8 +73,8 @@ func (f *Flood) restore(node int, e *sim.Entry) {
 	}
 }
 
-// Spread exchanges entries between all nodes that can reach each other. Call it before each change
-// of reachability, and each second.
+// Spread replicates the model's entries among all nodes that can reach each other. Call it once per simulated
+// second and before every change in reachability.
 func (f *Flood) Spread() {
 	s, met := f.c.s, make([]bool, len(f.nodes))
 	since := s.Now() - f.at
@@ -104,11 +107,11 @@ func (f *Flood) Spread() {
 	}
 }
 
-// expose records which entries some nodes of a group lack although a linked peer has them.
+// expose adds d to the exposure of every version that a node in group is missing although a linked peer has it.
 func (f *Flood) expose(group []int, d time.Duration) {
 	first := group[0]
 	if !slices.ContainsFunc(group, func(j int) bool { return f.c.s.Digest(j) != f.c.s.Digest(first) }) {
-		return // equal claims mean equal entries
+		return // equal digests imply equal entries
 	}
 	links := make([][]int, len(f.nodes))
 	for _, j := range group {
@@ -124,7 +127,9 @@ func (f *Flood) expose(group []int, d time.Duration) {
 			return has[j] && slices.ContainsFunc(links[j], func(k int) bool { return slices.Contains(group, k) && !has[k] })
 		}) {
 			x := f.exposed[key]
-			if f.c.compare(x.version, v) != 0 || d > 0 && f.fewer[key] { // the others that have it begin anew
+			// Start counting again for a new version, or after a holder has crashed, because the remaining holders
+			// then need time to take over.
+			if f.c.compare(x.version, v) != 0 || d > 0 && f.fewer[key] {
 				x = exposure{version: v}
 				delete(f.fewer, key)
 			}
@@ -134,7 +139,8 @@ func (f *Flood) expose(group []int, d time.Duration) {
 	}
 }
 
-// Down stops a node that is running. Call it right before the method of Swarm that stops the node.
+// Down records that a node is about to stop. Call it immediately before the Swarm method that stops the node. It
+// does nothing if the node is not running.
 func (f *Flood) Down(node int) {
 	if !f.c.s.Running(node) {
 		return
@@ -156,7 +162,8 @@ func (f *Flood) Down(node int) {
 	f.nodes[node] = nil
 }
 
-// newestElsewhere returns the newest version of a key that any node except one has, zero if none has any.
+// newestElsewhere returns the newest version of key on any running node other than but. It returns the zero Version
+// if there is none.
 func (f *Flood) newestElsewhere(but int, key string) (newest sim.Version) {
 	for j := range f.nodes {
 		if j == but || f.nodes[j] == nil {
@@ -169,8 +176,8 @@ func (f *Flood) newestElsewhere(but int, key string) (newest sim.Version) {
 	return newest
 }
 
-// Compare compares what the nodes hold with the reference model. Call it after [Checker.Quiet]. It
-// returns the first [Violation].
+// Compare checks the nodes' replicas against the reference model and returns the first [Violation]. Call it after
+// [Checker.Quiet].
 func (f *Flood) Compare() error {
 	f.Spread()
 	for i := range f.nodes {
@@ -180,20 +187,20 @@ func (f *Flood) Compare() error {
 		for _, key := range slices.Sorted(maps.Keys(f.nodes[i])) {
 			f.compare(i, key, f.nodes[i][key])
 		}
-		break // the others have the same
+		break // Quiet has verified that all replicas are equal
 	}
 	return f.c.err
 }
 
-// compare compares a node's entry with the version that flooding would have delivered. If that
-// version was lost before it could spread, the one that was left is expected instead.
+// compare checks node i's entry for key against the version that flooding would have delivered. If that version was
+// lost before it had time to propagate, the newest surviving version is expected instead.
 func (f *Flood) compare(i int, key string, want sim.Version) {
 	for x := f.excuse(key, want); x != nil; x = f.excuse(key, want) {
 		want = x.remaining
 	}
 	e, ok := f.c.s.Entry(i, key)
 	if ok && f.c.compare(e.Version, want) == 0 {
-		want = e.Version // the same write, or one that is as new
+		want = e.Version // the same write, or a republication with the same timestamp
 	}
 	w := f.c.log.find(want)
 	if w == nil {
@@ -206,7 +213,7 @@ func (f *Flood) compare(i int, key string, want sim.Version) {
 	case !ok && live:
 		f.c.fail(Survival, "n%d has nothing of %s, written at %v", i, show(&w.entry), w.at)
 	case !ok:
-	case f.c.rewrites && !live && !e.Live && !w.entry.Deleted: // nobody is told what expired on a disk
+	case f.c.rewrites && !live && !e.Live && !w.entry.Deleted: // entries that expire while on disk are not republished
 	case f.c.compare(e.Version, want) < 0:
 		f.c.fail(Survival, "n%d has %s instead of %s, written at %v", i, show(&e), show(&w.entry), w.at)
 	case e.Version == want && e.Live != live && (w.entry.TTL == 0 || now < end || now > end+Slack):
@@ -214,9 +221,9 @@ func (f *Flood) compare(i int, key string, want sim.Version) {
 	}
 }
 
-// excuse returns the loss that explains why a version is missing: it, or a newer one of its key,
-// was lost with the nodes that had it before they had time to pass it on. It returns nil if there
-// is none. Of several losses, it returns the one that left the oldest version.
+// excuse returns a loss that justifies the absence of version want: want or a newer version was lost in a crash
+// after less than Grace of exposure. If several losses qualify, it returns the one with the oldest surviving
+// version. It returns nil if none does.
 func (f *Flood) excuse(key string, want sim.Version) (least *loss) {
 	for i := range f.lost[key] {
 		x := &f.lost[key][i]

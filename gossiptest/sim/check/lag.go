@@ -7,25 +7,28 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Lag is how long a node may lack an entry that a linked peer has, however much is written meanwhile.
+// Lag is the longest time for which a node may be missing an entry that a linked peer has, regardless of the write
+// load.
 const Lag = 40 * time.Second
 
-// missingEntry identifies an entry that peer has and node lacks.
+// missingEntry identifies an entry that peer has and node is missing.
 type missingEntry struct {
 	node, peer int
 	key        string
 }
 
-// missingSince records the version that is missing, and since when.
+// missingSince records a missing version and when it was first seen to be missing.
 type missingSince struct {
 	version sim.Version
 	since   time.Duration
 }
 
-// Linked checks a rule that holds at any time, even while all nodes write continuously: of two
-// linked nodes that can reach each other, neither lacks an entry of the other for longer than
-// [Lag]. Call it about once a second. It returns the first [Violation]. It checks nothing if
-// datagrams are lost, since nodes notice that only when they are less busy.
+// Linked checks that replication makes progress even under continuous writes: if two linked nodes can reach each
+// other, neither may be missing one of the other's entries for longer than [Lag]. Call it about once per simulated
+// second. It returns the first [Violation].
+//
+// After [Checker.Datagrams], Linked checks nothing, because nodes detect dropped frames only when the load
+// subsides.
 func (c *Checker) Linked() error {
 	was := c.missing
 	c.missing = map[missingEntry]missingSince{}

@@ -8,13 +8,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// log contains all writes.
+// log records every write in the Swarm.
 type log struct {
 	keys    map[string]int
-	origins map[origin][]write // write n is at index n-1
+	origins map[origin][]write // the write with sequence number n is at index n-1
 }
 
-// origin is one run of a writing node.
+// origin is one incarnation of a node as a writer.
 type origin struct {
 	node        int
 	incarnation uint64
@@ -30,7 +30,7 @@ func newLog() log { return log{keys: map[string]int{}, origins: map[origin][]wri
 
 func (l *log) of(node int, incarnation uint64) []write { return l.origins[origin{node, incarnation}] }
 
-// next returns the expected number of the next write in the incarnation of v.
+// next returns the sequence number expected for the next write of v's origin.
 func (l *log) next(v sim.Version) uint64 { return uint64(len(l.of(v.Node, v.Incarnation))) + 1 }
 
 func (l *log) add(e *sim.Entry, at time.Duration) {
@@ -43,7 +43,7 @@ func (l *log) add(e *sim.Entry, at time.Duration) {
 	l.origins[o] = append(l.origins[o], write{entry: *e, key: key, at: at})
 }
 
-// find returns the write with this version, nil if there is none.
+// find returns the write with version v, or nil if there is none.
 func (l *log) find(v sim.Version) *write {
 	writes := l.of(v.Node, v.Incarnation)
 	if v.Seq == 0 || v.Seq > uint64(len(writes)) || writes[v.Seq-1].entry.Version != v {
@@ -52,7 +52,7 @@ func (l *log) find(v sim.Version) *write {
 	return &writes[v.Seq-1]
 }
 
-// epoch is the wall-clock time at the start of every Swarm.
+// epoch is the wall time at which every Swarm starts, in Unix nanoseconds.
 var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
 
 func show(e *sim.Entry) string {
@@ -72,7 +72,7 @@ func compareOrigin(a, b origin) int {
 	return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.incarnation, b.incarnation))
 }
 
-// describe describes how many writes of an origin two nodes cover.
+// describe formats two nodes' high-water marks, a and b, for origin o.
 func describe(o origin, a, b uint64) string {
 	return fmt.Sprintf("%d and %d writes of n%d in its run from %v", a, b, o.node, time.Duration(int64(o.incarnation)-epoch))
 }

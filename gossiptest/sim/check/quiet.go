@@ -8,10 +8,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Quiet checks the rules that hold once nothing is in flight and all running nodes can reach each
-// other: all nodes hold and claim the same, have everything they claim, show no expired info, and
-// no node writes under an incarnation older than one that has written. It returns the first [Violation] of
-// this or an earlier check.
+// Quiet checks the properties that must hold once no frames are in flight and all running nodes can reach each
+// other:
+//   - All nodes have the same entries and the same high-water marks.
+//   - Every node has all the writes that its high-water marks claim.
+//   - No node exposes an expired entry.
+//   - No node is running with a lower incarnation number than one under which it has already written.
+//
+// It returns the first [Violation] found by this or an earlier check.
 func (c *Checker) Quiet() error {
 	first := -1
 	for i := range c.s.Len() {
@@ -27,8 +31,8 @@ func (c *Checker) Quiet() error {
 			c.fail(Equal, "n%d and n%d claim different writes: %s", first, i, c.difference(first, i))
 		}
 		c.s.Origins(i, func(o sim.Origin) bool {
-			// A node that dialled a peer and ended before it wrote anything leaves a higher incarnation
-			// at that peer. Its next life learns of that only when it dials that peer.
+			// Ignore incarnations without writes. A node that dials a peer and stops before writing leaves its
+			// incarnation number at that peer, and its next incarnation finds out only if it dials the same peer.
 			if now := c.s.Incarnation(o.Node); now != 0 && now < o.Incarnation && o.Covered > 0 {
 				c.fail(Incarnations, "n%d writes as incarnation %d, but n%d already knows incarnation %d",
 					o.Node, now, i, o.Incarnation)
@@ -43,7 +47,7 @@ func (c *Checker) Quiet() error {
 	return c.err
 }
 
-// difference describes the first origin of which two nodes claim a different number of writes.
+// difference describes the first origin for which nodes a and b have different high-water marks.
 func (c *Checker) difference(a, b int) string {
 	covered := func(i int) map[origin]uint64 {
 		m := map[origin]uint64{}
@@ -67,7 +71,7 @@ func (c *Checker) difference(a, b int) string {
 	return describe(o, x[o], y[o])
 }
 
-// checkExpired checks that a node shows no expired info.
+// checkExpired checks that node i exposes no entry that should have expired.
 func (c *Checker) checkExpired(i int) {
 	for _, key := range c.s.Keys(i) {
 		e, ok := c.s.Entry(i, key)
@@ -84,9 +88,9 @@ func (c *Checker) checkExpired(i int) {
 	}
 }
 
-// Trees checks that the parents for the writes of the given nodes form no cycle. There may be a cycle after
-// links have changed, until the writer's next update has reached all nodes: a node may replace a lost parent
-// by one that is waiting for a parent itself. It returns the first [Violation].
+// Trees checks that the broadcast trees of the given writers contain no cycles, and returns the first [Violation].
+// Call it only after each writer's latest update has reached all nodes. Until then, a link change can cause a
+// temporary cycle, because a node may replace a lost parent with a peer that is itself waiting for a parent.
 func (c *Checker) Trees(nodes ...int) error {
 	parents := map[origin][]int{}
 	for i := range c.s.Len() {
@@ -117,9 +121,9 @@ func (c *Checker) Trees(nodes ...int) error {
 	return c.err
 }
 
-// Together checks that links connect all running nodes. This must hold a few minutes after the
-// resolver of one node in each part has started to return a node of another part, or after 15
-// minutes if one address stands for all nodes. It returns the first [Violation].
+// Together checks that all running nodes form one connected cluster, and returns the first [Violation]. Separate
+// components must merge within a few minutes once each has a node whose resolver returns a node in another
+// component, or within 15 minutes if resolvers return a single load-balanced address.
 func (c *Checker) Together() error {
 	if parts := c.s.Parts(); len(parts) > 1 {
 		c.fail(Together, "there are %d networks: %v", len(parts), parts)
@@ -127,10 +131,10 @@ func (c *Checker) Together() error {
 	return c.err
 }
 
-// Links checks that no node keeps more dialled links than it should. There may be more for half a minute
-// after a node has started or stopped or two parts of the network have merged, since nodes close surplus
-// links one by one. Accepted links are not counted: many nodes may have joined through one, and in networks
-// of more than 16 nodes these links stay. It returns the first [Violation].
+// Links checks that no node has too many outbound links, and returns the first [Violation]. Nodes close surplus
+// links one at a time, so wait half a minute after a node starts or stops or a partition heals. Inbound links are
+// not checked, because many nodes may have joined through one contact node, and clusters of more than 16 nodes keep
+// those links.
 func (c *Checker) Links() error {
 	running := 0
 	for i := range c.s.Len() {
@@ -146,8 +150,8 @@ func (c *Checker) Links() error {
 	return c.err
 }
 
-// maxDialed returns how many dialled links a node keeps in a network of n nodes: a few more than it
-// wants. Links through which others joined are not included.
+// maxDialed returns the most outbound links that a node may keep in a cluster of n nodes, which is slightly more
+// than its target. Links through which other nodes joined do not count.
 func maxDialed(n int) int {
 	wanted := max(4, int(math.Ceil(2*math.Sqrt(math.Sqrt(float64(n))))))
 	return wanted + min(3, wanted/3)

@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// begin notes what a node has on disk as it starts.
+// begin records the entries that a starting node has loaded from disk.
 func (c *Checker) begin(n *node, stored []sim.Entry) {
 	n.stored = slices.Clone(stored)
 	c.rewrites = c.rewrites || len(stored) > 0
@@ -18,7 +18,7 @@ func (c *Checker) begin(n *node, stored []sim.Entry) {
 	}
 }
 
-// latestOf returns the latest version that the node had under a key, given by its index.
+// latestOf returns a pointer to the latest version that the node has had for the given key index.
 func (n *node) latestOf(key int) *sim.Version {
 	for key >= len(n.latest) {
 		n.latest = append(n.latest, sim.Version{})
@@ -26,8 +26,8 @@ func (n *node) latestOf(key int) *sim.Version {
 	return &n.latest[key]
 }
 
-// compare orders versions like [sim.Version.Compare]. Once nodes have had infos on disk, it compares
-// only the stamps: a node may write such an info again, with the stamp that it has.
+// compare orders versions like [sim.Version.Compare]. Once any node has restored entries from disk, it compares
+// only timestamps, because a node may republish a restored entry under its own origin with the original timestamp.
 func (c *Checker) compare(v, w sim.Version) int {
 	if c.rewrites {
 		v, w = sim.Version{Wall: v.Wall, Logical: v.Logical}, sim.Version{Wall: w.Wall, Logical: w.Logical}
@@ -35,8 +35,8 @@ func (c *Checker) compare(v, w sim.Version) int {
 	return v.Compare(w)
 }
 
-// bornAt returns when the lifetime of a write began that a node made at the given time. An info that it
-// had on disk, and writes again, keeps its lifetime.
+// bornAt returns the time from which the TTL of write e counts. This is normally at, the time of the write. An
+// entry that is republished from disk keeps the time of its original write.
 func (c *Checker) bornAt(n *node, e *sim.Entry, at time.Duration) time.Duration {
 	if key, ok := c.log.keys[e.Key]; ok && e.Live && c.rewrites {
 		w := c.log.find(*n.latestOf(key))
@@ -47,8 +47,8 @@ func (c *Checker) bornAt(n *node, e *sim.Entry, at time.Duration) time.Duration 
 	return at
 }
 
-// checkRestored checks that a node still has what it had on disk, until that has expired or another
-// write is there, which is no older.
+// checkRestored checks that node i keeps each entry that it restored from disk until the entry expires or is
+// replaced by a write that is at least as new.
 func (c *Checker) checkRestored(i int, n *node) {
 	n.stored = slices.DeleteFunc(n.stored, func(had sim.Entry) bool {
 		e, ok := c.s.Entry(i, had.Key)
@@ -58,7 +58,7 @@ func (c *Checker) checkRestored(i int, n *node) {
 		w := c.log.find(had.Version)
 		switch {
 		case ok && e.Version != had.Version && c.compare(e.Version, had.Version) >= 0:
-		case w == nil || w.entry.TTL != 0 && c.s.Now() >= w.at+w.entry.TTL: // it has expired
+		case w == nil || w.entry.TTL != 0 && c.s.Now() >= w.at+w.entry.TTL: // the entry has expired
 		case ok:
 			c.fail(Restored, "n%d had %s on disk, and has %s", i, show(&had), show(&e))
 		default:

@@ -8,24 +8,25 @@ import (
 // Rule is a guarantee of the protocol.
 type Rule uint8
 
-// The rules.
+// The rules that a [Checker] verifies.
 const (
-	Merge    Rule = iota + 1 // every entry of a node is a write, exactly as it was written
-	Coverage                 // a node has every write that it claims to have, or newer ones of the same keys
-	Order                    // a node never replaces an entry by an older write
-	Lifetime                 // an info lives as long as its writer specified, if clocks run at normal speed
-	Equal                    // nodes that can reach each other hold the same once nothing is in flight
-	Copies                   // an update reaches each other node once, over links that carried others before
-	Trees                    // the parents for an origin's writes form no cycle once nothing is in flight
-	Bounds                   // a node has limited links, and no queue is longer than the list of origins
-	// no two writes of a node have the same number, and a restarted node has a greater incarnation
-	// than before
+	Merge    Rule = iota + 1 // every entry at a node matches a write that actually happened
+	Coverage                 // a node has every write up to its high-water marks, or newer writes to those keys
+	Order                    // a node never replaces an entry with an older write
+	Lifetime                 // an entry expires when its TTL has elapsed, provided that clocks do not drift
+	Equal                    // nodes that can reach each other converge once no frames are in flight
+	Copies                   // once its broadcast tree has formed, an update reaches each node exactly once
+	Trees                    // broadcast trees have no cycles once no frames are in flight
+	Bounds                   // a node's links are limited in number, and no queue exceeds the number of origins
+	// Incarnations requires that an origin never reuses a sequence number, and that a restarted node has a higher
+	// incarnation number than before.
 	Incarnations
-	Survival // no write is lost that flooding would have kept
-	// nodes that can reach each other end up in one network, whatever their resolvers returned at first
+	Survival // no write is lost that ideal flooding would have preserved; see [Flood]
+	// Together requires that nodes that can reach each other eventually form one cluster, regardless of what their
+	// resolvers initially returned.
 	Together
-	Current  // a node gets everything that its peers have within a limited time, even while all nodes write
-	Restored // what a node had on disk is there from its first step on, or something newer
+	Current  // a node receives its peers' entries within [Lag], even under continuous writes
+	Restored // from its first step on, a node has each entry it persisted, or a newer one
 )
 
 var rules = [...]string{
@@ -42,15 +43,15 @@ func (r Rule) String() string {
 	return fmt.Sprintf("Rule(%d)", uint8(r))
 }
 
-// Violation is an error: the protocol broke a rule.
+// Violation is the error reported when the protocol breaks a [Rule].
 type Violation struct {
 	Rule Rule          // the broken rule
 	Seed uint64        // seed of the Swarm
-	At   time.Duration // when the violation was noticed, since the start of the Swarm
+	At   time.Duration // virtual time at which the violation was detected
 	Text string        // description of the violation
 }
 
-// Error returns all fields of v as a text.
+// Error formats the violation, including its seed and time.
 func (v *Violation) Error() string {
 	return fmt.Sprintf("check: seed %d, at %v: %v: %s", v.Seed, v.At, v.Rule, v.Text)
 }

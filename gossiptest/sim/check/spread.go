@@ -2,10 +2,10 @@ package check
 
 import "github.com/grapevine-go/grapevine/gossiptest/sim"
 
-// Once checks that the newest write of the key has reached every other running node exactly once. A
-// node with two parents in the writer's tree, now or when the key was written, may receive it
-// twice, see [sim.Options.Parents]. Once compares the total number of copies: a node that receives
-// fewer than allowed makes up for another that receives too many. It returns the first [Violation].
+// Once checks that the latest write to key has reached every other running node exactly once, and returns the first
+// [Violation]. A node that has two parents in the writer's broadcast tree, either now or at the time of the write,
+// may receive two copies (see [sim.Options.Parents]). Once checks only the total number of copies, so a node that
+// receives fewer than allowed can mask another that receives too many.
 func (c *Checker) Once(key string) error {
 	u, ok := c.s.Update(key)
 	others, most := 0, 0
@@ -56,15 +56,16 @@ func (c *Checker) parentCount(i, writer int) int {
 	return n
 }
 
-// Stretch returns the mean delivery time of the newest write of the key, relative to the shortest
-// paths over the existing links. 1 means no detours. It returns zero if the write has not reached
-// all nodes on such paths. All latencies must be equal.
+// Stretch returns the mean delivery time of the latest write to key, divided by the mean time along the shortest
+// paths over the existing links. A result of 1 means that the write took no detours. Stretch returns zero unless
+// the write has reached every node that is connected to the writer. It assumes that all links have the same
+// latency.
 func Stretch(s *sim.Swarm, key string) float64 {
 	u, ok := s.Update(key)
 	if !ok {
 		return 0
 	}
-	far := make([]int, s.Len()) // number of links to each node, plus 1
+	far := make([]int, s.Len()) // hops from the writer plus 1, or 0 if not yet visited
 	far[u.Node] = 1
 	queue, total := []int{u.Node}, 0
 	for k := 0; k < len(queue); k++ {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// kill crashes or silences nodes while half of the updates are in flight. The other half is written
-// right afterwards.
+// kill measures delivery across a failure. It crashes or silences nodes while the first half of the updates is in
+// flight, and writes the second half immediately afterward.
 func (t *trial) kill() {
 	t.rec.reset()
 	t.measureUpdates(measured, updateKey, "kill")
@@ -56,7 +56,8 @@ func (t *trial) churn() {
 	t.collectAfterCrash(25 * time.Second)
 }
 
-// collectAfterCrash waits for the updates, adds their deliveries, and records the longest delivery time.
+// collectAfterCrash waits up to limit for the updates to arrive, adds their delivery times to the tally, and
+// updates StallMax.
 func (t *trial) collectAfterCrash(limit time.Duration) {
 	t.awaitDelivery(limit)
 	from := len(t.last)
@@ -66,8 +67,8 @@ func (t *trial) collectAfterCrash(limit time.Duration) {
 	}
 }
 
-// partition splits the network into halves, both of which write, and measures how the halves
-// exchange these updates afterwards. One minute later it checks that the network works as before.
+// partition splits the cluster in half, writes on both sides, and measures how the halves exchange those updates
+// after the partition heals. One minute later it measures normal operation again.
 func (t *trial) partition() {
 	t.rec.reset()
 	perm := t.rand.Perm(t.Nodes)
@@ -78,7 +79,7 @@ func (t *trial) partition() {
 	}
 	t.measureUpdates(split, splitKey, "partition")
 	t.s.Partition(left)
-	const writes = 5 // of each origin
+	const writes = 5 // per origin
 	pause := t.Partition * 3 / 4 / time.Duration(writes*len(t.origins))
 	heal := t.s.Now() + t.Partition
 	for i := range writes * len(t.origins) {
@@ -109,7 +110,7 @@ func (t *trial) partition() {
 	t.measureUndisturbed()
 }
 
-// clocks measures how one node's wrong clock affects infos.
+// clocks measures how a skewed clock on one node affects expiry and conflict resolution.
 func (t *trial) clocks() {
 	wrong := t.origins[0]
 	right := (wrong + 1) % t.Nodes
@@ -146,7 +147,7 @@ func (t *trial) clocks() {
 	for _, w := range writes {
 		newest, _ := t.s.Update(w.key)
 		want := "second"
-		if newest.Node == w.first { // the other node did not have the info yet, and deleted nothing
+		if newest.Node == w.first { // the delete was a no-op because the entry had not arrived yet
 			want = "first"
 		}
 		for node := range t.Nodes {
@@ -174,9 +175,9 @@ func (t *trial) clocks() {
 	t.res.ClockRemarks += t.rec.remarks
 }
 
-// writeApart cuts off the node whose clock is wrong, and has it and another node write the same keys, one a
-// second after the other. Neither hears of the other's write before its own, so the clocks decide which write
-// wins.
+// writeWhileIsolated isolates the node with the wrong clock, and then has it and a node with the right clock write
+// the same keys one second apart. Neither node sees the other's write before making its own, so the wall clocks
+// alone decide which write wins.
 func (t *trial) writeApart(wrong, right int) {
 	t.s.Partition([]int{wrong})
 	writers := [][2]int{{wrong, right}, {right, wrong}}
@@ -241,14 +242,14 @@ func (t *trial) join() {
 	}
 }
 
-// collectJoined waits for the updates of a node that has joined, and adds their deliveries.
+// collectJoined waits for the updates of a newly joined node to arrive and adds them to the tally.
 func (t *trial) collectJoined() {
 	t.awaitDelivery(20 * time.Second)
 	t.collect()
 	t.rec.reset()
 }
 
-// joinOne starts a node, and measures how long it takes until it holds everything that the others hold.
+// joinOne starts a node and measures how long it takes to catch up with the cluster.
 func (t *trial) joinOne(node int, g group) {
 	other := 0
 	for !t.s.Running(other) || other == node {
@@ -286,8 +287,8 @@ func (t *trial) joinOne(node int, g group) {
 	t.s.RunFor(4 * time.Second)
 }
 
-// sponsor makes nodes join and measures their first info. With Sponsor "dead", the node through
-// which a node joined falls silent, and half a second later the joined node writes an info.
+// sponsor adds nodes one at a time and measures the first entry that each writes. If Options.Sponsor is "dead",
+// each new node's contact node is silenced, and the new node writes an entry half a second later.
 func (t *trial) sponsor() {
 	t.startLosses()
 	for i := range t.Updates {

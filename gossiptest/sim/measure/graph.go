@@ -2,8 +2,8 @@ package measure
 
 import "slices"
 
-// graph lists the neighbours of each node, nil for nodes that are not part of it. It contains only
-// links that both ends have.
+// graph is an adjacency list of the cluster. It contains only the links that both ends consider open. The list of
+// an excluded node is nil.
 type graph [][]int
 
 // newGraph returns the graph of the nodes for which in returns true.
@@ -20,7 +20,7 @@ func newGraph(n int, in func(node int) bool, links func(node int) []int) graph {
 	return g
 }
 
-// disconnected returns the number of nodes outside the largest connected part.
+// disconnected returns the number of nodes outside the largest connected component.
 func (g graph) disconnected() int {
 	seen := make([]bool, len(g))
 	nodes, largest := 0, 0
@@ -52,7 +52,7 @@ func (g graph) degree() int {
 	return most
 }
 
-// cutVertices returns the number of nodes whose removal would split a connected part.
+// cutVertices returns the number of nodes whose removal would split a connected component.
 func (g graph) cutVertices() int {
 	c := cutSearch{graph: g, depth: make([]int, len(g)), lowest: make([]int, len(g)), cut: make([]bool, len(g))}
 	for i := range g {

@@ -10,48 +10,49 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Options choose what to measure. Set at most one of Cold, Join, Sponsor, Kill, Churn, Partition, Skew and
-// Rate; only Cold and Kill can be combined. With none of them, Run measures a settled network without faults.
+// Options selects the scenario to measure. Set at most one of Cold, Join, Sponsor, Kill, Churn, Partition, Skew and
+// Rate, except that Cold and Kill can be combined. If none is set, Run measures a stable cluster without faults.
 type Options struct {
 	Nodes    int           // number of nodes; zero means 100
 	Seed     uint64        // seed of the first trial; each further trial uses the next seed
 	Trials   int           // number of trials; zero means 1
 	Updates  int           // number of measured updates; zero means 20, or 2 with Kill
 	Latency  time.Duration // one-way latency; zero means 10ms
-	Jitter   float64       // as in sim.Options: zero means 0.1, negative none
-	Dial     float64       // time a dial takes in addition to Hello and its answer, in latencies
-	MaxPeers int           // as in sim.Options: zero means 10
-	// number of zones; the latency is a tenth of Latency within a zone, and three times Latency
-	// between two; zero means 1
+	Jitter   float64       // as in sim.Options; zero means 0.1, and a negative value means no jitter
+	Dial     float64       // time to open a connection before the handshake, as a multiple of Latency
+	MaxPeers int           // as in sim.Options; zero means 10
+	// Zones is the number of zones; zero means 1. With several zones, the latency is Latency/10 within a zone and
+	// 3*Latency between zones.
 	Zones    int
-	Loss     float64       // share of frames lost in the settled network, or in a cold start
-	Datagram bool          // lost frames are not sent again
-	Virtual  time.Duration // how long Churn or Rate lasts; zero means 30s for Churn and 10s for Rate
+	Loss     float64       // fraction of frames lost once the cluster is stable, or from the start with Cold
+	Datagram bool          // lost frames are not retransmitted
+	Virtual  time.Duration // virtual duration of the scenario; zero means 30s for Churn and 10s for Rate
 
 	Cold bool // measure only the cold start
-	// number of nodes that crash at once: 1.5 latencies after half of the updates, and just before
-	// the others; in a cold start, after 6 latencies
+	// Kill is the number of nodes that crash simultaneously. They crash 1.5 latencies after the first half of the
+	// updates is written, just before the second half. With Cold, they crash 6 latencies after the start.
 	Kill      int
-	Silent    bool          // killed nodes fall silent instead of crashing
-	Restart   bool          // killed nodes restart after 2s; with Join, old members join again
-	Churn     float64       // share of nodes that crash each second, and restart empty after 2s
-	Partition time.Duration // how long the network is split into two halves
-	Skew      time.Duration // error of one node's clock: ahead in one run, and behind in a second one
+	Silent    bool          // killed nodes become black holes instead of closing their links
+	Restart   bool          // killed nodes restart after 2s; with Join, existing members crash and rejoin
+	Churn     float64       // fraction of nodes that crash each second, each restarting empty after 2s
+	Partition time.Duration // how long the cluster is split into two halves
+	Skew      time.Duration // offset of one node's clock; each trial runs once with +Skew and once with -Skew
 	Rate      float64       // number of updates that each node writes per second
-	Join      int           // number of nodes that join the settled network, one after another
-	// "known" or "dead": Updates nodes join, and the node through which each of them joins stays or
-	// falls silent
+	Join      int           // number of nodes that join the stable cluster, one at a time
+	// Sponsor, if not empty, measures the first write of a joining node. It is repeated for as many nodes as
+	// Updates specifies. With "known", the contact node through which a node joined stays up. With "dead", it
+	// becomes a black hole.
 	Sponsor string
-	// place the network instead of letting it form, see sim.Swarm.Place: there is no idle phase
-	// before the measurement, and all origins warm up at the same time
+	// Placed starts from an established cluster (see [sim.Swarm.Place]) instead of letting one form. The idle phase
+	// is skipped, and all writers warm up concurrently.
 	Placed bool
-	Eager  int // parents in each tree, 1 or 2, see [sim.Options.Parents]; zero means 1
+	Eager  int // parents per broadcast tree, 1 or 2 (see [sim.Options.Parents]); zero means 1
 
-	// if set, receives every event, see AppendEvent, and a line at the start of each network and
-	// each phase; only with one trial
+	// Events, if not nil, receives a line of JSON for every event (see [AppendEvent]) and for the start of each
+	// simulation and phase. It requires a single trial.
 	Events   io.Writer
 	Progress func(trial int, what string) // if set, called at the start of each phase
-	Done     func(s *sim.Swarm)           // if set, called with each network at the end
+	Done     func(s *sim.Swarm)           // if set, called with each Swarm when its trial ends
 }
 
 func (o Options) withDefaults() Options {
@@ -71,7 +72,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Check returns all errors in o at once. [Run] calls it first.
+// Check validates o and returns an error that lists every problem found. [Run] calls it automatically.
 func (o Options) Check() error {
 	o = o.withDefaults()
 	var errs []error
@@ -84,7 +85,7 @@ func (o Options) Check() error {
 	wrong(o.Trials < 1, "trials: %d, want at least 1", o.Trials)
 	wrong(o.Updates < 1, "updates: %d, want at least 1", o.Updates)
 	wrong(o.Latency < time.Microsecond || o.Latency > time.Hour, "latency: %v, want 1µs to 1h", o.Latency)
-	wrong(!(o.Jitter <= 1), "jitter: %v, want at most 1", o.Jitter) // NaN is an error, too
+	wrong(!(o.Jitter <= 1), "jitter: %v, want at most 1", o.Jitter) // the negated form also rejects NaN
 	wrong(!(o.Dial >= 0 && o.Dial <= 1000), "dial: %v, want 0 to 1000", o.Dial)
 	wrong(o.MaxPeers < 1, "maxpeers: %d, want at least 1", o.MaxPeers)
 	wrong(o.Zones < 1 || o.Zones > o.Nodes, "zones: %d of %d nodes", o.Zones, o.Nodes)

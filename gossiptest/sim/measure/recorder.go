@@ -10,14 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// group determines the figures to which an update contributes.
+// group classifies a measured update, which determines the Result fields that it contributes to.
 type group uint8
 
 const (
 	none     group = iota
-	measured       // delivery, copies, hops
+	measured       // an ordinary update, counted for delivery time, copies and hops
 	split          // written during a partition
-	first          // first info of a node that has joined
+	first          // first entry written by a node that has joined
 	joining        // descriptor of a joining node
 )
 
@@ -27,38 +27,38 @@ type update struct {
 	node   int // the writer
 	key    string
 	at     time.Duration
-	got    []time.Duration // by node, when it received the update; 0: it does not have it
-	copies []int32         // by node, number of copies received
+	got    []time.Duration // arrival time at each node, or 0 if the node does not have the update
+	copies []int32         // number of copies that each node received
 	wan    int             // number of copies received from another zone
 	hops   int
 }
 
-// recorder measures a Swarm by its events.
+// recorder collects measurements from the events of a Swarm.
 type recorder struct {
 	nodes   int
 	zone    func(node int) int
-	group   group  // group of the updates written now
-	prefix  string // prefix of their keys
+	group   group  // group assigned to new writes; none disables measuring
+	prefix  string // only writes with this key prefix are measured
 	updates []*update
-	byWrite []*update // by number of the write
+	byWrite []*update // indexed by sim.Event.Write; nil for writes that are not measured
 	newest  map[string]*update
 
-	ups, downs [][]time.Duration // start and end times of each node
+	ups, downs [][]time.Duration // times at which each node started and stopped
 	sent       []int             // frames sent by each node since the last reset
-	received   []int             // bytes received by each node, plus 16 for each frame
+	received   []int             // bytes received by each node, including frameCost per frame
 	healing    bool
-	healCopies int // copies of updates of group split received since the partition ended
+	healCopies int // copies of updates written during the partition that arrived after it healed
 	remarks    int
-	firstLink  []int // first peer of each node in its current run; -1: none
+	firstLink  []int // first peer that each node linked to since it last started, or -1
 
 	willCrash   []bool // nodes that will crash during the cold start
-	descriptors []bool // by number of the write: whether it is the descriptor of a node that is not doomed
-	coldCopies  int    // copies of these descriptors received by nodes that are not doomed
+	descriptors []bool // whether each write is the descriptor of a node that survives the cold start
+	coldCopies  int    // copies of survivors' descriptors that survivors received
 
 	frames    int   // number of frames sent by all nodes
 	parent    []int // union-find forest of the nodes connected by links
-	parts     int   // number of connected parts
-	connected int   // number of frames sent until all nodes were connected, 0 if they are not
+	parts     int   // number of connected components
+	connected int   // value of frames when the cluster first became connected, or 0 until then
 }
 
 func newRecorder(nodes, all int, zone func(int) int) *recorder {
@@ -74,7 +74,7 @@ func newRecorder(nodes, all int, zone func(int) int) *recorder {
 	return r
 }
 
-// Prefixes of the keys of updates.
+// Key prefixes of the measured updates.
 const (
 	updateKey     = "update/"
 	splitKey      = "split/"
@@ -132,8 +132,8 @@ func (r *recorder) record(e sim.Event) {
 	}
 }
 
-// frameCost is the assumed overhead of a frame, and infoCost the allowance for an info besides key
-// and value, in bytes.
+// frameCost is the assumed transport overhead per frame, and infoCost is the allowance for an entry's metadata.
+// Both are in bytes and match the constants in package sim.
 const (
 	frameCost = 16
 	infoCost  = 24
@@ -174,10 +174,11 @@ func (r *recorder) root(i int) int {
 	return i
 }
 
-// minUptime is how long a node must have run before a write for the update to count for it.
+// minUptime is how long a node must have been running before a write to be included in that write's statistics.
 const minUptime = 500 * time.Millisecond
 
-// expects reports whether a node should have received the update: it has been running since before the write.
+// expects reports whether node is expected to receive u, which requires that it has been running continuously since
+// minUptime before the write.
 func (r *recorder) expects(u *update, node int) bool {
 	if node == u.node {
 		return false
@@ -186,7 +187,7 @@ func (r *recorder) expects(u *update, node int) bool {
 	return len(ups) > len(downs) && ups[len(ups)-1]+minUptime <= u.at
 }
 
-// copies returns the number of copies that counted nodes received, and the number of these nodes.
+// copies returns how many copies of u the expected recipients received, and the number of expected recipients.
 func (r *recorder) copies(u *update) (copies, nodes float64) {
 	for node, n := range u.copies {
 		if r.expects(u, node) {
@@ -197,8 +198,8 @@ func (r *recorder) copies(u *update) (copies, nodes float64) {
 	return copies, nodes
 }
 
-// missing returns the number of pairs of a running node and an update that it lacks. Only the newest update
-// of each key counts, and older ones if the node should have received them and lacks the newest as well.
+// missing counts the (running node, update) pairs in which the node has not received the update. A superseded
+// update counts only if the node was expected to receive it and is also missing the latest update to that key.
 func (r *recorder) missing() int {
 	n := 0
 	for _, u := range r.updates {
@@ -213,7 +214,7 @@ func (r *recorder) missing() int {
 	return n
 }
 
-// newer reports whether the node has the newest update of the same key.
+// newer reports whether node has the latest update to u's key.
 func (r *recorder) newer(u *update, node int) bool {
 	return r.newest[u.key].node == node || r.newest[u.key].got[node] != 0
 }
@@ -230,7 +231,7 @@ func (r *recorder) reset() {
 type eventLog struct {
 	w     *bufio.Writer
 	lines *json.Encoder
-	err   error // the first one
+	err   error // first write error
 }
 
 func newEventLog(w io.Writer) *eventLog {
@@ -244,7 +245,7 @@ func (l *eventLog) write(v any) {
 	}
 }
 
-// begin writes the start of a "network" or "phase".
+// begin logs the start of a simulation (kind "network") or of a phase (kind "phase").
 func (l *eventLog) begin(at time.Duration, kind, text string) {
 	l.write(struct {
 		At   time.Duration `json:"at"`
@@ -287,10 +288,10 @@ func newEventLine(e sim.Event) eventLine {
 	return line
 }
 
-// AppendEvent appends an event to b as a JSON object without a line break. The object contains at in
-// nanoseconds, kind and node, and all other fields of [sim.Event] that are set, with their names in lower
-// case. parts is a string.
+// AppendEvent appends the JSON encoding of e to b, without a trailing newline, and returns the extended buffer. The
+// keys are the field names of [sim.Event] in lower case. The keys "at" (in nanoseconds), "kind" and "node" are
+// always present, and the others are omitted if unset. The value of "parts" is a string.
 func AppendEvent(b []byte, e sim.Event) []byte {
-	line, _ := json.Marshal(newEventLine(e)) // numbers and strings always encode
+	line, _ := json.Marshal(newEventLine(e)) // cannot fail for numbers and strings
 	return append(b, line...)
 }

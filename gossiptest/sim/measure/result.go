@@ -7,70 +7,78 @@ import (
 	"time"
 )
 
-// Result contains the measured figures. Times are in one-way latencies. Figures that were not
-// measured are 0. With several trials, quantiles and means cover all measurements together, counts
-// are sums, and all other figures are maxima.
+// Result holds the measurements of a [Run]. Times are multiples of the one-way latency, and fields that the
+// scenario does not measure are 0. Across several trials, quantiles and means are computed over all samples, counts
+// are summed, and the other fields hold the maximum.
 type Result struct {
-	Nodes  int    `json:"nodes"`  // number of nodes that form the network
+	Nodes  int    `json:"nodes"`  // number of nodes in the initial cluster
 	Seed   uint64 `json:"seed"`   // seed of the first trial
-	Trace  string `json:"trace"`  // hash of all trials: equal Options give equal traces
-	Placed bool   `json:"placed"` // Options.Placed
+	Trace  string `json:"trace"`  // hash of all trials; the same Options give the same trace
+	Placed bool   `json:"placed"` // copied from Options.Placed
 
 	CopiesMean   float64 `json:"copies_mean"`   // mean copies of an update that each node receives
-	CopiesFirst  float64 `json:"copies_first"`  // the same for the first info of a node that joins
+	CopiesFirst  float64 `json:"copies_first"`  // like CopiesMean, for the first entry of a joining node
 	DeliveryP50  float64 `json:"delivery_p50"`  // median time from a write until another node has it
-	DeliveryP99  float64 `json:"delivery_p99"`  // 99th percentile of these times
-	DeliveryP999 float64 `json:"delivery_p999"` // 99.9th percentile of these times
+	DeliveryP99  float64 `json:"delivery_p99"`  // 99th percentile of the delivery time
+	DeliveryP999 float64 `json:"delivery_p999"` // 99.9th percentile of the delivery time
 	LastMean     float64 `json:"last_mean"`     // mean time from a write until all other nodes have it
-	LastMax      float64 `json:"last_max"`      // maximum of these times
-	HopsMax      int     `json:"hops_max"`      // maximum number of links that an update crossed
+	LastMax      float64 `json:"last_max"`      // maximum time from a write until all other nodes have it
+	HopsMax      int     `json:"hops_max"`      // maximum number of links that an update traveled over
 
-	ControlBytesPerUpdateNode float64 `json:"control_bytes_per_update_node"` // without mere pings
-	IdleBytesPerLinkS         float64 `json:"idle_bytes_per_link_s"`         // each way, with 16 a frame
-	// all bytes, including pings, relative to one copy of each update with a header of 24 bytes
+	// ControlBytesPerUpdateNode is the protocol overhead in bytes per update and node, excluding frames that
+	// contain only a ping.
+	ControlBytesPerUpdateNode float64 `json:"control_bytes_per_update_node"`
+	// IdleBytesPerLinkS is the traffic on an idle link in bytes per second and direction, including 16 bytes of
+	// transport overhead per frame.
+	IdleBytesPerLinkS float64 `json:"idle_bytes_per_link_s"`
+	// BytesOverFloor is the total traffic, including pings, divided by the ideal traffic of one copy of each update
+	// per node with a 24-byte header.
 	BytesOverFloor float64 `json:"bytes_over_floor"`
-	// frames sent by the busiest node, relative to the mean
+	// HotRatio is the number of frames sent by the busiest node, divided by the mean over all nodes.
 	HotRatio float64 `json:"hot_ratio"`
 
-	Undelivered  int     `json:"undelivered"`  // pairs of an update and a node that lacks it
-	StallMax     float64 `json:"stall_max"`    // longest time until a survivor has an update after a crash
-	Disconnected int     `json:"disconnected"` // survivors outside the largest part, right after a crash
+	Undelivered  int     `json:"undelivered"`  // (update, node) pairs in which the update never arrived
+	StallMax     float64 `json:"stall_max"`    // longest delivery time to a surviving node after a crash
+	Disconnected int     `json:"disconnected"` // survivors outside the largest component just after a crash
 	DegreeMax    int     `json:"degree_max"`   // maximum number of links of a node
 
-	ColdTime float64 `json:"cold_time"` // time until all nodes know each other
-	// copies of a descriptor received by each node until then; only surviving nodes count
+	ColdTime float64 `json:"cold_time"` // time from a cold start until all nodes know each other
+	// ColdCopies is the mean number of copies of each descriptor that a node receives during the cold start. Only
+	// surviving nodes count.
 	ColdCopies float64 `json:"cold_copies"`
-	// frames sent until links connect all nodes, or until the end of the cold start if nodes
-	// crashed before; divided by the number of nodes
+	// ColdFramesPerNode is the number of frames sent per node until the cluster is connected. If crashes prevent
+	// that, it covers the whole cold start.
 	ColdFramesPerNode float64 `json:"cold_frames_per_node"`
 
-	JoinCopies    float64 `json:"join_copies"`     // copies of the descriptor of a joining node
-	JoinStateTime float64 `json:"join_state_time"` // time until a joining node holds what the others hold
-	// bytes received by a joining node in its first second, beyond the size of the state: key,
-	// value and 24 bytes for each info
+	JoinCopies    float64 `json:"join_copies"`     // mean copies per node of a joining node's descriptor
+	JoinStateTime float64 `json:"join_state_time"` // time until a joining node has caught up
+	// JoinExtraBytes is the number of bytes that a joining node receives in its first second beyond the size of the
+	// state, which is the key, the value and 24 bytes for each entry.
 	JoinExtraBytes float64 `json:"join_extra_bytes"`
 
 	WANCopies   float64 `json:"wan_copies"`   // copies of an update sent between zones, per node
-	CutVertices int     `json:"cut_vertices"` // nodes whose loss would split the network, at the end
-	// 99th percentile of the times from the end of a partition until a node has an update of the other half
+	CutVertices int     `json:"cut_vertices"` // nodes whose failure would partition the final topology
+	// HealP99 is the 99th percentile of the time from the end of a partition until a node receives an update
+	// written on the other side.
 	HealP99 float64 `json:"heal_p99"`
-	// copies of these updates received from then on, relative to the number that were missing
+	// HealCopies is the number of copies of updates from the partition that are received after it heals, divided by
+	// the number of deliveries that were missing.
 	HealCopies float64 `json:"heal_copies"`
 
-	ExpiredEarly int `json:"expired_early"` // pairs of an info and a node that lost it too early
-	Immortal     int `json:"immortal"`      // pairs where it still existed one second after its lifetime
-	Pinned       int `json:"pinned"`        // pairs where an older write won over the newest
-	ClockRemarks int `json:"clock_remarks"` // number of times a node reported a wrong clock to its operator
+	ExpiredEarly int `json:"expired_early"` // (entry, node) pairs that expired before the TTL elapsed
+	Immortal     int `json:"immortal"`      // (entry, node) pairs still live one second after the TTL
+	Pinned       int `json:"pinned"`        // (entry, node) pairs in which an older write beat the newest
+	ClockRemarks int `json:"clock_remarks"` // number of clock warnings that nodes reported
 
-	Events int `json:"events"`  // inputs processed by all cores
-	WallMS int `json:"wall_ms"` // real time
-	HeapMB int `json:"heap_mb"` // heap memory obtained from the operating system
+	Events int `json:"events"`  // inputs processed by all nodes
+	WallMS int `json:"wall_ms"` // real time that Run took, in milliseconds
+	HeapMB int `json:"heap_mb"` // heap memory obtained from the operating system, in MiB
 }
 
 // tally accumulates measurements.
 type tally struct {
 	res        Result
-	delivery   []float32 // latencies
+	delivery   []float32 // delivery times, as multiples of the latency
 	last       []float32
 	heal       []float32
 	copies     ratio
@@ -123,8 +131,7 @@ func (t *tally) result() Result {
 	return r
 }
 
-// quantile returns the smallest of the sorted values that is not exceeded by a fraction q of them,
-// 0 if there are none.
+// quantile returns the q-quantile of the sorted values by the nearest-rank method, or 0 if there are no values.
 func quantile(sorted []float32, q float64) float64 {
 	if len(sorted) == 0 {
 		return 0
@@ -141,5 +148,5 @@ func mean(values []float32) float64 {
 	return ratio{sum, float64(len(values))}.value()
 }
 
-// latencies converts d to one-way latencies.
+// latencies returns d as a multiple of latency.
 func latencies(d, latency time.Duration) float64 { return float64(d) / float64(latency) }

@@ -1,16 +1,17 @@
-// Package measure measures the cost and speed of the gossip protocol in a simulated network, with
-// or without faults.
+// Package measure measures the traffic and propagation delay of the gossip protocol in a simulated cluster, with or
+// without faults.
 //
-// [Run] lets the network of a [sim.Swarm] form from a cold start with three seeds, settle for a
-// minute, and build the trees of the nodes that will write. Then it runs the scenario of its
-// [Options], and returns the figures as a [Result]. Trials are deterministic: equal Options give
-// equal figures, except for real time and memory.
+// [Run] cold-starts a [sim.Swarm] with three seeds, lets it stabilize for a minute, and warms up the broadcast
+// trees of the nodes that will write. It then runs the scenario that [Options] selects and returns a [Result].
+// Trials are deterministic: the same Options give the same Result, apart from real time and memory use.
 //
-// Times are given in one-way latencies, so that they apply equally to a data centre and to a global
-// network. The control bytes of a frame are 16 plus its size without keys, values and 24 bytes for
-// each info. An update has 100 bytes of key and value. A node counts for an update if it has been
-// running from half a second before the write until the end of the trial. A node that started later
-// must still have the update in the end.
+// The measurements use these conventions:
+//   - Times are multiples of the one-way latency, so they apply equally to a data center and to a global network.
+//   - An update has 100 bytes of key and value.
+//   - The control bytes (protocol overhead) of a frame are its size plus 16, minus the key, the value and 24 bytes
+//     for each entry in it.
+//   - A node is included in an update's statistics if it runs from half a second before the write until the end of
+//     the trial. A node that starts later must still receive the update eventually.
 package measure
 
 import (
@@ -26,8 +27,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Run measures the scenario of opts. It returns an error if opts is invalid or a trial fails; the
-// latter contains the seed and the time.
+// Run measures the scenario that opts describes. It returns an error if opts is invalid or a trial fails. The error
+// for a failed trial includes the seed and the virtual time.
 func Run(opts Options) (Result, error) {
 	if err := opts.Check(); err != nil {
 		return Result{}, err
@@ -46,7 +47,7 @@ func Run(opts Options) (Result, error) {
 			}
 		}
 	}
-	pairs := t.copies.of + t.first.of + t.join.of // expected deliveries: pairs of an update and another node
+	pairs := t.copies.of + t.first.of + t.join.of // number of (update, recipient) pairs that were measured
 	if opts.Cold {
 		pairs = t.cold.of
 	}
@@ -60,24 +61,23 @@ func Run(opts Options) (Result, error) {
 	return t.result(), nil
 }
 
-// errNothing is returned if nothing was measured, since the figures would look like those of a
-// perfect network.
+// errNothing is returned if no delivery was measured, because an all-zero Result would look like a perfect one.
 var errNothing = errors.New("measure: no update was measured: none was written, or nobody else ran from before that until the end; " +
 	"take more nodes or fewer faults, or with a rate a higher one or more virtual time")
 
-// trial is one run of one network.
+// trial is a single simulation of the scenario.
 type trial struct {
 	Options
-	n    int // number of the trial, from 0
+	n    int // index of the trial, starting at 0
 	skew time.Duration
 	*tally
 	s       *sim.Swarm
 	rec     *recorder
 	log     *eventLog
-	rand    *rand.Rand // chooses which nodes act and when; independent of the draws of the network
-	origins []int      // nodes that write, in this order
-	turns   int        // number of turns that origins have had
-	failed  error      // the first error, except those of s
+	rand    *rand.Rand // chooses which nodes act and when, independently of the Swarm's randomness
+	origins []int      // the writing nodes, in round-robin order
+	turns   int        // round-robin position in origins
+	failed  error      // first error of the trial itself, as opposed to s.Err
 }
 
 func newTrial(o Options, n int, skew time.Duration, t *tally) *trial {
@@ -175,7 +175,7 @@ func (t *trial) run() error {
 	return t.s.Err()
 }
 
-// fail records the first error. The phase that fails may go on for a while.
+// fail records err unless an error is already recorded. It does not stop the current phase.
 func (t *trial) fail(err error) { t.failed = cmp.Or(t.failed, err) }
 
 func (t *trial) err() error { return cmp.Or(t.failed, t.s.Err()) }
@@ -212,7 +212,8 @@ func (t *trial) cold() {
 			t.killNode(i)
 		}
 	}
-	// as long as no node has crashed, counting is enough
+	// Counting entries is a cheap first test. If nodes have crashed, their descriptors inflate the count, so the
+	// survivors are also checked individually.
 	know := func() bool {
 		for i := range t.Nodes {
 			if !t.rec.willCrash[i] && t.s.Count(i) < t.Nodes-t.Kill {
@@ -242,7 +243,8 @@ func (t *trial) place() {
 	t.s.Place()
 }
 
-// survivorsKnowEachOther reports whether all nodes that are not doomed know each other.
+// survivorsKnowEachOther reports whether every node that survives the cold start has the descriptor of every other
+// survivor.
 func (t *trial) survivorsKnowEachOther() bool {
 	for i := range t.Nodes {
 		for j := range t.Nodes {
@@ -264,7 +266,7 @@ func (t *trial) killNode(node int) {
 	}
 }
 
-// settle waits for a minute, and measures the traffic of its second half.
+// settle lets the cluster stabilize for a minute and measures the idle traffic during the last 30 seconds.
 func (t *trial) settle() {
 	t.beginPhase("settle")
 	const half = 30 * time.Second

@@ -7,15 +7,15 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// payload is the size of an update: key and value, in bytes.
+// payload is the combined size of an update's key and value, in bytes.
 const payload = 100
 
 func (t *trial) write(node int, key string) {
 	t.fail(t.s.Add(node, key, make([]byte, max(payload-len(key), 0)), 0))
 }
 
-// writeNext writes an update at the next origin. It skips origins that have crashed, since they have lost
-// their trees.
+// writeNext writes an update at the next origin in round-robin order. It skips origins that have crashed, because
+// their broadcast trees are no longer warmed up.
 func (t *trial) writeNext() {
 	for range t.origins {
 		node := t.origins[t.turns%len(t.origins)]
@@ -27,8 +27,8 @@ func (t *trial) writeNext() {
 	}
 }
 
-// writeRounds makes each origin write n updates, one origin after the other. In a placed network, which
-// may be large, all origins write at the same time.
+// writeRounds has each origin write n updates. The origins normally take turns, but in a placed cluster, which may
+// be large, they write concurrently.
 func (t *trial) writeRounds(n int) {
 	for range n {
 		for _, node := range t.origins {
@@ -44,11 +44,11 @@ func (t *trial) writeRounds(n int) {
 }
 
 const (
-	updateGap    = 30 // latencies between two updates
-	warmUpWrites = 8  // number of updates of each origin before the measured ones
+	updateGap    = 30 // time between two updates, as a multiple of the latency
+	warmUpWrites = 8  // updates that each origin writes before measuring starts
 )
 
-// warmUp lets trees form, and then starts losses.
+// warmUp lets the broadcast trees form and then enables frame loss.
 func (t *trial) warmUp() {
 	t.beginPhase("warm up")
 	t.writeRounds(warmUpWrites)
@@ -66,13 +66,13 @@ func (t *trial) startLosses() {
 	}
 }
 
-// measureUpdates begins a phase, and measures the updates in it whose keys begin with prefix.
+// measureUpdates begins the named phase and starts measuring writes whose keys have the given prefix.
 func (t *trial) measureUpdates(g group, prefix, name string) {
 	t.beginPhase(name)
 	t.rec.group, t.rec.prefix = g, prefix
 }
 
-// awaitDelivery waits until no update is missing anywhere, up to the limit.
+// awaitDelivery runs the simulation until every node has every measured update, or until limit has passed.
 func (t *trial) awaitDelivery(limit time.Duration) {
 	for end := t.s.Now() + limit; t.s.Err() == nil && t.s.Now() < end && t.rec.missing() > 0; {
 		t.s.RunFor(100 * time.Millisecond)

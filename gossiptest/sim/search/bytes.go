@@ -7,9 +7,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// FromBytes makes a valid schedule from any bytes, for fuzzing: 3 to 8 nodes run for 15 seconds.
-// After the first two bytes, each group of five is a fault or a write, up to 40 of them. None, some
-// or all nodes have two parents in each tree. Half of the schedules have nodes keep their infos.
+// FromBytes turns arbitrary bytes into a valid schedule, for fuzzing. The schedule runs 3 to 8 nodes for 15
+// seconds. The first two bytes select the cluster size, the seed, how many nodes have two parents, and whether
+// nodes persist their entries. Each following group of five bytes adds a fault or a write, up to a total of 40.
 func FromBytes(data []byte) Schedule {
 	s := Schedule{Nodes: 3, For: 15 * time.Second}
 	if len(data) >= 2 {
@@ -26,9 +26,9 @@ func FromBytes(data []byte) Schedule {
 	return s
 }
 
-// add adds the fault or write described by five bytes: kind, time, nodes, duration or key, and
-// amount. The extra delay late is unique, so that no two things begin or end at the same instant,
-// in which a node might run twice.
+// add appends the fault or write that the five bytes in b encode: kind, time, nodes, duration or key, and amount.
+// The caller passes a unique offset in late so that no two events coincide. Otherwise a node could start twice at
+// the same instant.
 func (s *Schedule) add(late time.Duration, b []byte) {
 	at := time.Duration(b[1])*s.For/256 + late
 	var in []int

@@ -10,19 +10,19 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// Dimensions of generated schedules.
+// Parameters of the schedules that Generate returns.
 const (
 	nodes   = 20
 	writes  = 100
 	keys    = 30
 	running = time.Minute
-	margin  = 2 * time.Second // time without faults at the beginning and at the end
+	margin  = 2 * time.Second // no fault starts this close to the beginning or the end
 )
 
-// Generate makes a schedule from a seed: 20 nodes run for a minute, with 100 writes and at least 8
-// faults of at least 4 kinds. Each fault begins while another one is active. A third of the keys
-// has several writers. Schedules of odd seeds lose no datagrams, so that stricter rules apply. Of
-// eight schedules, one has two parents in each tree for all nodes, and one for some nodes.
+// Generate returns a random schedule determined by seed. It runs 20 nodes for a minute, with 100 writes and at
+// least 8 overlapping faults of at least 4 kinds. A third of the keys have several writers. Schedules with odd
+// seeds never drop frames permanently, so stricter rules apply to them. In one schedule in eight, all nodes have
+// two parents per broadcast tree, and in another one in eight, some nodes do.
 func Generate(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x736561726368)), nodes}
 	s := Schedule{Seed: seed, Nodes: nodes, For: running}
@@ -40,13 +40,13 @@ func Generate(seed uint64) Schedule {
 	return s
 }
 
-// generator draws parts of schedules for a number of nodes.
+// generator generates random faults and writes for a given number of nodes.
 type generator struct {
 	*rand.Rand
 	nodes int
 }
 
-// between returns a random time from a to b, in whole milliseconds.
+// between returns a random duration in [a, b], truncated to milliseconds.
 func (g generator) between(a, b time.Duration) time.Duration {
 	return (a + time.Duration(g.Int64N(int64(b-a)+1))).Truncate(time.Millisecond)
 }
@@ -64,7 +64,7 @@ func (g generator) faults(datagrams bool) fault.Schedule {
 			order = append(order, kind)
 		}
 	}
-	if order[0] == fault.Restart { // it has no duration, so nothing else can begin during it
+	if order[0] == fault.Restart { // a restart has no duration, so the second fault could not overlap it
 		order[0], order[1] = order[1], order[0]
 	}
 	var faults fault.Schedule
@@ -75,9 +75,9 @@ func (g generator) faults(datagrams bool) fault.Schedule {
 			kind = order[g.IntN(len(order))]
 		}
 		f := g.fault(kind)
-		f.At = at + time.Duration(i)*time.Microsecond // unique, so that no node runs twice at one instant
+		f.At = at + time.Duration(i)*time.Microsecond // a unique time, so that no node starts twice at one instant
 		faults = append(faults, f)
-		// The next fault begins before all earlier ones have ended.
+		// Start the next fault while at least one earlier fault is still active.
 		end := at
 		for _, f := range faults {
 			end = max(end, (f.At + f.For).Truncate(time.Millisecond))
@@ -128,9 +128,9 @@ func (g generator) writes(faults fault.Schedule) []Write {
 		key := i % keys // each key is written at least twice
 		w := Write{Node: writers[key][i/keys%len(writers[key])], At: g.between(margin, running-margin)}
 		switch g.IntN(5) {
-		case 0: // right before a fault
+		case 0: // write just before a fault starts
 			w.At = faults[g.IntN(len(faults))].At - g.between(0, 100*time.Millisecond)
-		case 1, 2: // while another write of the key is spreading
+		case 1, 2: // write while another write to the same key is still propagating
 			if i >= 2*keys {
 				last := &all[g.IntN(i)]
 				key = number(last.Key)
@@ -162,9 +162,8 @@ func number(key string) (n int) {
 	return n
 }
 
-// Draw makes the schedule that [Seeds] runs for a seed. Of sixteen seeds, fourteen give a schedule
-// of [Generate], one gives such a schedule in which all nodes also write continuously, and one
-// gives a schedule of [Handover].
+// Draw returns the schedule that [Seeds] runs for a seed. On average, 14 of 16 seeds yield a schedule from
+// [Generate], one yields the same with all nodes writing continuously, and one yields a schedule from [Handover].
 func Draw(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x64726177)), nodes}
 	switch g.IntN(16) {
@@ -178,9 +177,9 @@ func Draw(seed uint64) Schedule {
 	return Generate(seed)
 }
 
-// Handover makes a schedule from a seed: three to five nodes write continuously. When the others
-// join through one node, that node has already written more than fits into a few frames, and it
-// crashes while they receive it. They have to complete among themselves what each received in part.
+// Handover returns a random schedule in which a node crashes during state transfer. Three to five nodes write
+// continuously. Node 0 accumulates more entries than fit in a few frames, and then crashes while the other nodes
+// are joining and catching up from it. The survivors must merge the partial states that they received.
 func Handover(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x68616e64)), nodes}
 	s := Schedule{Seed: seed, Nodes: 3 + g.IntN(3), For: 20 * time.Second, Busy: g.between(100*time.Millisecond, 500*time.Millisecond)}
@@ -189,7 +188,7 @@ func Handover(seed uint64) Schedule {
 	for i := range n {
 		s.Writes = append(s.Writes, Write{At: begin + time.Duration(i)*time.Millisecond, Key: fmt.Sprint("k", i), Size: 2000})
 	}
-	for i := range 1 + g.IntN(n) { // a key that is written again moves to a later position
+	for i := range 1 + g.IntN(n) { // overwriting a key gives it a later sequence number
 		s.Writes = append(s.Writes, Write{At: begin + time.Second + time.Duration(i)*time.Millisecond,
 			Key: fmt.Sprint("k", i), Size: 200})
 	}
@@ -203,13 +202,13 @@ func Handover(seed uint64) Schedule {
 	return s
 }
 
-// Outage makes a schedule from a seed: two to eight nodes that keep their infos on disk run for a minute,
-// with writes and faults like those of [Generate]. Twice or more, all nodes go down together. They start
-// again at once, or each within three seconds. About then, the clock of one of them is set back or forward by
-// up to an hour. In their first moments, nodes write and delete infos that were there before.
+// Outage returns a random schedule with whole-cluster outages. Two to eight nodes that persist their entries run
+// for a minute, with writes and faults like those from [Generate]. At least twice, all nodes crash together and
+// restart either immediately or within three seconds. Around each outage, one node's clock jumps by up to an hour
+// in either direction. Just after restarting, nodes overwrite and delete existing entries.
 //
-// Of eight schedules, one has all nodes write continuously, and one has more infos than a node restores
-// in one step.
+// In one schedule in eight, all nodes write continuously. In another one in eight, there are more entries than a
+// node can restore in a single step.
 func Outage(seed uint64) Schedule {
 	r := rand.New(rand.NewPCG(seed, 0x6f757467))
 	g := generator{r, 2 + r.IntN(7)}
@@ -238,7 +237,7 @@ func Outage(seed uint64) Schedule {
 func (g generator) addOutage(s *Schedule) {
 	at, longest := g.between(2*margin, running-2*margin), time.Duration(0)
 	add := func(f fault.Fault) {
-		f.At += time.Duration(100+len(s.Faults)) * time.Microsecond // a unique time, as in faults
+		f.At += time.Duration(100+len(s.Faults)) * time.Microsecond // a unique time, so that no node starts twice at one instant
 		s.Faults = append(s.Faults, f)
 	}
 	add(fault.Fault{

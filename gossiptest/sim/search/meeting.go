@@ -11,17 +11,17 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
 )
 
-// Meeting describes how separate parts of a network merged.
+// Meeting is the result of [Meet]. It describes how disconnected components of a cluster merged.
 type Meeting struct {
 	Nodes    int           // number of running nodes
-	Parts    int           // number of parts when it became possible for them to merge
-	Apart    time.Duration // duration of the partition before; zero: there was none
-	Balanced bool          // resolvers return one address that stands for all nodes
-	Took     time.Duration // time until there was one network, to the second
-	Trace    uint64        // trace of the Swarm, as in Result
+	Parts    int           // number of components at the time when merging became possible
+	Apart    time.Duration // duration of the preceding partition, or zero if there was none
+	Balanced bool          // whether all resolvers return a single load-balanced address
+	Took     time.Duration // time until the cluster was connected, in whole seconds
+	Trace    uint64        // the result of [sim.Swarm.Trace]
 }
 
-// Limits of what Meet draws.
+// Limits of the scenarios that Meet generates.
 const (
 	maxMeeting   = 20 // maximum number of running nodes
 	deadNodes    = 3  // number of nodes that never run
@@ -29,12 +29,15 @@ const (
 	maxMergeTime = time.Hour // time after which Meet gives up
 )
 
-// Meet simulates a network of 4 to 20 nodes, drawn from a seed. Resolvers return some of the nodes,
-// none, nodes that do not run, or one address that stands for all. Their answers change over time.
-// In half of the networks, each resolver first returns only nodes of its own group. There may be a
-// partition of up to three hours. In the end all nodes can reach each other, and in each part at
-// least one resolver returns a node of another part, directly or behind the common address. Meet
-// returns the first [check.Violation], for example if the parts have not merged an hour later.
+// Meet tests that disconnected parts of a cluster find each other, using a random scenario of 4 to 20 nodes
+// determined by seed.
+//
+// Each resolver returns some of the nodes, no nodes, nodes that are not running, or a load-balanced address, and
+// its results change over time. In half of the scenarios, the nodes start in groups whose resolvers return only
+// members of the same group. There may be a partition of up to three hours. Finally, the network is healed, and at
+// least one resolver in each component returns a node in another component or the load-balanced address.
+//
+// Meet returns the first [check.Violation], for example if the components have not merged an hour later.
 func Meet(seed uint64) (Meeting, error) {
 	g := rand.New(rand.NewPCG(seed, 0x6d656574))
 	m := meeting{Rand: g, n: 4 + g.IntN(maxMeeting-3)}
@@ -114,7 +117,8 @@ func (m *meeting) splitResolvers(groups int) {
 	}
 }
 
-// connectResolvers makes sure that in each part, at least one resolver returns a node of another part.
+// connectResolvers ensures that each connected component has at least one resolver that returns a node in another
+// component.
 func (m *meeting) connectResolvers() {
 	parts := m.s.Parts()
 	for k, part := range parts {

@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// Parse reads a schedule from text, as [Schedule.String] writes it. It skips empty lines and lines
-// that begin with "#". Its errors name the line, or what is invalid in the schedule.
+// Parse parses and validates a schedule in the format of [Schedule.String]. It skips blank lines and lines that
+// begin with "#". Syntax errors include the line number.
 func Parse(text string) (Schedule, error) {
 	var s Schedule
 	for n, line := range strings.Split(text, "\n") {
@@ -46,14 +46,14 @@ func (s *Schedule) parseLine(fields []string) error {
 	return parsePairs(fields, s.fields())
 }
 
-// field is a part of a schedule or a write that its text names.
+// field is a named value in the text format of a Schedule or Write.
 type field struct {
 	name  string
-	value any // pointer to it
+	value any // pointer to the struct field
 }
 
-// fields returns the fields in the order of the text. The first three are always there, the others unless
-// they are zero.
+// fields returns the schedule's fields in the order in which String prints them. String always prints the first
+// three and omits the others if they are zero.
 func (s *Schedule) fields() []field {
 	return []field{
 		{"seed", &s.Seed}, {"nodes", &s.Nodes}, {"for", &s.For}, {"sentinel", &s.Sentinel}, {"maxttl", &s.MaxTTL},
@@ -61,8 +61,8 @@ func (s *Schedule) fields() []field {
 	}
 }
 
-// fields returns the fields in the order of the text. The first four are always there, the others unless they
-// are zero.
+// fields returns the write's fields in the order in which String prints them. String always prints the first four
+// and omits the others if they are zero.
 func (w *Write) fields() []field {
 	all := []field{{"at", &w.At}, {"node", &w.Node}, {"key", &w.Key}}
 	if !w.Delete {
@@ -71,7 +71,8 @@ func (w *Write) fields() []field {
 	return all
 }
 
-// format returns the names and values of fields: the first ones, and others that are not zero.
+// format returns "name value" for each field. It omits fields with zero values, except for those at an index below
+// first.
 func format(fields []field, first int) (parts []string) {
 	for i, f := range fields {
 		if v := reflect.ValueOf(f.value).Elem(); i < first || !v.IsZero() {
@@ -81,7 +82,7 @@ func format(fields []field, first int) (parts []string) {
 	return parts
 }
 
-// parsePairs sets fields to the values in text, where each follows its name.
+// parsePairs parses text as alternating names and values, and stores each value in the field with that name.
 func parsePairs(text []string, fields []field) error {
 	if len(text)%2 != 0 {
 		return fmt.Errorf("%q has no value", text[len(text)-1])
@@ -111,7 +112,7 @@ func parsePairs(text []string, fields []field) error {
 	return nil
 }
 
-// Limits on the size of a schedule, so that it can be run.
+// Limits that keep a schedule small enough to simulate.
 const (
 	maxNodes = 10_000
 	maxFor   = 24 * time.Hour

@@ -1,12 +1,12 @@
-// Package search looks for schedules of writes and faults under which a network breaks a guarantee
-// of the protocol.
+// Package search looks for schedules of writes and faults that make a simulated cluster violate the protocol's
+// guarantees.
 //
-// A [Schedule] is data: [Generate] makes one from a seed, and [Parse] reads one from text. [Run]
-// simulates it, checks all rules of package check, and compares the final state with that of a
-// network that floods every write. [Seeds] does so for many seeds.
+// A [Schedule] is plain data: [Generate] creates one from a seed, and [Parse] reads one from text. [Run] simulates
+// a schedule, checks the rules of package check, and compares the final state with a reference model that floods
+// every write. [Seeds] does this for many seeds.
 //
-// Adding or removing a fault or a write does not affect the others: each has a time of its own, and
-// the random draws of a network depend only on its seed and on what they are for.
+// Adding or removing a fault or a write does not disturb the rest of a schedule, because each has its own start
+// time, and each random choice in the simulation depends only on the seed and on the purpose of the choice.
 package search
 
 import (
@@ -23,25 +23,26 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
 )
 
-// Limit is how long nodes may take to agree after all faults have ended.
+// Limit is how long nodes may take to converge after all faults have ended.
 const Limit = 30 * time.Second
 
-// restoreTime is how long nodes that have started at once may keep to themselves what they had on disk.
+// restoreTime is how long nodes that restart together may wait before republishing the entries that they restored
+// from disk.
 const restoreTime = 6 * time.Second
 
-// Result describes a run.
+// Result summarizes the simulation of one schedule.
 type Result struct {
-	Trace uint64        // trace of the Swarm
-	Steps int           // inputs processed by all cores
-	Quiet time.Duration // longest time until all nodes held the same after the last write and all faults
+	Trace uint64        // the result of [sim.Swarm.Trace]
+	Steps int           // inputs processed by all nodes
+	Quiet time.Duration // longest time that the nodes took to converge once writes and faults had stopped
 
-	// Restless is the number of nodes whose final updates could not be counted, because links or
-	// parents kept changing or the nodes wrote something else.
+	// Restless is the number of writers for which the final check for duplicate deliveries was skipped, because
+	// links or parents kept changing or the writer made other writes.
 	Restless int
 }
 
-// Run simulates a schedule. It returns an error if the schedule is invalid, or else the first
-// failure: a [check.Violation] or the error of [sim.Swarm.Err].
+// Run simulates a schedule. It returns an error if the schedule is invalid. Otherwise it returns the first failure,
+// if any, such as a [check.Violation] or the result of [sim.Swarm.Err].
 func Run(s Schedule) (Result, error) {
 	if err := s.check(); err != nil {
 		return Result{}, fmt.Errorf("search: %w", err)
@@ -49,7 +50,8 @@ func Run(s Schedule) (Result, error) {
 	return RunOn(sim.New(s.Options()), s)
 }
 
-// RunOn is Run on a Swarm that the caller has created with the schedule's Options and not started.
+// RunOn is like [Run], but uses the given Swarm, which the caller must have created from [Schedule.Options] and not
+// yet started.
 func RunOn(network *sim.Swarm, s Schedule) (Result, error) {
 	r := &run{Schedule: s, s: network, down: make([]int, s.Nodes), active: activefaults.New(s.Faults), checker: check.Watch(network)}
 	r.flood = r.checker.Flood()
@@ -70,13 +72,13 @@ type run struct {
 	active  *activefaults.Set
 	down    []int // number of active faults that keep each node down
 	quiet   time.Duration
-	changes int   // number of changes of links after the faults
-	wrote   []int // number of writes of each node after the faults
-	updates int   // number of updates written after the faults
+	changes int   // number of link changes since testTrees began
+	wrote   []int // number of writes per node since testTrees began
+	updates int   // number of calls to update, used to make each value unique
 
-	disturbed int // number of nodes whose updates were always disturbed
+	disturbed int // reported as Result.Restless
 
-	stream, datagram float64 // shares of frames that the network loses without any fault
+	stream, datagram float64 // the Swarm's baseline loss rates, without any fault
 }
 
 func (r *run) run() error {
@@ -103,7 +105,7 @@ func (r *run) run() error {
 		r.s.RunFor(min(time.Second, end-r.s.Now()))
 		r.flood.Spread()
 		if r.Busy > 0 {
-			_ = r.checker.Linked() // err returns the violation
+			_ = r.checker.Linked() // r.err reports any violation below
 		}
 		if err := r.err(); err != nil {
 			return err
@@ -115,10 +117,10 @@ func (r *run) run() error {
 	return r.testTrees()
 }
 
-// settle waits until all nodes hold the same, and compares that with what was written.
+// settle waits for the nodes to converge and then checks their state against the write log and the reference model.
 func (r *run) settle() error {
 	if r.KeepInfos {
-		r.s.RunFor(restoreTime) // until then, nodes may still differ in what has expired
+		r.s.RunFor(restoreTime) // until then, nodes may disagree about expired entries
 	}
 	since := r.s.Now()
 	err := r.s.RunUntil(r.agreed, Limit)
@@ -140,8 +142,8 @@ func (r *run) err() error {
 	return r.s.Err()
 }
 
-// agreed reports whether all nodes hold and claim the same. It also returns true after a violation,
-// to end the wait.
+// agreed reports whether all nodes have the same entries and high-water marks. It also returns true after a
+// violation, so that the caller stops waiting.
 func (r *run) agreed() bool {
 	if r.checker.Err() != nil {
 		return true
@@ -155,7 +157,8 @@ func (r *run) agreed() bool {
 }
 
 func (r *run) write(w *Write) {
-	// A node that is down writes nothing. Any other error is also returned by Swarm.Err.
+	// Errors can be ignored here. A write at a stopped node is meant to be skipped, and Swarm.Err reports all other
+	// errors.
 	switch {
 	case w.Delete:
 		_ = r.s.Delete(w.Node, w.Key)
@@ -199,7 +202,7 @@ func (r *run) beginFault(i int) {
 	}
 }
 
-// endFault ends a fault, once.
+// endFault ends fault i. It does nothing if the fault has already ended.
 func (r *run) endFault(i int) {
 	r.flood.Spread()
 	f := &r.Faults[i]
@@ -236,10 +239,10 @@ func (r *run) applyFaults(k fault.Kind) {
 	}
 }
 
-// network is a Swarm as faults see it.
+// network adapts a Swarm to the interface through which package activefaults applies faults.
 type network struct{ *sim.Swarm }
 
-// Partition splits the nodes into parts, which are numbered from 0.
+// Partition assigns each node to the group part(node). Groups are numbered from 0.
 func (n network) Partition(part func(node int) int) {
 	parts := make([][]int, n.Len())
 	for i := range parts {
@@ -251,24 +254,24 @@ func (n network) Partition(part func(node int) int) {
 // Failure is a schedule that failed.
 type Failure struct {
 	Schedule Schedule // the simulated schedule
-	Err      error    // the error of Run
+	Err      error    // the error that Run returned
 }
 
 // Summary is the result of a search.
 type Summary struct {
 	Seeds    int           // number of seeds that were run
-	Steps    int           // inputs processed by all cores
-	Quiet    time.Duration // longest time until all nodes of a network held the same after all faults
+	Steps    int           // inputs processed by all nodes
+	Quiet    time.Duration // maximum of Result.Quiet
 	Restless int           // sum of Result.Restless
-	Failures []Failure     // in order of their seeds
+	Failures []Failure     // ordered by seed
 }
 
-// Seeds runs the schedules that [Draw] makes of n seeds, starting from base, like [SeedsOf].
+// Seeds is shorthand for SeedsOf(Draw, base, n). See [SeedsOf] and [Draw].
 func Seeds(base uint64, n int) Summary { return SeedsOf(Draw, base, n) }
 
-// SeedsOf runs the schedules that draw makes of n seeds, starting from base, in parallel on all
-// processors, so draw must be safe for concurrent use. After a failure it starts no further seed, but
-// finishes those that are running, so there may be several failures.
+// SeedsOf runs the schedule draw(seed) for n consecutive seeds, starting at base. It runs up to GOMAXPROCS
+// schedules in parallel, so draw must be safe for concurrent use. After a failure, it starts no more seeds but
+// finishes the ones in progress, so the summary may contain several failures.
 func SeedsOf(draw func(seed uint64) Schedule, base uint64, n int) Summary {
 	type done struct {
 		res Result

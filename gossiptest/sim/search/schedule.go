@@ -11,45 +11,47 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Schedule describes the writes and faults of a simulated network. [Schedule.String] returns it as text.
+// Schedule describes a simulated cluster and the writes and faults to apply to it. [Schedule.String] and [Parse]
+// convert it to and from text.
 type Schedule struct {
-	Seed      uint64         // seed of the network's random draws
-	Nodes     int            // number of nodes; they start at once
-	For       time.Duration  // when all faults end
+	Seed      uint64         // seed for the simulation's random choices
+	Nodes     int            // number of nodes, all of which start within the first latency
+	For       time.Duration  // time at which any remaining faults end
 	Sentinel  time.Duration  // as in [sim.Options]
-	MaxTTL    time.Duration  // TombstoneTTL of [sim.Timers]
+	MaxTTL    time.Duration  // used as [sim.Timers.TombstoneTTL]
 	KeepInfos bool           // as in [sim.Options]
-	Doubled   int            // the first so many nodes have two parents, see [sim.Options.Parents]
-	Busy      time.Duration  // interval at which each node writes, and goes on after the faults; zero: never
+	Doubled   int            // nodes 0 to Doubled-1 have two parents; see [sim.Options.Parents]
+	Busy      time.Duration  // if nonzero, every node writes at this interval, even past the last fault
 	Faults    fault.Schedule // in any order; only kinds that sim.Swarm supports
 	Writes    []Write        // in any order
 }
 
-// kinds are the faults that Generate draws. Their order determines what a seed means.
+// kinds lists the faults that Generate chooses from. Changing their order changes the schedule that each seed
+// produces.
 var kinds = []fault.Kind{
 	fault.Partition, fault.OneWay, fault.Crash, fault.Wipe, fault.Silence, fault.Restart,
 	fault.Loss, fault.Datagrams, fault.Slow, fault.Clock,
 }
 
-// allowed are the kinds of faults that a schedule may contain.
+// allowed lists the kinds of fault that a schedule may contain.
 var allowed = append(slices.Clone(kinds), fault.Bandwidth, fault.Overload)
 
-// Write is a write of a node. It is skipped if the node is down.
+// Write is a scheduled write or deletion. It is skipped if the node is down at that time.
 type Write struct {
-	At     time.Duration // time since the start
+	At     time.Duration // virtual time since the start of the simulation
 	Node   int           // the writer
-	Key    string        // of the info; the value is unique to this write
-	TTL    time.Duration // zero: for ever
-	Delete bool          // delete the info instead
+	Key    string        // the key to write; the value is generated and unique to this write
+	TTL    time.Duration // zero means that the entry never expires
+	Delete bool          // delete the key instead of writing it
 	Size   int           // minimum size of the value in bytes
-	Age    time.Duration // how old the info is; zero: it is new, and replaces any other
+	Age    time.Duration // if nonzero, backdates the write, so that it may lose to an existing entry
 }
 
 // value returns a value that is unique to the write.
 func (w *Write) value() []byte {
 	value := fmt.Appendf(nil, "n%d at %v", w.Node, w.At)
 	for rng := rand.New(rand.NewPCG(uint64(w.Node), uint64(w.At))); len(value) < w.Size; {
-		value = append(value, byte(rng.Uint32())) // random, so that it cannot be compressed
+		value = append(value, byte(rng.Uint32())) // random padding cannot be compressed
 	}
 	return value
 }
@@ -58,7 +60,7 @@ func (w *Write) value() []byte {
 // of a link, so that a batch often includes frames from several peers.
 const batchTime = time.Millisecond
 
-// Options returns the options of the schedule's network.
+// Options returns the options for a Swarm that runs the schedule.
 func (s *Schedule) Options() sim.Options {
 	parents := func(node int) int {
 		if node < s.Doubled {
@@ -72,7 +74,7 @@ func (s *Schedule) Options() sim.Options {
 	}
 }
 
-// String returns the schedule as text that [Parse] reads.
+// String returns the schedule in the text format that [Parse] accepts.
 func (s *Schedule) String() string {
 	text := strings.Join(format(s.fields(), 3), "\n") + "\n" + s.Faults.String()
 	for i := range s.Writes {
@@ -81,7 +83,7 @@ func (s *Schedule) String() string {
 	return text
 }
 
-// String returns the line of the write in a schedule.
+// String returns the write as one line of a schedule's text format.
 func (w *Write) String() string {
 	kind := "write"
 	if w.Delete {

@@ -9,20 +9,23 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Timing of the updates that test the trees after the faults.
+// Parameters of testTrees, which runs after all faults have ended.
 const (
-	// time for nodes to link, and to close most surplus links, which begins 5 s after the last change
+	// linkTime is the time allowed for nodes to reconnect and to close most surplus links, which they start doing
+	// 5s after the last change.
 	linkTime = 12 * time.Second
-	// minimum number of updates of an origin before the counted one, so that its tree has formed
+	// minWrites is the minimum number of updates that an origin writes before the checked update, so that its
+	// broadcast tree has formed.
 	minWrites = 8
-	// number of consecutive updates of an origin; the last one is counted if nothing else changes meanwhile
+	// measuredWrites is the number of consecutive updates per attempt. The last one is checked if nothing else
+	// changed during the attempt.
 	measuredWrites = 3
-	maxTries       = 10 // number of attempts to write them undisturbed
-	writerStep     = 5  // every n-th node writes
+	maxTries       = 10 // maximum number of attempts in writeUndisturbed
+	writerStep     = 5  // every fifth node is a writer
 )
 
-// testTrees checks that updates still spread over trees: some nodes write a few updates each, and
-// then one whose copies are counted. In the end, all nodes must hold the same again.
+// testTrees checks that the broadcast trees have recovered from the faults. Several nodes each write a few warm-up
+// updates, followed by one that must arrive without duplicates. Afterward, all nodes must converge again.
 func (r *run) testTrees() error {
 	r.wrote = make([]int, r.Nodes)
 	r.s.Observe(func(st sim.Step) {
@@ -74,10 +77,11 @@ func (r *run) testTrees() error {
 	return r.checker.Trees(origins...)
 }
 
-// writeUndisturbed writes updates until the last of them is undisturbed: no link is added or removed during
-// the last few, the node writes nothing else, such as the sentinel, and its tree does not change. A disturbed
-// update may arrive twice. So may one that meets adverts of the previous update, by which nodes may find a
-// better parent. writeUndisturbed reports whether it succeeded.
+// writeUndisturbed writes updates at node until a series of measuredWrites updates goes undisturbed, and reports
+// whether it succeeded within maxTries. A series is undisturbed if no link opens or closes, the node writes nothing
+// else (such as the sentinel), and its broadcast tree does not change. Otherwise the last update may legitimately
+// arrive twice. For example, announcements of the previous update can make a node switch to a better parent while
+// the next one is in flight.
 func (r *run) writeUndisturbed(node int) (calm bool, err error) {
 	for range maxTries {
 		before, wrote := r.changes, r.wrote[node]
@@ -95,14 +99,15 @@ func (r *run) writeUndisturbed(node int) (calm bool, err error) {
 	return false, nil
 }
 
-// tree returns the parents of each node for the writes of the given node, the lower one first; -1: none.
+// tree returns each node's two parents in the broadcast tree of the given writer, in ascending order. A missing
+// parent is -1.
 func (r *run) tree(of int) [][2]int {
 	parents := make([][2]int, r.Nodes)
 	for i := range parents {
 		parents[i] = [2]int{-1, -1}
 		r.s.Origins(i, func(o sim.Origin) bool {
 			found := o.Node == of && o.Incarnation == r.s.Incarnation(of)
-			if found { // the node that delivered the last update first is Parent, so the two may swap
+			if found { // sort, because Parent and Second swap depending on which delivered first
 				parents[i] = [2]int{min(o.Parent, o.Second), max(o.Parent, o.Second)}
 			}
 			return !found
@@ -113,7 +118,7 @@ func (r *run) tree(of int) [][2]int {
 
 func updateKey(node int) string { return fmt.Sprint("after/", node) }
 
-// update writes the next update of a node, and lets it spread.
+// update writes a new value at node and runs the simulation long enough for it to propagate.
 func (r *run) update(node int) error {
 	r.updates++
 	err := r.s.Add(node, updateKey(node), fmt.Append(nil, r.updates), 0)
@@ -123,7 +128,7 @@ func (r *run) update(node int) error {
 	return err
 }
 
-// losesDatagrams reports whether the schedule loses datagrams, which a link must not.
+// losesDatagrams reports whether the schedule drops frames permanently, in violation of the link contract.
 func (r *run) losesDatagrams() bool {
 	return slices.ContainsFunc(r.Faults, func(f fault.Fault) bool { return f.Kind == fault.Datagrams })
 }
