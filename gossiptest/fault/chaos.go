@@ -66,11 +66,11 @@ func (c Chaos) withDefaults(nodes int) Chaos {
 		panic(fmt.Sprintf("fault: invalid Chaos: %+v", c))
 	}
 	if nodes < 2 {
-		panic(fmt.Sprintf("fault: Chaos for %d nodes, want 2 at least", nodes))
+		panic(fmt.Sprintf("fault: Chaos for %d nodes, want at least 2", nodes))
 	}
 	for _, k := range c.Kinds {
 		if !k.valid() {
-			panic(fmt.Sprintf("fault: Chaos with kind %d", uint8(k)))
+			panic(fmt.Sprintf("fault: Chaos has unknown kind %d", uint8(k)))
 		}
 	}
 	return c

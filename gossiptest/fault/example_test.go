@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// A schedule is data: it can be stored as text, and reduced to the faults that cause a failure.
+// This example parses a schedule from text and reduces it to the fault that causes a failure.
 func Example() {
 	schedule, err := fault.Parse(`
 loss at 0s for 20s amount 0.02
@@ -35,7 +35,7 @@ crash at 16.63s for 2.98s nodes 2
 	// }
 }
 
-// A schedule may be part of a larger format, here together with writes.
+// This example parses faults that are embedded in a larger format, which also contains writes.
 func ExampleParseFault() {
 	for line := range strings.Lines(`
 write at 3s node 4

@@ -35,13 +35,13 @@ func (f *Fault) Concerns(node int) bool { return slices.Contains(f.Nodes, node) 
 // Check validates the fault for a network with the given number of nodes. The error lists every problem found.
 func (f *Fault) Check(nodes int) error {
 	if !f.Kind.valid() {
-		return fmt.Errorf("fault: no kind %d", uint8(f.Kind))
+		return fmt.Errorf("fault: unknown kind %d", uint8(f.Kind))
 	}
 	var errs []error
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	s := &specs[f.Kind]
 	if f.At < 0 || f.For < 0 {
-		wrong("a negative time")
+		wrong("at and for must not be negative")
 	}
 	if s.instant && f.For != 0 {
 		wrong("for %v, want 0", f.For)
@@ -50,14 +50,14 @@ func (f *Fault) Check(nodes int) error {
 		wrong("no nodes")
 	}
 	if s.to && len(f.To) == 0 {
-		wrong("no nodes in to")
+		wrong("no receiving nodes (to)")
 	}
 	if s.every && f.Every <= 0 {
 		wrong("every %v, want more than 0", f.Every)
 	}
 	for _, n := range slices.Concat(f.Nodes, f.To) {
 		if n < 0 || n >= nodes {
-			wrong("node %d of %d", n, nodes)
+			wrong("index out of range: node %d of %d", n, nodes)
 		}
 	}
 	if s.max != 0 && !(f.Amount >= s.min && f.Amount <= s.max) {

@@ -92,7 +92,7 @@ func TestIdentifiers(t *testing.T) {
 
 func TestParseErrors(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
-		{"flood at 1s", `line 1: fault: no kind "flood"`},
+		{"flood at 1s", `line 1: fault: unknown kind "flood"`},
 		{"crash at 1s\ncrash at", `line 2: "at" has no value`},
 		{"crash at soon", `line 1: at: time: invalid duration "soon"`},
 		{"crash nodes 1,x", `line 1: nodes: strconv.Atoi`},
@@ -120,7 +120,7 @@ func TestCheck(t *testing.T) {
 		{fault.Fault{Kind: fault.Crash, Nodes: one}, ""},
 		{fault.Fault{Kind: fault.Crash}, "no nodes"},
 		{fault.Fault{Kind: fault.StoreError}, ""},
-		{fault.Fault{Kind: fault.OneWay, Nodes: one}, "no nodes in to"},
+		{fault.Fault{Kind: fault.OneWay, Nodes: one}, "no receiving nodes (to)"},
 		{fault.Fault{Kind: fault.OneWay, Nodes: one, To: []int{3}}, "node 3 of 3"},
 		{fault.Fault{Kind: fault.Silence, Nodes: []int{-1}}, "node -1"},
 		{fault.Fault{Kind: fault.Restart, Nodes: one, For: 1}, "for 1ns, want 0"},
@@ -128,8 +128,8 @@ func TestCheck(t *testing.T) {
 		{fault.Fault{Kind: fault.ResolverFlap}, "every 0s"},
 		{fault.Fault{Kind: fault.Loss, Amount: 0.95}, "amount 0.95, want 0 to 0.9"},
 		{fault.Fault{Kind: fault.Slow, Nodes: one}, "amount 0, want 1 to 1000"},
-		{fault.Fault{Kind: fault.Partition, Nodes: one, At: -1}, "a negative time"},
-		{fault.Fault{Kind: 200}, "no kind 200"},
+		{fault.Fault{Kind: fault.Partition, Nodes: one, At: -1}, "must not be negative"},
+		{fault.Fault{Kind: 200}, "unknown kind 200"},
 	} {
 		err := tt.f.Check(3)
 		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {

@@ -143,7 +143,7 @@ func (k Kind) OfNetwork() bool {
 // MarshalText returns the name of k. It fails if k is not a valid kind.
 func (k Kind) MarshalText() ([]byte, error) {
 	if !k.valid() {
-		return nil, fmt.Errorf("fault: no kind %d", uint8(k))
+		return nil, fmt.Errorf("fault: unknown kind %d", uint8(k))
 	}
 	return []byte(k.String()), nil
 }
@@ -152,7 +152,7 @@ func (k Kind) MarshalText() ([]byte, error) {
 func (k *Kind) UnmarshalText(text []byte) error {
 	i := slices.IndexFunc(specs[:], func(s spec) bool { return s.name == string(text) })
 	if i <= 0 {
-		return fmt.Errorf("fault: no kind %q", text)
+		return fmt.Errorf("fault: unknown kind %q", text)
 	}
 	*k = Kind(i)
 	return nil

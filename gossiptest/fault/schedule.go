@@ -121,7 +121,7 @@ func numbers(value string) (list []int, err error) {
 }
 
 // minShrunkDuration is the shortest duration to which Shrink reduces a fault.
-const shortest = 10 * time.Millisecond
+const minShrunkDuration = 10 * time.Millisecond
 
 // Shrink reduces a failing schedule to a minimal one that still fails: removing any fault from the result, or
 // halving its duration, makes fails return false. Shrink does not modify s.
@@ -138,9 +138,9 @@ func (s Schedule) Shrink(fails func(Schedule) bool) Schedule {
 	}
 	left := minimize(s, fails)
 	for i := range left {
-		for left[i].For >= 2*shortest {
+		for left[i].For >= 2*minShrunkDuration {
 			shorter := slices.Clone(left)
-			shorter[i].For = (shorter[i].For / 2).Round(shortest)
+			shorter[i].For = (shorter[i].For / 2).Round(minShrunkDuration)
 			if !fails(shorter) {
 				break
 			}

@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// lasts returns a function for Shrink that fails if the schedule has a fault of at least this
-// duration for each of the kinds.
+// lasts returns a predicate for Shrink that is true if the schedule has, for each given kind, a fault of at least
+// the given duration.
 func lasts(d time.Duration, kinds ...fault.Kind) func(fault.Schedule) bool {
 	return func(s fault.Schedule) bool {
 		for _, k := range kinds {

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// broken is a core that breaks rules. Each field that is set breaks one.
+// broken wraps a core and makes it misbehave. Each field that is set injects one bug.
 type broken struct {
 	*core.Core
 	node    uint64
@@ -61,12 +61,12 @@ func (b *broken) Incarnation() uint64 {
 	return b.Core.Incarnation()
 }
 
-// garble gives an info another value.
+// garble corrupts the value of an entry.
 func garble(in *wire.Info) {
 	in.Body = wire.Body{Node: in.Node, Seq: in.Seq, Stamp: in.Stamp, TTL: in.TTL, Keep: in.Keep, State: in.State, Again: in.Again, Tag: in.Tag}.With(in.Key(), "?")
 }
 
-// infos returns a change that applies f to each received info that the node did not write.
+// infos returns a mutation that applies f to each entry received from another writer.
 func infos(f func(*wire.Info)) func(*broken) {
 	return func(b *broken) {
 		b.in = func(_ *core.Now, in *core.Input) {
@@ -82,7 +82,7 @@ func infos(f func(*wire.Info)) func(*broken) {
 	}
 }
 
-// A schedule with everything that a broken core needs to fail.
+// plain is a schedule with enough writes and faults to expose each broken core.
 const plain = `
 seed 1
 nodes 8
@@ -124,11 +124,11 @@ func TestBrokenCoreWithDatagrams(t *testing.T) {
 	}
 }
 
-// outage is plain with a crash of all nodes.
+// outage is the schedule plain with an added crash of all nodes.
 var outage = strings.Replace(plain, "for 1s nodes 0\n", "for 1s nodes 0,1,2,3,4,5,6,7\n", 1)
 
-// TestBrokenCoreAndAllCrash checks that an info which a node withholds is no violation if flooding
-// would have lost it, too.
+// TestBrokenCoreAndAllCrash checks that losing a withheld entry is not a violation if ideal flooding would also
+// have lost it.
 func TestBrokenCoreAndAllCrash(t *testing.T) {
 	s, err := search.Parse(outage)
 	if err != nil {
@@ -144,19 +144,19 @@ func TestBrokenCoreAndAllCrash(t *testing.T) {
 	}
 }
 
-// TestBrokenRestore breaks the rules for infos that nodes keep on disk.
+// TestBrokenRestore checks that the checker detects cores that mishandle persisted entries.
 func TestBrokenRestore(t *testing.T) {
 	older := wire.Stamp{Wall: 1}
 	tests := []struct {
 		name string
-		rule check.Rule // 0: none
-		text string     // of the violation
-		down string     // for how long all are down, if it is not a second
+		rule check.Rule // the rule that must be violated, or 0 for none
+		text string     // expected substring of the violation
+		down string     // duration of the outage; empty means one second
 		cfg  func(*core.Config)
 		core func(*broken)
 	}{
 		{name: "a correct core"},
-		{name: "nothing is restored", rule: check.Restored, text: "on disk, and has nothing under the key",
+		{name: "nothing is restored", rule: check.Restored, text: "on disk, and has no entry for the key",
 			cfg: func(c *core.Config) { c.Stored = nil }},
 		{name: "a write loses to what was on disk", rule: check.Order, text: `replaced "n4 at 6s" as "a"`,
 			core: func(b *broken) {
@@ -224,23 +224,22 @@ func unpruned(b *broken) {
 	}
 }
 
-// TestBrokenCores breaks each rule of package check by a faulty core, and checks that the violation
-// is found.
+// TestBrokenCores violates each rule of package check with a faulty core and checks that the violation is detected.
 func TestBrokenCores(t *testing.T) {
 	// node 2 hears everything from node 3, and the other way round; likewise the next two pairs, as
 	// far as they are linked
 	parents := map[uint64]uint64{2: 3, 3: 2, 4: 5, 5: 4, 6: 7, 7: 6}
 	tests := []struct {
 		name string
-		rule check.Rule // 0: none
+		rule check.Rule // the rule that must be violated, or 0 for none
 		core func(b *broken)
-		text string // of the violation
+		text string // expected substring of the violation
 
 		doubled int // number of nodes with two parents
 	}{
 		{name: "a correct core", core: func(*broken) {}},
-		{name: "another value", rule: check.Merge, core: infos(garble), text: "nobody wrote"},
-		{name: "another stamp", rule: check.Merge, core: infos(func(in *wire.Info) { in.Stamp.Wall++ }), text: "nobody wrote"},
+		{name: "another value", rule: check.Merge, core: infos(garble), text: "no node wrote"},
+		{name: "another stamp", rule: check.Merge, core: infos(func(in *wire.Info) { in.Stamp.Wall++ }), text: "no node wrote"},
 		{name: "infos left out", rule: check.Coverage, text: "claims to have", core: func(b *broken) {
 			b.in = func(_ *core.Now, in *core.Input) {
 				if in.Frame != nil && b.node == 3 {
@@ -248,7 +247,7 @@ func TestBrokenCores(t *testing.T) {
 				}
 			}
 		}},
-		{name: "an older write wins", rule: check.Order, text: "by the older", core: func(b *broken) {
+		{name: "an older write wins", rule: check.Order, text: "with the older", core: func(b *broken) {
 			var seen []*core.Record
 			b.out = func(out *core.Outputs) {
 				for i := range out.Changes {
@@ -296,7 +295,7 @@ func TestBrokenCores(t *testing.T) {
 				}
 			}
 		}},
-		{name: "too many links", rule: check.Bounds, text: "dialled and", core: func(b *broken) {
+		{name: "too many links", rule: check.Bounds, text: "dialed and", core: func(b *broken) {
 			b.Core = core.New(core.Config{
 				ClusterID: "sim", Node: b.node, Addr: wire.Addr{Network: "sim", Address: "n" + string('0'+rune(b.node-1))},
 				Instance: b.node, MaxPeers: 100, Resolvers: 1,
@@ -304,7 +303,7 @@ func TestBrokenCores(t *testing.T) {
 				Timers: core.Timers{Ping: 1e9, Advert: 2e7, Graft: 1e7, Pace: 1e7, Resolve: 1e9, TombstoneTTL: 1e14, MaxSkew: 5e8},
 			})
 		}},
-		{name: "surplus links stay", rule: check.Bounds, text: "want at most 5 in a network of 8", core: func(b *broken) { b.dialed = 5 }},
+		{name: "surplus links stay", rule: check.Bounds, text: "want at most 5 in a cluster of 8", core: func(b *broken) { b.dialed = 5 }},
 		{name: "queue too long", rule: check.Bounds, text: "queued on a link", core: func(b *broken) { b.backlog = 1000 }},
 		{name: "an incarnation twice", rule: check.Incarnations, text: "as write 1", core: func(b *broken) {
 			b.in = func(now *core.Now, in *core.Input) {
@@ -318,7 +317,7 @@ func TestBrokenCores(t *testing.T) {
 				b.life = 1
 			}
 		}},
-		{name: "a write ignored by all", rule: check.Survival, text: `has nothing of "n0 at 12s"`, core: deafToKeyOwn},
+		{name: "a write ignored by all", rule: check.Survival, text: `is missing "n0 at 12s"`, core: deafToKeyOwn},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -333,7 +332,7 @@ func TestBrokenCores(t *testing.T) {
 			}
 			network := sim.NewWith(opts, func(c core.Config) sim.Machine {
 				if tt.name == "an incarnation twice" {
-					c.Instance = c.Node // otherwise it differs between runs, and the incarnation with it
+					c.Instance = c.Node // by default, the instance and thus the incarnation differ after a restart
 				}
 				b := &broken{Core: core.New(c), node: c.Node}
 				tt.core(b)
@@ -354,7 +353,7 @@ func TestBrokenCores(t *testing.T) {
 	}
 }
 
-// TestBrokenCorePlaced checks that the rules apply to placed networks as well.
+// TestBrokenCorePlaced checks that violations are also detected in placed clusters.
 func TestBrokenCorePlaced(t *testing.T) {
 	s := sim.NewWith(sim.Options{Nodes: 8, Seed: 1}, func(c core.Config) sim.Machine {
 		b := &broken{Core: core.New(c), node: c.Node}
@@ -375,7 +374,7 @@ func TestBrokenCorePlaced(t *testing.T) {
 	}
 	s.RunFor(time.Second)
 	var v *check.Violation
-	if err := c.Quiet(); !errors.As(err, &v) || v.Rule != check.Coverage || !strings.Contains(v.Text, "n2 covers 2 writes of n5") {
+	if err := c.Quiet(); !errors.As(err, &v) || v.Rule != check.Coverage || !strings.Contains(v.Text, "n2 claims to have 2 writes of n5") {
 		t.Errorf("a node that claims too much: %v", err)
 	}
 }

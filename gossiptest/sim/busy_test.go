@@ -8,10 +8,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestNetworkRestsAfterBusyMachine starts a network on one processor of which other programs take most for
-// half a minute. Nobody suspects a node that is only slow. Five seconds after the programs have ended, the
-// network costs no more than one that had the processor for itself.
-func TestNetworkRestsAfterBusyMachine(t *testing.T) {
+// TestClusterRecoversFromCPUContention starts a cluster on one processor that is heavily contended for 30 seconds.
+// No node may be suspected merely for being slow. Five seconds after the contention ends, the cluster must do no
+// more work than one that never had any.
+func TestClusterRecoversFromCPUContention(t *testing.T) {
 	skipIfShort(t, true, "simulates 100 nodes for over a minute")
 	const nodes, step = 100, 40 * time.Microsecond
 	for seed := range uint64(3) {

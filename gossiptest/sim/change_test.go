@@ -9,8 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestOnChangeReportsEveryChange checks that OnChange reports each change of an info at each node,
-// including the writer.
+// TestOnChangeReportsEveryChange checks that OnChange reports every change to an entry at every node, including the
+// writer.
 func TestOnChangeReportsEveryChange(t *testing.T) {
 	var got []string
 	var stamps []time.Time

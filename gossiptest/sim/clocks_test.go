@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestOnlyWrongClockIsCorrected: over links that are slow or vary, and with hosts that are busy in turn, the
-// node whose clock is wrong corrects it, and no other node does.
+// TestOnlyWrongClockIsCorrected checks that only the node with a skewed clock corrects it, even when links are slow
+// or jittery and hosts are intermittently busy.
 func TestOnlyWrongClockIsCorrected(t *testing.T) {
 	const wrong = 7
 	for _, tt := range []struct {
@@ -33,14 +33,14 @@ func TestOnlyWrongClockIsCorrected(t *testing.T) {
 			s.SetClock(wrong, ahead, 0)
 			s.StartAll(time.Second)
 			if tt.busy {
-				for i := range 100 { // each for 1.5 s, three at a time
+				for i := range 100 { // each host is busy for 1.5s, three hosts at a time
 					start, node := time.Duration(i)*500*time.Millisecond, 7*i%opts.Nodes
 					s.After(start, func() { s.Slow(node, 80) })
 					s.After(start+1500*time.Millisecond, func() { s.Slow(node, 1) })
 				}
 			}
 			s.RunFor(time.Minute)
-			// The second time, a faster frame has shown the time better.
+			// A second correction can follow when a faster frame gives a better estimate of the time.
 			if n := corrected[wrong]; n > 2 || (n > 0) != (ahead != 0) {
 				t.Errorf("%s: a clock that is ahead by %v is corrected %d times", tt.name, ahead, n)
 			}

@@ -16,7 +16,7 @@ func (s *Swarm) Crash(node int) {
 	if !n.running() {
 		return
 	}
-	s.logLife(n, NodeDown, "crash")
+	s.logUpDown(n, NodeDown, "crash")
 	s.net.Crash(node)
 	s.halt(n)
 }
@@ -26,7 +26,7 @@ func (s *Swarm) Crash(node int) {
 func (s *Swarm) Silence(node int) {
 	n := &s.nodes[node]
 	if n.running() {
-		s.logLife(n, NodeDown, "silence")
+		s.logUpDown(n, NodeDown, "silence")
 		s.halt(n)
 	}
 	s.net.Silence(node)
@@ -53,7 +53,7 @@ func (s *Swarm) Churn(share float64, pause, d time.Duration) {
 	if !(share >= 0 && share <= 1) {
 		panic(fmt.Sprintf("sim: Churn: share is %v, want 0 to 1", share))
 	}
-	s.churn(share, pause, s.in(d), 0)
+	s.churn(share, pause, s.deadline(d), 0)
 }
 
 // churn schedules the crashes for the nth second of a Churn call, and then schedules itself for the next second.
@@ -106,7 +106,7 @@ func (s *Swarm) Loss() (stream, datagram float64) { return s.net.Loss() }
 
 func checkLoss(stream, datagram float64) {
 	if !(stream >= 0 && stream <= 0.9 && datagram >= 0 && datagram <= 1) {
-		panic(fmt.Sprintf("sim: losses of %v and %v, want at most 0.9 for streams and 1 for datagrams", stream, datagram))
+		panic(fmt.Sprintf("sim: loss rates are %v and %v, want at most 0.9 for streams and 1 for datagrams", stream, datagram))
 	}
 }
 
@@ -138,7 +138,7 @@ func (s *Swarm) SetBandwidth(node int, rate float64) {
 // of the CPU.
 func (s *Swarm) Busy(node int, cost time.Duration) {
 	if cost < 0 {
-		panic(fmt.Sprintf("sim: Busy: cost of n%d is %v, want no negative one", node, cost))
+		panic(fmt.Sprintf("sim: Busy: cost of n%d is %v, must not be negative", node, cost))
 	}
 	s.net.SetWork(node, cost)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestKeepInfos restarts all nodes of a network at once. In their first step, they have what they held,
-// but not what is the protocol's own.
+// TestKeepInfos restarts all nodes simultaneously. From its first step, each node must have its application entries
+// back, but not the protocol's system entries.
 func TestKeepInfos(t *testing.T) {
 	for _, keeps := range []bool{true, false} {
 		s := sim.New(sim.Options{Nodes: 3, Seed: 1, KeepInfos: keeps, Sentinel: time.Minute})
@@ -54,7 +54,7 @@ func TestKeepInfos(t *testing.T) {
 		if e, ok := s.Entry(0, "stays"); keeps && (!ok || e.Version != wrote.Version) {
 			t.Errorf("n0 has %+v, want that of %+v", e, wrote)
 		}
-		s.RunFor(1100 * time.Millisecond) // the lifetime goes on while a node is down
+		s.RunFor(1100 * time.Millisecond) // the TTL keeps running while a node is down
 		if _, ok := s.Get(0, "ends"); ok {
 			t.Error("n0 has an info that has expired")
 		}
@@ -65,8 +65,8 @@ func TestKeepInfos(t *testing.T) {
 	}
 }
 
-// TestKeepInfosChanges checks that OnChange names the writer of an info from disk, and that it tells of the
-// info once, also where a node writes it again.
+// TestKeepInfosChanges checks that OnChange reports a restored entry with its original writer, and reports it only
+// once even if a node republishes it.
 func TestKeepInfosChanges(t *testing.T) {
 	var changes []sim.Change
 	s := sim.New(sim.Options{Nodes: 2, Seed: 1, KeepInfos: true, OnChange: func(c sim.Change) {

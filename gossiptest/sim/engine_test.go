@@ -12,20 +12,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// puppet replaces a core. It executes the keys of infos added at its node as commands, and logs its
-// inputs. The content of a frame is its node ID.
-//
-//	dial n1      dial an address
-//	send 1 7     send frame 7 on link 1
-//	flood 1 9    send frames 1 to 9 on link 1, each as soon as the last one is sent
-//	close 1      close link 1
-//	after 5ms    ask for a deadline
-//	spin         ask for deadlines at once, more often than anybody may
-//	resolve      ask the resolver
+// puppet is a scripted fake core that logs its inputs. It interprets the key of each entry added at its node as a
+// command. Its frames carry only a node ID.
 type puppet struct {
 	log   []string
 	out   core.Outputs
-	spins int // to come
+	spins int // number of spins remaining
 	flood struct{ at, until uint64 }
 }
 
@@ -123,9 +115,9 @@ func (p *puppet) send(link core.LinkID, n uint64) {
 	p.out.Sends = append(p.out.Sends, core.Send{Link: link, Frame: []byte{1 << 3, byte(n)}})
 }
 
-// puppets returns a started Swarm of puppets, and a function for their logs from then on.
+// puppets returns a started Swarm of puppets and a function that returns their logs.
 func puppets(opts Options) (*Swarm, func(node int) []string) {
-	s := newSim(opts, func(core.Config) machine { return &puppet{} })
+	s := newSwarm(opts, func(core.Config) machine { return &puppet{} })
 	s.StartAll(0)
 	s.RunFor(0)
 	logs := make([]*puppet, opts.Nodes)
@@ -136,10 +128,10 @@ func puppets(opts Options) (*Swarm, func(node int) []string) {
 	return s, func(node int) []string { return logs[node].log }
 }
 
-// act is an action in a Swarm of three puppets, after which time passes.
+// act is one scripted action in a Swarm of three puppets, followed by a pause.
 type act struct {
 	node int
-	do   string // a command of puppet, or one of crash, silence, restart, wipe, cut, heal; mute is a one-way cut
+	do   string // a puppet command, or crash, silence, restart, wipe, cut, heal or mute (a one-way cut)
 	wait time.Duration
 }
 
@@ -174,7 +166,7 @@ func TestLinksAndDials(t *testing.T) {
 		name string
 		acts []act
 		zero []string // log of node 0, which dials
-		one  []string // log of node 1, which is dialled
+		one  []string // log of node 1, which accepts
 	}{
 		{
 			name: "dials and frames have latencies",
@@ -222,7 +214,7 @@ func TestLinksAndDials(t *testing.T) {
 			zero: []string{"25ms dial 1 failed"},
 		},
 		{
-			name: "a node crashes while it is dialled",
+			name: "a node crashes while it is dialed",
 			acts: []act{{0, "dial n1", 6 * ms}, {1, "crash", 30 * ms}},
 			zero: []string{"5ms dialed 1: link 1", "25ms link 1 down"},
 		},
@@ -231,7 +223,7 @@ func TestLinksAndDials(t *testing.T) {
 			acts: []act{{0, "dial n1", 3 * ms}, {0, "crash", 30 * ms}},
 		},
 		{
-			name: "a node crashes when it has dialled",
+			name: "a node crashes when it has dialed",
 			acts: []act{{0, "dial n1", 6 * ms}, {0, "crash", 30 * ms}},
 			zero: []string{"5ms dialed 1: link 1"},
 			one:  []string{"15ms accepted link 1", "16ms link 1 down"},
@@ -410,8 +402,8 @@ func TestRestartKeepsIncarnation(t *testing.T) {
 	}
 }
 
-// TestBrokenDriverRulesAreReported checks that Err reports a core that breaks the rules of its
-// driver, with the seed.
+// TestBrokenDriverRulesAreReported checks that Err reports a core that violates its driver's contract, and includes
+// the seed.
 func TestBrokenDriverRulesAreReported(t *testing.T) {
 	tests := []struct {
 		name   string

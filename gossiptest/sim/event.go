@@ -70,7 +70,7 @@ func (s *Swarm) emit(e Event) {
 	s.opts.OnEvent(e)
 }
 
-func (s *Swarm) logLife(n *node, k EventKind, text string) {
+func (s *Swarm) logUpDown(n *node, k EventKind, text string) {
 	if s.opts.OnEvent != nil {
 		s.emit(Event{Kind: k, Node: int(n.id), Peer: -1, Text: text})
 	}

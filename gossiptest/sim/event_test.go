@@ -16,7 +16,7 @@ func TestEventsMatchStats(t *testing.T) {
 	type end struct{ node, link int }
 	kinds := map[sim.EventKind]int{}
 	remarks, parts := map[string]int{}, map[sim.Parts]int{}
-	links := map[end]int{} // peers
+	links := map[end]int{} // the peer at each link end
 	bytes, control, pings, quiet, inFlight := 0, 0, 0, 0, 0
 	copies, learned, deletions := map[int]int{}, map[int]int{}, 0
 	last := time.Duration(0)
@@ -156,7 +156,7 @@ func TestClockCorrectionIsRemark(t *testing.T) {
 	}
 }
 
-// TestEventsOfOneWrite checks all frames and infos of one write among two nodes.
+// TestEventsOfOneWrite checks every event that a single write causes in a two-node cluster.
 func TestEventsOfOneWrite(t *testing.T) {
 	var lines []string
 	opts := sim.Options{Nodes: 2, Seed: 1, Jitter: -1}
@@ -217,7 +217,7 @@ func TestOnEventKeepsTraceWithoutAllocation(t *testing.T) {
 	}
 }
 
-// TestExpiryIsAnEvent checks that events report the size of an info, and where and when it expires.
+// TestExpiryIsAnEvent checks that events report the size of an entry, and where and when it expires.
 func TestExpiryIsAnEvent(t *testing.T) {
 	var got []string
 	s := assembled(t, sim.Options{Nodes: 3, Seed: 1, OnEvent: func(e sim.Event) {

@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// A network that loses one frame in twenty is cut in two, both halves write, and it finds together
-// again.
+// This example partitions a cluster that has 5% frame loss, writes on both sides, and waits for the cluster to
+// converge after the partition heals.
 func Example_faults() {
 	s := sim.New(sim.Options{Nodes: 20, Seed: 3, DatagramLoss: 0.05})
 	s.StartAll(10 * time.Millisecond)
@@ -37,7 +37,8 @@ func Example_faults() {
 	// healed: true true <nil>
 }
 
-// Observe sees every step of every node: here, the first node to receive an info, and its parent.
+// This example observes every step to find the first node that receives an entry, and that node's parent in the
+// broadcast tree.
 func ExampleSim_Observe() {
 	s := sim.New(sim.Options{Nodes: 10, Seed: 1})
 	s.StartAll(0)
@@ -65,7 +66,7 @@ func ExampleSim_Observe() {
 	// Output: the first covers write 2, and has it from the writer: true
 }
 
-// A log of the frames that carry one info through a network of three.
+// This example logs the frames that carry one entry through a three-node cluster.
 func ExampleOptions_events() {
 	log := false
 	s := sim.New(sim.Options{Nodes: 3, Seed: 1, Jitter: -1, OnEvent: func(e sim.Event) {
@@ -75,7 +76,7 @@ func ExampleOptions_events() {
 	}})
 	s.StartAll(0)
 	s.RunFor(10 * time.Second)
-	for range 8 { // until the tree has formed
+	for range 8 { // warm up the broadcast tree
 		if err := s.Add(2, "load", []byte("0.7"), 0); err != nil {
 			fmt.Println(err)
 		}

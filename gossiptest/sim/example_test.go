@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// A hundred nodes find each other, one of them writes an info, and ten crash.
+// This example forms a cluster of a hundred nodes, writes an entry, and crashes ten nodes.
 func Example() {
 	s := sim.New(sim.Options{Nodes: 100, Seed: 7})
 	s.StartAll(10 * time.Millisecond)

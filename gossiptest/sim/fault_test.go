@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// everybodyWrites writes an info at each of the nodes, and waits until all of them hold all of
-// these.
+// everybodyWrites writes an entry at each of the given nodes and waits until they all have every one of these
+// entries.
 func everybodyWrites(t *testing.T, s *sim.Swarm, nodes []int, value string, limit time.Duration) {
 	t.Helper()
 	for _, n := range nodes {
@@ -44,7 +44,7 @@ func TestCrash(t *testing.T) {
 	tests := []struct {
 		name  string
 		fault func(*sim.Swarm, int)
-		links time.Duration // until no link to the dead node is left
+		links time.Duration // time limit for closing all links to the dead node
 	}{
 		{"crash", (*sim.Swarm).Crash, 100 * time.Millisecond},
 		{"silence", (*sim.Swarm).Silence, 5 * time.Second},
@@ -79,7 +79,7 @@ func TestRestart(t *testing.T) {
 			s.Restart(node)
 			within(t, s, 5*second, func() bool { return s.Count(node) >= 20 && s.Converged() })
 			everybodyWrites(t, s, all(10), "after", second)
-			s.Restart(node) // at once: its peers have not noticed yet
+			s.Restart(node) // restart before its peers notice the failure
 			within(t, s, 5*second, func() bool { return s.Count(node) >= 20 && s.Converged() })
 			everybodyWrites(t, s, all(10), "again", second)
 		})
@@ -123,7 +123,7 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// TestMinorityCrashesAtOnce checks that the rest of a hundred nodes carries on.
+// TestMinorityCrashesAtOnce checks that a 100-node cluster keeps working when a minority crashes simultaneously.
 func TestMinorityCrashesAtOnce(t *testing.T) {
 	skipIfShort(t, true, "75 of 100 nodes write")
 	s := assembled(t, sim.Options{Nodes: 100, Seed: 4})
@@ -137,8 +137,8 @@ func TestMinorityCrashesAtOnce(t *testing.T) {
 	within(t, s, 20*second, s.Converged)
 }
 
-// TestRandomFaults checks that nodes agree after random faults are over, and that new infos reach
-// all of them.
+// TestRandomFaults checks that nodes converge after random faults have ended, and that new entries reach every
+// node.
 func TestRandomFaults(t *testing.T) {
 	seeds := 200
 	if testing.Short() || raceEnabled {
@@ -151,8 +151,8 @@ func TestRandomFaults(t *testing.T) {
 	}
 }
 
-// randomFaults applies the random faults of a seed. It returns a log of them, and what was wrong in
-// the end.
+// randomFaults applies random faults determined by the seed. It returns a log of the faults and a description of
+// any failure.
 func randomFaults(seed uint64) (story, problem string) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	n := 2 + r.IntN(1+r.IntN(20))

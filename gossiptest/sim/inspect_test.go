@@ -25,7 +25,7 @@ func TestObserveReportsWrites(t *testing.T) {
 	steps := []struct {
 		name string
 		do   func() error
-		want sim.Entry // except for its version
+		want sim.Entry // Version is not compared
 	}{
 		{"add", func() error { return s.Add(1, "k", []byte("v"), second) }, sim.Entry{Key: "k", Value: "v", TTL: second, Live: true}},
 		{"expire", func() error { s.RunFor(second); return nil }, sim.Entry{Key: "k", TTL: second}},
@@ -67,9 +67,9 @@ func TestObserveReportsWrites(t *testing.T) {
 	}
 }
 
-// TestObserveDeletionBesideExpiry deletes an expired info at the instant at which it or another
-// info of the node expires.
-func TestObserveDeletionBesideExpiry(t *testing.T) {
+// TestObserveDeletionAtExpiry deletes an expired entry at the same instant at which that entry, or another one on
+// the same node, expires.
+func TestObserveDeletionAtExpiry(t *testing.T) {
 	for _, key := range []string{"gone", "beside"} {
 		s := sim.New(sim.Options{Nodes: 1, Seed: 1})
 		var wrote []string
@@ -135,7 +135,7 @@ func TestOriginsDigestAndDegree(t *testing.T) {
 		}
 	}
 	if all[0] != all[1] || all[0] == 0 {
-		t.Errorf("%d links are dialled and %d accepted, want equal numbers", all[0], all[1])
+		t.Errorf("%d links are dialed and %d accepted, want equal numbers", all[0], all[1])
 	}
 	s.OneWay([]int{1}, []int{2})
 	s.Crash(3)
@@ -171,8 +171,8 @@ func TestBacklog(t *testing.T) {
 	}
 }
 
-// TestSlowMultipliesLatency checks that latencies from and to a slow node are longer, whoever
-// dialled, and between two slow nodes longer still.
+// TestSlowMultipliesLatency checks that Slow increases the latency to and from a node regardless of which side
+// dialed, and increases it further between two slow nodes.
 func TestSlowMultipliesLatency(t *testing.T) {
 	s := assembled(t, sim.Options{Nodes: 2, Seed: 1, Jitter: -1})
 	s.RunFor(second)

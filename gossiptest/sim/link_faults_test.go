@@ -125,7 +125,7 @@ func TestDatagramLossKeepsLink(t *testing.T) {
 type observer struct {
 	times []core.Now
 	out   core.Outputs
-	every int64 // ns between its deadlines
+	every int64 // nanoseconds between deadlines
 }
 
 func (o *observer) Links() []core.LinkInfo { return nil }
@@ -139,7 +139,7 @@ func (o *observer) Step(now core.Now, in core.Input) *core.Outputs {
 }
 
 func TestSetClock(t *testing.T) {
-	s := newSim(Options{Nodes: 2}, func(core.Config) machine { return &observer{every: int64(time.Hour)} })
+	s := newSwarm(Options{Nodes: 2}, func(core.Config) machine { return &observer{every: int64(time.Hour)} })
 	at := func(node int, elapsed time.Duration) core.Now {
 		o := s.nodes[node].core.(*observer)
 		s.RunFor(elapsed)
@@ -220,7 +220,7 @@ func TestAfterRunsInOrder(t *testing.T) {
 // crashes returns the times and nodes of all crashes and starts.
 func crashes(seed uint64, faults func(*Swarm)) []string {
 	var got []string
-	s := newSim(Options{Nodes: 100, Seed: seed, OnEvent: func(e Event) {
+	s := newSwarm(Options{Nodes: 100, Seed: seed, OnEvent: func(e Event) {
 		if e.At > 0 {
 			got = append(got, fmt.Sprintf("%v n%d %v", e.At, e.Node, e.Kind))
 		}
@@ -263,7 +263,7 @@ func TestChurn(t *testing.T) {
 	if len(nodes) < 18 || len(downs) > 0 {
 		t.Errorf("%d nodes crashed, %v of them for good", len(nodes), downs)
 	}
-	// Another fault does not change the draws of the rest.
+	// Adding another fault must not change the remaining random choices.
 	node := int(0)
 	fmt.Sscanf(strings.Fields(plain[0])[1], "n%d", &node)
 	other := crashes(1, func(s *Swarm) {
@@ -284,8 +284,8 @@ func TestChurn(t *testing.T) {
 	}
 }
 
-// TestDrawsDependOnLinkOnly checks that the draws for a link depend only on its two nodes and its
-// number among their links, whatever else happens.
+// TestDrawsDependOnLinkOnly checks that the random choices for a link depend only on its two nodes and on how many
+// links they have had before.
 func TestDrawsDependOnLinkOnly(t *testing.T) {
 	faults := map[string][]act{
 		"none":                 nil,
@@ -323,8 +323,8 @@ func TestDrawsDependOnLinkOnly(t *testing.T) {
 	}
 }
 
-// TestLossesDrawIndependently checks that losses of one kind change neither latencies nor losses of
-// the other kind.
+// TestLossesDrawIndependently checks that stream loss and datagram loss affect neither each other's random choices
+// nor the latencies.
 func TestLossesDrawIndependently(t *testing.T) {
 	arrivals := func(loss, datagram float64) map[int]time.Duration {
 		s, log := puppets(Options{Nodes: 2, Seed: 5, Jitter: 0.5, Loss: loss, DatagramLoss: datagram})

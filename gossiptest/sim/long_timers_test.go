@@ -9,8 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestLongTimers has one timer at the longest duration there is, or all of them. The network assembles
-// all the same.
+// TestLongTimers checks that a cluster still forms when any or all timers are set to the maximum duration.
 func TestLongTimers(t *testing.T) {
 	timers := reflect.TypeFor[sim.Timers]()
 	for only := range timers.NumField() + 1 {

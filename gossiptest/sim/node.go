@@ -76,7 +76,7 @@ func (s *Swarm) boot(n *node) {
 	cfg.Stored = n.disk.read(cfg.Instance, s.net.Mono(int(n.id))-n.savedAt)
 	n.core = s.newCore(cfg)
 	n.inspected, _ = n.core.(inspector)
-	s.logLife(n, NodeUp, "")
+	s.logUpDown(n, NodeUp, "")
 	s.step(n, core.Input{Kind: core.InStart, Incarnation: n.stored})
 	err := s.command(n, core.Command{
 		Op: core.OpDescriptor, Node: uint64(n.id) + 1, Key: descriptorKey(int(n.id)), Value: s.descriptor(int(n.id)),
@@ -99,7 +99,7 @@ func (s *Swarm) halt(n *node) {
 
 func (s *Swarm) command(n *node, c core.Command) error {
 	if !n.running() {
-		return fmt.Errorf("n%d does not run", n.id)
+		return fmt.Errorf("n%d is not running", n.id)
 	}
 	n.commands++
 	c.N = n.commands
@@ -157,7 +157,7 @@ func (s *Swarm) stepRaw(n *node, in core.Input, raw []byte) *core.Outputs {
 	}
 	s.observe(n, &in, out)
 	if out.Fatal != 0 {
-		s.fail(fmt.Errorf("n%d gave up: refusal %d", n.id, out.Fatal))
+		s.fail(fmt.Errorf("n%d stopped with a fatal error: refusal code %d", n.id, out.Fatal))
 	}
 	return out
 }

@@ -137,7 +137,7 @@ func (o Options) withDefaults() Options {
 	o.DialLatency = durationOr("DialLatency", o.DialLatency, 0)
 	o.Batch = durationOr("Batch", o.Batch, 0)
 	if o.Processors < 0 {
-		panic(fmt.Sprintf("sim: Options.Processors is %d, want no negative one", o.Processors))
+		panic(fmt.Sprintf("sim: Options.Processors is %d, must not be negative", o.Processors))
 	}
 	o.DialTimeout = durationOr("DialTimeout", o.DialTimeout, time.Second)
 	o.DescriptorTTL = durationOr("DescriptorTTL", o.DescriptorTTL, 2*time.Hour)
@@ -166,7 +166,7 @@ const (
 // durationOr returns d, or unset if d is zero. It panics if d is negative.
 func durationOr(field string, d, unset time.Duration) time.Duration {
 	if d < 0 {
-		panic(fmt.Sprintf("sim: Options.%s is %v, want no negative one", field, d))
+		panic(fmt.Sprintf("sim: Options.%s is %v, must not be negative", field, d))
 	}
 	return min(cmp.Or(d, unset), longest)
 }
@@ -248,7 +248,7 @@ func (s Spread) String() string { return nameOf("Spread", uint8(s), spreads[:]) 
 func Zones(zone []int, latency [][]time.Duration) func(from, to int) time.Duration {
 	for _, row := range latency {
 		if len(row) != len(latency) {
-			panic(fmt.Sprintf("sim: Zones: latencies from %d zones, and to %d", len(latency), len(row)))
+			panic(fmt.Sprintf("sim: Zones: latency matrix has %d rows, but a row has %d columns", len(latency), len(row)))
 		}
 	}
 	return func(from, to int) time.Duration { return latency[zone[from]][zone[to]] }

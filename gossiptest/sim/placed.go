@@ -25,7 +25,7 @@ import (
 func (s *Swarm) Place() {
 	for i := range s.nodes {
 		if s.net.Boots(i) > 0 {
-			panic(fmt.Sprintf("sim: Place: n%d has been started", i))
+			panic(fmt.Sprintf("sim: Place: n%d has already been started", i))
 		}
 	}
 	base := s.placedBase(0)
@@ -52,7 +52,7 @@ func (s *Swarm) Place() {
 		n.inspected, _ = n.core.(inspector)
 		n.placed, n.liveCount, n.liveSum = held, len(held), sum
 		n.stored = s.placedIncarnation()
-		s.logLife(n, NodeUp, "")
+		s.logUpDown(n, NodeUp, "")
 		s.step(n, core.Input{Kind: core.InResume, Incarnation: n.stored})
 		s.observeHeld(n, held)
 	}

@@ -58,7 +58,7 @@ func TestPlacedNetworkIsSettled(t *testing.T) {
 			if s.Err() != nil {
 				t.Fatal(s.Err())
 			}
-			if nodes*degree%2 == 0 { // otherwise one node has a link less
+			if nodes*degree%2 == 0 { // otherwise one node is one link short
 				look()
 			}
 			if st := s.Stats(); st.Dials > nodes*degree%2*2 || st.Infos != 0 || ups != nodes || links < nodes*degree-1 {
@@ -82,8 +82,8 @@ func distances(s *sim.Swarm, from int) map[int]int {
 	return at
 }
 
-// placedStory runs a placed network with writes and all kinds of faults.
-func placedStory(t *testing.T, nodes int, seed uint64) *sim.Swarm {
+// runPlacedScenario runs a placed cluster through writes and every kind of fault.
+func runPlacedScenario(t *testing.T, nodes int, seed uint64) *sim.Swarm {
 	t.Helper()
 	s := sim.New(sim.Options{Nodes: nodes, Seed: seed, DescriptorTTL: 8 * time.Minute})
 	s.SetClock(3, 200*time.Millisecond, 1e-6)
@@ -95,7 +95,7 @@ func placedStory(t *testing.T, nodes int, seed uint64) *sim.Swarm {
 		}
 		s.RunFor(300 * time.Millisecond)
 	}
-	add(t, s, 1, "u/1", "alone") // if sent alone, its adverts may reveal a shorter path
+	add(t, s, 1, "u/1", "alone") // with no other traffic, its announcements may reveal a shorter path
 	s.RunFor(300 * time.Millisecond)
 	before := s.Stats()
 	add(t, s, 1, "u/1", "last")
@@ -104,7 +104,7 @@ func placedStory(t *testing.T, nodes int, seed uint64) *sim.Swarm {
 	if infos := s.Stats().Infos - before.Infos; infos != nodes-1 {
 		t.Errorf("%d copies of an update arrived, want %d", infos, nodes-1)
 	}
-	if err := s.Delete(2, "node:8"); err != nil { // the node writes it again
+	if err := s.Delete(2, "node:8"); err != nil { // the node republishes its descriptor
 		t.Fatal(err)
 	}
 	within(t, s, 10*time.Second, func() bool { return s.Converged() && s.Count(0) == nodes+5 })
@@ -119,12 +119,12 @@ func placedStory(t *testing.T, nodes int, seed uint64) *sim.Swarm {
 	return s
 }
 
-// TestPlacedNetworkBehavesNormally checks that placed networks work like others, and give the same
-// trace each time.
+// TestPlacedNetworkBehavesNormally checks that a placed cluster works like one that formed normally, and is
+// deterministic.
 func TestPlacedNetworkBehavesNormally(t *testing.T) {
 	skipIfShort(t, true, "simulates 40 nodes for eight minutes")
-	a, b := placedStory(t, 40, 1), placedStory(t, 40, 1)
-	if a.Trace() != b.Trace() || a.Trace() == placedStory(t, 40, 2).Trace() {
+	a, b := runPlacedScenario(t, 40, 1), runPlacedScenario(t, 40, 1)
+	if a.Trace() != b.Trace() || a.Trace() == runPlacedScenario(t, 40, 2).Trace() {
 		t.Errorf("traces are %x and %x, want them equal, and that of another seed to differ", a.Trace(), b.Trace())
 	}
 	// After 8 minutes all descriptors have been refreshed except that of the crashed node.
@@ -148,8 +148,8 @@ func TestPlacedNetworkBehavesNormally(t *testing.T) {
 	}
 }
 
-// TestPlaceMaxPeers checks that no node is placed with more links than MaxPeers allows in each
-// direction, and that infos reach all nodes over the remaining links.
+// TestPlaceMaxPeers checks that Place respects MaxPeers in both directions, and that entries still reach every
+// node.
 func TestPlaceMaxPeers(t *testing.T) {
 	for _, nodes := range []int{2, 3, 5, 6, 20, 100} {
 		for _, most := range []int{1, 2, 3} {
@@ -158,7 +158,7 @@ func TestPlaceMaxPeers(t *testing.T) {
 			look := func() {
 				for i := range nodes {
 					if dialed, accepted := s.Degree(i); max(dialed, accepted) > most || dialed+accepted == 0 {
-						t.Errorf("%d nodes, at %v: n%d has dialled %d links and accepted %d, want 1 to %d", nodes, s.Now(), i, dialed, accepted, most)
+						t.Errorf("%d nodes, at %v: n%d has dialed %d links and accepted %d, want 1 to %d", nodes, s.Now(), i, dialed, accepted, most)
 					}
 				}
 			}
@@ -174,7 +174,7 @@ func TestPlaceAfterStart(t *testing.T) {
 	s := sim.New(sim.Options{Nodes: 3})
 	s.Start(1)
 	defer func() {
-		if got, want := fmt.Sprint(recover()), "sim: Place: n1 has been started"; got != want {
+		if got, want := fmt.Sprint(recover()), "sim: Place: n1 has already been started"; got != want {
 			t.Errorf("Place panics with %q, want %q", got, want)
 		}
 	}()
@@ -198,7 +198,7 @@ func TestRing(t *testing.T) {
 	}
 }
 
-// TestPlaceWithWrongClock checks that a clock that is wrong from the start does not age infos.
+// TestPlaceWithWrongClock checks that an initial clock skew does not count toward the age of placed entries.
 func TestPlaceWithWrongClock(t *testing.T) {
 	for _, ahead := range unlessShort([]time.Duration{time.Hour, -time.Hour}, []time.Duration{time.Hour}) {
 		s := sim.New(sim.Options{Nodes: 10, Seed: 1, DescriptorTTL: 20 * time.Minute})
@@ -218,8 +218,8 @@ func TestPlaceWithWrongClock(t *testing.T) {
 	}
 }
 
-// TestObservePlaced checks that observers see who wrote the placed infos, and that all nodes hold
-// them.
+// TestObservePlaced checks that observers see each placed entry being written by its origin and received by all
+// other nodes.
 func TestObservePlaced(t *testing.T) {
 	s := sim.New(sim.Options{Nodes: 10, Seed: 1})
 	wrote, has := map[string]int{}, map[int]int{}

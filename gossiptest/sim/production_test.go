@@ -19,8 +19,8 @@ import (
 
 const begin = 10 * time.Millisecond // when the first node starts
 
-// life is one run of a core, as recorded in production.
-type life struct {
+// incarnation records the steps of one core, from start to stop, under the production driver.
+type incarnation struct {
 	cfg      core.Config
 	commands []core.Command
 	steps    []stepOf
@@ -33,7 +33,7 @@ type stepOf struct {
 	more bool // Input.More
 }
 
-type lifeKey struct{ node, run int }
+type incarnationKey struct{ node, run int }
 
 func noteStep(now core.Now, in *core.Input, out *core.Outputs) stepOf {
 	plain := *in
@@ -68,8 +68,8 @@ func (s script) writes(f func(at time.Duration, node int, key string)) {
 }
 
 // produce runs the script with gossip.Gossip and all its goroutines, in simulated hosts.
-func produce(t *testing.T, s script) map[lifeKey]*life {
-	lives := map[lifeKey]*life{}
+func produce(t *testing.T, s script) map[incarnationKey]*incarnation {
+	incarnations := map[incarnationKey]*incarnation{}
 	synctest.Test(t, func(t *testing.T) {
 		p := &production{t: t, nodes: make([]*gossip.Gossip, s.nodes)}
 		net := s.model()
@@ -78,10 +78,10 @@ func produce(t *testing.T, s script) map[lifeKey]*life {
 			Net: net, MaxFrame: 4 << 20, MaxSteps: 1 << 30,
 			Seeds: func() []int { return []int{0, 1, 2} },
 			OnCore: func(host, run int, cfg core.Config) {
-				lives[lifeKey{host, run}] = &life{cfg: cfg}
+				incarnations[incarnationKey{host, run}] = &incarnation{cfg: cfg}
 			},
 			OnStep: func(host, run int, now core.Now, in *core.Input, out *core.Outputs) {
-				l := lives[lifeKey{host, run}]
+				l := incarnations[incarnationKey{host, run}]
 				if in.Command != nil {
 					l.commands = append(l.commands, *in.Command)
 				}
@@ -114,10 +114,10 @@ func produce(t *testing.T, s script) map[lifeKey]*life {
 			t.Errorf("still running: %v, %v", hung, body)
 		}
 	})
-	return lives
+	return incarnations
 }
 
-// production runs nodes as programs do.
+// production runs real gossip nodes, as an application would.
 type production struct {
 	t     *testing.T
 	w     *simhost.World
@@ -147,7 +147,7 @@ func (p *production) Crash(host int, silence, wipe bool) {
 
 // simulate runs the script with the engine alone, and compares each step of each core with
 // production.
-func simulate(t *testing.T, s script, lives map[lifeKey]*life) {
+func simulate(t *testing.T, s script, incarnations map[incarnationKey]*incarnation) {
 	model := s.model()
 	var network *sim.Swarm
 	runs := make([]int, s.nodes)
@@ -157,11 +157,11 @@ func simulate(t *testing.T, s script, lives map[lifeKey]*life) {
 	}, func(cfg core.Config) sim.Machine {
 		node := int(cfg.Node) - 1
 		runs[node]++
-		l := lives[lifeKey{node, runs[node]}]
+		l := incarnations[incarnationKey{node, runs[node]}]
 		if l == nil {
 			t.Fatalf("production has no run %d of n%d", runs[node], node)
 		}
-		return &twin{Core: core.New(l.cfg), life: l, step: func(k int, got stepOf) {
+		return &twin{Core: core.New(l.cfg), incarnation: l, step: func(k int, got stepOf) {
 			total++
 			if got.more {
 				batched++
@@ -215,7 +215,7 @@ func simulate(t *testing.T, s script, lives map[lifeKey]*life) {
 	if err := network.Err(); err != nil {
 		t.Fatal(err)
 	}
-	for key := range lives {
+	for key := range incarnations {
 		if key.run > runs[key.node] {
 			t.Errorf("the engine has no run %d of n%d", key.run, key.node)
 		}
@@ -229,16 +229,16 @@ func simulate(t *testing.T, s script, lives map[lifeKey]*life) {
 // twin is a core that receives the same commands as the core in production.
 type twin struct {
 	*core.Core
-	life     *life
-	n        int
-	commands int
-	step     func(k int, got stepOf)
+	incarnation *incarnation
+	n           int
+	commands    int
+	step        func(k int, got stepOf)
 }
 
 func (w *twin) Step(now core.Now, in core.Input) *core.Outputs {
 	number := uint64(0)
-	if in.Command != nil && w.commands < len(w.life.commands) {
-		c := w.life.commands[w.commands]
+	if in.Command != nil && w.commands < len(w.incarnation.commands) {
+		c := w.incarnation.commands[w.commands]
 		w.commands++
 		number = in.Command.N
 		in.Command = &c

@@ -2,5 +2,5 @@
 
 package sim_test
 
-// raceEnabled is true where the race detector makes everything many times slower.
+// raceEnabled reports whether the race detector is on, which makes simulations many times slower.
 const raceEnabled = true

@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestMissedDeletionCostsLittle cuts a node off for an hour, in which one of 2000 infos is deleted. The node
-// needs that deletion only.
+// TestMissedDeletionCostsLittle isolates a node for an hour, during which one of 2000 entries is deleted. Catching
+// up must transfer only that deletion.
 func TestMissedDeletionCostsLittle(t *testing.T) {
 	const infos = 2000
 	for _, down := range []bool{false, true} {

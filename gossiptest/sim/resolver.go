@@ -22,7 +22,7 @@ var anyoneAddr = wire.Addr{Network: "sim", Address: "anyone"}
 func (s *Swarm) SetSeeds(node int, seeds ...int) {
 	for _, i := range seeds {
 		if i != Anyone && (i < 0 || i >= len(s.nodes)) {
-			panic(fmt.Sprintf("sim: SetSeeds: n%d of %d nodes", i, len(s.nodes)))
+			panic(fmt.Sprintf("sim: SetSeeds: n%d is out of range for %d nodes", i, len(s.nodes)))
 		}
 	}
 	s.nodes[node].seeds = append([]int{}, seeds...)

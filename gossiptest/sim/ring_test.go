@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestFullNodesStillLinkToRing checks that nodes at their link limit still link to their ring
-// neighbours, in place of other links, and that all links last afterwards.
+// TestFullNodesStillLinkToRing checks that nodes at capacity evict other links in order to link to their ring
+// neighbors, and that the resulting links are stable.
 func TestFullNodesStillLinkToRing(t *testing.T) {
 	ups := 0
 	s := sim.New(sim.Options{Nodes: 60, Seed: 1, MaxPeers: 3, OnEvent: func(e sim.Event) {

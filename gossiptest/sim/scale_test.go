@@ -10,9 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// story returns a Swarm after a run with writes and all kinds of faults. Writes that fail, at a node
-// that is down for instance, are ignored.
-func story(seed uint64, nodes int) *sim.Swarm {
+// runScenario returns a Swarm that has run through writes and every kind of fault. It ignores failed writes, such
+// as those at a stopped node.
+func runScenario(seed uint64, nodes int) *sim.Swarm {
 	s := sim.New(sim.Options{Nodes: nodes, Seed: seed, Spread: sim.LogNormal, Jitter: 0.3, Loss: 0.01})
 	s.StartAll(10 * time.Millisecond)
 	s.RunFor(second)
@@ -42,7 +42,7 @@ func story(seed uint64, nodes int) *sim.Swarm {
 
 func TestSameSeedSameTrace(t *testing.T) {
 	for _, nodes := range unlessShort([]int{5, 20, 60}, []int{5, 20}) {
-		a, b, other := story(1, nodes), story(1, nodes), story(2, nodes)
+		a, b, other := runScenario(1, nodes), runScenario(1, nodes), runScenario(2, nodes)
 		if a.Err() != nil {
 			t.Fatal(a.Err())
 		}

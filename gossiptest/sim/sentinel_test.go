@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestIdleTraffic measures the traffic of an idle network per second, link and direction, without a
-// sentinel and with the default one. Each frame counts 16 B extra.
+// TestIdleTraffic measures an idle cluster's traffic per second, link and direction, both without a sentinel and
+// with the default one. It adds 16 bytes of transport overhead per frame.
 func TestIdleTraffic(t *testing.T) {
 	tests := []struct {
 		nodes    int
@@ -45,9 +45,9 @@ func TestIdleTraffic(t *testing.T) {
 	}
 }
 
-// TestSentinelByDefault checks that the node with the lowest ID keeps the sentinel. If it and the
-// next ones crash, another node takes over before the sentinel expires, and few nodes write it at
-// once.
+// TestSentinelByDefault checks that the node with the lowest ID refreshes the sentinel. If the nodes with the
+// lowest IDs crash, another node must take over before the sentinel expires, and only a few nodes may write it
+// concurrently.
 func TestSentinelByDefault(t *testing.T) {
 	for _, dead := range unlessShort([]int{1, 5, 20}, []int{5}) {
 		t.Run(fmt.Sprint("dead=", dead), func(t *testing.T) {

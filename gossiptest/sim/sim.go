@@ -47,10 +47,10 @@ var _ machine = (*core.Core)(nil)
 
 // New returns a Swarm at time 0, with no node started. It panics if an option is invalid.
 func New(opts Options) *Swarm {
-	return newSim(opts, func(c core.Config) machine { return core.New(c) })
+	return newSwarm(opts, func(c core.Config) machine { return core.New(c) })
 }
 
-func newSim(opts Options, newCore func(core.Config) machine) *Swarm {
+func newSwarm(opts Options, newCore func(core.Config) machine) *Swarm {
 	opts = opts.withDefaults()
 	s := &Swarm{
 		opts:     opts,
@@ -99,10 +99,10 @@ func (s *Swarm) Now() time.Duration { return s.net.Now() }
 func (s *Swarm) Err() error { return s.err }
 
 // RunFor advances the simulation by d.
-func (s *Swarm) RunFor(d time.Duration) { s.run(s.in(d)) }
+func (s *Swarm) RunFor(d time.Duration) { s.run(s.deadline(d)) }
 
 // deadline returns the virtual time d from now, saturating instead of overflowing.
-func (s *Swarm) in(d time.Duration) time.Duration {
+func (s *Swarm) deadline(d time.Duration) time.Duration {
 	return s.Now() + min(max(d, 0), math.MaxInt64-s.Now())
 }
 
@@ -110,14 +110,14 @@ func (s *Swarm) in(d time.Duration) time.Duration {
 // tenth of [Options.Latency]. If cond is still false after limit, RunUntil returns an error that includes the seed
 // and the first difference between two replicas. It also stops and returns [Swarm.Err] if the simulation fails.
 func (s *Swarm) RunUntil(cond func() bool, limit time.Duration) error {
-	end, step := s.in(limit), max(s.opts.Latency/10, 1)
+	end, step := s.deadline(limit), max(s.opts.Latency/10, 1)
 	for s.err == nil && !cond() {
 		if s.Now() >= end {
 			text := ""
 			if d := s.Diverged(); d != "" {
 				text = ": " + d
 			}
-			return fmt.Errorf("sim: seed %d: not within %v, at %v%s", s.opts.Seed, limit, s.Now(), text)
+			return fmt.Errorf("sim: seed %d: condition not met within %v, at %v%s", s.opts.Seed, limit, s.Now(), text)
 		}
 		next := s.Now() + step
 		if at, ok := s.net.Next(); ok { // skip ahead, because cond cannot change before the next event
@@ -138,7 +138,7 @@ func (s *Swarm) run(until time.Duration) {
 	ended := false
 	defer func() {
 		if !ended { // a callback panicked or called runtime.Goexit
-			s.fail(errors.New("a function that was called has not returned"))
+			s.fail(errors.New("a callback panicked or called runtime.Goexit"))
 		}
 	}()
 	s.report()

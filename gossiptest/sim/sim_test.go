@@ -24,8 +24,8 @@ func assembled(t testing.TB, opts sim.Options) *sim.Swarm {
 	return s
 }
 
-// allKnowAll returns a condition: every node runs, and all hold the same infos, as many as there
-// are nodes.
+// allKnowAll returns a condition that is true once every node is running and the nodes have converged on one entry
+// per node.
 func allKnowAll(s *sim.Swarm) func() bool {
 	return func() bool {
 		for i := range s.Len() {
@@ -51,8 +51,8 @@ func add(t testing.TB, s *sim.Swarm, node int, key, value string) {
 	}
 }
 
-// holds returns a condition: all the nodes hold this value under the key, or no info if value is
-// "".
+// holds returns a condition that is true once all the given nodes have value for key. An empty value means that
+// they must have no entry.
 func holds(s *sim.Swarm, key, value string, nodes []int) func() bool {
 	return func() bool {
 		for _, n := range nodes {
@@ -141,7 +141,7 @@ func TestColdStart(t *testing.T) {
 		nodes  int
 		dial   time.Duration
 		late   bool          // the seeds start together with the others, not before them
-		limit  time.Duration // on the time of the slowest run
+		limit  time.Duration // time limit for the slowest run
 		copies float64       // mean copies of a descriptor for each node
 	}{
 		{nodes: 2, limit: 40 * time.Millisecond, copies: 1},

@@ -9,19 +9,19 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// stage is a network on which tests play what happens to nodes over days.
+// stage wraps a Swarm with helpers for scenarios that span several days.
 type stage struct {
 	*sim.Swarm
 	t *testing.T
 }
 
-// add has a node write an info, and gives the others a second to get it.
+// add writes an entry at a node and allows one second for it to propagate.
 func (s stage) add(node int, key string) {
 	s.t.Helper()
 	s.addFor(node, key, 0)
 }
 
-// addFor does the same with an info that lives for ttl; 0 means for ever.
+// addFor is like add, but the entry expires after ttl, or never if ttl is 0.
 func (s stage) addFor(node int, key string, ttl time.Duration) {
 	s.t.Helper()
 	if err := s.Add(node, key, []byte("v"), ttl); err != nil {
@@ -30,7 +30,7 @@ func (s stage) addFor(node int, key string, ttl time.Duration) {
 	s.RunFor(time.Second)
 }
 
-// remove has a node delete an info, and gives the others a second to hear of it.
+// remove deletes an entry at a node and allows one second for the deletion to propagate.
 func (s stage) remove(node int, key string) {
 	s.t.Helper()
 	if err := s.Delete(node, key); err != nil {
@@ -39,8 +39,8 @@ func (s stage) remove(node int, key string) {
 	s.RunFor(time.Second)
 }
 
-// endsWith runs the network for two hours, and checks that each node then holds the keys want, besides those
-// that nodes write by themselves.
+// endsWith runs the cluster for two hours and then checks that each node has exactly the keys in want, ignoring
+// system keys.
 func (s stage) endsWith(want []string) {
 	s.t.Helper()
 	s.RunFor(2*time.Hour + 5*time.Minute + 7*time.Second)

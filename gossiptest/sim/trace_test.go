@@ -9,9 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestTraceIsTheSameEverywhere compares the trace of a run without any protocol with a constant. It
-// must not depend on the machine or the race detector. If it changes, the engine has changed, and
-// every recorded seed is worthless.
+// TestTraceIsTheSameEverywhere compares the trace of a simulation with fake cores to a constant. The trace must not
+// depend on the machine or the race detector. If it changes, the engine has changed, and recorded seeds no longer
+// reproduce their runs.
 func TestTraceIsTheSameEverywhere(t *testing.T) {
 	faults := []act{
 		{0, "dial n1", 3 * time.Millisecond},
@@ -62,10 +62,10 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 	}
 }
 
-// relay passes each frame on along a ring of nodes, over the link that it dialled.
+// relay is a fake core that forwards each frame to the next node in a ring.
 type relay struct {
 	next wire.Addr
-	link core.LinkID // to it
+	link core.LinkID // link to the next node
 	out  core.Outputs
 	busy bool
 	left [][]byte
@@ -108,7 +108,7 @@ func (r *relay) forward() {
 func BenchmarkEngine(b *testing.B) {
 	for _, nodes := range []int{10, 1000, 10_000} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {
-			s := newSim(Options{Nodes: nodes}, func(c core.Config) machine {
+			s := newSwarm(Options{Nodes: nodes}, func(c core.Config) machine {
 				return &relay{next: address(int(c.Node) % nodes), left: [][]byte{ringFrame}}
 			})
 			s.StartAll(0)

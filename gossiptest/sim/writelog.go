@@ -346,6 +346,6 @@ func describe(r *core.Record) string {
 	if len(v) > 40 {
 		v = fmt.Sprintf("%d bytes", len(r.Value()))
 	}
-	return fmt.Sprintf("%s (write %d of n%d in its run from %v, at %v)",
+	return fmt.Sprintf("%s (write %d of n%d in the incarnation started at %v, at %v)",
 		v, r.Seq, int64(r.Node)-1, time.Duration(int64(r.Incarnation)-epoch), time.Duration(r.Stamp.Wall-epoch))
 }

@@ -6,8 +6,8 @@ import (
 	"unsafe"
 )
 
-// TestBodiesAreShared checks that all nodes share the memory of an info, whoever wrote it and
-// however it arrived.
+// TestBodiesAreShared checks that all nodes share one copy of an entry in memory, regardless of which node wrote it
+// and how it arrived.
 func TestBodiesAreShared(t *testing.T) {
 	s := New(Options{Nodes: 20, Seed: 1})
 	s.StartAll(0)

@@ -33,9 +33,9 @@ func far(s *sim.Swarm, node int, zone []int) (n int) {
 	return n
 }
 
-// TestLinksPreferNearPeers checks that most links connect near nodes if some peers are much farther
-// than others, and that an update crosses between zones only a few times and without detours: in each
-// network, and on average in little more than the time that one way between zones takes.
+// TestLinksPreferNearPeers checks that in a multi-zone cluster, most links stay within a zone, and an update
+// crosses between zones only a few times and without detours. On average, delivery must take little more than one
+// inter-zone latency.
 func TestLinksPreferNearPeers(t *testing.T) {
 	skipIfShort(t, true, "the limit applies to the mean of four large clusters")
 	const networks = 4
@@ -109,8 +109,8 @@ func spreadOverZones(t *testing.T, seed uint64) (last time.Duration) {
 	return last
 }
 
-// TestNodeWithoutNearLinkFindsOne checks that a node without links to near peers learns of some
-// from its peers, and links to one.
+// TestNodeWithoutNearLinkFindsOne checks that a node with only distant peers learns about nearby nodes from them
+// and links to one.
 func TestNodeWithoutNearLinkFindsOne(t *testing.T) {
 	skipIfShort(t, true, "simulates 60 nodes for up to a minute")
 	const nodes, zones = 60, 6
@@ -165,8 +165,8 @@ func TestNearNodesReceiveUpdatesFromOneOfThem(t *testing.T) {
 	}
 }
 
-// TestRemoteNodeKeepsLinks checks that a node without near peers keeps its links, and that nobody
-// searches for better ones for ever.
+// TestRemoteNodeKeepsLinks checks that a node that is far from all others keeps its links, and that the search for
+// nearer peers eventually stops.
 func TestRemoteNodeKeepsLinks(t *testing.T) {
 	const nodes = 25
 	zone := make([]int, nodes)

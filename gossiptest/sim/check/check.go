@@ -36,11 +36,11 @@ func (c *Checker) Datagrams() { c.datagrams = true }
 
 // node is the last checked state of a node's current incarnation.
 type node struct {
-	run     int
-	latest  []sim.Version // latest version seen, by key index
-	stored  []sim.Entry   // entries restored from disk that have not yet been replaced or expired
-	digest  uint64
-	covered []claim // high-water marks, in the order in which the node learned of the origins
+	run    int
+	latest []sim.Version // latest version seen, by key index
+	stored []sim.Entry   // entries restored from disk that have not yet been replaced or expired
+	digest uint64
+	marks  []highWaterMark // high-water marks, in the order in which the node learned of the origins
 }
 
 // Watch starts checking a Swarm. It panics if a node has already been started or placed, since the
@@ -48,7 +48,7 @@ type node struct {
 func Watch(s *sim.Swarm) *Checker {
 	for i := range s.Len() {
 		if s.Running(i) {
-			panic(fmt.Sprintf("check: Watch: n%d runs already", i))
+			panic(fmt.Sprintf("check: Watch: n%d is already running", i))
 		}
 	}
 	c := &Checker{s: s, log: newLog(), nodes: make([]node, s.Len()), parentsAtWrite: map[string][]int{}}
@@ -72,7 +72,7 @@ func (c *Checker) checkStep(st sim.Step) {
 	}
 	n := &c.nodes[st.Node]
 	if n.run != st.Run {
-		*n = node{run: st.Run, latest: n.latest[:0], covered: n.covered[:0]}
+		*n = node{run: st.Run, latest: n.latest[:0], marks: n.marks[:0]}
 		c.begin(n, st.Stored)
 	}
 	for i := range st.Wrote {
@@ -88,9 +88,9 @@ func (c *Checker) checkStep(st sim.Step) {
 	c.checkRestored(st.Node, n)
 	if d := c.s.Digest(st.Node); d != n.digest && !c.datagrams {
 		n.digest = d
-		c.checkClaims(st.Node, n)
+		c.checkMarks(st.Node, n)
 	}
-	if q := c.s.Backlog(st.Node); q > len(n.covered) {
+	if q := c.s.Backlog(st.Node); q > len(n.marks) {
 		if known := c.originCount(st.Node); q > known {
 			c.fail(Bounds, "%d origins are queued on a link of n%d, which knows only %d", q, st.Node, known)
 		}
@@ -104,9 +104,9 @@ func (c *Checker) checkWrite(i int, e *sim.Entry, at time.Duration) {
 	v := e.Version
 	switch next := c.log.next(v); {
 	case v.Seq < next:
-		c.fail(Incarnations, "n%d writes %s as write %d of incarnation %d, want %d: the number was used before", i, show(e), v.Seq, v.Incarnation, next)
+		c.fail(Incarnations, "n%d writes %s as write %d of incarnation %d, want %d: sequence number reused", i, show(e), v.Seq, v.Incarnation, next)
 	case v.Seq > next:
-		c.fail(Incarnations, "n%d writes %s as write %d of incarnation %d, want %d: a number was skipped",
+		c.fail(Incarnations, "n%d writes %s as write %d of incarnation %d, want %d: sequence number skipped",
 			i, show(e), v.Seq, v.Incarnation, next)
 	default:
 		c.log.add(e, at)
@@ -119,7 +119,7 @@ func (c *Checker) checkEntry(i int, n *node, e *sim.Entry) {
 	if w == nil || w.entry.Key != e.Key || e.Deleted != w.entry.Deleted ||
 		e.Live && (w.entry.Deleted || w.entry.Value != e.Value || w.entry.TTL != e.TTL) {
 		if !c.datagrams {
-			c.fail(Merge, "n%d has %s, which nobody wrote", i, show(e))
+			c.fail(Merge, "n%d has %s, which no node wrote", i, show(e))
 		}
 		return
 	}
@@ -128,19 +128,19 @@ func (c *Checker) checkEntry(i int, n *node, e *sim.Entry) {
 		if o := c.log.find(old); o != nil {
 			before = o.entry
 		}
-		c.fail(Order, "n%d replaced %s by the older %s", i, show(&before), show(e))
+		c.fail(Order, "n%d replaced %s with the older %s", i, show(&before), show(e))
 		return
 	}
 	n.latest[w.key] = e.Version
 	if ttl := w.entry.TTL; ttl != 0 && !w.entry.Deleted {
 		switch age := c.s.Now() - w.at; {
 		case e.Live && age > ttl+Slack:
-			c.fail(Lifetime, "n%d received %s %v after the write, with a lifetime of %v", i, show(e), age, ttl)
+			c.fail(Lifetime, "n%d received %s %v after the write, with a TTL of %v", i, show(e), age, ttl)
 		case !e.Live && age < ttl:
-			c.fail(Lifetime, "%s expired at n%d %v after the write, with a lifetime of %v", show(&w.entry), i, age, ttl)
+			c.fail(Lifetime, "%s expired at n%d %v after the write, with a TTL of %v", show(&w.entry), i, age, ttl)
 		}
 	} else if !e.Live && !e.Deleted {
-		c.fail(Lifetime, "%s expired at n%d, but has no lifetime", show(&w.entry), i)
+		c.fail(Lifetime, "%s expired at n%d, but has no TTL", show(&w.entry), i)
 	}
 }
 
@@ -154,24 +154,24 @@ func (c *Checker) originCount(i int) int {
 }
 
 // highWaterMark is the sequence number up to which a node claims to have every write of an origin.
-type claim struct {
+type highWaterMark struct {
 	origin
 	writes uint64
 }
 
 // checkMarks verifies each of the node's high-water marks that has changed since the last call.
-func (c *Checker) checkClaims(i int, n *node) {
+func (c *Checker) checkMarks(i int, n *node) {
 	k := 0
 	c.s.Origins(i, func(o sim.Origin) bool {
-		if k == len(n.covered) {
-			n.covered = append(n.covered, claim{})
+		if k == len(n.marks) {
+			n.marks = append(n.marks, highWaterMark{})
 		}
-		last := &n.covered[k]
+		last := &n.marks[k]
 		if id := (origin{o.Node, o.Incarnation}); last.origin != id { // positions shift when the node garbage-collects an origin
-			*last = claim{origin: id}
+			*last = highWaterMark{origin: id}
 		}
 		if o.Covered != last.writes {
-			c.checkClaim(i, o, last.writes)
+			c.checkMark(i, o, last.writes)
 			last.writes = o.Covered
 		}
 		k++
@@ -182,13 +182,13 @@ func (c *Checker) checkClaims(i int, n *node) {
 // checkMark verifies that node i has every write between its previous high-water mark for an origin, from, and its
 // current one, or a newer write to the same key. The mark decreases if the node garbage-collected the origin after
 // all of its writes were superseded. In that case the node must still have the superseding writes.
-func (c *Checker) checkClaim(i int, o sim.Origin, from uint64) {
+func (c *Checker) checkMark(i int, o sim.Origin, from uint64) {
 	if c.datagrams && c.s.Incarnation(o.Node) != o.Incarnation {
 		return
 	}
 	writes := c.log.of(o.Node, o.Incarnation)
 	if o.Covered > uint64(len(writes)) {
-		c.fail(Coverage, "n%d covers %d writes of n%d, incarnation %d, but only %d exist",
+		c.fail(Coverage, "n%d claims to have %d writes of n%d, incarnation %d, but only %d exist",
 			i, o.Covered, o.Node, o.Incarnation, len(writes))
 		return
 	}
@@ -200,7 +200,7 @@ func (c *Checker) checkClaim(i int, o sim.Origin, from uint64) {
 		case ok && e.Version.Compare(w.entry.Version) >= 0:
 		case !e.Live && w.entry.TTL != 0 && c.s.Now() >= w.at+w.entry.TTL: // expired, so the node may have garbage-collected it
 		case !ok:
-			c.fail(Coverage, "n%d claims to have %s, but has nothing under the key", i, show(&w.entry))
+			c.fail(Coverage, "n%d claims to have %s, but has no entry for the key", i, show(&w.entry))
 		default:
 			c.fail(Coverage, "n%d claims to have %s, but has %s", i, show(&w.entry), show(&e))
 		}
@@ -209,6 +209,6 @@ func (c *Checker) checkClaim(i int, o sim.Origin, from uint64) {
 
 func (c *Checker) checkDegree(i int) {
 	if dialed, accepted := c.s.Degree(i); max(dialed, accepted) > c.s.MaxPeers() {
-		c.fail(Bounds, "n%d has %d dialled and %d accepted links, want at most %d each", i, dialed, accepted, c.s.MaxPeers())
+		c.fail(Bounds, "n%d has %d dialed and %d accepted links, want at most %d each", i, dialed, accepted, c.s.MaxPeers())
 	}
 }

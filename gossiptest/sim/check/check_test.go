@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
 )
 
-// settled returns a checked network of n nodes. Node 3 has written often enough for its tree to
-// have formed.
+// settled returns a cluster of n nodes with a checker attached. Node 3 has written often enough for its broadcast
+// tree to form.
 func settled(t *testing.T, opts sim.Options) (*sim.Swarm, *check.Checker) {
 	t.Helper()
 	s := sim.New(opts)
@@ -36,8 +36,8 @@ func write(t *testing.T, s *sim.Swarm) {
 	s.RunFor(time.Second)
 }
 
-// TestStretchOfSettledTrees checks that updates take little longer than over the shortest paths: up
-// to 1.12 times as long, as measured.
+// TestStretchOfSettledTrees checks that updates take little longer than they would over the shortest paths. The
+// measured stretch is at most 1.12.
 func TestStretchOfSettledTrees(t *testing.T) {
 	for seed := range uint64(5) {
 		s, c := settled(t, sim.Options{Nodes: 20, Seed: seed, Jitter: -1})
@@ -147,8 +147,8 @@ func TestQuietFindsDifferences(t *testing.T) {
 	}
 }
 
-// TestFloodKeepsLostWrites checks that the reference model has what the nodes have, and keeps what
-// they lose.
+// TestFloodKeepsLostWrites checks that the reference model tracks the nodes' writes and retains the writes that the
+// nodes lose.
 func TestFloodKeepsLostWrites(t *testing.T) {
 	for _, told := range []bool{true, false} {
 		s := sim.New(sim.Options{Nodes: 5, Seed: 1})
@@ -171,15 +171,15 @@ func TestFloodKeepsLostWrites(t *testing.T) {
 		}
 		s.RunFor(10 * time.Second)
 		err := f.Compare()
-		if told && err != nil || !told && (err == nil || !strings.Contains(err.Error(), "survival: n0 has nothing of")) {
+		if told && err != nil || !told && (err == nil || !strings.Contains(err.Error(), "survival: n0 is missing")) {
 			t.Errorf("after all nodes have crashed, with Down called: %v: %v", told, err)
 		}
 	}
 }
 
-// TestFloodKnowsDisks checks that the reference model has what nodes had on disk: the crash of all of them
-// excuses no loss that comes later.
-func TestFloodKnowsDisks(t *testing.T) {
+// TestFloodTracksPersistedEntries checks that the reference model includes persisted entries, so that a crash of
+// all nodes does not excuse losing those entries later.
+func TestFloodTracksPersistedEntries(t *testing.T) {
 	s := sim.New(sim.Options{Nodes: 5, Seed: 1, KeepInfos: true})
 	c := check.Watch(s)
 	f := c.Flood()
@@ -199,7 +199,7 @@ func TestFloodKnowsDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := restart(s.Wipe)
-	if err == nil || !strings.Contains(err.Error(), "survival: n0 has nothing of") {
+	if err == nil || !strings.Contains(err.Error(), "survival: n0 is missing") {
 		t.Errorf("after all disks were wiped: %v", err)
 	}
 }
@@ -207,8 +207,8 @@ func TestFloodKnowsDisks(t *testing.T) {
 // TestFloodExcusesOnlyLostVersion checks that the loss of a write with its node does not excuse the
 // loss of an earlier one that other nodes had.
 func TestFloodExcusesOnlyLostVersion(t *testing.T) {
-	// told: Down was called for the loss. cut: the node was cut off, so the flood does not bring
-	// the newer write.
+	// told is whether Down is called for the crash. cut is whether the node is partitioned, in which case flooding
+	// cannot deliver the newer write.
 	for _, tt := range []struct{ told, cut bool }{{true, true}, {true, false}, {false, true}, {false, false}} {
 		s := sim.New(sim.Options{Nodes: 5, Seed: 1})
 		c := check.Watch(s)
@@ -237,7 +237,7 @@ func TestFloodExcusesOnlyLostVersion(t *testing.T) {
 		}
 		s.RunFor(10 * time.Second)
 		err := f.Compare()
-		if tt.told && err != nil || !tt.told && (err == nil || !strings.Contains(err.Error(), `survival: n0 has nothing of "5s" as "k"`)) {
+		if tt.told && err != nil || !tt.told && (err == nil || !strings.Contains(err.Error(), `survival: n0 is missing "5s" as "k"`)) {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}
@@ -258,8 +258,8 @@ func TestRuleNames(t *testing.T) {
 	}
 }
 
-// TestPlacedInfosCountAsWritten checks that the checker accepts a placed network. Its infos count
-// as written at the times of their versions.
+// TestPlacedInfosCountAsWritten checks that the checker accepts a placed cluster, and dates its initial entries
+// from their timestamps.
 func TestPlacedInfosCountAsWritten(t *testing.T) {
 	s := sim.New(sim.Options{Nodes: 20, Seed: 1, DescriptorTTL: 20 * time.Second})
 	c := check.Watch(s)
@@ -288,9 +288,9 @@ func TestPlacedInfosCountAsWritten(t *testing.T) {
 	}
 }
 
-func TestWatchOfStartedSimPanics(t *testing.T) {
+func TestWatchOfStartedSwarmPanics(t *testing.T) {
 	defer func() {
-		if p := recover(); p != "check: Watch: n0 runs already" {
+		if p := recover(); p != "check: Watch: n0 is already running" {
 			t.Errorf("Watch panics with %v, want that a node runs", p)
 		}
 	}()
@@ -299,9 +299,9 @@ func TestWatchOfStartedSimPanics(t *testing.T) {
 	check.Watch(s)
 }
 
-// TestVersions writes infos with versions of an application: one that is over already, one that loses
-// to what is there, and one that is there for another minute.
-func TestVersions(t *testing.T) {
+// TestBackdatedWrites adds three backdated entries: one that has already expired, one that loses to an existing
+// entry, and one that lives for another minute.
+func TestBackdatedWrites(t *testing.T) {
 	s, c := settled(t, sim.Options{Nodes: 5, Seed: 1})
 	for _, err := range []error{
 		s.AddAt(1, "over", []byte("v"), time.Hour, time.Minute),

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
 )
 
-// A network is split and healed, while every step is checked.
+// This example partitions and heals a cluster while checking every step.
 func Example() {
 	s := sim.New(sim.Options{Nodes: 10, Seed: 1})
 	c := check.Watch(s)

@@ -17,12 +17,12 @@ const Grace = 10 * time.Second
 // the writer in both directions, directly or through other nodes. It sees the same writes and faults as the
 // [Checker] that created it.
 type Flood struct {
-	c       *Checker
-	nodes   []map[string]sim.Version // each node's versions by key; nil for a node that is down
-	exposed map[string]exposure
-	fewer   map[string]bool // keys for which a holder has crashed since their exposure was last reset
-	lost    map[string][]loss
-	at      time.Duration // virtual time of the last call to Spread
+	c             *Checker
+	nodes         []map[string]sim.Version // each node's versions by key; nil for a node that is down
+	exposed       map[string]exposure
+	holderCrashed map[string]bool // keys for which a holder has crashed since their exposure was last reset
+	lost          map[string][]loss
+	at            time.Duration // virtual time of the last call to Spread
 }
 
 // exposure records how long a version could have propagated: the time during which a node that had it was linked to
@@ -41,7 +41,7 @@ type loss struct {
 // Flood creates a reference model for the checker's Swarm. It must be called before any node is started.
 func (c *Checker) Flood() *Flood {
 	f := &Flood{c: c, nodes: make([]map[string]sim.Version, c.s.Len()),
-		exposed: map[string]exposure{}, fewer: map[string]bool{}, lost: map[string][]loss{}}
+		exposed: map[string]exposure{}, holderCrashed: map[string]bool{}, lost: map[string][]loss{}}
 	c.s.Observe(func(st sim.Step) {
 		if f.nodes[st.Node] == nil {
 			f.nodes[st.Node] = map[string]sim.Version{}
@@ -50,13 +50,13 @@ func (c *Checker) Flood() *Flood {
 			f.restore(st.Node, &st.Stored[i])
 		}
 		for i := range st.Wrote {
-			f.take(st.Node, st.Wrote[i].Key, st.Wrote[i].Version)
+			f.apply(st.Node, st.Wrote[i].Key, st.Wrote[i].Version)
 		}
 	})
 	return f
 }
 
-func (f *Flood) take(node int, key string, v sim.Version) {
+func (f *Flood) apply(node int, key string, v sim.Version) {
 	if old, ok := f.nodes[node][key]; !ok || f.c.compare(v, old) > 0 {
 		f.nodes[node][key] = v
 	}
@@ -65,7 +65,7 @@ func (f *Flood) take(node int, key string, v sim.Version) {
 // restore adds an entry that a node loaded from disk to the model. The entry survived the crash, so recorded losses
 // of its key can no longer excuse an older version.
 func (f *Flood) restore(node int, e *sim.Entry) {
-	f.take(node, e.Key, e.Version)
+	f.apply(node, e.Key, e.Version)
 	for i := range f.lost[e.Key] {
 		if x := &f.lost[e.Key][i]; f.c.compare(x.remaining, e.Version) < 0 {
 			x.remaining = e.Version
@@ -95,7 +95,7 @@ func (f *Flood) Spread() {
 		}
 		for _, j := range group[1:] {
 			for key, v := range f.nodes[j] {
-				f.take(i, key, v)
+				f.apply(i, key, v)
 			}
 		}
 		for _, j := range group[1:] {
@@ -129,9 +129,9 @@ func (f *Flood) expose(group []int, d time.Duration) {
 			x := f.exposed[key]
 			// Start counting again for a new version, or after a holder has crashed, because the remaining holders
 			// then need time to take over.
-			if f.c.compare(x.version, v) != 0 || d > 0 && f.fewer[key] {
+			if f.c.compare(x.version, v) != 0 || d > 0 && f.holderCrashed[key] {
 				x = exposure{version: v}
-				delete(f.fewer, key)
+				delete(f.holderCrashed, key)
 			}
 			x.time += d
 			f.exposed[key] = x
@@ -148,7 +148,7 @@ func (f *Flood) Down(node int) {
 	f.Spread()
 	for key := range f.nodes[node] {
 		e, ok := f.c.s.Entry(node, key)
-		f.fewer[key] = f.fewer[key] || ok
+		f.holderCrashed[key] = f.holderCrashed[key] || ok
 		left := f.newestElsewhere(node, key)
 		if !ok || f.c.compare(left, e.Version) >= 0 {
 			continue
@@ -211,13 +211,13 @@ func (f *Flood) compare(i int, key string, want sim.Version) {
 	live := !w.entry.Deleted && (w.entry.TTL == 0 || now < end)
 	switch {
 	case !ok && live:
-		f.c.fail(Survival, "n%d has nothing of %s, written at %v", i, show(&w.entry), w.at)
+		f.c.fail(Survival, "n%d is missing %s, written at %v", i, show(&w.entry), w.at)
 	case !ok:
 	case f.c.rewrites && !live && !e.Live && !w.entry.Deleted: // entries that expire while on disk are not republished
 	case f.c.compare(e.Version, want) < 0:
 		f.c.fail(Survival, "n%d has %s instead of %s, written at %v", i, show(&e), show(&w.entry), w.at)
 	case e.Version == want && e.Live != live && (w.entry.TTL == 0 || now < end || now > end+Slack):
-		f.c.fail(Survival, "n%d has %s, written at %v with a lifetime of %v", i, show(&e), w.at, w.entry.TTL)
+		f.c.fail(Survival, "n%d has %s, written at %v with a TTL of %v", i, show(&e), w.at, w.entry.TTL)
 	}
 }
 

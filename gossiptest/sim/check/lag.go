@@ -68,6 +68,6 @@ func (c *Checker) compareLinked(was map[missingEntry]missingSince, l missingEntr
 	}
 	c.missing[l] = x
 	if d := c.s.Now() - x.since; d > Lag {
-		c.fail(Current, "n%d still lacks what its peer n%d has: %s, for %v", l.node, l.peer, show(&has), d)
+		c.fail(Current, "n%d is still missing an entry that its peer n%d has: %s, after %v", l.node, l.peer, show(&has), d)
 	}
 }

@@ -56,7 +56,7 @@ func (l *log) find(v sim.Version) *write {
 var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
 
 func show(e *sim.Entry) string {
-	what := "what is left of"
+	what := "the expired entry"
 	switch {
 	case e.Deleted:
 		what = "the deletion of"
@@ -64,7 +64,7 @@ func show(e *sim.Entry) string {
 		what = fmt.Sprintf("%.20q as", e.Value)
 	}
 	v := e.Version
-	return fmt.Sprintf("%s %q (write %d of n%d in its run from %v, at %v)",
+	return fmt.Sprintf("%s %q (write %d of n%d in the incarnation started at %v, at %v)",
 		what, e.Key, v.Seq, v.Node, time.Duration(int64(v.Incarnation)-epoch), time.Duration(v.Wall-epoch))
 }
 
@@ -74,5 +74,5 @@ func compareOrigin(a, b origin) int {
 
 // describe formats two nodes' high-water marks, a and b, for origin o.
 func describe(o origin, a, b uint64) string {
-	return fmt.Sprintf("%d and %d writes of n%d in its run from %v", a, b, o.node, time.Duration(int64(o.incarnation)-epoch))
+	return fmt.Sprintf("%d and %d writes of n%d in the incarnation started at %v", a, b, o.node, time.Duration(int64(o.incarnation)-epoch))
 }

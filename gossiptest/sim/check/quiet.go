@@ -26,7 +26,7 @@ func (c *Checker) Quiet() error {
 			first = i
 		}
 		n := node{}
-		c.checkClaims(i, &n)
+		c.checkMarks(i, &n)
 		if c.s.Digest(i) != c.s.Digest(first) {
 			c.fail(Equal, "n%d and n%d claim different writes: %s", first, i, c.difference(first, i))
 		}
@@ -81,9 +81,9 @@ func (c *Checker) checkExpired(i int) {
 		}
 		w := c.log.find(e.Version)
 		if w == nil {
-			c.fail(Merge, "n%d has %s, which nobody wrote", i, show(&e))
+			c.fail(Merge, "n%d has %s, which no node wrote", i, show(&e))
 		} else if e.TTL != 0 && c.s.Now() > w.at+e.TTL+Slack {
-			c.fail(Lifetime, "n%d has %s, %v after it was written for %v", i, show(&e), c.s.Now()-w.at, e.TTL)
+			c.fail(Lifetime, "n%d has %s, %v after it was written with a TTL of %v", i, show(&e), c.s.Now()-w.at, e.TTL)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func (c *Checker) Trees(nodes ...int) error {
 // component, or within 15 minutes if resolvers return a single load-balanced address.
 func (c *Checker) Together() error {
 	if parts := c.s.Parts(); len(parts) > 1 {
-		c.fail(Together, "there are %d networks: %v", len(parts), parts)
+		c.fail(Together, "the cluster is split into %d components: %v", len(parts), parts)
 	}
 	return c.err
 }
@@ -144,7 +144,7 @@ func (c *Checker) Links() error {
 	}
 	for i := range c.s.Len() {
 		if dialed, _ := c.s.Degree(i); dialed > maxDialed(running) {
-			c.fail(Bounds, "n%d keeps %d dialled links, want at most %d in a network of %d", i, dialed, maxDialed(running), running)
+			c.fail(Bounds, "n%d keeps %d dialed links, want at most %d in a cluster of %d", i, dialed, maxDialed(running), running)
 		}
 	}
 	return c.err

@@ -62,7 +62,7 @@ func (c *Checker) checkRestored(i int, n *node) {
 		case ok:
 			c.fail(Restored, "n%d had %s on disk, and has %s", i, show(&had), show(&e))
 		default:
-			c.fail(Restored, "n%d had %s on disk, and has nothing under the key", i, show(&had))
+			c.fail(Restored, "n%d had %s on disk, and has no entry for the key", i, show(&had))
 		}
 		return true
 	})

@@ -6,7 +6,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
 )
 
-// One of ten nodes crashes while an update is spreading.
+// This example crashes one of ten nodes while an update is propagating.
 func Example() {
 	r, err := measure.Run(measure.Options{Nodes: 10, Seed: 1, Kill: 1, Updates: 1})
 	if err != nil {

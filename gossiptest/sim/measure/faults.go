@@ -157,7 +157,7 @@ func (t *trial) clocks() {
 			}
 		}
 	}
-	t.writeApart(wrong, right)
+	t.writeWhileIsolated(wrong, right)
 	held := func() (n int) {
 		for _, key := range leases {
 			for node := range t.Nodes {
@@ -172,13 +172,13 @@ func (t *trial) clocks() {
 	t.res.ExpiredEarly += len(leases)*t.Nodes - held()
 	t.s.RunFor(1100 * time.Millisecond)
 	t.res.Immortal += held()
-	t.res.ClockRemarks += t.rec.remarks
+	t.res.ClockRemarks += t.rec.clockWarnings
 }
 
 // writeWhileIsolated isolates the node with the wrong clock, and then has it and a node with the right clock write
 // the same keys one second apart. Neither node sees the other's write before making its own, so the wall clocks
 // alone decide which write wins.
-func (t *trial) writeApart(wrong, right int) {
+func (t *trial) writeWhileIsolated(wrong, right int) {
 	t.s.Partition([]int{wrong})
 	writers := [][2]int{{wrong, right}, {right, wrong}}
 	for i, value := range []string{"first", "second"} {
@@ -278,7 +278,7 @@ func (t *trial) joinOne(node int, g group) {
 		return true
 	}
 	if err := t.s.RunUntil(all, 30*time.Second); err != nil {
-		t.fail(fmt.Errorf("measure: until n%d holds what the others hold: %w", node, err))
+		t.fail(fmt.Errorf("measure: waiting for n%d to catch up: %w", node, err))
 		return
 	}
 	t.res.JoinStateTime = max(t.res.JoinStateTime, latencies(t.s.Now()-begin, t.Latency))
@@ -302,7 +302,7 @@ func (t *trial) sponsor() {
 		t.s.Start(node)
 		linked := func() bool { return t.rec.firstLink[node] >= 0 }
 		if err := t.s.RunUntil(linked, 10*time.Second); err != nil {
-			t.fail(fmt.Errorf("measure: until n%d joins: %w", node, err))
+			t.fail(fmt.Errorf("measure: waiting for n%d to join: %w", node, err))
 			return
 		}
 		dead := t.rec.firstLink[node]

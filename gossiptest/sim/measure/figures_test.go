@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
 )
 
-// recount computes the figures of a trial from its options and event log alone.
+// recount independently computes a trial's measurements from its options and event log.
 type recount struct {
 	measure.Result
 	opts                                                                         measure.Options
@@ -220,8 +220,7 @@ func (r *recount) joined(before, lines []line, at int64) {
 	}
 }
 
-// clocks computes how a wrong clock affects infos that live for 20 seconds, and infos that two
-// nodes write.
+// clocks computes how a skewed clock affects entries with a 20-second TTL and keys that two nodes write.
 func (r *recount) clocks(lines []line, at int64) {
 	pins, aparts := map[string]int{}, map[string]int{} // newest write of each key
 	for _, e := range lines {
@@ -276,7 +275,7 @@ func (r *recount) result() measure.Result {
 	return r.Result
 }
 
-// byName returns the figures by name, without those that describe the program.
+// byName returns the measurements by JSON name, omitting the fields that describe the run itself.
 func byName(t *testing.T, r measure.Result) map[string]float64 {
 	t.Helper()
 	r.Trace, r.Placed = "", false
@@ -299,6 +298,7 @@ func byName(t *testing.T, r measure.Result) map[string]float64 {
 
 // TestFiguresFromEvents recomputes all figures from the event log.
 func TestFiguresFromEvents(t *testing.T) {
+	skipIfShort(t, true, "needs every scenario to cover all measurements")
 	tests := []struct {
 		name string
 		opts measure.Options

@@ -23,7 +23,7 @@ func TestGraphMatchesBruteForce(t *testing.T) {
 				adj[a], adj[b] = append(adj[a], b), append(adj[b], a)
 			}
 		}
-		gone := r.IntN(2*n) - n // one node does not run, or none
+		gone := r.IntN(2*n) - n // the node that is down; negative if all are running
 		one := r.IntN(n)
 		adj[one] = append(adj[one], (one+1)%n) // a link that perhaps only one end has
 		g := newGraph(n, func(i int) bool { return i != gone }, func(i int) []int { return adj[i] })
@@ -104,7 +104,7 @@ func TestRecorderCountsDeliveries(t *testing.T) {
 		r.record(sim.Event{Kind: sim.FrameSent, Node: from, Peer: to, Bytes: 100})
 		r.record(sim.Event{Kind: sim.FrameReceived, Node: to, Peer: from, Bytes: 100, Writes: writes})
 	}
-	write(1, 0, "update/0", 900*ms) // not watched
+	write(1, 0, "update/0", 900*ms) // not measured
 	r.group, r.prefix = measured, updateKey
 	write(2, 0, "other/0", 1000*ms) // another key
 	write(3, 0, "update/0", 1000*ms)
@@ -161,8 +161,8 @@ func TestRecorderCountsDeliveries(t *testing.T) {
 	missing(3, "nobody has what was written last")
 	r.record(sim.Event{Kind: sim.Remark, Text: "clock ahead"})
 	r.record(sim.Event{Kind: sim.Remark, Text: "dial failed"})
-	if r.remarks != 1 {
-		t.Errorf("%d remarks about clocks, want 1", r.remarks)
+	if r.clockWarnings != 1 {
+		t.Errorf("%d remarks about clocks, want 1", r.clockWarnings)
 	}
 }
 

@@ -17,9 +17,9 @@ func TestFaultsHappenAsRequested(t *testing.T) {
 	tests := []struct {
 		name     string
 		opts     measure.Options
-		want     map[string]int // lines by phase, kind and text
-		lost     float64        // share of the frames sent while measuring, within a third
-		measured string         // phase
+		want     map[string]int // expected number of lines, by "phase/kind/text"
+		lost     float64        // expected fraction of frames lost while measuring, to within a third
+		measured string         // name of the measured phase
 	}{
 		{name: "none", opts: measure.Options{}, measured: "measure"},
 		{name: "stream", opts: measure.Options{Loss: 0.2}, measured: "measure"},
@@ -51,6 +51,7 @@ func TestFaultsHappenAsRequested(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			skipIfShort(t, !tt.opts.Cold && tt.name != "restart", "logs and parses a minute of events")
 			var log bytes.Buffer
 			tt.opts.Nodes, tt.opts.Seed, tt.opts.Events = 20, 1, &log
 			if tt.opts.Updates == 0 && tt.opts.Kill == 0 {
@@ -101,8 +102,8 @@ func TestFaultsHappenAsRequested(t *testing.T) {
 	}
 }
 
-// TestLogNamesEachNetwork checks that the log names the network of its lines. A trial with a wrong
-// clock has two.
+// TestLogNamesEachNetwork checks that the log marks the start of each simulation. A trial with clock skew runs two
+// simulations.
 func TestLogNamesEachNetwork(t *testing.T) {
 	var log bytes.Buffer
 	run(t, measure.Options{Nodes: 3, Seed: 4, Skew: time.Hour, Events: &log})

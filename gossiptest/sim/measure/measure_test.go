@@ -22,7 +22,7 @@ func run(t *testing.T, o measure.Options) measure.Result {
 	return r
 }
 
-// bound is a figure with its permitted range.
+// bound is a measurement and its permitted range.
 type bound struct {
 	name             string
 	got, least, most float64
@@ -42,11 +42,12 @@ func check(t *testing.T, r measure.Result, bounds []bound) {
 
 // TestSettled measures settled networks of ten and a hundred nodes without faults.
 func TestSettled(t *testing.T) {
+	skipIfShort(t, true, "the bounds need 20 trials or 100 nodes")
 	tests := []struct {
 		nodes, trials int
 		last          float64
 		hops          float64
-		frames        float64 // of the cold start, a node: 2 log2 N
+		frames        float64 // limit on cold-start frames per node, 2*log2(nodes)
 		cold          float64
 		degree        float64
 	}{
@@ -79,6 +80,7 @@ func TestSettled(t *testing.T) {
 // TestPlacedNetworkFigures checks that a placed network has exactly the links that the protocol
 // aims for, and builds the same trees.
 func TestPlacedNetworkFigures(t *testing.T) {
+	skipIfShort(t, true, "two clusters of 300 nodes")
 	r := run(t, measure.Options{Nodes: 300, Seed: 1, Updates: 10, Placed: true})
 	if !r.Placed {
 		t.Error("Placed is not set in the result")
@@ -100,9 +102,10 @@ func TestPlacedNetworkFigures(t *testing.T) {
 	check(t, r, []bound{{"join_copies", r.JoinCopies, 1, 1.2}, {"undelivered", float64(r.Undelivered), 0, 0}})
 }
 
-// TestTwoParentsReduceLossDelay checks that infos arrive twice with two parents, over no more hops,
-// and that few are late if frames are lost.
+// TestTwoParentsReduceLossDelay checks that with two parents, each entry arrives twice over no more hops than with
+// one, and that frame loss delays fewer deliveries.
 func TestTwoParentsReduceLossDelay(t *testing.T) {
+	skipIfShort(t, true, "three clusters of 100 nodes")
 	r := run(t, measure.Options{Nodes: 100, Seed: 1, Eager: 2})
 	check(t, r, []bound{
 		{"copies_mean", r.CopiesMean, 1.85, 2},
@@ -197,6 +200,7 @@ func TestFaultFigures(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			skipIfShort(t, !tt.opts.Cold, "simulates a minute of stabilization")
 			tt.opts.Seed = 1
 			r := run(t, tt.opts)
 			check(t, r, append(tt.bounds(r), bound{"undelivered", float64(r.Undelivered), 0, 0}))
@@ -204,8 +208,8 @@ func TestFaultFigures(t *testing.T) {
 	}
 }
 
-// TestFiguresAreDeterministic checks that equal Options give equal figures, and that each trial has
-// a seed of its own.
+// TestFiguresAreDeterministic checks that the same Options give the same Result, and that each trial uses a
+// different seed.
 func TestFiguresAreDeterministic(t *testing.T) {
 	o := measure.Options{Nodes: 10, Seed: 7, Trials: 2, Kill: 2, Updates: 2, Loss: 0.01}
 	a, b := run(t, o), run(t, o)
@@ -257,20 +261,20 @@ func TestOptions(t *testing.T) {
 		{measure.Options{Dial: 1e300}, "dial: 1e+300"},
 		{measure.Options{Dial: math.NaN()}, "dial: NaN"},
 		{measure.Options{MaxPeers: -1}, "maxpeers: -1"},
-		{measure.Options{Nodes: 3, Zones: 4}, "zones: 4 of 3 nodes"},
+		{measure.Options{Nodes: 3, Zones: 4}, "zones: 4, want 1 to the number of nodes (3)"},
 		{measure.Options{Loss: 1}, "loss: 1"},
 		{measure.Options{Loss: math.NaN()}, "loss: NaN"},
-		{measure.Options{Datagram: true}, "datagram: there is no loss"},
+		{measure.Options{Datagram: true}, "datagram: requires loss"},
 		{measure.Options{Virtual: -1}, "virtual: -1ns"},
-		{measure.Options{Nodes: 10, Kill: 9}, "kill: 9 of 10 nodes, and 2 have to write"},
-		{measure.Options{Virtual: 1}, "virtual: there is neither churn nor rate"},
-		{measure.Options{Silent: true}, "silent: nobody is killed"},
-		{measure.Options{Restart: true}, "restart: nobody is killed, and nobody joins"},
-		{measure.Options{Nodes: 100, Cold: true, Kill: 1, Restart: true}, "restart: not in a cold start"},
-		{measure.Options{Nodes: 2, Join: 3, Restart: true}, "restart: 3 of 2 nodes"},
+		{measure.Options{Nodes: 10, Kill: 9}, "kill: 9 of 10 nodes leaves fewer than the 2 needed as writers"},
+		{measure.Options{Virtual: 1}, "virtual: requires churn or rate"},
+		{measure.Options{Silent: true}, "silent: requires kill"},
+		{measure.Options{Restart: true}, "restart: requires kill or join"},
+		{measure.Options{Nodes: 100, Cold: true, Kill: 1, Restart: true}, "restart: cannot be combined with cold"},
+		{measure.Options{Nodes: 2, Join: 3, Restart: true}, "restart: cannot rejoin 3 of only 2 nodes"},
 		{measure.Options{Churn: 0.6}, "churn: 0.6"},
 		{measure.Options{Churn: math.NaN()}, "churn: NaN"},
-		{measure.Options{Churn: 0.05, Virtual: 3 * time.Second}, "virtual: 3s, want more than 3s"},
+		{measure.Options{Churn: 0.05, Virtual: 3 * time.Second}, "virtual: 3s, want more than the churn warm-up of 3s"},
 		{measure.Options{Partition: -1}, "partition: -1ns"},
 		{measure.Options{Rate: -1}, "rate: -1"},
 		{measure.Options{Rate: 1e-10}, "rate: 1e-10"},
@@ -279,16 +283,16 @@ func TestOptions(t *testing.T) {
 		{measure.Options{Rate: math.NaN()}, "rate: NaN"},
 		{measure.Options{Join: -1}, "join: -1"},
 		{measure.Options{Sponsor: "alive"}, `sponsor: "alive", want known or dead`},
-		{measure.Options{Placed: true, Cold: true}, "placed: nobody can start cold"},
-		{measure.Options{Placed: true, Join: 1}, "placed: nobody can start cold or join"},
-		{measure.Options{Placed: true, Sponsor: "dead"}, "placed: nobody can start cold or join"},
+		{measure.Options{Placed: true, Cold: true}, "placed: cannot be combined with cold"},
+		{measure.Options{Placed: true, Join: 1}, "placed: cannot be combined with cold, sponsor, or join"},
+		{measure.Options{Placed: true, Sponsor: "dead"}, "placed: cannot be combined with cold, sponsor, or join"},
 		{measure.Options{Eager: -1}, "eager: -1"},
 		{measure.Options{Eager: 3}, "eager: 3, want 1 or 2"},
-		{measure.Options{Trials: 2, Events: &strings.Builder{}}, "events: of one trial only"},
-		{measure.Options{Nodes: 1, Skew: 1}, "skew: one node alone"},
+		{measure.Options{Trials: 2, Events: &strings.Builder{}}, "events: requires a single trial"},
+		{measure.Options{Nodes: 1, Skew: 1}, "skew: requires at least 2 nodes"},
 		{measure.Options{Nodes: 2, Churn: 0.1}, "nodes: 2, want at least 3"},
-		{measure.Options{Rate: 1, Churn: 0.1}, "only cold and kill go together"},
-		{measure.Options{Kill: 2, Churn: 0.1}, "measure: cold, join,"}, // and not that virtual is zero
+		{measure.Options{Rate: 1, Churn: 0.1}, "only cold and kill can be combined"},
+		{measure.Options{Kill: 2, Churn: 0.1}, "measure: cold, join,"}, // must not also complain that Virtual is zero
 	}
 	for _, tt := range tests {
 		_, err := measure.Run(tt.opts)
@@ -325,8 +329,8 @@ func TestTimeoutIsError(t *testing.T) {
 		opts measure.Options
 		want string
 	}{
-		{measure.Options{Nodes: 10, Latency: time.Hour, Cold: true}, "measure: until all know all: sim: seed 0: not within 1m0s"},
-		{measure.Options{Nodes: 10, Join: 1, Loss: 0.9, Datagram: true}, "measure: until n10 holds what the others hold: sim: seed 0: not within 30s"},
+		{measure.Options{Nodes: 10, Latency: time.Hour, Cold: true}, "measure: waiting for all nodes to discover each other: sim: seed 0: condition not met within 1m0s"},
+		{measure.Options{Nodes: 10, Join: 1, Loss: 0.9, Datagram: true}, "measure: waiting for n10 to catch up: sim: seed 0: condition not met within 30s"},
 	} {
 		if r, err := measure.Run(tt.opts); err == nil || !strings.HasPrefix(err.Error(), tt.want) {
 			t.Errorf("Run(%+v) = %+v, %v, want an error that begins with %q", tt.opts, r, err, tt.want)

@@ -88,29 +88,29 @@ func (o Options) Check() error {
 	wrong(!(o.Jitter <= 1), "jitter: %v, want at most 1", o.Jitter) // the negated form also rejects NaN
 	wrong(!(o.Dial >= 0 && o.Dial <= 1000), "dial: %v, want 0 to 1000", o.Dial)
 	wrong(o.MaxPeers < 1, "maxpeers: %d, want at least 1", o.MaxPeers)
-	wrong(o.Zones < 1 || o.Zones > o.Nodes, "zones: %d of %d nodes", o.Zones, o.Nodes)
+	wrong(o.Zones < 1 || o.Zones > o.Nodes, "zones: %d, want 1 to the number of nodes (%d)", o.Zones, o.Nodes)
 	wrong(!(o.Loss >= 0 && o.Loss <= 0.9), "loss: %v, want 0 to 0.9", o.Loss)
-	wrong(o.Datagram && o.Loss == 0, "datagram: there is no loss")
-	wrong(o.Virtual < 0, "virtual: %v, want no negative one", o.Virtual)
-	wrong(o.Virtual > 0 && o.Churn == 0 && o.Rate == 0, "virtual: there is neither churn nor rate")
+	wrong(o.Datagram && o.Loss == 0, "datagram: requires loss")
+	wrong(o.Virtual < 0, "virtual: %v, must not be negative", o.Virtual)
+	wrong(o.Virtual > 0 && o.Churn == 0 && o.Rate == 0, "virtual: requires churn or rate")
 	wrong(o.Churn > 0 && o.Virtual >= 0 && o.Virtual <= churnWarmUp,
-		"virtual: %v, want more than %v, from when on churn is measured", o.Virtual, churnWarmUp)
+		"virtual: %v, want more than the churn warm-up of %v", o.Virtual, churnWarmUp)
 	wrong(o.Kill < 0 || o.Kill > 0 && o.Kill+o.Updates > o.Nodes,
-		"kill: %d of %d nodes, and %d have to write", o.Kill, o.Nodes, o.Updates)
-	wrong(o.Silent && o.Kill == 0, "silent: nobody is killed")
-	wrong(o.Restart && o.Kill == 0 && o.Join == 0, "restart: nobody is killed, and nobody joins")
-	wrong(o.Restart && o.Cold, "restart: not in a cold start")
-	wrong(o.Restart && o.Join > o.Nodes, "restart: %d of %d nodes", o.Join, o.Nodes)
+		"kill: %d of %d nodes leaves fewer than the %d needed as writers", o.Kill, o.Nodes, o.Updates)
+	wrong(o.Silent && o.Kill == 0, "silent: requires kill")
+	wrong(o.Restart && o.Kill == 0 && o.Join == 0, "restart: requires kill or join")
+	wrong(o.Restart && o.Cold, "restart: cannot be combined with cold")
+	wrong(o.Restart && o.Join > o.Nodes, "restart: cannot rejoin %d of only %d nodes", o.Join, o.Nodes)
 	wrong(!(o.Churn >= 0 && o.Churn <= 0.5), "churn: %v, want 0 to 0.5", o.Churn)
-	wrong(o.Partition < 0, "partition: %v, want no negative one", o.Partition)
+	wrong(o.Partition < 0, "partition: %v, must not be negative", o.Partition)
 	wrong(o.Rate != 0 && !(o.Rate >= 0.001 && o.Rate <= 10_000), "rate: %v, want 0.001 to 10,000", o.Rate)
-	wrong(o.Join < 0, "join: %d, want no negative one", o.Join)
+	wrong(o.Join < 0, "join: %d, must not be negative", o.Join)
 	wrong(o.Sponsor != "" && o.Sponsor != "known" && o.Sponsor != "dead", "sponsor: %q, want known or dead", o.Sponsor)
 	wrong(o.Placed && (o.Cold || o.Sponsor != "" || o.Join > 0 && !o.Restart),
-		"placed: nobody can start cold or join who was not there, without restart")
+		"placed: cannot be combined with cold, sponsor, or join without restart")
 	wrong(o.Eager < 1 || o.Eager > 2, "eager: %d, want 1 or 2", o.Eager)
-	wrong(o.Events != nil && o.Trials > 1, "events: of one trial only")
-	wrong(o.Skew != 0 && o.Nodes < 2, "skew: one node alone")
+	wrong(o.Events != nil && o.Trials > 1, "events: requires a single trial")
+	wrong(o.Skew != 0 && o.Nodes < 2, "skew: requires at least 2 nodes")
 	wrong((o.Partition > 0 || o.Kill > 0 || o.Churn > 0) && o.Nodes < 3, "nodes: %d, want at least 3 if there are faults", o.Nodes)
 	given := 0
 	for _, g := range []bool{
@@ -120,7 +120,7 @@ func (o Options) Check() error {
 			given++
 		}
 	}
-	wrong(given > 1, "cold, join, sponsor, kill, churn, partition, skew, rate: only cold and kill go together")
+	wrong(given > 1, "cold, join, sponsor, kill, churn, partition, skew, rate: only cold and kill can be combined")
 	if len(errs) > 0 {
 		return fmt.Errorf("measure: %w", errors.Join(errs...))
 	}

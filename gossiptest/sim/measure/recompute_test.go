@@ -66,10 +66,10 @@ func phases(lines []line) (all []phase) {
 
 // state is the state of a network after some lines of its log.
 type state struct {
-	since map[int]int64          // when each node that runs has started
+	since map[int]int64          // start time of each running node
 	links map[[2]int]int         // peer, by node and link
 	holds map[int]map[string]int // by node and key, the number of the write
-	size  map[int]int            // of each write; 0: a deletion
+	size  map[int]int            // size of each write, or 0 for a deletion
 }
 
 func after(lines []line) *state {
@@ -106,8 +106,8 @@ func after(lines []line) *state {
 	return s
 }
 
-// neighbours returns the peers of each node over links that both ends have.
-func (s *state) neighbours() map[int]map[int]bool {
+// neighbors returns the peers of each node over links that both ends have.
+func (s *state) neighbors() map[int]map[int]bool {
 	g := map[int]map[int]bool{}
 	for end, peer := range s.links {
 		if back, ok := s.links[[2]int{peer, end[1]}]; ok && back == end[0] {
@@ -122,7 +122,7 @@ func (s *state) neighbours() map[int]map[int]bool {
 
 func (s *state) degree() int {
 	most := 0
-	for _, peers := range s.neighbours() {
+	for _, peers := range s.neighbors() {
 		most = max(most, len(peers))
 	}
 	return most
@@ -130,7 +130,7 @@ func (s *state) degree() int {
 
 // parts returns the number of connected parts without one node, and the size of the largest.
 func (s *state) parts(without int) (n, largest int) {
-	g, seen := s.neighbours(), map[int]bool{without: true}
+	g, seen := s.neighbors(), map[int]bool{without: true}
 	for start := range s.since {
 		size := 0
 		for queue := []int{start}; len(queue) > 0; queue = queue[1:] {
@@ -158,8 +158,8 @@ type write struct {
 	hops   int
 }
 
-// follow returns how the writes in the first lines spread, in these lines and the rest. It
-// considers keys with the prefix.
+// follow returns how each write in the first list of lines propagated, over both lists. It considers only keys with
+// the given prefix.
 func follow(first, rest []line, prefix string, zones int) (all []*write) {
 	by := map[int]*write{}
 	for i, e := range slices.Concat(first, rest) {
@@ -191,8 +191,8 @@ func follow(first, rest []line, prefix string, zones int) (all []*write) {
 	return all
 }
 
-// missing returns the number of pairs of a node and a write that it lacks: the newest write of a
-// key, or an older one that it should have, if it lacks the newest as well.
+// missing counts the (node, write) pairs in which the node does not have the write. A superseded write counts only
+// if the node should have received it and is also missing the latest write to that key.
 func (s *state) missing(all []*write) int {
 	newest, n := map[string]*write{}, 0
 	for _, w := range all {
@@ -209,8 +209,8 @@ func (s *state) missing(all []*write) int {
 	return n
 }
 
-// counts reports whether a node should have a write of another node: it has been running since half
-// a second before.
+// counts reports whether a node is expected to receive a write, which requires that it has been running since half
+// a second before the write.
 func (s *state) counts(w *write, node int) bool {
 	since, runs := s.since[node]
 	return runs && node != w.Node && since+5e8 <= w.At
@@ -239,8 +239,7 @@ func (m *mean) copies(all []*write, s *state) {
 	}
 }
 
-// quantile returns the smallest time that is not exceeded by a fraction q of them, 0 if there are
-// none.
+// quantile returns the q-quantile of the times by the nearest-rank method, or 0 if there are no times.
 func quantile(times []float64, q float64) float64 {
 	if len(times) == 0 {
 		return 0

@@ -43,22 +43,22 @@ type recorder struct {
 	byWrite []*update // indexed by sim.Event.Write; nil for writes that are not measured
 	newest  map[string]*update
 
-	ups, downs [][]time.Duration // times at which each node started and stopped
-	sent       []int             // frames sent by each node since the last reset
-	received   []int             // bytes received by each node, including frameCost per frame
-	healing    bool
-	healCopies int // copies of updates written during the partition that arrived after it healed
-	remarks    int
-	firstLink  []int // first peer that each node linked to since it last started, or -1
+	ups, downs    [][]time.Duration // times at which each node started and stopped
+	sent          []int             // frames sent by each node since the last reset
+	received      []int             // bytes received by each node, including frameCost per frame
+	healing       bool
+	healCopies    int // copies of updates written during the partition that arrived after it healed
+	clockWarnings int
+	firstLink     []int // first peer that each node linked to since it last started, or -1
 
 	willCrash   []bool // nodes that will crash during the cold start
 	descriptors []bool // whether each write is the descriptor of a node that survives the cold start
 	coldCopies  int    // copies of survivors' descriptors that survivors received
 
-	frames    int   // number of frames sent by all nodes
-	parent    []int // union-find forest of the nodes connected by links
-	parts     int   // number of connected components
-	connected int   // value of frames when the cluster first became connected, or 0 until then
+	frames     int   // number of frames sent by all nodes
+	parent     []int // union-find forest of the nodes connected by links
+	components int   // number of connected components
+	connected  int   // value of frames when the cluster first became connected, or 0 until then
 }
 
 func newRecorder(nodes, all int, zone func(int) int) *recorder {
@@ -66,7 +66,7 @@ func newRecorder(nodes, all int, zone func(int) int) *recorder {
 		nodes: nodes, zone: zone, newest: map[string]*update{},
 		byWrite: make([]*update, 1), descriptors: make([]bool, 1), willCrash: make([]bool, all),
 		ups: make([][]time.Duration, all), downs: make([][]time.Duration, all), sent: make([]int, all), received: make([]int, all),
-		firstLink: make([]int, all), parent: make([]int, all), parts: nodes,
+		firstLink: make([]int, all), parent: make([]int, all), components: nodes,
 	}
 	for i := range r.parent {
 		r.parent[i] = i
@@ -127,7 +127,7 @@ func (r *recorder) record(e sim.Event) {
 		}
 	case sim.Remark:
 		if strings.Contains(e.Text, "clock") {
-			r.remarks++
+			r.clockWarnings++
 		}
 	}
 }
@@ -157,11 +157,11 @@ func (r *recorder) recordWrite(e sim.Event) {
 
 func (r *recorder) connect(a, b int) {
 	a, b = r.root(a), r.root(b)
-	if a == b || r.parts == 1 {
+	if a == b || r.components == 1 {
 		return
 	}
 	r.parent[a] = b
-	if r.parts--; r.parts == 1 {
+	if r.components--; r.components == 1 {
 		r.connected = r.frames
 	}
 }

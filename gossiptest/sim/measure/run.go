@@ -62,8 +62,8 @@ func Run(opts Options) (Result, error) {
 }
 
 // errNothing is returned if no delivery was measured, because an all-zero Result would look like a perfect one.
-var errNothing = errors.New("measure: no update was measured: none was written, or nobody else ran from before that until the end; " +
-	"take more nodes or fewer faults, or with a rate a higher one or more virtual time")
+var errNothing = errors.New("measure: no update was measured: none was written, or no other node stayed up to receive it; " +
+	"use more nodes, fewer faults, a higher rate or more virtual time")
 
 // trial is a single simulation of the scenario.
 type trial struct {
@@ -226,7 +226,7 @@ func (t *trial) cold() {
 		return t.survivorsKnowEachOther()
 	}
 	if err := t.s.RunUntil(know, time.Minute); err != nil {
-		t.fail(fmt.Errorf("measure: until all know all: %w", err))
+		t.fail(fmt.Errorf("measure: waiting for all nodes to discover each other: %w", err))
 		return
 	}
 	t.res.ColdTime = max(t.res.ColdTime, latencies(t.s.Now(), t.Latency))

@@ -6,8 +6,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
 )
 
-// TestHandover checks that nodes complete among themselves what a crashed node has sent them in
-// part, even while they write continuously.
+// TestHandover checks that nodes merge the partial states that they received from a crashed node, even while they
+// write continuously.
 func TestHandover(t *testing.T) {
 	for seed := range unlessShort[uint64](10, 1) {
 		if _, err := search.Run(search.Handover(seed)); err != nil {

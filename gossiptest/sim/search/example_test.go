@@ -6,7 +6,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
 )
 
-// Two nodes write the same key while they are cut off from each other.
+// In this example, two nodes write the same key on opposite sides of a partition.
 func Example() {
 	s, err := search.Parse(`
 seed 1

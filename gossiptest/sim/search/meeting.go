@@ -138,6 +138,6 @@ func (m *meeting) connectResolvers() {
 
 // String describes the meeting in one line.
 func (m Meeting) String() string {
-	return fmt.Sprintf("%d parts of %d nodes, %v apart, balanced %t: one network after %v",
+	return fmt.Sprintf("%d components of %d nodes, partitioned for %v, load-balanced %t: one network after %v",
 		m.Parts, m.Nodes, m.Apart.Round(time.Second), m.Balanced, m.Took)
 }

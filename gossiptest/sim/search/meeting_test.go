@@ -11,8 +11,8 @@ import (
 
 var meetings = flag.Int("meetings", 12, "`number` of networks of TestMeet, from the seed -base on; with -v, it prints each")
 
-// TestMeet checks that separate parts of a network merge within minutes of this becoming possible,
-// whatever the resolvers returned before.
+// TestMeet checks that disconnected parts of a cluster merge within minutes once they are able to, regardless of
+// what their resolvers returned earlier.
 func TestMeet(t *testing.T) {
 	var took, balanced []time.Duration
 	n := count("meetings", *meetings, 2)

@@ -4,5 +4,5 @@ package search_test
 
 const defaultSeeds = 40
 
-// everyTrace is one in how many recorded simulations TestTracesAreRecorded runs.
+// everyTrace is the sampling interval of TestTracesAreRecorded, which runs every nth recorded simulation.
 const everyTrace = 1

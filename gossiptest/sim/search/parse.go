@@ -126,26 +126,26 @@ func (s *Schedule) check() error {
 		wrong("%d nodes, want 1 to %d", s.Nodes, maxNodes)
 	}
 	if s.For < 0 || s.For > maxFor || s.Sentinel < 0 || s.MaxTTL < 0 {
-		wrong("a time of %v, %v or %v, want none negative, and the first up to %v", s.For, s.Sentinel, s.MaxTTL, maxFor)
+		wrong("for %v, sentinel %v, maxttl %v: none may be negative, and for must be at most %v", s.For, s.Sentinel, s.MaxTTL, maxFor)
 	}
 	if s.Busy != 0 && s.Busy < time.Millisecond {
-		wrong("busy %v, want 1ms at least", s.Busy)
+		wrong("busy %v, want at least 1ms", s.Busy)
 	}
 	if s.Doubled < 0 || s.Doubled > s.Nodes {
-		wrong("%d of %d nodes doubled", s.Doubled, s.Nodes)
+		wrong("doubled %d, want 0 to %d", s.Doubled, s.Nodes)
 	}
 	for i := range s.Faults {
 		f := &s.Faults[i]
 		if err := f.Check(s.Nodes); err != nil {
 			errs = append(errs, err)
 		} else if !slices.Contains(allowed, f.Kind) {
-			wrong("%v: no fault of a sim.Sim", f)
+			wrong("%v: sim.Swarm does not support this kind of fault", f)
 		}
 	}
 	for i := range s.Writes {
 		if w := &s.Writes[i]; w.At < 0 || w.TTL < 0 || w.Age < 0 || w.Size < 0 ||
 			w.Size > maxSize || w.Node < 0 || w.Node >= s.Nodes || w.Key == "" {
-			wrong("%v: numbers out of range", w)
+			wrong("%v: a value is out of range or the key is empty", w)
 		}
 	}
 	return errors.Join(errs...)

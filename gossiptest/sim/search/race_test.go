@@ -2,8 +2,8 @@
 
 package search_test
 
-// defaultSeeds is low, since the race detector makes simulations many times slower.
+// defaultSeeds is low because the race detector makes simulations many times slower.
 const defaultSeeds = 4
 
-// everyTrace is one in how many recorded simulations TestTracesAreRecorded runs.
+// everyTrace is the sampling interval of TestTracesAreRecorded, which runs every nth recorded simulation.
 const everyTrace = 50

@@ -146,7 +146,7 @@ func TestLossOutlastsFaults(t *testing.T) {
 	} {
 		var network *sim.Swarm
 		var before, after sim.Stats
-		// The run may end with an error, since lost frames delay updates until they arrive twice.
+		// Ignore errors from the run, because continued loss delays updates and causes duplicate deliveries.
 		_ = run(t, "seed 3\nnodes 10\nfor 20s\n"+fault, func(s *sim.Swarm) {
 			network = s
 			s.SetLoss(0.2, 0)
@@ -217,18 +217,19 @@ func TestUnreachableWritesAreExcused(t *testing.T) {
 	}
 }
 
-// TestUpdateDuringTreeChangeIsNotCounted runs a schedule in which two adverts cross for eight
-// updates. By the ninth, a node learns that it is next to the writer. The tenth update reaches a
-// node twice that has learned of that meanwhile, so it must not be counted.
+// TestUpdateDuringTreeChangeIsNotCounted runs a schedule in which two announcements cross in flight for eight
+// updates. On the ninth, a node learns that it is adjacent to the writer. The tenth update reaches a node twice
+// because the tree is changing, so its copies must not be checked.
 func TestUpdateDuringTreeChangeIsNotCounted(t *testing.T) {
 	if res, err := search.Run(search.Generate(130000003299)); err != nil || res.Restless != 0 {
 		t.Errorf("%d nodes were disturbed, error %v; want none", res.Restless, err)
 	}
 }
 
-// TestRunsWithEqualStamps runs a schedule in which two runs of a node give the same number and stamp to
-// writes of different keys, since its clock was set back. The Swarm must not take one for the other.
-func TestRunsWithEqualStamps(t *testing.T) {
+// TestIncarnationsWithEqualTimestamps runs a schedule in which a node's clock is set back, so that two of its
+// incarnations use the same sequence number and timestamp for writes to different keys. The Swarm must not confuse
+// the two writes.
+func TestIncarnationsWithEqualTimestamps(t *testing.T) {
 	err := run(t, `
 seed 1602
 nodes 7
@@ -244,9 +245,8 @@ write at 42.637s node 3 key k26 ttl 2.085s
 	}
 }
 
-// TestLossAfterFaultsIsFound checks that losses after the end of all faults are found even if
-// datagrams were lost before: here half of the network, or one node while another one comes and
-// goes.
+// TestLossAfterFaultsIsFound checks that data loss after all faults have ended is detected, even in a schedule that
+// dropped frames earlier. The cases lose half of the cluster, or one node while another stops and restarts.
 func TestLossAfterFaultsIsFound(t *testing.T) {
 	for _, tt := range []struct {
 		seed  uint64
@@ -282,8 +282,8 @@ func TestLossAfterFaultsIsFound(t *testing.T) {
 	}
 }
 
-// TestOverload checks the guarantees of the protocol where all processors are busy for a while, beside all
-// other faults.
+// TestOverload checks the protocol's guarantees when every node is overloaded for a while, in addition to the usual
+// faults.
 func TestOverload(t *testing.T) {
 	sum := search.SeedsOf(overloaded, 1, unlessShort(16, 1))
 	for _, f := range sum.Failures {

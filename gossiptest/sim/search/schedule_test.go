@@ -15,7 +15,7 @@ import (
 
 // TestGenerate checks that generated schedules have the properties that Generate promises.
 func TestGenerate(t *testing.T) {
-	all, some := 0, 0 // with two parents
+	all, some := 0, 0 // schedules in which all or some nodes have two parents
 	for seed := range uint64(300) {
 		s := search.Generate(seed)
 		switch {
@@ -113,13 +113,13 @@ delete at 4s node 0 key k
 
 // TestOutage checks that schedules of Outage are valid, and that all nodes go down together in each.
 func TestOutage(t *testing.T) {
-	clocks := 0 // set by more than half an hour
+	clocks := 0 // number of clock jumps of more than half an hour
 	for seed := range uint64(100) {
 		s := search.Outage(seed)
 		if _, err := search.Parse(s.String()); err != nil || !s.KeepInfos {
 			t.Errorf("seed %d: nodes keep infos: %v; %v", seed, s.KeepInfos, err)
 		}
-		down := map[time.Duration]map[int]bool{} // by the millisecond of the crash
+		down := map[time.Duration]map[int]bool{} // crashed nodes, by crash time in whole milliseconds
 		for _, f := range s.Faults {
 			at := f.At.Truncate(time.Millisecond)
 			if down[at] == nil {
@@ -158,25 +158,25 @@ func TestParseErrors(t *testing.T) {
 	tests := []struct{ text, want string }{
 		{"", "0 nodes"},
 		{"nodes 10001", "10001 nodes"},
-		{"nodes 2\nfor -1s", "none negative"},
-		{"nodes 2\nfor 25h", "up to 24h"},
+		{"nodes 2\nfor -1s", "none may be negative"},
+		{"nodes 2\nfor 25h", "at most 24h"},
 		{"nodes two", "line 1: nodes:"},
 		{"nodes 2\nkeepinfos 2", "line 2: keepinfos:"},
-		{"nodes 2\ndoubled 3", "3 of 2 nodes doubled"},
-		{"nodes 2\ndoubled -1", "-1 of 2 nodes doubled"},
+		{"nodes 2\ndoubled 3", "doubled 3, want 0 to 2"},
+		{"nodes 2\ndoubled -1", "doubled -1, want 0 to 2"},
 		{"nodes 2\nearthquake 1s", "line 2: earthquake: unknown name"},
 		{"nodes 2\ncrash at 1s for", `line 2: "for" has no value`},
 		{"nodes 2\ncrash at 1s for 1s nodes 0,x", "line 2: nodes:"},
 		{"nodes 2\ncrash at 1s for 1s ttl 2s", "line 2: ttl: unknown name"},
-		{"nodes 2\ncrash at 1s for 1s nodes 2", "crash at 1s for 1s nodes 2: node 2 of 2"},
+		{"nodes 2\ncrash at 1s for 1s nodes 2", "crash at 1s for 1s nodes 2: index out of range: node 2 of 2"},
 		{"nodes 2\noneway at 1s for 1s nodes 0 to -1", "node -1"},
-		{"nodes 2\ncrash at -1s for 1s nodes 1", "a negative time"},
+		{"nodes 2\ncrash at -1s for 1s nodes 1", "must not be negative"},
 		{"nodes 2\nloss at 1s for 1s amount 0.95", "amount 0.95"},
 		{"nodes 2\ndatagrams at 1s for 1s amount 1.1", "amount 1.1"},
 		{"nodes 2\nslow at 1s for 1s nodes 1", "amount 0"},
 		{"nodes 2\nslow at 1s for 1s nodes 1 amount NaN", "amount NaN"},
 		{"nodes 2\nclock at 1s for 1s nodes 1 amount 1e9", "amount 1e+09"},
-		{"nodes 2\npause at 1s for 1s nodes 1", "no fault of a sim.Sim"},
+		{"nodes 2\npause at 1s for 1s nodes 1", "sim.Swarm does not support this kind of fault"},
 		{"nodes 2\nwrite at 1s node 2 key k", "out of range"},
 		{"nodes 2\nwrite at 1s node 1", "out of range"},
 		{"nodes 2\nwrite at 1s node 1 key k ttl -1s", "out of range"},

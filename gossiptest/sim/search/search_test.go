@@ -12,7 +12,7 @@ var (
 	seeds = flag.Int("seeds", defaultSeeds, "`number` of seeds of TestSeeds and TestOutages; with -v and 1, they print the schedule")
 )
 
-// trySeeds checks that no schedule that draw makes of the seeds named by the flags breaks a rule.
+// trySeeds runs draw's schedules for the seeds that the flags select, and checks that none violates a rule.
 func trySeeds(t *testing.T, draw func(uint64) search.Schedule) search.Summary {
 	t.Helper()
 	if *seeds == 1 {
@@ -27,14 +27,14 @@ func trySeeds(t *testing.T, draw func(uint64) search.Schedule) search.Summary {
 	return sum
 }
 
-// TestSeeds draws networks that forget what all nodes lose.
+// TestSeeds runs random schedules in which nodes do not persist their entries.
 func TestSeeds(t *testing.T) {
 	sum := trySeeds(t, search.Draw)
-	// Links that are replaced occasionally must not prevent the count of copies.
+	// Routine link replacement must not keep the check for duplicate deliveries from running.
 	if most := 4 + sum.Seeds/50; sum.Restless > most {
 		t.Errorf("%d updates of %d seeds are not counted, since their nodes find no rest; want %d at most", sum.Restless, sum.Seeds, most)
 	}
 }
 
-// TestOutages draws networks whose nodes keep infos on disk, and restart together.
+// TestOutages runs random schedules in which nodes persist their entries and restart together.
 func TestOutages(t *testing.T) { trySeeds(t, search.Outage) }

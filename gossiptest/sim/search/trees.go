@@ -66,7 +66,7 @@ func (r *run) testTrees() error {
 		}
 	}
 	if r.disturbed == len(origins) {
-		return fmt.Errorf("search: %v after all faults ended, links or parents still change or nodes still write", r.s.Now()-r.For)
+		return fmt.Errorf("search: %v after all faults ended, links or parents are still changing, or nodes are still writing", r.s.Now()-r.For)
 	}
 	if err := r.settle(); err != nil {
 		return err

@@ -9,10 +9,11 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestAwayForLongerThanDeletionsAreRemembered has some nodes miss a deletion, and return after 50 hours. They
-// drop the deleted info, and all nodes hold the infos that were written meanwhile. The deletion also holds
-// if all nodes were down for that time. Two parts that were apart only have to agree in the end.
-func TestAwayForLongerThanDeletionsAreRemembered(t *testing.T) {
+// TestOutageLongerThanTombstoneTTL has some nodes miss a deletion and return 50 hours later, after its tombstone
+// was garbage-collected. They must drop the deleted entry, and all nodes must receive the entries written in the
+// meantime. The deletion must also hold if all nodes were down. After an even partition, the two halves need only
+// converge.
+func TestOutageLongerThanTombstoneTTL(t *testing.T) {
 	const away = 50 * time.Hour
 	crash := func(nodes ...int) func(*sim.Swarm) {
 		return func(s *sim.Swarm) {
@@ -27,11 +28,11 @@ func TestAwayForLongerThanDeletionsAreRemembered(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		leave    func(*sim.Swarm)
-		last     func(*sim.Swarm) // an hour after the deletion
+		last     func(*sim.Swarm) // runs an hour after the deletion
 		comeBack func(*sim.Swarm)
 		deletes  int   // the node that deletes
 		writes   []int // nodes that write meanwhile
-		halves   bool  // nobody can say whether the deletion is to hold
+		halves   bool  // an even partition, in which the deletion may or may not hold
 	}{
 		{name: "cut off", leave: cut(4), comeBack: (*sim.Swarm).Heal, writes: []int{0, 4}},
 		{name: "down", leave: crash(4), comeBack: start(4), writes: []int{0}},

@@ -8,21 +8,21 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestLateReturns plays absences of more than a day, and compares what all nodes hold in the end.
-func TestLateReturns(t *testing.T) {
+// TestRejoinAfterLongOutage simulates outages of more than a day and checks the final entries on every node.
+func TestRejoinAfterLongOutage(t *testing.T) {
 	skipIfShort(t, true, "simulates several days for each case")
 	for _, tt := range []struct {
 		name  string
 		nodes int
 		keep  bool
-		ping  time.Duration // 0: a minute
+		ping  time.Duration // ping interval; zero means one minute
 		play  func(s stage)
 		want  []string
 
 		tombstoneTTL time.Duration
 	}{
 		{
-			// The uptime that the restorer has from the start of the process is a week old by then.
+			// By the time the node rejoins, the uptime that it read from disk at startup is a week out of date.
 			name: "cut off, a week after a restart", nodes: 5, keep: true,
 			play: func(s stage) {
 				s.RunFor(3 * time.Hour)
@@ -37,8 +37,8 @@ func TestLateReturns(t *testing.T) {
 			want: []string{"written alone"},
 		},
 		{
-			// The other node was replaced: it has no disk, and has run for a minute when the two meet.
-			// It is the seed of the network, so its resolver names only itself.
+			// The other node was replaced, so it has an empty disk and has run for only a minute when the two
+			// connect. It is the cluster's seed, so its resolver returns only its own address.
 			name: "survivor of two meets an empty node", nodes: 2,
 			play: func(s stage) {
 				s.SetSeeds(0, 0)
@@ -73,7 +73,7 @@ func TestLateReturns(t *testing.T) {
 			want: []string{"of 0", "of 1"},
 		},
 		{
-			// The network of the node comes up ten minutes after the node.
+			// The node's network interface comes up ten minutes after the node starts.
 			name: "down, and unreachable at its start", nodes: 5, keep: true,
 			play: func(s stage) {
 				s.missesDeletion(4)
@@ -98,7 +98,7 @@ func TestLateReturns(t *testing.T) {
 			},
 		},
 		{
-			// The first contact lasts for a moment only.
+			// The first link closes almost immediately.
 			name: "cut off, and again as it returns", nodes: 5,
 			play: func(s stage) {
 				s.add(0, "deleted")
@@ -140,7 +140,7 @@ func TestLateReturns(t *testing.T) {
 			},
 		},
 		{
-			// Its disk has nothing but the uptime when it starts alone.
+			// The node starts alone, with only its uptime on disk.
 			name: "started alone without infos, and restarted", nodes: 5, keep: true,
 			play: func(s stage) {
 				s.RunFor(3 * time.Hour)
@@ -169,7 +169,7 @@ func TestLateReturns(t *testing.T) {
 			want: []string{"written alone"},
 		},
 		{
-			// Programs load their data right after the start.
+			// Applications typically write their data immediately after starting.
 			name: "started alone, and written to at once", nodes: 3, keep: true, ping: time.Second,
 			play: func(s stage) {
 				s.add(0, "before")
@@ -195,7 +195,7 @@ func TestLateReturns(t *testing.T) {
 			},
 		},
 		{
-			// Both parts delete an info of node 1: each has as many of its infos as the other.
+			// Each side of the partition deletes one of node 1's entries, so both hold the same number of them.
 			name: "two parts that each delete an info", nodes: 5,
 			play: func(s stage) {
 				s.add(1, "a")
@@ -222,7 +222,7 @@ func TestLateReturns(t *testing.T) {
 			},
 		},
 		{
-			// Both parts have collected their deletion, so both infos come back, on every node.
+			// Each side has garbage-collected its tombstone, so both entries reappear on every node.
 			name: "two parts for longer than the retention period", nodes: 5, tombstoneTTL: time.Hour,
 			play: func(s stage) {
 				s.add(1, "a")
@@ -253,8 +253,8 @@ func TestLateReturns(t *testing.T) {
 	}
 }
 
-// returnsForMoment has a node miss a deletion, return after two days, and lose its first link before it has
-// caught up. It is cut off from then on.
+// returnsForMoment has a node miss a deletion, rejoin after two days, and lose its first link before it has caught
+// up. The node stays isolated afterward.
 func (s stage) returnsForMoment(node int) {
 	s.t.Helper()
 	s.missesDeletion(node)
@@ -266,7 +266,7 @@ func (s stage) returnsForMoment(node int) {
 	s.RunFor(10 * time.Minute)
 }
 
-// missesDeletion has a node go down, and the others delete an info and forget that.
+// missesDeletion stops a node while the others delete an entry and garbage-collect its tombstone.
 func (s stage) missesDeletion(node int) {
 	s.t.Helper()
 	s.add(0, "deleted")

@@ -7,9 +7,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestNothingIsLostInReturns has nodes write infos that nobody deletes, and return in several ways. All nodes
-// hold these infos in the end, and none that was deleted.
-func TestNothingIsLostInReturns(t *testing.T) {
+// TestRejoiningLosesNoEntries has nodes rejoin the cluster in several ways. In the end, every node must have all
+// entries that were never deleted, and no entry that was.
+func TestRejoiningLosesNoEntries(t *testing.T) {
 	skipIfShort(t, true, "simulates several days for each case")
 	for _, tt := range []struct {
 		name string
@@ -18,7 +18,7 @@ func TestNothingIsLostInReturns(t *testing.T) {
 		want []string
 	}{
 		{
-			// It had no addresses of others at first. It restarts with them.
+			// The node initially has no seed addresses, and gets them when it restarts.
 			name: "ran by itself for three hours, then joins an older network", late: true,
 			play: func(s stage) {
 				s.RunFor(40 * time.Hour)
@@ -81,7 +81,7 @@ func TestNothingIsLostInReturns(t *testing.T) {
 			want: []string{"written alone"},
 		},
 		{
-			// Nodes 3 and 4 are a network of their own for three hours. Then both restart within ten seconds.
+			// Nodes 3 and 4 form a separate cluster for three hours, and then both restart within ten seconds.
 			name: "a young network of two joins an older one", late: true,
 			play: func(s stage) {
 				s.Crash(3)

@@ -10,16 +10,16 @@ import (
 
 const day = 24 * time.Hour
 
-// TestEndedLivesAreForgotten has one node after another end, in a network of ten. After two days, what the
-// others remember of these nodes grows no more, nor does what a new node has to be told. GRAPEVINE_FULL=1
-// runs it for ten years and a month.
+// TestEndedLivesAreForgotten repeatedly stops nodes in a ten-node cluster. After two days, the state
+// that the others keep about past incarnations must stop growing, and so must the amount of data that a new node
+// receives. With GRAPEVINE_FULL=1, it simulates ten years and a month.
 func TestEndedLivesAreForgotten(t *testing.T) {
 	const others = 9
 	isFull := os.Getenv("GRAPEVINE_FULL") != ""
 	for _, tt := range []struct {
 		name        string
 		every       time.Duration
-		restarts    bool // it is the same node each time
+		restarts    bool // the same node restarts each time
 		short, full time.Duration
 	}{
 		{name: "restarts", every: time.Hour, restarts: true, short: 4 * day, full: 3650 * day},
@@ -72,9 +72,9 @@ func TestEndedLivesAreForgotten(t *testing.T) {
 	}
 }
 
-// join has a node join, without anything from before, and leave no trace but its descriptor. It returns how
-// many lives of nodes it knows then, and how many bytes the network has sent meanwhile: the fewest of three
-// times, since something else may happen at that moment.
+// join adds a temporary node with empty state. It returns how many incarnations the node learns of and how many
+// bytes the cluster sends during the join. It takes the minimum of three attempts, because unrelated traffic may
+// coincide with one of them.
 func join(s *sim.Swarm, node int) (origins, bytes int) {
 	for range 3 {
 		s.Wipe(node)

@@ -8,9 +8,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// TestPartsMeetWhileNodesWrite has two parts of a network meet again, after one of them has forgotten a
-// deletion. Meanwhile and afterwards, nodes write all the time. All are to hold the same info, or none.
-func TestPartsMeetWhileNodesWrite(t *testing.T) {
+// TestPartitionHealsUnderWriteLoad heals a partition after one side has garbage-collected a tombstone, while nodes
+// write continuously. In the end, either every node or no node must have the deleted entry.
+func TestPartitionHealsUnderWriteLoad(t *testing.T) {
 	for _, every := range []time.Duration{0, 200 * time.Millisecond, 50 * time.Millisecond} {
 		t.Run(fmt.Sprint("each ", every), func(t *testing.T) {
 			skipIfShort(t, true, "simulates 20 nodes and 1,000 entries for two hours")
