@@ -226,8 +226,8 @@ func unpruned(b *broken) {
 
 // TestBrokenCores violates each rule of package check with a faulty core and checks that the violation is detected.
 func TestBrokenCores(t *testing.T) {
-	// node 2 hears everything from node 3, and the other way round; likewise the next two pairs, as
-	// far as they are linked
+	// The nodes in each pair use each other as their parent, which forms a cycle if they are
+	// linked.
 	parents := map[uint64]uint64{2: 3, 3: 2, 4: 5, 5: 4, 6: 7, 7: 6}
 	tests := []struct {
 		name string

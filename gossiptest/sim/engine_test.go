@@ -414,7 +414,7 @@ func TestBrokenDriverRulesAreReported(t *testing.T) {
 		{"send on a closed link", []string{"close 1", "send 1 1"}, "n0 sends on link 1, which is not open"},
 		{"close no link", []string{"close 2"}, "n0 closes link 2, which is not open"},
 		{"two frames at once", []string{"send 1 1", "send 1 2"}, "n0 sends on link 1 before the last frame is sent"},
-		{"deadlines without end", []string{"spin"}, "events without end at one instant"},
+		{"deadlines without end", []string{"spin"}, "livelock: events keep occurring without time advancing"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

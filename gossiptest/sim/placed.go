@@ -134,7 +134,7 @@ type placedLink struct {
 
 // placedLinks returns a ring of n nodes plus enough random links to give each node the given degree. The random
 // links form additional rings in random order, so that each node dials as many links as it accepts. If degree is
-// odd, the nodes are also linked in random pairs; if n is odd too, one node ends up one link short.
+// odd, the nodes are also linked in random pairs; if n is odd too, one node gets one link fewer.
 func placedLinks(seed uint64, n, degree int) []placedLink {
 	var links []placedLink
 	there := map[[2]int]bool{}
