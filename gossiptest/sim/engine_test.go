@@ -197,7 +197,7 @@ func TestLinksAndDials(t *testing.T) {
 			one:  []string{"15ms accepted link 1", "20ms sent on link 1", "30ms frame 7 on link 1", "30ms link 1 down"},
 		},
 		{
-			name: "both ends close at once",
+			name: "both ends close simultaneously",
 			acts: []act{{0, "dial n1", 20 * ms}, {0, "close 1", 0}, {1, "close 1", 20 * ms}},
 			zero: []string{"5ms dialed 1: link 1", "20ms link 1 down"},
 			one:  []string{"15ms accepted link 1", "20ms link 1 down"},

@@ -59,11 +59,11 @@ func ExampleSim_Observe() {
 	s.RunFor(time.Second)
 	s.Origins(first, func(o sim.Origin) bool {
 		if o.Node == writer {
-			fmt.Printf("the first covers write %d, and has it from the writer: %t\n", o.Covered, o.Parent == writer)
+			fmt.Printf("first receiver has writes up to %d; its parent is the writer: %t\n", o.Covered, o.Parent == writer)
 		}
 		return true
 	})
-	// Output: the first covers write 2, and has it from the writer: true
+	// Output: first receiver has writes up to 2; its parent is the writer: true
 }
 
 // This example logs the frames that carry one entry through a three-node cluster.

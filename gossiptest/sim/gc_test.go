@@ -60,11 +60,11 @@ func TestEndedLivesAreForgotten(t *testing.T) {
 				case first == [2]int{}:
 					first = now
 				case origins > first[0]+10 || bytes > first[1]*3/2:
-					t.Fatalf("after %v, a new node is told of %d lives in %d bytes; after two days, it was %d in %d",
+					t.Fatalf("after %v, a new node learns of %d incarnations in %d bytes; after two days, it was %d in %d",
 						s.Now(), origins, bytes, first[0], first[1])
 				}
 			}
-			t.Logf("a new node was told of %d lives in %d bytes after two days", first[0], first[1])
+			t.Logf("a new node learned of %d incarnations in %d bytes after two days", first[0], first[1])
 			if err := s.Err(); err != nil {
 				t.Error(err)
 			}

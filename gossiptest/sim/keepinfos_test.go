@@ -19,7 +19,7 @@ func TestRejoiningLosesNoEntries(t *testing.T) {
 	}{
 		{
 			// The node initially has no seed addresses, and gets them when it restarts.
-			name: "ran by itself for three hours, then joins an older network", late: true,
+			name: "runs alone for three hours, then joins an older cluster", late: true,
 			play: func(s stage) {
 				s.RunFor(40 * time.Hour)
 				s.SetSeeds(4, 4)

@@ -170,7 +170,7 @@ func TestRejoinAfterLongOutage(t *testing.T) {
 		},
 		{
 			// Applications typically write their data immediately after starting.
-			name: "started alone, and written to at once", nodes: 3, keep: true, ping: time.Second,
+			name: "starts alone and writes immediately", nodes: 3, keep: true, ping: time.Second,
 			play: func(s stage) {
 				s.add(0, "before")
 				s.RunFor(3 * time.Hour)
@@ -210,7 +210,7 @@ func TestRejoinAfterLongOutage(t *testing.T) {
 			},
 		},
 		{
-			name: "two parts, and an info with a lifetime of 30 days", nodes: 5,
+			name: "partition and an entry with a TTL of 30 days", nodes: 5,
 			play: func(s stage) {
 				s.addFor(1, "a", 30*day)
 				s.RunFor(3 * time.Hour)

@@ -124,9 +124,9 @@ func TestThousandNodes(t *testing.T) {
 		t.Errorf("each node received %.3f copies of a descriptor, want at most 1.05", copies)
 	}
 	if limit := 350 * time.Millisecond; s.Now() > limit {
-		t.Errorf("all know all after %v, want at most %v", s.Now(), limit)
+		t.Errorf("all nodes discovered each other after %v, want at most %v", s.Now(), limit)
 	}
-	t.Logf("all know all after %v; %.3f copies, %.1f frames and %d control bytes a node, %d hops", s.Now(), copies,
+	t.Logf("all nodes discovered each other after %v; %.3f copies, %.1f frames and %d control bytes per node, %d hops", s.Now(), copies,
 		float64(st.Frames)/float64(nodes), st.Control/nodes, st.Hops)
 	t.Logf("%v of real time, %d inputs of cores, heap %d MB, trace %x", took, st.Steps, m.HeapAlloc>>20, s.Trace())
 }
@@ -170,7 +170,7 @@ func TestUpdates(t *testing.T) {
 				t.Errorf("the last node had an update after %v, want at most %v", last, tt.last)
 			}
 			control := float64(s.Stats().Control-before.Control) / float64(updates*tt.nodes)
-			t.Logf("%.3f copies, last %v, %.1f control bytes a node and update, pings included", got, last, control)
+			t.Logf("%.3f copies, last %v, %.1f control bytes per node and update, pings included", got, last, control)
 		})
 	}
 }

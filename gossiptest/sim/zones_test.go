@@ -73,7 +73,7 @@ func spreadOverZones(t *testing.T, seed uint64) (last time.Duration) {
 		most = max(most, len(s.Links(i)))
 	}
 	if most > 11 {
-		t.Errorf("a node has %d links, want 11 at most", most)
+		t.Errorf("a node has %d links, want at most 11", most)
 	}
 	if after > nodes*5/2 || after < nodes {
 		t.Errorf("%d ends of links between zones, %d before, want 1 to 2.5 a node", after, links)
@@ -103,7 +103,7 @@ func spreadOverZones(t *testing.T, seed uint64) (last time.Duration) {
 		t.Errorf("%.2f copies an update cross between zones, want at most %.2f", perUpdate, 0.1*nodes)
 	}
 	if last > 65*time.Millisecond {
-		t.Errorf("the last node has an update after %v, want 65 ms at most", last)
+		t.Errorf("the last node has an update after %v, want at most 65 ms", last)
 	}
 	t.Logf("%d links at most; %d ends of far links, then %d; %.2f copies of %d cross; the last after %v", most, links, after, float64(across)/float64(updates), nodes-1, last)
 	return last
@@ -195,7 +195,7 @@ func TestRemoteNodeKeepsLinks(t *testing.T) {
 		ends += len(s.Links(i))
 	}
 	if got, want := s.Stats().Frames-before, ends*60*11/10; got > want {
-		t.Errorf("%d frames in an idle minute, want %d at most", got, want)
+		t.Errorf("%d frames in an idle minute, want at most %d", got, want)
 	}
 }
 

@@ -323,7 +323,7 @@ func TestBackdatedWrites(t *testing.T) {
 		s.RunFor(after)
 		_, over := s.Get(4, "over")
 		if _, ok := s.Get(4, "new"); over || ok != (after == 0) {
-			t.Errorf("%v later, there is the info whose life was over: %t; the other one: %t", after, over, ok)
+			t.Errorf("%v later, expired entry present: %t; live entry present: %t", after, over, ok)
 		}
 	}
 }

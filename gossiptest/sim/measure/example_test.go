@@ -12,11 +12,11 @@ func Example() {
 	if err != nil {
 		fmt.Println(err)
 	}
-	fmt.Println("survivors cut off:", r.Disconnected)
+	fmt.Println("survivors disconnected:", r.Disconnected)
 	fmt.Println("updates that did not arrive:", r.Undelivered)
-	fmt.Println("all had it within 15 latencies:", r.StallMax <= 15)
+	fmt.Println("delivered to all within 15 latencies:", r.StallMax <= 15)
 	// Output:
-	// survivors cut off: 0
+	// survivors disconnected: 0
 	// updates that did not arrive: 0
-	// all had it within 15 latencies: true
+	// delivered to all within 15 latencies: true
 }

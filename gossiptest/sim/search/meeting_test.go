@@ -34,7 +34,7 @@ func TestMeet(t *testing.T) {
 			took = append(took, m.Took)
 		}
 		if m.Took > most {
-			t.Errorf("seed %d: %v, want %v at most", seed, m, most)
+			t.Errorf("seed %d: %v, want at most %v", seed, m, most)
 		}
 	}
 	all := slices.Concat(took, balanced)
@@ -48,6 +48,6 @@ func TestMeet(t *testing.T) {
 		}
 	}
 	if median := all[len(all)/2]; median > time.Minute {
-		t.Errorf("the median is %v, want a minute at most", median)
+		t.Errorf("the median is %v, want at most a minute", median)
 	}
 }

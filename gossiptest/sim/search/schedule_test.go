@@ -139,11 +139,11 @@ func TestOutage(t *testing.T) {
 			}
 		}
 		if outages < 2 {
-			t.Errorf("seed %d: %d outages, want 2 at least", seed, outages)
+			t.Errorf("seed %d: %d outages, want at least 2", seed, outages)
 		}
 	}
 	if clocks < 100 {
-		t.Errorf("%d clocks are set by more than half an hour in 100 schedules, want 100 at least", clocks)
+		t.Errorf("%d clocks are set by more than half an hour in 100 schedules, want at least 100", clocks)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestSeeds(t *testing.T) {
 	sum := trySeeds(t, search.Draw)
 	// Routine link replacement must not keep the check for duplicate deliveries from running.
 	if most := 4 + sum.Seeds/50; sum.Restless > most {
-		t.Errorf("%d updates of %d seeds are not counted, since their nodes find no rest; want %d at most", sum.Restless, sum.Seeds, most)
+		t.Errorf("%d updates of %d seeds were not checked because their trees kept changing; want at most %d", sum.Restless, sum.Seeds, most)
 	}
 }
 
