@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-func TestMovedMemberIsDialledAtNewAddress(t *testing.T) {
+func TestMovedMemberIsDialedAtNewAddress(t *testing.T) {
 	moved := wire.Addr{Network: "test", Address: "elsewhere"}
 	value, err := (&gossippb.NodeDescriptor{
 		NodeId: 2, Address: &gossippb.UnresolvedAddr{Network: moved.Network, Address: moved.Address},
@@ -23,7 +23,7 @@ func TestMovedMemberIsDialledAtNewAddress(t *testing.T) {
 	}
 	w := linkedPair(nil)
 	w.run(5 * second)
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[1].seeds = nil
 	w.command(1, core.Command{Op: core.OpResolvers})
 	w.command(2, core.Command{Op: core.OpDescriptor, Node: 2, Key: "node:2", Value: string(value)})
@@ -31,18 +31,19 @@ func TestMovedMemberIsDialledAtNewAddress(t *testing.T) {
 	before := len(w.nodes[1].dials)
 	w.sever(1, 2)
 	w.run(5 * second)
-	dialled := w.nodes[1].dials[before:]
-	if len(dialled) == 0 || slices.ContainsFunc(dialled, func(d core.Dial) bool { return d.Addr != moved }) {
-		t.Errorf("node 1 dials %+v, want only the new address of node 2", dialled)
+	dialed := w.nodes[1].dials[before:]
+	if len(dialed) == 0 || slices.ContainsFunc(dialed, func(d core.Dial) bool { return d.Addr != moved }) {
+		t.Errorf("node 1 dials %+v, want only the new address of node 2", dialed)
 	}
 }
 
-// A node begins at the address of another member. Nobody dials the member there again and again.
+// A new node starts at the address of another member. The other nodes must not keep reconnecting to that address in
+// search of the old member.
 func TestReusedAddressDoesNotChurnLinks(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		nodes int
-		lost  bool // the member has crashed when the other node starts
+		lost  bool // whether the old member has crashed before the new node starts
 	}{{"of 2, under a new ID", 2, true}, {"of 6, under a new ID", 6, true}, {"both alive", 11, false}} {
 		t.Run(tt.name, func(t *testing.T) {
 			last := tt.nodes + 1
@@ -74,7 +75,7 @@ func TestReusedAddressDoesNotChurnLinks(t *testing.T) {
 				return n
 			}
 			before := links()
-			if w.run(3 * second); links() > before+4 { // a chord or two may come
+			if w.run(3 * second); links() > before+4 { // allow for two new random links, counted at both ends
 				t.Errorf("%d links come up within three seconds, as counted at both ends, want 4 at most", links()-before)
 			}
 			if len(w.nodes[last].core.Links()) == 0 {
@@ -84,11 +85,11 @@ func TestReusedAddressDoesNotChurnLinks(t *testing.T) {
 	}
 }
 
-// A lost member is greeted as often as ever, though the one before it in the ring is lost too, and
-// its address has another node.
-func TestLostMemberBehindReplacedOneIsGreeted(t *testing.T) {
-	w, p := nodeWithHandDials(t)
-	var ids []uint64 // in the order of the ring
+// Two members that are adjacent on the ring are lost, and the first one's address now belongs to another node. The
+// second must still be redialed at the usual rate.
+func TestLostMemberAfterReplacedMemberIsRedialed(t *testing.T) {
+	w, p := nodeWithManualDials(t)
+	var ids []uint64 // sorted by ring position
 	for id := uint64(20); id < 80; id++ {
 		ids = append(ids, id)
 	}
@@ -115,22 +116,22 @@ func TestLostMemberBehindReplacedOneIsGreeted(t *testing.T) {
 			if d.Addr == addrOf(lost) {
 				greeted++
 				w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
-			} else { // which has no room
+			} else { // every other member is at capacity
 				w.answer(t, 1, d, 0).hello(wire.Hello{ClusterID: "test", Verdict: wire.Refused, Refusal: wire.Busy})
 			}
 		}
 	}
-	if greeted < 15 { // one second in five
-		t.Errorf("the lost member is greeted %d times within 100 s, want 15 at least", greeted)
+	if greeted < 15 { // about one dial every five seconds
+		t.Errorf("the lost member is dialed %d times within 100 s, want 15 at least", greeted)
 	}
 }
 
-// Thousands of nodes have begun again under new IDs. The search for a lost member to greet takes
-// about as long as if they had new addresses too.
+// Thousands of nodes have restarted under new IDs at their old addresses. Choosing a lost member to redial must not
+// take much longer than if the addresses had changed too.
 func TestManyReplacedMembersCostLittle(t *testing.T) {
 	nodes := workload[uint64](2000, 500)
 	cost := func(moved uint64) time.Duration {
-		w, p := nodeWithHandDials(t)
+		w, p := nodeWithManualDials(t)
 		var parts []part
 		add := func(node uint64, key, value string) {
 			o := core.Origin{Node: node, Incarnation: 100}

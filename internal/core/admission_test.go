@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// fullNode returns a node with n peers, of IDs 10 and up, and no room for more.
+// fullNode returns a node that is at capacity with n peers, whose IDs start at 10.
 func fullNode(t *testing.T, n int) *world {
 	t.Helper()
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = n })
@@ -36,7 +36,7 @@ func TestMaxPeersLimitsLinksEachWay(t *testing.T) {
 	}
 
 	w = newWorld(1, func(c *core.Config) { c.MaxPeers = 3 })
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	p := w.admitted(t, 10, 1, wire.Join)
@@ -53,9 +53,9 @@ func TestMaxPeersLimitsLinksEachWay(t *testing.T) {
 	}
 }
 
-// A peer that the node had dialled restarts and dials back. It takes the place of its old link, but
-// needs room among the peers that dialled.
-func TestNewLifeNeedsRoomAmongAccepted(t *testing.T) {
+// A peer that the node had dialed restarts and dials back. The new link replaces the old one, but only if a slot
+// for an incoming link is free.
+func TestRestartedPeerNeedsIncomingSlot(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		others int
@@ -68,7 +68,7 @@ func TestNewLifeNeedsRoomAmongAccepted(t *testing.T) {
 			w, up := joiningNode(t, 10, func(c *core.Config) { c.MaxPeers = 2 })
 			up.recv()
 			up.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
-			w.handDials = true
+			w.manualDials = true
 			for id := range tt.others {
 				w.admitted(t, uint64(11+id), 1, wire.Join)
 			}
@@ -85,13 +85,13 @@ func TestNewLifeNeedsRoomAmongAccepted(t *testing.T) {
 				}
 			}
 			if accepted > 2 {
-				t.Errorf("%d peers that dialled are admitted, want 2", accepted)
+				t.Errorf("%d peers that dialed are admitted, want 2", accepted)
 			}
 		})
 	}
 }
 
-func TestRingLinkEvictsNewestChord(t *testing.T) {
+func TestRingLinkEvictsNewestRandomLink(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = 4 })
 	w.start(1)
 	join := w.admitted(t, 10, 1, wire.Join)
@@ -99,18 +99,18 @@ func TestRingLinkEvictsNewestChord(t *testing.T) {
 	old, young := w.admitted(t, 12, 1, wire.Chord), w.admitted(t, 13, 1, wire.Chord)
 	w.admitted(t, 14, 1, wire.Ring)
 	if !join.admitted() || !ring.admitted() || !old.admitted() || young.admitted() {
-		t.Errorf("join %t, ring %t, chords %t and %t are up, want all but the newest chord", join.admitted(), ring.admitted(), old.admitted(), young.admitted())
+		t.Errorf("join %t, ring %t, random links %t and %t are up, want all but the newest random link", join.admitted(), ring.admitted(), old.admitted(), young.admitted())
 	}
 	p := w.dialIn(t, 15, 1)
 	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord})
 	if h := p.recv().Hello; h.Verdict != wire.Refused || h.Refusal != wire.Busy || !old.admitted() {
-		t.Errorf("a chord beyond the last is answered %+v", h)
+		t.Errorf("a random link beyond the last is answered %+v", h)
 	}
 }
 
-// Of the links that may be ended, the node ends the one that the fewest origins come over. It tells
-// the peer that this is no failure, and grafts what came over the link elsewhere.
-func TestEvictionSparesLinksOfTrees(t *testing.T) {
+// The node must evict the link on which it receives the fewest origins. It sends a Bye so that the peer does not
+// assume a failure, and grafts the affected origins elsewhere.
+func TestEvictionPrefersLinksOutsideTrees(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = 3 })
 	w.start(1)
 	old, idle, trunk := w.admitted(t, 11, 1, wire.Chord), w.admitted(t, 12, 1, wire.Chord), w.admitted(t, 13, 1, wire.Chord)
@@ -126,39 +126,39 @@ func TestEvictionSparesLinksOfTrees(t *testing.T) {
 		goes.drop()
 		w.admitted(t, 14+uint64(w.countEvents(1, core.LinkDown)), 1, wire.Ring)
 		if f := goes.recv(); f == nil || f.Bye == nil || f.Bye.Reason != wire.NoRefusal {
-			t.Errorf("the peer of the ended link gets %+v, want a Bye without a reason", f)
+			t.Errorf("the peer of the closed link gets %+v, want a Bye without a reason", f)
 		}
 		if got := [3]bool{old.admitted(), idle.admitted(), trunk.admitted()}; got != want {
 			t.Errorf("by which two, none and three origins come, the links are up: %v, want %v", got, want)
 		}
 	}
-	if s := trunk.listen(); !slices.ContainsFunc(s.grafts, func(g wire.Graft) bool { return g.NodeID == 20 }) {
-		t.Errorf("the peer whose own infos came over the ended link gets %v, want a graft of node 20", s)
+	if s := trunk.recvAll(); !slices.ContainsFunc(s.grafts, func(g wire.Graft) bool { return g.NodeID == 20 }) {
+		t.Errorf("the peer whose own entries came over the closed link gets %v, want a graft of node 20", s)
 	}
 }
 
-// While the network assembles, a node that loses the link to its sponsor joins again at once,
-// unless the sponsor has ended the link on purpose.
-func TestNodeRejoinsWhenSponsorIsLost(t *testing.T) {
+// While the cluster is bootstrapping, a node that loses the link to its contact node must rejoin immediately,
+// unless the contact node closed the link deliberately.
+func TestNodeRejoinsWhenContactNodeIsLost(t *testing.T) {
 	for _, parted := range []bool{false, true} {
 		w, sponsor := joiningNode(t, 10, nil)
 		sponsor.recv()
 		sponsor.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
 		w.admitted(t, 11, 1, wire.Join)
-		w.run(1500 * ms) // a link that ends sooner is not dialled again for a while
+		w.run(1500 * ms) // a shorter-lived link would trigger dial backoff
 		if parted {
 			sponsor.send(wire.AppendBye(nil, wire.Bye{}))
 		}
 		sponsor.close()
 		w.run(15 * ms)
 		if again := len(w.nodes[1].dials) > 1; again == parted {
-			t.Errorf("link ended on purpose: %t; the node joins again: %t, want the opposite", parted, again)
+			t.Errorf("link closed on purpose: %t; the node joins again: %t, want the opposite", parted, again)
 		}
 	}
 }
 
-// A full node names each neighbour first equally often.
-func TestRedirectNamesNeighboursInTurn(t *testing.T) {
+// A node at capacity must list each of its peers as the first redirect target equally often.
+func TestRedirectTargetsRotate(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = 4 })
 	w.start(1)
 	for id := range uint64(4) {
@@ -178,16 +178,16 @@ func TestRedirectNamesNeighboursInTurn(t *testing.T) {
 	}
 }
 
-// While the network assembles, a full node names the peers that joined through it first, and its
-// own sponsor last. In a settled network all are equal.
-func TestRedirectLeadsAwayFromSponsor(t *testing.T) {
+// While the cluster is bootstrapping, a node at capacity must prefer the peers that joined through it as redirect
+// targets. In a stable cluster, it treats all peers equally.
+func TestRedirectLeadsAwayFromContactNode(t *testing.T) {
 	for _, settled := range []bool{false, true} {
 		w, up := joiningNode(t, 10, func(c *core.Config) { c.MaxPeers = 2 })
 		up.recv()
 		up.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
-		w.handDials = true
+		w.manualDials = true
 		if settled {
-			grown(w, up)
+			stabilize(w, up)
 		}
 		w.admitted(t, 11, 1, wire.Join)
 		w.admitted(t, 12, 1, wire.Ring)
@@ -203,12 +203,12 @@ func TestRedirectLeadsAwayFromSponsor(t *testing.T) {
 			want = map[uint64]int{10: 4, 11: 4, 12: 4}
 		}
 		if !maps.Equal(first, want) {
-			t.Errorf("settled %v: first named are %v, want %v", settled, first, want)
+			t.Errorf("stable %v: first named are %v, want %v", settled, first, want)
 		}
 	}
 }
 
-// A full node admits a seed, whoever came first, but no more peers than MaxPeers.
+// A node must admit a seed even above its target degree, but never beyond MaxPeers.
 func TestFullNodeAdmitsSeed(t *testing.T) {
 	for _, tt := range []struct {
 		id       uint64
@@ -216,7 +216,7 @@ func TestFullNodeAdmitsSeed(t *testing.T) {
 		want     wire.Verdict
 	}{{20, 10, wire.Admitted}, {50, 10, wire.Redirected}, {20, 7, wire.Redirected}} {
 		w := newWorld(1, func(c *core.Config) { c.MaxPeers = tt.maxPeers })
-		w.handDials = true
+		w.manualDials = true
 		w.nodes[1].seeds = []wire.Addr{addrOf(20)}
 		w.start(1)
 		for id := range uint64(7) {
@@ -230,20 +230,21 @@ func TestFullNodeAdmitsSeed(t *testing.T) {
 	}
 }
 
-// A full node names up to four live neighbours, and neither the peer that asks nor itself.
-func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
+// A node at capacity must redirect to at most four of its current peers, and never to itself or to the joining
+// node.
+func TestD13FullNodeRedirectsToLivePeers(t *testing.T) {
 	for n := 1; n <= 6; n++ {
 		w := fullNode(t, n)
 		p := w.dialIn(t, 50, 1)
 		p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
 		h := p.recv().Hello
 		if h.Verdict != wire.Redirected || len(h.Alternates) != min(n, 4) {
-			t.Fatalf("a node with %d links answers a join with %+v, want a redirect to up to 4 neighbours", n, h)
+			t.Fatalf("a node with %d links answers a join with %+v, want a redirect to up to 4 neighbors", n, h)
 		}
 		seen := map[uint64]bool{}
 		for _, m := range h.Alternates {
 			if m.NodeID < 10 || m.NodeID >= 10+uint64(n) || m.Addr != addrOf(m.NodeID) || seen[m.NodeID] {
-				t.Errorf("a node with %d links names %+v, want neighbours only, each once", n, h.Alternates)
+				t.Errorf("a node with %d links names %+v, want neighbors only, each once", n, h.Alternates)
 			}
 			seen[m.NodeID] = true
 		}
@@ -251,9 +252,9 @@ func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
 			t.Errorf("events are %+v, want one PeerRedirected", w.nodes[1].events)
 		}
 	}
-	t.Run("whom it dials", func(t *testing.T) { // and may not have for long
+	t.Run("not to a pending dial", func(t *testing.T) { // a pending dial may fail, so it is not a redirect target
 		w := newWorld(1, func(c *core.Config) { c.MaxPeers = 1 })
-		w.handDials = true
+		w.manualDials = true
 		w.start(1)
 		w.describe(1)
 		p := w.admitted(t, 10, 1, wire.Join)
@@ -267,7 +268,7 @@ func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
 			t.Errorf("the answer is %+v, want only node 10 named, which is linked", h)
 		}
 	})
-	t.Run("by a young node", func(t *testing.T) { // which redirects on
+	t.Run("by a bootstrapping node", func(t *testing.T) { // during bootstrap, the node redirects instead of evicting
 		w := newWorld(1, nil)
 		w.start(1)
 		for id := range uint64(5) {
@@ -278,14 +279,14 @@ func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
 		p := w.dialIn(t, 50, 1)
 		p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
 		if h := p.recv().Hello; h.Verdict != wire.Redirected || !chord.up() {
-			t.Errorf("while the network assembles, a join is answered with %+v and the chord is up: %t; want a redirect, and the chord up", h, chord.up())
+			t.Errorf("while the cluster bootstraps, a join is answered with %+v and the random link is up: %t; want a redirect, and the random link up", h, chord.up())
 		}
 	})
-	t.Run("by a settled node", func(t *testing.T) { // which makes room: a chord goes, then who has joined long ago
+	t.Run("by a stable node", func(t *testing.T) { // in a stable cluster, the node evicts a random link first, then an old join link
 		w := newWorld(1, func(c *core.Config) { c.MaxPeers = 4 })
 		w.start(1)
 		w.describe(1)
-		w.handDials = true
+		w.manualDials = true
 		p := w.admitted(t, 10, 1, wire.Ring)
 		old := w.admitted(t, 11, 1, wire.Join)
 		chord := w.admitted(t, 12, 1, wire.Chord)
@@ -301,7 +302,7 @@ func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
 			return q.recv().Hello.Verdict
 		}
 		if got := join(50); got != wire.Admitted || chord.admitted() || !old.admitted() {
-			t.Errorf("the first join gets verdict %v; the chord is up: %t, the older join link: %t; want it admitted in the place of the chord", got, chord.admitted(), old.admitted())
+			t.Errorf("the first join gets verdict %v; the random link is up: %t, the older join link: %t; want it admitted in place of the random link", got, chord.admitted(), old.admitted())
 		}
 		if got := join(51); got != wire.Redirected || !old.admitted() {
 			t.Errorf("the second join gets verdict %v, and the older join link is up: %t; want a redirect, and the link up", got, old.admitted())
@@ -315,16 +316,16 @@ func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
 			w.run(second)
 		}
 		if got := join(52); got != wire.Admitted || stay[3].admitted() {
-			t.Errorf("five seconds later, a join gets verdict %v, and the previous join link is up: %t; want it admitted in the place of that", got, stay[3].admitted())
+			t.Errorf("five seconds later, a join gets verdict %v, and the previous join link is up: %t; want it admitted in place of that", got, stay[3].admitted())
 		}
 	})
 	t.Run("to a leaf, which has no other link", func(t *testing.T) {
 		w := newWorld(1, func(c *core.Config) { c.MaxPeers = 2 })
 		w.start(1)
 		w.describe(1)
-		w.handDials = true
+		w.manualDials = true
 		p, leaf := w.admitted(t, 10, 1, wire.Ring), w.admitted(t, 0, 1, wire.Join)
-		o := core.Origin{Node: 10, Incarnation: p.inc} // the next one in the ring
+		o := core.Origin{Node: 10, Incarnation: p.inc} // makes peer 10 the ring successor
 		p.send(firstDescriptor(o))
 		for range 7 {
 			w.run(second)
@@ -337,7 +338,7 @@ func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
 			t.Errorf("a join is answered with %+v, and the leaf's link is up: %t; want a redirect, and the link up", h, leaf.up())
 		}
 	})
-	t.Run("while members come", func(t *testing.T) { // nobody is pushed out
+	t.Run("during bootstrap", func(t *testing.T) { // no link is evicted while members are still joining
 		w := newWorld(1, func(c *core.Config) { c.MaxPeers = 2 })
 		w.start(1)
 		w.describe(1)
@@ -349,13 +350,13 @@ func TestD13FullNodeNamesLiveNeighbours(t *testing.T) {
 		q := w.dialIn(t, 50, 1)
 		q.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
 		if h := q.recv().Hello; h.Verdict != wire.Redirected || !chord.up() {
-			t.Errorf("a join is answered with %+v, and the chord is up: %t; want a redirect, and the chord up", h, chord.up())
+			t.Errorf("a join is answered with %+v, and the random link is up: %t; want a redirect, and the random link up", h, chord.up())
 		}
 	})
 }
 
-// A node follows each redirect to the first alternate that is neither itself, nor linked, nor has
-// redirected it. After twelve it begins anew.
+// A node must follow a redirect to the first target that is not itself, a current peer, or a node that has already
+// redirected it. It stops following after twelve redirects.
 func TestD16RedirectsAreFollowedTwelveTimes(t *testing.T) {
 	w, p := joiningNode(t, 10, nil)
 	w.admitted(t, 30, 1, wire.Chord)
@@ -363,7 +364,7 @@ func TestD16RedirectsAreFollowedTwelveTimes(t *testing.T) {
 	for hop := range 12 {
 		p.recv()
 		next := uint64(100 + hop)
-		before := []uint64{10, 100, next - 1}[min(hop, 2)] // it has been there
+		before := []uint64{10, 100, next - 1}[min(hop, 2)] // a node that was already visited
 		p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Redirected, Alternates: []wire.Member{
 			{NodeID: 1, Addr: addrOf(1)}, {NodeID: 1, Addr: addrOf(99)}, {NodeID: 30, Addr: addrOf(30)}, {NodeID: 10, Addr: addrOf(10)},
 			{NodeID: before, Addr: addrOf(before)}, {NodeID: next, Addr: addrOf(next)}, {NodeID: 40, Addr: addrOf(40)},
@@ -383,8 +384,9 @@ func TestD16RedirectsAreFollowedTwelveTimes(t *testing.T) {
 	}
 }
 
-// Of eight places for peers that dial, chords get seven.
-func TestChordsLeavePlaceForJoin(t *testing.T) {
+// One in eight incoming slots is reserved for joining nodes, so random links get seven of eight slots, but all of
+// seven.
+func TestRandomLinksLeaveSlotForJoin(t *testing.T) {
 	for _, tt := range []struct {
 		maxPeers, chords int
 		joins            wire.Verdict
@@ -393,7 +395,7 @@ func TestChordsLeavePlaceForJoin(t *testing.T) {
 		w.start(1)
 		p := w.admitted(t, 10, 1, wire.Chord)
 		addMembers(w, p, 110)
-		for _, d := range w.nodes[1].dials { // which would count
+		for _, d := range w.nodes[1].dials { // pending dials would count toward the degree
 			w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
 		}
 		chords := 1
@@ -405,7 +407,7 @@ func TestChordsLeavePlaceForJoin(t *testing.T) {
 			}
 		}
 		if chords != tt.chords {
-			t.Errorf("with MaxPeers %d, %d chords are admitted, want %d", tt.maxPeers, chords, tt.chords)
+			t.Errorf("with MaxPeers %d, %d random links are admitted, want %d", tt.maxPeers, chords, tt.chords)
 		}
 		q := w.dialIn(t, 50, 1)
 		q.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})

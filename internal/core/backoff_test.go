@@ -8,10 +8,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// amongBusyPeers returns a node with one link, to p, and two more members, which have refused its
-// chords for 20 s for want of room.
+// amongBusyPeers returns a node whose only link is to p. For 20 seconds, two other members have been refusing its
+// random links because they are at capacity.
 func amongBusyPeers(t *testing.T) (w *world, p *peer) {
-	w, p = nodeWithHandDials(t)
+	w, p = nodeWithManualDials(t)
 	for id := uint64(20); id < 22; id++ {
 		o := core.Origin{Node: id, Incarnation: 100}
 		p.send(firstDescriptor(o))
@@ -24,11 +24,11 @@ func amongBusyPeers(t *testing.T) (w *world, p *peer) {
 	return w, p
 }
 
-// A peer admits the node and ends each link at once: it is dialled less and less often. A peer
-// whose link has lasted is dialled again at once.
-func TestShortLinksAreRedialledLessOften(t *testing.T) {
+// A peer admits the node but closes each link immediately, so the node must back off. After a long-lived link, it
+// must redial without delay.
+func TestShortLivedLinksBackOff(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[1].seeds = []wire.Addr{addrOf(9)}
 	w.start(1)
 	w.describe(1)
@@ -42,7 +42,7 @@ func TestShortLinksAreRedialledLessOften(t *testing.T) {
 		}
 		return p
 	}
-	// Each pause is about twice the one before, from Timers.Resolve, one second, up to eight.
+	// The backoff starts at Timers.Resolve (one second) and doubles up to eight seconds.
 	for i, want := range []int64{1, 2, 4, 8, 8} {
 		p := meet()
 		w.run(10 * ms)
@@ -51,9 +51,9 @@ func TestShortLinksAreRedialledLessOften(t *testing.T) {
 		for dialed() == before && w.now < since+20*second {
 			w.run(50 * ms)
 		}
-		// A quarter less or more, and up to two seconds until somebody looks.
+		// Allow 25% jitter, plus up to two seconds until the next maintenance tick.
 		if pause := w.now - since; dialed() == before || pause < want*second*3/4 || pause > want*second*5/4+2*second {
-			t.Fatalf("after %d short links, dialled again after %d ms, want about %d s", i+1, pause/ms, want)
+			t.Fatalf("after %d short links, dialed again after %d ms, want about %d s", i+1, pause/ms, want)
 		}
 	}
 	p := meet()
@@ -61,7 +61,7 @@ func TestShortLinksAreRedialledLessOften(t *testing.T) {
 	before := dialed()
 	p.close()
 	if w.run(100 * ms); dialed() == before {
-		t.Error("after a link that lasted, not dialled again within 100 ms")
+		t.Error("after a link that lasted, not dialed again within 100 ms")
 	}
 	p = meet()
 	w.run(10 * ms)
@@ -72,9 +72,9 @@ func TestShortLinksAreRedialledLessOften(t *testing.T) {
 	}
 }
 
-// The pauses between dials to a peer without room grow up to eight seconds.
-func TestBusyPeersAreDialledLessOften(t *testing.T) {
-	w, p := nodeWithHandDials(t)
+// The backoff between dials to a peer at capacity must grow to eight seconds.
+func TestDialsToBusyPeersBackOff(t *testing.T) {
+	w, p := nodeWithManualDials(t)
 	who := map[wire.Addr]uint64{}
 	for id := uint64(20); id < 24; id++ {
 		who[addrOf(id)] = id
@@ -97,8 +97,9 @@ func TestBusyPeersAreDialledLessOften(t *testing.T) {
 	}
 }
 
-// A node that has lost its last link joins through peers that had no room for its chords.
-func TestLonelyNodeDialsBusyPeersAtOnce(t *testing.T) {
+// A node that has lost its last link must immediately try to join through peers that refused its random links,
+// ignoring their backoff.
+func TestIsolatedNodeDialsBusyPeersImmediately(t *testing.T) {
 	w, p := amongBusyPeers(t)
 	p.close()
 	if w.run(100 * ms); len(w.takeDials(1)) == 0 {
@@ -106,9 +107,8 @@ func TestLonelyNodeDialsBusyPeersAtOnce(t *testing.T) {
 	}
 }
 
-// A peer that does not answer once is dialled again as soon as any other, however often it had no
-// room before.
-func TestFailedDialForgetsBusyPauses(t *testing.T) {
+// After a failed dial, a peer must get the normal initial backoff, however often it was at capacity before.
+func TestFailedDialResetsBusyBackoff(t *testing.T) {
 	w, p := amongBusyPeers(t)
 	p.close()
 	for end, failed := w.now+4*second, 0; w.now < end; w.run(10 * ms) {
@@ -119,14 +119,15 @@ func TestFailedDialForgetsBusyPauses(t *testing.T) {
 			w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
 		}
 	}
-	t.Error("after a dial to each of two peers that failed, none is dialled again within 4 s")
+	t.Error("after a dial to each of two peers that failed, none is dialed again within 4 s")
 }
 
-// A member had no room for chords. It becomes the next one in the ring, and has room for that.
-func TestBusyPeerIsDialledForRingAtOnce(t *testing.T) {
-	w, other := nodeWithHandDials(t)
+// A member that has been refusing random links becomes the ring successor. The node must dial it without waiting
+// for the backoff.
+func TestBusyPeerIsDialedForRingImmediately(t *testing.T) {
+	w, other := nodeWithManualDials(t)
 	next := w.admitted(t, 12, 1, wire.Join)
-	for _, id := range []uint64{12, 20, 10} { // in the order of the ring
+	for _, id := range []uint64{12, 20, 10} { // sorted by ring position
 		o := core.Origin{Node: id, Incarnation: next.inc}
 		other.send(firstDescriptor(o))
 	}
@@ -140,7 +141,7 @@ func TestBusyPeerIsDialledForRingAtOnce(t *testing.T) {
 		other.ping()
 		for _, d := range w.takeDials(1) {
 			if reason := busy(d); reason != wire.Chord {
-				t.Fatalf("dials %v for %v, want a chord", d.Addr, reason)
+				t.Fatalf("the node dials %v for %v, want a random link", d.Addr, reason)
 			}
 		}
 	}
@@ -156,10 +157,10 @@ func TestBusyPeerIsDialledForRingAtOnce(t *testing.T) {
 	t.Error("no ring dial to node 20 within 500 ms")
 }
 
-// Two full peers name each other. The node asks them less and less often.
-func TestMutualRedirectsAreFollowedLessOften(t *testing.T) {
+// Two peers at capacity redirect to each other. The joining node must back off instead of looping.
+func TestMutualRedirectsBackOff(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[1].seeds = []wire.Addr{addrOf(20), addrOf(21)}
 	w.start(1)
 	other := map[wire.Addr]uint64{addrOf(20): 21, addrOf(21): 20}
@@ -176,13 +177,13 @@ func TestMutualRedirectsAreFollowedLessOften(t *testing.T) {
 	}
 	dials(20 * second)
 	if got := dials(24 * second); got < 2 || got > 8 {
-		t.Errorf("dials %d times within 24 s, want 2 to 8 times", got)
+		t.Errorf("the node dials %d times within 24 s, want 2 to 8 times", got)
 	}
 }
 
-// One of two nodes cannot hold what the other does. They link again and again, but not all the
-// time, whoever dials.
-func TestLimitBreachIsRetriedLessOften(t *testing.T) {
+// One of two nodes has too low an entry limit to store the other's data. Whichever node dials, they must not
+// reconnect in a tight loop.
+func TestLinksBackOffWhenLimitIsExceeded(t *testing.T) {
 	for _, dialer := range []int{1, 2} {
 		t.Run(fmt.Sprintf("node %d joins", dialer), func(t *testing.T) {
 			w := newWorld(2, func(c *core.Config) {
@@ -201,7 +202,7 @@ func TestLimitBreachIsRetriedLessOften(t *testing.T) {
 			w.run(10 * second)
 			before := w.countEvents(1, core.LinkUp) + w.countEvents(2, core.LinkUp)
 			w.run(60 * second)
-			// Each end tries once in eight seconds, and each link is counted at both.
+			// Each side dials at most about once in eight seconds, and both sides count each link.
 			if got := w.countEvents(1, core.LinkUp) + w.countEvents(2, core.LinkUp) - before; got > 40 {
 				t.Errorf("%d links within a minute, as counted at both ends, want at most 40", got)
 			}

@@ -9,8 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A frame with a part that no peer may send ends the link, with the right reason. The node takes in
-// none of its claims.
+// A frame that violates the protocol must close the link with the right reason, and none of its ranges may be
+// applied.
 func TestMisbehavingPeerLosesLink(t *testing.T) {
 	good := core.Origin{Node: 20, Incarnation: 100}
 	tests := []struct {
@@ -18,9 +18,9 @@ func TestMisbehavingPeerLosesLink(t *testing.T) {
 		say  func(own core.Origin) []part
 		want wire.Refusal
 	}{
-		{"an info that the node never wrote", func(own core.Origin) []part { return []part{info(own, 2, "k", "v", 1, 0)} }, wire.DuplicateNode},
+		{"an entry that the node never wrote", func(own core.Origin) []part { return []part{info(own, 2, "k", "v", 1, 0)} }, wire.DuplicateNode},
 		{"a claim of what the node never wrote", func(own core.Origin) []part { return []part{claim(own, 0, 2)} }, wire.Misbehaved},
-		{"an advert of what the node never wrote", func(own core.Origin) []part { return []part{advert(own, 2)} }, wire.Misbehaved},
+		{"an announcement of what the node never wrote", func(own core.Origin) []part { return []part{advert(own, 2)} }, wire.Misbehaved},
 		{"a mark of what the node never wrote", func(own core.Origin) []part {
 			return []part{func(b []byte) []byte {
 				return wire.AppendMark(b, wire.Mark{NodeID: own.Node, Incarnation: own.Incarnation, Seq: 2})
@@ -38,7 +38,7 @@ func TestMisbehavingPeerLosesLink(t *testing.T) {
 				return wire.AppendHello(b, 11, addrOf(11), &h, false)
 			}}
 		}, wire.Misbehaved},
-		{"an older life", func(core.Origin) []part {
+		{"an older incarnation", func(core.Origin) []part {
 			return []part{func(b []byte) []byte {
 				h := wire.Hello{MinVersion: 1, MaxVersion: 1, Incarnation: 5}
 				return wire.AppendHello(b, 10, addrOf(10), &h, false)
@@ -71,11 +71,11 @@ func TestMisbehavingPeerLosesLink(t *testing.T) {
 			w.wantValid(t)
 		})
 	}
-	t.Run("a claim beside an info that is refused", func(t *testing.T) {
+	t.Run("a claim beside an entry that is refused", func(t *testing.T) {
 		w, p := nodeWithPeer(t, nil)
 		p.send(frame(claim(good, 0, 5), info(w.origin(1), 9, "k", "v", 1, 0)))
 		if got := w.nodes[1].core.Marks()[good]; got != 0 {
-			t.Errorf("covers %d of an origin claimed in that frame, want 0", got)
+			t.Errorf("high-water mark is %d for an origin claimed in that frame, want 0", got)
 		}
 	})
 	t.Run("a link that is not there", func(t *testing.T) {
@@ -91,8 +91,8 @@ func TestMisbehavingPeerLosesLink(t *testing.T) {
 	})
 }
 
-// A node that holds as much as it may takes no more, reports that, and goes on with what it has.
-func TestLimitOfInfosAndOrigins(t *testing.T) {
+// A node at its entry or origin limit must reject new ones, report an event, and keep its existing data.
+func TestEntryAndOriginLimits(t *testing.T) {
 	a := core.Origin{Node: 20, Incarnation: 100}
 	t.Run("infos", func(t *testing.T) {
 		w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos = 3 })
@@ -112,17 +112,17 @@ func TestLimitOfInfosAndOrigins(t *testing.T) {
 		p.send(frame(info(a, 5, "k9", "v", 2, 0), claim(a, 4, 5)))
 		if !p.up() || w.nodes[1].core.Record("k9") != nil || w.countEvents(1, core.InfoRefused) != 1 {
 			t.Errorf("after a fourth key from the peer, the link is up: %t, the node holds %s "+
-				"and names %d infos that it refuses; want true, nothing and 1",
+				"and names %d entries that it refuses; want true, nothing and 1",
 				p.up(), show(w.nodes[1].core.Record("k9")), w.countEvents(1, core.InfoRefused))
 		}
 	})
 	t.Run("origins", func(t *testing.T) {
 		w := newWorld(1, func(c *core.Config) { c.Limits.Origins = 3 })
 		w.start(1)
-		p := w.admitted(t, 10, 1, wire.Chord) // itself, and its peer
+		p := w.admitted(t, 10, 1, wire.Chord) // the node and its peer are the first two origins
 		p.send(frame(info(a, 1, "k", "v", 1, 0), claim(a, 0, 1)))
 		if !p.up() {
-			t.Fatal("the third origin ends the link")
+			t.Fatal("the third origin closes the link")
 		}
 		b := core.Origin{Node: 21, Incarnation: 100}
 		p.send(frame(info(b, 1, "k", "w", 2, 0), claim(b, 0, 1)))
@@ -130,29 +130,29 @@ func TestLimitOfInfosAndOrigins(t *testing.T) {
 			t.Errorf("after a fourth origin, the link is up: %t, and closes are %+v; want one for Busy", p.up(), w.nodes[1].closes)
 		}
 		if w.nodes[1].core.Record("k").Value() != "v" {
-			t.Error("the node holds the info of the fourth origin")
+			t.Error("the node holds the entry of the fourth origin")
 		}
 	})
 }
 
-// Infos of two lives of a node leave in one frame. The older life was declared on the link before,
-// the newer one was not.
-func TestTwoLivesInOneFrame(t *testing.T) {
+// One frame carries entries from two incarnations of a node, of which only the older has been declared on the link.
+// The receiver must be able to attribute each entry to the right incarnation.
+func TestTwoIncarnationsInOneFrame(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	from, to := w.admitted(t, 10, 1, wire.Chord), w.admitted(t, 11, 1, wire.Chord)
 	older, newer := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 20, Incarnation: 200}
 	to.send(frame(graft(older, 0)))
 	from.send(frame(info(older, 1, "k1", "", 1, 0), claim(older, 0, 1)))
-	to.drop() // declares 20 = 100
+	to.drop() // this frame declared incarnation 100 of node 20
 	w.slowSends = true
-	from.send(frame(info(older, 2, "k2", "", 2, 0), claim(older, 1, 2))) // the link is busy with this one
+	from.send(frame(info(older, 2, "k2", "", 2, 0), claim(older, 1, 2))) // keeps the link busy, so that the next writes share a frame
 	to.send(frame(graft(newer, 0)))
 	from.send(frame(info(older, 3, "k3", "", 3, 0), claim(older, 2, 3)))
 	from.send(frame(info(newer, 1, "k4", "", 4, 0), claim(newer, 0, 1)))
 	w.now += second
 	w.do(1, core.Input{Kind: core.InDeadline})
-	w.slowSends = false // what follows has frames of its own: the newer life is declared, the older is not any more
+	w.slowSends = false // the remaining writes get separate frames, while the newer incarnation is the declared one
 	for _, in := range [][]part{
 		{info(newer, 2, "k6", "", 6, 0), claim(newer, 1, 2)},
 		{info(older, 4, "k5", "", 5, 0), claim(older, 3, 4)},
@@ -162,7 +162,7 @@ func TestTwoLivesInOneFrame(t *testing.T) {
 		from.send(frame(in...))
 	}
 
-	// As the receiver resolves it: declarations first.
+	// Resolve incarnations as a receiver does, applying a frame's declarations first.
 	want := map[string]uint64{"k2": 100, "k3": 100, "k4": 200, "k5": 100, "k6": 200}
 	declared := uint64(100)
 	for f := to.recv(); f != nil; f = to.recv() {
@@ -185,8 +185,9 @@ func TestTwoLivesInOneFrame(t *testing.T) {
 	}
 }
 
-// The node has more to say than fits a frame, in each section that can be long.
-func TestFramesKeepToSizeLimit(t *testing.T) {
+// For each section that can grow large, the node has more to send than fits in one frame. No frame may exceed the
+// size limit.
+func TestFramesRespectSizeLimit(t *testing.T) {
 	many := func(o func(i int) core.Origin, seq func(i int) uint64, value string, stamp int64) []part {
 		var ps []part
 		for i := range 1000 {
@@ -198,7 +199,7 @@ func TestFramesKeepToSizeLimit(t *testing.T) {
 	one := func(o core.Origin) func(int) core.Origin { return func(int) core.Origin { return o } }
 	nth := func(i int) uint64 { return uint64(i) + 1 }
 	own := func(i int) core.Origin { return core.Origin{Node: 1000 + uint64(i), Incarnation: 1} }
-	// wide are origins whose declarations are long and whose other mentions are short.
+	// wide returns origins that take many bytes to declare, but few to refer to afterward.
 	wide := func(i int) core.Origin {
 		return core.Origin{Node: 1<<63 + uint64(i), Incarnation: 1 + uint64(i%2)*(1<<62-2)}
 	}
@@ -216,13 +217,13 @@ func TestFramesKeepToSizeLimit(t *testing.T) {
 		{"prunes of what is not declared", func(w *world, p, q *peer) {
 			all := append([]part{declared}, many(wide, func(int) uint64 { return 1 }, "", 1)...)
 			w.slowSends = true
-			q.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 7})) // the link is busy with the answer
+			q.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 7})) // the response keeps the link busy
 			p.send(frame(all...))
 			q.send(frame(all...))
 			w.slowSends = false
 			w.do(1, core.Input{Kind: core.InSent, Link: q.link()})
 			w.run(second)
-			if got := len(q.listen().prunes); got != 1000 {
+			if got := len(q.recvAll().prunes); got != 1000 {
 				q.t.Errorf("%d prunes are heard, want 1000", got)
 			}
 		}},
@@ -235,16 +236,16 @@ func TestFramesKeepToSizeLimit(t *testing.T) {
 			}
 			q.send(frame(all...))
 			w.run(second)
-			if got := len(q.listen().grafts); got < 1000 {
+			if got := len(q.recvAll().grafts); got < 1000 {
 				q.t.Errorf("%d grafts are heard, want 1000", got)
 			}
 		}},
-		{"superseded writes without infos", func(w *world, p, q *peer) {
+		{"stand-ins without entries", func(w *world, p, q *peer) {
 			p.send(frame(many(one(a), nth, "a", 1)...))
 			p.send(frame(many(one(b), nth, "b", 2)...))
 			q.send(frame(graft(b, 0)))
 			w.run(second)
-			w.wrong = nil
+			w.violations = nil
 			q.send(frame(graft(a, 0)))
 		}},
 		{"adverts", func(w *world, p, q *peer) {
@@ -254,7 +255,7 @@ func TestFramesKeepToSizeLimit(t *testing.T) {
 			p.send(frame(many(own, func(int) uint64 { return 1 }, "", 1)...))
 			w.run(second)
 			q.drop()
-			w.wrong = nil
+			w.violations = nil
 			r := w.dialIn(q.t, 12, 1)
 			r.send(frame(func(x []byte) []byte {
 				return wire.AppendHello(x, 12, addrOf(12), &wire.Hello{MinVersion: 1, MaxVersion: 1, Incarnation: 5, Instance: 5, Reason: wire.Join}, false)
@@ -262,7 +263,7 @@ func TestFramesKeepToSizeLimit(t *testing.T) {
 				return wire.AppendMark(wire.AppendMark(x, wire.Mark{NodeID: 300, Incarnation: 1, Seq: 1}), wire.Mark{NodeID: 301, Incarnation: 1, Seq: 1})
 			}, wire.AppendMarksEnd))
 		}},
-		{"no room for the first info of an origin", func(w *world, p, q *peer) {
+		{"no capacity for the first entry of an origin", func(w *world, p, q *peer) {
 			p.send(frame(info(a, 1, "a", strings.Repeat("a", 3000), 1, 0), claim(a, 0, 1)))
 			p.send(frame(info(b, 1, "b", strings.Repeat("b", 3000), 1, 0), claim(b, 0, 1)))
 			w.run(second)
@@ -276,7 +277,7 @@ func TestFramesKeepToSizeLimit(t *testing.T) {
 			p, q := w.admitted(t, 10, 1, wire.Chord), w.admitted(t, 11, 1, wire.Chord)
 			tt.play(w, p, q)
 			w.run(second)
-			for _, err := range w.wrong[:min(len(w.wrong), 3)] {
+			for _, err := range w.violations[:min(len(w.violations), 3)] {
 				t.Error(err)
 			}
 		})

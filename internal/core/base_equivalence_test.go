@@ -10,12 +10,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// rebase has all running nodes continue from one base, which holds what node 1 does, with the links
-// they have. They must hold the same, with no frame on its way.
+// rebase replaces the core of every running node with one that resumes from a shared base, keeping its links. The
+// nodes must be in sync, with no frames in flight.
 func (w *world) rebase(t testing.TB) *core.Base {
 	t.Helper()
 	var base *core.Base
-	instance := func(i int) uint64 { return w.nodes[i].cfg.Instance + 1000*w.nodes[i].lives }
+	instance := func(i int) uint64 { return w.nodes[i].cfg.Instance + 1000*w.nodes[i].starts }
 	links := make([][]core.LinkInfo, len(w.nodes))
 	for i := range w.nodes {
 		n := &w.nodes[i]
@@ -38,7 +38,7 @@ func (w *world) rebase(t testing.TB) *core.Base {
 		cfg := n.cfg
 		cfg.Base, cfg.Instance = base, instance(i)
 		n.core, n.view = core.New(cfg), viewOf(base)
-		n.print = n.core.Fingerprint()
+		n.fingerprint = n.core.Fingerprint()
 		w.todo = append(w.todo, task{i, core.Input{Kind: core.InResume, Incarnation: n.stored}})
 		for _, l := range links[i] {
 			c, s := w.find(i, l.Link)
@@ -58,9 +58,9 @@ func (w *world) rebase(t testing.TB) *core.Base {
 	return base
 }
 
-// history returns a network of five nodes that hold infos of all kinds: expired, overwritten,
-// deleted, or written in an earlier life or by a node that is gone, and suspicions and a sentinel.
-func history(t testing.TB) *world {
+// clusterWithHistory returns a cluster of five running nodes with every kind of record: expired, overwritten and
+// deleted entries, writes by an earlier incarnation and by a crashed node, suspicions, and a sentinel.
+func clusterWithHistory(t testing.TB) *world {
 	w := newWorld(6, func(c *core.Config) {
 		c.Sentinel, c.ClusterLife = 10*second, 120*second
 		c.Timers.TombstoneTTL = 20 * second
@@ -109,8 +109,8 @@ func at(list []string, i int) string {
 	return "nothing"
 }
 
-// told describes a step and its outputs.
-func told(i int, now int64, in core.Input, out *core.Outputs) string {
+// describeStep formats a step and its outputs for comparison.
+func describeStep(i int, now int64, in core.Input, out *core.Outputs) string {
 	s := fmt.Sprintf("%d at %d: kind %d on %d\nsends %x\n", i, now, in.Kind, in.Link, out.Sends)
 	for _, c := range out.Changes {
 		r := c.Record
@@ -119,9 +119,9 @@ func told(i int, now int64, in core.Input, out *core.Outputs) string {
 	return s + fmt.Sprint(out.Dials, out.Closes, out.Events, out.Replies, out.Links, out.Persist, out.Resolve, out.Next, out.Fatal)
 }
 
-// events applies random writes and faults, and then lets the cluster settle. The
-// nodes handle their inputs in random batches.
-func events(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
+// randomEvents applies random writes and faults, and then lets the cluster converge. The nodes handle their inputs
+// in random batches.
+func randomEvents(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 	keys := []string{"common", "own/1", "own/2", "own/5", "own/6", "short/4", "short/6", "pair/1", "pair/2", "gone/1", "gone/3", "new"}
 	key := func() string { return keys[r.IntN(len(keys))] }
 	w.batches = rand.New(rand.NewPCG(r.Uint64(), 0))
@@ -129,7 +129,7 @@ func events(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 		i := 1 + r.IntN(6)
 		n := &w.nodes[i]
 		switch what := r.IntN(10); {
-		case !n.up && what < 5: // with nothing, or with the base
+		case !n.up && what < 5: // restart the node, either empty or from the base
 			n.cfg.Base = nil
 			if r.IntN(2) == 0 {
 				n.cfg.Base = base
@@ -162,9 +162,9 @@ func events(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 	w.run(10 * second)
 }
 
-// Cores that copy from their base only what they need put out the same, bit for bit, as cores that
-// copied all of it at once. Random events happen to both.
-func TestBaseCopyMakesNoDifference(t *testing.T) {
+// Cores that copy from their base on demand must produce exactly the same outputs as cores that copy all of it at
+// startup, under the same random events.
+func TestLazyBaseCopyMatchesEagerCopy(t *testing.T) {
 	seeds := workload[uint64](40, 3)
 	if raceEnabled {
 		seeds = min(seeds, 8)
@@ -173,16 +173,16 @@ func TestBaseCopyMakesNoDifference(t *testing.T) {
 	untouched := 0
 	for s := range seeds {
 		play := func(eager bool) (steps []uint64, said []string, w *world) {
-			w = history(t)
-			w.eager = eager
+			w = clusterWithHistory(t)
+			w.copyBase = eager
 			w.watch = func(i int, in core.Input, out *core.Outputs) {
-				text := told(i, w.now, in, out)
+				text := describeStep(i, w.now, in, out)
 				steps = append(steps, maphash.String(seed, text))
 				said = append(said, text)
 			}
 			base := w.rebase(t)
 			print := base.Fingerprint()
-			events(t, w, base, rand.New(rand.NewPCG(s, 1)))
+			randomEvents(t, w, base, rand.New(rand.NewPCG(s, 1)))
 			if base.Fingerprint() != print {
 				t.Errorf("seed %d: the base has changed", s)
 			}
@@ -200,7 +200,7 @@ func TestBaseCopyMakesNoDifference(t *testing.T) {
 		}
 		for i := range w.nodes {
 			if n := &w.nodes[i]; n.up {
-				origins, keys := n.core.Touched()
+				origins, keys := n.core.OwnState()
 				if origins < len(n.core.Marks()) || keys < len(n.core.Keys()) {
 					untouched++
 				}

@@ -24,8 +24,7 @@ func baseOfDescriptors(at core.Now, n int) *core.Base {
 	return core.NewBase(at, records)
 }
 
-// resumedNode returns a node that continues from a base of n nodes, and its four peers, nodes 2 to
-// 5.
+// resumedNode returns a node that resumes from a base of n members, its four peers (nodes 2 to 5), and the base.
 func resumedNode(t testing.TB, n int) (*world, []*peer, *core.Base) {
 	w := newWorld(1, nil)
 	base := baseOfDescriptors(core.Now{Mono: w.now, Wall: epoch + w.now}, n)
@@ -43,14 +42,14 @@ func resumedNode(t testing.TB, n int) (*world, []*peer, *core.Base) {
 	return w, peers, base
 }
 
-// helloFrom is the Hello by which a node has dialled.
+// helloFrom returns the Hello that node id sends when it dials.
 func helloFrom(id, digest uint64) *wire.Frame {
 	return &wire.Frame{NodeID: id, Addr: addrOf(id), Hello: &wire.Hello{
 		MinVersion: 1, MaxVersion: 1, ClusterID: "test", Incarnation: 100, Instance: 77_000 + id, Reason: wire.Chord, Digest: digest,
 	}}
 }
 
-// viewOf returns the infos that a node shows at first if it begins with b.
+// viewOf returns the live entries of b by key. It returns an empty map if b is nil.
 func viewOf(b *core.Base) map[string]*core.Record {
 	view := map[string]*core.Record{}
 	if b != nil {
@@ -61,9 +60,9 @@ func viewOf(b *core.Base) map[string]*core.Record {
 	return view
 }
 
-// A core that begins with a base holds the same as one that was told all of it by its first link.
-func TestBaseHoldsWhatFirstLinkWouldTell(t *testing.T) {
-	w := history(t)
+// A core that starts from a base must have the same state as a core that received everything over its first link.
+func TestBaseMatchesFullSync(t *testing.T) {
+	w := clusterWithHistory(t)
 	base := w.nodes[1].core.Base()
 	cfg := config(9)
 	w.nodes = append(w.nodes, node{cfg: cfg, seeds: []wire.Addr{addrOf(1)}})
@@ -74,34 +73,34 @@ func TestBaseHoldsWhatFirstLinkWouldTell(t *testing.T) {
 	cfg.Base = base
 	c := core.New(cfg)
 	c.Step(core.Now{Mono: w.now, Wall: epoch + w.now}, core.Input{Kind: core.InStart})
-	if origins, keys := c.Touched(); origins > 3 || keys > 3 {
-		t.Errorf("%d origins and %d keys are copied at the start, want 3 at most: the core's own and uncovered ones", origins, keys)
+	if origins, keys := c.OwnState(); origins > 3 || keys > 3 {
+		t.Errorf("%d origins and %d keys are copied at the start, want 3 at most: the core's own and out-of-order ones", origins, keys)
 	}
-	if !maps.Equal(c.Marks(), told.Marks()) || c.Digest() != told.Digest() || c.Digest() != c.DigestAnew() {
+	if !maps.Equal(c.Marks(), told.Marks()) || c.Digest() != told.Digest() || c.Digest() != c.RecomputeDigest() {
 		t.Errorf("marks are %v, want %v, and digests the same", c.Marks(), told.Marks())
 	}
 	if !slices.Equal(c.Keys(), told.Keys()) {
 		t.Errorf("keys are %q, want %q", c.Keys(), told.Keys())
 	}
-	for range 2 { // untouched, and touched
+	for range 2 { // before and after copying the base
 		for _, key := range told.Keys() {
 			got, want := *c.Record(key), *told.Record(key)
 			if got.From != core.FromBase || want.From != 1 {
 				t.Errorf("%q came over link %d when told and link %d with the base, want 1 and FromBase", key, want.From, got.From)
 			}
-			got.From, got.Taken, want.From, want.Taken = 0, 0, 0, 0 // a base is as old as the last step before it
-			got.Class, want.Class = 0, 0                            // it depends on the TombstoneTTL, which history shortens
+			got.From, got.Taken, want.From, want.Taken = 0, 0, 0, 0 // a base dates from the last step before it was taken
+			got.Class, want.Class = 0, 0                            // Class depends on TombstoneTTL, which clusterWithHistory shortens
 			if got != want {
 				t.Errorf("%q is %q, want %q", key, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want))
 			}
 		}
-		c.TouchAll()
+		c.CopyBase()
 	}
 	for _, key := range told.Keys() {
-		// A record that lives longer itself does not say what it has replaced.
+		// A record that outlives the writes it replaced does not carry their retention time.
 		own := c.Record(key).Expires()
-		if got, want := max(c.Hold(key), own), max(told.Hold(key), own); got != want {
-			t.Errorf("%q keeps older infos out until %d, want %d", key, got, want)
+		if got, want := max(c.RejectOlderUntil(key), own), max(told.RejectOlderUntil(key), own); got != want {
+			t.Errorf("%q keeps older entries out until %d, want %d", key, got, want)
 		}
 	}
 	for node := uint64(2); node <= 6; node++ {
@@ -111,7 +110,7 @@ func TestBaseHoldsWhatFirstLinkWouldTell(t *testing.T) {
 		}
 	}
 	for o := range told.Marks() {
-		if got, want := c.LastAgain(o), w.nodes[1].core.LastAgain(o); got != want {
+		if got, want := c.LastOverwrite(o), w.nodes[1].core.LastOverwrite(o); got != want {
 			t.Errorf("of %v the last key written again was %d, want %d", o, got, want)
 		}
 		if got, want := c.LiveIndex(o), told.LiveIndex(o); !slices.Equal(got, want) {
@@ -123,7 +122,8 @@ func TestBaseHoldsWhatFirstLinkWouldTell(t *testing.T) {
 	}
 }
 
-// Another process begins with a base ten seconds later, with a monotonic clock of its own.
+// A process starts from a base ten seconds after the base was taken, with an unrelated monotonic clock. The entries
+// must have aged by the elapsed wall time.
 func TestBaseAgesWithWallClock(t *testing.T) {
 	at := core.Now{Mono: 500 * second, Wall: epoch}
 	record := func(key string, seq uint64, ttl int64) core.Record {
@@ -144,7 +144,7 @@ func TestBaseAgesWithWallClock(t *testing.T) {
 				t.Errorf("changes at the start are %+v, want that \"over\" has expired", out.Changes)
 			}
 			if touch {
-				c.TouchAll()
+				c.CopyBase()
 			}
 			soon := c.Record("soon")
 			if born, expires := now.Mono-11*second, now.Mono+9*second; soon.Born != born || soon.Expires() != expires {
@@ -161,7 +161,7 @@ func TestBaseAgesWithWallClock(t *testing.T) {
 				}
 			}
 			if c.Record("soon").State != wire.Expired || c.Record("never").State != wire.Live {
-				t.Errorf("in the end the core holds %s and %s, want an expired record and a live info", show(c.Record("soon")), show(c.Record("never")))
+				t.Errorf("in the end the core holds %s and %s, want an expired record and a live entry", show(c.Record("soon")), show(c.Record("never")))
 			}
 			again := c.Base()
 			if got := again.Live(); len(got) != 1 || got[0].Key() != "never" || got[0].Born != 7*second-11*second {
@@ -171,26 +171,26 @@ func TestBaseAgesWithWallClock(t *testing.T) {
 	}
 }
 
-// Links come and go, marks are compared and origins are grafted. A core copies from its base only
-// the origins that are named.
-func TestLinksCopyLittleFromBase(t *testing.T) {
+// Links open and close, high-water marks are compared, and origins are grafted. The core must copy from its base
+// only the origins that differ or that a peer asks for.
+func TestBaseIsCopiedOnlyOnDemand(t *testing.T) {
 	const nodes = 500
 	w, peers, base := resumedNode(t, nodes)
-	w.handDials = true
+	w.manualDials = true
 	c := w.nodes[1].core
-	want := 1 // its own
+	want := 1 // the node's own origin
 	touched := func(what string) {
 		t.Helper()
-		if origins, _ := c.Touched(); origins != want {
-			t.Fatalf("%s: %d origins are touched, want %d", what, origins, want)
+		if origins, _ := c.OwnState(); origins != want {
+			t.Fatalf("%s: %d origins are copied from the base, want %d", what, origins, want)
 		}
 	}
 	touched("at the start")
 	if rec := c.Record("node:1"); rec.From != 0 || rec.Hops != 0 || c.Record("node:2").From != core.FromBase {
-		t.Errorf("its own info is from %d, over %d hops; want 0", rec.From, rec.Hops)
+		t.Errorf("its own entry is from %d, over %d hops; want 0", rec.From, rec.Hops)
 	}
 	w.do(1, core.Input{Kind: core.InDown, Link: peers[0].link()})
-	w.run(900 * ms) // in which it doubts, and dials others
+	w.run(900 * ms) // meanwhile the node probes the lost peer and dials others
 	touched("a link is lost")
 	var p *peer
 	dial := func(id uint64) {
@@ -215,9 +215,9 @@ func TestLinksCopyLittleFromBase(t *testing.T) {
 	marks(func(uint64) uint64 { return 1 })
 	touched("equal marks")
 	if f := p.recv(); f != nil && len(f.Adverts) > 0 {
-		t.Errorf("a peer with equal marks gets adverts %+v, want none", f.Adverts)
+		t.Errorf("a peer with equal marks gets announcements %+v, want none", f.Adverts)
 	}
-	dial(206) // no link's marks are taken twice in so short a time
+	dial(206) // use a new link, because marks are rate-limited per link
 	marks(func(id uint64) uint64 {
 		if id == 77 || id == 1 {
 			return 0
@@ -227,7 +227,7 @@ func TestLinksCopyLittleFromBase(t *testing.T) {
 	want++
 	touched("marks that lack one")
 	if f := p.recv(); f == nil || len(f.Adverts) != 2 || f.Adverts[1].NodeID != 77 {
-		t.Errorf("a peer that lacks origins 1 and 77 gets %+v, want an advert of each", f)
+		t.Errorf("a peer that is missing origins 1 and 77 gets %+v, want an announcement of each", f)
 	}
 	dial(306)
 	marks(func(id uint64) uint64 { return 1 + id/nodes })
@@ -241,15 +241,15 @@ func TestLinksCopyLittleFromBase(t *testing.T) {
 	want++
 	touched("a graft")
 	if f := p.recv(); f == nil || len(f.Infos) != 1 || f.Infos[0].Key() != "node:88" {
-		t.Errorf("a peer that grafts an origin gets %+v, want its info", f)
+		t.Errorf("a peer that grafts an origin gets %+v, want its entry", f)
 	}
 	if got := c.Known(peers[1].link(), core.Origin{Node: 88, Incarnation: 100}); got != 1 {
-		t.Errorf("a peer with the same digest counts as covering %d writes of the origin, want 1", got)
+		t.Errorf("a peer with the same digest is assumed to have high-water mark %d, want 1", got)
 	}
 	r := w.dialIn(t, 7, 1)
 	r.inc = 100
 	r.hello(wire.Hello{ClusterID: "test", Reason: wire.Ring, Digest: 1})
-	for _, o := range []uint64{89, 90} { // it shows some of its marks, and the last of them when 89 is touched
+	for _, o := range []uint64{89, 90} { // r sends its marks in two parts, the second after origin 89 has been copied
 		var b []byte
 		for id := uint64(1); id <= nodes; id++ {
 			if id < 400 == (o == 89) {
@@ -264,7 +264,7 @@ func TestLinksCopyLittleFromBase(t *testing.T) {
 		want++
 		touched("another graft")
 		if got := c.Known(r.link(), core.Origin{Node: o, Incarnation: 100}); got != 1 {
-			t.Errorf("a peer whose mark is 1 counts as covering %d writes, want 1", got)
+			t.Errorf("a peer whose mark is 1 is assumed to have high-water mark %d, want 1", got)
 		}
 	}
 	q := w.dialIn(t, 1000, 1)
@@ -278,23 +278,23 @@ func TestLinksCopyLittleFromBase(t *testing.T) {
 	}
 }
 
-// Uncovered records are part of a base and of its digest until they are covered.
-func TestBaseHasUncoveredRecords(t *testing.T) {
+// A base and its digest must include out-of-order records until the high-water mark passes them.
+func TestBaseIncludesOutOfOrderRecords(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	w, p := nodeWithPeer(t, nil)
 	p.send(claim(o, 0, 2)(info(o, 2, "covered", "v", 1, 0)(nil)))
 	p.send(info(o, 5, "stray", "v", 2, 0)(nil))
 	base := w.nodes[1].core.Base()
-	if got, want := base.Digest(), w.nodes[1].core.Digest(); got != want || got != w.nodes[1].core.DigestAnew() {
+	if got, want := base.Digest(), w.nodes[1].core.Digest(); got != want || got != w.nodes[1].core.RecomputeDigest() {
 		t.Errorf("the base has digest %x, the core %x", got, want)
 	}
 	x, q := nodeWithPeer(t, func(c *core.Config) { c.Base = base })
 	c := x.nodes[1].core
-	if got, want := c.Digest(), c.DigestAnew(); got != want || got != base.Digest() {
+	if got, want := c.Digest(), c.RecomputeDigest(); got != want || got != base.Digest() {
 		t.Errorf("digest is %x, want %x and that of the base, %x", got, want, base.Digest())
 	}
 	q.send(claim(o, 2, 5)(nil))
-	if got, want := c.Digest(), c.DigestAnew(); got != want || c.Marks()[o] != 5 {
+	if got, want := c.Digest(), c.RecomputeDigest(); got != want || c.Marks()[o] != 5 {
 		t.Errorf("digest is %x, want %x, with marks %v", got, want, c.Marks())
 	}
 }
@@ -307,25 +307,25 @@ func TestBaseCountsAgainstLimits(t *testing.T) {
 	})
 	w.start(1)
 	if got := w.add(1, "new", "v", 0); got != core.OK {
-		t.Errorf("the 11th info: %v, want OK", got)
+		t.Errorf("the 11th entry: %v, want OK", got)
 	}
 	if got := w.add(1, "newer", "v", 0); got != core.LimitReached {
-		t.Errorf("the 12th info: %v, want LimitReached", got)
+		t.Errorf("the 12th entry: %v, want LimitReached", got)
 	}
 	if got := w.add(1, "node:3", "v", 0); got != core.OK {
-		t.Errorf("an info in the place of another: %v, want OK", got)
+		t.Errorf("an entry in place of another: %v, want OK", got)
 	}
 	p := w.admitted(t, 10, 1, wire.Chord)
 	if p.send(claim(core.Origin{Node: 3, Incarnation: 100}, 1, 2)(nil)); !p.up() {
-		t.Error("a link ends over an origin that is known")
+		t.Error("a link closes over an origin that is known")
 	}
 	if p.send(claim(core.Origin{Node: 3, Incarnation: 101}, 0, 2)(nil)); p.up() {
 		t.Error("the link is still up after a claim of the 12th origin")
 	}
 }
 
-// What a core does not copy from its base costs it no memory.
-func TestBaseCostsNoMemory(t *testing.T) {
+// A core must use at most a few bytes for each origin that it has not copied from its base.
+func TestSharedBaseCostsLittleMemory(t *testing.T) {
 	const nodes, cores = 10_000, 50
 	held := func() uint64 {
 		var m runtime.MemStats
@@ -351,8 +351,8 @@ func TestBaseCostsNoMemory(t *testing.T) {
 	if got > 5 {
 		t.Errorf("%.2f bytes for each core and origin that it has not copied, want at most 5", got)
 	}
-	if origins, _ := all[cores-1].Touched(); origins != 1 || all[0].Digest() != base.Digest() {
-		t.Errorf("%d origins are touched, want 1", origins)
+	if origins, _ := all[cores-1].OwnState(); origins != 1 || all[0].Digest() != base.Digest() {
+		t.Errorf("%d origins are copied from the base, want 1", origins)
 	}
 	runtime.KeepAlive(base)
 }

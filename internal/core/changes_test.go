@@ -7,10 +7,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// Sends infos of one key and lists the changes that the node reports.
-func TestChangesOfKey(t *testing.T) {
+// A peer sends a sequence of writes to one key. The node must report the right kind of change for each.
+func TestReportedChangeKinds(t *testing.T) {
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
-	const tick = 2 * second // what passes between two steps
+	const tick = 2 * second // time between steps
 	type step struct {
 		in   part
 		want []core.ChangeKind
@@ -86,8 +86,8 @@ func TestChangesOfKey(t *testing.T) {
 	}
 }
 
-// A key that has expired counts as new when it is written again, even with the same bytes and by
-// the input that tells the node the time.
+// Rewriting an expired key must be reported as Added, even if the value is the same and the node only notices the
+// expiry in the step that handles the write.
 func TestWriteAfterExpiryIsAdded(t *testing.T) {
 	c := core.New(core.Config{
 		Node: 1, Limits: core.Limits{Infos: 10, Origins: 10, Frame: 1 << 20},
@@ -108,7 +108,7 @@ func TestWriteAfterExpiryIsAdded(t *testing.T) {
 	}{
 		{at: 10, want: core.Added},
 		{at: 109, want: core.Refreshed},
-		{at: 209, want: core.Added}, // the second life ended at 209
+		{at: 209, want: core.Added}, // the write at 109 expires at 209
 	} {
 		if got := write(test.at); got != test.want {
 			t.Errorf("a write at %d is a change of kind %d, want %d", test.at, got, test.want)

@@ -8,17 +8,18 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// farPeer is a peer of node 1 whose frames take time. Its clock is ahead of a right one.
-type farPeer struct {
+// A delayedPeer is a scripted peer of node 1 with network delay and a clock that runs ahead of true time by the
+// value of ahead.
+type delayedPeer struct {
 	*peer
-	there, back int64 // delays of the node's questions, and of all that the peer sends
-	waits       int64 // for how long frames from the peer then wait for the node
+	there, back int64 // one-way delays to and from the peer
+	waits       int64 // how long the peer's frames then wait in the node's input queue
 	ahead       int64
-	asked       int // questions that the peer has answered
+	asked       int // number of ping requests that the peer has answered
 }
 
-// show delivers a ping to the node, which answers the question with that ID, none if it is 0.
-func (p *farPeer) show(id uint64) {
+// sendPing delivers a ping to the node. If id is not 0, the ping is the response to the request with that ID.
+func (p *delayedPeer) sendPing(id uint64) {
 	p.t.Helper()
 	c, wall := p.w.nodes[1].core, epoch+p.w.now+p.ahead-p.back-p.waits
 	f, err := decode(wire.AppendPing(nil, wire.Ping{Wall: wall / 1e6, ID: id, Digest: c.Digest()}))
@@ -28,20 +29,21 @@ func (p *farPeer) show(id uint64) {
 	p.w.do(1, core.Input{Kind: core.InFrame, Link: p.link(), Frame: f, Waited: p.waits})
 }
 
-// run has the peer, and others that are as far, send pings and answer the questions of the node.
-func (p *farPeer) run(pings int, others ...*farPeer) {
+// run makes p and others, which must have the same delays, each send the given number of pings and respond to the
+// node's requests.
+func (p *delayedPeer) run(pings int, others ...*delayedPeer) {
 	p.t.Helper()
 	all := append(others, p)
 	for range pings {
 		for _, p := range all {
-			p.show(0)
+			p.sendPing(0)
 		}
 		p.w.run(p.there + p.back + p.waits)
 		for _, p := range all {
-			for _, ping := range p.listen().pings {
+			for _, ping := range p.recvAll().pings {
 				if ping.Ask {
 					p.asked++
-					p.show(ping.ID)
+					p.sendPing(ping.ID)
 				}
 			}
 		}
@@ -49,39 +51,39 @@ func (p *farPeer) run(pings int, others ...*farPeer) {
 	}
 }
 
-// A frame shows the clock of a peer as it was when the peer made it. What the delay of the frames explains is
-// no offset of the clock, wherever they were delayed.
-func TestDelayIsNoClockOffset(t *testing.T) {
+// A ping carries the peer's wall time at the moment it was sent. The node must not mistake delay for a clock
+// offset, wherever the delay occurs.
+func TestNetworkDelayIsNotClockOffset(t *testing.T) {
 	tests := []struct {
 		name  string
-		peer  farPeer
-		want  int64 // correction
-		asked int   // in ten pings; the second time, since the first answer may have been slow by chance
+		peer  delayedPeer
+		want  int64 // expected clock correction
+		asked int   // expected requests during ten pings; the node asks twice in case the first response was unusually slow
 	}{
-		{name: "fast link", peer: farPeer{there: ms, back: ms}},
-		{name: "slow link", peer: farPeer{there: 400 * ms, back: 400 * ms}, asked: 2},
-		{name: "slow on the way there", peer: farPeer{there: 800 * ms, back: ms}},
-		{name: "slow on the way back", peer: farPeer{there: ms, back: 800 * ms}, asked: 2},
-		{name: "busy node", peer: farPeer{there: ms, back: ms, waits: 1500 * ms}, asked: 2},
+		{name: "fast link", peer: delayedPeer{there: ms, back: ms}},
+		{name: "slow link", peer: delayedPeer{there: 400 * ms, back: 400 * ms}, asked: 2},
+		{name: "slow on the way there", peer: delayedPeer{there: 800 * ms, back: ms}},
+		{name: "slow on the way back", peer: delayedPeer{there: ms, back: 800 * ms}, asked: 2},
+		{name: "busy node", peer: delayedPeer{there: ms, back: ms, waits: 1500 * ms}, asked: 2},
 		{
 			name: "slow link, clock wrong by less",
-			peer: farPeer{there: 400 * ms, back: 400 * ms, ahead: -300 * ms}, asked: 2,
+			peer: delayedPeer{there: 400 * ms, back: 400 * ms, ahead: -300 * ms}, asked: 2,
 		},
 		{
 			name: "slow link, clock wrong by more",
-			peer: farPeer{there: 400 * ms, back: 400 * ms, ahead: -2 * second}, want: -2400 * ms, asked: 2,
+			peer: delayedPeer{there: 400 * ms, back: 400 * ms, ahead: -2 * second}, want: -2400 * ms, asked: 2,
 		},
 		{
 			name: "slow on the way there, wrong clock",
-			peer: farPeer{there: 800 * ms, back: ms, ahead: -2 * second}, want: -2001 * ms, asked: 2,
+			peer: delayedPeer{there: 800 * ms, back: ms, ahead: -2 * second}, want: -2001 * ms, asked: 2,
 		},
 		{
 			name: "slow on the way back, wrong clock",
-			peer: farPeer{there: ms, back: 800 * ms, ahead: -2 * second}, want: -2800 * ms, asked: 2,
+			peer: delayedPeer{there: ms, back: 800 * ms, ahead: -2 * second}, want: -2800 * ms, asked: 2,
 		},
 		{
 			name: "busy node, wrong clock",
-			peer: farPeer{there: ms, back: ms, waits: 1500 * ms, ahead: -hour}, want: -hour - 1501*ms, asked: 2,
+			peer: delayedPeer{there: ms, back: ms, waits: 1500 * ms, ahead: -hour}, want: -hour - 1501*ms, asked: 2,
 		},
 	}
 	for _, tt := range tests {
@@ -97,23 +99,24 @@ func TestDelayIsNoClockOffset(t *testing.T) {
 	}
 }
 
-// A clock is corrected, over slow links. Once it is right again, the correction ends.
+// A clock correction made over slow links must be removed once the clocks agree again.
 func TestCorrectionEndsOverSlowLinks(t *testing.T) {
 	for _, wrong := range []int64{-hour, -700 * ms, 700 * ms, hour} {
 		w, p := nodeWithPeer(t, nil)
-		a := farPeer{peer: p, there: 400 * ms, back: 400 * ms, ahead: wrong}
+		a := delayedPeer{peer: p, there: 400 * ms, back: 400 * ms, ahead: wrong}
 		b := a
 		b.peer = w.admitted(t, 11, 1, wire.Ring)
 		a.run(5, &b)
 		wantClock(t, w, wrong-400*ms)
-		a.ahead, b.ahead = 0, 0 // the clocks of the peers are set: the node has no jump to notice
+		a.ahead, b.ahead = 0, 0 // only the peers' clocks change, so the node sees no local jump
 		a.run(5, &b)
 		wantClock(t, w, 0)
 	}
 }
 
-// The answer to a node's Hello comes over a slow link. The node knows when it dialled, and need not ask.
-func TestAnswerToHelloTellsOffset(t *testing.T) {
+// The response to a Hello arrives over a slow link. The node knows the round-trip time from its dial, so it must
+// find the offset without a further request.
+func TestHelloResponseMeasuresClockOffset(t *testing.T) {
 	for _, tt := range []struct{ ahead, want int64 }{{0, 0}, {-hour, -hour - 400*ms}} {
 		w, p := joiningNode(t, 10, nil)
 		w.run(800 * ms)
@@ -125,12 +128,12 @@ func TestAnswerToHelloTellsOffset(t *testing.T) {
 	}
 }
 
-// Now and then a ping comes late. That is no reason to ask.
+// An occasional late ping must trigger neither a request for the time nor a correction.
 func TestLatePingDoesNotCorrectClock(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	for i := range 30 {
 		p.pingAt([]int64{0, -5 * ms, -300 * ms, -10 * ms, -400 * ms}[i%5], 0)
-		for _, ping := range p.listen().pings {
+		for _, ping := range p.recvAll().pings {
 			if ping.Ask {
 				t.Errorf("after ping %d the node asks for the time", i)
 			}
@@ -143,11 +146,11 @@ func TestLatePingDoesNotCorrectClock(t *testing.T) {
 	}
 }
 
-// A peer was busy when it was first asked, so its answer leaves open whether the node's clock is ahead. The
-// node asks again.
-func TestSlowAnswerIsNotTheLastOne(t *testing.T) {
+// The peer's first response is so slow that it does not show whether the node's clock is ahead. The node must ask
+// again.
+func TestSlowClockResponseIsRetried(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
-	far := farPeer{peer: p, there: 2 * second, ahead: -1500 * ms}
+	far := delayedPeer{peer: p, there: 2 * second, ahead: -1500 * ms}
 	far.run(1)
 	wantClock(t, w, 0)
 	far.there = 0
@@ -155,17 +158,17 @@ func TestSlowAnswerIsNotTheLastOne(t *testing.T) {
 	wantClock(t, w, -1500*ms)
 }
 
-// A peer's clock is set back soon after the peer was asked for it. Three pings show that.
-func TestClockSetBackIsFound(t *testing.T) {
+// A peer's clock is set back soon after the node has measured it. The node must notice within three pings.
+func TestPeerClockSetBackIsDetected(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
-	far := farPeer{peer: p, back: 300 * ms}
+	far := delayedPeer{peer: p, back: 300 * ms}
 	far.run(20)
 	far.ahead = -hour
 	far.run(3)
 	wantClock(t, w, -hour-300*ms)
 }
 
-// The clock is corrected, and a new peer has not answered yet. That is no reason to end the correction.
+// A new peer whose clock has not been measured yet must not cancel an existing correction.
 func TestNewPeerDoesNotEndCorrection(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	p.showClock(-hour)
@@ -176,8 +179,9 @@ func TestNewPeerDoesNotEndCorrection(t *testing.T) {
 	wantClock(t, w, -hour)
 }
 
-// A wrong clock is corrected a ping period after the first sign of it, if the peer has answered by then.
-func TestClockIsCorrectedAfterPingPeriod(t *testing.T) {
+// A wrong clock must be corrected one ping interval after the first evidence, provided that the peer has responded
+// by then.
+func TestClockIsCorrectedAfterPingInterval(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	p.pingAt(-hour, 0)
 	w.run(900 * ms)
@@ -188,13 +192,13 @@ func TestClockIsCorrectedAfterPingPeriod(t *testing.T) {
 	wantClock(t, w, -hour)
 }
 
-// The answer to a question is lost, as datagrams are: the node asks again, but not at once.
-func TestLostAnswerIsAskedForAgain(t *testing.T) {
+// If the response to a request for the time is lost, the node must ask again after a delay.
+func TestLostClockResponseIsRetried(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	var asked []int64
 	for range 6 {
 		p.pingAt(-hour, 0)
-		for _, ping := range p.listen().pings {
+		for _, ping := range p.recvAll().pings {
 			if ping.Ask {
 				asked = append(asked, w.now/second)
 			}
@@ -206,40 +210,40 @@ func TestLostAnswerIsAskedForAgain(t *testing.T) {
 	}
 }
 
-// A frame is being sent, for long. The question waits behind it, and is one, whatever comes meanwhile.
-func TestQuestionWaitsForBusyLink(t *testing.T) {
+// While the link is busy, the node must queue only one request for the time, however many suspicious pings arrive.
+func TestClockRequestIsQueuedOnce(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	w.slowSends = true
-	w.run(second) // the node sends a sign of life
+	w.run(second) // the node's heartbeat keeps the link busy
 	for range 5 {
 		p.pingAt(-hour, 0)
 	}
 	asked := 0
 	for range 10 {
-		for _, ping := range p.listen().pings {
+		for _, ping := range p.recvAll().pings {
 			if ping.Ask {
 				asked++
 			}
 		}
-		w.run(10 * ms) // the pace of the link
+		w.run(10 * ms) // wait for the link's rate limit
 	}
 	if asked != 1 {
 		t.Errorf("the node asks %d times, want once", asked)
 	}
 }
 
-// A process is suspended while it waits for an answer. The answer is there when it goes on, and an hour old:
-// it says nothing about the peer's clock.
-func TestAnswerFromBeforeSuspensionIsIgnored(t *testing.T) {
+// The process is suspended for an hour while it waits for a response. The stale response must not be used to
+// estimate the peer's clock.
+func TestResponseFromBeforeSuspensionIsIgnored(t *testing.T) {
 	t.Run("ping", func(t *testing.T) {
 		w, p := nodeWithPeer(t, nil)
 		p.pingAt(-400*ms, 0)
-		questions := p.listen().pings
+		questions := p.recvAll().pings
 		if len(questions) != 1 || !questions[0].Ask {
 			t.Fatalf("to a late ping the node says %v, want a question", questions)
 		}
 		w.run(ms)
-		w.nodes[1].skew = hour // the monotonic clock of the node stood still
+		w.nodes[1].skew = hour // the monotonic clock stood still during the suspension
 		p.pingAt(0, questions[0].ID)
 		w.run(2 * second)
 		wantClock(t, w, hour)

@@ -10,25 +10,27 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// pingAt sends a ping whose time is that much ahead of a right clock. It answers the question with that ID,
-// none if it is 0. The peer holds what the node does, so that there is nothing else to ask.
+// pingAt sends a ping whose wall time is ahead of true time by the given amount. If id is not 0, the ping is the
+// response to the request with that ID. It carries the node's own digest, so that it does not trigger anti-entropy.
 func (p *peer) pingAt(ahead int64, id uint64) {
 	p.t.Helper()
 	digest := p.w.nodes[p.to].core.Digest()
 	p.send(wire.AppendPing(nil, wire.Ping{Wall: (epoch + p.w.now + ahead) / 1e6, ID: id, Digest: digest}))
 }
 
-// answerClock answers the questions of the node, with a clock that is that much ahead of a right one.
+// answerClock responds to the node's pending ping requests, with a clock that is ahead of true time by the given
+// amount.
 func (p *peer) answerClock(ahead int64) {
 	p.t.Helper()
-	for _, question := range p.listen().pings {
+	for _, question := range p.recvAll().pings {
 		if question.Ask {
 			p.pingAt(ahead, question.ID)
 		}
 	}
 }
 
-// showClock shows a clock that is that much ahead of a right one, and answers the node's questions.
+// showClock sends a ping and responds to the node's requests, with a clock that is ahead of true time by the given
+// amount.
 func (p *peer) showClock(ahead int64) {
 	p.t.Helper()
 	p.pingAt(ahead, 0)
@@ -45,37 +47,36 @@ func corrections(w *world, i int) (all []int64) {
 	return all
 }
 
-// wantClock fails the test unless node 1 stamps infos that much ahead of a right clock, within 5
-// ms.
+// wantClock fails the test unless node 1's timestamps are ahead of true time by the given amount, within 5 ms.
 func wantClock(t *testing.T, w *world, ahead int64) {
 	t.Helper()
-	key := fmt.Sprint("clock", w.now) // a key's stamps only go up
+	key := fmt.Sprint("clock", w.now) // use a new key, because the timestamps of one key never decrease
 	w.add(1, key, "v", 0)
 	got := w.nodes[1].core.Record(key).Stamp.Wall - epoch - w.now
 	if diff := got - ahead; diff < -5*ms || diff > 5*ms {
-		t.Errorf("stamps are %v ms ahead of a right clock, want %v", got/ms, ahead/ms)
+		t.Errorf("timestamps are %v ms ahead of true time, want %v", got/ms, ahead/ms)
 	}
 }
 
-// A node corrects its clock for stamps to the lower median of the peers' clocks and its own, if it
-// is far off.
+// If a node's clock is far from the lower median of its own and its peers' clocks, it must use the median for
+// timestamps.
 func TestClockIsCorrectedToMedian(t *testing.T) {
 	tests := []struct {
 		name  string
-		own   int64   // ahead of a right clock
-		peers []int64 // likewise
+		own   int64   // offset of the node's clock from true time
+		peers []int64 // offsets of the peers' clocks
 		want  int64
 	}{
 		{name: "an hour ahead of the only peer", own: hour, peers: []int64{0}, want: 0},
-		{name: "an hour behind the only peer: that one gives in", own: 0, peers: []int64{hour}, want: 0},
+		{name: "an hour behind the only peer: the peer corrects its clock", own: 0, peers: []int64{hour}, want: 0},
 		{name: "an hour ahead", own: hour, peers: []int64{0, 10 * ms, -10 * ms}, want: 0},
 		{name: "an hour behind", own: -hour, peers: []int64{0, 10 * ms, 0}, want: 0},
 		{name: "in 1970", own: -epoch, peers: []int64{0, 10 * ms, 0}, want: 0},
 		{name: "a peer is in 1970", own: 0, peers: []int64{0, -epoch, 0}, want: 0},
 		{name: "a peer is wrong", own: 0, peers: []int64{0, hour, 0}, want: 0},
 		{name: "most peers are wrong", own: 0, peers: []int64{hour, hour, hour}, want: hour},
-		{name: "little is left alone", own: 250 * ms, peers: []int64{0, 0, 0}, want: 250 * ms},
-		{name: "little is left alone, if one is far off", own: 0, peers: []int64{100 * ms, 100 * ms, hour}, want: 0},
+		{name: "a small offset is ignored", own: 250 * ms, peers: []int64{0, 0, 0}, want: 250 * ms},
+		{name: "a small offset is ignored, if one is far off", own: 0, peers: []int64{100 * ms, 100 * ms, hour}, want: 0},
 		{name: "nothing is known of others", own: 0, peers: []int64{-2 * epoch, -3 * epoch}, want: 0},
 	}
 	for _, tt := range tests {
@@ -98,7 +99,7 @@ func TestClockIsCorrectedToMedian(t *testing.T) {
 			o := core.Origin{Node: 20, Incarnation: 100}
 			peers[0].send(frame(stampedInfo(o, 1, "ahead", wire.Stamp{Wall: epoch + w.now + tt.want + second})))
 			if w.countEvents(1, core.ClockAhead) != 1 {
-				t.Error("no event tells of an info stamped a second ahead of the corrected clock")
+				t.Error("no event tells of an entry timestamped a second ahead of the corrected clock")
 			}
 			var events []int64
 			if tt.want != tt.own {
@@ -127,7 +128,7 @@ func TestFirstPeerAloneDoesNotCorrectClock(t *testing.T) {
 	}
 }
 
-// A peer shows a time that does not fit nanoseconds.
+// A wall time from a peer that overflows int64 nanoseconds must be ignored.
 func TestUnrepresentableTimeIsIgnored(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	p.send(wire.AppendPing(nil, wire.Ping{Wall: math.MaxInt64}))
@@ -135,8 +136,7 @@ func TestUnrepresentableTimeIsIgnored(t *testing.T) {
 	wantClock(t, w, 0)
 }
 
-// A node corrects its clock after it was set wrong, keeps the correction without peers, and drops
-// it once the clock is set right.
+// A node must keep its clock correction after losing all peers, and drop it once its wall clock is fixed.
 func TestCorrectionOutlivesPeers(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -165,15 +165,15 @@ func TestCorrectionOutlivesPeers(t *testing.T) {
 	}
 }
 
-// The wall clock jumps, because it was set or the process was suspended. The node forgets what
-// peers showed before and asks them again. Until one answers, it trusts its clock.
+// The wall clock jumps, because it was set or the process was suspended. The node must discard the measured offsets
+// and ask its peers again. Until a peer responds, it trusts its own clock.
 func TestClockJumpDiscardsOffsets(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
-		passed     int64 // while the process was suspended
-		wrong, set int64 // by how much the clock is, before and after
+		passed     int64 // true time that passes while the process is suspended
+		wrong, set int64 // error of the node's clock before and after the jump
 		answered   bool
-		want       int64 // by how much stamps are
+		want       int64 // expected error of its timestamps
 	}{
 		{name: "suspended, nobody answers", passed: hour},
 		{name: "suspended, answered", passed: hour, answered: true},
@@ -197,7 +197,7 @@ func TestClockJumpDiscardsOffsets(t *testing.T) {
 			p.drop()
 			w.nodes[1].skew = tt.passed + tt.set
 			w.add(1, "afterwards", "v", 0)
-			s := p.listen()
+			s := p.recvAll()
 			if len(s.pings) != 1 || !s.pings[0].Ask {
 				t.Fatalf("after the jump the peer gets %v, want a ping that asks for an answer", s)
 			}
@@ -213,8 +213,8 @@ func TestClockJumpDiscardsOffsets(t *testing.T) {
 	}
 }
 
-// A clock that was an hour behind is set right. At no time do stamps run ahead.
-func TestClockSetRightIsNotAhead(t *testing.T) {
+// A clock that was an hour behind, and was being corrected, is fixed. Timestamps must never run ahead as a result.
+func TestFixingSlowClockDoesNotOvershoot(t *testing.T) {
 	w := newWorld(1, nil)
 	w.nodes[1].skew = -hour
 	w.start(1)
@@ -235,7 +235,7 @@ func TestClockSetRightIsNotAhead(t *testing.T) {
 	}
 }
 
-// A clock that is off by about as much as is tolerated is not corrected to and fro.
+// The correction must not flap when the offset is close to the threshold.
 func TestClockCorrectionHasHysteresis(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	for _, tt := range []struct {

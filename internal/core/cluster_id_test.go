@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A node without a cluster ID takes the first that it hears of, and refuses any other from then on.
+// A node without a cluster ID must adopt the first one that it learns, and refuse any other afterward.
 func TestFirstClusterIDIsAdopted(t *testing.T) {
 	none := func(c *core.Config) { c.ClusterID = "" }
 	a := core.Origin{Node: 10, Incarnation: 100}
@@ -23,7 +23,7 @@ func TestFirstClusterIDIsAdopted(t *testing.T) {
 			p := w.answer(t, 1, w.nodes[1].dials[0], 10)
 			p.hello(wire.Hello{ClusterID: "first", Reason: wire.Join, Verdict: wire.Admitted})
 		}},
-		{"of an info", func(w *world) {
+		{"of an entry", func(w *world) {
 			p := w.dialIn(t, 10, 1)
 			p.hello(wire.Hello{Reason: wire.Join})
 			p.send(frame(info(a, 1, "cluster-id", "first", 1, 0), claim(a, 0, 1)))
@@ -33,7 +33,7 @@ func TestFirstClusterIDIsAdopted(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(1, none)
-			w.handDials = true
+			w.manualDials = true
 			w.nodes[1].seeds = []wire.Addr{addrOf(10)}
 			w.start(1)
 			tt.play(w)
@@ -50,29 +50,29 @@ func TestFirstClusterIDIsAdopted(t *testing.T) {
 			b := core.Origin{Node: 12, Incarnation: 100}
 			r.send(frame(info(b, 1, "cluster-id", "second", 9, 0), claim(b, 0, 1)))
 			if rec := w.nodes[1].core.Record("cluster-id"); rec != nil && rec.Value() == "second" || w.countEvents(1, core.InfoRefused) != 1 || !r.up() {
-				t.Errorf("after an info with another cluster's ID, the node holds %s, events are %+v, and the link is up: %t; want it refused, and the link up", show(rec), w.nodes[1].events, r.up())
+				t.Errorf("after an entry with another cluster's ID, the node holds %s, events are %+v, and the link is up: %t; want it refused, and the link up", show(rec), w.nodes[1].events, r.up())
 			}
 			if got := w.add(1, "cluster-id", "second", 0); got != core.OtherCluster {
-				t.Errorf("a write of another cluster's ID ends with %d, want %d", got, core.OtherCluster)
+				t.Errorf("a write of another cluster's ID returns %d, want %d", got, core.OtherCluster)
 			}
 		})
 	}
 }
 
-// Four nodes are linked in a row. The inner ones have no cluster ID, and the ends have two
-// different ones. A node that adopts an ID tells its peers, which adopt it too or end the link. The
-// two clusters do not mix.
-func TestAdoptedClusterIDIsPassedOn(t *testing.T) {
+// Four nodes form a chain. The outer two have different cluster IDs, and the inner two have none. A node that
+// adopts an ID tells its peers, which either adopt it too or close the link. Data must not cross between the
+// clusters.
+func TestAdoptedClusterIDPropagates(t *testing.T) {
 	for name, id := range map[string]func(uint64) uint64{
 		"with IDs":    func(n uint64) uint64 { return n },
 		"without IDs": func(n uint64) uint64 { return map[uint64]uint64{1: 1, 4: 4}[n] },
 	} {
-		for _, late := range []bool{false, true} { // the second end comes when the first is known to all
+		for _, late := range []bool{false, true} { // if late, node 4 connects after node 1's cluster ID has spread
 			w := newWorld(4, func(c *core.Config) {
 				c.ClusterID = map[uint64]string{1: "a", 4: "b"}[c.Node]
 				c.Node = id(c.Node)
 			})
-			w.handDials = true
+			w.manualDials = true
 			w.start(1, 2, 3, 4)
 			link := func(i, j int) {
 				w.nodes[i].seeds = []wire.Addr{addrOf(uint64(j))}
@@ -96,7 +96,7 @@ func TestAdoptedClusterIDIsPassedOn(t *testing.T) {
 			if r := w.nodes[1].core.Record("of b"); r != nil {
 				t.Errorf("%s, late %t: a node of cluster a holds %s", name, late, show(r))
 			}
-			third := "a" // the cluster of node 3
+			third := "a" // the cluster that node 3 ended up in
 			if w.linkOf(3, 4) != 0 {
 				third = "b"
 			}

@@ -12,8 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// idleCore returns a core that holds n infos of another origin and has three links, with peers that
-// hold the same.
+// idleCore returns a core that has n entries from another origin and three links, with nothing left to send.
 func idleCore(t testing.TB, n int) (c *core.Core, now core.Now, link core.LinkID) {
 	w, p := nodeWithPeer(t, nil)
 	o := core.Origin{Node: 20, Incarnation: 100}
@@ -32,7 +31,7 @@ func idleCore(t testing.TB, n int) (c *core.Core, now core.Now, link core.LinkID
 	return w.nodes[1].core, core.Now{Mono: w.now, Wall: epoch + w.now}, p.link()
 }
 
-// A step that has nothing to send allocates nothing, however much the node holds.
+// A step with nothing to send must not allocate, however many entries the node has.
 func TestIdleStepAllocatesNothing(t *testing.T) {
 	c, now, link := idleCore(t, 10_000)
 	for name, in := range map[string]core.Input{
@@ -47,8 +46,9 @@ func TestIdleStepAllocatesNothing(t *testing.T) {
 	}
 }
 
-// A peer grafts some infos again and again, in frames of a few bytes.
-func TestSmallAnswersTakeLittleMemory(t *testing.T) {
+// A peer repeatedly sends tiny grafts for a few entries. Each response must allocate only a modest amount of
+// memory.
+func TestSmallGraftResponsesAllocateLittle(t *testing.T) {
 	const answers = 50
 	w, p := nodeWithPeer(t, nil)
 	q := w.admitted(t, 11, 1, wire.Chord)
@@ -66,7 +66,7 @@ func TestSmallAnswersTakeLittleMemory(t *testing.T) {
 		q.send(frame(graft(o, 0)))
 		w.run(10 * ms)
 		if f := q.recv(); f == nil || len(f.Infos) != 40 {
-			t.Fatalf("the peer gets %+v, want 40 infos", f)
+			t.Fatalf("the peer gets %+v, want 40 entries", f)
 		}
 		q.drop()
 	}
@@ -76,8 +76,8 @@ func TestSmallAnswersTakeLittleMemory(t *testing.T) {
 	}
 }
 
-// atMostTenfold fails the test if something takes more than ten times as long as something else.
-// Another process may delay any run, so both run up to 20 times, and the shortest runs count.
+// atMostTenfold fails the test if cost returns more than ten times what than returns. To tolerate noise from other
+// processes, it runs both up to 20 times and compares the minimums.
 func atMostTenfold(t *testing.T, what string, cost func() time.Duration, other string, than func() time.Duration) {
 	t.Helper()
 	least, most := time.Duration(math.MaxInt64), time.Duration(math.MaxInt64)
@@ -90,8 +90,8 @@ func atMostTenfold(t *testing.T, what string, cost func() time.Duration, other s
 	t.Errorf("%s take %v, and %s %v; want at most 10 times as long", what, least, other, most/10)
 }
 
-// That one more origin has written a key costs about as much however many have.
-func TestWriterCostsTheSameAmongMany(t *testing.T) {
+// The cost of recording another writer of a key must not grow with the number of origins that have written it.
+func TestManyWritersOfOneKeyAreCheap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("measures CPU time with 32,000 origins")
 	}
@@ -122,8 +122,7 @@ func TestWriterCostsTheSameAmongMany(t *testing.T) {
 	atMostTenfold(t, "writers of one key", func() time.Duration { return cost(1) }, "writers of many keys", func() time.Duration { return cost(keys) })
 }
 
-// A peer asks again and again whether it holds the same. The node does not go through all origins
-// each time.
+// A peer repeatedly sends a matching digest. The node must not iterate over all origins each time.
 func TestEqualDigestIsProcessedOnce(t *testing.T) {
 	cost := func(origins uint64) time.Duration {
 		w, p := nodeWithPeer(t, nil)
@@ -154,7 +153,7 @@ func TestEqualDigestIsProcessedOnce(t *testing.T) {
 	}
 }
 
-// BenchmarkNothingNew is a step with three links that have nothing to send.
+// BenchmarkNothingNew measures a step of a node with three links and nothing to send.
 func BenchmarkNothingNew(b *testing.B) {
 	for _, n := range []int{100, 10_000} {
 		b.Run(fmt.Sprintf("infos=%d", n), func(b *testing.B) {
@@ -168,8 +167,7 @@ func BenchmarkNothingNew(b *testing.B) {
 	}
 }
 
-// BenchmarkAdd writes infos of 100 bytes under a thousand keys in turn, and pushes them over one
-// link.
+// BenchmarkAdd measures writing 100-byte entries to a thousand keys in turn, and pushing them on one link.
 func BenchmarkAdd(b *testing.B) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -189,13 +187,13 @@ func BenchmarkAdd(b *testing.B) {
 		if len(out.Sends) > 0 {
 			c.Step(now, core.Input{Kind: core.InSent, Link: link})
 		}
-		c.Step(now, core.Input{Kind: core.InFrame, Link: link, Frame: &wire.Frame{}}) // so that the link stays
+		c.Step(now, core.Input{Kind: core.InFrame, Link: link, Frame: &wire.Frame{}}) // keeps the link from timing out
 		i++
 	}
 }
 
-// BenchmarkTakeIn processes frames of a thousand new infos of 100 bytes, and passes the first frame
-// of each on over one link. Decoding is not counted.
+// BenchmarkTakeIn measures applying a frame of a thousand 100-byte entries and building the first frame that
+// forwards them. Decoding is not timed.
 func BenchmarkTakeIn(b *testing.B) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	const infos = 1000
@@ -220,7 +218,7 @@ func BenchmarkTakeIn(b *testing.B) {
 		now.Mono += 100 * ms
 		c.Step(now, core.Input{Kind: core.InFrame, Link: q.link(), Frame: &wire.Frame{}})
 		for _, l := range []core.LinkID{p.link(), q.link()} {
-			for len(c.Step(now, core.Input{Kind: core.InSent, Link: l}).Sends) > 0 { // the rest of it
+			for len(c.Step(now, core.Input{Kind: core.InSent, Link: l}).Sends) > 0 { // drain the remaining frames
 			}
 		}
 		b.StartTimer()

@@ -13,7 +13,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// claimingInfo is an info that claims a range of that many writes.
+// claimingInfo returns a frame with one entry, which also completes the range of the given number of writes that
+// ends at seq.
 func claimingInfo(o core.Origin, seq uint64, key string, claims uint64) []byte {
 	return frame(anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Claims: 2 * claims,
@@ -21,8 +22,9 @@ func claimingInfo(o core.Origin, seq uint64, key string, claims uint64) []byte {
 	}))
 }
 
-// Compares how far an origin is covered with a set of all writes that were claimed.
-func TestCoveredUpToFirstGap(t *testing.T) {
+// Complete ranges arrive in random order. The high-water mark must always match a reference model that tracks each
+// sequence number.
+func TestHighWaterMarkStopsAtFirstGap(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	const last = 200
 	for seed := range workload[uint64](50, 10) {
@@ -41,10 +43,10 @@ func TestCoveredUpToFirstGap(t *testing.T) {
 				want++
 			}
 			if _, gaps := w.nodes[1].core.IndexLen(o); gaps >= 32 {
-				break // from here on it may forget
+				break // beyond 32 gaps, the node may discard ranges
 			}
 			if got := w.nodes[1].core.Marks()[o]; got != want {
-				t.Fatalf("seed %d: covered up to %d, want %d, of %v", seed, got, want, slices.Sorted(maps.Keys(claimed)))
+				t.Fatalf("seed %d: high-water mark is %d, want %d, of %v", seed, got, want, slices.Sorted(maps.Keys(claimed)))
 			}
 		}
 		if errs := w.check(); len(errs) > 0 {
@@ -53,8 +55,8 @@ func TestCoveredUpToFirstGap(t *testing.T) {
 	}
 }
 
-// A node remembers 32 gaps between claims. It forgets further claims, and does not take them for
-// covered.
+// A node tracks at most 32 gaps per origin. It discards further ranges, and must not advance its high-water mark
+// over them.
 func TestGapsAreLimited(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	w, p := nodeWithPeer(t, nil)
@@ -69,19 +71,19 @@ func TestGapsAreLimited(t *testing.T) {
 	}
 	p.send(frame(claim(o, 0, 1)))
 	if got := w.nodes[1].core.Marks()[o]; got > 201 || got < 64 {
-		t.Errorf("covered up to %d, want 64 to 201", got)
+		t.Errorf("high-water mark is %d, want 64 to 201", got)
 	}
 }
 
-// An info that claims a range covers as much as a range of its own would. A peer that claims what
-// the node has not written loses its link.
-func TestInfoClaimsRange(t *testing.T) {
+// A range that is encoded in an entry must have the same effect as a separate range. A peer that completes a range
+// of writes that the node itself never made must lose its link.
+func TestEntryCompletesRange(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	o := core.Origin{Node: 20, Incarnation: 100}
 	for _, tt := range []struct{ seq, claims, want uint64 }{{1, 1, 1}, {3, 1, 1}, {3, 2, 3}, {9, 9, 9}, {10, 0, 9}, {11, 2, 11}} {
 		p.send(claimingInfo(o, tt.seq, "k", tt.claims))
 		if got := w.nodes[1].core.Marks()[o]; got != tt.want {
-			t.Errorf("after the %d-th write, which claims %d, covered up to %d, want %d", tt.seq, tt.claims, got, tt.want)
+			t.Errorf("after the %d-th write, which claims %d, high-water mark is %d, want %d", tt.seq, tt.claims, got, tt.want)
 		}
 	}
 	self := core.Origin{Node: 1, Incarnation: w.nodes[1].core.Incarnation()}
@@ -89,7 +91,7 @@ func TestInfoClaimsRange(t *testing.T) {
 	own := w.nodes[1].core.Marks()[self]
 	p.send(claimingInfo(self, own, "mine", 1))
 	if !p.up() {
-		t.Error("a claim of the node's own write has ended the link")
+		t.Error("a claim of the node's own write has closed the link")
 	}
 	p.send(claimingInfo(self, own+1, "mine", 1))
 	if p.up() {
@@ -97,17 +99,17 @@ func TestInfoClaimsRange(t *testing.T) {
 	}
 }
 
-// A range that ends with an info goes as a field of that info, which costs three bytes. Any other
-// range has a section of its own.
-func TestRangeIsSentWithItsLastInfo(t *testing.T) {
+// A range that ends at an entry must be encoded in a three-byte field of that entry. Any other range needs its own
+// section.
+func TestRangeIsEncodedInItsLastEntry(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.graft(tr.peer)
 	tr.parent.send(frame(info(tr.writer, tr.seq+1, "k", "w", 100, 0), claim(tr.writer, tr.seq, tr.seq+1)))
 	f := tr.peer.recv()
 	if f == nil || len(f.Infos) != 1 || f.Infos[0].Claims != 1 || len(f.Ranges) != 0 {
-		t.Fatalf("the peer gets %+v, want an info that claims itself", f)
+		t.Fatalf("the peer gets %+v, want an entry that claims itself", f)
 	}
-	tr.add(1, "a", "v", 0) // several at once, of which the last claims all
+	tr.add(1, "a", "v", 0) // the last entry of the graft response completes the whole range
 	tr.peer.drop()
 	self := core.Origin{Node: 1, Incarnation: tr.nodes[1].core.Incarnation()}
 	tr.peer.send(frame(graft(self, 0)))
@@ -116,7 +118,7 @@ func TestRangeIsSentWithItsLastInfo(t *testing.T) {
 	}
 	own := tr.nodes[1].core.Marks()[self]
 	if n := len(f.Infos); len(f.Ranges) != 0 || f.Infos[n-1].Claims != own || !f.Infos[n-1].Repair {
-		t.Errorf("the answer to a graft is %+v, want the last info to claim all, as repair", f)
+		t.Errorf("the answer to a graft is %+v, want the last entry to claim all, as repair", f)
 	}
 	next := func() *wire.Frame {
 		tr.run(100 * ms)
@@ -125,27 +127,27 @@ func TestRangeIsSentWithItsLastInfo(t *testing.T) {
 				return f
 			}
 		}
-		t.Fatal("the peer gets no info")
+		t.Fatal("the peer gets no entry")
 		return nil
 	}
 	tr.parent.send(frame(info(tr.writer, tr.seq+2, "k", "x", 101, 0), info(tr.writer, tr.seq+3, "l", "x", 102, 0), claim(tr.writer, tr.seq+1, tr.seq+3)))
 	if f := next(); len(f.Infos) != 2 || f.Infos[0].Claims != 0 || f.Infos[1].Claims != 2 || len(f.Ranges) != 0 {
-		t.Errorf("two infos come as %+v, want the second to claim both", f)
+		t.Errorf("two entries come as %+v, want the second to claim both", f)
 	}
 	tr.parent.send(frame(info(tr.writer, tr.seq+4, "k", "y", 103, 0), info(tr.writer, tr.seq+6, "m", "y", 104, 0), claim(tr.writer, tr.seq+3, tr.seq+4)))
 	if f := next(); len(f.Infos) != 2 || len(f.Ranges) != 1 || f.Ranges[0] != (wire.Range{NodeID: tr.writer.Node, From: tr.seq + 3, To: tr.seq + 4}) {
-		t.Errorf("a range that ends before the last info is sent as %+v, want a section of its own", f)
+		t.Errorf("a range that ends before the last entry is sent as %+v, want a section of its own", f)
 	}
 	other := core.Origin{Node: 21, Incarnation: 100}
 	tr.parent.send(frame(info(other, 5, "n", "newer", 300, 0)))
 	tr.parent.send(frame(info(tr.writer, tr.seq+7, "n", "older", 200, 0), claim(tr.writer, tr.seq+4, tr.seq+7)))
 	if f := next(); len(f.Standins) != 1 || len(f.Infos) == 0 || f.Infos[len(f.Infos)-1].Claims != 0 || len(f.Ranges) != 1 {
-		t.Errorf("an info of another origin is sent as %+v, want a range beside it", f)
+		t.Errorf("an entry of another origin is sent as %+v, want a range beside it", f)
 	}
 }
 
-// An info of an origin of its own costs a joining node 20 bytes besides its content: 8 for hops and
-// age, 3 for the range, 9 for the declaration of the origin.
+// When each origin has one entry, a joining node must receive only about 20 bytes of overhead per entry: 8 for the
+// hop count and age, 3 for the range, and 9 to declare the origin.
 func TestJoiningCostsFewBytes(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	const origins = 500
@@ -172,11 +174,11 @@ func TestJoiningCostsFewBytes(t *testing.T) {
 		}
 	}
 	if got := float64(bytes-stable) / float64(infos); infos < origins || ranges != 0 || got > 20.5 {
-		t.Errorf("%d infos cost %.1f bytes each besides what they are, and %d ranges, want at most 20.5, and no range", infos, got, ranges)
+		t.Errorf("%d entries cost %.1f bytes each besides what they are, and %d ranges, want at most 20.5, and no range", infos, got, ranges)
 	}
 }
 
-// Compares the index of an origin's writes with the last write of each key.
+// An origin's write index must list its latest write to each key, in whatever order the writes arrive.
 func TestIndexListsLastWrites(t *testing.T) {
 	for seed := range workload[uint64](50, 10) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -215,7 +217,7 @@ func TestIndexListsLastWrites(t *testing.T) {
 	}
 }
 
-// An origin writes eight keys again and again.
+// The write index must stay short when an origin keeps overwriting the same eight keys.
 func TestIndexStaysShort(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	w, p := nodeWithPeer(t, nil)
@@ -227,8 +229,8 @@ func TestIndexStaysShort(t *testing.T) {
 	}
 }
 
-// A node remembers the newest write of each of 40 writers of a key, and so does a node that begins
-// with its base.
+// A node must remember the latest write by each of 40 writers of one key, and so must a node that starts from its
+// base.
 func TestWritersOfOneKeyAreRemembered(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	const origins = 40
@@ -247,7 +249,7 @@ func TestWritersOfOneKeyAreRemembered(t *testing.T) {
 	p.send(frame(more...))
 	next := core.New(core.Config{Base: w.nodes[1].core.Base(), Limits: config(2).Limits, Timers: config(2).Timers})
 	next.Step(core.Now{Mono: w.now, Wall: epoch + w.now}, core.Input{Kind: core.InStart})
-	next.TouchAll()
+	next.CopyBase()
 	for i := range origins {
 		want := []string{"2 k"}
 		if i%2 == 0 {

@@ -11,28 +11,29 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core/store"
 )
 
-// Clone returns a core in the same state that shares nothing with c but what nobody changes. It knows the types, not
-// the fields: a new field is copied too.
+// Clone returns a deep copy of c that shares only immutable data with it. It uses reflection, so new fields are
+// copied automatically.
 func (c *Core) Clone() *Core {
-	d := deep{done: map[unsafe.Pointer]reflect.Value{}, core: c, clone: &Core{}}
+	d := copier{done: map[unsafe.Pointer]reflect.Value{}, core: c, clone: &Core{}}
 	*d.clone = *c
 	d.inside(reflect.ValueOf(d.clone).Elem())
 	return d.clone
 }
 
-// shared are types whose values nobody changes once they are there.
+// shared lists the immutable types, which Clone does not copy.
 var shared = []reflect.Type{
 	reflect.TypeFor[*Record](), reflect.TypeFor[Config](), reflect.TypeFor[*Base](), reflect.TypeFor[*store.Base](), reflect.TypeFor[*overlay.Base](),
 }
 
-// deep copies values.
-type deep struct {
-	done        map[unsafe.Pointer]reflect.Value // by what was pointed to
-	core, clone *Core                            // parts of a core point to others
+// A copier makes a deep copy of a Core.
+type copier struct {
+	done        map[unsafe.Pointer]reflect.Value // maps each pointer already copied to its copy
+	core, clone *Core                            // needed to translate pointers between the components of a core
 }
 
-// part returns a pointer into the clone for one into the core, and whether it is one.
-func (d *deep) part(v reflect.Value) (to reflect.Value, ok bool) {
+// part translates a pointer into the original Core struct to the corresponding pointer into the clone. It reports
+// false if v points elsewhere.
+func (d *copier) part(v reflect.Value) (to reflect.Value, ok bool) {
 	at := uintptr(v.UnsafePointer()) - uintptr(unsafe.Pointer(d.core))
 	if at >= unsafe.Sizeof(*d.core) {
 		return v, false
@@ -40,7 +41,7 @@ func (d *deep) part(v reflect.Value) (to reflect.Value, ok bool) {
 	return reflect.NewAt(v.Type().Elem(), unsafe.Add(unsafe.Pointer(d.clone), at)), true
 }
 
-func (d *deep) copy(v reflect.Value) reflect.Value {
+func (d *copier) copy(v reflect.Value) reflect.Value {
 	if flat(v.Type()) || slices.Contains(shared, v.Type()) {
 		return v
 	}
@@ -93,21 +94,21 @@ func (d *deep) copy(v reflect.Value) reflect.Value {
 		to.Set(v)
 		d.inside(to)
 		return to
-	case reflect.Func: // Store.Retains, which has no state
+	case reflect.Func: // Store.Retains, which captures no state
 		return v
 	}
 	panic(fmt.Sprintf("core: cannot copy a %v", v.Type()))
 }
 
-// inside replaces what v, addressable and a shallow copy, points to.
-func (d *deep) inside(v reflect.Value) {
+// inside turns v, an addressable shallow copy, into a deep copy.
+func (d *copier) inside(v reflect.Value) {
 	if flat(v.Type()) || slices.Contains(shared, v.Type()) {
 		return
 	}
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			d.inside(open(v.Field(i)))
+			d.inside(accessible(v.Field(i)))
 		}
 	case reflect.Array:
 		for i := range v.Len() {
@@ -118,14 +119,14 @@ func (d *deep) inside(v reflect.Value) {
 	}
 }
 
-// open makes an addressable field accessible, exported or not.
-func open(v reflect.Value) reflect.Value {
+// accessible returns a readable and settable view of an addressable field, even if the field is unexported.
+func accessible(v reflect.Value) reflect.Value {
 	return reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem()
 }
 
 var flats = map[reflect.Type]bool{}
 
-// flat reports whether values of type t point to nothing that may change.
+// flat reports whether values of type t contain no pointers to mutable data.
 func flat(t reflect.Type) bool {
 	is, ok := flats[t]
 	if !ok {
@@ -146,29 +147,30 @@ func flat(t reflect.Type) bool {
 	return is
 }
 
-// Fingerprint hashes the state of c: two cores with the same one do the same from here on. A new field counts too.
+// Fingerprint hashes the state of c. Two cores with the same fingerprint behave identically from then on. It uses
+// reflection, so new fields are included automatically.
 func (c *Core) Fingerprint() uint64 {
-	p := printer{seen: map[unsafe.Pointer]uint64{}}
+	p := hasher{seen: map[unsafe.Pointer]uint64{}}
 	v := reflect.ValueOf(c).Elem()
-	for i := range v.NumField() { // the parts, which point to each other
+	for i := range v.NumField() { // the components point to each other
 		p.seen[v.Field(i).Addr().UnsafePointer()] = uint64(i)
 	}
 	p.add(v)
 	return p.sum
 }
 
-// Fingerprint hashes all that is in the base.
+// Fingerprint hashes the contents of b.
 func (b *Base) Fingerprint() uint64 {
-	p := printer{seen: map[unsafe.Pointer]uint64{}}
+	p := hasher{seen: map[unsafe.Pointer]uint64{}}
 	p.add(reflect.ValueOf(b).Elem())
 	return p.sum
 }
 
-// copied is what a store has copied from its base.
+// copied is the field in which a store tracks what it has copied from its base.
 var copied, _ = reflect.TypeFor[store.Store]().FieldByName("copied")
 
-// past are the fields that drive nothing to come.
-var past = map[reflect.Type][]string{
+// ignoredFields lists, by type, the fields that do not affect future behavior and are left out of fingerprints.
+var ignoredFields = map[reflect.Type][]string{
 	reflect.TypeFor[writer]():          {"scratch"},
 	reflect.TypeFor[env]():             {"cfg", "now", "out"},
 	reflect.TypeFor[Record]():          {"Taken"},
@@ -176,20 +178,21 @@ var past = map[reflect.Type][]string{
 	copied.Type:                        {"base"},
 }
 
-var pasts = map[reflect.Type][]bool{}
+var ignoredCache = map[reflect.Type][]bool{}
 
-// printer hashes values, maps in an order of their own and pointers by when they were met first.
-type printer struct {
+// A hasher hashes values deterministically. It sorts map entries, and identifies pointers by the order in which it
+// first sees them.
+type hasher struct {
 	sum  uint64
 	seen map[unsafe.Pointer]uint64
 }
 
-func (p *printer) mix(x uint64) {
+func (p *hasher) mix(x uint64) {
 	p.sum = (p.sum ^ x) * 0x9e3779b97f4a7c15
 	p.sum ^= p.sum >> 29
 }
 
-func (p *printer) add(v reflect.Value) {
+func (p *hasher) add(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Bool:
 		if v.Bool() {
@@ -225,13 +228,13 @@ func (p *printer) add(v reflect.Value) {
 		p.add(v.Elem())
 	case reflect.Struct:
 		p.fields(v)
-	case reflect.Func: // Store.Retains, which has no state
+	case reflect.Func: // Store.Retains, which captures no state
 	default:
 		panic(fmt.Sprintf("core: cannot hash a %v", v.Type()))
 	}
 }
 
-func (p *printer) text(s string) {
+func (p *hasher) text(s string) {
 	p.mix(uint64(len(s)))
 	h := uint64(14695981039346656037)
 	for i := range len(s) {
@@ -240,15 +243,15 @@ func (p *printer) text(s string) {
 	p.mix(h)
 }
 
-func (p *printer) fields(v reflect.Value) {
+func (p *hasher) fields(v reflect.Value) {
 	t := v.Type()
-	skip, ok := pasts[t]
+	skip, ok := ignoredCache[t]
 	if !ok {
 		skip = make([]bool, t.NumField())
 		for i := range skip {
-			skip[i] = slices.Contains(past[t], t.Field(i).Name)
+			skip[i] = slices.Contains(ignoredFields[t], t.Field(i).Name)
 		}
-		pasts[t] = skip
+		ignoredCache[t] = skip
 	}
 	for i, s := range skip {
 		if !s {
@@ -257,14 +260,14 @@ func (p *printer) fields(v reflect.Value) {
 	}
 }
 
-func (p *printer) entries(v reflect.Value) {
+func (p *hasher) entries(v reflect.Value) {
 	type entry struct {
 		key   uint64
 		value reflect.Value
 	}
 	var entries []entry
 	for it := v.MapRange(); it.Next(); {
-		k := printer{}
+		k := hasher{}
 		k.add(it.Key())
 		entries = append(entries, entry{k.sum, it.Value()})
 	}

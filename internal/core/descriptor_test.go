@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Another node, or an earlier life, has written this node's descriptor with a later stamp. The node
-// writes its own again, at most once in a ping period.
+// Another node, or an earlier incarnation, has overwritten this node's descriptor with a later timestamp. The node
+// must publish its own again, at most once per ping interval.
 func TestOwnDescriptorReplacesOthers(t *testing.T) {
 	earlier := func(p *peer) core.Origin { return core.Origin{Node: 1, Incarnation: 100} }
 	other := func(p *peer) core.Origin { return core.Origin{Node: 7, Incarnation: p.inc} }
@@ -18,7 +18,7 @@ func TestOwnDescriptorReplacesOthers(t *testing.T) {
 		origin  func(*peer) core.Origin
 		deleted bool
 	}{
-		{name: "an earlier life", origin: earlier},
+		{name: "an earlier incarnation", origin: earlier},
 		{name: "another node", origin: other},
 		{name: "another node deletes it", origin: other, deleted: true},
 	}
@@ -43,10 +43,10 @@ func TestOwnDescriptorReplacesOthers(t *testing.T) {
 				w.idle(p, 2*second)
 				stamp := write(seq + 1)
 				if r := own(); r.Node != 1 || r.Incarnation != w.nodes[1].core.Incarnation() || r.State != wire.Live || r.Stamp.Wall <= stamp {
-					t.Fatalf("holds %s of incarnation %d, want its own, stamped later", show(r), r.Incarnation)
+					t.Fatalf("the node holds %s of incarnation %d, want its own, timestamped later", show(r), r.Incarnation)
 				}
 			}
-			// The news of its earlier life's failure are void by that.
+			// A suspicion of the overwritten descriptor is obsolete, and needs no refutation.
 			p.send(frame(info(other(p), 10, fmt.Sprint("suspect:1:", epoch+hour+3*second), fmt.Sprint(5*second), 2*second, hour)))
 			if n := countEventsOf(w, 1, core.Refuting, 7); n != 0 {
 				t.Errorf("%d refutations, want none", n)
@@ -67,10 +67,10 @@ func TestOwnDescriptorReplacesOthers(t *testing.T) {
 	}
 }
 
-// An earlier life of a node is a member. When the node gets that ID, it does not dial itself.
-func TestLateIDIsNoPeerOfItself(t *testing.T) {
+// A node acquires an ID whose earlier incarnation is still a member. It must not dial that member's address.
+func TestNodeWithLateIDDoesNotDialItself(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.Node = 0 })
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	p := w.admitted(t, 7, 1, wire.Chord)
 	o := core.Origin{Node: 7, Incarnation: p.inc}
@@ -81,12 +81,12 @@ func TestLateIDIsNoPeerOfItself(t *testing.T) {
 	w.command(1, core.Command{Op: core.OpDescriptor, Node: 5, Key: "node:5", Value: descriptor(5)})
 	w.idle(p, 20*second)
 	if n := dialsTo(w, 1, 5); n != 0 {
-		t.Errorf("%d dials to where its earlier life was, want none", n)
+		t.Errorf("%d dials to where its earlier incarnation was, want none", n)
 	}
 }
 
-// A node writes its descriptor each hour, to live for two. In networks above 7,200 nodes it does so
-// less often, so that all together make two updates a second at most.
+// A node must refresh its descriptor every hour, with a TTL of two hours. Above 7,200 nodes the interval grows, so
+// that the cluster makes at most two refreshes per second.
 func TestD20DescriptorIsRefreshed(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -106,8 +106,8 @@ func TestD20DescriptorIsRefreshed(t *testing.T) {
 	}
 }
 
-// A node without an ID joins, receives and relays, but publishes nothing and has no place in the
-// overlay. Once it has its ID, it announces that and is a node like any other.
+// A node without an ID joins, receives and relays entries, but must not publish anything or dial members. Once it
+// has an ID, it must tell its peers and become a regular member.
 func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 	w := newWorld(3, func(c *core.Config) {
 		if c.Node == 2 {
@@ -115,7 +115,7 @@ func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 			c.OwnInfos = []core.OwnInfo{{Key: "kept", Value: "by 2", TTL: hour}}
 		}
 	})
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 	w.nodes[3].seeds = []wire.Addr{addrOf(2)}
 	w.nodes[2].cfg.Addr, w.nodes[3].cfg.Addr = addrOf(2), addrOf(3)
@@ -124,7 +124,7 @@ func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 	w.connect(2, w.nodes[2].dials[0])
 	w.drain()
 	if f, err := decode(w.wire(2, 1).out[0]); err != nil || f.NodeID != 0 || !f.Hello.Leaf {
-		t.Errorf("greets with %+v, want a leaf without an ID", f)
+		t.Errorf("sends the Hello %+v, want a leaf without an ID", f)
 	}
 	w.settle()
 	w.start(3)
@@ -135,11 +135,11 @@ func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 	w.run(second)
 	for i := 2; i <= 3; i++ {
 		if live(w.nodes[i].core.Record("k")) == nil || live(w.nodes[i].core.Record("node:1")) == nil {
-			t.Errorf("node %d lacks the infos of node 1", i)
+			t.Errorf("node %d is missing the entries of node 1", i)
 		}
 	}
 	if err := w.add(2, "mine", "v", 0); err != core.NoNodeID {
-		t.Errorf("a write without an ID ends with %d, want %d", err, core.NoNodeID)
+		t.Errorf("a write without an ID returns %d, want %d", err, core.NoNodeID)
 	}
 	if r := w.nodes[2].core.Record("kept"); r != nil {
 		t.Errorf("the node without an ID keeps %s, want nothing", show(r))
@@ -163,7 +163,7 @@ func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 		declared = append(declared, f.Origins...)
 	}
 	if len(declared) == 0 || declared[0].NodeID != 2 || declared[0].Sponsor != 1 {
-		t.Errorf("once it has its ID, the node declares %+v, want node 2 with sponsor 1", declared)
+		t.Errorf("once it has its ID, the node declares %+v, want node 2 with contact node 1", declared)
 	}
 	w.settle()
 	for _, l := range w.nodes[1].core.Links()[:1] {
@@ -174,7 +174,7 @@ func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 	w.run(second)
 	for i := 1; i <= 3; i++ {
 		if live(w.nodes[i].core.Record("node:2")) == nil || live(w.nodes[i].core.Record("kept")) == nil {
-			t.Errorf("node %d lacks the descriptor of node 2 or the info that it keeps", i)
+			t.Errorf("node %d is missing the descriptor of node 2 or the entry that it keeps", i)
 		}
 	}
 	if err := w.command(2, core.Command{Op: core.OpDescriptor, Node: 7, Key: "node:7"}); err != core.NodeIDSet {

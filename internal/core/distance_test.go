@@ -7,7 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A peer only measures its distance. The node answers with a refusal, and nothing else comes of it.
+// A peer connects only to measure latency. The node must refuse it without reporting an event or disturbing an
+// existing link.
 func TestProbeIsRefusedWithoutEffect(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -17,7 +18,7 @@ func TestProbeIsRefusedWithoutEffect(t *testing.T) {
 		p := w.dialIn(t, id, 1)
 		p.hello(wire.Hello{ClusterID: "test", Reason: wire.Probe})
 		if f := p.recv(); f == nil || f.Hello == nil || f.Hello.Verdict != wire.Refused || f.Hello.Refusal != wire.Busy {
-			t.Errorf("node %d is answered %+v, want a refusal for want of room", id, f)
+			t.Errorf("node %d is answered %+v, want a refusal because it is busy", id, f)
 		}
 		p.close()
 	}
@@ -29,9 +30,8 @@ func TestProbeIsRefusedWithoutEffect(t *testing.T) {
 	}
 }
 
-// A peer ends a link that it does not need. That is neither a refusal nor a reason to suspect the
-// peer.
-func TestPeerThatEndsLinkIsNotSuspected(t *testing.T) {
+// A peer closes an unneeded link with a Bye. The node must neither report a refusal nor suspect the peer.
+func TestPeerThatClosesLinkIsNotSuspected(t *testing.T) {
 	w := linkedTriple(t)
 	dials := dialsTo(w, 1, 3)
 	k := w.wire(3, 1)
@@ -54,14 +54,14 @@ func TestPeerThatEndsLinkIsNotSuspected(t *testing.T) {
 	}
 }
 
-// A far node probes a member each second, and less and less often while none is near: each 64
-// seconds in the end. Once one was near, it begins again with a second.
-func TestVainProbesBecomeRarer(t *testing.T) {
+// A node that is far from its peers probes one member per second to find a nearby one. While it finds none, the
+// interval must grow to 64 seconds. Finding one resets the interval.
+func TestFruitlessLatencyProbesBackOff(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates 120 members for 20 minutes")
 	}
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	first := w.admitted(t, 10, 1, wire.Chord)
@@ -75,7 +75,7 @@ func TestVainProbesBecomeRarer(t *testing.T) {
 	first.send(wire.AppendPing(nil, wire.Ping{Measure: true, Far: true}))
 	var probes []int64
 	dials := 0
-	// run lets d pass. It admits each dial after 40 ms, and answers each probe after trip.
+	// run advances time by d. It admits each dial after 40 ms, and responds to each probe after trip.
 	run := func(d, trip int64) {
 		for end := w.now + d; w.now < end; w.run(second) {
 			for ; dials < len(w.nodes[1].dials); dials++ {
@@ -112,7 +112,7 @@ func TestVainProbesBecomeRarer(t *testing.T) {
 	links := len(peers)
 	run(70*second, 2*ms)
 	if len(peers) == links {
-		t.Fatal("a member that is near is not dialled")
+		t.Fatal("a member that is near is not dialed")
 	}
 	n := len(probes)
 	run(200*second, 40*ms)
@@ -121,15 +121,15 @@ func TestVainProbesBecomeRarer(t *testing.T) {
 	}
 }
 
-func TestPeerSlowOnceIsNotFarForGood(t *testing.T) {
+func TestTemporarilySlowPeerIsNotFarForever(t *testing.T) {
 	tr := newTree(t, nil)
-	tr.peer.send(wire.AppendPing(nil, wire.Ping{Measure: true})) // so the node measures, too
-	far := false                                                 // as q is told
-	// answers has time pass in which from answers each ping after 20 ms, and q after more.
+	tr.peer.send(wire.AppendPing(nil, wire.Ping{Measure: true})) // makes the node measure latencies too
+	far := false                                                 // whether the node has told tr.peer that it is far
+	// answers advances time by d. The parent responds to each ping after 20 ms, and tr.peer after 20 ms plus more.
 	answers := func(d, more int64) {
 		for end := tr.now + d; tr.now < end; tr.run(10 * ms) {
 			for _, p := range []*peer{tr.parent, tr.peer} {
-				for _, ping := range p.listen().pings {
+				for _, ping := range p.recvAll().pings {
 					tr.run(20 * ms)
 					if p == tr.peer {
 						far = ping.Far || far && !ping.Measure
@@ -140,15 +140,15 @@ func TestPeerSlowOnceIsNotFarForGood(t *testing.T) {
 			}
 		}
 	}
-	// grafted reports whether the node grafts the peer, which got an update earlier and over fewer
-	// hops than the parent.
+	// grafted reports whether the node grafts tr.peer after it announces a write that it received earlier, and over
+	// fewer hops, than the parent.
 	grafted := func() bool {
 		tr.push(tr.parent, 3)
 		tr.run(10 * ms)
 		tr.peer.drop()
 		tr.peer.send(wire.AppendAdverts(nil, wire.Advert{NodeID: tr.writer.Node, Incarnation: tr.writer.Incarnation, To: tr.seq, Hops: 1, Held: 20e3}))
 		tr.run(10 * ms)
-		return len(tr.peer.listen().grafts) > 0
+		return len(tr.peer.recvAll().grafts) > 0
 	}
 	answers(6*second, 200*ms)
 	if grafted() || !far {

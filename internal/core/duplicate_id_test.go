@@ -9,7 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// nodesWithOneID returns n nodes, of which number first and all behind it have the ID first.
+// nodesWithOneID returns a world of n nodes in which nodes first through n all have the node ID first. The nodes
+// before them are the seeds.
 func nodesWithOneID(n, first int, seed uint64) *world {
 	w := newWorld(n, func(c *core.Config) {
 		c.Seed += seed
@@ -26,7 +27,7 @@ func nodesWithOneID(n, first int, seed uint64) *world {
 	return w
 }
 
-// launch starts a process, which writes a descriptor with its own address.
+// launch starts process i, which publishes a descriptor with its configured ID and its own address.
 func (w *world) launch(i int) {
 	w.start(i)
 	if w.nodes[i].up {
@@ -35,7 +36,7 @@ func (w *world) launch(i int) {
 	}
 }
 
-// running lists the running nodes from number first on.
+// running returns the indexes of the running nodes, starting at first.
 func (w *world) running(first int) (ids []int) {
 	for i := first; i < len(w.nodes); i++ {
 		if w.nodes[i].up {
@@ -45,14 +46,14 @@ func (w *world) running(first int) (ids []int) {
 	return ids
 }
 
-// suspend suspends the process of a node. Its links stay up, and it neither sends nor receives.
+// suspend pauses node i's process. Its links stay open, but it neither sends nor receives.
 func (w *world) suspend(i int) {
 	w.nodes[i].up = false
 	w.hold(i, true)
 }
 
-// wake continues a suspended node, with its deadline first or with the frames that have arrived
-// meanwhile.
+// wake resumes a suspended node. If deadline is true, the node handles its overdue deadline before the frames that
+// arrived in the meantime.
 func (w *world) wake(i int, deadline bool) {
 	w.nodes[i].up = true
 	if deadline {
@@ -61,7 +62,7 @@ func (w *world) wake(i int, deadline bool) {
 	w.hold(i, false)
 }
 
-// hold stops or continues delivery on all links of a node.
+// hold pauses or resumes delivery on all of node i's links.
 func (w *world) hold(i int, hold bool) {
 	for k := range w.conns {
 		if e := &w.conns[k].ends; e[0].node == i || e[1].node == i {
@@ -70,14 +71,14 @@ func (w *world) hold(i int, hold bool) {
 	}
 }
 
-// A process begins with an ID that another one has. It ends within five seconds and names the
-// address of the other, which keeps its links and learns the address of the later one. Neither a
-// clock that is behind nor a copied disk changes that.
-func TestLaterProcessWithSameIDEnds(t *testing.T) {
+// A process starts with an ID that is in use. It must stop within five seconds and report the address of the first
+// process, which must keep its links and report the duplicate. This must hold even with a slow clock or a copied
+// disk.
+func TestLaterProcessWithSameIDStops(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		skew   int64
-		stored bool // the later one has the disk of the first
+		stored bool // whether the later process has a copy of the first one's disk
 		others int
 	}{
 		{"the clock is right", 0, false, 2},
@@ -104,7 +105,7 @@ func TestLaterProcessWithSameIDEnds(t *testing.T) {
 				w.launch(first + 1)
 				w.run(5 * second)
 				if later.fatal != wire.DuplicateNode || later.rival != addrOf(uint64(first)) || !old.up {
-					t.Fatalf("seed %d: the later process ends for reason %d and names %v, and the first runs: %t; want a duplicate that names the first, which runs", seed, later.fatal, later.rival, old.up)
+					t.Fatalf("seed %d: the later process stops for reason %d and names %v, and the first runs: %t; want a duplicate that names the first, which runs", seed, later.fatal, later.rival, old.up)
 				}
 				if w.countEvents(first, core.LinkDown) > 0 {
 					t.Errorf("seed %d: the first has lost a link: %+v", seed, old.events)
@@ -130,7 +131,7 @@ func TestLaterProcessWithSameIDEnds(t *testing.T) {
 	}
 }
 
-func TestOneOfManyProcessesWithSameIDStays(t *testing.T) {
+func TestOneOfManyProcessesWithSameIDSurvives(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		apart  int64
@@ -138,14 +139,14 @@ func TestOneOfManyProcessesWithSameIDStays(t *testing.T) {
 		stored uint64
 		others int
 		copies int
-		isFull bool // the others take no new key of the application
+		isFull bool // whether the other nodes are at their entry limit
 	}{
 		{"two at one instant", 0, 0, 0, 2, 2, false},
 		{"five at one instant", 0, 0, 0, 3, 5, false},
 		{"five of one disk with clocks at 1970", 0, -epoch, uint64(epoch), 3, 5, false},
 		{"five of one disk with clocks at 1970, a second apart", second, -epoch, uint64(epoch), 3, 5, false},
 		{"five within some latencies", 3 * ms, 0, 0, 3, 5, false},
-		{"five in a full network", 3 * ms, 0, 0, 3, 5, true},
+		{"five in a full cluster", 3 * ms, 0, 0, 3, 5, true},
 		{"two that know only each other", 0, 0, 0, 0, 2, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -187,8 +188,8 @@ func TestOneOfManyProcessesWithSameIDStays(t *testing.T) {
 	}
 }
 
-// A process was suspended for a minute, and another one has begun with its ID meanwhile. The
-// suspended one ends.
+// While a process is suspended for a minute, another one starts with its ID. The suspended process must stop when
+// it resumes.
 func TestSuspendedProcessLosesTakenID(t *testing.T) {
 	for seed := range workload[uint64](20, 2) {
 		w := nodesWithOneID(4, 3, seed)
@@ -197,7 +198,7 @@ func TestSuspendedProcessLosesTakenID(t *testing.T) {
 		}
 		w.run(60 * second)
 		w.suspend(3)
-		w.run(int64(seed%4) * second) // its links are still there, or not
+		w.run(int64(seed%4) * second) // vary whether its links have timed out yet
 		w.launch(4)
 		w.run(60 * second)
 		w.wake(3, seed%2 == 0)
@@ -206,13 +207,13 @@ func TestSuspendedProcessLosesTakenID(t *testing.T) {
 			t.Errorf("seed %d: %v run, want 4", seed, got)
 		}
 		if got := w.nodes[3].rival; got != addrOf(4) {
-			t.Errorf("seed %d: the suspended process ends because of %v, want node 4", seed, got)
+			t.Errorf("seed %d: the suspended process stops because of %v, want node 4", seed, got)
 		}
 	}
 }
 
-// Nobody took the ID of a suspended process. It goes on, and keeps the ID when another process
-// begins with it later.
+// If no process took its ID in the meantime, a suspended process must continue, and must keep the ID against a
+// process that starts later.
 func TestSuspendedProcessKeepsFreeID(t *testing.T) {
 	for _, pause := range []int64{2500 * ms, 60 * second} {
 		for seed := range workload[uint64](10, 2) {
@@ -234,8 +235,8 @@ func TestSuspendedProcessKeepsFreeID(t *testing.T) {
 	}
 }
 
-// Two parts of a network have a node of one ID each. When the parts meet, the one that began first
-// stays.
+// Each side of a partition has a process with the same ID. After the partition heals, only the process that started
+// first may survive.
 func TestHealedPartitionKeepsOlderProcess(t *testing.T) {
 	for seed := range workload[uint64](10, 2) {
 		w := nodesWithOneID(4, 3, seed)
@@ -262,9 +263,9 @@ func TestHealedPartitionKeepsOlderProcess(t *testing.T) {
 	}
 }
 
-// A node is back before its peers have missed it. They admit it at once and it stays: with or
-// without its disk, at any address, under any clock.
-func TestRestartIsNoDuplicate(t *testing.T) {
+// A node restarts, usually before its peers have noticed the crash. They must admit it promptly and not treat it as
+// a duplicate, regardless of its disk, address and clock.
+func TestRestartIsNotDuplicate(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		after    int64
@@ -273,7 +274,7 @@ func TestRestartIsNoDuplicate(t *testing.T) {
 		moved    bool
 		admitted int64
 	}{
-		{"at once", 0, true, 0, false, 10 * ms},
+		{"immediately", 0, true, 0, false, 10 * ms},
 		{"soon, without its disk", 5 * ms, false, 0, false, 10 * ms},
 		{"elsewhere, without its disk", 5 * ms, false, 0, true, 10 * ms},
 		{"with a clock at 1970", 5 * ms, true, -epoch, true, 10 * ms},
@@ -287,7 +288,7 @@ func TestRestartIsNoDuplicate(t *testing.T) {
 					w.launch(i)
 				}
 				w.run(20 * second)
-				w.suspend(3) // crashed, but its links do not show it
+				w.suspend(3) // a crash that leaves the links open
 				w.run(tt.after)
 				again := &w.nodes[4]
 				if again.skew = tt.skew; tt.stored {
@@ -300,13 +301,13 @@ func TestRestartIsNoDuplicate(t *testing.T) {
 				w.launch(4)
 				w.run(tt.admitted)
 				if live(again.core.Record("k")) == nil {
-					t.Errorf("seed %d: %d ms after its restart the node lacks an info of the others", seed, tt.admitted/ms)
+					t.Errorf("seed %d: %d ms after its restart the node is missing an entry of the others", seed, tt.admitted/ms)
 				}
 				w.add(4, "back", "again", 0)
 				w.run(100 * ms)
 				for i := 1; i <= 2; i++ {
 					if live(w.nodes[i].core.Record("back")) == nil {
-						t.Errorf("seed %d: node %d lacks the info that the restarted node has written", seed, i)
+						t.Errorf("seed %d: node %d is missing the entry that the restarted node has written", seed, i)
 					}
 				}
 				w.run(10 * second)
@@ -318,8 +319,8 @@ func TestRestartIsNoDuplicate(t *testing.T) {
 	}
 }
 
-// A node claims its ID and crashes. When it is back, its own claim does not end it.
-func TestClaimOfCrashedNodeDoesNotEndIt(t *testing.T) {
+// A node publishes an ID claim and then crashes. That claim must not stop the node after it restarts.
+func TestOwnIDClaimDoesNotStopRestartedNode(t *testing.T) {
 	for seed := range workload[uint64](10, 2) {
 		w := nodesWithOneID(4, 3, seed)
 		for i := 1; i <= 3; i++ {
@@ -336,16 +337,16 @@ func TestClaimOfCrashedNodeDoesNotEndIt(t *testing.T) {
 		w.launch(3)
 		w.run(10 * second)
 		if !w.nodes[3].up {
-			t.Errorf("seed %d: the node that is back has ended because of %v", seed, w.nodes[3].rival)
+			t.Errorf("seed %d: the node that is back has stopped because of %v", seed, w.nodes[3].rival)
 		}
 	}
 }
 
-// A node reads another process's claim to its ID. If the node ranks before that process, it claims
-// the ID itself. Else it ends, if the claim names one of its lives.
-func TestIDClaimIsAnsweredByRank(t *testing.T) {
+// A node receives another process's claim to its ID. If the node ranks first, it must publish its own claim.
+// Otherwise it must stop, provided that the claim names one of its incarnations.
+func TestIDClaimIsResolvedByRank(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
-	for range 10 { // then it is no longer new
+	for range 10 { // a newly started process would rank last
 		w.run(second)
 		p.send(wire.AppendPing(nil, wire.Ping{Digest: 1}))
 	}
@@ -359,22 +360,22 @@ func TestIDClaimIsAnsweredByRank(t *testing.T) {
 		{"weaker", fmt.Sprintf("%d 5 %d test n9", inc+1, inc), true},
 		{"no claim", fmt.Sprintf("1 5 x%d test n9", inc), false},
 		{"no claim either", "1 5", false},
-		{"of an earlier life", fmt.Sprintf("1 5 %d test n9", inc-1), false},
+		{"of an earlier incarnation", fmt.Sprintf("1 5 %d test n9", inc-1), false},
 	} {
 		p.send(frame(info(rival, uint64(i+1), "duplicate:1", tt.value, hour+int64(i)*second, 0)))
 		r := w.nodes[1].core.Record("duplicate:1")
 		if answered := r.Value() != tt.value; answered != tt.answered || w.nodes[1].fatal != 0 {
-			t.Errorf("%s: the claim is answered: %t; the node ends for reason %d, and holds %s", tt.name, answered, w.nodes[1].fatal, show(r))
+			t.Errorf("%s: the claim is answered: %t; the node stops for reason %d, and holds %s", tt.name, answered, w.nodes[1].fatal, show(r))
 		}
 	}
 	p.send(frame(info(rival, 9, "duplicate:1", fmt.Sprintf("1 5 7,%d test n9", inc), 2*hour, 0)))
 	if n := w.nodes[1]; n.fatal != wire.DuplicateNode || n.rival.Address != "n9" {
-		t.Errorf("after a claim of a lower rank, the node ends for reason %d and names %v, want a duplicate at n9", n.fatal, n.rival)
+		t.Errorf("after a claim of a lower rank, the node stops for reason %d and names %v, want a duplicate at n9", n.fatal, n.rival)
 	}
 }
 
-// A supervisor starts a second process, and a third one before the running node has taken a newer incarnation
-// than the second. The running one keeps its link.
+// A supervisor starts a second process with a running node's ID, and then a third before the running node has
+// raised its incarnation above the second's. The running node must keep its link.
 func TestNodeKeepsLinkWhileOthersTryItsID(t *testing.T) {
 	w, _ := nodeWithPeer(t, nil)
 	running, third := w.dialIn(t, 7, 1), w.dialIn(t, 7, 1)
@@ -387,6 +388,6 @@ func TestNodeKeepsLinkWhileOthersTryItsID(t *testing.T) {
 	third.close()
 	w.run(1500 * ms)
 	if !running.admitted() {
-		t.Error("the link of the running process has ended")
+		t.Error("the link of the running process has stopped")
 	}
 }

@@ -2,12 +2,12 @@ package core_test
 
 import "github.com/grapevine-go/grapevine/internal/core"
 
-// stepEarly has a node take a step a nanosecond before its deadline. It has nothing to do there: whatever
-// Core.due does by the clock, Core.next has to know of. A node that has refused infos is left
-// out: it looks at any step whether there is room again.
+// stepEarly steps node i one nanosecond before its deadline, where it must have nothing to do. This checks that
+// Core.next accounts for every timer that Core.due acts on. Nodes that are missing entries for lack of capacity are
+// skipped, because they check for free capacity at every step.
 func (w *world) stepEarly(i int) {
 	n, now := &w.nodes[i], w.now
-	if n.next != now || n.stepped >= now-1 || n.skew != n.seenSkew || w.memory != nil || n.core.LacksAny() {
+	if n.next != now || n.stepped >= now-1 || n.skew != n.seenSkew || w.cache != nil || n.core.HasMissing() {
 		return
 	}
 	w.now, w.isEarly = now-1, true
@@ -15,8 +15,8 @@ func (w *world) stepEarly(i int) {
 	w.now, w.isEarly = now, false
 }
 
-// isIdle reports whether a step has done nothing, other than what a node does at any step: it dials another
-// seed if one is slow, and forgets deletions if there is no room for them.
+// isIdle reports whether a step had no effects. It ignores two things that a node may do at any step: dialing
+// another seed if the first is slow, and dropping tombstones when at capacity.
 func isIdle(out *core.Outputs) bool {
 	done := len(out.Sends) + len(out.Closes) + len(out.Changes) + len(out.Replies)
 	for _, e := range out.Events {

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-func TestExchangeRefusalTakesNothingIn(t *testing.T) {
+func TestExchangeRefusalAppliesNothing(t *testing.T) {
 	o := core.Origin{Node: 50, Incarnation: uint64(epoch) + 50}
 	nameless := core.Origin{Node: 50}
 	for _, tt := range []struct {
@@ -23,10 +23,10 @@ func TestExchangeRefusalTakesNothingIn(t *testing.T) {
 	}{
 		{"other cluster", 50, wire.Exchange{MaxSeq: -1, ClusterID: "other"}, nil, wire.OtherCluster},
 		{"the ID of the node", 1, wire.Exchange{MaxSeq: -1}, nil, wire.DuplicateNode},
-		{"an earlier life", 60, wire.Exchange{MaxSeq: -1, Incarnation: 5}, nil, wire.DuplicateNode},
-		{"info without incarnation", 50, wire.Exchange{MaxSeq: -1}, []part{info(nameless, 1, "l", "v", 1, 0)}, wire.Misbehaved},
+		{"an earlier incarnation", 60, wire.Exchange{MaxSeq: -1, Incarnation: 5}, nil, wire.DuplicateNode},
+		{"entry without incarnation", 50, wire.Exchange{MaxSeq: -1}, []part{info(nameless, 1, "l", "v", 1, 0)}, wire.Misbehaved},
 		{"range without incarnation", 50, wire.Exchange{MaxSeq: -1}, []part{claim(nameless, 0, 1)}, wire.Misbehaved},
-		{"superseded write without incarnation", 50, wire.Exchange{MaxSeq: -1}, []part{superseded(nameless, 1, "k")}, wire.Misbehaved},
+		{"stand-in without incarnation", 50, wire.Exchange{MaxSeq: -1}, []part{superseded(nameless, 1, "k")}, wire.Misbehaved},
 		{"impossible incarnation", 50, wire.Exchange{MaxSeq: -1}, []part{claim(core.Origin{Node: 50, Incarnation: 1 << 62}, 0, 1)}, wire.Misbehaved},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestExchangeRefusalTakesNothingIn(t *testing.T) {
 			p := c.request(1, tt.x, append([]part{info(o, 1, "k", "v", second, 0), claim(o, 0, 1)}, tt.parts...)...)
 			f := p.recv()
 			if f == nil || f.Bye == nil || f.Bye.Reason != tt.want || f.NodeID != 1 || len(f.Infos) > 0 || f.Exchange.MaxSeq != 0 {
-				t.Errorf("answers %+v, want a Bye for %d", f, tt.want)
+				t.Errorf("the response is %+v, want a Bye for %d", f, tt.want)
 			}
 			if r := w.nodes[1].core.Record("k"); (r != nil || w.nodes[1].core.Marks()[o] != 0) && tt.name != "impossible incarnation" {
 				t.Errorf("the node holds %s from the refused request", show(r))
@@ -53,14 +53,13 @@ func TestExchangeRefusalTakesNothingIn(t *testing.T) {
 	}
 }
 
-// A node without a place for a caller names its neighbours, but takes in what the request has
-// brought.
-func TestExchangeFullNodeTakesInfos(t *testing.T) {
+// A node with no free connection slot must redirect a caller, but still apply the entries in its request.
+func TestExchangeFullNodeAppliesEntries(t *testing.T) {
 	w := fullNode(t, 3)
 	w.add(1, "a", "1", 0)
-	c := w.client(t, 11) // which holds a link, too: it has its place already
+	c := w.client(t, 11) // peer 11 already has a slot through its link
 	if f := c.call(1); keysOf(f) != "a" {
-		t.Errorf("a neighbour gets %+v, want a", f)
+		t.Errorf("a neighbor gets %+v, want a", f)
 	}
 	c = w.client(t, 50)
 	o := c.origin()
@@ -73,21 +72,21 @@ func TestExchangeFullNodeTakesInfos(t *testing.T) {
 		alternates := m.GetBye().GetAlternates()
 		if len(m.Delta) > 0 || m.MaxSeq != 0 || m.Cursor != nil || m.GetBye().GetReason() != gossippb.Refusal_BUSY || len(alternates) != 3 ||
 			m.GetAlternate().GetAddress() != alternates[0].GetAddr().GetAddress() {
-			t.Fatalf("answers %v, want three alternates and no delta", &m)
+			t.Fatalf("the response is %v, want three redirect targets and no delta", &m)
 		}
 	}
 	if r := w.nodes[1].core.Record("k"); r == nil || r.Value() != "v" {
-		t.Errorf("the node holds %s, want the info of the request", show(r))
+		t.Errorf("the node holds %s, want the entry of the request", show(r))
 	}
-	if n := len(w.nodes[1].core.Links()); n != 3+2 && n != 3 { // none of the callers
+	if n := len(w.nodes[1].core.Links()); n != 3+2 && n != 3 { // the redirected callers got no slot
 		t.Errorf("%d links: %+v", n, w.nodes[1].core.Links())
 	}
 }
 
-// A caller keeps its place for ten intervals without a request, or until a node needs it.
-func TestExchangePlaceExpires(t *testing.T) {
+// A caller keeps its connection slot until it has been idle for ten intervals, or until a ring link needs the slot.
+func TestExchangeSlotExpires(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = 2 })
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.admitted(t, 10, 1, wire.Join)
 	w.client(t, 50).call(1)
@@ -104,54 +103,54 @@ func TestExchangePlaceExpires(t *testing.T) {
 	}
 	late := w.client(t, 51)
 	if f := late.take(late.ask(1)); f.Bye == nil || fmt.Sprint(places()) != "[50]" {
-		t.Errorf("the answer is %+v, with places of %v; want an alternate, since both places are taken", f, places())
+		t.Errorf("the answer is %+v, with slots held by %v; want a redirect, because both slots are taken", f, places())
 	}
 	p := w.dialIn(t, 12, 1)
 	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
 	if h := p.recv().Hello; h.Verdict != wire.Redirected {
-		t.Errorf("a node that joins is answered %+v, want alternates", h)
+		t.Errorf("a node that joins is answered %+v, want redirect targets", h)
 	}
 	w.run(1999 * ms)
 	if got := fmt.Sprint(places()); got != "[50]" {
-		t.Errorf("places of %v just before ten intervals", got)
+		t.Errorf("slots held by %v just before ten intervals", got)
 	}
 	w.run(ms)
 	if got := fmt.Sprint(places()); got != "[]" {
-		t.Errorf("places of %v after ten intervals", got)
+		t.Errorf("slots held by %v after ten intervals", got)
 	}
 	late.seq = -1
 	if f := late.call(1); f.Bye != nil || fmt.Sprint(places()) != "[51]" {
-		t.Errorf("answers %+v with places of %v", f, places())
+		t.Errorf("the response is %+v with slots held by %v", f, places())
 	}
 	w.run(1500 * ms)
-	w.admitted(t, 10, 1, wire.Join) // its pings have gone unanswered meanwhile
+	w.admitted(t, 10, 1, wire.Join) // reconnect peer 10, whose link has timed out
 	late.seq = -1
 	late.call(1)
 	w.admitted(t, 13, 1, wire.Ring)
 	if got := fmt.Sprint(places()); got != "[]" {
-		t.Errorf("places of %v, want none: a node of the ring needs it", got)
+		t.Errorf("slots held by %v, want none: a node of the ring needs it", got)
 	}
 }
 
-// A node that has left names its neighbours, and takes nothing in.
-func TestExchangeLeavingNodeNamesNeighbours(t *testing.T) {
+// A node that has left the cluster must redirect callers to its peers, and apply nothing.
+func TestExchangeLeavingNodeRedirects(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	w.admitted(t, 10, 1, wire.Join)
 	w.admitted(t, 11, 1, wire.Join)
 	w.command(1, core.Command{Op: core.OpLeave})
 	if f := w.client(t, 11).call(1); len(f.Bye.Alternates) != 1 || f.Bye.Alternates[0].NodeID != 10 {
-		t.Errorf("one neighbour gets %+v, want the other one named", f.Bye)
+		t.Errorf("one neighbor gets %+v, want the other one named", f.Bye)
 	}
 	c := w.client(t, 50)
 	f := c.call(1, info(c.origin(), 1, "k", "v", second, 0), claim(c.origin(), 0, 1))
 	if f.Bye == nil || f.Bye.Reason != wire.Leaving || len(f.Bye.Alternates) != 2 {
-		t.Errorf("answers %+v, want a Bye that names nodes 10 and 11", f)
+		t.Errorf("the response is %+v, want a Bye that names nodes 10 and 11", f)
 	}
 	if r := w.nodes[1].core.Record("k"); r != nil {
-		t.Errorf("has %s", show(r))
+		t.Errorf("the node has %s", show(r))
 	}
 }
 
@@ -178,13 +177,13 @@ func TestExchangeCallersDoNotBlockJoin(t *testing.T) {
 		call()
 	}
 	if w.linkOf(1, 2) == 0 {
-		t.Error("a node that joins finds no place")
+		t.Error("a node that joins finds no slot")
 	}
 }
 
-// A node or a leaf joins a full one in a settled network. Callers keep their places, except the one
-// that has been silent for longest, if there is no other place.
-func TestExchangeCallersKeepPlacesWhenNodeJoins(t *testing.T) {
+// A node or leaf node joins a busy node in a stable cluster. Callers must keep their slots, unless no slot is free,
+// in which case the longest-idle caller is evicted.
+func TestExchangeCallersKeepSlotsWhenNodeJoins(t *testing.T) {
 	for _, tt := range []struct {
 		maxPeers int
 		joins    uint64
@@ -197,7 +196,7 @@ func TestExchangeCallersKeepPlacesWhenNodeJoins(t *testing.T) {
 		k.w.client(t, 50).call(1)
 		k.run(second)
 		if _, v := join(t, k.w, tt.joins); v != wire.Admitted {
-			t.Fatalf("%d places: a node that joins is answered with verdict %v", tt.maxPeers, v)
+			t.Fatalf("%d slots: a node that joins is answered with verdict %v", tt.maxPeers, v)
 		}
 		var got []uint64
 		for _, l := range k.w.nodes[1].core.Links() {
@@ -206,13 +205,13 @@ func TestExchangeCallersKeepPlacesWhenNodeJoins(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, tt.keep) {
-			t.Errorf("%d places, 7 links and two callers: %d keep theirs, want %d", tt.maxPeers, got, tt.keep)
+			t.Errorf("%d slots, 7 links and two callers: %d keep theirs, want %d", tt.maxPeers, got, tt.keep)
 		}
 	}
 }
 
-// A caller that does not name its life may be a new one. It gets what the one before it wrote or
-// brought.
+// A caller that sends no incarnation may have restarted. It must receive even the entries that a caller with its ID
+// wrote or relayed earlier.
 func TestExchangeCallerWithoutIncarnation(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -227,8 +226,8 @@ func TestExchangeCallerWithoutIncarnation(t *testing.T) {
 	}
 }
 
-// A request names a newer life of the node, which then takes the next one.
-func TestExchangeReportsNewerLife(t *testing.T) {
+// If a request mentions a newer incarnation of the node, the node must switch to an even newer one.
+func TestExchangeRaisesIncarnation(t *testing.T) {
 	for name, say := range map[string]func(core.Origin) part{
 		"range":      func(o core.Origin) part { return claim(o, 0, 1) },
 		"superseded": func(o core.Origin) part { return superseded(o, 1, "k") },
@@ -244,8 +243,8 @@ func TestExchangeReportsNewerLife(t *testing.T) {
 	}
 }
 
-// Each request of a caller goes to another node than the one before. It goes on with each where it
-// was.
+// A caller rotates through several nodes, as it would behind a load balancer. Each node must resume where it left
+// off with that caller.
 func TestExchangeWithSeveralNodes(t *testing.T) {
 	const nodes, infos = 3, 200
 	w := newWorld(nodes, nil)
@@ -263,19 +262,19 @@ func TestExchangeWithSeveralNodes(t *testing.T) {
 	for i := 0; len(c.infos) < infos; i++ {
 		f := c.call(1 + i%nodes)
 		if got := len(f.Exchange.Cursor.Elsewhere); got != min(i, nodes-1) {
-			t.Fatalf("after %d calls, %d places elsewhere", i+1, got)
+			t.Fatalf("after %d calls, %d other cursors", i+1, got)
 		}
 		if i%nodes == 0 && i > 0 && len(c.infos) == known {
-			t.Fatalf("after %d calls the caller knows %d infos, no more than a round before", i+1, known)
+			t.Fatalf("after %d calls the caller knows %d entries, no more than a round before", i+1, known)
 		}
 		if i%nodes == 0 {
 			known = len(c.infos)
 		}
 		if i > 30 {
-			t.Fatal("no end")
+			t.Fatal("the responses never end")
 		}
 	}
-	for range 2 * nodes { // the claims, and what some have told and others have not
+	for range 2 * nodes { // drain the remaining ranges, and the entries that only some nodes have sent
 		for i := 1; i <= nodes; i++ {
 			p := c.ask(i)
 			w.run(300 * ms)
@@ -286,25 +285,25 @@ func TestExchangeWithSeveralNodes(t *testing.T) {
 	w.run(200 * ms)
 	for i := 1; i <= nodes; i++ {
 		if f := c.call(i); keysOf(f) != "news" {
-			t.Errorf("node %d answers with %s, want only the news since its last answer", i, keysOf(f))
+			t.Errorf("node %d answers with %s, want only the writes since its last response", i, keysOf(f))
 		}
 	}
-	// A node that has restarted begins anew, and the others do not.
+	// A restarted node sends everything again, but the cursors of the others remain valid.
 	w.crash(3)
 	w.run(second)
 	w.start(3)
 	w.run(second)
 	if f := c.call(3); len(f.Infos) < 20 || len(f.Exchange.Cursor.Elsewhere) != nodes-1 {
-		t.Errorf("a new life of a node tells %d infos, and of %d places", len(f.Infos), len(f.Exchange.Cursor.Elsewhere))
+		t.Errorf("a new incarnation of a node sends %d entries and %d other cursors", len(f.Infos), len(f.Exchange.Cursor.Elsewhere))
 	}
 	w.add(2, "news", "2", 0)
 	w.run(200 * ms)
 	if f := c.call(2); keysOf(f) != "news" {
-		t.Errorf("node 2 tells %s, want the news", keysOf(f))
+		t.Errorf("node 2 tells %s, want the new entry", keysOf(f))
 	}
 }
 
-// The answer returns the caller's cursors of other nodes, unless they are of no use.
+// The response must echo the caller's cursors for other nodes, except for obsolete or empty ones.
 func TestExchangeReturnsCursorsOfOtherNodes(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -318,7 +317,7 @@ func TestExchangeReturnsCursorsOfOtherNodes(t *testing.T) {
 	f := w.client(t, 50).request(1, wire.Exchange{MaxSeq: 21, ClusterID: "test", Cursor: cursor}).recv()
 	want := []wire.Place{place(2, 20, 21), place(3, 30, 31), place(0, 40, 41), place(0, 50, 51), place(5, 70, 71), place(6, 80, 81)}
 	if got := f.Exchange.Cursor.Elsewhere; !slices.Equal(got, want) {
-		t.Errorf("places %+v, want %+v", got, want)
+		t.Errorf("cursors are %+v, want %+v", got, want)
 	}
 	cursor.Elsewhere = nil
 	for id := range uint64(wire.MaxPlaces) {
@@ -326,11 +325,11 @@ func TestExchangeReturnsCursorsOfOtherNodes(t *testing.T) {
 	}
 	f = w.client(t, 50).request(1, wire.Exchange{MaxSeq: 21, ClusterID: "test", Cursor: cursor}).recv()
 	if got := f.Exchange.Cursor.Elsewhere; len(got) != wire.MaxPlaces || got[0].NodeID != 2 {
-		t.Errorf("places %+v, want the latest %d", got, wire.MaxPlaces)
+		t.Errorf("cursors are %+v, want the latest %d", got, wire.MaxPlaces)
 	}
 }
 
-// As many callers wait for news as there are places. One more, and the first is answered.
+// At most MaxPeers callers may wait for new data. When another arrives, the oldest must get an empty response.
 func TestExchangeWaitingCallersAreLimited(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = 3 })
 	w.start(1)
@@ -356,7 +355,7 @@ func TestExchangeWaitingCallersAreLimited(t *testing.T) {
 	w.add(1, "b", "1", 0)
 	for k, p := range waiting[7:] {
 		if f := p.recv(); f == nil || keysOf(f) != "b" {
-			t.Errorf("caller %d gets %+v, want the news", k+8, f)
+			t.Errorf("caller %d gets %+v, want the new entry", k+8, f)
 		}
 	}
 }

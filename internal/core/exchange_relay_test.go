@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// tell returns all that the client was told, as parts of a request.
+// tell returns everything that the client has received, as the parts of a request.
 func (c *client) tell() []part {
 	return []part{func(b []byte) []byte {
 		for _, in := range c.infos {
@@ -25,21 +25,21 @@ func (c *client) tell() []part {
 	}}
 }
 
-// Three nodes write the same few keys. A caller asks one of them now and then, and takes all that
-// it was told to a node that knows nobody. That node holds whatever it covers, or something newer.
-func TestExchangeCallerRelaysInfos(t *testing.T) {
+// Three nodes write the same few keys. A caller polls one of them and relays everything it received to an isolated
+// fourth node. That node must have every write up to its high-water marks, or a newer write of the key.
+func TestExchangeCallerRelaysEntries(t *testing.T) {
 	for seed := range workload[uint64](60, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(4, func(c *core.Config) {
 			if seed%2 == 1 {
-				c.Limits.Frame = 600 // pages of one or two
+				c.Limits.Frame = 600 // one or two entries per response
 			}
 		})
 		w.nodes[2].seeds, w.nodes[3].seeds = []wire.Addr{addrOf(1)}, []wire.Addr{addrOf(1)}
 		w.start(1, 2, 3)
 		w.run(second)
 		c := w.client(t, 50)
-		c.call(1 + rng.IntN(3)) // some of the index comes before the rest
+		c.call(1 + rng.IntN(3)) // the first request starts the changelog, so it may predate the writes
 		for range 30 {
 			key, node := fmt.Sprint("k", rng.IntN(6)), 1+rng.IntN(3)
 			if rng.IntN(5) == 0 {
@@ -78,7 +78,7 @@ func TestExchangeCallerRelaysInfos(t *testing.T) {
 		}
 		for o, seq := range w.nodes[1].core.Marks() {
 			if got := w.nodes[4].core.Marks()[o]; got != seq {
-				t.Errorf("seed %d: covers %d of node %d, want %d", seed, got, o.Node, seq)
+				t.Errorf("seed %d: high-water mark is %d for node %d, want %d", seed, got, o.Node, seq)
 			}
 		}
 	}

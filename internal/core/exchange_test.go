@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// client is a caller that sends requests, each on a link of its own.
+// A client is a scripted caller for unary exchanges. It sends each request on a new connection.
 type client struct {
 	t      testing.TB
 	w      *world
@@ -18,7 +18,7 @@ type client struct {
 	inc    uint64
 	cursor wire.Cursor
 	seq    int64
-	infos  map[string]*wire.Info // the newest of each key
+	infos  map[string]*wire.Info // the latest entry received for each key
 	others []wire.Standin
 	ranges map[core.Origin]wire.Range
 }
@@ -30,16 +30,17 @@ func (w *world) client(t testing.TB, id uint64) *client {
 	}
 }
 
-// origin returns the origin of what the client writes.
+// origin returns the origin of the client's own writes.
 func (c *client) origin() core.Origin { return core.Origin{Node: c.id, Incarnation: c.inc} }
 
-// ask sends a request with more parts.
+// ask sends a request with the client's current cursor and the given parts. It returns the connection on which the
+// response will arrive.
 func (c *client) ask(to int, parts ...part) *peer {
 	c.t.Helper()
 	return c.request(to, wire.Exchange{MaxSeq: c.seq, ClusterID: "test", Incarnation: c.inc, Cursor: c.cursor}, parts...)
 }
 
-// request sends a request that begins with x.
+// request is like ask, but uses x as the request's header.
 func (c *client) request(to int, x wire.Exchange, parts ...part) *peer {
 	c.t.Helper()
 	p := c.w.dialIn(c.t, c.id, to)
@@ -47,7 +48,7 @@ func (c *client) request(to int, x wire.Exchange, parts ...part) *peer {
 	return p
 }
 
-// take returns the answer to a request, of which there must be one, and notes what it says.
+// take returns the response on p and records its contents. It fails the test unless there is exactly one response.
 func (c *client) take(p *peer) *wire.Frame {
 	c.t.Helper()
 	f := p.recv()
@@ -62,7 +63,7 @@ func (c *client) take(p *peer) *wire.Frame {
 	return f
 }
 
-// note remembers what an answer says, as the next request needs it.
+// note records a response's contents, and its cursor for the next request.
 func (c *client) note(f *wire.Frame) {
 	c.seq, c.cursor = f.Exchange.MaxSeq, f.Exchange.Cursor
 	for i := range f.Infos {
@@ -74,7 +75,7 @@ func (c *client) note(f *wire.Frame) {
 	}
 }
 
-// call sends a request that is answered at once, and returns the answer.
+// call sends a request and returns the response, which must be immediate.
 func (c *client) call(to int, parts ...part) *wire.Frame {
 	c.t.Helper()
 	return c.take(c.ask(to, parts...))
@@ -88,8 +89,8 @@ func keysOf(f *wire.Frame) string {
 	return strings.Join(keys, " ")
 }
 
-// The first answer has all infos, and what the caller needs to pass them on and to ask for what
-// comes next.
+// The first response must contain all entries, the metadata needed to relay them, and a cursor for the next
+// request.
 func TestExchangeFirstContactGetsAll(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -128,8 +129,8 @@ func TestExchangeFirstContactGetsAll(t *testing.T) {
 	}
 }
 
-// Later requests are answered when there is something new, or after about an interval.
-func TestExchangeWaitsForNews(t *testing.T) {
+// After the first request, the node must hold each request until it has new data or about one interval has passed.
+func TestExchangeWaitsForNewData(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	w.add(1, "a", "1", 0)
@@ -139,7 +140,7 @@ func TestExchangeWaitsForNews(t *testing.T) {
 	p := c.ask(1)
 	w.run(100 * ms)
 	if f := p.recv(); f != nil {
-		t.Fatalf("answers %+v without news", f)
+		t.Fatalf("the response is %+v without new data", f)
 	}
 	w.add(1, "b", "2", 0)
 	if f := c.take(p); keysOf(f) != "b" || len(f.Ranges) != 1 || f.Ranges[0].To != 2 {
@@ -149,12 +150,12 @@ func TestExchangeWaitsForNews(t *testing.T) {
 	p = c.ask(1)
 	w.run(149 * ms)
 	if f := p.recv(); f != nil {
-		t.Fatalf("answers %+v after less than 3/4 of an interval", f)
+		t.Fatalf("the response is %+v after less than 3/4 of an interval", f)
 	}
 	seq := c.seq
 	w.run(102 * ms)
 	if f := c.take(p); len(f.Infos)+len(f.Ranges)+len(f.Standins) > 0 || f.Exchange.MaxSeq != seq {
-		t.Errorf("answers %+v, want nothing new", f)
+		t.Errorf("the response is %+v, want nothing new", f)
 	}
 }
 
@@ -169,7 +170,7 @@ func TestExchangeUnknownCursorIsFirstContact(t *testing.T) {
 	}{
 		{"mine", func(*wire.Exchange) {}, false},
 		{"of another node", func(x *wire.Exchange) { x.Cursor.NodeID++ }, true},
-		{"of an earlier life", func(x *wire.Exchange) { x.Cursor.Incarnation-- }, true},
+		{"of an earlier incarnation", func(x *wire.Exchange) { x.Cursor.Incarnation-- }, true},
 		{"none", func(x *wire.Exchange) { x.Cursor = wire.Cursor{} }, true},
 		{"without a number", func(x *wire.Exchange) { x.MaxSeq = 0 }, true},
 		{"negative", func(x *wire.Exchange) { x.MaxSeq = -1 }, true},
@@ -184,12 +185,12 @@ func TestExchangeUnknownCursorIsFirstContact(t *testing.T) {
 			p := c.request(1, x)
 			f := p.recv()
 			if first := f != nil && keysOf(f) == "a" && len(f.Ranges) == 1; first != tt.first {
-				t.Errorf("answers %+v at once, want all: %t", f, tt.first)
+				t.Errorf("the response is %+v immediately, want all: %t", f, tt.first)
 			}
 			if !tt.first {
 				w.add(1, "a", tt.name, 0)
 				if f := p.recv(); f == nil || keysOf(f) != "a" || len(f.Ranges) != 1 {
-					t.Errorf("answers %+v, want what is new, and the range up to it", f)
+					t.Errorf("the response is %+v, want what is new, and the range up to it", f)
 				}
 			}
 		})
@@ -208,12 +209,12 @@ func TestExchangeNumbersGrowAcrossRestarts(t *testing.T) {
 	w.start(1)
 	w.add(1, "b", "2", 0)
 	if f := c.call(1); keysOf(f) != "b" || f.Exchange.MaxSeq <= before {
-		t.Errorf("answers %s up to %d, want b and more than %d", keysOf(f), f.Exchange.MaxSeq, before)
+		t.Errorf("the response is %s up to %d, want b and more than %d", keysOf(f), f.Exchange.MaxSeq, before)
 	}
 }
 
-// What a caller writes reaches all nodes, and is not sent back to it in that life.
-func TestExchangePublishesCallersInfos(t *testing.T) {
+// A caller's writes must reach all nodes, and must not be echoed to the same incarnation of the caller.
+func TestExchangePublishesCallersEntries(t *testing.T) {
 	w := newWorld(2, nil)
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 	w.start(1, 2)
@@ -230,10 +231,10 @@ func TestExchangePublishesCallersInfos(t *testing.T) {
 			t.Errorf("node %d has %s over %+v", i, show(r), r)
 		}
 		if got := w.nodes[i].core.Marks()[o]; got != 1 {
-			t.Errorf("node %d covers %d of the caller, want 1", i, got)
+			t.Errorf("node %d has high-water mark %d for the caller, want 1", i, got)
 		}
 	}
-	// By way of the other one, whose second comes first.
+	// The caller sends its second write through the other node.
 	c.call(2, info(o, 2, "k", "w", 2*second, 0), claim(o, 1, 2))
 	w.run(200 * ms)
 	for i := 1; i <= 2; i++ {
@@ -241,7 +242,7 @@ func TestExchangePublishesCallersInfos(t *testing.T) {
 			t.Errorf("node %d has %s", i, show(r))
 		}
 	}
-	// Nor does it get back what it has relayed, as long as the node remembers that.
+	// Entries that the caller has relayed are not echoed either, as long as the node remembers the caller.
 	other := core.Origin{Node: 60, Incarnation: 1}
 	c.seq = -1
 	if f := c.call(1, info(other, 1, "other", "v", second, 0)); keysOf(f) != "a" {
@@ -250,13 +251,13 @@ func TestExchangePublishesCallersInfos(t *testing.T) {
 	c.inc++
 	c.seq = -1
 	if f := c.call(1); keysOf(f) != "a k other" && keysOf(f) != "a other k" && keysOf(f) != "k a other" {
-		t.Errorf("in its next life the caller gets %s, want all", keysOf(f))
+		t.Errorf("in its next incarnation the caller gets %s, want all", keysOf(f))
 	}
 	w.wantValid(t)
 }
 
-// What a caller writes goes along the tree of the node, as if the caller had joined through it.
-func TestExchangeNodeIsSponsorOfCaller(t *testing.T) {
+// A caller's writes must follow the node's broadcast tree, as if the caller had joined through the node.
+func TestExchangeNodeIsContactNodeOfCaller(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	p := w.admitted(t, 10, 1, wire.Join)
@@ -269,12 +270,12 @@ func TestExchangeNodeIsSponsorOfCaller(t *testing.T) {
 		declared = append(declared, f.Origins...)
 	}
 	if want := (wire.Origin{NodeID: 50, Incarnation: c.inc, Sponsor: 1}); len(declared) != 1 || declared[0] != want {
-		t.Errorf("a neighbour gets declarations %+v, want %+v", declared, want)
+		t.Errorf("a neighbor gets declarations %+v, want %+v", declared, want)
 	}
 }
 
-// A caller learns which other origins have written a key, also if its own write is the newest.
-func TestExchangeNamesOtherWriters(t *testing.T) {
+// A caller must receive stand-ins for other origins' writes to a key, even if its own write is the newest.
+func TestExchangeSendsStandInsForOtherWriters(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	a, b := core.Origin{Node: 10, Incarnation: 5}, core.Origin{Node: 11, Incarnation: 5}
@@ -283,13 +284,13 @@ func TestExchangeNamesOtherWriters(t *testing.T) {
 	c := w.client(t, 50)
 	f := c.call(1, info(c.origin(), 1, "k", "new", second, 0), claim(c.origin(), 0, 1))
 	if len(f.Standins) != 1 || f.Standins[0] != (wire.Standin{Key: "k", NodeID: 10, Incarnation: 5, Seq: 1}) && f.Standins[0].Keep == 0 {
-		t.Errorf("the caller gets superseded writes %+v, want one for node 10's write of k", f.Standins)
+		t.Errorf("the caller gets stand-ins %+v, want one for node 10's write of k", f.Standins)
 	}
 	q := c.ask(1)
 	p.send(frame(info(b, 8, "k", "older", 0, 0)))
 	w.run(50 * ms)
 	if f := q.recv(); f != nil {
-		t.Fatalf("answers %+v, which is no news", f)
+		t.Fatalf("the response is %+v, although there is no new data", f)
 	}
 	w.run(300 * ms)
 	found := false
@@ -301,23 +302,23 @@ func TestExchangeNamesOtherWriters(t *testing.T) {
 	}
 }
 
-func TestExchangeAnonymousCallersShareAPlace(t *testing.T) {
+func TestExchangeAnonymousCallersShareSlot(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	a, b := w.client(t, 0), w.client(t, 0)
 	a.inc, b.inc = 0, 0
 	a.call(1, info(core.Origin{Node: 60, Incarnation: 1}, 1, "k", "v", second, 0))
 	if f := b.call(1); keysOf(f) != "k" {
-		t.Errorf("the second caller gets %q, want the info of the first", keysOf(f))
+		t.Errorf("the second caller gets %q, want the entry of the first", keysOf(f))
 	}
 	if n := len(w.nodes[1].core.Links()); n != 1 {
-		t.Errorf("%d places, want 1", n)
+		t.Errorf("%d slots, want 1", n)
 	}
 }
 
 func TestExchangeWaitsForDurableIncarnation(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handSaves = true
+	w.manualPersist = true
 	w.start(1)
 	c := w.client(t, 50)
 	p := c.ask(1)
@@ -325,7 +326,7 @@ func TestExchangeWaitsForDurableIncarnation(t *testing.T) {
 	if f := p.recv(); f != nil {
 		t.Fatalf("the node answers %+v before its incarnation is durable", f)
 	}
-	w.saved(1)
+	w.finishPersist(1)
 	w.drain()
 	c.take(p)
 }
@@ -340,17 +341,18 @@ func TestExchangeLinkCarriesOneRequest(t *testing.T) {
 	if w.run(ms); p.up() || p.recv() != nil {
 		t.Error("a Hello behind a request is answered")
 	}
-	w.handDials = true
+	w.manualDials = true
 	w2, d := joiningNode(t, 7, nil)
 	d.recv()
 	d.send(wire.AppendExchange(nil, 7, addrOf(7), &wire.Exchange{MaxSeq: -1}))
 	if w2.run(ms); d.up() {
-		t.Error("a request on a dialled link is no breach")
+		t.Error("a request on a dialed link does not close the link")
 	}
 }
 
-// An answer that does not fit a frame comes in pages, and the last one claims all of it.
-func TestExchangeSplitsLongAnswers(t *testing.T) {
+// A response that does not fit in one frame must be split into pages, and only the last page may complete the
+// range.
+func TestExchangePaginatesLongResponses(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	value := strings.Repeat("v", 1000)
@@ -362,19 +364,19 @@ func TestExchangeSplitsLongAnswers(t *testing.T) {
 	pages := 0
 	for ; len(c.ranges) == 0; pages++ {
 		p := c.ask(1)
-		w.run(300 * ms) // which only the last page may need
+		w.run(300 * ms) // only the last page may be delayed
 		f := c.take(p)
 		if f.Size > 64<<10 && len(f.Infos) > 1 {
-			t.Errorf("%d infos in a frame of %d bytes", len(f.Infos), f.Size)
+			t.Errorf("%d entries in a frame of %d bytes", len(f.Infos), f.Size)
 		}
 		if len(f.Ranges) > 0 && len(c.infos) < 301 {
-			t.Errorf("page %d claims %v with %d infos known", pages, f.Ranges, len(c.infos))
+			t.Errorf("page %d claims %v with %d entries known", pages, f.Ranges, len(c.infos))
 		}
 		if pages == 2 {
-			w.add(1, "k0", "rewritten meanwhile", 0) // comes again, as it should
+			w.add(1, "k0", "rewritten meanwhile", 0) // k0 was already sent, so it must be sent again
 		}
 		if pages > 20 {
-			t.Fatal("no end")
+			t.Fatal("the responses never end")
 		}
 	}
 	if pages < 5 || c.infos["k0"].Value() != "rewritten meanwhile" || c.ranges[core.Origin{Node: 1, Incarnation: w.nodes[1].core.Incarnation()}].To != 302 {
@@ -385,7 +387,7 @@ func TestExchangeSplitsLongAnswers(t *testing.T) {
 func TestExchangeChangelogStaysShort(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
-	if w.add(1, "k", "v", 0); w.nodes[1].core.Arrivals() != 0 {
+	if w.add(1, "k", "v", 0); w.nodes[1].core.ChangelogLen() != 0 {
 		t.Error("the changelog begins before the first request")
 	}
 	c := w.client(t, 50)
@@ -394,10 +396,10 @@ func TestExchangeChangelogStaysShort(t *testing.T) {
 		w.add(1, fmt.Sprint("k", i%10), fmt.Sprint(i), second)
 		w.run(20 * ms)
 	}
-	if n := w.nodes[1].core.Arrivals(); n > 60 {
+	if n := w.nodes[1].core.ChangelogLen(); n > 60 {
 		t.Errorf("%d entries for 11 keys and an origin", n)
 	}
 	if f := c.call(1); len(f.Infos) != 10 || len(f.Ranges) != 1 {
-		t.Errorf("the caller gets %s and %v, want the ten new infos", keysOf(f), f.Ranges)
+		t.Errorf("the caller gets %s and %v, want the ten new entries", keysOf(f), f.Ranges)
 	}
 }

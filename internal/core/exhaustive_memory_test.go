@@ -9,48 +9,48 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// memory caches the steps of all worlds that share it, so that a search takes each step once. A
-// world with a memory never changes a core, but replaces it.
-type memory struct {
-	steps  map[taken]*result
+// A stepCache memoizes steps for all worlds that share it, so that a search computes each step only once. A world
+// with a cache treats cores as immutable: a step replaces the core instead of modifying it.
+type stepCache struct {
+	steps  map[stepKey]*stepResult
 	frames map[string]*wire.Frame
 }
 
-// remembered is how many steps a memory caches, some ten kilobytes each, before it begins anew.
-const remembered = 50_000
+// maxCachedSteps is the size at which a stepCache is cleared. Each step takes some tens of kilobytes.
+const maxCachedSteps = 50_000
 
-// taken is the key of a cached step: the core, its input and the time.
-type taken struct {
-	node, life uint64
-	core       uint64 // its fingerprint
-	now        core.Now
-	kind       core.Kind
-	reason     wire.Refusal
-	link       core.LinkID
-	dial       core.DialID
-	inc        uint64
-	frame      *wire.Frame
-	cmd        core.Command
-	addrs      string
+// A stepKey identifies a step by the core's state, the input and the time.
+type stepKey struct {
+	node, starts uint64
+	core         uint64 // the core's fingerprint
+	now          core.Now
+	kind         core.Kind
+	reason       wire.Refusal
+	link         core.LinkID
+	dial         core.DialID
+	inc          uint64
+	frame        *wire.Frame
+	cmd          core.Command
+	addrs        string
 }
 
-type result struct {
-	core  *core.Core
-	print uint64
-	out   core.Outputs
+type stepResult struct {
+	core        *core.Core
+	fingerprint uint64
+	out         core.Outputs
 }
 
-// remember gives a world a memory.
-func (w *world) remember() {
-	w.memory = &memory{steps: map[taken]*result{}, frames: map[string]*wire.Frame{}}
+// enableCache makes w cache its steps.
+func (w *world) enableCache() {
+	w.cache = &stepCache{steps: map[stepKey]*stepResult{}, frames: map[string]*wire.Frame{}}
 	for i := range w.nodes {
 		if n := &w.nodes[i]; n.up {
-			n.print = n.core.Fingerprint()
+			n.fingerprint = n.core.Fingerprint()
 		}
 	}
 }
 
-// clone returns a copy of a world between two steps, which shares its memory.
+// clone returns a copy of w that shares its cache. It must be called between steps.
 func (w *world) clone() *world {
 	x := *w
 	x.steps = 0
@@ -58,69 +58,69 @@ func (w *world) clone() *world {
 	for i := range x.nodes {
 		n := &x.nodes[i]
 		n.events, n.changes, n.replies = slices.Clip(n.events), slices.Clip(n.changes), slices.Clip(n.replies)
-		n.dials, n.saves, n.closes = slices.Clip(n.dials), slices.Clip(n.saves), slices.Clip(n.closes)
+		n.dials, n.persists, n.closes = slices.Clip(n.dials), slices.Clip(n.persists), slices.Clip(n.closes)
 	}
 	x.conns = slices.Clone(w.conns)
-	x.todo, x.wrote, x.wrong = nil, slices.Clip(w.wrote), slices.Clip(w.wrong)
+	x.todo, x.writes, x.violations = nil, slices.Clip(w.writes), slices.Clip(w.violations)
 	return &x
 }
 
-// decode decodes a frame, or returns it from the memory.
+// decode decodes a frame, using the cache if there is one.
 func (w *world) decode(b []byte) (*wire.Frame, error) {
-	if w.memory == nil {
+	if w.cache == nil {
 		return decode(b)
 	}
-	if f := w.memory.frames[string(b)]; f != nil {
+	if f := w.cache.frames[string(b)]; f != nil {
 		return f, nil
 	}
 	f, err := decode(b)
 	if err == nil {
-		w.memory.frames[string(b)] = f
+		w.cache.frames[string(b)] = f
 	}
 	return f, err
 }
 
-// advance has a node take a step.
+// advance steps node n, using the cache if there is one.
 func (w *world) advance(n *node, in core.Input) *core.Outputs {
 	now := core.Now{Mono: w.now, Wall: epoch + w.now + n.skew}
-	if w.memory == nil {
+	if w.cache == nil {
 		return n.core.Step(now, in)
 	}
-	key := taken{
-		node: n.cfg.Node, life: n.lives, core: n.print, now: now, kind: in.Kind, reason: in.Reason, link: in.Link, dial: in.Dial,
+	key := stepKey{
+		node: n.cfg.Node, starts: n.starts, core: n.fingerprint, now: now, kind: in.Kind, reason: in.Reason, link: in.Link, dial: in.Dial,
 		inc: in.Incarnation, frame: in.Frame, addrs: fmt.Sprint(in.Addrs),
 	}
 	if in.Command != nil {
 		key.cmd = *in.Command
 	}
-	r := w.memory.steps[key]
+	r := w.cache.steps[key]
 	if r == nil {
-		r = &result{core: n.core.Clone()}
+		r = &stepResult{core: n.core.Clone()}
 		r.out = copyOutputs(r.core.Step(now, in))
-		r.print = r.core.Fingerprint()
-		if len(w.memory.steps) >= remembered {
-			clear(w.memory.steps)
-			clear(w.memory.frames)
+		r.fingerprint = r.core.Fingerprint()
+		if len(w.cache.steps) >= maxCachedSteps {
+			clear(w.cache.steps)
+			clear(w.cache.frames)
 		}
-		w.memory.steps[key] = r
+		w.cache.steps[key] = r
 	}
-	n.core, n.print = r.core, r.print
+	n.core, n.fingerprint = r.core, r.fingerprint
 	if len(r.out.Changes) > 0 {
 		n.view = maps.Clone(n.view)
 	}
 	return &r.out
 }
 
-// forgetOrigins has a node forget all origins that nobody needs any more.
-func (w *world) forgetOrigins(i int) {
+// forceGC makes node i garbage-collect all origins that are no longer needed.
+func (w *world) forceGC(i int) {
 	n := &w.nodes[i]
 	n.core = n.core.Clone()
-	n.core.ForgetSoon()
-	n.print = n.core.Fingerprint()
+	n.core.ForceGC()
+	n.fingerprint = n.core.Fingerprint()
 	w.do(i, core.Input{Kind: core.InDeadline})
 }
 
-// copyOutputs copies outputs, which are valid until the next step.
+// copyOutputs returns a copy of out that remains valid after the core's next step.
 func copyOutputs(out *core.Outputs) core.Outputs {
 	o := *out
 	o.Sends, o.Dials, o.Closes = slices.Clone(o.Sends), slices.Clone(o.Dials), slices.Clone(o.Closes)

@@ -12,32 +12,33 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// largerBound is the environment variable that makes TestTwoWritersExhaustive search further, for
-// minutes.
+// largerBound names the environment variable that makes TestTwoWritersExhaustive search a larger state space, which
+// takes minutes.
 const largerBound = "GRAPEVINE_EXHAUSTIVE"
 
-// script lists the events of a search. They happen at every point and in every order.
+// A script bounds a search by listing the events that may happen. The search tries them at every point and in every
+// order.
 type script struct {
 	name     string
-	based    bool          // the nodes have begun with a base of what was there before
-	trees    [][3]int      // in which order an update of the first node passes the others, when the search begins
-	before   []put         // is everywhere when the search begins
-	puts     [4][]put      // of each node, one behind the other
-	crashes  int           // with loss of everything; the peers notice before or after what was on its way arrived
-	restarts int           // of crashed nodes
-	breaks   int           // of links whose ends live; what is on its way to the end that notices first is lost, the rest may be
-	ticks    int           // of how many deadlines the time comes
-	forgets  int           // how often a node forgets all origins that nobody needs any more
-	larger   func(*script) // for largerBound
+	based    bool          // whether the nodes start from a shared base that holds the writes in before
+	trees    [][3]int      // initial broadcast trees, each a path that starts at the origin
+	before   []put         // writes that every node has when the search starts
+	puts     [4][]put      // each node's writes, in order
+	crashes  int           // crashes, which lose all state; frames in flight may or may not arrive
+	restarts int           // restarts of crashed nodes
+	breaks   int           // link failures between running nodes, which may lose frames in flight
+	ticks    int           // how many times the clock advances to the next deadline
+	forgets  int           // how many times a node garbage-collects origins
+	larger   func(*script) // extends the script if largerBound is set
 }
 
-// put is a write of the script.
+// A put is a write or deletion in a script.
 type put struct {
-	node       int // in script.before
+	node       int // the writer; used only in script.before
 	key, value string
 	ttl        int64
 	remove     bool
-	stamp      int64 // the version that the application gives it; 0: none
+	stamp      int64 // explicit timestamp, relative to epoch; if zero, the node assigns one
 }
 
 // search visits all states that a script can lead to.
@@ -51,10 +52,10 @@ type search struct {
 	trail  []string
 }
 
-// state is a world, and how much of the script has happened in it.
+// A state is a world together with the number of script events that have happened in it.
 type state struct {
 	*world
-	done                                      [4]int // of puts
+	done                                      [4]int // writes performed by each node
 	crashes, restarts, breaks, ticks, forgets int
 }
 
@@ -64,7 +65,7 @@ func (st *state) clone() *state {
 	return &x
 }
 
-// hash hashes all of a state that matters to its future.
+// hash hashes everything in st that affects its future.
 func (s *search) hash(st *state) uint64 {
 	b := s.buf[:0]
 	add := func(vs ...uint64) {
@@ -72,11 +73,11 @@ func (s *search) hash(st *state) uint64 {
 			b = binary.LittleEndian.AppendUint64(b, v)
 		}
 	}
-	add(uint64(st.now), uint64(st.crashes), uint64(st.restarts), uint64(st.breaks), uint64(st.ticks), uint64(st.forgets), uint64(len(st.wrote)))
+	add(uint64(st.now), uint64(st.crashes), uint64(st.restarts), uint64(st.breaks), uint64(st.ticks), uint64(st.forgets), uint64(len(st.writes)))
 	for i := 1; i < len(st.nodes); i++ {
 		n := &st.nodes[i]
-		add(uint64(st.done[i]), n.lives, n.stored, uint64(n.next))
-		add(n.print)
+		add(uint64(st.done[i]), n.starts, n.stored, uint64(n.next))
+		add(n.fingerprint)
 	}
 	for k := range st.conns {
 		for _, e := range st.conns[k].ends {
@@ -98,7 +99,7 @@ func (s *search) hash(st *state) uint64 {
 	return maphash.Bytes(s.seed, b)
 }
 
-// walk continues from a state in all ways. The state is its own.
+// walk explores every successor of st, depth first. It takes ownership of st.
 func (s *search) walk(st *state) {
 	if errs := st.check(); len(errs) > 0 {
 		s.fail(errs[0])
@@ -140,7 +141,7 @@ func (s *search) walk(st *state) {
 		if n.up && st.forgets < s.s.forgets {
 			s.step(st, func(x *state) {
 				x.forgets++
-				x.forgetOrigins(i)
+				x.forceGC(i)
 			}, "forget %d", i)
 		}
 		if n.up && st.crashes < s.s.crashes {
@@ -185,7 +186,7 @@ func (s *search) fail(err error) {
 	s.t.Errorf("%s: %v", strings.Join(s.trail, ", "), err)
 }
 
-// leaf lets time pass until linked nodes show the same.
+// leaf checks that, starting from a state with no frames in flight, all running nodes converge within 15 seconds.
 func (s *search) leaf(st *state) {
 	s.leaves++
 	x := st.clone()
@@ -211,7 +212,7 @@ func (s *search) leaf(st *state) {
 	s.fail(fmt.Errorf("15 s later %s", diff))
 }
 
-// put does a write.
+// put performs p on node i.
 func (w *world) put(i int, p put) {
 	c := core.Command{Op: core.OpAdd, Key: p.key, Value: p.value, TTL: p.ttl}
 	if p.remove {
@@ -223,7 +224,7 @@ func (w *world) put(i int, p put) {
 	w.command(i, c)
 }
 
-// tick lets time pass until the next deadline.
+// tick advances time to the earliest deadline of any node, and fires it.
 func (w *world) tick() {
 	at := int64(0)
 	for i := range w.nodes {
@@ -246,7 +247,8 @@ func triangle() *world {
 	return w
 }
 
-// growTrees writes updates that go along the given trees, until they are settled.
+// growTrees shapes the broadcast trees into the given paths, by writing an entry while the direct link from the
+// origin to the last node is held.
 func (w *world) growTrees(t *testing.T, trees [][3]int) {
 	t.Helper()
 	for n, tree := range trees {
@@ -263,9 +265,9 @@ func (w *world) growTrees(t *testing.T, trees [][3]int) {
 	}
 }
 
-// Two of three nodes write one key while nodes crash and links break, in every order in which that
-// can happen and frames can arrive. A node holds whatever it covers, it never shows an older info
-// than before, and linked nodes agree in the end.
+// Two of three nodes write the same key while nodes crash and links break. The test explores every order of these
+// events and of frame delivery. In every state, a node must have all writes up to its high-water marks, and must
+// never revert a key to an older entry. The running nodes must converge.
 func TestTwoWritersExhaustive(t *testing.T) {
 	k := func(value string) put { return put{key: "k", value: value} }
 	trees := [][3]int{{2, 1, 3}, {1, 2, 3}}
@@ -296,7 +298,7 @@ func TestTwoWritersExhaustive(t *testing.T) {
 			larger: func(s *script) { s.crashes, s.ticks = 2, 2 },
 		},
 		{
-			name: "versions", trees: trees, // in the wrong order at one node, and a deletion between them
+			name: "versions", trees: trees, // one node writes its timestamps in reverse order, and a deletion falls between them
 			puts: [4][]put{
 				1: {{key: "k", value: "newest", stamp: 3}, {key: "k", value: "oldest", stamp: 1}}, 2: {{key: "k", remove: true, stamp: 2}},
 			},
@@ -306,10 +308,10 @@ func TestTwoWritersExhaustive(t *testing.T) {
 		{
 			name: "restart", trees: trees,
 			puts: [4][]put{1: {k("b")}, 2: {k("a")}}, crashes: 1, restarts: 1,
-			larger: func(s *script) { s.puts[2] = append(s.puts[2], k("c")) }, // another event of any kind takes ten minutes
+			larger: func(s *script) { s.puts[2] = append(s.puts[2], k("c")) }, // any further event would make the search take ten minutes
 		},
 		{
-			name: "restart, forget the life before", trees: trees,
+			name: "restart, forget the earlier incarnation", trees: trees,
 			puts: [4][]put{1: {k("b")}}, crashes: 1, restarts: 1, forgets: 1,
 			larger: func(s *script) { s.puts[2], s.forgets = []put{k("a")}, 2 },
 		},
@@ -362,7 +364,7 @@ func TestTwoWritersExhaustive(t *testing.T) {
 			w.run(3 * second)
 			if sc.based {
 				w.rebase(t)
-				for _, tree := range sc.trees { // which nobody has a place in yet
+				for _, tree := range sc.trees { // the trees of a new base are empty, so a first write has to build them
 					w.add(tree[0], fmt.Sprint("first", tree[0]), "", 0)
 					w.run(3 * second)
 				}
@@ -370,10 +372,10 @@ func TestTwoWritersExhaustive(t *testing.T) {
 			}
 			for i := range w.nodes {
 				n := &w.nodes[i]
-				n.events, n.changes, n.replies, n.dials, n.saves, n.closes = nil, nil, nil, nil, nil, nil
+				n.events, n.changes, n.replies, n.dials, n.persists, n.closes = nil, nil, nil, nil, nil, nil
 			}
 			w.slowSends = true
-			w.remember()
+			w.enableCache()
 			s := search{t: t, s: sc, seed: maphash.MakeSeed(), seen: map[uint64]struct{}{}}
 			s.walk(&state{world: w})
 			t.Logf("%d states, %d of them at rest", len(s.seen), s.leaves)

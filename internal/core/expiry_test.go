@@ -9,10 +9,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// mostAtOnce is more than a step expires or forgets, and far less than the infos of these tests.
-const mostAtOnce = 5000
+// maxPerStep is an upper bound on the entries that one step expires or garbage-collects. These tests use more
+// entries than that.
+const maxPerStep = 5000
 
-// sendMany has p send n infos that end together. The last keys come first: the node expires them last.
+// sendMany makes p send n entries that expire at the same instant. It sends the keys in descending order. The
+// highest keys are the last that the node expires.
 func sendMany(p *peer, n int, ttl int64) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	for at := 0; at < n; {
@@ -26,9 +28,10 @@ func sendMany(p *peer, n int, ttl int64) {
 
 func manyKey(i int) string { return fmt.Sprintf("many:%06d", i) }
 
-// TestManyInfosExpireInSteps has 100,000 infos expire at one instant on two linked nodes, and be forgotten at
-// another one. Each step handles a part of them, the last one comes before time passes, and the nodes agree.
-func TestManyInfosExpireInSteps(t *testing.T) {
+// Many entries expire at the same instant on two linked nodes, and are later garbage-collected at the same instant.
+// Each step must handle only some of them, the steps must follow each other without delay, and the nodes must
+// agree.
+func TestManyEntriesExpireInSteps(t *testing.T) {
 	const ttl = 3 * second
 	infos := workload(100_000, 10_000)
 	w := linkedPair(func(cfg *core.Config) { cfg.Timers.TombstoneTTL = 5 * second })
@@ -38,7 +41,7 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 	w.run(ttl - 1)
 	var expired, keys [3]int
 	for i := 1; i <= 2; i++ {
-		_, keys[i] = w.nodes[i].core.Touched()
+		_, keys[i] = w.nodes[i].core.OwnState()
 	}
 	var endedAt [3]int64
 	w.watch = func(i int, in core.Input, out *core.Outputs) {
@@ -52,10 +55,10 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 			endedAt[i] = w.now
 		}
 		expired[i] += n
-		_, left := w.nodes[i].core.Touched()
-		if forgotten := keys[i] - left; max(n, forgotten) > mostAtOnce {
-			t.Errorf("a step of node %d expires %d infos and forgets %d keys, want at most %d",
-				i, n, forgotten, mostAtOnce)
+		_, left := w.nodes[i].core.OwnState()
+		if forgotten := keys[i] - left; max(n, forgotten) > maxPerStep {
+			t.Errorf("a step of node %d expires %d entries and garbage-collects %d keys, want at most %d",
+				i, n, forgotten, maxPerStep)
 		}
 		keys[i] = left
 	}
@@ -63,7 +66,7 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 	w.run(second)
 	for i := 1; i <= 2; i++ {
 		if expired[i] != infos || endedAt[i] > ends+w.latency {
-			t.Errorf("node %d has expired %d infos, the last one %d ms late, want %d at once",
+			t.Errorf("node %d has expired %d entries, the last one %d ms late, want %d immediately",
 				i, expired[i], (endedAt[i]-ends)/ms, infos)
 		}
 	}
@@ -71,15 +74,15 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 	w.run(5 * second)
 	for i := 1; i <= 2; i++ {
 		if keys[i] > 10 {
-			t.Errorf("node %d has not forgotten %d keys", i, keys[i])
+			t.Errorf("node %d has not garbage-collected %d keys", i, keys[i])
 		}
 	}
 	agree(t, w, 1, 2)
 }
 
-// TestExpiredInfoIsGoneBeforeItsStep stops a node in the midst of many infos that expire together. Those that
-// no step has come to yet count as expired all the same: for new peers, for callers, and for writes.
-func TestExpiredInfoIsGoneBeforeItsStep(t *testing.T) {
+// The node is partway through expiring many entries. The entries that it has not processed yet must already count
+// as expired for new peers, callers and writes.
+func TestExpiredEntryIsHiddenBeforeItIsProcessed(t *testing.T) {
 	const ttl = 2 * second
 	infos := workload(100_000, 30_000)
 	w := newWorld(2, nil)
@@ -91,11 +94,11 @@ func TestExpiredInfoIsGoneBeforeItsStep(t *testing.T) {
 	p.drop()
 	p.send(wire.AppendPing(nil, wire.Ping{ID: 7}))
 	if f := p.recv(); f == nil || f.Ping == nil {
-		t.Errorf("a ping that comes with the end of %d infos has the answer %+v", infos, f)
+		t.Errorf("a ping that comes with the end of %d entries has the answer %+v", infos, f)
 	}
 	c := w.nodes[1].core
 	if next := c.Next(); next == 0 || next > w.now {
-		t.Errorf("with infos left to expire, the next step is at %d, want it at once, at %d", next, w.now)
+		t.Errorf("with entries left to expire, the next step is at %d, want it immediately, at %d", next, w.now)
 	}
 
 	for i, tt := range []struct {
@@ -121,11 +124,11 @@ func TestExpiredInfoIsGoneBeforeItsStep(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, tt.want) {
-			t.Errorf("%s over an expired info makes changes %v, want %v", tt.name, got, tt.want)
+			t.Errorf("%s over an expired entry makes changes %v, want %v", tt.name, got, tt.want)
 		}
 	}
 
-	pending := 0 // infos that somebody has received before a step of the node has come to them
+	pending := 0 // entries that were received before the node processed their expiry
 	check := func(who string, in *wire.Info) {
 		if in.TTL != ttl {
 			return

@@ -29,10 +29,10 @@ func TestHandshakeLinksTwoNodes(t *testing.T) {
 		h := f.Hello
 		if h.Verdict != want.verdict || h.Reason != wire.Join || h.ClusterID != "test" || h.Incarnation != n.core.Incarnation() ||
 			h.Instance == 0 || h.MinVersion != 1 || h.MaxVersion != 2 || h.Leaf {
-			t.Errorf("node %d greets with %+v", want.from, h)
+			t.Errorf("node %d sends the Hello %+v", want.from, h)
 		}
 		if linked := w.linkOf(want.to, want.from) != 0; linked {
-			t.Errorf("frame %d: node %d is linked before it was greeted", side, want.to)
+			t.Errorf("frame %d: node %d is linked before it received a Hello", side, want.to)
 		}
 		w.pass(want.from, want.to)
 		if w.linkOf(want.to, want.from) == 0 || w.countEvents(want.to, core.LinkUp) != 1 {
@@ -41,7 +41,7 @@ func TestHandshakeLinksTwoNodes(t *testing.T) {
 	}
 }
 
-func TestDialledNodeAnswersHello(t *testing.T) {
+func TestAcceptingNodeRespondsToHello(t *testing.T) {
 	tests := []struct {
 		name  string
 		id    uint64
@@ -71,7 +71,7 @@ func TestDialledNodeAnswersHello(t *testing.T) {
 			p.hello(tt.hello)
 			f := p.recv()
 			if f == nil || f.Hello == nil {
-				t.Fatalf("answers %+v, want a Hello", f)
+				t.Fatalf("the response is %+v, want a Hello", f)
 			}
 			verdict := wire.Admitted
 			if tt.want != 0 {
@@ -95,7 +95,7 @@ func TestDialledNodeAnswersHello(t *testing.T) {
 			}
 			p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
 			if w.countEvents(1, core.LinkUp) != 0 {
-				t.Error("is talked round by a second Hello")
+				t.Error("a second Hello overrides the refusal")
 			}
 			if !p.up() || w.countEvents(1, core.PeerRefused) != 1 {
 				t.Errorf("after the refusal the link is up: %t, and events are %+v; want it up until the peer ends it", p.up(), w.nodes[1].events)
@@ -117,14 +117,14 @@ func TestDialledNodeAnswersHello(t *testing.T) {
 	})
 }
 
-func TestDiallingNodeTakesAnswer(t *testing.T) {
+func TestDialingNodeHandlesHelloResponse(t *testing.T) {
 	tests := []struct {
 		name  string
 		id    uint64
 		hello wire.Hello
 		event core.EventKind
 		why   wire.Refusal
-		again int64 // how long it leaves the seed alone, at least; 0: the link is up
+		again int64 // minimum backoff before the seed is redialed, or 0 if the link is established
 	}{
 		{"admitted", 10, wire.Hello{Verdict: wire.Admitted, ClusterID: "test"}, core.LinkUp, 0, 0},
 		{"no verdict", 10, wire.Hello{ClusterID: "test"}, core.PeerRefused, wire.Misbehaved, 8 * second},
@@ -159,13 +159,13 @@ func TestDiallingNodeTakesAnswer(t *testing.T) {
 			}
 			w.run(5 * second)
 			if len(w.nodes[1].dials) < 2 {
-				t.Error("never dials again")
+				t.Error("the node never dials again")
 			}
 		})
 	}
 }
 
-// A link on which the first frame is missing, late or no Hello is ended.
+// A link must be closed if its first frame is missing, late, or not a Hello.
 func TestLinkBeginsWithHello(t *testing.T) {
 	t.Run("something else", func(t *testing.T) {
 		w := newWorld(1, nil)
@@ -191,11 +191,11 @@ func TestLinkBeginsWithHello(t *testing.T) {
 		p := w.dialIn(t, 10, 1)
 		w.run(3*second - 1)
 		if !p.up() {
-			t.Error("ended in less than three seconds")
+			t.Error("the link closed in less than three seconds")
 		}
 		w.run(1)
 		if p.up() {
-			t.Error("still up after three seconds")
+			t.Error("the link is still up after three seconds")
 		}
 	})
 	t.Run("no answer", func(t *testing.T) {
@@ -205,7 +205,7 @@ func TestLinkBeginsWithHello(t *testing.T) {
 			t.Errorf("up: %t after three seconds, events %+v", p.up(), w.nodes[1].events)
 		}
 	})
-	t.Run("the bytes of none", func(t *testing.T) {
+	t.Run("an undecodable frame", func(t *testing.T) {
 		w, p := nodeWithPeer(t, nil)
 		w.do(1, core.Input{Kind: core.InBadFrame, Link: p.link(), Reason: wire.Corrupt})
 		if p.up() || w.nodes[1].closes[0].Reason != wire.Corrupt {

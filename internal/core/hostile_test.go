@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// manyOrigins returns n origins, one life each.
+// manyOrigins returns n origins with distinct node IDs.
 func manyOrigins(n int) []core.Origin {
 	all := make([]core.Origin, n)
 	for i := range all {
@@ -20,15 +20,15 @@ func manyOrigins(n int) []core.Origin {
 	return all
 }
 
-// queuedPushes returns a node with queued updates of n origins for the busy link to q, and two
-// frames of q: one prunes the origins that stop selects, the other grafts all of them.
+// queuedPushes returns a node whose link to q is busy and has pushes of n origins queued. It also returns two
+// frames for q to send: one prunes the origins that stop selects, and the other grafts all origins.
 func queuedPushes(t testing.TB, n int, stop func(i int) bool) (w *world, q *peer, prunes, grafts []byte) {
 	w = newWorld(1, nil)
 	w.start(1)
 	from := w.admitted(t, 10, 1, wire.Chord)
 	q = w.admitted(t, 11, 1, wire.Chord)
 	w.slowSends = true
-	q.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 7})) // the link is busy with the answer
+	q.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 7})) // the response keeps the link busy
 	var updates []part
 	for i, o := range manyOrigins(n) {
 		updates = append(updates, info(o, 1, fmt.Sprint("k", i), "v", 1, 0), claim(o, 0, 1))
@@ -42,13 +42,14 @@ func queuedPushes(t testing.TB, n int, stop func(i int) bool) (w *world, q *peer
 	return w, q, prunes, grafts
 }
 
-// A hostile frame costs about as much as a harmless one with the same parts.
+// A frame that is arranged to trigger worst-case behavior must cost at most ten times as much as a harmless frame
+// of the same size.
 func TestFrameOrderDoesNotMultiplyCost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("measures CPU time with frames of 40,000 entries")
 	}
 	x := core.Origin{Node: 20, Incarnation: 100}
-	// infos are n of them, each of another key and a seq of its own.
+	// infos builds n entries with distinct keys, numbered by seq.
 	infos := func(n int, seq func(i uint64) uint64) []part {
 		var parts []part
 		for i := range uint64(n) {
@@ -86,17 +87,17 @@ func TestFrameOrderDoesNotMultiplyCost(t *testing.T) {
 		hostile, harmless [][]part
 	}{
 		{
-			"infos backwards",
+			"entries backwards",
 			[][]part{infos(40_000, func(i uint64) uint64 { return 40_000 - i })},
 			[][]part{infos(40_000, upwards)},
 		},
 		{
-			"a claim for each of many infos that came before",
+			"a claim for each of many entries that came before",
 			[][]part{infos(8000, upwards), claims(8000)},
 			[][]part{claims(8000), infos(8000, upwards)},
 		},
 		{
-			"many lives of one node",
+			"many incarnations of one node",
 			[][]part{others(func(i uint64) core.Origin { return core.Origin{Node: 30, Incarnation: 100 + i} })},
 			[][]part{others(func(i uint64) core.Origin { return core.Origin{Node: 30 + i, Incarnation: 100} })},
 		},
@@ -119,10 +120,10 @@ func TestFrameOrderDoesNotMultiplyCost(t *testing.T) {
 			total += time.Since(start)
 		}
 		if !p.up() {
-			t.Fatal("the link has ended")
+			t.Fatal("the link has closed")
 		}
-		if n, keys := w.nodes[1].core.Waiting(), len(w.nodes[1].core.Keys()); n > 2*keys+100 {
-			t.Errorf("%d times wait, of %d keys", n, keys)
+		if n, keys := w.nodes[1].core.ExpiryQueueLen(), len(w.nodes[1].core.Keys()); n > 2*keys+100 {
+			t.Errorf("the expiry queue has %d items for %d keys", n, keys)
 		}
 		return total
 	}
@@ -134,14 +135,14 @@ func TestFrameOrderDoesNotMultiplyCost(t *testing.T) {
 	}
 }
 
-// Peers send and do not read. The node queues one graft and one prune for each origin at most, and
-// few answers to pings.
-func TestDeafPeersCauseNoBacklog(t *testing.T) {
+// Peers keep sending but never read. The node must queue at most one graft and one prune per origin, and must close
+// a link on which ping responses pile up.
+func TestPeersThatDoNotReadCauseNoBacklog(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	w.add(1, "own", "v", 0)
 	p, q := w.admitted(t, 8, 1, wire.Chord), w.admitted(t, 9, 1, wire.Chord)
-	w.slowSends = true // and nobody takes anything in from here on
+	w.slowSends = true // from here on, the peers read nothing
 	o := core.Origin{Node: 20, Incarnation: 100}
 	p.send(frame(infoOver(o, 1, 9), claim(o, 0, 1)))
 	queued := func(p *peer) int {
@@ -164,12 +165,12 @@ func TestDeafPeersCauseNoBacklog(t *testing.T) {
 	}
 	if q.up() {
 		_, pings := w.nodes[1].core.Queued(q.link())
-		t.Errorf("%d answers wait to be sent, want the link ended", pings)
+		t.Errorf("%d answers wait to be sent, want the link closed", pings)
 	}
 	if n := w.countEvents(1, core.PeerRefused); n != 1 || !p.up() {
 		t.Errorf("%d peers are refused, and the other one's link is up: %t; want 1, and the link up", n, p.up())
 	}
-	// Once the link is free, few grafts and prunes leave.
+	// Once the link is free, only a few grafts and prunes are sent.
 	p.drop()
 	w.run(100 * ms)
 	var grafts, prunes int
@@ -181,8 +182,8 @@ func TestDeafPeersCauseNoBacklog(t *testing.T) {
 	}
 }
 
-// A frame prunes many origins. The node stops pushing these and no others, which it pushes in the
-// order in which they came.
+// One frame prunes many origins that have pushes queued. The node must cancel exactly those pushes, and send the
+// others in their original order.
 func TestManyPrunesStopPushes(t *testing.T) {
 	const n = 500
 	w, q, prunes, _ := queuedPushes(t, n, func(i int) bool { return i%3 != 0 })
@@ -197,20 +198,20 @@ func TestManyPrunesStopPushes(t *testing.T) {
 	w.slowSends = false
 	w.do(1, core.Input{Kind: core.InSent, Link: q.link()})
 	w.run(100 * ms)
-	if got := q.listen().infos; !slices.Equal(got, want) {
-		t.Errorf("the peer gets %d infos, first %q, want %d in order", len(got), got[:min(len(got), 3)], len(want))
+	if got := q.recvAll().infos; !slices.Equal(got, want) {
+		t.Errorf("the peer gets %d entries, first %q, want %d in order", len(got), got[:min(len(got), 3)], len(want))
 	}
 	q.send(graft(core.Origin{Node: 101, Incarnation: 100}, 0)(nil))
 	w.run(100 * ms)
-	if got, want := q.listen().infos, []string{"k1=v"}; !slices.Equal(got, want) {
+	if got, want := q.recvAll().infos, []string{"k1=v"}; !slices.Equal(got, want) {
 		t.Errorf("after another graft the peer gets %q, want %q", got, want)
 	}
 	w.wantValid(t)
 }
 
-// Claims cover records that came before them, or that were replaced meanwhile. The digest stays
-// right, and the queue of records to check stays short.
-func TestDigestFollowsClaimsOfUncoveredRecords(t *testing.T) {
+// The high-water mark advances over out-of-order records, some of which have been replaced. The digest must stay
+// correct, and the recheck queue must stay short.
+func TestDigestTracksOutOfOrderRecords(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	o, other := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	const keys, rounds = 10, 60
@@ -221,29 +222,29 @@ func TestDigestFollowsClaimsOfUncoveredRecords(t *testing.T) {
 			p.send(frame(info(o, seq, fmt.Sprint("k", k), "v", int64(seq), 0)))
 		}
 	}
-	if strays, queued := w.nodes[1].core.Strays(o); strays != keys || queued > 3*keys+64 {
-		t.Errorf("of %d infos beyond the marks, %d wait, want %d, and not many more", strays, queued, keys)
+	if strays, queued := w.nodes[1].core.OutOfOrder(o); strays != keys || queued > 3*keys+64 {
+		t.Errorf("of %d entries beyond the marks, %d wait, want %d, and not many more", strays, queued, keys)
 	}
 	right := func(what string) {
 		t.Helper()
-		if got, want := w.nodes[1].core.Digest(), w.nodes[1].core.DigestAnew(); got != want {
+		if got, want := w.nodes[1].core.Digest(), w.nodes[1].core.RecomputeDigest(); got != want {
 			t.Errorf("%s: the digest is %x, want %x", what, got, want)
 		}
 	}
 	right("before any claim")
-	p.send(frame(info(other, 1, "k3", "newer", int64(seq)+1, 0)))                                 // it stands in the place of a stray
-	p.send(frame(superseded(o, seq+50, "k4"), info(o, seq-500, "k5", "older", int64(seq)+99, 0))) // an order that no node writes in
+	p.send(frame(info(other, 1, "k3", "newer", int64(seq)+1, 0)))                                 // replaces an out-of-order record
+	p.send(frame(superseded(o, seq+50, "k4"), info(o, seq-500, "k5", "older", int64(seq)+99, 0))) // sequence numbers and timestamps in an order that no real node produces
 	right("when others stand there")
 	for to := uint64(7); to <= seq+60; to += 7 {
 		p.send(frame(claim(o, to-7, to)))
 		right(fmt.Sprint("after a claim up to ", to))
 	}
-	if strays, queued := w.nodes[1].core.Strays(o); strays != 0 || queued != 0 {
-		t.Errorf("when all is claimed, %d infos are beyond the marks, and %d wait", strays, queued)
+	if strays, queued := w.nodes[1].core.OutOfOrder(o); strays != 0 || queued != 0 {
+		t.Errorf("when all is claimed, %d entries are beyond the marks, and %d wait", strays, queued)
 	}
 }
 
-func TestReplacedUncoveredRecordsAreForgotten(t *testing.T) {
+func TestReplacedOutOfOrderRecordsAreDropped(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	o, other := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	for seq := uint64(5); seq < 10; seq++ {
@@ -252,13 +253,13 @@ func TestReplacedUncoveredRecordsAreForgotten(t *testing.T) {
 	for seq := uint64(5); seq < 10; seq++ {
 		p.send(frame(info(other, seq, fmt.Sprint("k", seq), "newer", 2, 0)))
 	}
-	if strays, queued := w.nodes[1].core.Strays(o); strays != 0 || queued != 0 {
-		t.Errorf("%d infos are beyond the marks, and %d wait, want none", strays, queued)
+	if strays, queued := w.nodes[1].core.OutOfOrder(o); strays != 0 || queued != 0 {
+		t.Errorf("%d entries are beyond the marks, and %d wait, want none", strays, queued)
 	}
 }
 
-// Requests wait, and nothing comes. They cost nothing, though 40,000 origins have written the key
-// that the caller wrote.
+// Requests that are waiting for new data must not slow down steps, even if 40,000 origins have written the same key
+// as the caller.
 func TestWaitingRequestsCostNothing(t *testing.T) {
 	const most = 2 * time.Millisecond
 	w := newWorld(1, nil)
@@ -273,7 +274,7 @@ func TestWaitingRequestsCostNothing(t *testing.T) {
 	for range 5 {
 		c.ask(1)
 	}
-	least := time.Duration(math.MaxInt64) // another process may delay any step
+	least := time.Duration(math.MaxInt64) // take the minimum, because other processes may delay any step
 	for range 100 {
 		start := time.Now()
 		w.command(1, core.Command{Op: core.OpSync})
@@ -284,14 +285,14 @@ func TestWaitingRequestsCostNothing(t *testing.T) {
 	}
 	w.run(300 * ms)
 	if f := c.take(p); len(f.Infos) != 0 || len(f.Standins) != 40_000 {
-		t.Errorf("the caller gets %d infos and %d other writers, want 0 and 40,000", len(f.Infos), len(f.Standins))
+		t.Errorf("the caller gets %d entries and %d other writers, want 0 and 40,000", len(f.Infos), len(f.Standins))
 	}
 }
 
-// A peer answers a Hello after an hour. The node does not take that for the latency of the network.
-func TestLateHelloIsNoLatency(t *testing.T) {
+// A peer responds to a dial after an hour. The node must not use that as its latency estimate.
+func TestLateHelloDoesNotInflateLatency(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[1].seeds = []wire.Addr{addrOf(10)}
 	w.start(1)
 	d := w.nodes[1].dials[0]
@@ -299,11 +300,11 @@ func TestLateHelloIsNoLatency(t *testing.T) {
 	p := w.answer(t, 1, d, 10)
 	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
 	if got, most := w.nodes[1].core.Latency(), 100*config(1).Timers.Graft; !p.admitted() || got > most {
-		t.Errorf("the peer is admitted: %t, and the latency reckoned with is %d ms, want %d at most", p.admitted(), got/ms, most/ms)
+		t.Errorf("the peer is admitted: %t, and the latency estimate is %d ms, want %d at most", p.admitted(), got/ms, most/ms)
 	}
 }
 
-// BenchmarkHostilePrunes is a frame that prunes many origins with queued pushes.
+// BenchmarkHostilePrunes measures a frame that prunes many origins with queued pushes.
 func BenchmarkHostilePrunes(b *testing.B) {
 	for _, n := range []int{1000, 5000, 20_000} {
 		b.Run(fmt.Sprintf("prunes=%d", n), func(b *testing.B) {
@@ -328,8 +329,8 @@ func BenchmarkHostilePrunes(b *testing.B) {
 	}
 }
 
-// BenchmarkHostileStrays is a frame that covers one more write of an origin with many uncovered
-// infos.
+// BenchmarkHostileStrays measures a frame that advances the high-water mark by one for an origin with many
+// out-of-order entries.
 func BenchmarkHostileStrays(b *testing.B) {
 	for _, n := range []int{100, 10_000, 100_000} {
 		b.Run(fmt.Sprintf("strays=%d", n), func(b *testing.B) {

@@ -7,15 +7,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// follows reports whether a node that knows of incarnation seen may take inc: one that is up to
-// 2^20 higher, depending on the process.
+// follows reports whether inc is a valid successor of the incarnation seen. A process adds an offset of up to 2^20.
 func follows(inc, seen uint64) bool { return inc > seen && inc <= seen+1<<20 }
 
-// Two peers refuse a node because each remembers another earlier life of it. The node takes a newer
-// life and runs on.
-func TestPeersRememberDifferentLives(t *testing.T) {
+// Two peers refuse a node in turn, because each remembers a different, higher incarnation of it. The node must move
+// past both and keep running.
+func TestPeersRememberDifferentIncarnations(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[1].seeds = []wire.Addr{addrOf(10), addrOf(11)}
 	w.start(1)
 	n := &w.nodes[1]
@@ -32,8 +31,8 @@ func TestPeersRememberDifferentLives(t *testing.T) {
 	}
 }
 
-// A node gets an ID of which it knows a newer life already. It takes a life after that.
-func TestLateIDFollowsKnownLife(t *testing.T) {
+// A node acquires an ID for which it already knows a higher incarnation. It must choose an even higher one.
+func TestLateIDFollowsKnownIncarnation(t *testing.T) {
 	w := newWorld(2, func(c *core.Config) {
 		if c.Node == 2 {
 			c.Node = 0
@@ -42,7 +41,7 @@ func TestLateIDFollowsKnownLife(t *testing.T) {
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 	w.start(1)
 	p := w.admitted(t, 10, 1, wire.Chord)
-	known := core.Origin{Node: 2, Incarnation: uint64(epoch + hour)} // when its clock was ahead
+	known := core.Origin{Node: 2, Incarnation: uint64(epoch + hour)} // from a run with a fast clock
 	p.send(frame(info(known, 1, "k", "v", 1, 0), claim(known, 0, 1)))
 	w.start(2)
 	w.run(second)
@@ -53,18 +52,18 @@ func TestLateIDFollowsKnownLife(t *testing.T) {
 	}
 }
 
-// A node comes back while its old link is still up, and gets the place. The old life is told, if
-// its release does not send a rank. A node that comes back with an older life is refused, and told
-// which one to follow.
-func TestNewerLifeTakesOverLink(t *testing.T) {
+// A peer restarts while its old link is still open, and the new link must replace the old one. An old process that
+// sent no rank, as in earlier releases, gets a Bye. A peer with an older incarnation must be refused and told the
+// known one.
+func TestNewerIncarnationReplacesLink(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	q := w.dialIn(t, 10, 1)
 	q.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Incarnation: p.inc + 1, Instance: 5})
 	if f := q.recv(); f.Hello.Verdict != wire.Admitted {
-		t.Fatalf("the newer life is answered %+v", f.Hello)
+		t.Fatalf("the newer incarnation is answered %+v", f.Hello)
 	}
 	if f := p.recv(); f == nil || f.Bye == nil || f.Bye.Reason != wire.DuplicateNode {
-		t.Errorf("the older life gets %+v, want a Bye for DuplicateNode", f)
+		t.Errorf("the older incarnation gets %+v, want a Bye for DuplicateNode", f)
 	}
 	admitted := 0
 	for _, l := range w.nodes[1].core.Links() {
@@ -77,17 +76,17 @@ func TestNewerLifeTakesOverLink(t *testing.T) {
 	}
 	w.run(second + ms)
 	if p.up() || !q.up() {
-		t.Errorf("a second later the older life's link is up: %t, the newer's: %t", p.up(), q.up())
+		t.Errorf("a second later the older incarnation's link is up: %t, the newer's: %t", p.up(), q.up())
 	}
 	r := w.dialIn(t, 10, 1)
 	r.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Incarnation: p.inc, Instance: 6})
 	if f := r.recv(); f.Hello.Verdict != wire.Refused || f.Hello.Refusal != wire.DuplicateNode || f.Hello.KnownIncarnation != p.inc+1 {
-		t.Errorf("an older life is answered %+v, want a refusal that names incarnation %d", f.Hello, p.inc+1)
+		t.Errorf("an older incarnation is answered %+v, want a refusal that names incarnation %d", f.Hello, p.inc+1)
 	}
 }
 
-// A node restarts with an empty disk and a clock that is behind. It takes the life after the one
-// that its peer knows, and gets back what it wrote before.
+// A node restarts with an empty disk and a slow clock. It must move past the incarnation that its peer knows, and
+// recover its earlier writes.
 func TestRestartWithClockBehind(t *testing.T) {
 	w := linkedPair(nil)
 	first := w.nodes[2].core.Incarnation()
@@ -106,7 +105,7 @@ func TestRestartWithClockBehind(t *testing.T) {
 		t.Errorf("the node holds %s of incarnation %d, want its write of incarnation %d", show(r), r.Incarnation, first)
 	}
 	if w.nodes[2].fatal != 0 {
-		t.Error("the node has ended as a duplicate of its earlier life")
+		t.Error("the node has stopped as a duplicate of its earlier incarnation")
 	}
 	agree(t, w, 1, 2)
 }
@@ -117,13 +116,13 @@ func TestIncarnationFollowsStoredOne(t *testing.T) {
 		w := newWorld(1, nil)
 		w.nodes[1].stored = tt.stored
 		w.start(1)
-		if got := w.nodes[1].core.Incarnation(); !follows(got, tt.after) || w.nodes[1].saves[0] != got {
-			t.Errorf("with %d stored, the incarnation is %d and %d is saved, want the one after %d", tt.stored, got, w.nodes[1].saves[0], tt.after)
+		if got := w.nodes[1].core.Incarnation(); !follows(got, tt.after) || w.nodes[1].persists[0] != got {
+			t.Errorf("with %d stored, the incarnation is %d and %d is saved, want the one after %d", tt.stored, got, w.nodes[1].persists[0], tt.after)
 		}
 	}
 }
 
-// Peers tell of a newer life of the node. It takes the next one, once a second at most.
+// When peers report a higher incarnation of the node, it must move past it, but at most once per second.
 func TestPeerReportsRaiseIncarnation(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	n := &w.nodes[1]
@@ -142,13 +141,13 @@ func TestPeerReportsRaiseIncarnation(t *testing.T) {
 		}
 	}
 	if n.fatal != 0 {
-		t.Errorf("ends with %d", n.fatal)
+		t.Errorf("the node stops for reason %d", n.fatal)
 	}
 }
 
 func TestNodeIsSilentUntilIncarnationIsDurable(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handSaves = true
+	w.manualPersist = true
 	w.nodes[1].seeds = []wire.Addr{addrOf(10)}
 	w.start(1)
 	n := &w.nodes[1]
@@ -157,41 +156,41 @@ func TestNodeIsSilentUntilIncarnationIsDurable(t *testing.T) {
 	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
 	w.run(second)
 	if len(n.dials) > 0 || p.bytes() != nil {
-		t.Fatalf("dials %v or answers before its incarnation is durable", n.dials)
+		t.Fatalf("the node dials %v or answers before its incarnation is durable", n.dials)
 	}
-	w.saved(1)
+	w.finishPersist(1)
 	w.drain()
 	f := p.recv()
-	if f == nil || f.Hello == nil || f.Hello.Incarnation != n.saves[0] {
-		t.Fatalf("the node sends %+v, want a Hello with incarnation %d", f, n.saves[0])
+	if f == nil || f.Hello == nil || f.Hello.Incarnation != n.persists[0] {
+		t.Fatalf("the node sends %+v, want a Hello with incarnation %d", f, n.persists[0])
 	}
 	w.run(second)
 	p.drop()
-	p.send(wire.AppendOrigins(nil, wire.Origin{NodeID: 1, Incarnation: n.saves[0] + 5}))
-	if len(n.saves) != 2 || !follows(n.saves[1], n.saves[0]+5) || w.countEvents(1, core.IncarnationRaised) != 1 {
-		t.Fatalf("after a report of a newer life the node saves %v, want the one after +5; events are %+v", n.saves, n.events)
+	p.send(wire.AppendOrigins(nil, wire.Origin{NodeID: 1, Incarnation: n.persists[0] + 5}))
+	if len(n.persists) != 2 || !follows(n.persists[1], n.persists[0]+5) || w.countEvents(1, core.IncarnationRaised) != 1 {
+		t.Fatalf("after a report of a newer incarnation the node saves %v, want the one after +5; events are %+v", n.persists, n.events)
 	}
 	w.add(1, "k", "v", 0)
 	w.run(second)
 	if b := p.bytes(); b != nil {
 		t.Error("the node sends a frame before its incarnation is durable")
 	}
-	w.do(1, core.Input{Kind: core.InPersisted, Incarnation: n.saves[0]})
+	w.do(1, core.Input{Kind: core.InPersisted, Incarnation: n.persists[0]})
 	if b := p.bytes(); b != nil {
 		t.Error("the node sends a frame when only its older incarnation is durable")
 	}
-	w.saved(1)
+	w.finishPersist(1)
 	w.drain()
 	f = p.recv()
-	if f == nil || f.Hello == nil || f.Hello.Incarnation != n.saves[1] {
-		t.Errorf("the node sends %+v, want a Hello that announces incarnation %d", f, n.saves[1])
+	if f == nil || f.Hello == nil || f.Hello.Incarnation != n.persists[1] {
+		t.Errorf("the node sends %+v, want a Hello that announces incarnation %d", f, n.persists[1])
 	}
 	w.wantValid(t)
 }
 
-// A joining node has infos that it wrote in an earlier life. It gets marks first, as any node with
-// more than its own infos.
-func TestJoiningNodeWithOldInfosWaitsForMarks(t *testing.T) {
+// A joining node has entries from its earlier incarnation. Like any node that has more than its own current writes,
+// it must be sent high-water marks.
+func TestJoiningNodeWithOldEntriesGetsMarks(t *testing.T) {
 	w, _ := nodeWithPeer(t, nil)
 	q := w.dialIn(t, 11, 1)
 	b := wire.AppendHello(nil, q.id, addrOf(q.id), &wire.Hello{
@@ -207,9 +206,9 @@ func TestJoiningNodeWithOldInfosWaitsForMarks(t *testing.T) {
 	t.Error("the joining node gets no marks")
 }
 
-// A node hears of a life of itself that has no successor. It keeps its own, and a node that is yet
-// to get its ID begins.
-func TestLastIncarnationIsIgnored(t *testing.T) {
+// A peer reports the maximum incarnation for the node's ID, which has no successor. The node must ignore it and
+// remain able to write, whether or not it already has its ID.
+func TestMaxIncarnationIsIgnored(t *testing.T) {
 	last := core.Origin{Node: 1, Incarnation: 1<<62 - 1}
 	t.Run("with an ID", func(t *testing.T) {
 		w, p := nodeWithPeer(t, nil)
@@ -221,7 +220,7 @@ func TestLastIncarnationIsIgnored(t *testing.T) {
 			t.Errorf("the incarnation is %d, want the one after %d", got, next.Incarnation)
 		}
 		if got := w.add(1, "k", "v", 0); got != core.OK {
-			t.Errorf("a write ends with %d", got)
+			t.Errorf("a write returns %d", got)
 		}
 	})
 	t.Run("without an ID", func(t *testing.T) {
@@ -231,10 +230,10 @@ func TestLastIncarnationIsIgnored(t *testing.T) {
 		p.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord})
 		p.send(frame(declare(last, 0)))
 		if got := w.describe(1); got != core.OK {
-			t.Errorf("the descriptor ends with %d", got)
+			t.Errorf("the descriptor returns %d", got)
 		}
 		if got := w.add(1, "k", "v", 0); got != core.OK {
-			t.Errorf("a write ends with %d", got)
+			t.Errorf("a write returns %d", got)
 		}
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-func TestKeptInfoIsWrittenAtHalfLife(t *testing.T) {
+func TestOwnEntryIsRefreshedAtHalfTTL(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.OwnInfos = []core.OwnInfo{{Key: "sentinel", Value: "s", TTL: 10 * second}} })
 	w.start(1)
 	seq := func() uint64 { return w.nodes[1].core.Record("sentinel").Seq }
@@ -21,14 +21,14 @@ func TestKeptInfoIsWrittenAtHalfLife(t *testing.T) {
 		}
 		w.run(1)
 		if got := seq(); got != i+2 {
-			t.Errorf("after half a life write %d stands, want %d", got, i+2)
+			t.Errorf("after half a TTL the current write is %d, want %d", got, i+2)
 		}
 	}
 }
 
-// A node skips its turn to write a kept info if a lower ID has written the same bytes, and more
-// than half of their life is left.
-func TestLowerIDKeepsInfo(t *testing.T) {
+// A node must skip refreshing one of its OwnInfos if a node with a lower ID has written the same value and more
+// than half of its TTL remains.
+func TestOwnEntryDefersToLowerID(t *testing.T) {
 	low, high := core.Origin{Node: 3, Incarnation: 100}, core.Origin{Node: 20, Incarnation: 100}
 	const ttl = 10 * second
 	tests := []struct {
@@ -36,9 +36,9 @@ func TestLowerIDKeepsInfo(t *testing.T) {
 		o     core.Origin
 		value string
 		age   int64
-		want  int64 // when the node writes again, at the latest 5 s from the beginning
+		want  int64 // when the node next writes, measured from its start
 	}{
-		{"lower", low, "s", 0, 9 * second}, // 4 s, and 5 until half of that life is over
+		{"lower", low, "s", 0, 9 * second}, // the peer's write arrives at 4 s, and half of its TTL is 5 s
 		{"lower, old", low, "s", 4 * second, 5 * second},
 		{"higher", high, "s", 0, 5 * second},
 		{"lower, other bytes", low, "t", 0, 5 * second},
@@ -69,15 +69,15 @@ func TestLowerIDKeepsInfo(t *testing.T) {
 				t.Errorf("does not write again at %d ms", tt.want/ms)
 			}
 			if r := w.nodes[1].core.Record("sentinel"); r.Node != 5 {
-				t.Errorf("holds %s, want its own", show(r))
+				t.Errorf("the node holds %s, want its own", show(r))
 			}
 		})
 	}
 }
 
-// A lower ID writes a kept info without a lifetime, and deletes it later. The node writes it again
-// within half a life.
-func TestKeptInfoForEverIsReplaced(t *testing.T) {
+// A node with a lower ID writes one of this node's OwnInfos without a TTL, and later deletes it. This node must
+// write it again within half a TTL.
+func TestOwnEntryIsRewrittenAfterDeletion(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) {
 		c.Node, c.OwnInfos = 5, []core.OwnInfo{{Key: "sentinel", Value: "s", TTL: 10 * second}}
 	})
@@ -86,11 +86,11 @@ func TestKeptInfoForEverIsReplaced(t *testing.T) {
 	p.send(frame(info(low, 1, "sentinel", "s", 2*second, 0), claim(low, 0, 1)))
 	w.idle(p, 60*second)
 	if r := w.nodes[1].core.Record("sentinel"); r.Node != 3 {
-		t.Fatalf("holds %s, want node 3's", show(r))
+		t.Fatalf("the node holds %s, want node 3's", show(r))
 	}
 	p.send(frame(tombstone(low, 2, "sentinel", 70*second, hour), claim(low, 1, 2)))
 	w.idle(p, 5*second)
 	if r := live(w.nodes[1].core.Record("sentinel")); r == nil || r.Node != 5 {
-		t.Errorf("holds %s, want its own", show(r))
+		t.Errorf("the node holds %s, want its own", show(r))
 	}
 }

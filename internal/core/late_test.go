@@ -8,8 +8,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestLeafReturnsLate cuts off a node without an ID, while the others delete an info.
-func TestLeafReturnsLate(t *testing.T) {
+// A leaf node is partitioned for two days, during which an entry is deleted. The entry must not come back when the
+// leaf node reconnects.
+func TestLeafNodeReturnsAfterLongPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates three nodes for 52 hours")
+	}
 	w := newWorld(3, func(c *core.Config) {
 		c.Timers.Ping = 60 * second
 		if c.Node == 3 {
@@ -27,10 +31,10 @@ func TestLeafReturnsLate(t *testing.T) {
 	w.add(1, "deleted", "v", 0)
 	w.run(60 * second)
 	if live(w.nodes[3].core.Record("deleted")) == nil || w.linkOf(3, 1) == 0 {
-		t.Fatal("the leaf has no link, or not the info")
+		t.Fatal("the leaf has no link, or not the entry")
 	}
 	at := [3]wire.Addr{1: w.nodes[1].cfg.Addr, 2: w.nodes[2].cfg.Addr}
-	w.nodes[1].cfg.Addr, w.nodes[2].cfg.Addr = wire.Addr{}, wire.Addr{} // so that dials fail
+	w.nodes[1].cfg.Addr, w.nodes[2].cfg.Addr = wire.Addr{}, wire.Addr{} // makes dials fail
 	w.sever(1, 3)
 	w.sever(2, 3)
 	w.run(hour)
@@ -48,9 +52,12 @@ func TestLeafReturnsLate(t *testing.T) {
 	}
 }
 
-// TestLeavesOfLoneServer has the only node with an ID restart, and run for two days with a leaf. If their
-// link breaks for a moment, the leaf joins as usual.
-func TestLeavesOfLoneServer(t *testing.T) {
+// The only node with an ID starts from disk and runs for two days with one leaf node. After their link breaks, the
+// leaf node must rejoin and have the data.
+func TestLeafNodeRejoinsSoleServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates two nodes for 49 hours")
+	}
 	w := newWorld(2, func(c *core.Config) {
 		c.Timers.Ping = 60 * second
 		if c.Node == 2 {
@@ -66,13 +73,13 @@ func TestLeavesOfLoneServer(t *testing.T) {
 	w.sever(1, 2)
 	w.run(hour)
 	if w.linkOf(1, 2) == 0 || live(w.nodes[2].core.Record("k")) == nil {
-		t.Error("the leaf has no link, or not the info")
+		t.Error("the leaf has no link, or not the entry")
 	}
 }
 
-// TestOriginIsForgottenWhileItsInfoPasses has a full node forget an origin whose info passes at that moment.
-// Once there is room, it gets the info again, and its digest is that of what it holds.
-func TestOriginIsForgottenWhileItsInfoPasses(t *testing.T) {
+// A node at its entry limit garbage-collects an origin while relaying one of the origin's entries. When it later
+// stores the entry, its digest must be correct.
+func TestOriginIsCollectedWhileItsEntryIsRelayed(t *testing.T) {
 	const limit = 5
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos = limit })
 	for i := range limit {
@@ -80,19 +87,20 @@ func TestOriginIsForgottenWhileItsInfoPasses(t *testing.T) {
 	}
 	o := core.Origin{Node: 30, Incarnation: 100}
 	p.send(frame(info(o, 1, "k", "v", 1, 0), claim(o, 0, 1)))
-	w.nodes[1].core.ForgetSoon()
+	w.nodes[1].core.ForceGC()
 	w.do(1, core.Input{Kind: core.InDeadline})
 	for range 5 {
 		w.run(second)
 		p.ping()
 	}
 	w.remove(1, "own0")
-	p.send(frame(info(o, 1, "k", "v", 1, 0), claim(o, 0, 1))) // as the node asks for it
+	p.send(frame(info(o, 1, "k", "v", 1, 0), claim(o, 0, 1))) // as if in response to the node's graft
 	w.run(second)
 	w.wantValid(t)
 }
 
-// TestRestoredDeletionKeepsItsAge restarts a node whose disk has a deletion with one hour of retention left.
+// A node restarts with a tombstone that has one hour of retention left. It must garbage-collect the tombstone after
+// that hour, and not before.
 func TestRestoredDeletionKeepsItsAge(t *testing.T) {
 	w := newWorld(1, nil)
 	body := wire.Body{Stamp: wire.Stamp{Wall: epoch - 23*hour}, TTL: 24 * hour, State: wire.Tombstone}.With("k", "")
@@ -108,8 +116,9 @@ func TestRestoredDeletionKeepsItsAge(t *testing.T) {
 	}
 }
 
-// TestQuietOriginWritesAgain has a node without a descriptor write after all have forgotten its life.
-func TestQuietOriginWritesAgain(t *testing.T) {
+// A node without a descriptor writes again after the other nodes have garbage-collected its origin. The write must
+// reach them all.
+func TestCollectedOriginWritesAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates five nodes for 26 hours")
 	}
@@ -123,16 +132,16 @@ func TestQuietOriginWritesAgain(t *testing.T) {
 	w.run(5 * second)
 	for i := 2; i <= 5; i++ {
 		if live(w.nodes[i].core.Record("b")) == nil {
-			t.Errorf("node %d lacks the info after five seconds", i)
+			t.Errorf("node %d is missing the entry after five seconds", i)
 		}
 	}
 	w.wantValid(t)
 }
 
-// TestSurvivorMeetsReplacedSeed has the first node of a network of two fail. A day later somebody replaces
-// it: the new one has no disk, and names no other node, so it takes itself for complete. The survivor has all
-// that there is. It dials the address of the first node again and again, so the two meet within seconds.
-func TestSurvivorMeetsReplacedSeed(t *testing.T) {
+// The seed of a two-node cluster fails, and is replaced a day later by a node with no disk and no seeds, which
+// therefore considers itself caught up. The survivor keeps dialing the seed's address, so the two reconnect within
+// seconds. No entry may be lost.
+func TestSurvivorKeepsDataWhenSeedIsReplaced(t *testing.T) {
 	for k := range workload[int64](12, 1) {
 		w := newWorld(2, func(c *core.Config) {
 			if c.Node == 2 {
@@ -160,14 +169,15 @@ func TestSurvivorMeetsReplacedSeed(t *testing.T) {
 		for i := 1; i <= 2; i++ {
 			for _, key := range []string{"of 1", "of 2"} {
 				if live(w.nodes[i].core.Record(key)) == nil {
-					t.Errorf("they meet after %d ms: node %d has lost the info %s", met/ms, i, key)
+					t.Errorf("they meet after %d ms: node %d has lost the entry %s", met/ms, i, key)
 				}
 			}
 		}
 	}
 }
 
-// refusingNode returns a world in which node 1 has written more infos than node 2 takes: k0, k1 and so on.
+// refusingNode returns two linked nodes. Node 2 can store only limit entries, and node 1 has written the given
+// larger number of keys, named k0, k1 and so on.
 func refusingNode(limit, more int) *world {
 	w := newWorld(2, nil)
 	w.nodes[2].cfg.Limits.Infos = limit
@@ -184,9 +194,9 @@ func refusingNode(limit, more int) *world {
 	return w
 }
 
-// TestFullNodeAsksLessAndLess has a full node get a little room in each second. It may not have all that it
-// lacks sent again each time.
-func TestFullNodeAsksLessAndLess(t *testing.T) {
+// A node at its entry limit gains one free entry per second. It must not fetch all of its missing entries again
+// each time.
+func TestFullNodeBacksOffRefetching(t *testing.T) {
 	const limit, more = 20, 200
 	w := refusingNode(limit, more)
 	infos := 0
@@ -205,15 +215,15 @@ func TestFullNodeAsksLessAndLess(t *testing.T) {
 		}
 		w.run(second)
 	}
-	t.Logf("%d infos in %d s", infos, seconds)
+	t.Logf("%d entries in %d s", infos, seconds)
 	if most := seconds + (seconds/32+5)*more; infos > most {
-		t.Errorf("the full node was sent %d infos in %d s, want %d at most", infos, seconds, most)
+		t.Errorf("the full node was sent %d entries in %d s, want %d at most", infos, seconds, most)
 	}
 }
 
-// TestFullNodeAsksOnceAllFits has a full node get room for one info in each second, while another one comes.
-// Soon after there is room for all that it lacks, it holds that.
-func TestFullNodeAsksOnceAllFits(t *testing.T) {
+// A node stays at its entry limit while entries are deleted and added. Once all of its missing entries fit, it must
+// fetch them within a few seconds.
+func TestFullNodeRefetchesOnceAllFits(t *testing.T) {
 	const limit, more = 20, 30
 	w := refusingNode(limit, more)
 	written := more
@@ -234,22 +244,23 @@ func TestFullNodeAsksOnceAllFits(t *testing.T) {
 	}
 	lacking := keys(false)
 	if len(lacking) == 0 {
-		t.Fatal("the node lacks nothing")
+		t.Fatal("the node is missing nothing")
 	}
 	for _, key := range keys(true)[:len(lacking)+3] {
 		w.remove(1, key)
 	}
 	w.run(6 * second)
 	if still := keys(false); len(still) > 0 {
-		t.Errorf("there is room for all %d infos that the node lacked, and it still lacks %q", len(lacking), still)
+		t.Errorf("there is capacity for all %d entries that the node was missing, and it still is missing %q", len(lacking), still)
 	}
 }
 
-// TestCrowdedDeletionsComeToRest has three nodes get more deletions than they remember, in different orders.
-func TestCrowdedDeletionsComeToRest(t *testing.T) {
+// Three nodes receive more tombstones than they can retain, in different orders. They must not keep exchanging
+// them.
+func TestExcessTombstonesQuiesce(t *testing.T) {
 	w := newWorld(3, func(c *core.Config) { c.Limits.Infos = 20 })
 	w.assemble(3, 0)
-	// Ended lives, each of which has deleted one key.
+	// Each tombstone comes from a different origin that no longer runs.
 	p := w.admitted(t, 50, 1, wire.Chord)
 	q := w.admitted(t, 51, 2, wire.Chord)
 	for i := range uint64(15) {
@@ -269,13 +280,13 @@ func TestCrowdedDeletionsComeToRest(t *testing.T) {
 	}
 	w.run(1000 * second)
 	if infos > 30 {
-		t.Errorf("%d infos travel in 1000 s though nobody writes", infos)
+		t.Errorf("%d entries travel in 1000 s though nobody writes", infos)
 	}
 }
 
-// TestPassingKeyIsWrittenTwice has a key for which node 1 has no room be written several times in a moment.
-// No frame to node 2 may have the key twice: decoders refuse that, and the link ends.
-func TestPassingKeyIsWrittenTwice(t *testing.T) {
+// A key that node 1 can only relay, not store, is written many times in quick succession. No frame may contain the
+// key twice, because the receiver would reject the frame and close the link.
+func TestRelayedKeyIsSentOncePerFrame(t *testing.T) {
 	const limit = 8
 	w := linkedPair(func(c *core.Config) {
 		if c.Node == 1 {
@@ -294,14 +305,15 @@ func TestPassingKeyIsWrittenTwice(t *testing.T) {
 		}
 	}
 	w.run(100 * ms)
-	for _, err := range w.wrong {
+	for _, err := range w.violations {
 		t.Error(err)
 	}
 }
 
-// TestWriterOfPassedInfoEnds has nodes 1 and 2, which are full, lack an info of node 3, which crashes. Nobody
-// has it any more. Once there is room, the nodes are as good as new: a node that joins catches up.
-func TestWriterOfPassedInfoEnds(t *testing.T) {
+// Nodes 1 and 2 are at their entry limit and miss an entry from node 3, which then crashes, so the entry is lost
+// for good. Once they have capacity again, they must stop asking for it, and a joining node must be able to catch
+// up.
+func TestWriterOfRelayedEntryCrashes(t *testing.T) {
 	const limit = 8
 	w := newWorld(4, func(c *core.Config) {
 		if c.Node <= 2 {

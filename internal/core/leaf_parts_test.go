@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// newWorldOfLeaves returns a world of n nodes, of which only the first few have an ID. The resolvers name all
-// of them, as a headless service does.
+// newWorldOfLeaves returns a world of n nodes, of which only the first withID have an ID. The resolvers return all
+// n addresses, like a Kubernetes headless service.
 func newWorldOfLeaves(n int, withID uint64) *world {
 	w := newWorld(n, func(c *core.Config) {
 		c.Resolvers = 1
@@ -27,20 +27,21 @@ func newWorldOfLeaves(n int, withID uint64) *world {
 	return w
 }
 
-// TestPartsOfLeavesBecomeOne has a network of one node with an ID and several without start in two parts.
-func TestPartsOfLeavesBecomeOne(t *testing.T) {
+// A cluster of one node with an ID and several leaf nodes starts out partitioned. It must converge once all nodes
+// can reach each other.
+func TestPartitionsOfLeafNodesMerge(t *testing.T) {
 	for _, tt := range []struct {
-		reach [][]int // whom nodes 1, 2 and so on reach for a minute
-		seeds int     // of node 1
+		reach [][]int // reach[i] lists the nodes that node i+1 can dial during the first minute
+		seeds int     // number of seeds that node 1 has
 	}{
 		{reach: [][]int{{2}, {1}, {4}, {3}}},
-		{reach: [][]int{{2}, {1}, {4}, {5}, {3}}}, // all leaves have joined
+		{reach: [][]int{{2}, {1}, {4}, {5}, {3}}}, // every leaf node finds another to join
 		{reach: [][]int{{2}, {1}, {4}, {5}, {3}}, seeds: 5},
 	} {
 		reach := tt.reach
 		w := newWorldOfLeaves(len(reach), 1)
 		w.nodes[1].seeds = w.nodes[1].seeds[:tt.seeds]
-		w.handDials = true
+		w.manualDials = true
 		for i := range reach {
 			w.start(i + 1)
 		}
@@ -57,7 +58,7 @@ func TestPartsOfLeavesBecomeOne(t *testing.T) {
 				}
 			}
 		}
-		w.handDials = false
+		w.manualDials = false
 		w.run(120 * second)
 		w.add(1, "key", "value", 0)
 		w.run(second)
@@ -70,9 +71,9 @@ func TestPartsOfLeavesBecomeOne(t *testing.T) {
 	}
 }
 
-// TestLeavesAreProbedOnly has the seeds of a network lead to leaves that are linked to others. They are no
-// strangers, so nobody links to them.
-func TestLeavesAreProbedOnly(t *testing.T) {
+// Some seed addresses belong to leaf nodes that are already in the cluster. Members must probe them, but not
+// mistake them for another partition and link to them.
+func TestLeafSeedsAreOnlyProbed(t *testing.T) {
 	const n = 14
 	w := newWorldOfLeaves(n, 2)
 	for i := 1; i <= n; i++ {
@@ -89,9 +90,9 @@ func TestLeavesAreProbedOnly(t *testing.T) {
 	}
 }
 
-// TestRedirectedIsNotAlone starts a node that had a store, and has no place in the network: each peer sends
-// it to others. The node does not say that it is the last one.
-func TestRedirectedIsNotAlone(t *testing.T) {
+// A node that had a store cannot join, because every peer redirects it. It must not conclude that it is the sole
+// survivor and report that it has caught up.
+func TestRedirectedNodeIsNotSoleSurvivor(t *testing.T) {
 	w := newWorldOfLeaves(8, 2)
 	for i := range w.nodes {
 		w.nodes[i].cfg.MaxPeers, w.nodes[i].seeds = 3, []wire.Addr{addrOf(1), addrOf(2)}

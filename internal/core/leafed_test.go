@@ -7,8 +7,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestNodeWithLeafReturnsLate cuts off a node that has a leaf, for two days.
-func TestNodeWithLeafReturnsLate(t *testing.T) {
+// A node and its leaf node are partitioned for two days. After the partition heals, an entry deleted in the
+// meantime must stay deleted, and an entry that the isolated node wrote must reach all nodes.
+func TestNodeWithLeafReturnsAfterLongPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates four nodes for 54 hours, twice")
 	}
@@ -37,7 +38,7 @@ func TestNodeWithLeafReturnsLate(t *testing.T) {
 		}
 		at := [4]wire.Addr{1: w.nodes[1].cfg.Addr, 2: w.nodes[2].cfg.Addr, 3: w.nodes[3].cfg.Addr}
 		for i := 1; i <= 3; i++ {
-			w.nodes[i].cfg.Addr = wire.Addr{} // so that dials fail
+			w.nodes[i].cfg.Addr = wire.Addr{} // makes dials fail
 		}
 		w.sever(1, 3)
 		w.sever(2, 3)
@@ -55,10 +56,10 @@ func TestNodeWithLeafReturnsLate(t *testing.T) {
 		w.run(2 * hour)
 		for i := 1; i <= 4; i++ {
 			if rec := w.nodes[i].core.Record("deleted"); live(rec) != nil {
-				t.Errorf("dials %t: node %d holds %s, which was deleted", dials, i, show(rec))
+				t.Errorf("the node dials %t: node %d holds %s, which was deleted", dials, i, show(rec))
 			}
 			if rec := w.nodes[i].core.Record("alone"); live(rec) == nil {
-				t.Errorf("dials %t: node %d lacks what was written alone", dials, i)
+				t.Errorf("the node dials %t: node %d is missing what was written alone", dials, i)
 			}
 		}
 	}

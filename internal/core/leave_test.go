@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A node that leaves deletes its descriptor, waits until its peers have that, counts them and says
-// goodbye.
+// A leaving node must delete its descriptor, wait for each peer to acknowledge the deletion or disconnect, send a
+// Bye, and report how many peers acknowledged.
 func TestLeavingNodeWaitsForPeers(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -50,10 +50,10 @@ func TestLeavingNodeWaitsForPeers(t *testing.T) {
 	}
 	r.close()
 	if got := replied(); got == nil || got.Peers != 2 || got.Err != core.OK {
-		t.Errorf("the command ends with %+v, want 2 peers", got)
+		t.Errorf("the command returns %+v, want 2 peers", got)
 	}
 	if err := w.add(1, "k", "v", 0); err != core.Left {
-		t.Errorf("a write after that ends with %d, want %d", err, core.Left)
+		t.Errorf("a write after that returns %d, want %d", err, core.Left)
 	}
 	s := w.dialIn(t, 13, 1)
 	s.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
@@ -73,7 +73,7 @@ func TestLeavingNodeWaitsForPeers(t *testing.T) {
 	}
 }
 
-func TestPeerThatLeftIsNotDialled(t *testing.T) {
+func TestPeerThatLeftIsNotDialed(t *testing.T) {
 	w := linkedPair(nil)
 	w.do(2, core.Input{Kind: core.InCommand, Command: &core.Command{N: 5, Op: core.OpLeave}})
 	w.settle()
@@ -90,10 +90,10 @@ func TestPeerThatLeftIsNotDialled(t *testing.T) {
 	}
 }
 
-// A node drains while its peer has only an advert of an info. It sends the info, and the drain ends
-// with the answer to the ping behind it.
-func TestDrainSendsAdvertisedInfo(t *testing.T) {
-	w, p := nodeWithHandDials(t)
+// A node drains while its peer is due only an announcement of an entry. The node must push the entry, and finish
+// only when the peer responds to the ping that follows it.
+func TestDrainSendsAnnouncedEntry(t *testing.T) {
+	w, p := nodeWithManualDials(t)
 	w.run(second)
 	self := core.Origin{Node: 1, Incarnation: w.nodes[1].core.Incarnation()}
 	p.send(wire.AppendPrune(nil, wire.Prune{NodeID: 1, Incarnation: self.Incarnation, Mode: wire.Lazy}))
@@ -108,12 +108,12 @@ func TestDrainSendsAdvertisedInfo(t *testing.T) {
 		}
 		if f.Ping != nil && f.Ping.Ask {
 			if ping = f.Ping.ID; !sent {
-				t.Error("the ping is sent before the info")
+				t.Error("the ping is sent before the entry")
 			}
 		}
 	}
 	if !sent || ping == 0 {
-		t.Fatalf("info sent: %t, ID of the ping that asks: %d; want both", sent, ping)
+		t.Fatalf("entry sent: %t, ID of the ping that asks: %d; want both", sent, ping)
 	}
 	ended := func() bool {
 		for _, r := range w.nodes[1].replies {
@@ -132,10 +132,10 @@ func TestDrainSendsAdvertisedInfo(t *testing.T) {
 	}
 }
 
-// TestLeavingNodePassesOnWhatItHolds: a node leaves right after another one, which has told its last write
-// to nobody else. The remaining peer has only heard that it exists. It gets it before the goodbye.
-func TestLeavingNodePassesOnWhatItHolds(t *testing.T) {
-	w, p := nodeWithHandDials(t)
+// A node leaves just after a peer that sent its last write only to this node. The remaining peer must receive that
+// write before the node asks for its acknowledgment.
+func TestLeavingNodeForwardsOthersWrites(t *testing.T) {
+	w, p := nodeWithManualDials(t)
 	q := w.admitted(t, 11, 1, wire.Chord)
 	o := core.Origin{Node: 11, Incarnation: q.inc}
 	q.send(frame(agedInfo(o, 1, "before", 0, 0), claim(o, 0, 1)))
@@ -157,7 +157,7 @@ func TestLeavingNodePassesOnWhatItHolds(t *testing.T) {
 			}
 		}
 		if f.Ping != nil && f.Ping.Ask {
-			t.Fatal("the peer is asked whether it has everything before it gets the last info of the other node")
+			t.Fatal("the peer is asked whether it has everything before it gets the last entry of the other node")
 		}
 	}
 }

@@ -7,25 +7,32 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Leaves, which are nodes without an ID, are no part of the overlay. They end none of its links
-// when they join, and once the network has settled they do not count. While members come they do,
-// since they may get an ID soon.
-func TestLeavesTakeNoPlaces(t *testing.T) {
+// Leaf nodes must never cause a link to be evicted. In a stable cluster they do not count toward the degree. During
+// bootstrap they do, because they may soon get an ID.
+//
+// The node starts with four links (one ring link and three random links), and admits joins unconditionally up to a
+// degree of seven. Twelve leaf nodes try to join, and then twelve nodes with IDs:
+//   - During bootstrap with MaxPeers 40, 7-4 = 3 leaf nodes fit, and then nothing else.
+//   - In a stable cluster with MaxPeers 40, everything is admitted. Three joins raise the degree to seven, the next
+//     three each evict a random link, and the last six use free slots.
+//   - With MaxPeers 6, only 6-4 = 2 slots are free, and leaf nodes take both. In a stable cluster, three joins then
+//     each evict a random link.
+func TestLeafNodesDoNotDisplaceMembers(t *testing.T) {
 	for _, tt := range []struct {
 		what          string
 		maxPeers      int
 		settled       bool
-		leaves, joins int // let in, of twelve leaves and then of twelve who join
-		chords        int // that are left
+		leaves, joins int // expected number admitted, out of twelve each
+		chords        int // expected number of random links that remain
 	}{
-		{what: "while members come", maxPeers: 40, leaves: 3, chords: 3},
-		{what: "once settled", maxPeers: 40, settled: true, leaves: 12, joins: 12, chords: 0},
-		{what: "while members come, with little room", maxPeers: 6, leaves: 2, chords: 3},
-		{what: "once settled, with little room", maxPeers: 6, settled: true, leaves: 2, joins: 3, chords: 0},
+		{what: "during bootstrap", maxPeers: 40, leaves: 3, chords: 3},
+		{what: "once stable", maxPeers: 40, settled: true, leaves: 12, joins: 12, chords: 0},
+		{what: "during bootstrap, with few slots", maxPeers: 6, leaves: 2, chords: 3},
+		{what: "once stable, with few slots", maxPeers: 6, settled: true, leaves: 2, joins: 3, chords: 0},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
 			w := newWorld(1, func(c *core.Config) { c.MaxPeers = tt.maxPeers })
-			w.handDials = true
+			w.manualDials = true
 			w.start(1)
 			w.describe(1)
 			p := w.admitted(t, 10, 1, wire.Ring)
@@ -55,45 +62,45 @@ func TestLeavesTakeNoPlaces(t *testing.T) {
 				}
 			}
 			if leaves != tt.leaves || left() != 3 {
-				t.Errorf("%d of 12 leaves are let in, want %d; %d of 3 chords are left", leaves, tt.leaves, left())
+				t.Errorf("%d of 12 leaves are admitted, want %d; %d of 3 random links are left", leaves, tt.leaves, left())
 			}
 			for id := range uint64(12) {
 				if _, v := join(t, w, 50+id); v == wire.Admitted {
 					joins++
 				}
 				if id == 0 && tt.settled && tt.maxPeers == 40 && left() != 3 {
-					t.Errorf("the first join ends a chord, as if leaves counted")
+					t.Errorf("the first join ends a random link, as if leaves counted")
 				}
 			}
 			if joins != tt.joins || left() != tt.chords {
-				t.Errorf("12 join behind the leaves, and %d are let in, want %d; %d chords are left, want %d", joins, tt.joins, left(), tt.chords)
+				t.Errorf("12 join behind the leaves, and %d are admitted, want %d; %d random links are left, want %d", joins, tt.joins, left(), tt.chords)
 			}
 		})
 	}
 }
 
-// A leaf counts as a member once it has its ID. If the node then has too many links, it ends one of
-// them, and not that of the leaf. It ends none while members come, because of other leaves, or for
-// a node that had an ID.
+// A leaf node counts toward the degree once it has an ID. If the degree is then too high, the node must evict a
+// link other than the former leaf's. It must not evict during bootstrap, on account of other leaf nodes, or for a
+// peer that already had an ID.
 func TestLeafWithNewIDCounts(t *testing.T) {
 	for _, tt := range []struct {
 		what          string
 		chords, rings int
-		leaves        int  // others
-		moving        bool // members come
-		again         bool // it is no leaf
-		twice         bool // its node is linked already, in a newer life
+		leaves        int  // number of additional leaf nodes
+		moving        bool // whether members are still joining
+		again         bool // whether the peer already had an ID
+		twice         bool // whether a newer incarnation with the same ID is already linked
 		ends          int
 	}{
 		{what: "many links", chords: 6, rings: 1, ends: 1},
 		{what: "few links, and leaves", chords: 6, leaves: 4},
-		{what: "while members come", chords: 6, rings: 1, moving: true},
+		{what: "during bootstrap", chords: 6, rings: 1, moving: true},
 		{what: "the peer had an ID before", chords: 6, rings: 2, again: true},
-		{what: "the node has a link in a newer life", chords: 6, rings: 2, twice: true, ends: 1},
+		{what: "the node has a link in a newer incarnation", chords: 6, rings: 2, twice: true, ends: 1},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
 			w := newWorld(1, func(c *core.Config) { c.MaxPeers = 40 })
-			w.handDials = true
+			w.manualDials = true
 			w.start(1)
 			w.describe(1)
 			var peers []*peer
@@ -121,9 +128,9 @@ func TestLeafWithNewIDCounts(t *testing.T) {
 				}
 				p.id = 60
 			}
-			for i := range 6 { // for five seconds, its link would not be ended
+			for i := range 6 { // links younger than five seconds are never evicted
 				if w.run(second); i == 3 {
-					member(31) // else links would be shed
+					member(31) // a new member postpones the shedding of surplus links
 				}
 				for _, p := range peers {
 					p.ping()
@@ -146,28 +153,28 @@ func TestLeafWithNewIDCounts(t *testing.T) {
 			}
 			p.hello(wire.Hello{ClusterID: "test"})
 			if got := before - up(); got != tt.ends || p.admitted() == tt.twice {
-				t.Errorf("%d of %d links end, want %d; its own is left: %v", got, before, tt.ends, p.admitted())
+				t.Errorf("%d of %d links close, want %d; its own is left: %v", got, before, tt.ends, p.admitted())
 			}
-			join(t, w, 70) // in the place of a link that is older
+			join(t, w, 70) // must evict an older link instead
 			if p.admitted() == tt.twice {
 				t.Errorf("after another join, the leaf's own link is up: %t", p.admitted())
 			}
 			for _, l := range peers[tt.chords+tt.rings:] {
 				if !l.admitted() && l != p {
-					t.Errorf("another join has ended the link of a leaf")
+					t.Errorf("another join has closed the link of a leaf")
 				}
 			}
 		})
 	}
 }
 
-// Nodes join without an ID and get it once they are linked, many at a time or one after another. No
-// node keeps more links than usual.
+// Nodes join without an ID and acquire one once they are linked, either in a burst or one at a time. No node may
+// end up with more links than usual.
 func TestLateIDsLeaveNoExtraLinks(t *testing.T) {
 	const n = 31
 	for _, tt := range []struct {
 		what  string
-		pause int64 // between two that start
+		pause int64 // time between starts
 	}{
 		{"many at a time", 20 * ms},
 		{"one after the other, each once the others have settled", 2 * second},
@@ -206,11 +213,11 @@ func TestLateIDsLeaveNoExtraLinks(t *testing.T) {
 	}
 }
 
-// A leaf that asks for anything but to join is refused, and no link of the overlay ends for it.
+// A leaf node that dials for any reason other than joining must be refused, and must not cause an eviction.
 func TestLeafMayOnlyJoin(t *testing.T) {
 	for _, reason := range []wire.Reason{wire.Join, wire.Ring, wire.Chord, wire.Heal, wire.Near} {
 		w := newWorld(1, func(c *core.Config) { c.MaxPeers = 6 })
-		w.handDials = true
+		w.manualDials = true
 		w.start(1)
 		w.describe(1)
 		peers := []*peer{w.admitted(t, 10, 1, wire.Ring)}
@@ -225,7 +232,7 @@ func TestLeafMayOnlyJoin(t *testing.T) {
 			p.hello(wire.Hello{ClusterID: "test", Reason: reason, Leaf: true, Instance: 7000 + i})
 			want := wire.Refused
 			if reason == wire.Join {
-				if want = wire.Redirected; i < 2 { // there is room for two
+				if want = wire.Redirected; i < 2 { // two of the six slots are free
 					want = wire.Admitted
 				}
 			}
@@ -233,7 +240,7 @@ func TestLeafMayOnlyJoin(t *testing.T) {
 				t.Errorf("leaf %d dials for reason %d and gets verdict %v, want %v", i, reason, v, want)
 			}
 		}
-		for _, again := range []wire.Reason{wire.Join, reason} { // in the place of its own link
+		for _, again := range []wire.Reason{wire.Join, reason} { // redial as an already linked leaf node
 			p := w.dialIn(t, 0, 1)
 			p.hello(wire.Hello{ClusterID: "test", Reason: again, Leaf: true, Instance: 7000})
 			if v := p.recv().Hello.Verdict; again != wire.Join && v != wire.Refused {
@@ -261,7 +268,7 @@ func TestNodeWithOnlyLeavesLooksForPeers(t *testing.T) {
 			w.run(second)
 			p.ping()
 		}
-		if asks := w.nodes[1].asks; (asks > 20) != (id == 0) {
+		if asks := w.nodes[1].resolves; (asks > 20) != (id == 0) {
 			t.Errorf("linked only to node %d, the node asks its resolvers %d times in a minute, want more than 20 for a leaf", id, asks)
 		}
 	}

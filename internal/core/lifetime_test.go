@@ -9,10 +9,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// chain returns n nodes in a row, each linked to the next. They dial nobody else.
+// chain returns n nodes linked in a line. Their other dials stay pending.
 func chain(n int, set func(*core.Config)) *world {
 	w := newWorld(n, set)
-	w.handDials = true
+	w.manualDials = true
 	for i := 1; i <= n; i++ {
 		w.nodes[i].seeds = []wire.Addr{addrOf(uint64(i - 1))}
 		w.start(i)
@@ -25,19 +25,19 @@ func chain(n int, set func(*core.Config)) *world {
 	return w
 }
 
-// An info lives for its ttl. Its age, which it has when it arrives, counts.
-func TestInfoExpiresAfterTTL(t *testing.T) {
+// An entry must expire when its TTL has elapsed, including the age that it had on arrival.
+func TestEntryExpiresAfterTTL(t *testing.T) {
 	tests := []struct {
 		name     string
 		ttl, age int64
-		want     int64 // how long it lives here; -1: for ever
+		want     int64 // remaining TTL on arrival, or -1 if the entry never expires
 	}{
 		{name: "new", ttl: 10 * second, want: 10 * second},
 		{name: "has lived for a while", ttl: 10 * second, age: 4 * second, want: 6 * second},
-		{name: "has expired on the way", ttl: 10 * second, age: 10 * second, want: 0},
-		{name: "for ever", ttl: 0, age: 4 * second, want: -1},
-		{name: "as long as can be said", ttl: math.MaxInt64, want: -1},
-		{name: "as long as can be said, aged", ttl: math.MaxInt64, age: hour, want: -1},
+		{name: "the entry has expired on the way", ttl: 10 * second, age: 10 * second, want: 0},
+		{name: "forever", ttl: 0, age: 4 * second, want: -1},
+		{name: "maximum TTL", ttl: math.MaxInt64, want: -1},
+		{name: "maximum TTL, aged", ttl: math.MaxInt64, age: hour, want: -1},
 		{name: "a hundred years, aged", ttl: 100 * 365 * 24 * hour, age: hour, want: 100*365*24*hour - hour},
 	}
 	for _, tt := range tests {
@@ -56,7 +56,7 @@ func TestInfoExpiresAfterTTL(t *testing.T) {
 				w.now += hour
 				w.do(1, core.Input{Kind: core.InDeadline})
 				if live(c.Record("k")) == nil {
-					t.Error("has expired within an hour")
+					t.Error("the entry has expired within an hour")
 				}
 				return
 			}
@@ -64,13 +64,13 @@ func TestInfoExpiresAfterTTL(t *testing.T) {
 				w.now += tt.want - 1
 				w.do(1, core.Input{Kind: core.InDeadline})
 				if live(c.Record("k")) == nil {
-					t.Error("has expired a nanosecond too early")
+					t.Error("the entry has expired a nanosecond too early")
 				}
 				w.now++
 				w.do(1, core.Input{Kind: core.InDeadline})
 			}
 			if r := c.Record("k"); r == nil || r.State != wire.Expired || r.Value() != "" {
-				t.Errorf("holds %s, want an expired record", show(r))
+				t.Errorf("the node holds %s, want an expired record", show(r))
 			}
 		})
 	}
@@ -90,8 +90,8 @@ func TestOwnWriteExpiresAfterTTL(t *testing.T) {
 	}
 }
 
-// Passes an info along four nodes, which it stays at for a second each.
-func TestLifetimeDoesNotGrowAlongHops(t *testing.T) {
+// An entry travels along four nodes, resting for a second at each. Its remaining TTL must never increase.
+func TestTTLDoesNotGrowAlongHops(t *testing.T) {
 	w := newWorld(4, nil)
 	w.latency = 7 * ms
 	const ttl = 10 * second
@@ -108,10 +108,10 @@ func TestLifetimeDoesNotGrowAlongHops(t *testing.T) {
 			t.Fatalf("node %d has %s", i, show(r))
 		}
 		if got := r.Expires() - r.Taken; got > left || got < left-200*ms {
-			t.Errorf("at its arrival at node %d the info has %d ms left, want about as much as at the node before, %d", i, got/ms, left/ms)
+			t.Errorf("at its arrival at node %d the entry has %d ms left, want about as much as at the node before, %d", i, got/ms, left/ms)
 		}
 		if r.TTL != ttl || int(r.Hops) != i-1 {
-			t.Errorf("at node %d the info has ttl %d and %d hops, want %d and %d", i, r.TTL, r.Hops, int64(ttl), i-1)
+			t.Errorf("at node %d the entry has ttl %d and %d hops, want %d and %d", i, r.TTL, r.Hops, int64(ttl), i-1)
 		}
 		left = r.Expires() - w.now
 	}
@@ -123,17 +123,17 @@ func TestLifetimeDoesNotGrowAlongHops(t *testing.T) {
 	}
 }
 
-// An expired key keeps its place for TombstoneTTL, and a deleted one for 30 times as long, as does one that
-// has replaced a longer-lived info. While there are members of the first releases, a key stays for
-// as long as an older write of it may be alive somewhere.
-func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
+// An expired record is retained for TombstoneTTL, and a tombstone for 30 times as long. A record that replaced a
+// longer-lived entry is retained until that entry would have expired, up to the same limit. While any member runs
+// an earlier release, a record is retained for as long as an older write of its key may be live anywhere.
+func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 	const maxTTL = 24 * hour
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	tests := []struct {
 		name string
 		play func(w *world, p *peer)
-		kept int64 // how long the place is kept from now on
-		want int64 // how long the place is kept from now on, where there is a released member; -1: for ever
+		kept int64 // expected retention, measured from the start of play
+		want int64 // expected retention if a member runs an earlier release, or -1 for forever
 	}{
 		{"an own write expires", func(w *world, p *peer) { w.add(1, "k", "v", second) }, second + maxTTL, second + maxTTL},
 		{"another's write expires", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, second))) }, second + maxTTL, second + maxTTL},
@@ -143,7 +143,7 @@ func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.remove(1, "k")
 		}, 30 * maxTTL, 3 * maxTTL},
-		{"deleted, the write would have lived for ever", func(w *world, p *peer) {
+		{"deleted, the write would have lived forever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.remove(1, "k")
 		}, 30 * maxTTL, -1},
@@ -156,7 +156,7 @@ func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 			w.add(1, "k", "w", 2*second)
 			w.add(1, "k", "x", second)
 		}, 3 * maxTTL, 3 * maxTTL},
-		{"replaced by a shorter one, once for ever", func(w *world, p *peer) {
+		{"replaced by a shorter one, once forever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.add(1, "k", "w", second)
 		}, second + 30*maxTTL, -1},
@@ -178,7 +178,7 @@ func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 			p.send(frame(anyInfo("k", &gossippb.Info{NodeId: 20, Incarnation: 100, Seq: 1, Ttl: second, Keep: 3 * maxTTL,
 				Value: &gossippb.Value{Timestamp: &gossippb.Timestamp{WallTime: epoch}}})))
 		}, 3 * maxTTL, 3 * maxTTL},
-		{"a superseded write says so", func(w *world, p *peer) {
+		{"a stand-in says so", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			p.send(wire.AppendStandin(nil, wire.Standin{Key: "k", NodeID: 20, Incarnation: 100, Seq: 1, Keep: 3 * maxTTL}))
 		}, second + maxTTL, 3 * maxTTL},
@@ -187,7 +187,7 @@ func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 	play := func(t *testing.T, play func(*world, *peer), isMixed bool, want int64) {
 		w, p := nodeWithPeer(t, nil)
 		if isMixed {
-			p.send(frame(info(core.Origin{Node: 30, Incarnation: 100}, 1, "node:30", releasedDescriptor(30), 1, 0)))
+			p.send(frame(info(core.Origin{Node: 30, Incarnation: 100}, 1, "node:30", legacyDescriptor(30), 1, 0)))
 		}
 		begin := w.now
 		play(w, p)
@@ -214,12 +214,12 @@ func TestExpiredRecordKeepsOlderWritesOut(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) { play(t, tt.play, false, tt.kept) })
-		t.Run(tt.name+", with a released member", func(t *testing.T) { play(t, tt.play, true, tt.want) })
+		t.Run(tt.name+", with a member on an earlier release", func(t *testing.T) { play(t, tt.play, true, tt.want) })
 	}
 }
 
-// A write says how long older ones have to be kept out only if that is longer than its own life and
-// the time for which every expired record is kept.
+// A write must set Keep only if older writes have to be rejected for longer than both its own TTL and the default
+// retention of expired records.
 func TestKeepIsSentOnlyWhereNeeded(t *testing.T) {
 	const maxTTL = 24 * hour
 	for _, tt := range []struct{ before, ttl, want int64 }{
@@ -235,7 +235,8 @@ func TestKeepIsSentOnlyWhereNeeded(t *testing.T) {
 	}
 }
 
-// A node that joins later learns which keys keep older writes out, and until when.
+// Expired records and tombstones must replicate with their retention times, so that other nodes reject older writes
+// too.
 func TestExpiredRecordReachesNewNodes(t *testing.T) {
 	const maxTTL = 24 * hour
 	w := chain(2, nil)
@@ -249,7 +250,7 @@ func TestExpiredRecordReachesNewNodes(t *testing.T) {
 		if r == nil || r.State == wire.Live {
 			t.Fatalf("node 2 holds %s, want an expired record or tombstone", show(r))
 		}
-		if got, want := w.nodes[2].core.Hold(k), w.nodes[1].core.Hold(k); got < want-second || got > want+second {
+		if got, want := w.nodes[2].core.RejectOlderUntil(k), w.nodes[1].core.RejectOlderUntil(k); got < want-second || got > want+second {
 			t.Errorf("%s is held until %d, want about %d", k, got, want)
 		}
 	}
@@ -266,8 +267,9 @@ func TestExpiredRecordReachesNewNodes(t *testing.T) {
 	}
 }
 
-// Two nodes restart in turns and hand an expired record to each other. It goes all the same.
-func TestExpiredRecordsAreForgottenDespiteRestarts(t *testing.T) {
+// Two nodes restart in turn, and each time receive an expired record from the other. The record must still be
+// garbage-collected.
+func TestExpiredRecordsAreCollectedDespiteRestarts(t *testing.T) {
 	w := linkedPair(func(c *core.Config) { c.Timers.TombstoneTTL = 10 * second })
 	w.add(1, "k", "v", second)
 	for i := range 20 {

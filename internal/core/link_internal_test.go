@@ -8,10 +8,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// What a link knows of an origin takes 16 bytes, and nothing in it stands in the way of another.
+// A perOrigin must take 16 bytes, and its packed fields must not overwrite each other.
 func TestPerOrigin(t *testing.T) {
 	if size := unsafe.Sizeof(perOrigin{}); size != 16 {
-		t.Errorf("it takes %d bytes, want 16", size)
+		t.Errorf("perOrigin takes %d bytes, want 16", size)
 	}
 	for f := chosen; f < 1<<modeShift; f <<= 1 {
 		for _, told := range []uint64{0, 1, 1 << 33, wire.MaxSeq - 2, wire.MaxSeq} {
@@ -20,7 +20,7 @@ func TestPerOrigin(t *testing.T) {
 				p.set(f, true)
 				p.setAdvertised(told)
 				p.setMode(mode)
-				pruning := wire.Mute - mode // there is no prune that asks for a push
+				pruning := wire.Mute - mode // swaps Lazy and Mute; a prune never requests Eager
 				if mode == wire.Eager {
 					pruning = wire.Lazy
 				}
@@ -43,7 +43,8 @@ func TestPerOrigin(t *testing.T) {
 	}
 }
 
-// TestIsLeaf: a leaf has dialled this node, and has no ID. Who was dialled may have other links, with an ID or not yet.
+// A peer is a leaf node only if it dialed this node, and either has no ID or says that it is a leaf. A peer that
+// this node dialed may have other links, so it never counts as one.
 func TestIsLeaf(t *testing.T) {
 	for _, tt := range []struct {
 		dialed, says bool

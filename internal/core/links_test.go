@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// links counts the admitted links of node a to node b, and says whether a dialled the last of them.
+// links returns the number of admitted links from node a to node b, and whether node a dialed the last of them.
 func (w *world) links(a, b int) (n int, dialed bool) {
 	for _, l := range w.nodes[a].core.Links() {
 		if c, s := w.find(a, l.Link); l.Admitted && c != nil && c.ends[1-s].node == b {
@@ -19,13 +19,13 @@ func (w *world) links(a, b int) (n int, dialed bool) {
 	return n, dialed
 }
 
-// Two nodes dial each other at once, and their frames arrive in random order. The link that the
-// lower ID dialled is left; both ends agree without a message.
+// Two nodes dial each other simultaneously, and their frames arrive in random order. Both must keep only the link
+// that the lower ID dialed, without negotiating.
 func TestD15CrossingDialsLeaveOneLink(t *testing.T) {
 	for seed := range workload[uint64](300, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(2, nil)
-		w.handDials = true
+		w.manualDials = true
 		w.nodes[1].seeds, w.nodes[2].seeds = []wire.Addr{addrOf(2)}, []wire.Addr{addrOf(1)}
 		w.start(1, 2)
 		dials := []func(){
@@ -45,7 +45,7 @@ func TestD15CrossingDialsLeaveOneLink(t *testing.T) {
 					break
 				}
 			}
-			busy = busy || w.underway()
+			busy = busy || w.inFlight()
 		}
 		w.run(100 * ms)
 		n, dialed := w.links(1, 2)
@@ -54,7 +54,7 @@ func TestD15CrossingDialsLeaveOneLink(t *testing.T) {
 			t.Errorf("seed %d: nodes have %d and %d links with each other, want 1", seed, n, m)
 		}
 		if crossed := len(w.conns) == 2 && w.countEvents(1, core.LinkUp)+w.countEvents(2, core.LinkUp) > 2; crossed && !dialed {
-			t.Errorf("seed %d: the link left is the one that the higher ID dialled", seed)
+			t.Errorf("seed %d: the link left is the one that the higher ID dialed", seed)
 		}
 		for _, err := range w.check() {
 			t.Errorf("seed %d: %v", seed, err)
@@ -62,26 +62,26 @@ func TestD15CrossingDialsLeaveOneLink(t *testing.T) {
 	}
 }
 
-// A node gets a link from a peer that it is dialling itself. It refuses the link if its own ID is
-// the lower one, unless the peer begins a new life or has not answered for long.
+// A peer connects while the node is dialing it. If the node has the lower ID, it must refuse the link, unless the
+// peer has a newer incarnation or the node's own dial has been pending for too long.
 func TestLowerIDRefusesCrossingDial(t *testing.T) {
 	tests := []struct {
 		name string
 		id   uint64
 		inc  uint64
-		wait int64 // for an answer to the dial
+		wait int64 // how long the node's own dial has been pending
 		want wire.Verdict
 	}{
 		{"by the higher ID", 9, 100, 0, wire.Refused},
 		{"by the higher ID, which nobody can dial", 9, 100, second, wire.Admitted},
-		{"by the higher ID, in a newer life than it dials", 9, 101, 0, wire.Admitted},
+		{"by the higher ID, in a newer incarnation than it dials", 9, 101, 0, wire.Admitted},
 		{"by the lower ID", 3, 100, 0, wire.Admitted},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			for _, answered := range []bool{false, true} { // the dial, not yet the Hello
+			for _, answered := range []bool{false, true} { // whether the dial has connected; the Hello is unanswered either way
 				w := newWorld(1, func(c *core.Config) { c.Node = 5 })
-				w.handDials = true
+				w.manualDials = true
 				w.start(1)
 				w.command(1, core.Command{Op: core.OpDescriptor, Node: 5, Key: "node:5", Value: descriptor(5)})
 				p, o := w.admitted(t, 20, 1, wire.Join), core.Origin{Node: tt.id, Incarnation: 100}
@@ -107,19 +107,19 @@ func TestLowerIDRefusesCrossingDial(t *testing.T) {
 func TestSecondLinkOfPair(t *testing.T) {
 	tests := []struct {
 		name  string
-		id    uint64 // of the peer of node 5
-		first string // who dialled the first
+		id    uint64 // the peer's ID; the node has ID 5
+		first string // which side dialed the first link
 		want  wire.Verdict
 	}{
 		{"the lower ID dials again", 3, "peer", wire.Admitted},
-		{"the higher ID dials again", 9, "peer", wire.Admitted}, // it knows that the first is gone
+		{"the higher ID dials again", 9, "peer", wire.Admitted}, // the peer evidently considers the first link dead
 		{"the lower ID dials after the higher", 3, "node", wire.Admitted},
 		{"the higher ID dials after the lower", 9, "node", wire.Refused},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(1, func(c *core.Config) { c.Node = 5 })
-			w.handDials = true
+			w.manualDials = true
 			w.nodes[1].seeds = []wire.Addr{addrOf(tt.id)}
 			w.start(1)
 			var p *peer
@@ -142,7 +142,7 @@ func TestSecondLinkOfPair(t *testing.T) {
 	}
 }
 
-// An idle link is pinged each second, and ended after three seconds of silence.
+// An idle link must get a heartbeat every second, and be closed after three seconds of silence.
 func TestIdleLinkIsPinged(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	for i := range 2 {
@@ -160,7 +160,7 @@ func TestIdleLinkIsPinged(t *testing.T) {
 	}
 	w.run(second - ms)
 	if !p.up() {
-		t.Error("the link has ended before three seconds of silence")
+		t.Error("the link has closed before three seconds of silence")
 	}
 	w.run(ms)
 	if p.up() || w.countEvents(1, core.LinkDown) != 1 {
@@ -172,18 +172,18 @@ func TestIdleLinkIsPinged(t *testing.T) {
 		p.ping()
 	}
 	if !p.up() {
-		t.Error("the link has ended, though a frame came every 2.999 s")
+		t.Error("the link has closed, though a frame came every 2.999 s")
 	}
 }
 
-// A peer that says nothing loses its link after three ping periods. It has longer if the node
-// itself was paused or is overloaded, but not for ever.
+// A silent peer must lose its link after three ping intervals. The timeout is extended, up to a limit, if the node
+// itself was paused or is overloaded.
 func TestSilentPeerLosesLink(t *testing.T) {
 	tests := []struct {
 		name   string
-		pause  int64 // the node does not run for so long, after two seconds of silence
-		waited int64 // each input has waited so long
-		least  int64 // of silence, counted from the start of the pause
+		pause  int64 // how long the node is paused, after two seconds of silence
+		waited int64 // queuing delay of each input
+		least  int64 // bounds on the time until the link closes, from the start of the pause
 		most   int64
 	}{
 		{name: "on time", least: 1 * second, most: 1*second + ms},
@@ -198,7 +198,7 @@ func TestSilentPeerLosesLink(t *testing.T) {
 			w.idle(p, second)
 			w.run(2 * second)
 			if !p.up() {
-				t.Fatal("the link has ended after 2 s of silence")
+				t.Fatal("the link has closed after 2 s of silence")
 			}
 			begin := w.now
 			w.now += tt.pause
@@ -208,14 +208,13 @@ func TestSilentPeerLosesLink(t *testing.T) {
 				w.do(1, core.Input{Kind: core.InDeadline, Waited: tt.waited})
 			}
 			if took := w.now - begin; took < tt.least || took > tt.most+10*ms {
-				t.Errorf("the link ends after another %d ms, want %d to %d", took/ms, tt.least/ms, tt.most/ms)
+				t.Errorf("the link closes after another %d ms, want %d to %d", took/ms, tt.least/ms, tt.most/ms)
 			}
 		})
 	}
 }
 
-// A driver that keeps each deadline never counts as late, even if a step leaves work that was due
-// long ago.
+// A driver that meets every deadline must never be considered late, even if a step leaves overdue work behind.
 func TestPunctualDriverIsNeverLate(t *testing.T) {
 	const nodes = 12
 	w := newWorld(nodes, nil)

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A frame is lost on a link that stays up, as a datagram may be, and nothing after it shows the
-// gap.
+// A frame is lost on a link that stays open, as can happen with datagrams, and no later write reveals the gap. The
+// digests in heartbeats must trigger a repair.
 func TestIdlePingsFindLostFrame(t *testing.T) {
 	for dialer := 1; dialer <= 2; dialer++ {
 		w := newWorld(2, nil)
@@ -31,30 +31,30 @@ func TestIdlePingsFindLostFrame(t *testing.T) {
 		e.out, e.hold = nil, false
 		w.run(10 * second)
 		if d := w.differ(1, 2); d != "" {
-			t.Errorf("dialled by %d: %s", dialer, d)
+			t.Errorf("dialed by %d: %s", dialer, d)
 		}
 	}
 }
 
-// A peer's marks show less than it was sent. It gets that again, or an advert, whatever mode the
-// link has.
-func TestMarksShowWhatPeerLost(t *testing.T) {
+// A peer's high-water marks are lower than what it was sent. The node must resend or announce the missing writes,
+// whatever the link's mode.
+func TestMarksRevealLostFrames(t *testing.T) {
 	for _, mode := range []wire.Mode{wire.Eager, wire.Lazy, wire.Mute} {
 		w, p := nodeWithPeer(t, nil)
 		q := w.admitted(t, 11, 1, wire.Join)
-		w.admitted(t, 12, 1, wire.Chord) // so that p is not needed
+		w.admitted(t, 12, 1, wire.Chord) // with enough other open links, p's link may become mute
 		w.admitted(t, 13, 1, wire.Chord)
 		for id := range uint64(4) {
 			o := core.Origin{Node: 20 + id, Incarnation: 100}
 			q.send(frame(info(o, 1, fmt.Sprint("k", id), "v", 1, 0), info(o, 2, fmt.Sprint("l", id), "v", 1, 0), claim(o, 0, 2)))
 			if id == 3 {
-				break // this one is advertised, and not asked for
+				break // p does not graft the last origin, so it is only announced
 			}
 			p.send(wire.AppendGraft(frame(declare(o, 0)), wire.Graft{NodeID: o.Node, Mode: wire.Eager}))
 		}
 		w.run(100 * ms)
-		if s := p.listen(); len(s.infos) != 6 || len(s.adverts) != 1 {
-			t.Fatalf("the peer gets %v, want six infos and an advert", s)
+		if s := p.recvAll(); len(s.infos) != 6 || len(s.adverts) != 1 {
+			t.Fatalf("the peer gets %v, want six entries and an announcement", s)
 		}
 		for id := range uint64(3) {
 			if mode != wire.Eager {
@@ -67,7 +67,7 @@ func TestMarksShowWhatPeerLost(t *testing.T) {
 		opened := false
 		offered := func() map[uint64]uint64 {
 			w.run(100 * ms)
-			got, s := map[uint64]uint64{}, p.listen()
+			got, s := map[uint64]uint64{}, p.recvAll()
 			opened = opened || len(s.modes()) > 0
 			for _, a := range s.adverts {
 				got[a.NodeID] = a.To
@@ -89,7 +89,7 @@ func TestMarksShowWhatPeerLost(t *testing.T) {
 			t.Errorf("mode %d: marks that show all of 20, half of 21 and nothing of the others are answered with %v, want %v", mode, got, want)
 		}
 		if opened != (mode == wire.Mute) {
-			t.Errorf("mode %d: the node asks the peer for adverts too: %t, want that for mute links", mode, opened)
+			t.Errorf("mode %d: the node asks the peer for announcements too: %t, want that for mute links", mode, opened)
 		}
 		w.run(500 * ms)
 		p.drop()
@@ -100,7 +100,7 @@ func TestMarksShowWhatPeerLost(t *testing.T) {
 	}
 }
 
-func TestMarksShowWhatPeerLostDuringLongRange(t *testing.T) {
+func TestMarksRevealLostFramesDuringLongRange(t *testing.T) {
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Frame = 4 << 10 })
 	q := w.admitted(t, 11, 1, wire.Join)
 	o := core.Origin{Node: 20, Incarnation: 100}
@@ -121,7 +121,7 @@ func TestMarksShowWhatPeerLostDuringLongRange(t *testing.T) {
 	got := map[string]bool{}
 	for range 20 {
 		w.run(100 * ms)
-		for _, in := range p.listen().infos {
+		for _, in := range p.recvAll().infos {
 			key, _, _ := strings.Cut(in, "=")
 			got[key] = true
 		}
@@ -133,7 +133,8 @@ func TestMarksShowWhatPeerLostDuringLongRange(t *testing.T) {
 	}
 }
 
-// A peer shows the node's digest, then less, and then the same digest again.
+// A peer sends a matching digest, then asks for data, and then sends the matching digest again. The node must
+// cancel the queued data.
 func TestPeerWithEqualDigestIsSentNothing(t *testing.T) {
 	for _, by := range []string{"marks", "graft"} {
 		w, q := nodeWithPeer(t, nil)
@@ -143,7 +144,7 @@ func TestPeerWithEqualDigestIsSentNothing(t *testing.T) {
 		p.send(frame(graft(o, 0)))
 		w.run(100 * ms)
 		p.drop()
-		w.slowSends = true // so that nothing goes before it is received
+		w.slowSends = true // keeps the link busy, so that the data stays queued
 		same := wire.AppendPing(nil, wire.Ping{Ask: true, ID: 1, Digest: w.nodes[1].core.Digest()})
 		p.send(same)
 		if by == "marks" {
@@ -156,17 +157,17 @@ func TestPeerWithEqualDigestIsSentNothing(t *testing.T) {
 		p.recv()
 		w.do(1, core.Input{Kind: core.InSent, Link: p.link()})
 		w.run(100 * ms)
-		if s := p.listen(); len(s.infos) != 0 {
+		if s := p.recvAll(); len(s.infos) != 0 {
 			t.Errorf("after %s: the peer gets %q, want nothing", by, s.infos)
 		}
 	}
 }
 
-// Frames that declare a newer life of a node are lost. What the newer life writes is not taken for
-// a write of the older one. If all of them are lost, idle pings find that.
-func TestLostDeclarationOfNewerLife(t *testing.T) {
+// The frames that declare a newer incarnation of a node are lost. Its writes must not be attributed to the older
+// incarnation. If all declarations are lost, anti-entropy must repair the gap.
+func TestLostDeclarationOfNewerIncarnation(t *testing.T) {
 	older, newer := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 20, Incarnation: 200}
-	for _, lost := range []uint64{1, 2, 5} { // frames in a row
+	for _, lost := range []uint64{1, 2, 5} { // number of consecutive frames lost
 		w := linkedPair(nil)
 		p := w.admitted(t, 10, 1, wire.Chord)
 		seq := uint64(0)
@@ -190,7 +191,7 @@ func TestLostDeclarationOfNewerLife(t *testing.T) {
 		update(newer, "l")
 		if lost < 3 {
 			if got := w.nodes[2].core.Record(fmt.Sprint("l", seq)); got == nil || got.Incarnation != newer.Incarnation {
-				t.Errorf("%d lost: an info of the newer life is stored as %+v", lost, got)
+				t.Errorf("%d lost: an entry of the newer incarnation is stored as %+v", lost, got)
 			}
 		}
 		w.idle(p, 10*second)
@@ -200,12 +201,12 @@ func TestLostDeclarationOfNewerLife(t *testing.T) {
 			t.Errorf("%d lost: %s", lost, d)
 		}
 		if got, want := w.nodes[2].core.Marks(), w.nodes[1].core.Marks(); !maps.Equal(got, want) {
-			t.Errorf("%d lost: covered up to %v, want %v", lost, got, want)
+			t.Errorf("%d lost: high-water mark is %v, want %v", lost, got, want)
 		}
 	}
 }
 
-func TestLivesOfANodeAreDeclaredInThreeFramesEach(t *testing.T) {
+func TestEachIncarnationIsDeclaredInThreeFrames(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	q := w.admitted(t, 11, 1, wire.Chord)
 	told := map[uint64]int{}
@@ -223,26 +224,25 @@ func TestLivesOfANodeAreDeclaredInThreeFramesEach(t *testing.T) {
 		}
 	}
 	if want := map[uint64]int{100: 3, 101: 3}; !maps.Equal(told, want) {
-		t.Errorf("the lives of a node are declared in %v frames, want %v", told, want)
+		t.Errorf("the incarnations of a node are declared in %v frames, want %v", told, want)
 	}
 }
 
-// A frame names an origin that was not declared, so an earlier frame must be lost. The link stays.
-// The node takes in what else is in the frame, but none of its claims, and shows its marks once in
-// a ping period.
-func TestUndeclaredOriginVoidsClaims(t *testing.T) {
+// A frame refers to an undeclared origin, so an earlier frame must have been lost. The node must keep the link,
+// ignore the frame's ranges but apply the rest, and send its high-water marks at most once per ping interval.
+func TestUndeclaredOriginVoidsRanges(t *testing.T) {
 	unknown, good := core.Origin{Node: 99}, core.Origin{Node: 20, Incarnation: 100}
-	known := core.Origin{Node: good.Node} // by another link
+	known := core.Origin{Node: good.Node} // declared only on another link
 	for _, tt := range []struct {
 		name  string
 		say   part
-		marks int // times they are shown
+		marks int // how many times the node should send its marks
 	}{
-		{"an info", info(unknown, 1, "k", "v", 1, 0), 1},
-		{"an info of an origin that another link has declared", info(known, 2, "k", "v", 1, 0), 1},
+		{"an entry", info(unknown, 1, "k", "v", 1, 0), 1},
+		{"an entry of an origin that another link has declared", info(known, 2, "k", "v", 1, 0), 1},
 		{"a claim", claim(unknown, 0, 1), 1},
-		{"a superseded write", superseded(unknown, 1, "k"), 1},
-		{"an advert", advert(unknown, 1), 1},
+		{"a stand-in", superseded(unknown, 1, "k"), 1},
+		{"an announcement", advert(unknown, 1), 1},
 		{"a graft", graft(unknown, 0), 1},
 		{"a prune, which says nothing", func(b []byte) []byte { return wire.AppendPrune(b, wire.Prune{NodeID: unknown.Node}) }, 0},
 	} {
@@ -274,7 +274,7 @@ func TestUndeclaredOriginVoidsClaims(t *testing.T) {
 				t.Errorf("the link is up: %t; events %+v", p.up(), w.nodes[1].events)
 			}
 			if shown != tt.marks || answers != 3 || asked == 0 || sent != 3 {
-				t.Errorf("the peer gets marks %d times, %d answers to pings, %d infos and %d grafts; want %d, 3, 3 and some", shown, answers, sent, asked, tt.marks)
+				t.Errorf("the peer gets marks %d times, %d answers to pings, %d entries and %d grafts; want %d, 3, 3 and some", shown, answers, sent, asked, tt.marks)
 			}
 			if got := w.nodes[1].core.Marks(); got[good] != 1 || got[unknown] != 0 {
 				t.Errorf("marks are %v", got)
@@ -289,22 +289,22 @@ func TestUndeclaredOriginVoidsClaims(t *testing.T) {
 				}
 			}
 			if again != tt.marks {
-				t.Errorf("a ping period later, marks are shown %d times, want %d", again, tt.marks)
+				t.Errorf("a ping interval later, marks are shown %d times, want %d", again, tt.marks)
 			}
 			w.wantValid(t)
 		})
 	}
-	t.Run("a claim of another origin beside an info", func(t *testing.T) {
+	t.Run("a claim of another origin beside an entry", func(t *testing.T) {
 		w, p := nodeWithPeer(t, nil)
 		p.send(frame(claim(good, 0, 5), info(unknown, 1, "k", "v", 1, 0)))
 		if got := w.nodes[1].core.Marks()[good]; got != 0 {
-			t.Errorf("covers %d of an origin claimed in that frame, want 0", got)
+			t.Errorf("high-water mark is %d for an origin claimed in that frame, want 0", got)
 		}
 	})
 }
 
-// The first frame that names an origin on a link is lost. Later updates of it arrive long before
-// idle pings would show the difference.
+// The first frame that declares an origin on a link is lost. The origin's later writes must arrive promptly,
+// without waiting for anti-entropy.
 func TestFirstFrameOfOriginLost(t *testing.T) {
 	w := linkedPair(nil)
 	p := w.admitted(t, 10, 1, wire.Chord)
@@ -323,11 +323,11 @@ func TestFirstFrameOfOriginLost(t *testing.T) {
 	for seq := uint64(2); seq <= 5; seq++ {
 		write(seq)
 		if got := w.nodes[2].core.Marks()[o]; got != seq {
-			t.Errorf("300 ms after write %d the other node covers %d", seq, got)
+			t.Errorf("300 ms after write %d the other node has high-water mark %d", seq, got)
 		}
 	}
 	if w.countEvents(1, core.LinkDown)+w.countEvents(2, core.LinkDown) != 0 {
-		t.Error("a link has ended")
+		t.Error("a link has closed")
 	}
 }
 
@@ -353,8 +353,8 @@ func TestFirstFrameOfJoiningNodeLost(t *testing.T) {
 	agree(t, w, 1, 2)
 }
 
-// A peer that shows marks may have missed a declaration. The node declares each origin again when
-// it next names it.
+// A peer that sends its high-water marks may have missed a declaration. The node must declare each origin again the
+// next time it refers to it.
 func TestMarksRepeatDeclarations(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	o := core.Origin{Node: 20, Incarnation: 100}
@@ -368,7 +368,7 @@ func TestMarksRepeatDeclarations(t *testing.T) {
 		}
 		return declared
 	}
-	for seq, want := range []int{0, 1, 1, 1, 0, 1, 0} { // each of the first three writes is declared
+	for seq, want := range []int{0, 1, 1, 1, 0, 1, 0} { // an origin is declared with its first three writes, and once more after the marks
 		if seq == 5 {
 			p.send(frame(mark(o, 4), wire.AppendMarksEnd))
 			w.run(100 * ms)

@@ -8,13 +8,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// dialsToLost gives node 1 a peer and two kinds of members: some are lost, and the others answer
-// its dials. For a minute it counts the dials to lost members, by ten seconds, and then returns
-// that and the number of links.
+// dialsToLost runs a node for a minute in a cluster with gone lost members and alive reachable ones. It returns the
+// number of dials to lost members in each ten-second period, and the final number of links.
 func dialsToLost(t *testing.T, gone, alive uint64) (lost map[int]int, links int) {
 	t.Helper()
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	p := w.admitted(t, 7, 1, wire.Chord)
@@ -58,11 +57,11 @@ func dialsToLost(t *testing.T, gone, alive uint64) (lost map[int]int, links int)
 	return lost, links
 }
 
-// A member and all its neighbours are gone. Nodes that dial it for other reasons find out. A member
-// that nobody can dial, and that refutes the suspicion, is suspected once in its life.
+// A member must be suspected when dials to it fail, even if none of its own peers is left to notice. An unreachable
+// member that refutes the suspicion must not be suspected again in the same incarnation.
 func TestUnreachableMemberIsSuspectedOnce(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	p := w.admitted(t, 7, 1, wire.Chord)
@@ -89,13 +88,13 @@ func TestUnreachableMemberIsSuspectedOnce(t *testing.T) {
 	next := core.Origin{Node: 8, Incarnation: 101}
 	p.send(frame(info(next, 1, "node:8", descriptor(8), 60*second, hour), claim(next, 0, 1)))
 	if fail(30 * second); countEventsOf(w, 1, core.Suspecting, 8) != 2 {
-		t.Errorf("in its next life, suspected %d times in all, want twice", countEventsOf(w, 1, core.Suspecting, 8))
+		t.Errorf("in its next incarnation, suspected %d times in all, want twice", countEventsOf(w, 1, core.Suspecting, 8))
 	}
 }
 
-// The ring closes over lost members, however many. They do not count for the number of links, and
-// are dialled now and then in case they are back.
-func TestLostMembersHaveNoPlaceInRing(t *testing.T) {
+// The ring must skip any number of lost members. They do not count toward the degree, and are redialed occasionally
+// in case they have recovered.
+func TestRingSkipsLostMembers(t *testing.T) {
 	const alive = 3
 	lost, links := dialsToLost(t, 200, alive)
 	if links != 1+alive {
@@ -111,13 +110,12 @@ func TestLostMembersHaveNoPlaceInRing(t *testing.T) {
 	}
 }
 
-// A hundred nodes together dial lost members 12 times in a tick, and up to 96 times if many are
-// lost.
-func TestManyLostMembersAreDialledMoreOften(t *testing.T) {
+// A cluster of 100 nodes makes 12 dials to lost members per tick in total, and up to 96 if many members are lost.
+func TestManyLostMembersAreDialedMoreOften(t *testing.T) {
 	for _, tt := range []struct {
 		gone      uint64
 		low, high int
-	}{{1, 1, 12}, {12, 1, 12}, {200, 36, 58}} { // about 48 ticks: 6, 6 and 46 are to be expected
+	}{{1, 1, 12}, {12, 1, 12}, {200, 36, 58}} { // a minute is about 48 ticks, so this node's expected share is 6, 6 and 46 dials
 		lost, _ := dialsToLost(t, tt.gone, 98)
 		n := 0
 		for _, dials := range lost {
@@ -129,8 +127,8 @@ func TestManyLostMembersAreDialledMoreOften(t *testing.T) {
 	}
 }
 
-// A lost member that is deleted or begins another life is no longer lost. If it is suspected again,
-// it is.
+// A member stops counting as lost when its descriptor is deleted or replaced, and counts again if it is suspected
+// again.
 func TestLostMembersAreCounted(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	x, next := core.Origin{Node: 8, Incarnation: 100}, core.Origin{Node: 8, Incarnation: 200}
@@ -149,18 +147,17 @@ func TestLostMembersAreCounted(t *testing.T) {
 		{[]part{info(next, 2, "node:8", descriptor(8), 9, hour)}, 0},
 	} {
 		p.send(frame(tt.say...))
-		if _, got := w.nodes[1].core.Lost(); got != tt.lost {
+		if _, got := w.nodes[1].core.LostMembers(); got != tt.lost {
 			t.Errorf("after frame %d, %d members are lost, want %d", i, got, tt.lost)
 		}
 		w.wantValid(t)
 	}
 }
 
-// A node that has lost all links cannot dial anybody. It suspects the peers that it had links to,
-// and no others.
-func TestLonelyNodeSuspectsOnlyItsNeighbours(t *testing.T) {
+// A node that has lost all links and cannot dial anyone must suspect only its former peers.
+func TestIsolatedNodeSuspectsOnlyItsPeers(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	p := w.admitted(t, 7, 1, wire.Chord)

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A new link between nodes that hold the same carries the Hellos and pings alone.
+// A new link between nodes that are in sync must carry only Hellos and pings.
 func TestLinkBetweenEqualNodesCarriesNothing(t *testing.T) {
 	w := linkedPair(nil)
 	w.add(1, "k", "v", 0)
@@ -27,11 +27,12 @@ func TestLinkBetweenEqualNodesCarriesNothing(t *testing.T) {
 	}
 }
 
-// Over a new ring link or chord, the node compares digests again for a while, and then sends its
-// marks. The peer grafts what it lacks.
+// If the digests differ on a new ring or random link, the node must compare them again before it sends its
+// high-water marks. It must answer a peer's marks with announcements of what the peer is missing, and grafts of
+// what it is missing itself.
 func TestNewLinkComparesDigestsThenSendsMarks(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	first := w.admitted(t, 10, 1, wire.Join)
@@ -40,25 +41,25 @@ func TestNewLinkComparesDigestsThenSendsMarks(t *testing.T) {
 	w.run(second)
 	n := &w.nodes[1]
 	if len(n.dials) != 1 {
-		t.Fatalf("dials %+v, want the member", n.dials)
+		t.Fatalf("the node dials %+v, want the member", n.dials)
 	}
 	q := w.answer(t, 1, n.dials[0], 20)
 	h := q.recv().Hello
 	if digest := n.core.Digest(); h.Reason == wire.Join || h.Digest != digest {
-		t.Fatalf("greets with %+v, want the digest of its marks, %x", h, digest)
+		t.Fatalf("sends the Hello %+v, want the digest of its marks, %x", h, digest)
 	}
 	q.hello(wire.Hello{ClusterID: "test", Reason: h.Reason, Verdict: wire.Admitted, Digest: 1})
-	if s := q.listen(); s.frames != 0 {
-		t.Errorf("the peer gets %v at once, want nothing", s)
+	if s := q.recvAll(); s.frames != 0 {
+		t.Errorf("the peer gets %v immediately, want nothing", s)
 	}
 	w.run(40 * ms)
-	s := q.listen()
+	s := q.recvAll()
 	if len(s.pings) != 1 || !s.pings[0].Ask || len(s.marks) != 0 {
 		t.Fatalf("40 ms later the peer gets %v, want a ping that asks for an answer", s)
 	}
 	q.send(wire.AppendPing(nil, wire.Ping{ID: s.pings[0].ID, Digest: 1}))
 	w.run(10 * ms)
-	if s = q.listen(); len(s.marks) != len(n.core.Marks()) {
+	if s = q.recvAll(); len(s.marks) != len(n.core.Marks()) {
 		t.Errorf("when the digests still differ, the peer gets %v, want %d marks", s, len(n.core.Marks()))
 	}
 	p := w.admitted(t, 30, 1, wire.Chord)
@@ -66,19 +67,19 @@ func TestNewLinkComparesDigestsThenSendsMarks(t *testing.T) {
 	p.send(wire.AppendMarksEnd(frame(func(b []byte) []byte {
 		return wire.AppendMark(b, wire.Mark{NodeID: x.Node, Incarnation: x.Incarnation, Seq: 3})
 	})))
-	s = p.listen()
+	s = p.recvAll()
 	if len(s.adverts) != len(n.core.Marks()) || len(s.grafts) != 0 {
-		t.Errorf("marks are answered with %v, want an advert of each origin", s)
+		t.Errorf("marks are answered with %v, want an announcement of each origin", s)
 	}
 	w.run(50 * ms)
-	if s = p.listen(); len(s.grafts) != 1 || s.grafts[0].NodeID != x.Node || s.grafts[0].From != 0 {
+	if s = p.recvAll(); len(s.grafts) != 1 || s.grafts[0].NodeID != x.Node || s.grafts[0].From != 0 {
 		t.Errorf("marks that are ahead of the node's are answered with %v, want a graft", s)
 	}
 }
 
-// Two pings in a row show the same other digest, and the node has not changed in between. The end
-// that dialled sends its marks.
-func TestIdleDifferenceIsAnsweredWithMarks(t *testing.T) {
+// If two consecutive pings carry the same mismatching digest, and the node's own digest has not changed in between,
+// the side that dialed must send its high-water marks.
+func TestPersistentDigestMismatchSendsMarks(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	move := frame(info(o, 1, "k", "v", 1, 0), claim(o, 0, 1))
 	ping := func(hash uint64) []byte { return wire.AppendPing(nil, wire.Ping{Digest: hash}) }
@@ -94,7 +95,7 @@ func TestIdleDifferenceIsAnsweredWithMarks(t *testing.T) {
 		{"this end moves", false, [][]byte{ping(5), move, ping(5)}, false},
 		{"equal in between", false, [][]byte{ping(5), nil, ping(5)}, false},
 		{"equal", false, [][]byte{nil, nil, nil}, false},
-		{"the other end dialled", true, [][]byte{ping(5), ping(5)}, false},
+		{"the other end dialed", true, [][]byte{ping(5), ping(5)}, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -114,16 +115,15 @@ func TestIdleDifferenceIsAnsweredWithMarks(t *testing.T) {
 				}
 				p.send(f)
 			}
-			if s := p.listen(); (len(s.marks) > 0) != tt.want {
+			if s := p.recvAll(); (len(s.marks) > 0) != tt.want {
 				t.Errorf("the peer gets %v, want marks: %t", s, tt.want)
 			}
 		})
 	}
 }
 
-// A peer writes all the time, so that digests never match and no link is idle. The node compares
-// marks nevertheless, less and less often if nothing was missing. It sends an uncovered record
-// once.
+// A peer writes continuously, so digests never match and links are never idle. The node must still compare
+// high-water marks, backing off while nothing is missing, and must send an out-of-order record only once.
 func TestMarksAreComparedOnBusyLinks(t *testing.T) {
 	writer, lost := core.Origin{Node: 10, Incarnation: 100}, core.Origin{Node: 30, Incarnation: 100}
 	w, p := nodeWithPeer(t, nil)
@@ -141,7 +141,7 @@ func TestMarksAreComparedOnBusyLinks(t *testing.T) {
 				if f.MarksEnd {
 					shown++
 				}
-				if f.Ping != nil && f.Ping.Ask { // the digest of somebody who has something else
+				if f.Ping != nil && f.Ping.Ask { // respond with a mismatching digest
 					asked = true
 					other.send(wire.AppendPing(nil, wire.Ping{ID: f.Ping.ID, Digest: 1}))
 				}
@@ -153,10 +153,10 @@ func TestMarksAreComparedOnBusyLinks(t *testing.T) {
 			}
 		}
 	}
-	p.send(frame(info(lost, 5, "stray", "v", 1, 0))) // its origin died before it could claim that
+	p.send(frame(info(lost, 5, "stray", "v", 1, 0))) // the origin crashed before completing the range
 	busy(20 * second)
 	if !asked || shown == 0 || uncovered != 1 {
-		t.Errorf("in 20 s the node asked for a digest: %t, sent marks %d times and the uncovered info %d times; want some, and once", asked, shown, uncovered)
+		t.Errorf("in 20 s the node asked for a digest: %t, sent marks %d times and the out-of-order entry %d times; want some, and once", asked, shown, uncovered)
 	}
 	shown = 0
 	busy(200 * second)
@@ -165,13 +165,12 @@ func TestMarksAreComparedOnBusyLinks(t *testing.T) {
 	}
 }
 
-// An update that arrives between the node's Hello and the answer is not taken for known to the new
-// peer.
-func TestUpdateBetweenHelloAndAnswerIsSent(t *testing.T) {
+// A write arrives between the node's Hello and the response. The node must not assume that the new peer has it.
+func TestWriteDuringHandshakeIsSent(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	for _, reason := range []wire.Reason{wire.Join, wire.Ring} {
 		w := newWorld(1, nil)
-		w.handDials = true
+		w.manualDials = true
 		n := &w.nodes[1]
 		if reason == wire.Join {
 			n.seeds = []wire.Addr{addrOf(20)}
@@ -192,7 +191,7 @@ func TestUpdateBetweenHelloAndAnswerIsSent(t *testing.T) {
 		first.send(frame(info(x, 1, "k", "v", 1, 0), claim(x, 0, 1)))
 		q.hello(wire.Hello{ClusterID: "test", Reason: reason, Verdict: wire.Admitted, Digest: h.Digest})
 		w.run(100 * ms)
-		s := q.listen()
+		s := q.recvAll()
 		told := slices.Contains(s.infos, "k=v") || slices.ContainsFunc(s.adverts, func(a wire.Advert) bool { return a.NodeID == x.Node && a.To == 1 })
 		if !told {
 			t.Errorf("reason %d: the new peer gets %v, want the update that came before its answer", reason, s)
@@ -200,8 +199,9 @@ func TestUpdateBetweenHelloAndAnswerIsSent(t *testing.T) {
 	}
 }
 
-// Nor is one that arrives between a ping that asks for the peer's digest and its answer.
-func TestUpdateBetweenPingAndAnswerIsSent(t *testing.T) {
+// A write arrives between a ping request and the response that confirms equal digests. The node must not assume
+// that the peer has it.
+func TestWriteDuringDigestComparisonIsSent(t *testing.T) {
 	w, p := joiningNode(t, 10, nil)
 	p.recv()
 	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
@@ -212,25 +212,25 @@ func TestUpdateBetweenPingAndAnswerIsSent(t *testing.T) {
 	q := w.answer(t, 1, w.nodes[1].dials[1], 20)
 	q.hello(wire.Hello{ClusterID: "test", Reason: q.recv().Hello.Reason, Verdict: wire.Admitted, Digest: 1})
 	w.run(40 * ms)
-	s := q.listen()
+	s := q.recvAll()
 	if len(s.pings) != 1 || !s.pings[0].Ask {
 		t.Fatalf("the peer gets %v, want a ping that asks for an answer", s)
 	}
 	x := core.Origin{Node: 21, Incarnation: 100}
 	p.send(frame(info(x, 1, "k", "v", 1, 0), claim(x, 0, 1)))
-	heard := q.listen() // a stranger is advertised at once, or pushed
+	heard := q.recvAll() // a new origin may be announced or pushed immediately
 	q.send(wire.AppendPing(nil, wire.Ping{ID: s.pings[0].ID, Same: true}))
 	w.run(100 * ms)
-	after := q.listen()
+	after := q.recvAll()
 	heard.adverts, heard.infos = append(heard.adverts, after.adverts...), append(heard.infos, after.infos...)
 	if !slices.Contains(heard.infos, "k=v") && !slices.ContainsFunc(heard.adverts, func(a wire.Advert) bool { return a.NodeID == x.Node }) {
 		t.Errorf("the peer gets %v, want the update that came before its answer", after)
 	}
 }
 
-// A peer sends marks of three bytes again and again. The node answers with infos once in half a
-// ping period.
-func TestMarksAreAnsweredAtLimitedRate(t *testing.T) {
+// A peer repeatedly sends an empty version vector, which takes three bytes. The node must respond with entries at
+// most once per half ping interval.
+func TestMarksResponsesAreRateLimited(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	q := w.admitted(t, 11, 1, wire.Join)
 	const origins = 50
@@ -242,24 +242,24 @@ func TestMarksAreAnsweredAtLimitedRate(t *testing.T) {
 	w.run(500 * ms)
 	p.drop()
 	infos := 0
-	for range 100 { // for a second and a half
+	for range 100 { // 1.5 seconds in total
 		p.send(wire.AppendMarksEnd(nil))
 		q.ping()
 		w.run(15 * ms)
-		infos += len(p.listen().infos)
+		infos += len(p.recvAll().infos)
 	}
 	if infos > 3*origins || infos < origins {
-		t.Errorf("%d infos are sent because of 100 marks in 1.5 s, want %d, three times at most", infos, origins)
+		t.Errorf("%d entries are sent because of 100 marks in 1.5 s, want %d, three times at most", infos, origins)
 	}
 }
 
-// A peer dies before it has claimed what it sent. Digests show the uncovered records, so the other
-// node gets them.
-func TestUncoveredRecordsReachOtherNodes(t *testing.T) {
+// A peer crashes before completing the range of the entries that it sent. The digest includes these out-of-order
+// records, so anti-entropy must replicate them.
+func TestOutOfOrderRecordsReachOtherNodes(t *testing.T) {
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	tests := []struct {
 		name string
-		play func(w *world, p, q *peer) // p is linked to node 1, q to node 2; then both die
+		play func(w *world, p, q *peer) // p is linked to node 1 and q to node 2; both disconnect afterward
 	}{
 		{"the first of several frames", func(w *world, p, q *peer) {
 			p.send(frame(info(a, 1, "k", "A1", 1, 0)))
@@ -268,7 +268,7 @@ func TestUncoveredRecordsReachOtherNodes(t *testing.T) {
 			p.send(frame(info(a, 8, "k", "A8", 8, 0)))
 			p.send(frame(info(a, 3, "k", "A3", 3, 0), claim(a, 0, 4)))
 		}},
-		{"the record of a superseded write", func(w *world, p, q *peer) {
+		{"the record of a stand-in", func(w *world, p, q *peer) {
 			p.send(frame(info(a, 1, "k", "A1", 1, 0), claim(a, 0, 1)))
 			w.settle()
 			p.send(frame(info(b, 1, "k", "B1", 2, 0), claim(b, 0, 1)))
@@ -289,8 +289,9 @@ func TestUncoveredRecordsReachOtherNodes(t *testing.T) {
 	}
 }
 
-// The writer dies while it sends a range of several frames in which a key is written twice.
-func TestWriterDiesDuringLongRange(t *testing.T) {
+// A writer crashes while sending a multi-frame range in which one key is written twice. The survivors must
+// converge.
+func TestWriterCrashesDuringLongRange(t *testing.T) {
 	w := newWorld(3, func(c *core.Config) { c.Limits.Frame = 2048 })
 	w.assemble(3, 500*ms)
 	w.slowSends = true
@@ -314,9 +315,9 @@ func TestWriterDiesDuringLongRange(t *testing.T) {
 	agree(t, w, 1, 2)
 }
 
-// Two origins write a key in turns, and claim nothing. The node sends the key once when marks are
-// compared with another peer, since no frame may name it twice.
-func TestUncoveredKeyIsSentOnce(t *testing.T) {
+// Two origins alternately write one key, out of order. During anti-entropy the node must send the key only once,
+// because a frame may not contain a key twice.
+func TestOutOfOrderKeyIsSentOnce(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	from, p := w.admitted(t, 11, 1, wire.Chord), w.admitted(t, 10, 1, wire.Chord)
@@ -337,21 +338,21 @@ func TestUncoveredKeyIsSentOnce(t *testing.T) {
 		}
 	}
 	if times != 1 {
-		t.Errorf("the peer gets the info %d times, want once", times)
+		t.Errorf("the peer gets the entry %d times, want once", times)
 	}
 	w.wantValid(t)
 }
 
-// A peer's digest never matches, as where somebody always writes. Once the peer has caught up, the
-// node asks for its marks. It has caught up when it covers them.
+// A peer's digest never matches, as in a cluster with continuous writes. Once the peer has caught up, the node must
+// request its high-water marks, and is caught up when it has reached them.
 func TestNodeCatchesUpByMarks(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.Resolvers = 1 })
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	p := w.admitted(t, 10, 1, wire.Join)
 	o := core.Origin{Node: 10, Incarnation: p.inc}
-	// talk lets d pass, in which the peer sends pings, and returns how often the node asked for its
+	// talk advances time by d while the peer sends pings, and returns how many times the node requested the peer's
 	// marks.
 	digest := uint64(1)
 	talk := func(d int64, behind uint64) (asked int) {
@@ -378,19 +379,19 @@ func TestNodeCatchesUpByMarks(t *testing.T) {
 	}
 	p.send(wire.AppendMarksEnd(wire.AppendMark(nil, wire.Mark{NodeID: 10, Incarnation: p.inc, Seq: 2})))
 	if talk(2*second, 0); caughtUp() {
-		t.Error("the node counts as caught up without the infos below the marks")
+		t.Error("the node counts as caught up without the entries below the marks")
 	}
 	p.send(frame(info(o, 1, "a", "v", 1, 0), claim(o, 0, 1)))
 	if talk(2*second, 0); caughtUp() {
-		t.Error("the node counts as caught up with half of the infos below the marks")
+		t.Error("the node counts as caught up with half of the entries below the marks")
 	}
 	p.send(frame(info(o, 2, "b", "v", 2, 0), claim(o, 1, 2)))
 	if talk(second, 0); !caughtUp() {
-		t.Error("the node does not count as caught up with all infos below the marks")
+		t.Error("the node does not count as caught up with all entries below the marks")
 	}
 }
 
-func TestRejoiningNodeGetsMissingInfosOnce(t *testing.T) {
+func TestRejoiningNodeGetsMissingEntriesOnce(t *testing.T) {
 	s := newStage(t)
 	s.play("rejoin", 1, `
 		nodes 2
@@ -406,6 +407,6 @@ func TestRejoiningNodeGetsMissingInfosOnce(t *testing.T) {
 		heal
 		run 5s -Ping`)
 	if strings.Count(said, "Info one=v")+strings.Count(said, "Info two=v") != 2 {
-		t.Errorf("want each once:\n%s", said)
+		t.Errorf("want each entry sent once:\n%s", said)
 	}
 }

@@ -10,47 +10,49 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// moving is node 1 and a peer, which has sent it the descriptor of an earlier process with the ID 7, at n7.
-type moving struct {
+// A movedNode is a fixture in which node 7 changes its address. Node 1 starts out with the descriptor of the
+// earlier incarnation, at address n7, which it received from the scripted peer p.
+type movedNode struct {
 	*world
 	t              *testing.T
 	p              *peer
 	earlier, later core.Origin
-	stamp          int64 // of the last descriptor
+	stamp          int64 // timestamp of the latest descriptor
 }
 
-func newMoving(t *testing.T) *moving {
-	w, p := nodeWithHandDials(t)
-	m := &moving{w, t, p, core.Origin{Node: 7, Incarnation: 5}, core.Origin{Node: 7, Incarnation: 9}, 0}
+func newMovedNode(t *testing.T) *movedNode {
+	w, p := nodeWithManualDials(t)
+	m := &movedNode{w, t, p, core.Origin{Node: 7, Incarnation: 5}, core.Origin{Node: 7, Incarnation: 9}, 0}
 	m.describe(m.earlier, 1, 7)
 	w.run(500 * ms)
 	return m
 }
 
-// describe has the peer send a descriptor of node 7, at the usual address of node at.
-func (m *moving) describe(o core.Origin, seq, at uint64) {
+// describe makes the peer send a descriptor for node 7 that advertises addrOf(at).
+func (m *movedNode) describe(o core.Origin, seq, at uint64) {
 	m.t.Helper()
 	m.stamp++
 	value := descriptorAt(m.t, 7, addrOf(at))
 	m.p.send(frame(info(o, seq, "node:7", value, m.stamp, hour), claim(o, seq-1, seq)))
 }
 
-// suspect has the peer suspect the last descriptor.
-func (m *moving) suspect() {
+// suspect makes the peer send a suspicion of the latest descriptor.
+func (m *movedNode) suspect() {
 	o := core.Origin{Node: 10, Incarnation: m.p.inc}
 	key := fmt.Sprint("suspect:7:", epoch+m.stamp)
 	m.p.send(frame(info(o, 1, key, fmt.Sprint(5*second), 1, hour), claim(o, 0, 1)))
 }
 
-// claimID has the peer send the claim of the earlier process to the ID.
-func (m *moving) claimID() {
+// claimID makes the peer send the earlier incarnation's ID claim.
+func (m *movedNode) claimID() {
 	m.t.Helper()
 	value := fmt.Sprintf("5 5 %d test n7", m.later.Incarnation)
 	m.p.send(frame(info(m.earlier, 2, "duplicate:7", value, 1, hour), claim(m.earlier, 1, 2)))
 }
 
-// wantShown fails the test unless readers see node 7 at that address. "" means that they do not see it.
-func (m *moving) wantShown(when, want string) {
+// wantShown fails the test unless the application sees node 7 at the address want. An empty want means that node 7
+// must be absent.
+func (m *movedNode) wantShown(when, want string) {
 	m.t.Helper()
 	got := ""
 	for _, c := range m.nodes[1].changes {
@@ -68,26 +70,26 @@ func (m *moving) wantShown(when, want string) {
 	}
 }
 
-// A node is restarted at another address. That takes effect after a ping period, however often the new
-// process describes itself.
-func TestNewAddressTakesEffectAfterPingPeriod(t *testing.T) {
-	m := newMoving(t)
+// A node restarts at another address. The change must take effect after one ping interval, however often the new
+// process publishes its descriptor.
+func TestNewAddressTakesEffectAfterPingInterval(t *testing.T) {
+	m := newMovedNode(t)
 	m.describe(m.later, 1, 70)
-	m.wantShown("at once", "n7")
+	m.wantShown("immediately", "n7")
 	m.run(600 * ms)
 	m.describe(m.later, 2, 70)
 	m.run(400*ms - 1)
-	m.wantShown("before a ping period is over", "n7")
+	m.wantShown("before a ping interval is over", "n7")
 	m.run(1)
-	m.wantShown("after a ping period", "n70")
+	m.wantShown("after a ping interval", "n70")
 	m.wantValid(t)
 }
 
-// The earlier process is alive: it describes itself again, or first claims its ID. Nobody sees or dials the
-// other address.
-func TestAddressOfRefusedProcessTakesNoEffect(t *testing.T) {
+// The earlier process is still running, and republishes its descriptor, possibly after an ID claim. The duplicate's
+// address must never be reported or dialed.
+func TestAddressOfDuplicateNeverTakesEffect(t *testing.T) {
 	for _, claims := range []bool{false, true} {
-		m := newMoving(t)
+		m := newMovedNode(t)
 		m.describe(m.later, 1, 70)
 		m.run(900 * ms)
 		if claims {
@@ -106,26 +108,27 @@ func TestAddressOfRefusedProcessTakesNoEffect(t *testing.T) {
 			}
 		}
 		if dialsTo(m.world, 1, 70) > 0 {
-			t.Errorf("claims %t: node 1 has dialled the refused process", claims)
+			t.Errorf("claims %t: node 1 has dialed the refused process", claims)
 		}
 	}
 }
 
-// The earlier process claims its ID, and says nothing more.
+// The earlier process publishes an ID claim and then falls silent. The new address must be delayed by only one more
+// ping interval.
 func TestClaimDelaysNewAddressOnce(t *testing.T) {
-	m := newMoving(t)
+	m := newMovedNode(t)
 	m.describe(m.later, 1, 70)
 	m.run(900 * ms)
 	m.claimID()
 	m.run(1000 * ms)
 	m.wantShown("after a claim", "n7")
 	m.run(100 * ms)
-	m.wantShown("a ping period later", "n70")
+	m.wantShown("a ping interval later", "n70")
 }
 
-// A descriptor that has yet to take effect comes over a shorter way. Readers do not see it for that.
-func TestShorterWayShowsNoNewAddress(t *testing.T) {
-	m := newMoving(t)
+// A delayed descriptor arrives again over fewer hops. That must not make it visible early.
+func TestShorterPathDoesNotRevealNewAddress(t *testing.T) {
+	m := newMovedNode(t)
 	value := descriptorAt(t, 7, addrOf(70))
 	for _, hops := range []uint32{3, 1} {
 		in := infoForKey(m.later, 1, value, 9, hour, 0)
@@ -135,9 +138,10 @@ func TestShorterWayShowsNoNewAddress(t *testing.T) {
 	}
 }
 
-// A supervisor starts the refused process again before the earlier one has answered the last start.
-func TestEachNewProcessWaitsForPingPeriod(t *testing.T) {
-	m := newMoving(t)
+// A supervisor keeps restarting a duplicate before the original process has responded. Each restart must reset the
+// delay.
+func TestEachNewProcessWaitsForPingInterval(t *testing.T) {
+	m := newMovedNode(t)
 	for range 5 {
 		m.later.Incarnation++
 		m.describe(m.later, 1, 70)
@@ -145,17 +149,17 @@ func TestEachNewProcessWaitsForPingPeriod(t *testing.T) {
 	}
 	m.wantShown("after five starts", "n7")
 	m.run(100 * ms)
-	m.wantShown("a ping period after the last one", "n70")
+	m.wantShown("a ping interval after the last one", "n70")
 }
 
-// An address takes effect at once if the earlier process is gone.
-func TestNewAddressOfLostNodeTakesEffectAtOnce(t *testing.T) {
-	m := newMoving(t)
+// A new address must take effect immediately if the earlier process is known to be gone.
+func TestNewAddressOfLostNodeTakesEffectImmediately(t *testing.T) {
+	m := newMovedNode(t)
 	m.suspect()
 	m.describe(m.later, 1, 70)
 	m.wantShown("where the earlier process is suspected", "n70")
 
-	m = newMoving(t)
+	m = newMovedNode(t)
 	m.describe(m.later, 1, 70)
 	i := slices.IndexFunc(m.nodes[1].dials, func(d core.Dial) bool { return d.Addr == addrOf(7) })
 	if i < 0 {
@@ -168,7 +172,7 @@ func TestNewAddressOfLostNodeTakesEffectAtOnce(t *testing.T) {
 		t.Errorf("node 1 suspects the new process: %q", s)
 	}
 
-	m = newMoving(t)
+	m = newMovedNode(t)
 	m.describe(m.later, 1, 70)
 	m.p.send(frame(tombstone(m.later, 2, "node:7", 9, hour), claim(m.later, 1, 2)))
 	m.wantShown("where the descriptor is deleted", "")
@@ -176,11 +180,11 @@ func TestNewAddressOfLostNodeTakesEffectAtOnce(t *testing.T) {
 	m.wantShown("after a deletion", "")
 }
 
-// TestLateFailureOfEarlierProcess has a dial of the earlier process fail once the new one is known. Nobody
-// suspects the new one for that.
-func TestLateFailureOfEarlierProcess(t *testing.T) {
+// A dial to the earlier process fails after the new process is known. The node must not suspect the new process
+// because of it.
+func TestFailedDialOfEarlierProcessIsNotSuspicion(t *testing.T) {
 	for _, at := range []uint64{7, 70} {
-		m := newMoving(t)
+		m := newMovedNode(t)
 		m.suspect()
 		m.describe(m.later, 1, at)
 		i := slices.IndexFunc(m.nodes[1].dials, func(d core.Dial) bool { return d.Addr == addrOf(7) })
@@ -192,10 +196,10 @@ func TestLateFailureOfEarlierProcess(t *testing.T) {
 	}
 }
 
-// A restarted node has linked to node 1, and the link breaks. Node 1 looks for it at both addresses before it
-// suspects it.
-func TestRestartedNodeIsSoughtAtBothAddresses(t *testing.T) {
-	m := newMoving(t)
+// The link to a restarted node breaks while its address change is pending. Node 1 must try both addresses before
+// suspecting it.
+func TestRestartedNodeIsProbedAtBothAddresses(t *testing.T) {
+	m := newMovedNode(t)
 	q := m.admitted(t, 7, 1, wire.Chord)
 	m.later.Incarnation = q.inc
 	m.describe(m.later, 1, 70)
@@ -214,19 +218,19 @@ func TestRestartedNodeIsSoughtAtBothAddresses(t *testing.T) {
 	}
 }
 
-// A node takes the ID of another one, which is gone. Its own address takes effect at once.
-func TestOwnAddressTakesEffectAtOnce(t *testing.T) {
+// A node takes over the ID of a node that is gone. Its own address must take effect immediately.
+func TestOwnAddressTakesEffectImmediately(t *testing.T) {
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Node = 0 })
-	m := &moving{world: w, t: t, p: p}
+	m := &movedNode{world: w, t: t, p: p}
 	m.describe(core.Origin{Node: 7, Incarnation: 5}, 1, 7)
 	own := descriptorAt(t, 7, addrOf(1))
 	w.command(1, core.Command{Op: core.OpDescriptor, Node: 7, Key: "node:7", Value: own})
-	m.wantShown("at once", "n1")
+	m.wantShown("immediately", "n1")
 }
 
-// A peer invents members that change their addresses. Only so many addresses are delayed.
+// A peer invents many members that change their addresses. The node must delay at most 1,000 of the changes.
 func TestDelayedAddressesAreLimited(t *testing.T) {
-	w, p := nodeWithHandDials(t)
+	w, p := nodeWithManualDials(t)
 	const n = 1100
 	for inc := range uint64(2) {
 		for id := uint64(100); id < 100+n; id++ {

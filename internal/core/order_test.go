@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// randomInfos returns infos of few keys, origins and stamps, so that many of them compete.
+// randomInfos returns n entries drawn from so few keys, origins and timestamps that many of them conflict.
 func randomInfos(rng *rand.Rand, n int) []part {
 	seqs := map[core.Origin]uint64{}
 	var ps []part
@@ -38,21 +38,21 @@ func randomInfos(rng *rand.Rand, n int) []part {
 	return ps
 }
 
-// contents lists what a node holds and, with withHold, until when each key keeps older infos out.
+// contents describes all of c's records. If withHold is true, it includes the time until which each key rejects
+// older writes.
 func contents(c *core.Core, withHold bool) []string {
 	var all []string
 	for _, k := range c.Keys() {
 		r := c.Record(k)
 		all = append(all, fmt.Sprint(show(r), " of life ", r.Incarnation, ", logical ", r.Stamp.Logical, ", until ", r.Expires()))
 		if withHold {
-			all = append(all, fmt.Sprint("held until ", c.Hold(k)))
+			all = append(all, fmt.Sprint("held until ", c.RejectOlderUntil(k)))
 		}
 	}
 	return all
 }
 
-// Has the same infos arrive in many orders, some of them several times. The node holds the same in
-// the end.
+// The same entries arrive in many different orders, some more than once. The final state must always be the same.
 func TestMergeIgnoresOrder(t *testing.T) {
 	for seed := range workload[uint64](100, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -60,9 +60,9 @@ func TestMergeIgnoresOrder(t *testing.T) {
 		var want []string
 		for order := range 10 {
 			w, p := nodeWithPeer(t, nil)
-			isMixed := seed%2 == 0 // only then does Hold decide when a key is forgotten
+			isMixed := seed%2 == 0 // RejectOlderUntil only affects garbage collection in a cluster with earlier releases
 			if isMixed {
-				p.send(frame(info(core.Origin{Node: 30, Incarnation: 100}, 1, "node:30", releasedDescriptor(30), 1, 0)))
+				p.send(frame(info(core.Origin{Node: 30, Incarnation: 100}, 1, "node:30", legacyDescriptor(30), 1, 0)))
 			}
 			for _, i := range rng.Perm(len(infos)) {
 				p.send(frame(infos[i]))
@@ -87,8 +87,8 @@ func TestMergeIgnoresOrder(t *testing.T) {
 	}
 }
 
-// Compares random pairs of records with the definition of their order: by stamp, node, incarnation
-// and number of the write. Hops and lifetimes decide nothing.
+// The store's order must match the definition on random pairs of records: by timestamp, node ID, incarnation and
+// sequence number. Hop counts and TTLs have no effect.
 func TestD01OrderIsTotal(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	some := func() *core.Record {
@@ -108,8 +108,8 @@ func TestD01OrderIsTotal(t *testing.T) {
 	}
 }
 
-// A deletion hides older writes of its key and no newer ones, whichever arrives first.
-func TestTombstoneCoversOnlyOlderWrites(t *testing.T) {
+// A tombstone must hide older writes of its key but not newer ones, whichever arrives first.
+func TestTombstoneHidesOnlyOlderWrites(t *testing.T) {
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	tests := []struct {
 		name  string

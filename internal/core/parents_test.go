@@ -8,9 +8,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A peer that the node pushes to is not grafted when the parent's link ends.
-func TestChildIsNoAlternate(t *testing.T) {
-	for _, first := range []bool{true, false} { // the child is the first of two alternates
+// When the link to the parent closes, the node must not graft one of its own children.
+func TestChildIsNotBackupParent(t *testing.T) {
+	for _, first := range []bool{true, false} { // whether the child was the first of the two backup parents
 		tr := newTree(t, nil)
 		child, other := tr.peer, tr.other
 		if !first {
@@ -21,44 +21,44 @@ func TestChildIsNoAlternate(t *testing.T) {
 		}
 		tr.graft(child)
 		tr.parent.close()
-		if s := child.listen(); len(s.grafts) != 0 {
-			t.Errorf("the child, first alternate: %t, gets %v, want no graft", first, s)
+		if s := child.recvAll(); len(s.grafts) != 0 {
+			t.Errorf("the child, first backup parent: %t, gets %v, want no graft", first, s)
 		}
-		if s := other.listen(); len(s.grafts) != 1 {
-			t.Errorf("the other alternate gets %v, want a graft", s)
+		if s := other.recvAll(); len(s.grafts) != 1 {
+			t.Errorf("the other backup parent gets %v, want a graft", s)
 		}
 	}
 }
 
-// A peer that advertises more hops than the node has may get all updates from it. It is not grafted
-// when the parent is lost, nor after the first alternate is.
-func TestDescendantIsNoAlternate(t *testing.T) {
+// A peer that announces a higher hop count than the node's may be its descendant. It must not be grafted, even when
+// both the parent and the backup parent are lost.
+func TestDescendantIsNotBackupParent(t *testing.T) {
 	tr := newTree(t, nil)
 	a := tr.admitted(t, 13, 1, wire.Chord)
 	tr.graft(tr.peer) // a child
 	tr.parent.send(update(tr.writer, tr.seq+1, 1))
 	tr.advertise(a, tr.seq+1, 1)
-	tr.advertise(tr.other, tr.seq+1, 3) // a child of the child
+	tr.advertise(tr.other, tr.seq+1, 3) // a grandchild
 	tr.run(100 * ms)
 	a.close()
 	tr.parent.close()
 	for _, p := range []*peer{tr.peer, tr.other} {
-		if s := p.listen(); len(s.grafts) != 0 {
+		if s := p.recvAll(); len(s.grafts) != 0 {
 			t.Errorf("the descendant %d gets %v, want no graft", p.id, s)
 		}
 	}
 }
 
-// The node has two alternates. The second one is grafted when the parent is lost, if the first has
-// no link any more or is the second parent.
-func TestSecondAlternateIsGrafted(t *testing.T) {
+// The node has two backup parents. When the parent is lost, it must graft the second one if the first is
+// disconnected or is already the second parent.
+func TestSecondBackupParentIsGrafted(t *testing.T) {
 	for _, parents := range []int{1, 2} {
 		w := newWorld(1, func(c *core.Config) { c.Parents = parents })
 		w.start(1)
 		from, q, r := w.admitted(t, 10, 1, wire.Chord), w.admitted(t, 11, 1, wire.Chord), w.admitted(t, 12, 1, wire.Chord)
 		o, seq := core.Origin{Node: 20, Incarnation: 100}, uint64(1)
 		from.send(update(o, seq, 3))
-		for _, p := range []*peer{q, r} { // too early for a second parent
+		for _, p := range []*peer{q, r} { // the tree is too new to get a second parent
 			p.send(advertOver(o, seq, 3))
 		}
 		for range 4 {
@@ -70,14 +70,14 @@ func TestSecondAlternateIsGrafted(t *testing.T) {
 			q.close()
 		} else {
 			q.send(advertOver(o, seq, 3))
-			if s := w.nodes[1].core.Second(o); s != q.link() {
+			if s := w.nodes[1].core.SecondParent(o); s != q.link() {
 				t.Fatalf("the second parent is link %d, want %d", s, q.link())
 			}
 		}
 		r.drop()
 		from.close()
-		if s := r.listen(); len(s.grafts) != 1 || s.grafts[0].NodeID != o.Node {
-			t.Errorf("%d parents: the second alternate gets %v, want a graft", parents, s)
+		if s := r.recvAll(); len(s.grafts) != 1 || s.grafts[0].NodeID != o.Node {
+			t.Errorf("%d parents: the second backup parent gets %v, want a graft", parents, s)
 		}
 		for _, err := range w.check() {
 			t.Errorf("%d parents: %v", parents, err)
@@ -85,10 +85,10 @@ func TestSecondAlternateIsGrafted(t *testing.T) {
 	}
 }
 
-// A former parent is the first alternate, and was an alternate before. Once it grafts the node, it
-// is none.
-func TestFormerParentThatGraftsIsNoAlternate(t *testing.T) {
-	for _, first := range []bool{false, true} { // of two alternates, it was the first
+// A replaced parent becomes the first backup parent, and may already have been a backup. Once it grafts this node,
+// it must not be a backup at all.
+func TestFormerParentThatGraftsIsNotBackupParent(t *testing.T) {
+	for _, first := range []bool{false, true} { // whether it was the first of the two backup parents before
 		tr := newTree(t, nil)
 		tr.push(tr.parent, 3)
 		if first {
@@ -106,19 +106,19 @@ func TestFormerParentThatGraftsIsNoAlternate(t *testing.T) {
 		tr.graft(tr.other)
 		tr.other.drop()
 		tr.parent.close()
-		if s := tr.other.listen(); len(s.grafts) != 0 {
-			t.Errorf("the child, first alternate: %t, gets %v, want no graft", first, s)
+		if s := tr.other.recvAll(); len(s.grafts) != 0 {
+			t.Errorf("the child, first backup parent: %t, gets %v, want no graft", first, s)
 		}
-		if s := tr.peer.listen(); len(s.grafts) != 1 {
-			t.Errorf("the other alternate gets %v, want a graft", s)
+		if s := tr.peer.recvAll(); len(s.grafts) != 1 {
+			t.Errorf("the other backup parent gets %v, want a graft", s)
 		}
 	}
 }
 
-// A node without a parent grafts a peer that advertises what is here already, unless that is
-// farther from the origin. Where distances differ, hops do not count. The peer becomes the only
-// parent, and is none once it grafts the node.
-func TestOrphanGraftsAdvertiserOfKnownUpdate(t *testing.T) {
+// A node without a parent must graft a peer that announces a write it already has, unless the peer is farther from
+// the origin. Hop counts are ignored in a multi-zone cluster. The peer stays the only parent until it grafts this
+// node.
+func TestOrphanGraftsAnnouncerOfKnownWrite(t *testing.T) {
 	for _, tt := range []struct {
 		parents int
 		apart   bool
@@ -129,28 +129,28 @@ func TestOrphanGraftsAdvertiserOfKnownUpdate(t *testing.T) {
 		tr.parent.close()
 		hops := uint32(3)
 		if tt.apart {
-			tr.nodes[1].core.Apart()
+			tr.nodes[1].core.SetMultiZone()
 			hops = 4
 		} else {
 			tr.advertise(tr.other, tr.seq, 4)
-			if s := tr.other.listen(); len(s.grafts) != 0 {
+			if s := tr.other.recvAll(); len(s.grafts) != 0 {
 				t.Errorf("%+v: a peer that is one hop farther gets %v, want no graft", tt, s)
 			}
 		}
 		tr.advertise(tr.peer, tr.seq, hops)
-		if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.Second(tr.writer); p != tr.peer.link() || s != 0 || len(tr.peer.listen().grafts) != 1 {
+		if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.SecondParent(tr.writer); p != tr.peer.link() || s != 0 || len(tr.peer.recvAll().grafts) != 1 {
 			t.Errorf("%+v: the parents are links %d and %d, want only %d, and a graft to it", tt, p, s, tr.peer.link())
 		}
 		tr.graft(tr.peer)
 		tr.run(20 * ms)
-		if s := tr.peer.listen(); tr.nodes[1].core.Parent(tr.writer) != 0 || len(s.prunes) != 0 {
+		if s := tr.peer.recvAll(); tr.nodes[1].core.Parent(tr.writer) != 0 || len(s.prunes) != 0 {
 			t.Errorf("%+v: after its own graft the parent gets %v, and the parent is link %d; want no prune, and no parent", tt, s, tr.nodes[1].core.Parent(tr.writer))
 		}
 	}
 }
 
-// A node without a parent for an origin grafts the next node that joins, if its marks show that it
-// knows the origin.
+// A node without a parent for an origin must graft the next node that joins, if that node's high-water marks
+// include the origin.
 func TestOrphanGraftsNewLink(t *testing.T) {
 	for _, tt := range []struct{ asks, knows, others bool }{
 		{false, false, false}, {false, true, false}, {true, true, false}, {false, false, true}, {true, false, true}, {true, true, true},
@@ -174,7 +174,7 @@ func TestOrphanGraftsNewLink(t *testing.T) {
 			b = wire.AppendMark(b, wire.Mark{NodeID: tr.writer.Node, Incarnation: tr.writer.Incarnation, Seq: tr.seq})
 		}
 		p.send(wire.AppendMarksEnd(b))
-		s := p.listen()
+		s := p.recvAll()
 		if got := slices.ContainsFunc(s.grafts, func(g wire.Graft) bool { return g.NodeID == tr.writer.Node && g.From == tr.seq }); got != tt.knows {
 			t.Errorf("%+v: the new peer gets %v", tt, s)
 		}
@@ -184,9 +184,9 @@ func TestOrphanGraftsNewLink(t *testing.T) {
 	}
 }
 
-// A link became mute while there were many members. There are few when the parent is lost, and it
-// is the only link left.
-func TestLostParentOpensLinkInShrunkNetwork(t *testing.T) {
+// The node's only remaining link is mute, although the cluster is now too small for muting. The link must be
+// unmuted when the parent is lost.
+func TestLostParentOpensLinkInSmallCluster(t *testing.T) {
 	tr := newTree(t, nil)
 	s := tr.admitted(t, 13, 1, wire.Ring)
 	addMembers(tr.world, tr.parent, 90)
@@ -197,19 +197,18 @@ func TestLostParentOpensLinkInShrunkNetwork(t *testing.T) {
 	tr.other.drop()
 	tr.parent.close()
 	tr.run(10 * ms)
-	if m := tr.other.listen().modes(); !slices.Contains(m, wire.Lazy) {
+	if m := tr.other.recvAll().modes(); !slices.Contains(m, wire.Lazy) {
 		t.Errorf("the only link left stays mute: the peer gets modes %v", m)
 	}
 }
 
-// A peer over whose mute link a push comes becomes a parent. The link carries adverts again, in
-// both directions.
+// A peer that pushes on a mute link becomes a parent, and the link must be unmuted.
 func TestMuteParentIsOpened(t *testing.T) {
 	for _, tt := range []struct {
 		what    string
 		parents int
-		lost    bool // the parent
-		late    bool // the push brings nothing new
+		lost    bool // whether the parent is lost first
+		late    bool // whether the push is a duplicate
 	}{
 		{what: "a push brings an update first", parents: 1},
 		{what: "a push brings a copy after the parent was lost", parents: 1, lost: true, late: true},
@@ -234,7 +233,7 @@ func TestMuteParentIsOpened(t *testing.T) {
 				tr.seq++
 			}
 			tr.peer.send(update(tr.writer, tr.seq, 1))
-			if a, b := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.Second(tr.writer); a != tr.peer.link() && b != tr.peer.link() {
+			if a, b := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.SecondParent(tr.writer); a != tr.peer.link() && b != tr.peer.link() {
 				t.Errorf("the parents are links %d and %d, want %d", a, b, tr.peer.link())
 			}
 			for _, err := range tr.check() {
@@ -244,22 +243,21 @@ func TestMuteParentIsOpened(t *testing.T) {
 	}
 }
 
-// A peer ends a link that it does not need. The node grafts what came over it from the nearest peer
-// whose own infos came over that link too. It does not do so for origins that write a lot, nor
-// after a crash.
-func TestDroppedLinkIsReplacedFromBeyond(t *testing.T) {
+// A peer closes a link that it does not need. The node must graft the affected origins from the nearest peer whose
+// own writes arrived over the same link. This does not apply to origins that write often, or after a crash.
+func TestClosedLinkIsReplacedByPeerBehindIt(t *testing.T) {
 	for _, tt := range []struct {
 		name             string
 		crash, elsewhere bool
-		child            bool // who is beyond has asked this node
-		second           bool // q is the second parent
+		child            bool // whether the candidate peer has grafted this node
+		second           bool // whether q is the second parent
 		updates          uint64
 		want             bool
 	}{
 		{name: "the origin wrote little", updates: 1, want: true},
 		{name: "the origin wrote a lot", updates: 4},
 		{name: "after a crash", crash: true, updates: 1},
-		{name: "no peer's own infos came over the link", elsewhere: true, updates: 1},
+		{name: "no peer's own entries came over the link", elsewhere: true, updates: 1},
 		{name: "the peer beyond the link is a child", updates: 1, child: true},
 		{name: "there is a second parent", updates: 3, second: true},
 	} {
@@ -294,11 +292,11 @@ func TestDroppedLinkIsReplacedFromBeyond(t *testing.T) {
 				from.send(wire.AppendBye(nil, wire.Bye{}))
 			}
 			for _, p := range []*peer{q, far} {
-				if s := p.listen(); len(s.grafts) != 0 {
+				if s := p.recvAll(); len(s.grafts) != 0 {
 					t.Errorf("peer %d, which is not beyond the link or is farther, gets %v, want no graft", p.id, s)
 				}
 			}
-			s := r.listen()
+			s := r.recvAll()
 			if got := slices.ContainsFunc(s.grafts, func(g wire.Graft) bool { return g.NodeID == o.Node && g.Mode == wire.Eager }); got != tt.want {
 				t.Errorf("the peer beyond the link gets %v, want a graft: %t", s, tt.want)
 			}
@@ -306,8 +304,8 @@ func TestDroppedLinkIsReplacedFromBeyond(t *testing.T) {
 	}
 }
 
-// The last write of an origin was superseded by one of another origin. A node without a parent
-// grafts whoever advertises it, as ever.
+// A node without a parent must graft an announcer even if the origin's latest write has been superseded by another
+// origin.
 func TestOrphanGraftsSupersededWrite(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		tr := newTree(t, nil)
@@ -322,8 +320,8 @@ func TestOrphanGraftsSupersededWrite(t *testing.T) {
 		tr.parent.close()
 		tr.peer.drop()
 		tr.advertise(tr.peer, tr.seq, 1)
-		if s := tr.peer.listen(); len(s.grafts) != 1 {
-			t.Errorf("write superseded: %t: the advertiser gets %v, want a graft", lost, s)
+		if s := tr.peer.recvAll(); len(s.grafts) != 1 {
+			t.Errorf("write superseded: %t: the announcer gets %v, want a graft", lost, s)
 		}
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestFullNodePassesInfosOn has a full node between two others. It refuses new keys and names them, and the
-// node behind it gets them as fast as before, like updates of what the full node has. Once there is room, the
-// full node gets what it lacks, and a node that has joined through it meanwhile, too.
-func TestFullNodePassesInfosOn(t *testing.T) {
+// A node at its entry limit sits between two others. It must report each new key that it rejects, but relay it
+// without delay. Once it has capacity again, both it and a node that joined through it must receive the missing
+// entries.
+func TestFullNodeRelaysEntries(t *testing.T) {
 	const limit, more = 20, 30
 	w := newWorld(4, nil)
 	w.nodes[2].cfg.Limits.Infos, w.nodes[4].cfg.Resolvers = limit, 1
-	w.handDials = true
+	w.manualDials = true
 	link := func(i, to int) {
 		w.nodes[i].seeds = []wire.Addr{addrOf(uint64(to))}
 		w.start(i)
@@ -53,11 +53,11 @@ func TestFullNodePassesInfosOn(t *testing.T) {
 	w.add(1, "known", "new", 0)
 	w.run(100 * ms)
 	if n := holds(3); n != more {
-		t.Errorf("the node behind the full one holds %d of %d infos, want all", n, more)
+		t.Errorf("the node behind the full one holds %d of %d entries, want all", n, more)
 	}
 	refused := more - holds(2)
 	if n := w.countEvents(2, core.InfoRefused); refused < more-limit || n != refused {
-		t.Errorf("the full node names %d infos that it refuses, and lacks %d", n, refused)
+		t.Errorf("the full node names %d entries that it refuses, and is missing %d", n, refused)
 	}
 	for i := 2; i <= 3; i++ {
 		if v := w.nodes[i].core.Record("known").Value(); v != "new" {
@@ -69,7 +69,7 @@ func TestFullNodePassesInfosOn(t *testing.T) {
 	w.describe(4)
 	w.run(3 * second)
 	if n := holds(4); n != holds(2) {
-		t.Errorf("a node that joins through the full one holds %d infos, want the %d that there are", n, holds(2))
+		t.Errorf("a node that joins through the full one holds %d entries, want the %d that there are", n, holds(2))
 	}
 	if w.nodes[4].core.CaughtUp() {
 		t.Error("that node believes that it has caught up")
@@ -77,31 +77,32 @@ func TestFullNodePassesInfosOn(t *testing.T) {
 	w.run(60 * second)
 	for i := 2; i <= 4; i++ {
 		if n := holds(i); n != more/2 {
-			t.Errorf("once there is room, node %d holds %d infos, want %d", i, n, more/2)
+			t.Errorf("once there is capacity, node %d holds %d entries, want %d", i, n, more/2)
 		}
 	}
 	for i := range w.nodes {
 		if n := len(w.nodes[i].closes); n > 0 {
-			t.Errorf("node %d has ended %d links", i, n)
+			t.Errorf("node %d has closed %d links", i, n)
 		}
 	}
 }
 
-// TestWriteWithoutNumber has a peer name a superseded write without a number, which no node does. A full node
-// may not take itself for one that lacks it.
-func TestWriteWithoutNumber(t *testing.T) {
+// A peer sends a stand-in with sequence number 0, which no real node does. A node at its entry limit must not
+// conclude that it is missing a write.
+func TestStandInWithoutSequenceNumber(t *testing.T) {
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos = 1 })
 	w.add(1, "own", "v", 0)
 	p.send(frame(superseded(core.Origin{Node: 30, Incarnation: 100}, 0, "k")))
 	p.drop()
 	p.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 7}))
-	if pings := p.listen().pings; len(pings) != 1 || pings[0].HopsBehind != 0 {
+	if pings := p.recvAll().pings; len(pings) != 1 || pings[0].HopsBehind != 0 {
 		t.Errorf("the node answers %+v, want a ping that says that it has caught up", pings)
 	}
 }
 
-// TestPassingInfosAreBounded has a peer write small infos that pass, and then large ones under the same keys.
-func TestPassingInfosAreBounded(t *testing.T) {
+// A peer sends small entries that the node can only relay, and then overwrites them with large ones. The memory
+// used for relaying must stay bounded.
+func TestRelayedEntriesAreBounded(t *testing.T) {
 	const infos = 20
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos, c.Timers.Ping = 1, 60*second })
 	w.add(1, "own", "v", 0)
@@ -113,14 +114,14 @@ func TestPassingInfosAreBounded(t *testing.T) {
 			p.drop()
 		}
 	}
-	if n := w.nodes[1].core.Passing(); n < 1<<20 || n > 16<<20 {
-		t.Errorf("%d bytes pass, want 1 to 16 MiB", n)
+	if n := w.nodes[1].core.RelayedBytes(); n < 1<<20 || n > 16<<20 {
+		t.Errorf("%d bytes are held for relaying, want 1 to 16 MiB", n)
 	}
 }
 
-// TestFullNodeTakesUptime has a node take the uptime of the network when there is no room for other keys.
-// Else it would begin to count, and the others would read its count.
-func TestFullNodeTakesUptime(t *testing.T) {
+// A node at its entry limit must still store the cluster's uptime entry. Otherwise it would start its own count,
+// and other nodes would adopt it.
+func TestFullNodeStoresUptime(t *testing.T) {
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos, c.Limits.Spare = 1, 1 })
 	o := core.Origin{Node: 30, Incarnation: 100}
 	for i, key := range []string{"a", "b", "c", "network-uptime"} {

@@ -12,12 +12,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// joiningNode returns a node that dials its seed, and the peer there. The node's Hello is the next
-// frame.
+// joiningNode returns a node that has dialed its seed, and the scripted peer that plays the seed. The peer's next
+// recv returns the node's Hello.
 func joiningNode(t testing.TB, id uint64, set func(*core.Config)) (*world, *peer) {
 	t.Helper()
 	w := newWorld(1, set)
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[1].seeds = []wire.Addr{addrOf(id)}
 	w.start(1)
 	if n := len(w.nodes[1].dials); n != 1 {
@@ -26,7 +26,8 @@ func joiningNode(t testing.TB, id uint64, set func(*core.Config)) (*world, *peer
 	return w, w.answer(t, 1, w.nodes[1].dials[0], id)
 }
 
-// join has a peer join node 1, as a leaf if its ID is 0, and returns it with the node's verdict.
+// join makes a scripted peer ask to join through node 1, and returns the peer and the node's verdict. If id is 0,
+// the peer is a leaf node.
 func join(t *testing.T, w *world, id uint64) (*peer, wire.Verdict) {
 	t.Helper()
 	p := w.dialIn(t, id, 1)
@@ -34,7 +35,7 @@ func join(t *testing.T, w *world, id uint64) (*peer, wire.Verdict) {
 	return p, p.recv().Hello.Verdict
 }
 
-// agedInfo is a live info that has lived for a while.
+// agedInfo builds a live entry that was written age nanoseconds ago.
 func agedInfo(o core.Origin, seq uint64, key string, ttl, age int64) part {
 	return anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Ttl: ttl, Age: age,
@@ -42,7 +43,7 @@ func agedInfo(o core.Origin, seq uint64, key string, ttl, age int64) part {
 	})
 }
 
-// nodeWithPeer returns a running node and a peer with a link to it.
+// nodeWithPeer returns a running node 1 and a scripted peer, node 10, that is linked to it.
 func nodeWithPeer(t testing.TB, set func(*core.Config)) (*world, *peer) {
 	t.Helper()
 	w := newWorld(1, set)
@@ -50,9 +51,9 @@ func nodeWithPeer(t testing.TB, set func(*core.Config)) (*world, *peer) {
 	return w, w.admitted(t, 10, 1, wire.Chord)
 }
 
-// addMembers has p send the descriptors of n members. The node's dials to them stay unanswered.
+// addMembers makes p send the descriptors of n new members. The node's dials to them stay pending.
 func addMembers(w *world, p *peer, n uint64) {
-	w.handDials = true // nobody is there to answer
+	w.manualDials = true // the members do not really exist
 	for id := 1000 + n; id > 1000; id-- {
 		o := core.Origin{Node: id, Incarnation: 1}
 		p.send(firstDescriptor(o))
@@ -61,7 +62,7 @@ func addMembers(w *world, p *peer, n uint64) {
 	p.drop()
 }
 
-// modes lists the modes of the prunes.
+// modes returns the mode of each received prune.
 func (s received) modes() (modes []wire.Mode) {
 	for _, p := range s.prunes {
 		modes = append(modes, p.Mode)
@@ -69,18 +70,19 @@ func (s received) modes() (modes []wire.Mode) {
 	return modes
 }
 
-// peer is a node whose frames the test makes.
+// A peer is a scripted remote node. It has no core: the test builds the frames that it sends, and inspects the
+// frames that it receives.
 type peer struct {
 	t    testing.TB
 	w    *world
-	k    int // its link
+	k    int // index of the connection in w.conns
 	side int
-	to   int // whom it talks to
+	to   int // index of the node under test
 	id   uint64
 	inc  uint64
 }
 
-// dialIn opens a link from a peer with that ID to a node, without a Hello yet.
+// dialIn connects a scripted peer with the given ID to a node. The peer has not sent its Hello yet.
 func (w *world) dialIn(t testing.TB, id uint64, to int) *peer {
 	c := w.link(0, to)
 	p := &peer{t: t, w: w, k: len(w.conns) - 1, to: to, id: id, inc: uint64(epoch) + id}
@@ -88,7 +90,8 @@ func (w *world) dialIn(t testing.TB, id uint64, to int) *peer {
 	return p
 }
 
-// answer links a node's dial to a peer with that ID. The node's Hello is the next frame.
+// answer completes a node's dial d by connecting it to a scripted peer with the given ID. The peer's next recv
+// returns the node's Hello.
 func (w *world) answer(t testing.TB, from int, d core.Dial, id uint64) *peer {
 	c := w.link(from, 0)
 	p := &peer{t: t, w: w, k: len(w.conns) - 1, side: 1, to: from, id: id, inc: uint64(epoch) + id}
@@ -99,7 +102,7 @@ func (w *world) answer(t testing.TB, from int, d core.Dial, id uint64) *peer {
 // link returns the ID by which the node knows the link to p.
 func (p *peer) link() core.LinkID { return p.w.conns[p.k].ends[1-p.side].id }
 
-// up reports whether the node still has the link.
+// up reports whether the node's end of the link is still open.
 func (p *peer) up() bool { return p.w.conns[p.k].ends[1-p.side].up }
 
 // admitted reports whether the node has admitted the link.
@@ -117,7 +120,7 @@ func (p *peer) send(b []byte) {
 	p.w.do(p.to, core.Input{Kind: core.InFrame, Link: p.link(), Frame: f})
 }
 
-// hello sends a Hello, with defaults for what h leaves out.
+// hello sends h, after filling in defaults for a zero version, incarnation or instance.
 func (p *peer) hello(h wire.Hello) {
 	p.t.Helper()
 	if h.MinVersion == 0 {
@@ -132,7 +135,8 @@ func (p *peer) hello(h wire.Hello) {
 	p.send(wire.AppendHello(nil, p.id, addrOf(p.id), &h, p.side == 1))
 }
 
-// admitted returns a peer with an admitted link to a node, and drops what the node has sent it.
+// admitted connects a scripted peer to a node, completes the handshake, and discards the frames that the node has
+// sent so far.
 func (w *world) admitted(t testing.TB, id uint64, to int, reason wire.Reason) *peer {
 	t.Helper()
 	p := w.dialIn(t, id, to)
@@ -144,18 +148,18 @@ func (w *world) admitted(t testing.TB, id uint64, to int, reason wire.Reason) *p
 	return p
 }
 
-// nodeWithHandDials returns a node whose dials the test answers, and its peer, node 10, which has
+// nodeWithManualDials returns a node whose dials the test must answer, and a scripted peer, node 10, that has
 // joined through it.
-func nodeWithHandDials(t testing.TB) (*world, *peer) {
+func nodeWithManualDials(t testing.TB) (*world, *peer) {
 	t.Helper()
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	return w, w.admitted(t, 10, 1, wire.Join)
 }
 
-// recv returns the next frame that the node has sent to p, nil if there is none.
+// recv returns the next frame that the node has sent to p, or nil if there is none.
 func (p *peer) recv() *wire.Frame {
 	b := p.bytes()
 	if b == nil {
@@ -173,7 +177,7 @@ func (p *peer) bytes() []byte {
 	if len(e.out) == 0 {
 		return nil
 	}
-	b := append([]byte{}, e.out[0]...) // not nil, also if the frame is empty
+	b := append([]byte{}, e.out[0]...) // non-nil even for an empty frame
 	e.out = e.out[1:]
 	if p.w.slowSends && e.up {
 		p.w.do(p.to, core.Input{Kind: core.InSent, Link: p.link()})
@@ -187,16 +191,16 @@ func (p *peer) ping() {
 	p.send(wire.AppendPing(nil, wire.Ping{}))
 }
 
-// drop drops all frames that the node has sent.
+// drop discards all frames that the node has sent to p.
 func (p *peer) drop() {
 	for p.bytes() != nil {
 	}
 }
 
-// close ends the link.
+// close closes the link from the peer's side.
 func (p *peer) close() { p.w.cut(p.k, p.side) }
 
-// part appends a section to a frame.
+// A part appends one section to an encoded frame. Pass parts to frame to build a frame.
 type part func([]byte) []byte
 
 func frame(parts ...part) []byte {
@@ -207,7 +211,7 @@ func frame(parts ...part) []byte {
 	return b
 }
 
-// info is a live info of an origin, stamped so long after the epoch.
+// info builds a live entry. Its timestamp is stamp nanoseconds after epoch.
 func info(o core.Origin, seq uint64, key, value string, stamp, ttl int64) part {
 	return anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Ttl: ttl,
@@ -215,7 +219,8 @@ func info(o core.Origin, seq uint64, key, value string, stamp, ttl int64) part {
 	})
 }
 
-// infoForKey is a live info whose key is given to anyInfo.
+// infoForKey returns the message for a live entry, which the caller can modify and pass to anyInfo along with a
+// key.
 func infoForKey(o core.Origin, seq uint64, value string, stamp, ttl, age int64) *gossippb.Info {
 	return &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Ttl: ttl, Age: age,
@@ -223,7 +228,7 @@ func infoForKey(o core.Origin, seq uint64, value string, stamp, ttl, age int64) 
 	}
 }
 
-// infoOver is a live info of key k that has come over that many hops.
+// infoOver builds a live entry for key "k" with the given hop count.
 func infoOver(o core.Origin, seq uint64, hops uint32) part {
 	return anyInfo("k", &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: hops,
@@ -231,15 +236,15 @@ func infoOver(o core.Origin, seq uint64, hops uint32) part {
 	})
 }
 
-// again is a live info of a key that its origin had written before.
-func again(o core.Origin, seq uint64, key string) part {
+// overwrite builds a live entry for a key that origin o has written before.
+func overwrite(o core.Origin, seq uint64, key string) part {
 	return anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Again: true,
 		Value: &gossippb.Value{RawBytes: []byte("again"), Timestamp: &gossippb.Timestamp{WallTime: epoch + int64(seq)}},
 	})
 }
 
-// tombstone is a deletion by an origin.
+// tombstone builds a deletion of key by origin o.
 func tombstone(o core.Origin, seq uint64, key string, stamp, ttl int64) part {
 	return anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Ttl: ttl, State: gossippb.State_TOMBSTONE,
@@ -247,7 +252,7 @@ func tombstone(o core.Origin, seq uint64, key string, stamp, ttl int64) part {
 	})
 }
 
-// tombstoneOver is a tombstone that has come over so many hops.
+// tombstoneOver builds a tombstone with the given hop count.
 func tombstoneOver(o core.Origin, seq uint64, key string, ttl int64, hops uint32) part {
 	return anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: hops, Ttl: ttl, State: gossippb.State_TOMBSTONE,
@@ -255,7 +260,7 @@ func tombstoneOver(o core.Origin, seq uint64, key string, ttl int64, hops uint32
 	})
 }
 
-// anyInfo is an info with the right checksum.
+// anyInfo builds an entry from in, and sets its checksum.
 func anyInfo(key string, in *gossippb.Info) part {
 	sum := crc32.ChecksumIEEE(append([]byte(key), in.GetValue().GetRawBytes()...))
 	in.Value.Checksum = &sum
@@ -265,68 +270,72 @@ func anyInfo(key string, in *gossippb.Info) part {
 		if err != nil {
 			panic(err)
 		}
-		return append(b, encoded...) // a message behind a message is one with the fields of both
+		return append(b, encoded...) // concatenated protobuf messages are merged
 	}
 }
 
+// claim builds a complete range, which tells the receiver that it has been sent every write of o in (from, to].
 func claim(o core.Origin, from, to uint64) part {
 	return func(b []byte) []byte {
 		return wire.AppendRange(b, wire.Range{NodeID: o.Node, Incarnation: o.Incarnation, From: from, To: to})
 	}
 }
 
+// advert builds an announcement that the sender has o's writes up to sequence number to.
 func advert(o core.Origin, to uint64) part {
 	return func(b []byte) []byte {
 		return wire.AppendAdverts(b, wire.Advert{NodeID: o.Node, Incarnation: o.Incarnation, To: to})
 	}
 }
 
+// graft builds a request to push all of o's writes after sequence number from.
 func graft(o core.Origin, from uint64) part {
 	return func(b []byte) []byte {
 		return wire.AppendGraft(b, wire.Graft{NodeID: o.Node, Incarnation: o.Incarnation, From: from, Mode: wire.Eager})
 	}
 }
 
+// superseded builds a stand-in, which says that write seq of o was to key and has been overwritten.
 func superseded(o core.Origin, seq uint64, key string) part {
 	return func(b []byte) []byte {
 		return wire.AppendStandin(b, wire.Standin{Key: key, NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq})
 	}
 }
 
-// prune asks for a mode of the link for what an origin writes.
+// prune builds a request to switch the link to the given mode for o's writes.
 func prune(o core.Origin, mode wire.Mode) part {
 	return func(b []byte) []byte {
 		return wire.AppendPrune(b, wire.Prune{NodeID: o.Node, Incarnation: o.Incarnation, Mode: mode})
 	}
 }
 
-// answers is claim for a range that was grafted.
-func answers(o core.Origin, from, to uint64) part {
+// graftResponse is like claim, but marks the range as the response to a graft.
+func graftResponse(o core.Origin, from, to uint64) part {
 	return func(b []byte) []byte {
 		return wire.AppendRange(b, wire.Range{NodeID: o.Node, Incarnation: o.Incarnation, From: from, To: to, Repair: true})
 	}
 }
 
-// mark says up to where the peer covers an origin.
+// mark builds the peer's high-water mark for o.
 func mark(o core.Origin, seq uint64) part {
 	return func(b []byte) []byte {
 		return wire.AppendMark(b, wire.Mark{NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq})
 	}
 }
 
-// declare names the sponsor of an origin.
+// declare builds a declaration of origin o, whose contact node is sponsor.
 func declare(o core.Origin, sponsor uint64) part {
 	return func(b []byte) []byte {
 		return wire.AppendOrigins(b, wire.Origin{NodeID: o.Node, Incarnation: o.Incarnation, Sponsor: sponsor})
 	}
 }
 
-// advertOver is an advert of an update that has come over that many hops.
+// advertOver returns a frame that announces o's writes up to sequence number to, with the given hop count.
 func advertOver(o core.Origin, to uint64, hops uint32) []byte {
 	return wire.AppendAdverts(nil, wire.Advert{NodeID: o.Node, Incarnation: o.Incarnation, To: to, Hops: hops})
 }
 
-// update is an update of an origin, over that many hops, with its claim.
+// update returns a frame that pushes write seq of o with the given hop count, and completes its range.
 func update(o core.Origin, seq uint64, hops uint32) []byte {
 	return frame(anyInfo("k", &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: hops,
@@ -334,12 +343,12 @@ func update(o core.Origin, seq uint64, hops uint32) []byte {
 	}), claim(o, seq-1, seq))
 }
 
-// firstDescriptor is the first write of an origin, which makes its node a member.
+// firstDescriptor returns a frame with o's descriptor as its first write, which makes o's node a member.
 func firstDescriptor(o core.Origin) []byte {
 	return frame(info(o, 1, fmt.Sprint("node:", o.Node), descriptor(o.Node), 1, 0), claim(o, 0, 1))
 }
 
-// idle lets d pass, in which p sends only pings.
+// idle advances time by d, while p sends only the pings that keep its link open.
 func (w *world) idle(p *peer, d int64) {
 	for end := w.now + d; w.now < end; {
 		w.run(min(second, end-w.now))
@@ -347,7 +356,7 @@ func (w *world) idle(p *peer, d int64) {
 	}
 }
 
-// stampedInfo is a live info with that stamp.
+// stampedInfo builds a live entry with timestamp s.
 func stampedInfo(o core.Origin, seq uint64, key string, s wire.Stamp) part {
 	return anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1,
@@ -355,8 +364,8 @@ func stampedInfo(o core.Origin, seq uint64, key string, s wire.Stamp) part {
 	})
 }
 
-// grown lets a node's network settle: a second member comes long after the first.
-func grown(w *world, p *peer) {
+// stabilize makes the node consider the cluster stable. It adds two members, and waits for a second after each.
+func stabilize(w *world, p *peer) {
 	for i, o := range []core.Origin{{Node: 8, Incarnation: 1}, {Node: 9, Incarnation: 1}} {
 		p.send(frame(info(o, 1, []string{"node:8", "node:9"}[i], descriptor(o.Node), 1, 0), claim(o, 0, 1)))
 		w.run(second)
@@ -364,7 +373,7 @@ func grown(w *world, p *peer) {
 	}
 }
 
-// received is what a peer got from the node, section by section.
+// received summarizes the frames that a peer has received, grouped by section.
 type received struct {
 	infos   []string
 	ranges  []wire.Range
@@ -376,7 +385,7 @@ type received struct {
 	frames  int
 }
 
-// String writes it as transcripts do.
+// String formats s in a notation similar to that of the transcripts.
 func (s received) String() string {
 	var all []string
 	for _, in := range s.infos {
@@ -403,8 +412,8 @@ func (s received) String() string {
 	return fmt.Sprintf("%d frames [%s]", s.frames, strings.Join(all, ", "))
 }
 
-// listen returns all frames that the node has sent.
-func (p *peer) listen() received {
+// recvAll consumes and summarizes all frames that the node has sent to p.
+func (p *peer) recvAll() received {
 	p.t.Helper()
 	var s received
 	for f := p.recv(); f != nil; f = p.recv() {

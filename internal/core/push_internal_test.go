@@ -2,7 +2,7 @@ package core
 
 import "testing"
 
-func TestShare(t *testing.T) {
+func TestScale(t *testing.T) {
 	const minute = 60 * 1_000_000_000
 	for _, tt := range []struct{ d, some, all, want int64 }{
 		{d: 20, some: 5, all: 10, want: 10},
@@ -11,7 +11,7 @@ func TestShare(t *testing.T) {
 		{d: minute, some: minute / 2, all: minute, want: minute / 2}, // the product needs 71 bits
 	} {
 		if got := scale(tt.d, tt.some, tt.all); got != tt.want {
-			t.Errorf("share(%d, %d, %d) = %d, want %d", tt.d, tt.some, tt.all, got, tt.want)
+			t.Errorf("scale(%d, %d, %d) = %d, want %d", tt.d, tt.some, tt.all, got, tt.want)
 		}
 	}
 }

@@ -19,18 +19,18 @@ func blockLink(w *world, p *peer) (free func()) {
 	}
 }
 
-// A graft waits for a busy link when its receiver grafts this node. The node withdraws its own, so
-// that the two do not push to each other, unless nobody else pushes or this node has the higher ID
-// and asked for a second parent.
+// A peer grafts this node while this node's graft to it is still queued. The node must withdraw its graft, so that
+// the two do not push to each other. It keeps the graft if it has no other parent, or if it has the higher ID and
+// was asking for a second parent.
 func TestPeersGraftRemovesQueuedGraft(t *testing.T) {
 	for _, tt := range []struct {
 		what     string
 		parents  int
-		high     bool // this node has the higher ID
+		high     bool // whether this node has the higher ID
 		hops     uint32
-		alone    bool // the former parent is gone
+		alone    bool // whether the former parent is gone
 		kept     bool
-		notAsked bool // the peer changes its mind
+		notAsked bool // whether the peer withdraws its graft
 	}{
 		{what: "the peer is the parent", parents: 1},
 		{what: "the peer is the parent, and prunes after its graft", parents: 1, notAsked: true},
@@ -52,39 +52,38 @@ func TestPeersGraftRemovesQueuedGraft(t *testing.T) {
 				to++
 			}
 			tr.advertise(tr.peer, to, tt.hops)
-			if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.Second(tr.writer); p != tr.peer.link() && s != tr.peer.link() {
-				t.Fatalf("the parents are links %d and %d, want the advertiser among them", p, s)
+			if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.SecondParent(tr.writer); p != tr.peer.link() && s != tr.peer.link() {
+				t.Fatalf("the parents are links %d and %d, want the announcer among them", p, s)
 			}
 			tr.peer.send(frame(graft(tr.writer, to)))
 			if tt.notAsked {
 				tr.peer.send(frame(prune(tr.writer, wire.Lazy)))
 			}
-			if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.Second(tr.writer); p == tr.peer.link() || s == tr.peer.link() {
+			if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.SecondParent(tr.writer); p == tr.peer.link() || s == tr.peer.link() {
 				t.Errorf("the peer that grafts is still a parent: these are links %d and %d", p, s)
 			}
 			free()
-			if s := tr.peer.listen(); (len(s.grafts) == 1) != tt.kept || (len(s.prunes) == 1) == tt.kept {
+			if s := tr.peer.recvAll(); (len(s.grafts) == 1) != tt.kept || (len(s.prunes) == 1) == tt.kept {
 				t.Errorf("the peer gets %v, want a graft: %t, else a prune", s, tt.kept)
 			}
-			if tt.alone { // the graft is answered
-				tr.peer.send(frame(info(tr.writer, to, "k", "v", int64(to), 0), answers(tr.writer, to-1, to)))
+			if tt.alone { // the peer responds to the graft
+				tr.peer.send(frame(info(tr.writer, to, "k", "v", int64(to), 0), graftResponse(tr.writer, to-1, to)))
 				tr.wantParents(tr.peer, nil)
 				return
 			}
 			tr.push(tr.parent, 3)
-			if s := tr.peer.listen(); (len(s.infos) == 0) != tt.notAsked {
-				t.Errorf("the peer gets %v, want an info unless it has pruned", s)
+			if s := tr.peer.recvAll(); (len(s.infos) == 0) != tt.notAsked {
+				t.Errorf("the peer gets %v, want an entry unless it has pruned", s)
 			}
 		})
 	}
 }
 
-// A node without a parent for an origin grafts the peer that it joins through. The marks of that
-// peer show that it has nothing of the origin, while the graft still waits for the link. The node
-// withdraws it and grafts another peer.
+// A node without a parent queues a graft to its new contact node, whose high-water marks then show that it has
+// nothing from the origin. The node must withdraw the graft and graft another peer.
 func TestMarksRemoveQueuedGraft(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.nodes[1].seeds = []wire.Addr{addrOf(30)}
 	w.start(1)
 	from, q := w.admitted(t, 10, 1, wire.Chord), w.admitted(t, 11, 1, wire.Chord)
@@ -97,7 +96,7 @@ func TestMarksRemoveQueuedGraft(t *testing.T) {
 	}
 	from.close()
 	w.slowSends = true
-	p := w.answer(t, 1, w.nodes[1].dials[0], 30) // the Hello waits, too
+	p := w.answer(t, 1, w.nodes[1].dials[0], 30) // the Hello keeps the link busy
 	p.hello(wire.Hello{ClusterID: "test", Verdict: wire.Admitted})
 	if got := w.nodes[1].core.Parent(o); got != p.link() {
 		t.Fatalf("the parent is link %d, want %d, which the node joins by", got, p.link())
@@ -109,7 +108,7 @@ func TestMarksRemoveQueuedGraft(t *testing.T) {
 	}
 	var grafts []wire.Graft
 	for range 3 {
-		grafts = append(grafts, p.listen().grafts...)
+		grafts = append(grafts, p.recvAll().grafts...)
 		w.run(20 * ms)
 	}
 	if len(grafts) != 1 || grafts[0].NodeID != other.Node {
@@ -118,18 +117,18 @@ func TestMarksRemoveQueuedGraft(t *testing.T) {
 	w.wantValid(t)
 }
 
-// A graft waits for a busy link while another peer pushes all that is missing. The node sends a
-// prune instead, which also opens the link for adverts if it was mute.
+// While a graft is queued on a busy link, another peer pushes all the missing writes. The node must send a lazy
+// prune instead, which also unmutes the link.
 func TestPushRemovesQueuedGraft(t *testing.T) {
 	for _, tt := range []struct {
 		what        string
-		lost, asked bool // the parent; and the peer has asked this node
-		more        bool // of what the peer has than is pushed
+		lost, asked bool // whether the parent is lost, and whether the announcer has grafted this node
+		more        bool // whether the announcer has more writes than are pushed
 		grafts      int
 	}{
 		{what: "the parent pushes late"},
 		{what: "another peer pushes, since the parent is lost", lost: true},
-		{what: "another peer pushes, and the advertiser has grafted this node", lost: true, asked: true},
+		{what: "another peer pushes, and the announcer has grafted this node", lost: true, asked: true},
 		{what: "another peer pushes all but one update", lost: true, more: true, grafts: 1},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
@@ -152,8 +151,8 @@ func TestPushRemovesQueuedGraft(t *testing.T) {
 			}
 			by.send(update(tr.writer, tr.seq+1, 3))
 			free()
-			if s := tr.peer.listen(); len(s.grafts) != tt.grafts || len(s.prunes) != 1-tt.grafts || len(s.infos) != 1 && tt.asked {
-				t.Errorf("the advertiser gets %v, want %d grafts, else a prune", s, tt.grafts)
+			if s := tr.peer.recvAll(); len(s.grafts) != tt.grafts || len(s.prunes) != 1-tt.grafts || len(s.infos) != 1 && tt.asked {
+				t.Errorf("the announcer gets %v, want %d grafts, else a prune", s, tt.grafts)
 			}
 			if p := tr.nodes[1].core.Parent(tr.writer); !tt.more && p != by.link() {
 				t.Errorf("the parent is link %d, want %d, which has pushed", p, by.link())
@@ -162,7 +161,8 @@ func TestPushRemovesQueuedGraft(t *testing.T) {
 	}
 }
 
-// What a queued graft asks for comes in two pushes. The first one makes its sender the parent.
+// The writes that a queued graft asks for arrive in two pushes, the first of which changes the parent. The graft
+// must still be withdrawn.
 func TestTwoPushesRemoveQueuedGraft(t *testing.T) {
 	tr := newTree(t, nil)
 	free := blockLink(tr.world, tr.peer)
@@ -172,25 +172,24 @@ func TestTwoPushesRemoveQueuedGraft(t *testing.T) {
 	tr.parent.send(update(tr.writer, tr.seq+1, 3))
 	tr.parent.send(update(tr.writer, tr.seq+2, 3))
 	free()
-	if s := tr.peer.listen(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
+	if s := tr.peer.recvAll(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
 		t.Errorf("the peer gets %v, want a prune and no graft", s)
 	}
 }
 
-// However long a graft waits for its link, it does not count as unanswered. The peer is grafted
-// once the link is free, and then has time to answer. Meanwhile another peer that has the update is
-// grafted.
-func TestQueuedGraftIsNotInVain(t *testing.T) {
+// A graft that is still queued must not count as unanswered, however long it waits. It must be sent once the link
+// is free. In the meantime, the node may graft another announcer.
+func TestQueuedGraftDoesNotTimeOut(t *testing.T) {
 	for _, tt := range []struct {
 		what  string
-		again bool // q was asked before, and has not answered
-		part  bool // some of it is pushed meanwhile
-		other int  // how often r, which has it, too, is asked
+		again bool // whether the peer has already ignored one graft
+		part  bool // whether the parent pushes one of the writes in the meantime
+		other int  // expected grafts to a second announcer, or 0 if there is none
 	}{
-		{what: "the first graft"}, {what: "the second graft", again: true}, {what: "the first graft, after a part was pushed", part: true}, {what: "another advertiser has a free link", other: 2},
+		{what: "the first graft"}, {what: "the second graft", again: true}, {what: "the first graft, after a part was pushed", part: true}, {what: "another announcer has a free link", other: 2},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
-			for wait := 500 * ms; wait < 530*ms; wait += 5 * ms { // wherever that is between two deadlines
+			for wait := 500 * ms; wait < 530*ms; wait += 5 * ms { // vary the phase relative to the graft timer
 				tr := newTree(t, nil)
 				var free func()
 				if !tt.again {
@@ -199,8 +198,8 @@ func TestQueuedGraftIsNotInVain(t *testing.T) {
 				tr.advertise(tr.peer, tr.seq+2, 1)
 				tr.run(15 * ms)
 				if tt.again {
-					if s := tr.peer.listen(); len(s.grafts) != 1 {
-						t.Fatalf("the advertiser gets %v, want a graft", s)
+					if s := tr.peer.recvAll(); len(s.grafts) != 1 {
+						t.Fatalf("the announcer gets %v, want a graft", s)
 					}
 					free = blockLink(tr.world, tr.peer)
 				}
@@ -209,7 +208,7 @@ func TestQueuedGraftIsNotInVain(t *testing.T) {
 				}
 				grafts := 0
 				for at := tr.now; tr.now < at+wait; tr.run(5 * ms) {
-					grafts += len(tr.other.listen().grafts) // which also frees its link
+					grafts += len(tr.other.recvAll().grafts) // receiving also frees the link
 				}
 				if tt.part {
 					tr.push(tr.parent, 3)
@@ -219,7 +218,7 @@ func TestQueuedGraftIsNotInVain(t *testing.T) {
 					t.Errorf("the peer with a free link gets %d grafts, want %d", grafts, tt.other)
 				}
 				free()
-				if s := tr.peer.listen(); len(s.grafts) != 1 || s.grafts[0].From != tr.seq {
+				if s := tr.peer.recvAll(); len(s.grafts) != 1 || s.grafts[0].From != tr.seq {
 					t.Errorf("after %d ms, the peer with the busy link gets %v, want one graft from %d on", wait/ms, s, tr.seq)
 				}
 			}
@@ -237,13 +236,13 @@ func TestPushRemovesQueuedGraftOfShorterPath(t *testing.T) {
 	tr.wantParents(tr.peer, nil)
 	tr.parent.send(update(tr.writer, tr.seq+1, 6))
 	free()
-	if s := tr.peer.listen(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
+	if s := tr.peer.recvAll(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
 		t.Errorf("the peer gets %v, want a prune and no graft", s)
 	}
 }
 
-// The graft of an alternate waits for a link that was mute. When it is withdrawn, the link is open
-// at both ends.
+// A graft to a backup parent is queued on a mute link. If the graft is withdrawn, both sides must end up with the
+// link unmuted.
 func TestWithdrawnGraftOpensMuteLink(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.admitted(t, 13, 1, wire.Chord)
@@ -251,19 +250,19 @@ func TestWithdrawnGraftOpensMuteLink(t *testing.T) {
 	tr.peer.send(frame(prune(tr.writer, wire.Mute)))
 	tr.run(50 * ms)
 	if m := tr.nodes[1].core.Mode(tr.peer.link(), tr.writer); m != wire.Mute {
-		t.Fatalf("the alternate's link has mode %d, want mute", m)
+		t.Fatalf("the backup parent's link has mode %d, want mute", m)
 	}
 	tr.peer.drop()
 	free := blockLink(tr.world, tr.peer)
 	tr.parent.close()
 	tr.other.send(update(tr.writer, tr.seq+1, 3))
 	free()
-	if s, m := tr.peer.listen(), tr.nodes[1].core.Mode(tr.peer.link(), tr.writer); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) || m != wire.Lazy {
+	if s, m := tr.peer.recvAll(), tr.nodes[1].core.Mode(tr.peer.link(), tr.writer); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) || m != wire.Lazy {
 		t.Errorf("the peer gets %v, and the link has mode %d; want a lazy prune, and lazy", s, m)
 	}
 }
 
-// Another peer takes the place of a parent before the graft of that parent has left.
+// A new parent is replaced before the graft to it has been sent. The graft must be withdrawn.
 func TestReplacedParentIsNotGrafted(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.parent.send(update(tr.writer, tr.seq+1, 6))
@@ -274,12 +273,12 @@ func TestReplacedParentIsNotGrafted(t *testing.T) {
 	tr.wantParents(tr.other, nil)
 	tr.run(1000 * ms)
 	free()
-	if s := tr.peer.listen(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
+	if s := tr.peer.recvAll(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
 		t.Errorf("the replaced parent gets %v, want a prune and no graft", s)
 	}
 }
 
-// The graft of a second parent waits for its link while another peer becomes the first parent.
+// A queued graft to the second parent must survive a change of the first parent.
 func TestQueuedGraftOfSecondParentStays(t *testing.T) {
 	tr := newTree(t, twoParents)
 	free := blockLink(tr.world, tr.peer)
@@ -288,14 +287,14 @@ func TestQueuedGraftOfSecondParentStays(t *testing.T) {
 	tr.wantParents(tr.parent, tr.peer)
 	tr.other.send(update(tr.writer, tr.seq+1, 3))
 	free()
-	if s := tr.peer.listen(); len(s.grafts) != 1 {
+	if s := tr.peer.recvAll(); len(s.grafts) != 1 {
 		t.Errorf("the second parent gets %v, want a graft", s)
 	}
 	tr.wantParents(tr.other, tr.peer)
 }
 
-// Two nodes have lost the same parent, and graft each other while their link is busy. One pushes to
-// the other, which knows that it has no parent.
+// Two nodes lose the same parent, and graft each other while their link is busy. This node must still send its
+// graft, and must know that it has no parent if the other node grafted it.
 func TestOneOfTwoOrphansPushes(t *testing.T) {
 	for _, asked := range []bool{true, false} {
 		tr := newTree(t, nil)
@@ -307,7 +306,7 @@ func TestOneOfTwoOrphansPushes(t *testing.T) {
 			tr.peer.send(frame(graft(tr.writer, tr.seq+1)))
 		}
 		free()
-		if s := tr.peer.listen(); len(s.grafts) != 1 || s.grafts[0].Mode != wire.Eager || s.grafts[0].From != tr.seq {
+		if s := tr.peer.recvAll(); len(s.grafts) != 1 || s.grafts[0].Mode != wire.Eager || s.grafts[0].From != tr.seq {
 			t.Errorf("the other node grafts: %t: it gets %v, want a graft", asked, s)
 		}
 		if p := tr.nodes[1].core.Parent(tr.writer); (p == 0) != asked {
@@ -316,9 +315,9 @@ func TestOneOfTwoOrphansPushes(t *testing.T) {
 	}
 }
 
-// The peer that was grafted first answers late. The one that was grafted since stays the parent,
-// and nothing is pushed to it.
-func TestLateAnswerKeepsNewParent(t *testing.T) {
+// A peer responds to a graft after the node has grafted another peer. The invariants must still hold: in
+// particular, the node must not push to its parent.
+func TestLateGraftResponseKeepsNewParent(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	a, b := w.admitted(t, 10, 1, wire.Join), w.admitted(t, 11, 1, wire.Chord)
@@ -330,25 +329,25 @@ func TestLateAnswerKeepsNewParent(t *testing.T) {
 	if p := w.nodes[1].core.Parent(o); p != a.link() {
 		t.Fatalf("the parent is link %d, want %d, which was grafted last", p, a.link())
 	}
-	b.send(frame(info(o, 1, "k", "v", 1, 0), answers(o, 0, 1)))
+	b.send(frame(info(o, 1, "k", "v", 1, 0), graftResponse(o, 0, 1)))
 	w.wantValid(t)
 }
 
-// A peer that the node pushes to sends a copy. It does not become the parent: each of the two would
-// wait for the other. Any other peer does.
-func TestCopyFromChildMakesNoParent(t *testing.T) {
+// A duplicate push makes its sender the parent of a node that has none, unless the sender is a child. In that case
+// each node would wait for the other.
+func TestDuplicateFromChildDoesNotMakeItParent(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.graft(tr.parent)
 	tr.wantParents(nil, nil)
-	tr.parent.send(update(tr.writer, tr.seq, 3)) // it has crossed something
+	tr.parent.send(update(tr.writer, tr.seq, 3)) // this push was already in flight
 	tr.wantParents(nil, nil)
 	tr.peer.send(update(tr.writer, tr.seq, 3))
 	tr.wantParents(tr.peer, nil)
 	tr.wantValid(t)
 }
 
-// A parent is lost, or asks to be pushed to, and nobody takes its place. The node opens two mute
-// links, drawn at random, and none to a parent or child.
+// The parent disconnects or grafts this node, and there is no backup. The node must unmute two links chosen at
+// random, neither to a parent nor to a child.
 func TestLostParentOpensTwoMuteLinks(t *testing.T) {
 	for _, tt := range []struct {
 		lost    bool
@@ -384,7 +383,7 @@ func TestLostParentOpensTwoMuteLinks(t *testing.T) {
 			tr.run(10 * ms)
 			n := 0
 			for _, p := range peers {
-				if p.up() && slices.Contains(p.listen().modes(), wire.Lazy) {
+				if p.up() && slices.Contains(p.recvAll().modes(), wire.Lazy) {
 					heard[p.id]++
 					n++
 				}
@@ -402,17 +401,17 @@ func TestLostParentOpensTwoMuteLinks(t *testing.T) {
 	}
 }
 
-// A prune waits for its link when the receiver is the first to push the next update. It becomes the
-// parent.
+// A prune is still queued when its recipient is the first to push the next write. That peer must become the parent,
+// and must not end up pruned.
 func TestPushRemovesQueuedPrune(t *testing.T) {
 	tr := newTree(t, nil)
 	free := blockLink(tr.world, tr.peer)
-	tr.peer.send(update(tr.writer, tr.seq, 3)) // is here: the PRUNE waits
+	tr.peer.send(update(tr.writer, tr.seq, 3)) // a duplicate, which queues a prune
 	tr.peer.send(update(tr.writer, tr.seq+1, 3))
 	tr.parent.send(update(tr.writer, tr.seq+1, 3))
 	free()
 	tr.run(200 * ms)
-	if p, s, u := tr.nodes[1].core.Parent(tr.writer), tr.peer.listen(), tr.parent.listen(); p != tr.peer.link() || len(s.prunes) != len(s.grafts) || len(u.prunes) != 1 {
+	if p, s, u := tr.nodes[1].core.Parent(tr.writer), tr.peer.recvAll(), tr.parent.recvAll(); p != tr.peer.link() || len(s.prunes) != len(s.grafts) || len(u.prunes) != 1 {
 		t.Errorf("the parent is link %d, want %d; it gets %v, and the former parent %v", p, tr.peer.link(), s, u)
 	}
 }

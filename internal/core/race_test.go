@@ -2,5 +2,5 @@
 
 package core_test
 
-// raceEnabled is true where the race detector makes everything many times slower.
+// raceEnabled reports whether the race detector is on, which makes tests many times slower.
 const raceEnabled = true

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// bigInfo is an info of 40 KB, so that a frame holds one, of a key that its origin has written
-// before.
+// bigInfo builds a 40 KB entry, so that only one fits in a frame. It is marked as overwriting an earlier write by
+// the same origin.
 func bigInfo(o core.Origin, seq uint64, key string) part {
 	return anyInfo(key, &gossippb.Info{
 		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Again: true,
@@ -20,8 +20,8 @@ func bigInfo(o core.Origin, seq uint64, key string) part {
 	})
 }
 
-// loseFrames drops some of node 1's frames of 30 KB and more, by their numbers from 1 on. It counts
-// all of them, and calls each with their numbers.
+// loseFrames numbers node 1's frames of at least 30 KB, starting at 1, and drops those listed in lost. It calls
+// each with every number, and returns counters that include the dropped frames.
 func loseFrames(w *world, each func(n int), lost ...int) *traffic {
 	sent := new(traffic)
 	w.watch = func(i int, _ core.Input, out *core.Outputs) {
@@ -51,11 +51,11 @@ func loseFrames(w *world, each func(n int), lost ...int) *traffic {
 	return sent
 }
 
-// traffic counts frames, the claims in them, and frames with a part number.
+// traffic counts frames, the complete ranges in them, and the frames that have a part number.
 type traffic struct{ frames, claims, numbered int }
 
-// partOfRange is one frame's part of a range in several frames. The last frame names their count;
-// parts is 0 for the others.
+// partOfRange builds the part number of one frame in a multi-frame range. For the last frame, parts is the total
+// number of frames, and the range is appended too. For other frames, parts is 0.
 func partOfRange(o core.Origin, from, to, parts, number uint64) part {
 	return func(b []byte) []byte {
 		if parts > 0 {
@@ -65,14 +65,14 @@ func partOfRange(o core.Origin, from, to, parts, number uint64) part {
 	}
 }
 
-// fill has p send n infos of 100 bytes, each with a claim of its own.
-func fill(p *peer, o core.Origin, n int) {
+// sendEntries makes p send n entries of 100 bytes, each with its own complete range.
+func sendEntries(p *peer, o core.Origin, n int) {
 	for i := range uint64(n) {
 		p.send(frame(info(o, i+1, fmt.Sprint("k", i), strings.Repeat("v", 100), int64(i), 0), claim(o, i, i+1)))
 	}
 }
 
-// claimsOf lists the ranges that a frame claims.
+// claimsOf returns all complete ranges in f, including those encoded in entries.
 func claimsOf(f *wire.Frame) []wire.Range {
 	var all []wire.Range
 	for i := range f.Infos {
@@ -83,14 +83,14 @@ func claimsOf(f *wire.Frame) []wire.Range {
 	return append(all, f.Ranges...)
 }
 
-// Each frame of a long range claims its own part, so that it is not asked for again. If many keys
-// of the range were written again, the last frame claims all of it.
-func TestLongRangeIsClaimedFrameByFrame(t *testing.T) {
+// Each frame of a long range must complete its own part, so that the part is never requested again. If the range
+// has too many overwritten keys for that, the last frame completes all of it.
+func TestLongRangeIsCompletedFrameByFrame(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	small := func(c *core.Config) { c.Limits.Frame = 4096 }
 	t.Run("no key twice", func(t *testing.T) {
 		w, p := nodeWithPeer(t, small)
-		fill(p, o, 100)
+		sendEntries(p, o, 100)
 		q := w.admitted(t, 11, 1, wire.Chord)
 		q.send(frame(graft(o, 0)))
 		w.run(100 * ms)
@@ -100,7 +100,7 @@ func TestLongRangeIsClaimedFrameByFrame(t *testing.T) {
 			infos += len(f.Infos)
 			ranges := claimsOf(f)
 			if len(ranges) != 1 || ranges[0].From != upTo || ranges[0].To != uint64(infos) || !ranges[0].Repair {
-				t.Errorf("frame %d: ranges %+v behind %d infos, up to %d", frames, ranges, infos, upTo)
+				t.Errorf("frame %d: ranges %+v behind %d entries, up to %d", frames, ranges, infos, upTo)
 				break
 			}
 			upTo = ranges[0].To
@@ -111,8 +111,8 @@ func TestLongRangeIsClaimedFrameByFrame(t *testing.T) {
 	})
 	t.Run("a key twice", func(t *testing.T) {
 		w, p := nodeWithPeer(t, small)
-		fill(p, o, 100)
-		p.send(frame(again(o, 101, "k3"), claim(o, 100, 101)))
+		sendEntries(p, o, 100)
+		p.send(frame(overwrite(o, 101, "k3"), claim(o, 100, 101)))
 		q := w.admitted(t, 11, 1, wire.Chord)
 		q.send(frame(graft(o, 0)))
 		w.run(100 * ms)
@@ -138,7 +138,7 @@ func TestLongRangeIsClaimedFrameByFrame(t *testing.T) {
 		for i := range uint64(100) {
 			p.send(frame(info(o, i+1, fmt.Sprint("k", i), strings.Repeat("v", 2000), int64(i), 0), claim(o, i, i+1)))
 		}
-		p.send(frame(again(o, 101, "k3"), again(o, 102, "k90"), claim(o, 100, 102)))
+		p.send(frame(overwrite(o, 101, "k3"), overwrite(o, 102, "k90"), claim(o, 100, 102)))
 		q := w.admitted(t, 11, 1, wire.Chord)
 		q.send(frame(graft(o, 0)))
 		w.run(100 * ms)
@@ -168,23 +168,23 @@ func TestLongRangeIsClaimedFrameByFrame(t *testing.T) {
 	})
 	t.Run("a prune in the midst", func(t *testing.T) {
 		w, p := nodeWithPeer(t, small)
-		fill(p, o, 100)
+		sendEntries(p, o, 100)
 		q := w.admitted(t, 11, 1, wire.Chord)
 		w.slowSends = true
 		q.send(frame(graft(o, 0)))
 		q.recv()
 		q.recv()
 		q.send(frame(prune(o, wire.Lazy)))
-		q.recv() // was on its way
+		q.recv() // this frame was already in flight
 		w.run(10 * ms)
-		if s := q.listen(); len(s.infos) != 0 {
-			t.Errorf("after a prune the peer still gets %d infos", len(s.infos))
+		if s := q.recvAll(); len(s.infos) != 0 {
+			t.Errorf("after a prune the peer still gets %d entries", len(s.infos))
 		}
 	})
 }
 
-// The node finishes a range that is claimed with its last frame before it begins another one,
-// whatever the IDs of the origins.
+// The node must finish a range that only its last frame completes before starting another one, regardless of the
+// origins' IDs.
 func TestLongRangesAreSentOneAfterAnother(t *testing.T) {
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Frame = 4096 })
 	long := []core.Origin{{Node: 30, Incarnation: 100}, {Node: 20, Incarnation: 100}}
@@ -193,7 +193,7 @@ func TestLongRangesAreSentOneAfterAnother(t *testing.T) {
 		for i := range uint64(100) {
 			p.send(frame(info(o, i+1, fmt.Sprint(o.Node, "k", i), value, int64(i), 0), claim(o, i, i+1)))
 		}
-		p.send(frame(again(o, 101, fmt.Sprint(o.Node, "k", 3)), claim(o, 100, 101)))
+		p.send(frame(overwrite(o, 101, fmt.Sprint(o.Node, "k", 3)), claim(o, 100, 101)))
 	}
 	q := w.admitted(t, 11, 1, wire.Chord)
 	w.slowSends = true
@@ -225,8 +225,8 @@ func TestLongRangesAreSentOneAfterAnother(t *testing.T) {
 	}
 }
 
-// A joining node gets an origin in two frames, of which the first has uncovered infos too. What is
-// covered meanwhile, and comes before those, is sent as well.
+// An origin is sent to a joining node in two frames, the first of which includes out-of-order entries. Writes with
+// lower sequence numbers that arrive between the two frames must be sent too.
 func TestRangeGrowsWhileFirstFrameIsSent(t *testing.T) {
 	w := newWorld(2, nil)
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
@@ -234,7 +234,7 @@ func TestRangeGrowsWhileFirstFrameIsSent(t *testing.T) {
 	from, other := w.admitted(t, 10, 1, wire.Chord), w.admitted(t, 11, 1, wire.Chord)
 	o, x := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	from.send(frame(info(o, 1, "a", "v", 1, 0), info(o, 2, "b", "v", 2, 0), claim(o, 0, 2)))
-	other.send(frame(bigInfo(o, 4, "a"), superseded(x, 1, "a"), claim(x, 0, 1))) // x has written these keys, too, and its tree is faster
+	other.send(frame(bigInfo(o, 4, "a"), superseded(x, 1, "a"), claim(x, 0, 1))) // x has written the same keys, and its tree is faster
 	other.send(frame(bigInfo(o, 5, "b"), superseded(x, 2, "b"), claim(x, 1, 2)))
 	w.run(100 * ms)
 	w.slowSends = true
@@ -253,23 +253,22 @@ func TestRangeGrowsWhileFirstFrameIsSent(t *testing.T) {
 	}
 }
 
-// More is written than fits a frame, and some keys are written twice, so only the last frame can
-// claim the range. Frames are lost. At no time does the peer cover what it does not have, and
-// nothing is missing in the end.
+// A range spans several frames and has overwritten keys, so only its last frame can complete it. Whichever frames
+// are lost, the receiver's high-water mark must never pass a missing write, and the nodes must converge.
 func TestLongRangeLosesFrame(t *testing.T) {
 	tests := []struct {
 		name   string
-		writes string // keys
-		midway int    // the frame with which the second key is written anew; 0: none
+		writes string // the keys to write, one per letter
+		midway int    // number of the frame at which the second key is rewritten, or 0 for never
 		lost   []int
-		want   traffic // if none is lost
+		want   traffic // expected traffic, checked only if no frame is lost
 	}{
 		{name: "none", writes: "xabcabc", want: traffic{4, 2, 3}},
 		{name: "the first", writes: "xabcabc", lost: []int{2}},
 		{name: "one in the middle", writes: "xabcabc", lost: []int{3}},
 		{name: "the last", writes: "xabcabc", lost: []int{4}},
-		{name: "the last, and the first of the range that begins anew", writes: "xabcabc", lost: []int{4, 5}},
-		{name: "the last two, and the second of the range that begins anew", writes: "xabcabc", lost: []int{3, 4, 6}},
+		{name: "the last, and the first of the range that is resent", writes: "xabcabc", lost: []int{4, 5}},
+		{name: "the last two, and the second of the range that is resent", writes: "xabcabc", lost: []int{3, 4, 6}},
 		{name: "none, and a key is written meanwhile", writes: "xabcabc", midway: 3, want: traffic{5, 2, 4}},
 		{name: "the first, and a key is written meanwhile", writes: "xabcabc", midway: 3, lost: []int{2}},
 		{name: "none, and what comes last is claimed by itself", writes: "xbaacd", want: traffic{5, 4, 2}},
@@ -303,7 +302,7 @@ func TestLongRangeLosesFrame(t *testing.T) {
 				}
 			}
 			if len(tt.lost) == 0 && *sent != tt.want {
-				t.Errorf("sends %+v, want %+v", *sent, tt.want)
+				t.Errorf("the node sends %+v, want %+v", *sent, tt.want)
 			}
 			w.run(20 * second)
 			if d := w.differ(1, 2); d != "" {
@@ -343,8 +342,9 @@ func TestOnlyLongRangesNumberFrames(t *testing.T) {
 	}
 }
 
-// The records under the keys of a range are all uncovered, and the first of its two frames is lost.
-func TestUncoveredRecordsLoseFrame(t *testing.T) {
+// All keys in a range have been overwritten by out-of-order records, and the first of its two frames is lost. The
+// high-water mark must not advance until the loss is repaired.
+func TestOutOfOrderRecordsLoseFrame(t *testing.T) {
 	w := newWorld(2, nil)
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 	w.start(1, 2)
@@ -358,7 +358,7 @@ func TestUncoveredRecordsLoseFrame(t *testing.T) {
 	from.send(frame(info(o, 2, "a", "v", 2, 0), info(o, 3, "b", "v", 3, 0), claim(o, 1, 3)))
 	w.run(20 * ms)
 	if got := w.nodes[2].core.Marks()[o]; got != 1 || *sent != (traffic{2, 1, 2}) {
-		t.Errorf("covers %d after %+v, want 1", got, *sent)
+		t.Errorf("high-water mark is %d after %+v, want 1", got, *sent)
 	}
 	w.run(20 * second)
 	if d := w.differ(1, 2); d != "" {
@@ -366,21 +366,22 @@ func TestUncoveredRecordsLoseFrame(t *testing.T) {
 	}
 }
 
-// A range in three frames covers nothing if one of them is missing, and is asked for.
+// If any frame of a three-frame range is missing, the high-water mark must not advance, and the node must graft the
+// range.
 func TestRangeCountsIfAllFramesArrived(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	undeclared := info(core.Origin{Node: 30}, 1, "u", "v", 1, 0)
 	tests := []struct {
 		name  string
-		parts []uint64 // their numbers, the last one's with the claim
-		with  part     // in the second frame
-		want  uint64   // what is covered
+		parts []uint64 // part numbers of the frames; the last frame carries the range
+		with  part     // extra section for the second frame
+		want  uint64   // expected high-water mark
 	}{
 		{name: "all", parts: []uint64{1, 2, 3}, want: 3},
 		{name: "all, behind others", parts: []uint64{1, 7, 8, 9}, want: 3},
 		{name: "the first is missing", parts: []uint64{1, 3, 4}},
 		{name: "the second is missing", parts: []uint64{1, 2, 4}},
-		{name: "one says what cannot be told", parts: []uint64{1, 2, 3}, with: undeclared},
+		{name: "one refers to an undeclared origin", parts: []uint64{1, 2, 3}, with: undeclared},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -396,26 +397,26 @@ func TestRangeCountsIfAllFramesArrived(t *testing.T) {
 				p.send(frame(add...))
 			}
 			w.run(100 * ms)
-			asked := slices.ContainsFunc(p.listen().grafts, func(g wire.Graft) bool { return g.NodeID == o.Node && g.From == 0 })
+			asked := slices.ContainsFunc(p.recvAll().grafts, func(g wire.Graft) bool { return g.NodeID == o.Node && g.From == 0 })
 			if got := w.nodes[1].core.Marks()[o]; got != tt.want || asked != (tt.want == 0) {
-				t.Errorf("the node covers %d and grafts the range: %t; want %d, %t", got, asked, tt.want, tt.want == 0)
+				t.Errorf("the node has high-water mark %d and grafts the range: %t; want %d, %t", got, asked, tt.want, tt.want == 0)
 			}
 		})
 	}
 }
 
-// A request is one frame, and cannot claim a range that needs two.
-func TestRequestClaimsNoPartialRange(t *testing.T) {
+// A unary request is a single frame, so a multi-frame range in it must be ignored.
+func TestRequestCannotCompleteMultiFrameRange(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	c := w.client(t, 50)
 	c.call(1, info(c.origin(), 1, "k", "v", 1, 0), partOfRange(c.origin(), 0, 1, 2, 2))
 	if got := w.nodes[1].core.Marks()[c.origin()]; got != 0 {
-		t.Errorf("covers %d, want 0", got)
+		t.Errorf("high-water mark is %d, want 0", got)
 	}
 }
 
-// A peer grafts an origin again while the frames of the answer are on their way.
+// A peer grafts an origin again while the response is still being sent. No entry may be sent twice.
 func TestGraftDuringLongRangeSendsItOnce(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		w, from := nodeWithPeer(t, nil)
@@ -434,7 +435,7 @@ func TestGraftDuringLongRangeSendsItOnce(t *testing.T) {
 		q.send(frame(graft(o, 0)))
 		var got []string
 		covered := uint64(0)
-		for f := q.recv(); f != nil && len(got) < 10; f = q.recv() { // the next one is on its way now
+		for f := q.recv(); f != nil && len(got) < 10; f = q.recv() { // each recv lets the node send the next frame
 			for _, in := range f.Infos {
 				got = append(got, in.Key())
 				if r, ok := in.Claim(); ok {
@@ -466,7 +467,7 @@ func TestMarksDoNotRestartLongRange(t *testing.T) {
 	w.slowSends = true
 	q.send(frame(graft(o, 0)))
 	var got []string
-	for f := q.recv(); f != nil && len(got) < 10; f = q.recv() { // the next one is on its way now
+	for f := q.recv(); f != nil && len(got) < 10; f = q.recv() { // each recv lets the node send the next frame
 		for _, in := range f.Infos {
 			got = append(got, in.Key())
 		}
@@ -477,6 +478,6 @@ func TestMarksDoNotRestartLongRange(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, []string{"k1", "k2", "k3", "k4"}) {
-		t.Errorf("gets %v", got)
+		t.Errorf("the peer gets %v", got)
 	}
 }

@@ -7,10 +7,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestOldValueMeetsAgedDeletion has a peer send a value that is older than a two-day-old deletion. From a
-// released peer, which has collected the deletion, the value may be an import and must take effect. An upgraded
-// peer would have given an import a horizon, so its value is stale.
-func TestOldValueMeetsAgedDeletion(t *testing.T) {
+// A peer sends a value that is older than a two-day-old tombstone. A peer on an earlier release has already
+// collected the tombstone, so its value may be an import and must take effect. An upgraded peer would have given an
+// import a horizon, so its value is stale and must be rejected.
+func TestOldValueAgainstAgedTombstone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates 49 hours, twice")
+	}
 	for version, wantLive := range map[uint32]bool{1: true, 2: false} {
 		w := newWorld(1, nil)
 		w.start(1)

@@ -10,15 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// storedInfo returns an info that was on disk, with its stamp in nanoseconds after the epoch.
+// storedInfo returns an entry as if loaded from disk. Its timestamp is stamp nanoseconds after epoch.
 func storedInfo(key, value string, stamp int64) *core.Record {
 	return &core.Record{Body: wire.Body{Stamp: wire.Stamp{Wall: epoch + stamp}}.With(key, value), From: core.FromBase, Born: 1}
 }
 
-// TestStoredInfosAreToldOnceCaughtUp starts a node with stored infos, whose seed does not answer. It has them
-// in its first step. A caller gets them once the node has found nobody, and from then on as those of the
-// node.
-func TestStoredInfosAreToldOnceCaughtUp(t *testing.T) {
+// A node starts with entries on disk and an unreachable seed. The entries must be readable locally after the first
+// step. They must be published, as the node's own writes, only once it has given up looking for peers.
+func TestStoredEntriesArePublishedOnceCaughtUp(t *testing.T) {
 	w := newWorld(1, func(cfg *core.Config) { cfg.Resolvers = 1 })
 	w.nodes[1].seeds = []wire.Addr{addrOf(9)}
 	w.nodes[1].cfg.Stored = []*core.Record{storedInfo("k", "v", 5)}
@@ -31,20 +30,20 @@ func TestStoredInfosAreToldOnceCaughtUp(t *testing.T) {
 	w.run(second)
 	c.take(p)
 	if c.infos["k"] != nil {
-		t.Error("a caller gets a stored info though the network may have a newer one")
+		t.Error("a caller gets a stored entry though the cluster may have a newer one")
 	}
 	w.run(10 * second)
 	c.call(1)
 	info := c.infos["k"]
 	if info == nil || info.Value() != "v" || info.Node != 1 || info.Stamp.Wall != epoch+5 {
-		t.Errorf("once the node is alone, a caller gets %+v, want v of node 1 with its old stamp", info)
+		t.Errorf("once the node is alone, a caller gets %+v, want v of node 1 with its old timestamp", info)
 	}
 	w.wantValid(t)
 }
 
-// TestStoredInfoMeetsOlderOne has node 2 begin with a newer value than node 1 has, while node 3 can reach the
-// network only through node 2. All get the newer one, before node 2 has caught up.
-func TestStoredInfoMeetsOlderOne(t *testing.T) {
+// Node 2 starts with a newer value on disk than node 1 has, and node 3 joins through node 2. All three must get the
+// newer value promptly, without waiting for node 2 to catch up.
+func TestStoredEntryReplacesOlderOne(t *testing.T) {
 	w := newWorld(3, func(cfg *core.Config) {
 		if cfg.Node != 1 {
 			cfg.Resolvers = 1
@@ -65,10 +64,10 @@ func TestStoredInfoMeetsOlderOne(t *testing.T) {
 	w.wantValid(t)
 }
 
-// TestCaughtUpMeansWhatOthersStored starts all nodes of a network at once. Only node 3 has an info on disk.
-// No node says that it has caught up before it has that info: whether an application waits and the
-// resolvers say that they have named all, or neither.
-func TestCaughtUpMeansWhatOthersStored(t *testing.T) {
+// All nodes start simultaneously, and only node 3 has an entry on disk. No node may report that it has caught up
+// before it has that entry. Catching up is faster if the application is waiting for it and the resolvers return all
+// nodes.
+func TestCaughtUpIncludesOthersStoredEntries(t *testing.T) {
 	for _, waits := range []bool{false, true} {
 		w := newWorld(5, func(cfg *core.Config) { cfg.Resolvers = 1 })
 		for i := range w.nodes {
@@ -94,7 +93,7 @@ func TestCaughtUpMeansWhatOthersStored(t *testing.T) {
 				}
 				done++
 				if rec := w.nodes[i].view["k"]; rec == nil || rec.Value() != "v" {
-					t.Fatalf("the application waits: %t; node %d has caught up after %d ms, and lacks what node 3 has stored",
+					t.Fatalf("the application waits: %t; node %d has caught up after %d ms, and is missing what node 3 has stored",
 						waits, i, (w.now-began)/ms)
 				}
 			}
@@ -110,7 +109,8 @@ func TestCaughtUpMeansWhatOthersStored(t *testing.T) {
 	}
 }
 
-// TestLeaveWhileRestoring has a node leave that has many stored infos to write. It rests after that.
+// A node leaves while it still has many stored entries to publish. It must not keep asking for immediate steps
+// afterward.
 func TestLeaveWhileRestoring(t *testing.T) {
 	w := newWorld(1, nil)
 	for i := range 1000 {
@@ -126,9 +126,9 @@ func TestLeaveWhileRestoring(t *testing.T) {
 	}
 }
 
-// TestCutOffIsNotAlone starts a node that had a store, and breaks each link once its peer has admitted it.
-// The node does not say that it is the last one: somebody answers.
-func TestCutOffIsNotAlone(t *testing.T) {
+// Every link of a node that had a store breaks right after the handshake. Because a peer does respond, the node
+// must not conclude that it is the sole survivor and report that it has caught up.
+func TestNodeWithFailingLinksIsNotSoleSurvivor(t *testing.T) {
 	w := newWorld(2, func(cfg *core.Config) {
 		if cfg.Node == 2 {
 			cfg.Resolvers, cfg.HadStore = 1, true
@@ -137,7 +137,7 @@ func TestCutOffIsNotAlone(t *testing.T) {
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 	w.start(1)
 	w.describe(1)
-	const infos = 300 // more than the first frame has
+	const infos = 300 // more than fit in the first frame
 	for i := range infos {
 		w.add(1, fmt.Sprint("k", i), strings.Repeat("v", 100_000), 0)
 	}
@@ -145,7 +145,7 @@ func TestCutOffIsNotAlone(t *testing.T) {
 	w.describe(2)
 	links := 0
 	for began := w.now; w.now < began+workload[int64](90, 10)*second; w.run(ms) {
-		if len(w.conns) > links { // node 1 is the one that was dialled
+		if len(w.conns) > links { // node 2 has dialed again
 			links = len(w.conns)
 			w.wire(1, 2).hold = true
 			for len(w.wire(1, 2).out) == 0 {
@@ -160,10 +160,9 @@ func TestCutOffIsNotAlone(t *testing.T) {
 	}
 }
 
-// TestCaughtUpWaitsForWhoRestores starts a second node some time after the first one, with infos on disk. The
-// first one has all of them when it says that it has caught up, unless it did so before it heard of the
-// second one.
-func TestCaughtUpWaitsForWhoRestores(t *testing.T) {
+// A second node starts a little after the first, with entries on disk. The first node must have all of them by the
+// time it reports that it has caught up.
+func TestCaughtUpWaitsForRestoringPeer(t *testing.T) {
 	for _, infos := range []int{1, workload(20_000, 1000)} {
 		for _, later := range []int64{0, 2500 * ms, 4500 * ms} {
 			w := newWorld(2, func(cfg *core.Config) { cfg.Resolvers = 1 })
@@ -189,16 +188,16 @@ func TestCaughtUpWaitsForWhoRestores(t *testing.T) {
 				}
 			}
 			if took := w.now - began; has != infos || took > 15*second {
-				t.Errorf("node 2 starts %d ms later with %d infos; node 1 has caught up after %d ms, with %d",
+				t.Errorf("node 2 starts %d ms later with %d entries; node 1 has caught up after %d ms, with %d",
 					later/ms, infos, took/ms, has)
 			}
 		}
 	}
 }
 
-// TestHostileTrail has a peer say an impossible distance to the next node that has caught up. The node does
-// not tell others that it has caught up itself.
-func TestHostileTrail(t *testing.T) {
+// A peer reports an impossibly large distance to the nearest caught-up node. The node must not overflow it and tell
+// others that it has caught up itself.
+func TestImpossibleHopsBehind(t *testing.T) {
 	for _, behind := range []uint64{17, 20, 1 << 32, math.MaxUint64} {
 		_, p := nodeWithPeer(t, func(c *core.Config) { c.Resolvers = 1 })
 		p.send(wire.AppendPing(nil, wire.Ping{HopsBehind: behind}))
@@ -213,9 +212,9 @@ func TestHostileTrail(t *testing.T) {
 	}
 }
 
-// TestDeletionsOnDiskNeedNoRoom has a node start with more infos on its disk than it takes. It still has the
-// deletion behind them.
-func TestDeletionsOnDiskNeedNoRoom(t *testing.T) {
+// A node's disk has more entries than its limit allows, followed by a tombstone. The tombstone must still be
+// loaded.
+func TestStoredTombstonesIgnoreEntryLimit(t *testing.T) {
 	w := newWorld(1, func(cfg *core.Config) { cfg.Limits.Infos, cfg.Limits.Spare = 4, 0 })
 	for i := range 9 {
 		w.nodes[1].cfg.Stored = append(w.nodes[1].cfg.Stored, storedInfo(fmt.Sprint("k", i), "v", 5))
@@ -227,6 +226,6 @@ func TestDeletionsOnDiskNeedNoRoom(t *testing.T) {
 		t.Errorf("the node holds %s, want the deletion", show(rec))
 	}
 	if got := w.countEvents(1, core.LimitHit); got != 1 {
-		t.Errorf("%d events say that there is no room, want one", got)
+		t.Errorf("%d events say that there is no capacity, want one", got)
 	}
 }

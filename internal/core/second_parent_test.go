@@ -7,15 +7,15 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Neither a possible descendant nor a child becomes the second parent. Nobody does during the first
-// two updates of an origin, or if the node is to have one parent.
+// Neither a child nor a possible descendant may become the second parent. No peer may during an origin's first two
+// writes, or if Config.Parents is 1.
 func TestWhoBecomesSecondParent(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		parents int
 		hops    uint32
 		child   bool
-		first   bool // the origin's first update
+		first   bool // whether this is the origin's first write
 		want    int
 	}{
 		{name: "one hop more", parents: 2, hops: 2, want: 1},
@@ -34,15 +34,15 @@ func TestWhoBecomesSecondParent(t *testing.T) {
 			}
 			tr.parent.send(update(tr.writer, tr.seq+1, 1))
 			tr.advertise(tr.peer, tr.seq+1, tt.hops)
-			if s := tr.peer.listen(); len(s.grafts) != tt.want {
+			if s := tr.peer.recvAll(); len(s.grafts) != tt.want {
 				t.Errorf("the peer gets %v, want %d grafts", s, tt.want)
 			}
 		})
 	}
 }
 
-// Two nodes graft each other for a second parent. The one with the lower ID withdraws its graft,
-// and pushes to the other.
+// Two nodes graft each other as their second parent. The node with the lower ID must withdraw its graft and push to
+// the other.
 func TestLowerIDWithdrawsCrossingGraft(t *testing.T) {
 	for _, lower := range []bool{true, false} {
 		tr := newTree(t, func(c *core.Config) {
@@ -53,7 +53,7 @@ func TestLowerIDWithdrawsCrossingGraft(t *testing.T) {
 		tr.push(tr.parent, 1)
 		tr.advertise(tr.peer, tr.seq, 1)
 		tr.graft(tr.peer)
-		s := tr.peer.listen()
+		s := tr.peer.recvAll()
 		if len(s.grafts) != 1 || (len(s.prunes) == 1) != lower {
 			t.Fatalf("lower ID: %t: the other node gets %v, want a graft, and a prune: %t", lower, s, lower)
 		}
@@ -62,23 +62,23 @@ func TestLowerIDWithdrawsCrossingGraft(t *testing.T) {
 		}
 		tr.push(tr.parent, 1)
 		tr.run(10 * ms)
-		if s := tr.peer.listen(); (len(s.infos) == 1) != lower {
-			t.Errorf("lower ID: %t: the other node gets %v, want an info in that case only", lower, s)
+		if s := tr.peer.recvAll(); (len(s.infos) == 1) != lower {
+			t.Errorf("lower ID: %t: the other node gets %v, want an entry in that case only", lower, s)
 		}
 		if lower {
 			continue
 		}
 		tr.peer.send(update(tr.writer, tr.seq, 2))
 		tr.run(200 * ms)
-		if s := tr.peer.listen(); len(s.prunes) != 0 {
+		if s := tr.peer.recvAll(); len(s.prunes) != 0 {
 			t.Errorf("the second parent gets %v for its push, want no prune", s)
 		}
 		tr.wantParents(tr.parent, tr.peer)
 	}
 }
 
-// A peer that pushes the node's own infos is pruned.
-func TestOwnInfosHaveNoParent(t *testing.T) {
+// A peer that pushes the node's own writes back to it must be pruned.
+func TestOwnOriginHasNoParent(t *testing.T) {
 	tr := newTree(t, twoParents)
 	for range 4 {
 		tr.add(1, "own", "v", 0)
@@ -88,16 +88,16 @@ func TestOwnInfosHaveNoParent(t *testing.T) {
 	tr.parent.drop()
 	tr.parent.send(update(o, tr.nodes[1].core.Marks()[o], 1))
 	tr.run(100 * ms)
-	if s := tr.parent.listen(); len(s.prunes) != 1 {
-		t.Errorf("the peer that pushes the node's own infos gets %v, want a prune", s)
+	if s := tr.parent.recvAll(); len(s.prunes) != 1 {
+		t.Errorf("the peer that pushes the node's own entries gets %v, want a prune", s)
 	}
-	if p, s := tr.nodes[1].core.Parent(o), tr.nodes[1].core.Second(o); p != 0 || s != 0 {
-		t.Errorf("the parents of the node's own infos are links %d and %d, want none", p, s)
+	if p, s := tr.nodes[1].core.Parent(o), tr.nodes[1].core.SecondParent(o); p != 0 || s != 0 {
+		t.Errorf("the parents of the node's own entries are links %d and %d, want none", p, s)
 	}
 }
 
-// When the first parent is lost, or grafts the node, the second one takes its place without a
-// message. The alternate becomes the second parent, and does so too when that one is lost.
+// When the first parent disconnects or grafts this node, the second parent must take over without any message.
+// Whichever parent is lost, the backup parent becomes the new second parent.
 func TestSecondParentTakesOver(t *testing.T) {
 	for _, tt := range []struct{ second, asks bool }{{false, false}, {false, true}, {true, false}} {
 		tr := newTree(t, twoParents)
@@ -116,19 +116,19 @@ func TestSecondParentTakesOver(t *testing.T) {
 		} else {
 			lost.close()
 		}
-		if s := left.listen(); len(s.grafts) != 0 {
+		if s := left.recvAll(); len(s.grafts) != 0 {
 			t.Errorf("the parent that is left gets %v, want no graft", s)
 		}
-		if s := tr.other.listen(); len(s.grafts) != 1 {
-			t.Errorf("the alternate gets %v, want a graft", s)
+		if s := tr.other.recvAll(); len(s.grafts) != 1 {
+			t.Errorf("the backup parent gets %v, want a graft", s)
 		}
 		tr.wantParents(left, tr.other)
 	}
 }
 
-// A child with another parent advertises too. It is not grafted when a parent is lost, since it may
-// have lost its other parent as well.
-func TestAdvertisingChildIsNoSecondParent(t *testing.T) {
+// A child that has another parent also sends announcements. It must not be grafted when a parent is lost, because
+// it may have lost its other parent too.
+func TestAnnouncingChildIsNotSecondParent(t *testing.T) {
 	for _, child := range []bool{false, true} {
 		tr := newTree(t, twoParents)
 		if child {
@@ -140,15 +140,15 @@ func TestAdvertisingChildIsNoSecondParent(t *testing.T) {
 		tr.run(100 * ms)
 		tr.other.drop()
 		tr.parent.close()
-		if asked := len(tr.other.listen().grafts) > 0; asked == child {
-			t.Errorf("the advertiser is a child: %t; it gets a graft: %t, want the opposite", child, asked)
+		if asked := len(tr.other.recvAll().grafts) > 0; asked == child {
+			t.Errorf("the announcer is a child: %t; it gets a graft: %t, want the opposite", child, asked)
 		}
 	}
 }
 
-// The advertiser becomes the first parent, in the place of the former one. A node that had one
-// parent keeps that as the second.
-func TestUpdateMissingFromBothParentsIsGrafted(t *testing.T) {
+// If no parent pushes an announced write, the announcer must become the first parent. The former first parent is
+// pruned, unless it was the only parent, in which case it becomes the second.
+func TestWriteMissingFromBothParentsIsGrafted(t *testing.T) {
 	for _, had := range []int{1, 2} {
 		tr := newTree(t, twoParents)
 		if had == 2 {
@@ -161,10 +161,10 @@ func TestUpdateMissingFromBothParentsIsGrafted(t *testing.T) {
 		tr.parent.drop()
 		tr.advertise(tr.other, tr.seq+1, 1)
 		tr.run(45 * ms)
-		if s := tr.other.listen(); len(s.grafts) != 1 {
-			t.Errorf("none of %d parents pushes: the advertiser gets %v, want a graft", had, s)
+		if s := tr.other.recvAll(); len(s.grafts) != 1 {
+			t.Errorf("none of %d parents pushes: the announcer gets %v, want a graft", had, s)
 		}
-		if s := tr.parent.listen(); len(s.prunes) != had-1 {
+		if s := tr.parent.recvAll(); len(s.prunes) != had-1 {
 			t.Errorf("with %d parents before, the former one gets %v, want %d prunes", had, s, had-1)
 		}
 		if had == 2 {

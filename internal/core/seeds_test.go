@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// answerProbe answers a dial as the node with that ID. The dial must be a probe.
+// answerProbe responds to a dial as node id, and fails the test unless the dial is a probe.
 func (w *world) answerProbe(t *testing.T, from int, d core.Dial, id uint64) {
 	t.Helper()
 	p := w.answer(t, from, d, id)
@@ -19,13 +19,13 @@ func (w *world) answerProbe(t *testing.T, from int, d core.Dial, id uint64) {
 	p.close()
 }
 
-// behindBalancer returns a node that has one seed, behind which there are many nodes. It has joined
-// node 20 through it, its only peer.
+// behindBalancer returns a node whose only seed is a load balancer, the peer (node 20) that it has joined through
+// the balancer, and the balancer's address.
 func behindBalancer(t *testing.T, set func(*core.Config)) (w *world, p *peer, one wire.Addr) {
 	t.Helper()
 	one = wire.Addr{Network: "test", Address: "balancer"}
 	w = newWorld(1, set)
-	w.handDials = true
+	w.manualDials = true
 	n := &w.nodes[1]
 	n.seeds = []wire.Addr{one}
 	w.start(1)
@@ -38,17 +38,17 @@ func behindBalancer(t *testing.T, set func(*core.Config)) (w *world, p *peer, on
 	return w, p, one
 }
 
-// A node greets a seed again once the member that was there is found elsewhere.
-func TestSeedOfMovedMemberIsGreeted(t *testing.T) {
+// When a member moves away from a seed address, the node must resume dialing that address.
+func TestSeedOfMovedMemberIsProbed(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	n := &w.nodes[1]
 	n.seeds = []wire.Addr{addrOf(10)}
 	w.start(1)
 	w.describe(1)
 	p := w.answer(t, 1, n.dials[0], 10)
 	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
-	n.dials, n.seeds = nil, []wire.Addr{addrOf(10), addrOf(20)} // it has joined: from here on it greets
+	n.dials, n.seeds = nil, []wire.Addr{addrOf(10), addrOf(20)} // the node has joined, so further dials to seeds are probes
 	w.command(1, core.Command{Op: core.OpResolvers, Resolvers: 1})
 	o := core.Origin{Node: 20, Incarnation: 100}
 	moved := func(seq uint64, addr string) {
@@ -59,7 +59,7 @@ func TestSeedOfMovedMemberIsGreeted(t *testing.T) {
 		}
 		p.send(claim(o, seq-1, seq)(info(o, seq, "node:20", string(b), int64(seq), 0)(nil)))
 	}
-	dials := func() (at20 int) { // none of which is answered
+	dials := func() (at20 int) { // fails all dials, and counts those to the seed
 		for range 20 {
 			w.run(second)
 			p.send(frame(wire.AppendMarksEnd))
@@ -75,42 +75,42 @@ func TestSeedOfMovedMemberIsGreeted(t *testing.T) {
 	}
 	moved(1, "n20")
 	if dials() == 0 {
-		t.Error("the member is not dialled")
+		t.Error("the member is not dialed")
 	}
 	moved(2, "elsewhere")
 	if dials() == 0 {
-		t.Error("the seed where a member was is not greeted")
+		t.Error("the seed where a member was is not probed")
 	}
 	if !p.up() {
-		t.Error("the only link has ended")
+		t.Error("the only link has closed")
 	}
 }
 
-// The resolver names nobody yet. The node asks it again, although a caller takes part by requests.
-func TestResolverIsAskedUntilItNamesSeeds(t *testing.T) {
+// While the resolver returns no addresses, the node must keep polling it, even if a unary caller is connected.
+func TestResolverIsPolledUntilItReturnsSeeds(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.Resolvers = 1 })
 	w.start(1)
 	w.describe(1)
 	caller := w.client(t, 50)
 	caller.call(1)
-	before := w.nodes[1].asks
+	before := w.nodes[1].resolves
 	for end := w.now + 10*second; w.now < end; {
-		p := caller.ask(1) // there is one that waits at any time
+		p := caller.ask(1) // keep one request pending at all times
 		for p.bytes() == nil {
 			w.run(10 * ms)
 		}
 		p.close()
 	}
-	if got := w.nodes[1].asks - before; got < 7 || got > 14 {
+	if got := w.nodes[1].resolves - before; got < 7 || got > 14 {
 		t.Errorf("the resolver is asked %d times within ten seconds, want 7 to 14", got)
 	}
 }
 
-// A seed has another name than the member that was there. Once the member is lost, the node greets
-// the seed: the next one there may know nobody else.
-func TestSeedOfLostMemberIsGreeted(t *testing.T) {
+// A member was reached through a seed address that differs from its advertised one. Once the member is lost, the
+// node must dial the seed, because a replacement there may not know any other node.
+func TestSeedOfLostMemberIsProbed(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	n, seed := &w.nodes[1], wire.Addr{Network: "test", Address: "seed"}
 	n.seeds = []wire.Addr{seed}
 	w.start(1)
@@ -121,10 +121,10 @@ func TestSeedOfLostMemberIsGreeted(t *testing.T) {
 	p.send(firstDescriptor(o))
 	q := w.admitted(t, 10, 1, wire.Join)
 	w.idle(q, second)
-	late := core.Origin{Node: q.id, Incarnation: q.inc} // the network is not assembling any more: the node has no need to join again
+	late := core.Origin{Node: q.id, Incarnation: q.inc} // makes the cluster stable, so that the node does not rejoin
 	q.send(firstDescriptor(late))
 	n.dials = n.dials[1:]
-	atSeed := func() (dials int) { // none of which is answered
+	atSeed := func() (dials int) { // fails all dials, and counts those to the seed
 		for range 20 {
 			w.idle(q, second)
 			if p.up() {
@@ -151,11 +151,11 @@ func TestSeedOfLostMemberIsGreeted(t *testing.T) {
 	}
 }
 
-// The node has a link to a seed that has neither an ID nor the address that was dialled. While it
-// lasts, the node only probes the seed.
+// The node is linked to a seed that has no ID and advertises a different address. While that link is open, the node
+// must only probe the seed, and not link to it again.
 func TestLinkedSeedIsOnlyProbed(t *testing.T) {
 	w := newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	n, seed := &w.nodes[1], wire.Addr{Network: "test", Address: "seed"}
 	n.seeds = []wire.Addr{seed}
 	w.start(1)
@@ -183,9 +183,9 @@ func TestLinkedSeedIsOnlyProbed(t *testing.T) {
 	}
 }
 
-// An address that led to a member is probed again. When a node that is no member answers there,
-// this node links to it.
-func TestStrangerBehindSeedIsLinked(t *testing.T) {
+// A seed address that led to a member must still be probed. If an unknown node responds there, this node must link
+// to it to heal the partition.
+func TestUnknownNodeBehindSeedIsLinked(t *testing.T) {
 	w, p, one := behindBalancer(t, nil)
 	n := &w.nodes[1]
 	for range 3 {
@@ -193,7 +193,7 @@ func TestStrangerBehindSeedIsLinked(t *testing.T) {
 			w.idle(p, 100*ms)
 		}
 		if d := n.dials[0]; len(n.dials) > 1 || d.Addr != one {
-			t.Fatalf("dials %v, want one of the seed", n.dials)
+			t.Fatalf("the node dials %v, want one of the seed", n.dials)
 		}
 		w.answerProbe(t, 1, n.dials[0], 20)
 		n.dials = nil
@@ -203,16 +203,17 @@ func TestStrangerBehindSeedIsLinked(t *testing.T) {
 	}
 	w.answerProbe(t, 1, n.dials[0], 30)
 	if len(n.dials) != 2 || n.dials[1].Addr != addrOf(30) {
-		t.Fatalf("dials %v, want the seed and then the address that node 30 advertises", n.dials)
+		t.Fatalf("the node dials %v, want the seed and then the address that node 30 advertises", n.dials)
 	}
 	q := w.answer(t, 1, n.dials[1], 30)
 	if f := q.recv(); f.Hello.Reason != wire.Heal {
-		t.Errorf("node 30 is dialled for reason %v, want %v", f.Hello.Reason, wire.Heal)
+		t.Errorf("node 30 is dialed for reason %v, want %v", f.Hello.Reason, wire.Heal)
 	}
 }
 
-// Nobody answers at the address that a stranger advertises. The node dials the seed that led to it.
-func TestStrangerIsDialledThroughSeed(t *testing.T) {
+// An unknown node advertises an unreachable address. This node must fall back to the seed address at which it found
+// it.
+func TestUnknownNodeIsDialedThroughSeed(t *testing.T) {
 	w, p, one := behindBalancer(t, nil)
 	n := &w.nodes[1]
 	for range 30 {
@@ -232,16 +233,19 @@ func TestStrangerIsDialledThroughSeed(t *testing.T) {
 			q.close()
 		}
 	}
-	t.Error("the seed is not dialled to heal within 3 s")
+	t.Error("the seed is not dialed to heal within 3 s")
 }
 
-// How often a node dials seeds and asks resolvers in an hour depends neither on how long it has run
-// nor on the number of seeds.
+// In the steady state, the hourly number of seed dials and resolver queries must be bounded, however many seeds
+// there are.
 func TestSeedProbesAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates 90 minutes, three times")
+	}
 	for _, tt := range []struct {
 		name     string
-		dead     uint64 // seeds at which nobody answers, beside the one that leads to a member
-		low, top int    // dials in an hour
+		dead     uint64 // number of unreachable seeds, in addition to the load balancer
+		low, top int    // bounds on the number of dials per hour
 	}{
 		{"one name for all", 0, 15, 40},
 		{"ten dead", 10, 15 + 400, 40 + 700},
@@ -270,22 +274,21 @@ func TestSeedProbesAreLimited(t *testing.T) {
 				return count
 			}
 			dials(30)
-			asked := n.asks
+			asked := n.resolves
 			if got := dials(60); got < tt.low || got > tt.top {
 				t.Errorf("%d dials in an hour, want %d to %d", got, tt.low, tt.top)
 			}
-			if got := n.asks - asked; got < 50 || got > 75 {
+			if got := n.resolves - asked; got < 50 || got > 75 {
 				t.Errorf("the resolvers are asked %d times in an hour, want 50 to 75", got)
 			}
 		})
 	}
 }
 
-// A node that reaches itself behind a seed tries again after about half a second, and less and less
-// often.
+// A node that reaches itself through a load balancer must retry after about half a second, and then back off.
 func TestNodeThatReachesItselfRetries(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.Resolvers = 1 })
-	w.handDials = true
+	w.manualDials = true
 	n := &w.nodes[1]
 	n.seeds = []wire.Addr{{Network: "test", Address: "balancer"}}
 	w.start(1)
@@ -309,13 +312,16 @@ func TestNodeThatReachesItselfRetries(t *testing.T) {
 	}
 }
 
-// A lost member is dialled for an hour at most. It is not dialled at all if the resolvers named its
-// address before and name others now.
-func TestLostMemberIsDialledForAnHour(t *testing.T) {
+// A lost member must be redialed for at most an hour. It must not be redialed at all if the resolvers used to
+// return its address and now return only others.
+func TestLostMemberIsDialedForAnHour(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates two hours, three times")
+	}
 	for _, tt := range []struct {
-		named, empty bool // whether the resolvers named it at first, and name nobody later
-		dialled      bool
-	}{{dialled: true}, {named: true}, {named: true, empty: true, dialled: true}} {
+		named, empty bool // whether the resolvers return the member at first, and whether they return nothing later
+		dialed       bool
+	}{{dialed: true}, {named: true}, {named: true, empty: true, dialed: true}} {
 		w, p, one := behindBalancer(t, func(c *core.Config) { c.Resolvers = 1 })
 		n := &w.nodes[1]
 		if tt.named {
@@ -347,7 +353,7 @@ func TestLostMemberIsDialledForAnHour(t *testing.T) {
 		dials(90 * second)
 		soon := dials(60 * second)
 		dials(hour)
-		if late := dials(hour); late != 0 || (soon > 0) != tt.dialled {
+		if late := dials(hour); late != 0 || (soon > 0) != tt.dialed {
 			t.Errorf("%+v: %d dials in a minute, and %d in the second hour after the member was lost, want 0 then", tt, soon, late)
 		}
 	}

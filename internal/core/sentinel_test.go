@@ -9,21 +9,21 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// sentinelLife and clusterLife are the default lifetimes of the two infos.
+// These are the default TTLs of the sentinel and cluster ID entries.
 const (
-	sentinelLife = 10 * second
-	clusterLife  = 120 * second
+	sentinelTTL  = 10 * second
+	clusterIDTTL = 120 * second
 )
 
-// keepsSentinel configures node 5 to keep the sentinel by default.
-func keepsSentinel(c *core.Config) {
-	c.Node, c.Sentinel, c.ClusterLife = 5, sentinelLife, clusterLife
+// withDefaultSentinel configures a node with ID 5 that maintains the default sentinel.
+func withDefaultSentinel(c *core.Config) {
+	c.Node, c.Sentinel, c.ClusterLife = 5, sentinelTTL, clusterIDTTL
 }
 
-// A node that looks for others and has only leaves keeps no sentinel. Once one of them has an ID,
-// it does.
+// A node with resolvers must not write the sentinel while its only peers are leaf nodes. It must start once a peer
+// has an ID.
 func TestSentinelNeedsPeerWithID(t *testing.T) {
-	w := newWorld(1, func(c *core.Config) { keepsSentinel(c); c.Resolvers = 1 })
+	w := newWorld(1, func(c *core.Config) { withDefaultSentinel(c); c.Resolvers = 1 })
 	w.start(1)
 	w.run(3 * second)
 	p := w.dialIn(t, 0, 1)
@@ -41,13 +41,13 @@ func TestSentinelNeedsPeerWithID(t *testing.T) {
 	}
 }
 
-// A node that is alone and looks for nobody writes the sentinel and the cluster ID after a second,
-// and again at half their life.
-func TestSentinelIsKeptByLonelyNode(t *testing.T) {
+// A node with no peers and no resolvers must write the sentinel and the cluster ID after one second, and refresh
+// them at half their TTL.
+func TestSoleNodeWritesSentinel(t *testing.T) {
 	tests := []struct {
 		name    string
 		set     func(*core.Config)
-		value   string // of the sentinel
+		value   string // expected value of the sentinel
 		cluster string
 	}{
 		{"alone", nil, core.DefaultSentinel, "test"},
@@ -56,13 +56,13 @@ func TestSentinelIsKeptByLonelyNode(t *testing.T) {
 		{"no ID", func(c *core.Config) { c.Node = 0 }, "", ""},
 		{"told not to", func(c *core.Config) { c.Sentinel = 0 }, "", ""},
 		{"its own choice", func(c *core.Config) {
-			c.OwnInfos = []core.OwnInfo{{Key: "sentinel", Value: "mine", TTL: sentinelLife}}
+			c.OwnInfos = []core.OwnInfo{{Key: "sentinel", Value: "mine", TTL: sentinelTTL}}
 		}, "mine", ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(1, func(c *core.Config) {
-				keepsSentinel(c)
+				withDefaultSentinel(c)
 				if tt.set != nil {
 					tt.set(c)
 				}
@@ -94,8 +94,8 @@ func TestSentinelIsKeptByLonelyNode(t *testing.T) {
 	}
 }
 
-func TestSentinelKeeperWritesAdoptedClusterID(t *testing.T) {
-	w := newWorld(1, func(c *core.Config) { keepsSentinel(c); c.ClusterID, c.Resolvers = "", 1 })
+func TestSentinelWriterPublishesAdoptedClusterID(t *testing.T) {
+	w := newWorld(1, func(c *core.Config) { withDefaultSentinel(c); c.ClusterID, c.Resolvers = "", 1 })
 	w.start(1)
 	w.run(3 * second)
 	w.idle(w.admitted(t, 10, 1, wire.Chord), 6*second)
@@ -104,18 +104,18 @@ func TestSentinelKeeperWritesAdoptedClusterID(t *testing.T) {
 	}
 }
 
-// A node takes the sentinel over from a higher ID, and from a lower one before it expires. It does
-// so only if the sentinel was kept by default, not by choice.
+// A node must take over the default sentinel promptly from a higher ID, and shortly before it expires from a lower
+// ID. It must never take over a sentinel that an application configured.
 func TestSentinelIsTakenOver(t *testing.T) {
 	low, high := core.Origin{Node: 3, Incarnation: 100}, core.Origin{Node: 20, Incarnation: 100}
 	tests := []struct {
 		name  string
 		from  core.Origin
 		value string
-		bones bool  // only what is left of it comes
-		after int64 // how long node 5 has kept its own when it comes
-		gone  bool  // it is deleted two seconds later
-		want  int64 // when node 5 writes, after it has heard of it; 0: never
+		bones bool  // whether the sentinel arrives as an expired record
+		after int64 // how long the node has been linked when the sentinel arrives
+		gone  bool  // whether the sentinel is deleted two seconds later
+		want  int64 // expected delay until the node writes, or 0 for never
 	}{
 		{name: "higher", from: high, value: core.DefaultSentinel, want: second},
 		{name: "higher, later", from: high, value: core.DefaultSentinel, after: 3 * second, want: second},
@@ -127,15 +127,15 @@ func TestSentinelIsTakenOver(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld(1, func(c *core.Config) { keepsSentinel(c); c.Resolvers = 1 })
+			w := newWorld(1, func(c *core.Config) { withDefaultSentinel(c); c.Resolvers = 1 })
 			w.start(1)
 			w.run(second)
 			p := w.admitted(t, 10, 1, wire.Chord)
 			w.idle(p, tt.after)
-			in := infoForKey(tt.from, 1, tt.value, w.now+second, sentinelLife, 0)
+			in := infoForKey(tt.from, 1, tt.value, w.now+second, sentinelTTL, 0)
 			if tt.bones {
 				in.State = gossippb.State_SKELETON
-				in.Age = sentinelLife + second
+				in.Age = sentinelTTL + second
 			}
 			p.send(frame(anyInfo("sentinel", in), claim(tt.from, 0, 1)))
 			if tt.gone {
@@ -147,13 +147,13 @@ func TestSentinelIsTakenOver(t *testing.T) {
 			if tt.want == 0 {
 				w.idle(p, 60*second)
 				if wrote() {
-					t.Errorf("under the sentinel stands %s now", show(w.nodes[1].core.Record("sentinel")))
+					t.Errorf("the node took over the sentinel: %s", show(w.nodes[1].core.Record("sentinel")))
 				}
 				return
 			}
 			w.idle(p, tt.want-1)
 			if wrote() {
-				t.Error("writes too early")
+				t.Error("the node writes the sentinel too early")
 			}
 			w.idle(p, 1)
 			if r := live(w.nodes[1].core.Record("sentinel")); !wrote() || r == nil || r.Node != 5 || r.Value() != core.DefaultSentinel {
@@ -163,8 +163,8 @@ func TestSentinelIsTakenOver(t *testing.T) {
 	}
 }
 
-// The second node waits for one step, the fourth for two, the eighth for three. The nodes in
-// between wait for times in between.
+// The delay before taking over the sentinel grows logarithmically: one step for the second node, two for the fourth
+// and three for the eighth, interpolated linearly in between.
 func TestSentinelStagger(t *testing.T) {
 	for before, want := range []int64{0, 100, 150, 200, 225, 250, 275, 300} {
 		if got := core.Stagger(before, 100); got != want {
@@ -173,25 +173,25 @@ func TestSentinelStagger(t *testing.T) {
 	}
 }
 
-// A node that chose to keep the sentinel writes it at once when another one does so by default, and
-// that one stops.
-func TestSentinelChosenKeeperWins(t *testing.T) {
+// A node that is configured with its own sentinel must immediately overwrite a default one, and the node that wrote
+// the default must stop.
+func TestConfiguredSentinelWinsOverDefault(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) {
-		keepsSentinel(c)
-		c.OwnInfos = []core.OwnInfo{{Key: "sentinel", Value: "mine", TTL: sentinelLife}}
+		withDefaultSentinel(c)
+		c.OwnInfos = []core.OwnInfo{{Key: "sentinel", Value: "mine", TTL: sentinelTTL}}
 	})
 	w.start(1)
 	p := w.admitted(t, 10, 1, wire.Chord)
 	other := core.Origin{Node: 3, Incarnation: 100}
-	p.send(frame(anyInfo("sentinel", infoForKey(other, 1, core.DefaultSentinel, 2*second, sentinelLife, 0)), claim(other, 0, 1)))
+	p.send(frame(anyInfo("sentinel", infoForKey(other, 1, core.DefaultSentinel, 2*second, sentinelTTL, 0)), claim(other, 0, 1)))
 	if r := live(w.nodes[1].core.Record("sentinel")); r == nil || r.Value() != "mine" {
-		t.Errorf("holds %s, want its own", show(r))
+		t.Errorf("the node holds %s, want its own", show(r))
 	}
 
 	w = linkedPair(func(c *core.Config) {
-		c.Sentinel, c.ClusterLife = sentinelLife, clusterLife
+		c.Sentinel, c.ClusterLife = sentinelTTL, clusterIDTTL
 		if c.Node == 2 {
-			c.OwnInfos = []core.OwnInfo{{Key: "sentinel", Value: "mine", TTL: sentinelLife}}
+			c.OwnInfos = []core.OwnInfo{{Key: "sentinel", Value: "mine", TTL: sentinelTTL}}
 		}
 	})
 	for range 30 {
@@ -204,17 +204,17 @@ func TestSentinelChosenKeeperWins(t *testing.T) {
 	}
 }
 
-// When the sentinel expires, the node asks its resolvers within a second, and then after longer and
-// longer pauses. It never has more dials than MaxPeers.
-func TestSentinelExpiryAsksResolvers(t *testing.T) {
-	w := newWorld(1, func(c *core.Config) { keepsSentinel(c); c.Resolvers, c.MaxPeers = 1, 4 })
-	w.handDials = true
+// When the sentinel expires, the node must query its resolvers within a second, and then back off. It must never
+// have more than MaxPeers dials pending.
+func TestSentinelExpiryQueriesResolvers(t *testing.T) {
+	w := newWorld(1, func(c *core.Config) { withDefaultSentinel(c); c.Resolvers, c.MaxPeers = 1, 4 })
+	w.manualDials = true
 	w.start(1)
-	asks := func() int { return w.nodes[1].asks }
+	asks := func() int { return w.nodes[1].resolves }
 	p := w.admitted(t, 10, 1, wire.Chord)
 	self := core.Origin{Node: p.id, Incarnation: p.inc}
 	p.send(frame(info(self, 1, "node:10", descriptor(10), 2*second, hour), claim(self, 0, 1)))
-	w.idle(p, 3*second) // it had asked twice in vain before there was a link
+	w.idle(p, 3*second) // let the backoff from the two queries before the first link run out
 	before := asks()
 	w.idle(p, 300*second)
 	if got := asks() - before; got > 10 {
@@ -224,8 +224,8 @@ func TestSentinelExpiryAsksResolvers(t *testing.T) {
 		w.nodes[1].seeds = append(w.nodes[1].seeds, addrOf(100+id))
 	}
 	keeper := core.Origin{Node: 3, Incarnation: 100}
-	p.send(frame(anyInfo("sentinel", infoForKey(keeper, 1, "test", 304*second, sentinelLife, 0)), claim(keeper, 0, 1)))
-	w.idle(p, sentinelLife)
+	p.send(frame(anyInfo("sentinel", infoForKey(keeper, 1, "test", 304*second, sentinelTTL, 0)), claim(keeper, 0, 1)))
+	w.idle(p, sentinelTTL)
 	before = asks()
 	w.idle(p, second)
 	if got := asks() - before; got != 1 {
@@ -247,11 +247,11 @@ func TestSentinelExpiryAsksResolvers(t *testing.T) {
 	}
 }
 
-// A node waits for its turn behind live nodes with lower IDs, and not behind lost ones.
+// A node must wait for live members with lower IDs to write the sentinel, but not for lost ones.
 func TestSentinelIgnoresLostLowerIDs(t *testing.T) {
 	for _, lost := range []bool{false, true} {
-		w := newWorld(1, func(c *core.Config) { keepsSentinel(c); c.Node, c.Resolvers = 100, 1 })
-		w.handDials = true
+		w := newWorld(1, func(c *core.Config) { withDefaultSentinel(c); c.Node, c.Resolvers = 100, 1 })
+		w.manualDials = true
 		w.start(1)
 		w.run(second)
 		p := w.admitted(t, 200, 1, wire.Chord)

@@ -10,12 +10,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// wantLastingLinks fails the test if links end in a settled network where one node in oneIn can
-// only dial.
-func wantLastingLinks(t *testing.T, oneIn, maxPeers int) {
+// wantStableLinks builds a cluster in which every oneIn-th node cannot accept connections. It fails the test if
+// links still close after the cluster has stabilized.
+func wantStableLinks(t *testing.T, oneIn, maxPeers int) {
 	nodes := workload(24, 12)
 	w := newWorld(nodes, func(c *core.Config) { c.MaxPeers = maxPeers })
-	w.handDials = true
+	w.manualDials = true
 	hidden := map[wire.Addr]bool{}
 	for i := 1; i <= nodes; i++ {
 		hidden[addrOf(uint64(i))] = i%oneIn == 0
@@ -45,19 +45,19 @@ func wantLastingLinks(t *testing.T, oneIn, maxPeers int) {
 	}
 	before := run(40 * second)
 	if after := run(20 * second); after > before {
-		t.Errorf("%d links end within 20 s, as counted at both ends, want none", after-before)
+		t.Errorf("%d links close within 20 s, as counted at both ends, want none", after-before)
 	}
 }
 
-// crowdedNode is node 1 with more links than it keeps: its degree is 4, of which it keeps 5, and up
-// to 7 links by joins.
+// A crowdedNode is a fixture in which node 1 has surplus links. Its target degree is 4, it sheds links above 5, and
+// it admits joins up to 7.
 type crowdedNode struct {
 	w     *world
 	peers []*peer
 }
 
-// newCrowdedNode returns a node with a link to each of the IDs. The first ones have joined through
-// it, and the others healed a partition. There are more members besides.
+// newCrowdedNode returns a node with a link to each of ids. The first joined of them are join links, and the rest
+// are links that healed a partition. The cluster has more additional members, which are not linked.
 func newCrowdedNode(t *testing.T, ids []uint64, joined int, more uint64, set ...func(*core.Config)) *crowdedNode {
 	t.Helper()
 	k := &crowdedNode{w: newWorld(1, func(c *core.Config) {
@@ -65,7 +65,7 @@ func newCrowdedNode(t *testing.T, ids []uint64, joined int, more uint64, set ...
 			f(c)
 		}
 	})}
-	k.w.handDials = true
+	k.w.manualDials = true
 	k.w.start(1)
 	k.w.describe(1)
 	for i, id := range ids {
@@ -83,13 +83,13 @@ func newCrowdedNode(t *testing.T, ids []uint64, joined int, more uint64, set ...
 	return k
 }
 
-// describe has the first peer send the descriptor of a member.
+// describe makes the first peer send a member's descriptor.
 func (k *crowdedNode) describe(id, inc uint64) {
 	x := core.Origin{Node: id, Incarnation: inc}
 	k.peers[0].send(frame(info(x, 1, fmt.Sprint("node:", id), descriptor(id), 1, hour), claim(x, 0, 1)))
 }
 
-// run lets d pass, in which all peers send pings.
+// run advances time by d while all peers send pings.
 func (k *crowdedNode) run(d int64) {
 	for end := k.w.now + d; k.w.now < end; {
 		k.w.run(100 * ms)
@@ -112,8 +112,8 @@ func (k *crowdedNode) linked() map[uint64]bool {
 
 func tenIDs() []uint64 { return []uint64{10, 11, 12, 13, 14, 15, 16, 17, 18, 19} }
 
-// A node ends surplus links one by one, once nothing has changed for five seconds, and seldom those
-// that nodes joined by. It tells the peers that this is no failure. A leaf keeps its only link.
+// After five seconds without a membership change, a node must close its surplus links one at a time, each with a
+// Bye. A leaf node must keep its only link.
 func TestSurplusLinksAreShed(t *testing.T) {
 	k := newCrowdedNode(t, tenIDs()[:6], 6, 4)
 	leaf := k.w.admitted(t, 0, 1, wire.Join)
@@ -154,8 +154,8 @@ func TestSurplusLinksAreShed(t *testing.T) {
 	}
 }
 
-// All nodes together end about four join links in a tick. Each of eleven nodes waits two or three
-// ticks for its own, on average.
+// The whole cluster sheds about four join links per tick, so each of eleven nodes waits two or three ticks on
+// average.
 func TestJoinLinksAreShedSlowly(t *testing.T) {
 	const seeds = 20
 	soon := 0
@@ -172,19 +172,19 @@ func TestJoinLinksAreShedSlowly(t *testing.T) {
 	}
 }
 
-// In networks of more than 16 nodes, a node sheds no join links.
-func TestJoinLinksStayInLargerNetworks(t *testing.T) {
+// In a cluster of more than 16 nodes, join links must not be shed.
+func TestJoinLinksStayInLargerClusters(t *testing.T) {
 	for more, want := range map[uint64]int{7: 5, 8: 7} {
 		k := newCrowdedNode(t, tenIDs()[:8], 7, more)
 		if k.run(180 * second); len(k.linked()) != want {
-			t.Errorf("%d links in the end in a network of %d, want %d", len(k.linked()), 1+8+more, want)
+			t.Errorf("%d links in the end in a cluster of %d, want %d", len(k.linked()), 1+8+more, want)
 		}
 	}
 }
 
-// However many leaves there are, the node keeps its other links, admits chords and dials those that
-// are missing.
-func TestLeavesAreNoSurplusLinks(t *testing.T) {
+// Leaf nodes must not stop a node from keeping its other links, admitting random links, or dialing up to its target
+// degree.
+func TestLeafLinksAreNotSurplus(t *testing.T) {
 	const leaves = 3
 	for _, others := range []int{2, 4} {
 		k := newCrowdedNode(t, tenIDs()[:others], 0, 4)
@@ -199,12 +199,12 @@ func TestLeavesAreNoSurplusLinks(t *testing.T) {
 				t.Errorf("beside %d leaves, of %d links that of the peer at %d is ended", leaves, others+leaves, i)
 			}
 		}
-		dialled := map[wire.Addr]bool{}
+		dialed := map[wire.Addr]bool{}
 		for _, d := range k.w.nodes[1].dials {
-			dialled[d.Addr] = true
+			dialed[d.Addr] = true
 		}
-		if others == 2 && len(dialled) < 2 {
-			t.Errorf("%d members are dialled, want two or more: so many links are missing", len(dialled))
+		if others == 2 && len(dialed) < 2 {
+			t.Errorf("%d members are dialed, want two or more: so many links are missing", len(dialed))
 		}
 		if others == 4 {
 			k.w.admitted(t, 30, 1, wire.Chord)
@@ -212,7 +212,7 @@ func TestLeavesAreNoSurplusLinks(t *testing.T) {
 	}
 }
 
-func TestNoLinkIsShedWhileMembersCome(t *testing.T) {
+func TestNoLinkIsShedWhileMembersJoin(t *testing.T) {
 	k := newCrowdedNode(t, tenIDs(), 6, 4)
 	for id := uint64(200); id < 210; id++ {
 		k.run(2 * second)
@@ -223,7 +223,7 @@ func TestNoLinkIsShedWhileMembersCome(t *testing.T) {
 	}
 }
 
-// The node keeps its ring links, and rather sheds links that no tree runs over.
+// The node must keep its ring links, and prefer to shed links that are not part of any broadcast tree.
 func TestRingAndTreeLinksAreNotShed(t *testing.T) {
 	ids := tenIDs()
 	ring := append(tenIDs(), 1)
@@ -245,8 +245,8 @@ func TestRingAndTreeLinksAreNotShed(t *testing.T) {
 	}
 }
 
-// A node keeps a link that is younger than five seconds, though no tree runs over it yet.
-func TestYoungLinkIsNotShed(t *testing.T) {
+// A link younger than five seconds must not be shed, even though no tree uses it yet.
+func TestNewLinkIsNotShed(t *testing.T) {
 	k := newCrowdedNode(t, tenIDs()[:9], 6, 4)
 	for i, p := range k.peers[6:] {
 		p.send(update(core.Origin{Node: uint64(50 + i), Incarnation: 100}, 1, 3))
@@ -259,20 +259,18 @@ func TestYoungLinkIsNotShed(t *testing.T) {
 	}
 }
 
-// Half of the nodes can only dial, so the others get more chords than they need. They keep the
-// links that they admit.
-func TestLinksLastAmongUndialableNodes(t *testing.T) { wantLastingLinks(t, 2, 10) }
+// Half of the nodes cannot accept connections, so the others get more random links than they need. They must not
+// admit links only to shed them again.
+func TestLinksAreStableAmongUndialableNodes(t *testing.T) { wantStableLinks(t, 2, 10) }
 
-// Links that were dialled for the ring, in the place of a member that nobody can dial, do not evict
-// each other.
-func TestRingLinksLastOnFullNodes(t *testing.T) { wantLastingLinks(t, 3, 3) }
+// Ring links that bypass an unreachable member must not keep evicting each other.
+func TestRingLinksAreStableOnFullNodes(t *testing.T) { wantStableLinks(t, 3, 3) }
 
-// A node has dialled as many links as it may. It ends none of them for a ring neighbour that nobody
-// can dial.
-func TestUndialableRingNeighbourEndsNoLink(t *testing.T) {
+// A node at its limit of outgoing links must not close one in order to dial an unreachable ring neighbor.
+func TestUndialableRingNeighborEvictsNoLink(t *testing.T) {
 	const nodes, never = 10, 6
 	w := newWorld(nodes, func(c *core.Config) { c.MaxPeers = 3 })
-	w.handDials = true
+	w.manualDials = true
 	for i := 1; i <= nodes; i++ {
 		w.nodes[i].seeds = []wire.Addr{addrOf(1), addrOf(2)}
 		w.start(i)
@@ -301,20 +299,20 @@ func TestUndialableRingNeighbourEndsNoLink(t *testing.T) {
 	}
 	before := run(60 * second)
 	if after := run(60 * second); after > before {
-		t.Errorf("%d links end in the second minute, as counted at both ends, want none", after-before)
+		t.Errorf("%d links close in the second minute, as counted at both ends, want none", after-before)
 	}
 }
 
-// A network has settled once no member has come for 50 latencies, even if the last one came at time
-// 0.
-func TestNetworkSettlesAfterFiftyLatencies(t *testing.T) {
+// A cluster is stable once no member has joined for 50 times the latency, even if the last one joined at monotonic
+// time 0.
+func TestClusterIsStableAfterFiftyLatencies(t *testing.T) {
 	for _, at := range []int64{0, second} {
 		w := newWorld(1, nil)
 		w.now = at
 		w.start(1)
 		p := w.admitted(t, 10, 1, wire.Chord)
-		if w.nodes[1].core.Settled() {
-			t.Errorf("from %d on: the network counts as settled before there is a member", at)
+		if w.nodes[1].core.IsStable() {
+			t.Errorf("from %d on: the cluster counts as stable before there is a member", at)
 		}
 		x := core.Origin{Node: 20, Incarnation: 100}
 		p.send(firstDescriptor(x))
@@ -323,8 +321,8 @@ func TestNetworkSettlesAfterFiftyLatencies(t *testing.T) {
 		for name, c := range map[string]*core.Core{"heard of it": w.nodes[1].core, "begins with it": base} {
 			for _, after := range []int64{499 * ms, 501 * ms} {
 				c.Step(core.Now{Mono: at + after, Wall: epoch + at + after}, core.Input{Kind: core.InDeadline})
-				if got, want := c.Settled(), after > 500*ms; got != want {
-					t.Errorf("from %d on: after %d, a node that %s takes the network for settled: %t, want %t", at, after, name, got, want)
+				if got, want := c.IsStable(), after > 500*ms; got != want {
+					t.Errorf("from %d on: after %d, a node that %s considers the cluster stable: %t, want %t", at, after, name, got, want)
 				}
 			}
 		}

@@ -10,17 +10,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// The clock for stamps follows infos that are ahead of it by up to MaxSkew. A write over an info
-// that is further ahead follows it for that key only.
-func TestClockFollowsStampsWithinMaxSkew(t *testing.T) {
+// The hybrid logical clock must advance past received timestamps that are at most MaxSkew ahead. A timestamp
+// further ahead must only affect writes to the same key.
+func TestClockFollowsTimestampsWithinMaxSkew(t *testing.T) {
 	a := core.Origin{Node: 20, Incarnation: 100}
 	const skew = 500 * ms // MaxSkew
 	tests := []struct {
 		name    string
-		ahead   int64 // of what is seen
+		ahead   int64 // offset of the received timestamp from the wall clock
 		logical int32
-		want    wire.Stamp // of a write to its key, ahead of the wall clock
-		other   wire.Stamp // of a write to another key after that
+		want    wire.Stamp // expected timestamp of a write to the same key, relative to the wall clock
+		other   wire.Stamp // expected timestamp of a subsequent write to another key
 		event   bool
 	}{
 		{name: "behind", ahead: -second, want: wire.Stamp{Wall: 0}, other: wire.Stamp{Wall: 1}},
@@ -43,7 +43,7 @@ func TestClockFollowsStampsWithinMaxSkew(t *testing.T) {
 				got := c.Record(key).Stamp
 				got.Wall -= wall
 				if got != want {
-					t.Errorf("%s is stamped %+v ahead of now, want %+v", key, got, want)
+					t.Errorf("%s is timestamped %+v ahead of now, want %+v", key, got, want)
 				}
 			}
 			if got := w.countEvents(1, core.ClockAhead); (got > 0) != tt.event {
@@ -56,7 +56,7 @@ func TestClockFollowsStampsWithinMaxSkew(t *testing.T) {
 	}
 }
 
-func TestStampsGrowWhenClockIsSetBack(t *testing.T) {
+func TestTimestampsIncreaseWhenClockIsSetBack(t *testing.T) {
 	w, _ := nodeWithPeer(t, nil)
 	var last wire.Stamp
 	for i := range 10 {
@@ -66,14 +66,14 @@ func TestStampsGrowWhenClockIsSetBack(t *testing.T) {
 		w.add(1, "k", "v", 0)
 		s := w.nodes[1].core.Record("k").Stamp
 		if s.Wall < last.Wall || s.Wall == last.Wall && s.Logical <= last.Logical {
-			t.Errorf("write %d is stamped %+v, after %+v", i, s, last)
+			t.Errorf("write %d is timestamped %+v, after %+v", i, s, last)
 		}
 		last = s
 	}
 }
 
-// A write over an info with the largest stamp there is either takes its place or is refused.
-func TestWriteOverLastStamp(t *testing.T) {
+// A write over an entry with the maximum timestamp must either take effect or return an error.
+func TestWriteOverMaxTimestamp(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	p := w.admitted(t, 10, 1, wire.Chord)
@@ -85,7 +85,7 @@ func TestWriteOverLastStamp(t *testing.T) {
 			Value: &gossippb.Value{RawBytes: []byte("theirs"), Timestamp: &gossippb.Timestamp{WallTime: math.MaxInt64, Logical: logical}},
 		}), claim(a, seq-1, seq)))
 		if r := w.nodes[1].core.Record(key); r == nil || r.Value() != "theirs" {
-			t.Fatalf("logical %d: the node holds %s, want the peer's info", logical, show(r))
+			t.Fatalf("logical %d: the node holds %s, want the peer's entry", logical, show(r))
 		}
 		if err := w.add(1, key, "mine", 0); (err == core.OK) != (w.nodes[1].core.Record(key).Value() == "mine") {
 			t.Errorf("logical %d: a write returns %v, and the node holds %s", logical, err, show(w.nodes[1].core.Record(key)))

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// suspicions lists the keys of the suspicions of a node that another one holds.
+// suspicions returns the keys of the suspicions of one node (of) that another node (at) has stored.
 func suspicions(w *world, at, of int) (keys []string) {
 	for _, k := range w.nodes[at].core.Keys() {
 		if strings.HasPrefix(k, fmt.Sprint("suspect:", of, ":")) {
@@ -20,7 +20,7 @@ func suspicions(w *world, at, of int) (keys []string) {
 	return keys
 }
 
-func TestCrashedNeighbourIsSuspected(t *testing.T) {
+func TestCrashedNeighborIsSuspected(t *testing.T) {
 	w := linkedTriple(t)
 	rec := w.nodes[1].core.Record("node:3")
 	w.crash(3)
@@ -49,9 +49,9 @@ func TestCrashedNeighbourIsSuspected(t *testing.T) {
 	w.wantValid(t)
 }
 
-// TestFullNetworkSuspects has a node crash whose peers take no new keys of the application. There is room for
-// what nodes write by themselves.
-func TestFullNetworkSuspects(t *testing.T) {
+// A node crashes while its peers are at their entry limit. They must still publish a suspicion, using the capacity
+// reserved for system entries.
+func TestSuspicionUsesReservedCapacity(t *testing.T) {
 	w := newWorld(3, func(cfg *core.Config) { cfg.Limits.Infos, cfg.Limits.Spare = 20, 5 })
 	w.assemble(3, second)
 	for i := 0; w.add(1, fmt.Sprint("k", i), "v", 0) != core.LimitReached; i++ {
@@ -65,9 +65,9 @@ func TestFullNetworkSuspects(t *testing.T) {
 	w.wantValid(t)
 }
 
-// TestSuspicionOfLongestDescriptor has a neighbour fall silent whose descriptor lives until the last
-// nanosecond there is. The suspicion lives longer, so it lives for ever.
-func TestSuspicionOfLongestDescriptor(t *testing.T) {
+// A silent peer's descriptor expires at nearly the maximum time. The suspicion has to outlive it, so it must get no
+// TTL instead of overflowing.
+func TestSuspicionOfDescriptorWithMaxTTL(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	w.describe(1)
@@ -80,27 +80,26 @@ func TestSuspicionOfLongestDescriptor(t *testing.T) {
 		t.Fatalf("suspicions %q, want one", keys)
 	}
 	if r := w.nodes[1].core.Record(keys[0]); r.TTL != 0 {
-		t.Errorf("the suspicion lives for %d ns, want 0, which is for ever", r.TTL)
+		t.Errorf("the suspicion lives for %d ns, want 0, which is forever", r.TTL)
 	}
 }
 
-// A neighbour that says nothing and answers no dial is suspected like one whose link breaks,
-// however long the dial takes to fail.
-func TestSilentNeighbourIsSuspected(t *testing.T) {
+// A peer that falls silent must be suspected even if the dial that probes it never completes.
+func TestSilentNeighborIsSuspected(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
 	w.describe(1)
 	p := w.admitted(t, 7, 1, wire.Chord)
-	w.handDials = true
+	w.manualDials = true
 	o := core.Origin{Node: 7, Incarnation: p.inc}
 	p.send(frame(info(o, 1, "node:7", descriptor(7), 1, hour), claim(o, 0, 1)))
 	w.run(3*second - ms)
 	if !p.up() || len(suspicions(w, 1, 7)) != 0 {
-		t.Fatal("the link has ended, or node 7 is suspected, before three pings")
+		t.Fatal("the link has closed, or node 7 is suspected, before three pings")
 	}
 	w.run(600 * ms)
 	if p.up() || dialsTo(w, 1, 7) != 1 || len(suspicions(w, 1, 7)) != 0 {
-		t.Fatalf("the link is up: %t, with %d dials and suspicions %q; want it ended, one dial and no suspicion yet", p.up(), dialsTo(w, 1, 7), suspicions(w, 1, 7))
+		t.Fatalf("the link is up: %t, with %d dials and suspicions %q; want it closed, one dial and no suspicion yet", p.up(), dialsTo(w, 1, 7), suspicions(w, 1, 7))
 	}
 	w.run(second)
 	if got, want := suspicions(w, 1, 7), fmt.Sprint("suspect:7:", epoch+1); len(got) != 1 || got[0] != want {
@@ -108,10 +107,10 @@ func TestSilentNeighbourIsSuspected(t *testing.T) {
 	}
 }
 
-func TestLostLinkAloneIsNoFailure(t *testing.T) {
+func TestLostLinkAloneIsNotFailure(t *testing.T) {
 	tests := []struct {
 		name string
-		lose func(*world) // node 3's link to node 1, or all of it
+		lose func(*world) // disconnects or stops node 3
 	}{
 		{name: "the link breaks", lose: func(w *world) { w.sever(1, 3) }},
 		{name: "all its links break", lose: func(w *world) { w.sever(1, 3); w.sever(2, 3) }},
@@ -142,11 +141,11 @@ func TestLostLinkAloneIsNoFailure(t *testing.T) {
 	}
 }
 
-// A node that cannot dial has no evidence, and leaves the suspicion to others.
-func TestNodeWithoutRoomToDialSuspectsNobody(t *testing.T) {
+// A node with no free slot for a probe has no evidence of a failure, and must leave the suspicion to other nodes.
+func TestNodeThatCannotDialSuspectsNobody(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = 1 })
 	w.nodes[1].seeds = []wire.Addr{addrOf(8)}
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	seed := w.answer(t, 1, w.nodes[1].dials[0], 8)
@@ -174,12 +173,13 @@ func TestNodeWithoutRoomToDialSuspectsNobody(t *testing.T) {
 	}
 }
 
-// A node answers a suspicion of its current descriptor by writing the descriptor again.
+// A node must refute a suspicion of its current descriptor by publishing the descriptor again, and ignore all other
+// suspicions.
 func TestNodeRefutesSuspicionOfItsDescriptor(t *testing.T) {
 	tests := []struct {
 		name   string
 		node   string
-		stamp  int64 // of the suspected descriptor, from that of node 1's own
+		stamp  int64 // timestamp of the suspected descriptor, relative to the node's current one
 		text   string
 		left   bool
 		answer bool
@@ -216,7 +216,7 @@ func TestNodeRefutesSuspicionOfItsDescriptor(t *testing.T) {
 				t.Errorf("a newer descriptor is written: %t, want %t", answered, tt.answer)
 			}
 			if tt.answer && (rec.Value() != before.Value() || rec.Stamp.Wall <= before.Stamp.Wall+tt.stamp) {
-				t.Errorf("%s is written, want the same, stamped later than %d", show(rec), before.Stamp.Wall+tt.stamp-epoch)
+				t.Errorf("%s is written, want the same, timestamped later than %d", show(rec), before.Stamp.Wall+tt.stamp-epoch)
 			}
 			if got := countEventsOf(w, 1, core.Refuting, 7) == 1; got != tt.answer {
 				t.Errorf("an event tells of the refutation: %t, want %t", got, tt.answer)
@@ -225,7 +225,7 @@ func TestNodeRefutesSuspicionOfItsDescriptor(t *testing.T) {
 	}
 }
 
-// A node does not suspect a peer that another node suspects already.
+// A node must not publish a suspicion that another node has already published.
 func TestSuspicionIsNotRepeated(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -245,13 +245,13 @@ func TestSuspicionIsNotRepeated(t *testing.T) {
 	}
 }
 
-// The node has lost its link to a peer and checks whether that runs. Any answer of the peer shows
-// it, even a refusal.
-func TestAnySignOfLifeEndsProbe(t *testing.T) {
+// The node has lost its link to a peer and is probing it. Any evidence that the peer is running, even a refusal,
+// must prevent a suspicion.
+func TestAnyResponseEndsProbe(t *testing.T) {
 	tests := []struct {
 		name string
-		sign func(*testing.T, *world, *peer) // of node 7, whose link is lost
-		want int                             // suspicions
+		sign func(*testing.T, *world, *peer) // provides the evidence about node 7
+		want int                             // expected number of suspicions
 	}{
 		{name: "none", sign: func(*testing.T, *world, *peer) {}, want: 1},
 		{name: "its answer", sign: func(t *testing.T, w *world, _ *peer) {
@@ -273,7 +273,7 @@ func TestAnySignOfLifeEndsProbe(t *testing.T) {
 			p.close()
 		}},
 		{name: "its announcement", sign: func(t *testing.T, w *world, _ *peer) {
-			p := w.dialIn(t, 0, 1) // it has not learned its ID yet
+			p := w.dialIn(t, 0, 1) // the peer does not have its ID yet
 			p.inc = uint64(epoch) + 7
 			p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Leaf: true, Instance: 77_007})
 			w.run(600 * ms)
@@ -303,12 +303,12 @@ func TestAnySignOfLifeEndsProbe(t *testing.T) {
 	}
 }
 
-// nodeThatLostMember ends the link of a node to member 7, and returns the node and its other peer,
-// node 8. The test answers the dials of the node.
+// nodeThatLostMember returns a node whose link to member 7 has just closed, and its remaining peer, node 8. The
+// test must answer the node's dials.
 func nodeThatLostMember(t *testing.T) (w *world, other *peer) {
 	t.Helper()
 	w = newWorld(1, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.start(1)
 	w.describe(1)
 	p, other := w.admitted(t, 7, 1, wire.Chord), w.admitted(t, 8, 1, wire.Chord)
@@ -318,7 +318,7 @@ func nodeThatLostMember(t *testing.T) (w *world, other *peer) {
 	return w, other
 }
 
-func TestSuspicionsRespectInfoLimit(t *testing.T) {
+func TestSuspicionsRespectEntryLimit(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.Limits.Infos = 2 })
 	w.start(1)
 	w.describe(1)
@@ -332,7 +332,7 @@ func TestSuspicionsRespectInfoLimit(t *testing.T) {
 	}
 }
 
-// A node whose driver is late gives others more time to answer before it suspects them.
+// A node whose driver is running late must wait longer before it suspects a peer.
 func TestLateDriverDelaysSuspicion(t *testing.T) {
 	for _, tt := range []struct{ waited, least, most int64 }{{0, 0, 3 * second}, {500 * ms, 10 * second, 15 * second}} {
 		w := linkedPair(nil)
@@ -350,14 +350,13 @@ func TestLateDriverDelaysSuspicion(t *testing.T) {
 	}
 }
 
-// Nobody answers at the address of a lost peer, and each dial takes two seconds until it fails. If the node
-// is late meanwhile, that may be the reason, so it dials again. One that is always late suspects the peer in
-// the end.
-func TestDialsOfLateNodeSayNothing(t *testing.T) {
+// Each dial to a lost peer fails after two seconds. If the node was running late, its own overload may be the
+// cause, so it must dial again. A node that is always late must still suspect the peer eventually.
+func TestFailedDialsOfLateNodeAreRetried(t *testing.T) {
 	for _, tt := range []struct{ waited, least, most int64 }{{0, 0, 3 * second}, {200 * ms, 30 * second, 60 * second}} {
 		w, q := nodeThatLostMember(t)
 		w.settle()
-		ends := map[core.DialID]int64{} // of dials under way
+		ends := map[core.DialID]int64{} // when each pending dial will fail
 		begin, seen := w.now, 0
 		for w.countEvents(1, core.Suspecting) == 0 && w.now < begin+100*second {
 			w.now += 10 * ms
@@ -383,10 +382,10 @@ func TestDialsOfLateNodeSayNothing(t *testing.T) {
 	}
 }
 
-// TestRefusedPeerIsNotSuspected has a member answer a dial, and this node refuse it, since its certificate
-// has the name of no member. The peer is alive, whatever it may do.
+// A member responds to a dial, but this node refuses it because its certificate does not name a member. The peer is
+// running, so it must not be suspected.
 func TestRefusedPeerIsNotSuspected(t *testing.T) {
-	w, p := nodeWithHandDials(t)
+	w, p := nodeWithManualDials(t)
 	self, other := core.Origin{Node: 10, Incarnation: p.inc}, core.Origin{Node: 8, Incarnation: 100}
 	p.send(frame(
 		info(self, 1, "node:10", descriptor(10), 1, hour), claim(self, 0, 1),
@@ -411,13 +410,13 @@ func TestRefusedPeerIsNotSuspected(t *testing.T) {
 	}
 }
 
-// TestFullNodeSparesReleasedMembers has a full node know a member of a release that refuses new keys over the
-// limit, and ends the link for them. The node writes none.
-func TestFullNodeSparesReleasedMembers(t *testing.T) {
+// Earlier releases close a link that brings a new key beyond the entry limit. While such a member exists, a node at
+// its limit must not write a new key, not even a tombstone.
+func TestFullNodeRespectsLimitOfEarlierReleases(t *testing.T) {
 	for _, tt := range []struct {
 		descriptor string
 		want       core.Problem
-	}{{descriptor(10), core.OK}, {releasedDescriptor(10), core.LimitReached}} {
+	}{{descriptor(10), core.OK}, {legacyDescriptor(10), core.LimitReached}} {
 		w := newWorld(1, func(cfg *core.Config) { cfg.Limits.Infos, cfg.Limits.Spare = 10, 5 })
 		w.start(1)
 		w.describe(1)

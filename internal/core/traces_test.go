@@ -18,11 +18,11 @@ func TestTracesAreRecorded(t *testing.T) {
 	var runs []tracetest.Run
 	for seed := range uint64(60) {
 		runs = append(runs, tracetest.Run{Name: fmt.Sprint("seed-", seed), Do: func(t *testing.T) {
-			w := history(t)
+			w := clusterWithHistory(t)
 			w.watch = func(i int, in core.Input, out *core.Outputs) {
 				tracehash.Step(0, i, epoch, core.Now{Mono: w.now, Wall: epoch + w.now + w.nodes[i].skew}, &in, nil, out)
 			}
-			events(t, w, w.rebase(t), rand.New(rand.NewPCG(seed, 2)))
+			randomEvents(t, w, w.rebase(t), rand.New(rand.NewPCG(seed, 2)))
 			w.wantValid(t)
 		}})
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// play carries out the commands of a paragraph, and returns its output.
+// play executes the commands of one paragraph, and returns their output.
 func (s *stage) play(file string, line int, commands string) string {
 	s.t.Helper()
 	s.out.Reset()
@@ -29,25 +29,25 @@ func (s *stage) play(file string, line int, commands string) string {
 	return s.out.String()
 }
 
-// command carries out one of these commands. The test fails at one that it does not know.
+// command executes one transcript command, and fails the test if it is unknown. The commands are:
 //
-//	nodes 4 maxpeers=2 parents=2 sentinel=10s       comes first: how many nodes, and which settings
-//	dials 1-2 2-3                                   who can dial whom from here on; without it, everybody
-//	start 2 3 seed=1; crash 2; crash 2 silently     nodes begin and end; one that starts writes its descriptor
-//	restart 2 empty; restart 2 stored               without or with the stored incarnation
-//	write 1 k v ttl=10s; delete 1 k; clock 3 -1h
-//	run 100ms; run 5s -Ping -Advert                 time passes; the sections with these names are left out
-//	delay 2 4 200ms; lose 2 4; cut 1 2              frames take that long; the next one is lost; a link breaks
-//	partition 1 2 | 3; heal                         frames between the parts wait, dials fail
-//	peer 10 dials 1 chord; peer 10 closes           the transcript writes the frames of peer 10, which is no node
-//	peer 10 sends Prune 20 lazy, Graft 21 from=6    one frame, written as those of nodes are
-//	peer 10 pushes 20#6                             the updates of node 20 up to the sixth, 100 ms apart
-//	links; tree 1; show 2; agree                    who is linked; a tree; what 2 holds; whether all hold the same
-//	quiet                                           notes only answers, up to the next empty line
+//	nodes 4 maxpeers=2 parents=2 sentinel=10s       create the nodes; must be the first command
+//	dials 1-2 2-3                                   allow only these pairs to connect; by default, all can
+//	start 2 3 seed=1; crash 2; crash 2 silently     start or stop nodes; a started node publishes its descriptor
+//	restart 2 empty; restart 2 stored               restart without or with the persisted incarnation
+//	write 1 k v ttl=10s; delete 1 k; clock 3 -1h    write, delete, or offset a node's wall clock
+//	run 100ms; run 5s -Ping -Advert                 advance time, hiding the named frame sections
+//	delay 2 4 200ms; lose 2 4; cut 1 2              set a one-way delay; drop the next frame; break a link
+//	partition 1 2 | 3; heal                         hold frames and fail dials between the groups
+//	peer 10 dials 1 chord; peer 10 closes           connect or disconnect a scripted peer
+//	peer 10 sends Prune 20 lazy, Graft 21 from=6    send one frame, in the notation of the output
+//	peer 10 pushes 20#6                             push node 20's writes up to the sixth, 100 ms apart
+//	links; tree 1; show 2; agree                    print links, a tree, a node's entries, or whether all agree
+//	quiet                                           hide frames and events for the rest of the paragraph
 func (s *stage) command(name string, args []string) {
 	s.t.Helper()
 	if s.world == nil && name != "nodes" {
-		s.t.Fatalf("%s: %s: a transcript begins with the number of nodes", s.at, name)
+		s.t.Fatalf("%s: %s: a transcript must begin with the number of nodes", s.at, name)
 	}
 	if name == "peer" {
 		s.peerCommand(args)
@@ -124,7 +124,7 @@ func (s *stage) command(name string, args []string) {
 	case "links":
 		s.listLinks()
 	case "tree":
-		s.tree(s.life(plain[0]))
+		s.tree(s.parseOrigin(plain[0]))
 	case "show":
 		for _, id := range s.ids(plain) {
 			s.show(id)
@@ -136,7 +136,7 @@ func (s *stage) command(name string, args []string) {
 	}
 }
 
-// setUp begins anew with nodes that do not run yet.
+// setUp resets the stage to a new world of n nodes that have not been started.
 func (s *stage) setUp(n int, options map[string]string) {
 	t, at, quiet := s.t, s.at, s.quiet
 	*s = *newStage(t)
@@ -152,11 +152,11 @@ func (s *stage) setUp(n int, options map[string]string) {
 			c.ClusterLife, c.Resolvers = 24*hour, 1
 		}
 	})
-	s.handDials = true
+	s.manualDials = true
 	s.noted = make([]noted, n+1)
 }
 
-// begin starts a node, which writes its descriptor.
+// begin starts a node and publishes its descriptor.
 func (s *stage) begin(id int, seeds string) {
 	if seeds != "" {
 		s.nodes[id].seeds = nil
@@ -168,7 +168,7 @@ func (s *stage) begin(id int, seeds string) {
 	s.input(func() { s.reply(s.describe(id)) })
 }
 
-// reply writes down why a command failed.
+// reply prints the error of a failed command.
 func (s *stage) reply(p core.Problem) {
 	if p != core.OK {
 		s.say("problem %d", p)
@@ -184,7 +184,7 @@ func (s *stage) number(text string) int {
 	return n
 }
 
-// id reads the ID of a node.
+// id parses a node ID.
 func (s *stage) id(text string) int {
 	s.t.Helper()
 	n := s.number(text)
@@ -203,7 +203,7 @@ func (s *stage) ids(texts []string) []int {
 	return ids
 }
 
-// duration reads a duration; empty text is 0.
+// duration parses a duration. It returns 0 for empty text.
 func (s *stage) duration(text string) int64 {
 	s.t.Helper()
 	if text == "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// How a transcript writes things.
+// These tables give the names that transcripts use for protocol constants.
 
 var (
 	reasonNames  = map[wire.Reason]string{wire.Join: "join", wire.Ring: "ring", wire.Chord: "chord", wire.Heal: "heal", wire.Probe: "probe"}
@@ -30,10 +30,10 @@ var (
 	}
 )
 
-// origin writes an origin: 2 is the first life of node 2, 2' its second.
+// origin formats an origin: 2 is the first incarnation of node 2, and 2' is the second.
 func (s *stage) origin(node, inc uint64) string {
 	name := strconv.FormatUint(node, 10)
-	switch n := s.lives[core.Origin{Node: node, Incarnation: inc}]; n {
+	switch n := s.incarnations[core.Origin{Node: node, Incarnation: inc}]; n {
 	case 0:
 		return name + "?"
 	default:
@@ -41,12 +41,12 @@ func (s *stage) origin(node, inc uint64) string {
 	}
 }
 
-// record writes a key, its value, and which write of which origin it is.
+// record formats a record's key, value, origin and sequence number.
 func (s *stage) record(r *core.Record) string {
 	return fmt.Sprintf("%s %s#%d", content(&r.Body), s.origin(r.Node, r.Incarnation), r.Seq)
 }
 
-// content writes a key and its value, but only the key of a descriptor, and no stamp of a
+// content formats a key and its value. It omits the values of system entries, and the timestamp in the key of a
 // suspicion.
 func content(b *wire.Body) string {
 	key := b.Key()
@@ -80,7 +80,7 @@ func (s *stage) event(e core.Event) string {
 	return text
 }
 
-// frame writes the sections of a frame that are not hidden.
+// frame formats the sections of f that are not hidden.
 func (s *stage) frame(f *wire.Frame, link, side int) string {
 	var all []string
 	section := func(name, format string, args ...any) {
@@ -94,14 +94,14 @@ func (s *stage) frame(f *wire.Frame, link, side int) string {
 		all = append(all, name+text)
 	}
 	for _, o := range f.Origins {
-		s.declared[calling{link, side, o.NodeID}] = o.Incarnation
+		s.declared[declarationKey{link, side, o.NodeID}] = o.Incarnation
 		if o.Sponsor != 0 {
 			section("Origin", "%s sponsor=%d", s.origin(o.NodeID, o.Incarnation), o.Sponsor)
 		}
 	}
 	of := func(node, inc uint64) string {
 		if inc == 0 {
-			inc = s.declared[calling{link, side, node}]
+			inc = s.declared[declarationKey{link, side, node}]
 		}
 		return s.origin(node, inc)
 	}

@@ -10,8 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// peerCommand carries out "peer 10 <verb> ...". Peer 10 is no node: the transcript writes its
-// frames.
+// peerCommand executes "peer 10 <verb> ...", which controls a scripted peer.
 func (s *stage) peerCommand(args []string) {
 	s.t.Helper()
 	id := uint64(s.number(args[0]))
@@ -34,7 +33,7 @@ func (s *stage) peerCommand(args []string) {
 	case "sends":
 		frame := s.sections(strings.Join(rest, " "))
 		s.input(func() { p.send(frame) })
-	case "pushes": // all updates of an origin, up to one
+	case "pushes": // push all of an origin's writes up to the given one
 		o, last := s.write(rest[0])
 		for seq := s.pushed[o] + 1; seq <= last; seq++ {
 			frame := s.sections(fmt.Sprintf("Info k=%d %d#%d (%d,%d] hops=1", seq, o.Node, seq, seq-1, seq))
@@ -48,7 +47,7 @@ func (s *stage) peerCommand(args []string) {
 	default:
 		s.t.Fatalf("%s: a peer dials, sends, pushes or closes, and never %s", s.at, verb)
 	}
-	s.pass(0) // what the node sends to a peer arrives at once
+	s.pass(0) // frames to scripted peers have no delay
 }
 
 // name returns the ID of the node or peer at one end of a link.
@@ -59,15 +58,15 @@ func (s *stage) name(link, side int) uint64 {
 	return s.ends[link]
 }
 
-// sections reads a frame in the form in which [stage.frame] writes it. The stamp of an info is the
-// number of its write.
+// sections parses the notation that [stage.frame] produces, and returns the encoded frame. An entry's timestamp is
+// derived from its sequence number.
 func (s *stage) sections(text string) []byte {
 	s.t.Helper()
 	var b []byte
 	for section := range strings.SplitSeq(text, ", ") {
 		name, rest, _ := strings.Cut(section, " ")
 		words := strings.Fields(rest)
-		number := func(prefix string) uint64 { // of a word such as hops=3; 0 if there is none
+		number := func(prefix string) uint64 { // parses a word such as hops=3, or returns 0 if it is absent
 			for _, w := range words {
 				if v, ok := strings.CutPrefix(w, prefix); ok {
 					return uint64(s.number(v))
@@ -98,21 +97,21 @@ func (s *stage) sections(text string) []byte {
 			o, seq := s.write(words[2])
 			b = wire.AppendStandin(b, wire.Standin{Key: words[0], NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq})
 		case "Range":
-			o := s.life(words[0])
+			o := s.parseOrigin(words[0])
 			r, _ := s.span(words)
 			r.NodeID, r.Incarnation, r.Repair = o.Node, o.Incarnation, has("repair")
 			b = wire.AppendRange(b, r)
 		case "Advert":
-			o := s.life(words[0])
+			o := s.parseOrigin(words[0])
 			b = wire.AppendAdverts(b, wire.Advert{
 				NodeID: o.Node, Incarnation: o.Incarnation, To: number("to="), Hops: uint32(number("hops=")), Pull: has("pull"),
 			})
 		case "Prune":
-			o := s.life(words[0])
+			o := s.parseOrigin(words[0])
 			mode, _ := keyOf(modeNames, words[1])
 			b = wire.AppendPrune(b, wire.Prune{NodeID: o.Node, Incarnation: o.Incarnation, Mode: mode})
 		case "Graft":
-			o := s.life(words[0])
+			o := s.parseOrigin(words[0])
 			b = wire.AppendGraft(b, wire.Graft{NodeID: o.Node, Incarnation: o.Incarnation, From: number("from="), Mode: wire.Eager})
 		case "Marks":
 			for _, w := range words {
@@ -131,12 +130,12 @@ func (s *stage) sections(text string) []byte {
 	return b
 }
 
-// life reads an origin: 20 is the first life of node 20, 20' its second.
-func (s *stage) life(text string) core.Origin {
+// parseOrigin parses an origin: 20 is the first incarnation of node 20, and 20' is the second.
+func (s *stage) parseOrigin(text string) core.Origin {
 	s.t.Helper()
 	name := strings.TrimRight(text, "'")
 	node, n := uint64(s.number(name)), 1+len(text)-len(name)
-	for o, life := range s.lives {
+	for o, life := range s.incarnations {
 		if o.Node == node && life == n {
 			return o
 		}
@@ -145,18 +144,18 @@ func (s *stage) life(text string) core.Origin {
 	if p := s.peers[node]; p != nil {
 		o.Incarnation = p.inc
 	}
-	s.lives[o] = n
+	s.incarnations[o] = n
 	return o
 }
 
-// write reads which write of which origin 20#3 is.
+// write parses an origin and a sequence number, such as 20#3.
 func (s *stage) write(text string) (core.Origin, uint64) {
 	s.t.Helper()
 	o, seq, _ := strings.Cut(text, "#")
-	return s.life(o), uint64(s.number(seq))
+	return s.parseOrigin(o), uint64(s.number(seq))
 }
 
-// span reads the range (2,3] among words.
+// span finds and parses a range, such as (2,3], among words.
 func (s *stage) span(words []string) (r wire.Range, ok bool) {
 	for _, w := range words {
 		if n, _ := fmt.Sscanf(w, "(%d,%d]", &r.From, &r.To); n == 2 {
@@ -166,7 +165,7 @@ func (s *stage) span(words []string) (r wire.Range, ok bool) {
 	return r, false
 }
 
-// keyOf returns the value that a transcript calls by that name.
+// keyOf returns the key that names maps to name.
 func keyOf[K comparable](names map[K]string, name string) (key K, ok bool) {
 	for k, n := range names {
 		if n == name {
@@ -176,8 +175,8 @@ func keyOf[K comparable](names map[K]string, name string) (key K, ok bool) {
 	return key, false
 }
 
-// Reads frames as a transcript writes them for a peer, and writes them again.
-func TestSectionsReadBack(t *testing.T) {
+// Parsing a frame in transcript notation and formatting it again must reproduce the text.
+func TestTranscriptFrameNotationRoundTrips(t *testing.T) {
 	s := newStage(t)
 	s.command("nodes", []string{"1"})
 	s.command("start", []string{"1"})

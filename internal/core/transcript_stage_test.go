@@ -12,50 +12,50 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// stage runs the world of a transcript, with time passing, and writes down what happens.
+// A stage runs the world of a transcript and records its output.
 type stage struct {
 	*world
 	t      testing.TB
-	at     string // file and line, for complaints
+	at     string // current file and line, for error messages
 	out    strings.Builder
-	quiet  bool     // only answers are noted
-	hidden []string // names of sections that are left out
+	quiet  bool     // whether to print only the results of commands
+	hidden []string // names of the frame sections to omit
 
-	dialable map[[2]int]bool  // who finds whom; nil: everybody everybody
-	delays   map[[2]int]int64 // of frames, where it is not oneWay
-	lose     map[[2]int]int   // how many of the next frames are lost
-	side     map[int]int      // of a partition; nil: there is none
-	due      [][2][]int64     // when what is on its way arrives, by link and end
-	stored   map[int]uint64   // incarnations of crashed nodes
-	lives    map[core.Origin]int
-	declared map[calling]uint64
-	noted    []noted // how much of what the nodes have put out is in the note
+	dialable     map[[2]int]bool  // pairs of nodes that can connect, or nil if all can
+	delays       map[[2]int]int64 // one-way delays that differ from oneWay
+	lose         map[[2]int]int   // number of upcoming frames to drop, by sender and receiver
+	side         map[int]int      // each node's side of the partition, or nil if there is none
+	due          [][2][]int64     // arrival times of the frames in flight, by connection and sending side
+	stored       map[int]uint64   // persisted incarnations of crashed nodes
+	incarnations map[core.Origin]int
+	declared     map[declarationKey]uint64
+	noted        []noted // how much of each node's output has been printed or handled
 
-	// Peers that are no nodes.
+	// State of the scripted peers.
 	peers  map[uint64]*peer
-	ends   map[int]uint64         // whose links these are
-	pushed map[core.Origin]uint64 // the newest update of an origin that any of them has pushed
+	ends   map[int]uint64         // peer IDs by connection index
+	pushed map[core.Origin]uint64 // latest sequence number that any peer has pushed, by origin
 }
 
-type noted struct{ changes, events, dials, lives int }
+type noted struct{ changes, events, dials, incarnations int }
 
-// calling names a node on one end of a link, which declares its incarnation once.
-type calling struct {
+// A declarationKey identifies the declaration of a node's incarnation by one side of a link.
+type declarationKey struct {
 	link, side int
 	node       uint64
 }
 
-// oneWay is how long a frame takes.
+// oneWay is the default delay of a frame.
 const oneWay = 10 * ms
 
 func newStage(t testing.TB) *stage {
 	return &stage{
-		t: t, delays: map[[2]int]int64{}, lose: map[[2]int]int{}, stored: map[int]uint64{}, lives: map[core.Origin]int{}, declared: map[calling]uint64{},
+		t: t, delays: map[[2]int]int64{}, lose: map[[2]int]int{}, stored: map[int]uint64{}, incarnations: map[core.Origin]int{}, declared: map[declarationKey]uint64{},
 		peers: map[uint64]*peer{}, ends: map[int]uint64{}, pushed: map[core.Origin]uint64{},
 	}
 }
 
-// input gives a node an input, and writes down what follows.
+// input calls do, prints the resulting outputs, and schedules the frames that were sent.
 func (s *stage) input(do func()) {
 	do()
 	for s.dial() {
@@ -83,7 +83,8 @@ func (s *stage) input(do func()) {
 	}
 }
 
-// dial answers new dials. A dial to a node that cannot be found is never answered.
+// dial completes new dials, and reports whether there were any. A dial that the "dials" command rules out stays
+// pending forever.
 func (s *stage) dial() bool {
 	more := false
 	for i := 1; i < len(s.nodes); i++ {
@@ -98,7 +99,7 @@ func (s *stage) dial() bool {
 			}
 			switch {
 			case s.dialable != nil && !s.dialable[pairOf(i, to)] || !n.up:
-			case s.apart(i, to):
+			case s.partitioned(i, to):
 				s.do(i, core.Input{Kind: core.InDialFailed, Dial: d.ID})
 			default:
 				s.connect(i, d)
@@ -111,11 +112,13 @@ func (s *stage) dial() bool {
 
 func pairOf(a, b int) [2]int { return [2]int{min(a, b), max(a, b)} }
 
-// apart reports whether a partition lies between two nodes.
-func (s *stage) apart(a, b int) bool { return s.side != nil && a*b != 0 && s.side[a] != s.side[b] }
+// partitioned reports whether nodes a and b are on different sides of the partition.
+func (s *stage) partitioned(a, b int) bool {
+	return s.side != nil && a*b != 0 && s.side[a] != s.side[b]
+}
 
 func (s *stage) delay(from, to int) int64 {
-	if from*to == 0 { // a peer that is no node
+	if from*to == 0 { // one side is a scripted peer
 		return 0
 	}
 	if d, ok := s.delays[[2]int{from, to}]; ok {
@@ -124,14 +127,14 @@ func (s *stage) delay(from, to int) int64 {
 	return oneWay
 }
 
-// note writes down the new outputs of all nodes.
+// note prints all events and changes that have not been printed yet.
 func (s *stage) note() {
 	for i := 1; i < len(s.nodes); i++ {
 		n, seen := &s.nodes[i], &s.noted[i]
 		if n.up {
-			if o := (core.Origin{Node: uint64(i), Incarnation: n.core.Incarnation()}); o.Incarnation != 0 && s.lives[o] == 0 {
-				seen.lives++
-				s.lives[o] = seen.lives
+			if o := (core.Origin{Node: uint64(i), Incarnation: n.core.Incarnation()}); o.Incarnation != 0 && s.incarnations[o] == 0 {
+				seen.incarnations++
+				s.incarnations[o] = seen.incarnations
 			}
 		}
 		for ; seen.events < len(n.events); seen.events++ {
@@ -145,17 +148,17 @@ func (s *stage) note() {
 	}
 }
 
-// say writes down an event, unless the paragraph is quiet.
+// say prints a line, unless the paragraph is quiet.
 func (s *stage) say(format string, args ...any) {
 	if !s.quiet {
 		s.answer(format, args...)
 	}
 }
 
-// answer writes down the answer to a command.
+// answer prints a line of a command's result, even if the paragraph is quiet.
 func (s *stage) answer(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
 
-// pass lets d pass: frames arrive and deadlines come.
+// pass advances time by d, delivering frames and firing deadlines in order.
 func (s *stage) pass(d int64) {
 	for end := s.now + d; ; {
 		at, link, side := s.first()
@@ -181,13 +184,13 @@ func (s *stage) pass(d int64) {
 	}
 }
 
-// first returns when the next frame arrives, over which link, and which end sent it.
+// first returns the arrival time, connection and sending side of the next frame to be delivered.
 func (s *stage) first() (at int64, link, side int) {
 	at = 1 << 62
 	for k := range s.due {
 		for e := range 2 {
 			from, to := s.conns[k].ends[e].node, s.conns[k].ends[1-e].node
-			if due := s.due[k][e]; len(due) > 0 && max(due[0], s.now) < at && !s.apart(from, to) {
+			if due := s.due[k][e]; len(due) > 0 && max(due[0], s.now) < at && !s.partitioned(from, to) {
 				at, link, side = max(due[0], s.now), k, e
 			}
 		}
@@ -207,7 +210,7 @@ func (s *stage) arrive(link, side int) {
 	default:
 		f, err := decode(from.out[0])
 		if err != nil {
-			s.t.Fatalf("%s: a frame from %d to %d is none: %v", s.at, from.node, to.node, err)
+			s.t.Fatalf("%s: a frame from %d to %d is invalid: %v", s.at, from.node, to.node, err)
 		}
 		text := s.frame(f, link, side)
 		if pair := [2]int{from.node, to.node}; s.lose[pair] > 0 {
@@ -223,7 +226,7 @@ func (s *stage) arrive(link, side int) {
 	s.input(func() { s.deliver(link, side) })
 }
 
-// crashSilently ends a node, and leaves its links up at their other ends.
+// crashSilently stops node i without closing its links, so its peers have to time out.
 func (s *stage) crashSilently(i int) {
 	for k := range s.conns {
 		for e := range 2 {
@@ -235,7 +238,7 @@ func (s *stage) crashSilently(i int) {
 	s.crash(i)
 }
 
-// tree writes down the parents and children of each node for the updates of an origin.
+// tree prints each node's parents and children in o's broadcast tree.
 func (s *stage) tree(o core.Origin) {
 	for i := 1; i < len(s.nodes); i++ {
 		if !s.nodes[i].up {
@@ -250,7 +253,7 @@ func (s *stage) tree(o core.Origin) {
 				continue
 			case l.Link == c.Parent(o):
 				from = fmt.Sprint(" from ", l.Node, from)
-			case l.Link == c.Second(o):
+			case l.Link == c.SecondParent(o):
 				from += fmt.Sprint(" and ", l.Node)
 			}
 			if c.Mode(l.Link, o) == wire.Eager {
@@ -264,7 +267,7 @@ func (s *stage) tree(o core.Origin) {
 	}
 }
 
-// listLinks writes down which node has dialled which, and for what reason.
+// listLinks prints every link, dialer first, with the reason for the dial.
 func (s *stage) listLinks() {
 	for i := 1; i < len(s.nodes); i++ {
 		if !s.nodes[i].up {
@@ -278,7 +281,7 @@ func (s *stage) listLinks() {
 	}
 }
 
-// show writes down all infos of a node except descriptors.
+// show prints node i's entries and tombstones, except descriptors.
 func (s *stage) show(i int) {
 	for _, k := range s.nodes[i].core.Keys() {
 		if r := s.nodes[i].core.Record(k); r.State != wire.Expired && !strings.HasPrefix(k, "node:") {
@@ -287,7 +290,7 @@ func (s *stage) show(i int) {
 	}
 }
 
-// agree writes down whether all running nodes show the same infos.
+// agree prints whether all running nodes have the same live entries.
 func (s *stage) agree() {
 	first, who := 0, ""
 	for i := 1; i < len(s.nodes); i++ {

@@ -10,10 +10,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what follows from the commands in testdata/*.txt anew")
+var rewrite = flag.Bool("rewrite", false, "update the expected output in testdata/*.txt")
 
-// Plays the transcripts under testdata: commands to a small network, and below them the frames that
-// arrived and what followed. docs/verification.md explains how to read and write them.
+// TestTranscripts is a golden test. It runs the commands in each testdata/*.txt file against a small cluster, and
+// compares the resulting frames and events with the recorded ones. testdata/README.md describes the format.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join("testdata", "*.txt"))
 	if err != nil || len(files) == 0 {
@@ -44,10 +44,10 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// paragraph is the text between two empty lines of a transcript.
+// A paragraph is a block of a transcript, delimited by blank lines.
 type paragraph struct {
-	commands string // and comments; each line with its end
-	said     string // what follows from them
+	commands string // commands and comments, each line with its newline
+	said     string // the output of the commands
 }
 
 const rule = "----\n"
@@ -78,8 +78,8 @@ func paragraphs(text string) []paragraph {
 	return ps
 }
 
-// Reads a transcript and writes it again.
-func TestTranscriptsRead(t *testing.T) {
+// Parsing a transcript and formatting it again must reproduce the text.
+func TestTranscriptParagraphsRoundTrip(t *testing.T) {
 	const text = "# what it is about\n\n# a comment\nnodes 1\nstart 1\n----\nsaid\n  more\n\nrun 1s\n----\n"
 	ps := paragraphs(text)
 	want := []paragraph{{"# what it is about\n", ""}, {"# a comment\nnodes 1\nstart 1\n", "said\n  more\n"}, {"run 1s\n", ""}}

@@ -9,18 +9,18 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// These faults are about joins, new origins and cold starts.
+// The trap tests below cover joins, new origins and cold starts.
 
-// A peer joined through its sponsor, whose updates other peers get through it. They get its first
-// own update too: the sponsor does not send it back.
-func TestTrapStrangerHangsOffItsSponsor(t *testing.T) {
+// A node's first write must follow its contact node's broadcast tree. That includes the peers that receive the
+// contact node's writes through this node, because the contact node does not send the write back.
+func TestTrapNewOriginFollowsContactNodesTree(t *testing.T) {
 	w, sponsor := joiningNode(t, 10, nil)
 	sponsor.recv()
 	sponsor.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
 	child, other := w.admitted(t, 11, 1, wire.Chord), w.admitted(t, 12, 1, wire.Chord)
 	o := core.Origin{Node: 10, Incarnation: sponsor.inc}
 	sponsor.send(firstDescriptor(o))
-	grown(w, sponsor) // it is not the links that nodes joined through
+	stabilize(w, sponsor) // in a stable cluster, first writes no longer follow the join links
 	child.send(frame(graft(o, 1)))
 	for _, p := range []*peer{sponsor, child, other} {
 		w.run(10 * ms)
@@ -31,15 +31,15 @@ func TestTrapStrangerHangsOffItsSponsor(t *testing.T) {
 		p    *peer
 		want bool
 	}{{sponsor, true}, {child, true}, {other, false}} {
-		if s := tt.p.listen(); slices.Contains(s.infos, "k=v") != tt.want {
+		if s := tt.p.recvAll(); slices.Contains(s.infos, "k=v") != tt.want {
 			t.Errorf("node %d gets %v of the first update, want it pushed: %t", tt.p.id, s, tt.want)
 		}
 	}
 }
 
-// The sponsor of a node dies before anybody else has heard of the node. The node joins through
-// another seed and sends its descriptor again.
-func TestTrapSponsorDies(t *testing.T) {
+// A node's contact node crashes before any other node has learned of the join. The node must rejoin through another
+// seed and send its descriptor again.
+func TestTrapContactNodeCrashes(t *testing.T) {
 	s := newStage(t)
 	s.play("sponsor dies", 1, `
 		nodes 4
@@ -66,8 +66,8 @@ func TestTrapSponsorDies(t *testing.T) {
 	}
 }
 
-// While the network assembles, a node loses the link that it joined by. It joins again at once,
-// although it has other links: these may all lead to nodes that joined through it.
+// During bootstrap, a node loses the link through which it joined. It must rejoin immediately even though it has
+// other links, because those may all lead to nodes that joined through it.
 func TestTrapUplinkLost(t *testing.T) {
 	w, p := joiningNode(t, 10, nil)
 	n := &w.nodes[1]
@@ -83,7 +83,7 @@ func TestTrapUplinkLost(t *testing.T) {
 	p.close()
 	w.run(50 * ms)
 	if len(n.dials) != 2 || n.dials[1].Addr != addrOf(20) {
-		t.Fatalf("dials %+v, want another seed", n.dials)
+		t.Fatalf("the node dials %+v, want another seed", n.dials)
 	}
 	h := w.answer(t, 1, n.dials[1], 20).recv().Hello
 	if h.Reason != wire.Join {
@@ -91,7 +91,8 @@ func TestTrapUplinkLost(t *testing.T) {
 	}
 }
 
-// Four seeds have joined each other in pairs. A node greets a seed until it is a member.
+// Four seeds have formed two separate pairs. The pairs must merge, because a node keeps probing a seed until that
+// seed is a member.
 func TestTrapSeedPairs(t *testing.T) {
 	s := newStage(t)
 	s.play("seed pairs", 1, `
@@ -112,7 +113,7 @@ func TestTrapSeedPairs(t *testing.T) {
 		t.Fatal("the pairs have met already")
 	}
 	s.dialable = nil
-	for i := 1; i <= 4; i++ { // the dials of before time out, as those of a network do
+	for i := 1; i <= 4; i++ { // time out the pending dials, as a real network would
 		for _, d := range s.nodes[i].dials {
 			s.input(func() { s.do(i, core.Input{Kind: core.InDialFailed, Dial: d.ID}) })
 		}
@@ -125,16 +126,16 @@ func TestTrapSeedPairs(t *testing.T) {
 	}
 }
 
-// A node dials its ring neighbours and chords when no member has come for three latencies, after
-// twenty at the latest. Until then the join links are a tree, on which no update comes twice.
+// A node must delay its ring and random links until no member has joined for three latencies, but by at most
+// twenty. Until then, the join links form a tree that delivers no duplicates.
 func TestTrapLinksTooEarly(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		members  int
-		min, max int64 // after the first member
+		min, max int64 // bounds on the time from the first member to the first dial
 	}{{"a member", 1, 30 * ms, 60 * ms}, {"six of them", 6, 130 * ms, 160 * ms}, {"one after another", 30, 200 * ms, 230 * ms}} {
 		w, p := nodeWithPeer(t, nil)
-		w.handDials = true
+		w.manualDials = true
 		w.describe(1)
 		w.run(second)
 		from, dialed := w.now, int64(0)
@@ -153,10 +154,11 @@ func TestTrapLinksTooEarly(t *testing.T) {
 	}
 }
 
-// A node that admits a chord counts its own unanswered dials, which may all become links.
+// When deciding whether to admit a random link, a node must count its pending dials, because they may all become
+// links.
 func TestTrapPendingDialsCount(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
-	w.handDials = true
+	w.manualDials = true
 	w.describe(1)
 	for id := range uint64(6) {
 		o := core.Origin{Node: 30 + id, Incarnation: 1}
@@ -174,15 +176,15 @@ func TestTrapPendingDialsCount(t *testing.T) {
 			admitted++
 		}
 	}
-	if admitted+dials != 5 { // a degree of four, and one more
+	if admitted+dials != 5 { // the target degree of four, plus a slack of one
 		t.Errorf("%d dials are under way and %d links are up, want 5 together", dials, admitted)
 	}
 }
 
-// Digests differ because updates are on their way. Over a new link, the node compares them again
-// and sends no marks.
-func TestTrapMarksWhileThingsMove(t *testing.T) {
-	w, p := nodeWithHandDials(t)
+// On a new link, the digests differ only because writes are in flight. The node must compare digests again instead
+// of sending its high-water marks.
+func TestTrapMarksWhileWritesAreInFlight(t *testing.T) {
+	w, p := nodeWithManualDials(t)
 	o := core.Origin{Node: 20, Incarnation: 100}
 	p.send(firstDescriptor(o))
 	w.run(second)
@@ -193,7 +195,7 @@ func TestTrapMarksWhileThingsMove(t *testing.T) {
 		w.run(30 * ms)
 		p.send(frame(info(o, k+1, fmt.Sprint("k", k), "v", 1, 0), claim(o, k, k+1)))
 		w.run(10 * ms)
-		s := q.listen()
+		s := q.recvAll()
 		if len(s.marks) != 0 || len(s.pings) != 1 || !s.pings[0].Ask {
 			t.Fatalf("comparison %d: the peer gets %v, want a ping that asks for an answer, and no marks", k, s)
 		}
@@ -202,13 +204,13 @@ func TestTrapMarksWhileThingsMove(t *testing.T) {
 	w.run(30 * ms)
 	p.send(frame(info(o, 4, "k", "v", 1, 0), claim(o, 3, 4)))
 	w.run(10 * ms)
-	s := q.listen()
+	s := q.recvAll()
 	if len(s.pings) != 1 || len(s.marks) != 0 {
 		t.Fatalf("comparison 3: the peer gets %v, want a ping that asks for an answer, and no marks", s)
 	}
 	q.send(wire.AppendPing(nil, wire.Ping{ID: s.pings[0].ID, Same: true}))
 	w.run(100 * ms)
-	if s = q.listen(); len(s.marks) != 0 {
+	if s = q.recvAll(); len(s.marks) != 0 {
 		t.Errorf("after an answer that the digests are equal, the peer gets %v, want no marks", s)
 	}
 }

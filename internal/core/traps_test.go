@@ -11,12 +11,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Each test is named after a fault that protocols of this kind had when they were simulated.
-// docs/verification.md lists all of them. These are about trees and repair.
+// Each trap test is named after a bug that was found in simulations of similar protocols. The tests below cover
+// broadcast trees and repair.
 
-// Two nodes push the same update to each other, and prune both directions of their link, whichever
-// frame arrives first. Each keeps its other parent, and the link still carries adverts, so that
-// either can graft later.
+// Two nodes push the same write to each other, and each prunes the other. In any order of arrival, the node must
+// keep its parent, and the link must still carry announcements, so that it can be grafted later.
 func TestTrapCrossedPrunes(t *testing.T) {
 	const pushes, prunes = "push", "prune"
 	for _, arrives := range [][]string{{pushes}, {prunes}, {pushes, prunes}, {prunes, pushes}} {
@@ -25,7 +24,7 @@ func TestTrapCrossedPrunes(t *testing.T) {
 		tr.parent.send(update(tr.writer, tr.seq+1, 1))
 		for _, what := range arrives {
 			if what == pushes {
-				tr.peer.send(update(tr.writer, tr.seq+1, 1)) // on its way when that of the node was
+				tr.peer.send(update(tr.writer, tr.seq+1, 1)) // crosses the node's push in flight
 			} else {
 				tr.peer.send(frame(prune(tr.writer, wire.Lazy)))
 			}
@@ -34,26 +33,26 @@ func TestTrapCrossedPrunes(t *testing.T) {
 		tr.peer.drop()
 		tr.parent.send(update(tr.writer, tr.seq+2, 1))
 		tr.run(100 * ms)
-		if s := tr.peer.listen(); len(s.infos) != 0 || len(s.adverts) != 1 {
-			t.Errorf("after %v the peer gets %v for the next update, want an advert", arrives, s)
+		if s := tr.peer.recvAll(); len(s.infos) != 0 || len(s.adverts) != 1 {
+			t.Errorf("after %v the peer gets %v for the next update, want an announcement", arrives, s)
 		}
-		if s := tr.parent.listen(); len(s.prunes) != 0 || tr.nodes[1].core.Parent(tr.writer) != tr.parent.link() {
+		if s := tr.parent.recvAll(); len(s.prunes) != 0 || tr.nodes[1].core.Parent(tr.writer) != tr.parent.link() {
 			t.Errorf("after %v the parent is link %d and gets %v; want link %d, and no prune", arrives, tr.nodes[1].core.Parent(tr.writer), s, tr.parent.link())
 		}
 		tr.advertise(tr.peer, tr.seq+3, 1)
 		tr.parent.close()
 		tr.run(50 * ms)
-		if s := tr.peer.listen(); len(s.grafts) == 0 {
+		if s := tr.peer.recvAll(); len(s.grafts) == 0 {
 			t.Errorf("after %v and the end of the parent's link, the peer gets %v, want a graft", arrives, s)
 		}
 	}
 }
 
-// A node that lacks many infos of an origin grafts once for all of them, and not again while the
-// answer is on its way.
-func TestTrapGraftPerInfo(t *testing.T) {
+// A node that is missing many of an origin's writes must send one graft for all of them, and no more while the
+// response is in flight.
+func TestTrapGraftPerEntry(t *testing.T) {
 	tr := newTree(t, nil)
-	asked := func() int { return len(tr.peer.listen().grafts) + len(tr.other.listen().grafts) }
+	asked := func() int { return len(tr.peer.recvAll().grafts) + len(tr.other.recvAll().grafts) }
 	for i := range uint64(50) {
 		tr.advertise(tr.peer, tr.seq+1+i, 1)
 		tr.advertise(tr.other, tr.seq+1+i, 1)
@@ -70,12 +69,12 @@ func TestTrapGraftPerInfo(t *testing.T) {
 		grafts += asked()
 	}
 	if grafts != 1 {
-		t.Errorf("%d grafts for 110 infos, want 1", grafts)
+		t.Errorf("%d grafts for 110 entries, want 1", grafts)
 	}
 }
 
-// A link comes up between two parts of a network that each have what the other lacks. These infos
-// cross the link once, and nothing else does.
+// A link heals a partition in which both sides have written. Each new entry must cross the link once, and no other
+// entry may cross it.
 func TestTrapBothEndsPush(t *testing.T) {
 	s := newStage(t)
 	s.play("both ends push", 1, `
@@ -116,9 +115,9 @@ func TestTrapBothEndsPush(t *testing.T) {
 	}
 }
 
-// Pushes regularly come later than adverts, as frames do that wait to be filled. Nobody grafts what
-// is about to come.
-func TestTrapGraftTimerBesideSlowPushes(t *testing.T) {
+// Pushes consistently arrive after announcements, as happens when frames are batched. The node must not graft
+// writes that are about to arrive.
+func TestTrapGraftTimerWithSlowPushes(t *testing.T) {
 	tr := newTree(t, nil)
 	for late := 4 * ms; late <= 25*ms; late += ms / 2 {
 		tr.advertise(tr.peer, tr.seq+1, 1)
@@ -126,69 +125,69 @@ func TestTrapGraftTimerBesideSlowPushes(t *testing.T) {
 		tr.parent.send(update(tr.writer, tr.seq+1, 1))
 		tr.seq++
 		tr.run(100 * ms)
-		if s := tr.peer.listen(); len(s.grafts) != 0 {
-			t.Fatalf("pushes are %d ms behind adverts, and the advertiser gets %v, want no graft", late/ms, s)
+		if s := tr.peer.recvAll(); len(s.grafts) != 0 {
+			t.Fatalf("pushes are %d ms behind announcements, and the announcer gets %v, want no graft", late/ms, s)
 		}
 	}
 }
 
-// The first updates of an origin take detours, and are waited for longer than later ones.
-func TestTrapTreesThatAreStillLearned(t *testing.T) {
+// An origin's first writes take detours, so the node must wait longer for them before grafting.
+func TestTrapTreesStillForming(t *testing.T) {
 	w, q := nodeWithPeer(t, nil)
 	o := core.Origin{Node: 20, Incarnation: 100}
 	for seq, latencies := range []int64{2, 3, 3, 3, 1, 1} {
 		q.send(advertOver(o, uint64(seq)+1, 1))
 		w.run(latencies*10*ms - ms)
-		if s := q.listen(); len(s.grafts) != 0 {
-			t.Errorf("update %d is grafted within %d latencies of its advert", seq+1, latencies)
+		if s := q.recvAll(); len(s.grafts) != 0 {
+			t.Errorf("update %d is grafted within %d latencies of its announcement", seq+1, latencies)
 		}
 		w.run(2 * ms)
-		if s := q.listen(); len(s.grafts) != 1 {
-			t.Errorf("%d latencies after the advert of update %d the peer gets %v, want a graft", latencies, seq+1, s)
+		if s := q.recvAll(); len(s.grafts) != 1 {
+			t.Errorf("%d latencies after the announcement of update %d the peer gets %v, want a graft", latencies, seq+1, s)
 		}
 		seq := uint64(seq)
-		q.send(frame(info(o, seq+1, "k", "v", int64(seq), 0), answers(o, seq, seq+1)))
+		q.send(frame(info(o, seq+1, "k", "v", int64(seq), 0), graftResponse(o, seq, seq+1)))
 		w.run(200 * ms)
 		q.drop()
 	}
 }
 
-// Over a new link that nobody joined by, the node pushes only what the peer has asked for.
+// On a new link other than a join link, the node must only announce writes until the peer grafts it.
 func TestTrapNewLinksAreEager(t *testing.T) {
 	for _, reason := range []wire.Reason{wire.Ring, wire.Chord, wire.Heal} {
 		tr := newTree(t, nil)
 		p := tr.admitted(t, 30, 1, reason)
 		tr.parent.send(update(tr.writer, tr.seq+1, 1))
 		tr.run(100 * ms)
-		if s := p.listen(); len(s.infos) != 0 || len(s.adverts) == 0 {
-			t.Errorf("over a new link, dialled for reason %d, the peer gets %v, want an advert", reason, s)
+		if s := p.recvAll(); len(s.infos) != 0 || len(s.adverts) == 0 {
+			t.Errorf("over a new link, dialed for reason %d, the peer gets %v, want an announcement", reason, s)
 		}
 	}
 }
 
-// A node that loses its parent does not graft a peer that gets the updates from it: such a peer
-// advertises more hops.
+// A node that loses its parent must not graft one of its descendants, which it recognizes by their higher hop
+// counts.
 func TestTrapDescendantAsParent(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.graft(tr.peer) // a child
 	tr.parent.send(update(tr.writer, tr.seq+1, 1))
-	tr.advertise(tr.other, tr.seq+1, 3) // a child of the child
+	tr.advertise(tr.other, tr.seq+1, 3) // a grandchild
 	tr.run(100 * ms)
 	tr.parent.close()
 	for _, p := range []*peer{tr.peer, tr.other} {
-		if s := p.listen(); len(s.grafts) != 0 {
+		if s := p.recvAll(); len(s.grafts) != 0 {
 			t.Errorf("the descendant %d gets %v, want no graft", p.id, s)
 		}
 	}
 	up := tr.admitted(t, 31, 1, wire.Chord)
 	tr.advertise(up, tr.seq+2, 1)
-	if s := up.listen(); len(s.grafts) != 1 {
-		t.Errorf("the peer that advertises a new update gets %v, want a graft", s)
+	if s := up.recvAll(); len(s.grafts) != 1 {
+		t.Errorf("the peer that announces a new update gets %v, want a graft", s)
 	}
 }
 
-// Most links are mute for an origin, and the parent and all open links are lost at once. The node
-// asks a mute peer to advertise or push, though nothing is missing yet.
+// The parent and all unmuted links are lost simultaneously. The node must unmute or graft its remaining mute link,
+// even though no write is missing yet.
 func TestTrapMuteTail(t *testing.T) {
 	tr := newTree(t, nil)
 	peers := []*peer{tr.peer, tr.other, tr.admitted(t, 13, 1, wire.Chord)}
@@ -201,20 +200,20 @@ func TestTrapMuteTail(t *testing.T) {
 		}
 		tr.run(100 * ms)
 		for _, p := range peers {
-			if slices.Contains(p.listen().modes(), wire.Mute) {
+			if slices.Contains(p.recvAll().modes(), wire.Mute) {
 				mute = append(mute, p)
 			}
 		}
 	}
 	if len(mute) != 1 {
-		t.Fatalf("%d of three advertisers get a mute, want 1", len(mute))
+		t.Fatalf("%d of three announcers get a mute, want 1", len(mute))
 	}
 	for _, p := range append(peers, tr.parent) {
 		if p != mute[0] {
 			p.close()
 		}
 	}
-	if s := mute[0].listen(); !slices.Contains(s.modes(), wire.Lazy) && len(s.grafts) == 0 {
+	if s := mute[0].recvAll(); !slices.Contains(s.modes(), wire.Lazy) && len(s.grafts) == 0 {
 		t.Errorf("the mute peer gets %v, want a lazy prune or a graft", s)
 	}
 }

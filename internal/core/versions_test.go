@@ -7,15 +7,15 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestVersionReplacesOlderOnly has node 1 write an info or a deletion with a stamp of the application,
-// over what node 20 has written. What loses, or is there already, is sent to nobody.
-func TestVersionReplacesOlderOnly(t *testing.T) {
+// The application writes or deletes a key with an explicit timestamp, over a write by node 20. A write that loses,
+// or that repeats the current record, must not be published.
+func TestExplicitTimestampReplacesOnlyOlder(t *testing.T) {
 	const at = epoch + second
 	version := core.Command{Op: core.OpAdd, Key: "k", Value: "mine", Stamp: wire.Stamp{Wall: at}}
 	deletion := core.Command{Op: core.OpDelete, Key: "k", Stamp: wire.Stamp{Wall: at}}
 	for _, tt := range []struct {
 		name   string
-		stands int64 // stamp of the info that stands there; 0: there is none
+		stands int64 // timestamp of the existing entry, or 0 if there is none
 		write  core.Command
 		wins   bool
 	}{
@@ -41,7 +41,7 @@ func TestVersionReplacesOlderOnly(t *testing.T) {
 				t.Errorf("written: %t, want %t", wrote, tt.wins)
 			}
 			if r := c.Record("k"); (r.Stamp == tt.write.Stamp && r.Node == 1) != tt.wins {
-				t.Errorf("%s stands there; the write was to win: %t", show(r), tt.wins)
+				t.Errorf("the node holds %s; want the write to win: %t", show(r), tt.wins)
 			}
 			again := c.Marks()[w.origin(1)]
 			w.command(1, tt.write)
@@ -52,8 +52,9 @@ func TestVersionReplacesOlderOnly(t *testing.T) {
 	}
 }
 
-// TestVersionLivesFromItsStamp writes infos that the application made half a minute ago.
-func TestVersionLivesFromItsStamp(t *testing.T) {
+// The application writes entries with a timestamp 30 seconds in the past. The TTL must count from that timestamp,
+// unless the command gives an explicit age.
+func TestTTLStartsAtExplicitTimestamp(t *testing.T) {
 	w, _ := nodeWithPeer(t, nil)
 	now := epoch + w.now
 	made := wire.Stamp{Wall: now - 30*second}
@@ -67,6 +68,6 @@ func TestVersionLivesFromItsStamp(t *testing.T) {
 		}
 	}
 	if r := c.Record("over"); r.State != wire.Expired {
-		t.Errorf("an info whose life is over is %s", show(r))
+		t.Errorf("an entry whose TTL has elapsed is %s", show(r))
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// takeDials returns the dials of a node since the last call.
+// takeDials returns the dials that node i has started since the last call.
 func (w *world) takeDials(i int) []core.Dial {
 	dials := w.nodes[i].dials
 	w.nodes[i].dials = nil
 	return dials
 }
 
-// linkedPair returns two linked nodes that hold the same.
+// linkedPair returns two linked nodes that are in sync.
 func linkedPair(set func(*core.Config)) *world {
 	w := newWorld(2, set)
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
@@ -29,8 +29,8 @@ func linkedPair(set func(*core.Config)) *world {
 	return w
 }
 
-// assemble starts nodes 1 to n, one after a pause behind the other. They join through node 1, and all have
-// linked when it returns.
+// assemble starts nodes 1 to n, pause nanoseconds apart, with node 1 as their seed. It returns once they have
+// formed a cluster.
 func (w *world) assemble(n int, pause int64) {
 	for i := 1; i <= n; i++ {
 		w.nodes[i].seeds = []wire.Addr{addrOf(1)}
@@ -43,7 +43,7 @@ func (w *world) assemble(n int, pause int64) {
 	w.run(5 * second)
 }
 
-// agree fails the test if two nodes show different infos, or an invariant is broken.
+// agree fails the test if nodes a and b have different live entries, or if an invariant is violated.
 func agree(t *testing.T, w *world, a, b int) {
 	t.Helper()
 	if d := w.differ(a, b); d != "" {
@@ -52,8 +52,8 @@ func agree(t *testing.T, w *world, a, b int) {
 	w.wantValid(t)
 }
 
-// deliver delivers the next frame, or the end of the link, from one side of a link to the other. It
-// reports whether there was one.
+// deliver delivers the next frame from the given side of connection k. If that side has closed and no frames
+// remain, it delivers the close. It reports whether it delivered anything.
 func (w *world) deliver(k, side int) bool {
 	c := &w.conns[k]
 	from, to := &c.ends[side], &c.ends[1-side]
@@ -70,7 +70,7 @@ func (w *world) deliver(k, side int) bool {
 	if to.up {
 		f, err := w.decode(frame)
 		if err != nil {
-			w.wrong = append(w.wrong, err)
+			w.violations = append(w.violations, err)
 			return true
 		}
 		w.do(to.node, core.Input{Kind: core.InFrame, Link: to.id, Frame: f})
@@ -81,7 +81,8 @@ func (w *world) deliver(k, side int) bool {
 	return true
 }
 
-// cut ends a link for one end, and drops the frames on their way there.
+// cut closes the given side of connection k without notifying its node, drops the frames in flight, and reports
+// InDown to the other side.
 func (w *world) cut(k, side int) {
 	from, to := &w.conns[k].ends[side], &w.conns[k].ends[1-side]
 	from.out, from.fin, from.up = nil, true, false
@@ -91,7 +92,7 @@ func (w *world) cut(k, side int) {
 	}
 }
 
-// sever breaks a link for both ends at once.
+// sever breaks all links between nodes a and b, and notifies both.
 func (w *world) sever(a, b int) {
 	for k := range w.conns {
 		e := w.conns[k].ends
@@ -102,7 +103,7 @@ func (w *world) sever(a, b int) {
 	}
 }
 
-// settle delivers all frames that are not held, and those sent in answer, without time passing.
+// settle delivers frames until none are in flight, without advancing time. It skips held frames.
 func (w *world) settle() {
 	for more := true; more; {
 		more = false
@@ -116,7 +117,7 @@ func (w *world) settle() {
 	}
 }
 
-// run lets d pass: frames take w.latency, and deadlines come.
+// run advances time by d nanoseconds, delivering frames after w.latency and firing deadlines as they come due.
 func (w *world) run(d int64) {
 	end := w.now + d
 	w.endBatches()
@@ -127,7 +128,7 @@ func (w *world) run(d int64) {
 				at = min(at, n.next)
 			}
 		}
-		if w.underway() {
+		if w.inFlight() {
 			at = min(at, w.now+w.latency)
 		}
 		if at > w.now {
@@ -147,8 +148,8 @@ func (w *world) run(d int64) {
 	}
 }
 
-// underway reports whether there are frames to deliver.
-func (w *world) underway() bool {
+// inFlight reports whether any frame or close is waiting to be delivered.
+func (w *world) inFlight() bool {
 	for k := range w.conns {
 		for s := range 2 {
 			e, to := &w.conns[k].ends[s], &w.conns[k].ends[1-s]
@@ -160,7 +161,7 @@ func (w *world) underway() bool {
 	return false
 }
 
-// round delivers the frames on their way, but not those sent in answer.
+// round delivers the frames that are currently in flight, but not the frames sent in response to them.
 func (w *world) round() {
 	type due struct{ k, side, n int }
 	var all []due
@@ -184,7 +185,7 @@ func (w *world) round() {
 	}
 }
 
-// command gives a node a command, and returns why it failed, or OK.
+// command submits c to node i and returns the error in its reply. It returns OK if there is no reply yet.
 func (w *world) command(i int, c core.Command) core.Problem {
 	n := &w.nodes[i]
 	c.N = uint64(len(n.replies)) + 1_000_000
@@ -197,7 +198,7 @@ func (w *world) command(i int, c core.Command) core.Problem {
 	return core.OK
 }
 
-// add writes an info that lives for ttl; 0 is for ever.
+// add writes an entry on node i. A ttl of zero means that the entry never expires.
 func (w *world) add(i int, key, value string, ttl int64) core.Problem {
 	return w.command(i, core.Command{Op: core.OpAdd, Key: key, Value: value, TTL: ttl})
 }
@@ -206,7 +207,7 @@ func (w *world) remove(i int, key string) core.Problem {
 	return w.command(i, core.Command{Op: core.OpDelete, Key: key})
 }
 
-// describe writes the descriptor of a node.
+// describe makes node i publish its descriptor, with node ID i.
 func (w *world) describe(i int) core.Problem {
 	id := uint64(i)
 	return w.command(i, core.Command{
@@ -214,7 +215,7 @@ func (w *world) describe(i int) core.Problem {
 	})
 }
 
-// linkOf returns the admitted link of node a to node b, 0 if there is none.
+// linkOf returns node a's admitted link to node b, or 0 if there is none.
 func (w *world) linkOf(a, b int) core.LinkID {
 	for _, l := range w.nodes[a].core.Links() {
 		if c, s := w.find(a, l.Link); l.Admitted && c != nil && c.ends[1-s].node == b {
@@ -249,42 +250,42 @@ func (w *world) pass(a, b int) bool {
 	return false
 }
 
-// check returns the broken invariants. The main one: a node holds whatever it covers, or a newer
-// info of the key.
+// check returns all invariant violations. The main invariant is that a node has every write up to its high-water
+// mark for the origin, or a newer write of the same key.
 func (w *world) check() []error {
-	errs := slices.Clone(w.wrong)
+	errs := slices.Clone(w.violations)
 	for i := range w.nodes {
 		n := &w.nodes[i]
 		if !n.up {
 			continue
 		}
-		if got, want := n.core.Digest(), n.core.DigestAnew(); got != want {
+		if got, want := n.core.Digest(), n.core.RecomputeDigest(); got != want {
 			errs = append(errs, fmt.Errorf("node %d: digest %x, want %x", i, got, want))
 		}
-		if counted, are := n.core.Lost(); counted != are {
+		if counted, are := n.core.LostMembers(); counted != are {
 			errs = append(errs, fmt.Errorf("node %d counts %d lost members, want %d", i, counted, are))
 		}
 		for o := range n.core.Marks() {
-			if p, s := n.core.Parent(o), n.core.Second(o); s != 0 && (p == 0 || p == s) {
-				errs = append(errs, fmt.Errorf("node %d's parents for node %d's infos are links %d and %d", i, o.Node, p, s))
+			if p, s := n.core.Parent(o), n.core.SecondParent(o); s != 0 && (p == 0 || p == s) {
+				errs = append(errs, fmt.Errorf("node %d's parents for node %d's entries are links %d and %d", i, o.Node, p, s))
 			}
-			for _, l := range []core.LinkID{n.core.Parent(o), n.core.Second(o)} {
+			for _, l := range []core.LinkID{n.core.Parent(o), n.core.SecondParent(o)} {
 				if m := n.core.Mode(l, o); m != wire.Lazy {
-					errs = append(errs, fmt.Errorf("node %d sends node %d's infos with mode %d to a parent, want lazy", i, o.Node, m))
+					errs = append(errs, fmt.Errorf("node %d sends node %d's entries with mode %d to a parent, want lazy", i, o.Node, m))
 				}
 			}
 		}
 		marks := n.core.Marks()
-		for _, wr := range w.wrote {
+		for _, wr := range w.writes {
 			if wr.seq > marks[wr.origin] {
 				continue
 			}
 			rec := n.core.Record(wr.rec.Key())
-			if rec == nil && w.isForgotten(wr.rec) {
+			if rec == nil && w.mayBeCollected(wr.rec) {
 				continue
 			}
 			if rec == nil || compare(rec, wr.rec) < 0 {
-				errs = append(errs, fmt.Errorf("node %d covers %d of node %d, %s, but has %s", i, wr.seq, wr.origin.Node, show(wr.rec), show(rec)))
+				errs = append(errs, fmt.Errorf("node %d has high-water mark %d for node %d, %s, but has %s", i, wr.seq, wr.origin.Node, show(wr.rec), show(rec)))
 			}
 		}
 		for _, k := range n.core.Keys() {
@@ -298,10 +299,10 @@ func (w *world) check() []error {
 	return errs
 }
 
-// isForgotten reports whether a node may have forgotten the key of rec: rec has expired, or a newer write of
-// the key has ended, and that is longer ago than deletions are remembered.
-func (w *world) isForgotten(rec *core.Record) bool {
-	return w.now >= rec.Expires() || slices.ContainsFunc(w.wrote, func(wr write) bool {
+// mayBeCollected reports whether a node is allowed to have garbage-collected rec's key. That is the case if rec has
+// expired, or if a write at least as new expired or deleted the key at least TombstoneTTL ago.
+func (w *world) mayBeCollected(rec *core.Record) bool {
+	return w.now >= rec.Expires() || slices.ContainsFunc(w.writes, func(wr write) bool {
 		ended := wr.rec.Expires()
 		if wr.rec.State == wire.Tombstone {
 			ended = wr.rec.Born
@@ -310,7 +311,7 @@ func (w *world) isForgotten(rec *core.Record) bool {
 	})
 }
 
-// wantValid fails the test if an invariant is broken, see [world.check].
+// wantValid fails the test if an invariant is violated; see [world.check].
 func (w *world) wantValid(t *testing.T) {
 	t.Helper()
 	for _, err := range w.check() {
@@ -318,8 +319,8 @@ func (w *world) wantValid(t *testing.T) {
 	}
 }
 
-// differ returns the first difference between the infos that two running nodes show, "" if there is
-// none.
+// differ describes the first difference between the live entries of the running nodes a and b. It returns "" if
+// they agree.
 func (w *world) differ(a, b int) string {
 	x, y := w.nodes[a].core, w.nodes[b].core
 	keys := append(x.Keys(), y.Keys()...)
@@ -344,7 +345,7 @@ func (w *world) origin(i int) core.Origin {
 	return core.Origin{Node: w.nodes[i].cfg.Node, Incarnation: w.nodes[i].core.Incarnation()}
 }
 
-// countEvents counts the events of a kind at a node.
+// countEvents returns how many events of the given kind node i has reported.
 func (w *world) countEvents(i int, kind core.EventKind) int {
 	n := 0
 	for _, e := range w.nodes[i].events {
@@ -355,7 +356,7 @@ func (w *world) countEvents(i int, kind core.EventKind) int {
 	return n
 }
 
-// countEventsOf counts the events of a kind at one node that name another.
+// countEventsOf returns how many events of the given kind the node with index at has reported about another node.
 func countEventsOf(w *world, at int, kind core.EventKind, node uint64) (n int) {
 	for _, e := range w.nodes[at].events {
 		if e.Kind == kind && e.Node == node {
@@ -365,7 +366,7 @@ func countEventsOf(w *world, at int, kind core.EventKind, node uint64) (n int) {
 	return n
 }
 
-// dialsTo counts the dials of a node to the address of another.
+// dialsTo returns how many times the node with index at has dialed the node with index to.
 func dialsTo(w *world, at, to int) (n int) {
 	for _, d := range w.nodes[at].dials {
 		if d.Addr == addrOf(uint64(to)) {
@@ -375,7 +376,7 @@ func dialsTo(w *world, at, to int) (n int) {
 	return n
 }
 
-// linkedTriple returns a settled network of three nodes.
+// linkedTriple returns a stable cluster of three nodes.
 func linkedTriple(t *testing.T) *world {
 	w := newWorld(3, nil)
 	for i := 1; i <= 3; i++ {

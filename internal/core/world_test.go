@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// descriptorAt returns the descriptor of a node at another address than usual.
+// descriptorAt returns an encoded descriptor for node id that advertises addr instead of the node's usual address.
 func descriptorAt(t *testing.T, id uint64, addr wire.Addr) string {
 	t.Helper()
 	d := gossippb.NodeDescriptor{NodeId: id, Address: &gossippb.UnresolvedAddr{Network: addr.Network, Address: addr.Address}, Forgets: true}
@@ -29,75 +29,76 @@ const (
 	second = 1000 * ms
 	hour   = 3600 * second
 
-	epoch = int64(1_767_225_600_000_000_000) // wall clock at Mono 0
+	epoch = int64(1_767_225_600_000_000_000) // wall time at monotonic time 0
 )
 
-// world is a few nodes and their links. Nothing happens by itself: the test delivers frames and
-// lets time pass. Node n has ID n, from 1 on. Node 0 stands for peers whose frames the test makes.
+// A world is a small simulated cluster. Nothing happens until the test delivers frames or advances time. nodes[n]
+// has node ID n by default. nodes[0] is a placeholder for scripted peers, whose frames the test builds; see [peer].
 type world struct {
-	now   int64
-	nodes []node
-	conns []conn
-	todo  []task
-	wrote []write // everything any node wrote, in order
-	wrong []error // what must not be
-	steps int     // without time passing
+	now        int64
+	nodes      []node
+	conns      []conn
+	todo       []task
+	writes     []write // every write by any node, in order
+	violations []error // invariant violations, reported by check
+	steps      int     // steps since time last advanced, to detect livelock
 
-	// How the world works.
-	slowSends bool       // a frame is sent only when it arrives; else at once
-	handDials bool       // dials wait for connect
-	handSaves bool       // incarnations wait for saved
-	latency   int64      // that run counts a frame as under way
-	memory    *memory    // nil: none
-	eager     bool       // what a node begins with is its own at once, all of it
-	isEarly   bool       // see stepEarly
-	batches   *rand.Rand // if not nil, decides which inputs have More set; run ends the batches
-	watch     func(node int, in core.Input, out *core.Outputs)
+	// The remaining fields are options that a test may set.
+	slowSends     bool       // report InSent when a frame is delivered, not when it is sent
+	manualDials   bool       // leave dials pending until the test answers them
+	manualPersist bool       // leave incarnations unpersisted until the test calls finishPersist
+	latency       int64      // one-way delay of a frame during run
+	cache         *stepCache // caches steps during an exhaustive search, and is nil otherwise
+	copyBase      bool       // make nodes copy their whole base at startup instead of on demand
+	isEarly       bool       // set while stepEarly is running
+	batches       *rand.Rand // if not nil, randomly sets More on inputs; run ends the open batches
+	watch         func(node int, in core.Input, out *core.Outputs)
 }
 
+// A node is one simulated process: a core, and the state that its driver would hold.
 type node struct {
-	core     *core.Core
-	print    uint64 // the core's Fingerprint, in a world that remembers steps
-	cfg      core.Config
-	up       bool
-	next     int64
-	batching bool  // whether its last input had More set
-	stepped  int64 // when it took its last step
-	skew     int64 // of its wall clock
-	seenSkew int64 // at that step
-	stored   uint64
-	last     core.LinkID
-	lives    uint64
-	seeds    []wire.Addr
-	others   core.Others             // what the resolvers say of others
-	spare    uint64                  // ID that it takes if another process keeps its own; 0: it ends
-	view     map[string]*core.Record // what it shows and what is left of that, by its Changes
+	core        *core.Core
+	fingerprint uint64 // the core's Fingerprint, maintained only if the world caches steps
+	cfg         core.Config
+	up          bool
+	next        int64
+	batching    bool  // whether the last input had More set
+	stepped     int64 // monotonic time of the last step
+	skew        int64 // offset of the node's wall clock from true time
+	seenSkew    int64 // value of skew at the last step
+	stored      uint64
+	last        core.LinkID
+	starts      uint64
+	seeds       []wire.Addr
+	others      core.Others             // reported to the core in InResolved, together with seeds
+	spareID     uint64                  // ID to switch to if this one is a duplicate; if zero, the node stops instead
+	view        map[string]*core.Record // the latest record of each key, as reported in Outputs.Changes
 
-	// What it has put out so far.
-	events  []core.Event
-	changes []core.Change
-	replies []core.Reply
-	dials   []core.Dial
-	saves   []uint64
-	asks    int // of its resolvers
-	closes  []core.Close
-	fatal   wire.Refusal
-	rival   wire.Addr // that came with it
+	// The node's accumulated outputs.
+	events   []core.Event
+	changes  []core.Change
+	replies  []core.Reply
+	dials    []core.Dial
+	persists []uint64
+	resolves int // number of requests to resolve the seeds
+	closes   []core.Close
+	fatal    wire.Refusal
+	rival    wire.Addr // address of the other process, if fatal reports a duplicate ID
 }
 
-// conn is a link, which ends[0] dialled.
+// A conn is a simulated connection. ends[0] is the side that dialed.
 type conn struct {
 	ends   [2]end
-	frames [2]int // sent so far
+	frames [2]int // number of frames sent by each end
 }
 
 type end struct {
 	node int
 	id   core.LinkID
-	up   bool     // the node knows of it
-	out  [][]byte // on their way from here
-	fin  bool     // and behind them the end of the link
-	hold bool     // run and settle leave out alone
+	up   bool     // whether this end is open
+	out  [][]byte // frames in flight from this end
+	fin  bool     // whether this end has closed; the other end finds out after receiving out
+	hold bool     // if set, run and settle do not deliver the frames in out
 }
 
 type task struct {
@@ -105,14 +106,14 @@ type task struct {
 	in   core.Input
 }
 
-// write is a write of a node, for checks.
+// A write records a local write, so that check can verify that no node has lost it.
 type write struct {
 	origin core.Origin
 	seq    uint64
 	rec    *core.Record
 }
 
-// config returns the configuration of the node with that ID, with the defaults of the library.
+// config returns the configuration for node id, with the library's defaults.
 func config(id uint64) core.Config {
 	return core.Config{
 		ClusterID: "test", Node: id, Addr: addrOf(id), Seed: 1, Instance: 1000 + id, MaxPeers: 10,
@@ -127,7 +128,8 @@ func addrOf(id uint64) wire.Addr {
 	return wire.Addr{Network: "test", Address: "n" + strconv.FormatUint(id, 10)}
 }
 
-// newWorld returns n nodes that do not run yet; set, if it is not nil, changes their configuration.
+// newWorld returns a world of n nodes that have not been started. If set is not nil, it is called to adjust each
+// node's configuration.
 func newWorld(n int, set func(*core.Config)) *world {
 	w := &world{now: second, nodes: make([]node, n+1), latency: ms}
 	for i := range w.nodes {
@@ -140,20 +142,21 @@ func newWorld(n int, set func(*core.Config)) *world {
 	return w
 }
 
-// start starts nodes, which are empty and know only their seeds.
+// start starts a new process for each of the given nodes.
 func (w *world) start(ids ...int) {
 	for _, i := range ids {
 		n := &w.nodes[i]
 		cfg := n.cfg
-		n.lives++
-		cfg.Instance += 1000 * n.lives
+		n.starts++
+		cfg.Instance += 1000 * n.starts
 		n.core, n.up, n.fatal, n.view = core.New(cfg), true, 0, viewOf(cfg.Base)
-		n.print = n.core.Fingerprint()
+		n.fingerprint = n.core.Fingerprint()
 		w.do(i, core.Input{Kind: core.InStart, Incarnation: n.stored})
 	}
 }
 
-// do gives a node an input, and does what follows without a frame arriving or time passing.
+// do gives node i an input, and then processes all inputs that follow from it without a frame being delivered or
+// time passing.
 func (w *world) do(i int, in core.Input) {
 	w.todo = append(w.todo, task{i, in})
 	w.drain()
@@ -189,7 +192,7 @@ func (w *world) endBatches() (found bool) {
 func (w *world) step(i int, in core.Input) {
 	n := &w.nodes[i]
 	if w.steps++; w.steps > 100_000 {
-		panic("core_test: the nodes keep each other busy without time passing")
+		panic("core_test: livelock: too many steps without time passing")
 	}
 	if in.Kind == core.InDeadline && !w.isEarly {
 		w.stepEarly(i)
@@ -199,11 +202,11 @@ func (w *world) step(i int, in core.Input) {
 		panic(fmt.Sprintf("core_test: after %d ms, node %d has something to do before its deadline: %+v", w.now/ms, i, out))
 	}
 	n.stepped, n.seenSkew = w.now, n.skew
-	if w.eager && (in.Kind == core.InStart || in.Kind == core.InResume) {
-		n.core.TouchAll()
+	if w.copyBase && (in.Kind == core.InStart || in.Kind == core.InResume) {
+		n.core.CopyBase()
 	}
-	if id := n.core.StaleTurn(); id != 0 && !in.More {
-		w.wrong = append(w.wrong, fmt.Errorf("node %d has a stale deadline for link %d", i, id))
+	if id := n.core.StaleTimer(); id != 0 && !in.More {
+		w.violations = append(w.violations, fmt.Errorf("node %d has a stale timer for link %d", i, id))
 	}
 	if w.watch != nil && !w.isEarly {
 		w.watch(i, in, out)
@@ -212,9 +215,9 @@ func (w *world) step(i int, in core.Input) {
 		n.next = out.Next
 	}
 	if out.Persist != 0 {
-		n.saves = append(n.saves, out.Persist)
-		if !w.handSaves {
-			w.saved(i)
+		n.persists = append(n.persists, out.Persist)
+		if !w.manualPersist {
+			w.finishPersist(i)
 		}
 	}
 	for _, s := range out.Sends {
@@ -222,7 +225,7 @@ func (w *world) step(i int, in core.Input) {
 	}
 	for _, d := range out.Dials {
 		n.dials = append(n.dials, d)
-		if !w.handDials {
+		if !w.manualDials {
 			w.connect(i, d)
 		}
 	}
@@ -231,7 +234,7 @@ func (w *world) step(i int, in core.Input) {
 		w.close(i, c.Link)
 	}
 	if out.Resolve {
-		n.asks++
+		n.resolves++
 		w.todo = append(w.todo, task{i, core.Input{Kind: core.InResolved, Addrs: n.seeds, Others: n.others}})
 	}
 	for _, c := range out.Changes {
@@ -240,36 +243,37 @@ func (w *world) step(i int, in core.Input) {
 	n.events = append(n.events, out.Events...)
 	n.replies = append(n.replies, out.Replies...)
 	switch {
-	case out.Fatal != 0 && n.spare != 0:
+	case out.Fatal != 0 && n.spareID != 0:
 		w.todo = append(w.todo, task{i, core.Input{Kind: core.InCommand, Command: w.renaming(i)}})
-		n.cfg.Node, n.spare = n.spare, 0
+		n.cfg.Node, n.spareID = n.spareID, 0
 	case out.Fatal != 0:
 		n.fatal, n.rival = out.Fatal, out.Rival
-		w.crash(i) // as its driver has it end
+		w.crash(i) // a real driver would stop the node
 	}
 }
 
-// saved makes the newest incarnation of a node durable.
-func (w *world) saved(i int) {
+// finishPersist records the incarnation that node i last asked to persist, and queues InPersisted.
+func (w *world) finishPersist(i int) {
 	n := &w.nodes[i]
-	n.stored = n.saves[len(n.saves)-1]
+	n.stored = n.persists[len(n.persists)-1]
 	w.todo = append(w.todo, task{i, core.Input{Kind: core.InPersisted, Incarnation: n.stored}})
 }
 
-// changed notes a change, which must not bring an older info back.
+// changed applies a change to node i's view. It records a violation if the change reverts a key to an older record.
 func (w *world) changed(i int, c core.Change) {
 	n := &w.nodes[i]
 	n.changes = append(n.changes, c)
 	if old := n.view[c.Record.Key()]; old != nil && compare(c.Record, old) < 0 {
-		w.wrong = append(w.wrong, fmt.Errorf("node %d shows %s after %s", i, show(c.Record), show(old)))
+		w.violations = append(w.violations, fmt.Errorf("node %d shows %s after %s", i, show(c.Record), show(old)))
 	}
 	n.view[c.Record.Key()] = c.Record
 	if r := c.Record; r.From == 0 && r.Node == n.cfg.Node && r.Incarnation == n.core.Incarnation() && r.State != wire.Expired {
-		w.wrote = append(w.wrote, write{core.Origin{Node: r.Node, Incarnation: r.Incarnation}, r.Seq, r})
+		w.writes = append(w.writes, write{core.Origin{Node: r.Node, Incarnation: r.Incarnation}, r.Seq, r})
 	}
 }
 
-// find returns the link with that ID at a node, and the side of the node.
+// find returns the connection that node i knows as link id, and node i's side of it. It returns nil if the link is
+// not open.
 func (w *world) find(i int, id core.LinkID) (*conn, int) {
 	for k := range w.conns {
 		for s := range 2 {
@@ -284,14 +288,14 @@ func (w *world) find(i int, id core.LinkID) (*conn, int) {
 func (w *world) sent(i int, s core.Send) {
 	c, side := w.find(i, s.Link)
 	if c == nil {
-		w.wrong = append(w.wrong, fmt.Errorf("node %d sends on link %d, which is not up", i, s.Link))
+		w.violations = append(w.violations, fmt.Errorf("node %d sends on link %d, which is not up", i, s.Link))
 		return
 	}
 	if len(s.Frame) > w.nodes[i].cfg.Limits.Frame {
-		w.wrong = append(w.wrong, fmt.Errorf("node %d sends a frame of %d bytes, over %d", i, len(s.Frame), w.nodes[i].cfg.Limits.Frame))
+		w.violations = append(w.violations, fmt.Errorf("node %d sends a frame of %d bytes, over %d", i, len(s.Frame), w.nodes[i].cfg.Limits.Frame))
 	}
 	if _, err := decode(s.Frame); err != nil {
-		w.wrong = append(w.wrong, fmt.Errorf("node %d sends a frame that is none: %w", i, err))
+		w.violations = append(w.violations, fmt.Errorf("node %d sends an invalid frame: %w", i, err))
 	}
 	c.frames[side]++
 	e, other := &c.ends[side], &c.ends[1-side]
@@ -304,12 +308,12 @@ func (w *world) sent(i int, s core.Send) {
 	w.todo = append(w.todo, task{i, core.Input{Kind: core.InSent, Link: s.Link}})
 }
 
-// decode decodes a frame with the limits of the library.
+// decode decodes a frame with the library's default limits.
 func decode(b []byte) (*wire.Frame, error) {
 	return wire.Decode(b, wire.Limits{Frame: 2 << 20, Key: 1 << 10, Value: 1 << 20, Items: 1 << 16})
 }
 
-// connect answers a dial: with a link, if a node runs at the address.
+// connect completes node i's dial d. The dial succeeds if a node is running at the address, and fails otherwise.
 func (w *world) connect(i int, d core.Dial) {
 	for j := 1; j < len(w.nodes); j++ {
 		if w.nodes[j].up && w.nodes[j].cfg.Addr == d.Addr {
@@ -323,7 +327,7 @@ func (w *world) connect(i int, d core.Dial) {
 	w.todo = append(w.todo, task{i, core.Input{Kind: core.InDialFailed, Dial: d.ID}})
 }
 
-// link adds a link that neither end knows yet.
+// link adds a connection from node i to node j without notifying either core.
 func (w *world) link(i, j int) *conn {
 	w.nodes[i].last++
 	a := w.nodes[i].last
@@ -333,7 +337,7 @@ func (w *world) link(i, j int) *conn {
 	return &w.conns[len(w.conns)-1]
 }
 
-// close ends a link at one end. The frames that it has sent still arrive.
+// close closes node i's end of a link. Frames that it has already sent are still delivered.
 func (w *world) close(i int, id core.LinkID) {
 	c, side := w.find(i, id)
 	if c == nil {
@@ -341,34 +345,35 @@ func (w *world) close(i int, id core.LinkID) {
 	}
 	e := &c.ends[side]
 	e.up, e.fin = false, true
-	w.forget(&c.ends[1-side])
+	w.discard(&c.ends[1-side])
 	w.todo = append(w.todo, task{i, core.Input{Kind: core.InDown, Link: id}})
 }
 
-// forget drops the frames on their way from e, as if they were sent.
-func (w *world) forget(e *end) {
+// discard drops the frames in flight from e. If the sender is waiting for InSent, it receives it.
+func (w *world) discard(e *end) {
 	if w.slowSends && e.up && len(e.out) > 0 {
 		w.todo = append(w.todo, task{e.node, core.Input{Kind: core.InSent, Link: e.id}})
 	}
 	e.out = nil
 }
 
-// crash ends a node and forgets its state. The frames that it has sent still arrive.
+// crash stops node i and discards its state, including its persisted incarnation. Frames that it has already sent
+// are still delivered.
 func (w *world) crash(i int) {
 	n := &w.nodes[i]
-	n.up, n.core, n.print, n.next, n.stored, n.view = false, nil, 0, 0, 0, nil
+	n.up, n.core, n.fingerprint, n.next, n.stored, n.view = false, nil, 0, 0, 0, nil
 	for k := range w.conns {
 		for s := range 2 {
 			if e := &w.conns[k].ends[s]; e.node == i && e.up {
 				e.up, e.fin = false, true
-				w.forget(&w.conns[k].ends[1-s])
+				w.discard(&w.conns[k].ends[1-s])
 			}
 		}
 	}
 	w.drain()
 }
 
-// compare orders records as the protocol defines it.
+// compare is an independent implementation of the protocol's last-writer-wins order.
 func compare(a, b *core.Record) int {
 	return cmp.Or(
 		cmp.Compare(a.Stamp.Wall, b.Stamp.Wall), cmp.Compare(a.Stamp.Logical, b.Stamp.Logical), cmp.Compare(a.Node, b.Node),
@@ -383,11 +388,12 @@ func show(r *core.Record) string {
 	return fmt.Sprintf("%s%s=%.20q (%d of node %d at %d)", state, r.Key(), r.Value(), r.Seq, r.Node, r.Stamp.Wall-epoch)
 }
 
-// descriptor returns the descriptor of a node.
+// descriptor returns the encoded descriptor of node id.
 func descriptor(id uint64) string { return encodeDescriptor(id, true) }
 
-// releasedDescriptor returns the descriptor of a node of a release that forgets no origins.
-func releasedDescriptor(id uint64) string { return encodeDescriptor(id, false) }
+// legacyDescriptor returns the descriptor of a node that runs an earlier release, which does not garbage-collect
+// origins.
+func legacyDescriptor(id uint64) string { return encodeDescriptor(id, false) }
 
 func encodeDescriptor(id uint64, forgets bool) string {
 	a := addrOf(id)
