@@ -392,7 +392,7 @@ type stepCache struct {
 	frames map[string]*wire.Frame
 }
 
-// maxCachedSteps is the size at which a stepCache is cleared. Each step takes some tens of kilobytes.
+// maxCachedSteps is the size at which a stepCache is cleared. Each step takes roughly ten kilobytes.
 const maxCachedSteps = 50_000
 
 // A stepKey identifies a step by the core's state, the input and the time.

@@ -406,7 +406,7 @@ func TestTrapMarksWhileWritesAreInFlight(t *testing.T) {
 		w.run(10 * ms)
 		s := q.recvAll()
 		if len(s.marks) != 0 || len(s.pings) != 1 || !s.pings[0].Ask {
-			t.Fatalf("comparison %d: the peer gets %v, want a ping that asks for an answer, and no marks", k, s)
+			t.Fatalf("comparison %d: the peer gets %v, want a ping request, and no marks", k, s)
 		}
 		q.send(wire.AppendPing(nil, wire.Ping{ID: s.pings[0].ID, Digest: k}))
 	}
@@ -415,7 +415,7 @@ func TestTrapMarksWhileWritesAreInFlight(t *testing.T) {
 	w.run(10 * ms)
 	s := q.recvAll()
 	if len(s.pings) != 1 || len(s.marks) != 0 {
-		t.Fatalf("comparison 3: the peer gets %v, want a ping that asks for an answer, and no marks", s)
+		t.Fatalf("comparison 3: the peer gets %v, want a ping request, and no marks", s)
 	}
 	q.send(wire.AppendPing(nil, wire.Ping{ID: s.pings[0].ID, Same: true}))
 	w.run(100 * ms)

@@ -136,7 +136,7 @@ func TestTombstoneHidesOnlyOlderWrites(t *testing.T) {
 				got = r.Value()
 			}
 			if got != tt.want {
-				t.Errorf("shows %q, want %q", got, tt.want)
+				t.Errorf("the value is %q, want %q", got, tt.want)
 			}
 			w.wantValid(t)
 		})
@@ -303,7 +303,7 @@ func TestGapsAreLimited(t *testing.T) {
 		p.send(frame(claim(o, s, s+1)))
 	}
 	if _, got := w.nodes[1].core.IndexLen(o); got != 32 {
-		t.Errorf("%d gaps after 100 claims, want 32", got)
+		t.Errorf("%d gaps after 100 ranges, want 32", got)
 	}
 	for s := uint64(1); s <= 200; s += 2 {
 		p.send(frame(claim(o, s, s+1)))
@@ -322,7 +322,7 @@ func TestEntryCompletesRange(t *testing.T) {
 	for _, tt := range []struct{ seq, claims, want uint64 }{{1, 1, 1}, {3, 1, 1}, {3, 2, 3}, {9, 9, 9}, {10, 0, 9}, {11, 2, 11}} {
 		p.send(claimingInfo(o, tt.seq, "k", tt.claims))
 		if got := w.nodes[1].core.Marks()[o]; got != tt.want {
-			t.Errorf("after the %d-th write, which claims %d, high-water mark is %d, want %d", tt.seq, tt.claims, got, tt.want)
+			t.Errorf("after write %d, which completes a range of %d, high-water mark is %d, want %d", tt.seq, tt.claims, got, tt.want)
 		}
 	}
 	self := core.Origin{Node: 1, Incarnation: w.nodes[1].core.Incarnation()}
@@ -330,11 +330,11 @@ func TestEntryCompletesRange(t *testing.T) {
 	own := w.nodes[1].core.Marks()[self]
 	p.send(claimingInfo(self, own, "mine", 1))
 	if !p.up() {
-		t.Error("a claim of the node's own write has closed the link")
+		t.Error("a range of the node's own write has closed the link")
 	}
 	p.send(claimingInfo(self, own+1, "mine", 1))
 	if p.up() {
-		t.Error("the link is still up after a claim of a write that the node never made")
+		t.Error("the link is still up after a range with a write that the node never made")
 	}
 }
 
@@ -346,7 +346,7 @@ func TestRangeIsEncodedInItsLastEntry(t *testing.T) {
 	tr.parent.send(frame(info(tr.writer, tr.seq+1, "k", "w", 100, 0), claim(tr.writer, tr.seq, tr.seq+1)))
 	f := tr.peer.recv()
 	if f == nil || len(f.Infos) != 1 || f.Infos[0].Claims != 1 || len(f.Ranges) != 0 {
-		t.Fatalf("the peer gets %+v, want an entry that claims itself", f)
+		t.Fatalf("the peer gets %+v, want an entry that completes its own range", f)
 	}
 	tr.add(1, "a", "v", 0) // the last entry of the graft response completes the whole range
 	tr.peer.drop()
@@ -357,7 +357,7 @@ func TestRangeIsEncodedInItsLastEntry(t *testing.T) {
 	}
 	own := tr.nodes[1].core.Marks()[self]
 	if n := len(f.Infos); len(f.Ranges) != 0 || f.Infos[n-1].Claims != own || !f.Infos[n-1].Repair {
-		t.Errorf("the answer to a graft is %+v, want the last entry to claim all, as repair", f)
+		t.Errorf("the answer to a graft is %+v, want the last entry to complete the whole range, with Repair set", f)
 	}
 	next := func() *wire.Frame {
 		tr.run(100 * ms)
@@ -371,7 +371,7 @@ func TestRangeIsEncodedInItsLastEntry(t *testing.T) {
 	}
 	tr.parent.send(frame(info(tr.writer, tr.seq+2, "k", "x", 101, 0), info(tr.writer, tr.seq+3, "l", "x", 102, 0), claim(tr.writer, tr.seq+1, tr.seq+3)))
 	if f := next(); len(f.Infos) != 2 || f.Infos[0].Claims != 0 || f.Infos[1].Claims != 2 || len(f.Ranges) != 0 {
-		t.Errorf("two entries come as %+v, want the second to claim both", f)
+		t.Errorf("two entries come as %+v, want the second to complete the range of both", f)
 	}
 	tr.parent.send(frame(info(tr.writer, tr.seq+4, "k", "y", 103, 0), info(tr.writer, tr.seq+6, "m", "y", 104, 0), claim(tr.writer, tr.seq+3, tr.seq+4)))
 	if f := next(); len(f.Infos) != 2 || len(f.Ranges) != 1 || f.Ranges[0] != (wire.Range{NodeID: tr.writer.Node, From: tr.seq + 3, To: tr.seq + 4}) {

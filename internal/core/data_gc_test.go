@@ -207,10 +207,10 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 			return
 		}
 		if r := at(want - 1); r == nil || r.State == wire.Live {
-			t.Errorf("a nanosecond before its time the node holds %s, want an expired record or tombstone", show(r))
+			t.Errorf("a nanosecond before the end of the retention period, the node holds %s, want an expired record or tombstone", show(r))
 		}
 		if r := at(want); r != nil {
-			t.Errorf("when its time has come the node holds %s, want nothing", show(r))
+			t.Errorf("at the end of the retention period, the node holds %s, want nothing", show(r))
 		}
 		w.wantValid(t)
 	}
@@ -222,7 +222,7 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 
 // A write must set Keep only if older writes have to be rejected for longer than both its own TTL and the default
 // retention of expired records.
-func TestKeepIsSentOnlyWhereNeeded(t *testing.T) {
+func TestKeepFieldIsSetOnlyWhereNeeded(t *testing.T) {
 	const maxTTL = 24 * hour
 	for _, tt := range []struct{ before, ttl, want int64 }{
 		{maxTTL, second, 0}, {2 * maxTTL, 3 * maxTTL, 0}, {2 * maxTTL, 0, 0}, {0, 0, 0},
@@ -264,7 +264,7 @@ func TestExpiredRecordReachesNewNodes(t *testing.T) {
 	q.send(frame(info(old, 1, "gone", "old", 1-epoch, 0), info(old, 2, "deleted", "old", 1-epoch, 0), claim(old, 0, 2)))
 	for _, k := range []string{"gone", "deleted"} {
 		if r := w.nodes[2].core.Record(k); live(r) != nil {
-			t.Errorf("node 2 shows %s again", show(r))
+			t.Errorf("node 2 has resurrected %s", show(r))
 		}
 	}
 }
@@ -284,7 +284,7 @@ func TestExpiredRecordsAreCollectedDespiteRestarts(t *testing.T) {
 		w.run(2 * second)
 	}
 	if r := w.nodes[1].core.Record("k"); r != nil {
-		t.Errorf("160 s after a write that lived 1 s, with TombstoneTTL 10 s, a node has %s", show(r))
+		t.Errorf("160 s after a write with a TTL of 1 s, with TombstoneTTL 10 s, a node has %s", show(r))
 	}
 }
 
@@ -373,7 +373,7 @@ func TestExpiredEntryIsHiddenBeforeItIsProcessed(t *testing.T) {
 	p.drop()
 	p.send(wire.AppendPing(nil, wire.Ping{ID: 7}))
 	if f := p.recv(); f == nil || f.Ping == nil {
-		t.Errorf("a ping that comes with the end of %d entries has the answer %+v", infos, f)
+		t.Errorf("a ping that arrives as %d entries expire gets the response %+v, want a ping", infos, f)
 	}
 	c := w.nodes[1].core
 	if next := c.Next(); next == 0 || next > w.now {
@@ -538,7 +538,7 @@ func TestOriginIsCollectedWhileItsEntryIsRelayed(t *testing.T) {
 
 // A node restarts with a tombstone that has one hour of retention left. It must garbage-collect the tombstone after
 // that hour, and not before.
-func TestRestoredDeletionKeepsItsAge(t *testing.T) {
+func TestRestoredTombstoneKeepsItsAge(t *testing.T) {
 	w := newWorld(1, nil)
 	body := wire.Body{Stamp: wire.Stamp{Wall: epoch - 23*hour}, TTL: 24 * hour, State: wire.Tombstone}.With("k", "")
 	w.nodes[1].cfg.Stored = []*core.Record{{Body: body, Born: w.now - (30*24-1)*hour, From: core.FromBase}}

@@ -57,7 +57,7 @@ func TestFullNodeRelaysEntries(t *testing.T) {
 	}
 	refused := more - holds(2)
 	if n := w.countEvents(2, core.InfoRefused); refused < more-limit || n != refused {
-		t.Errorf("the full node names %d entries that it refuses, and is missing %d", n, refused)
+		t.Errorf("the full node reports %d rejected entries, and is missing %d", n, refused)
 	}
 	for i := 2; i <= 3; i++ {
 		if v := w.nodes[i].core.Record("known").Value(); v != "new" {
@@ -237,7 +237,7 @@ func TestExcessTombstonesQuiesce(t *testing.T) {
 	}
 	w.run(1000 * second)
 	if infos > 30 {
-		t.Errorf("%d entries travel in 1000 s though nobody writes", infos)
+		t.Errorf("%d entries are sent in 1000 s without any write", infos)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // further ahead must only affect writes to the same key.
 func TestClockFollowsTimestampsWithinMaxSkew(t *testing.T) {
 	a := core.Origin{Node: 20, Incarnation: 100}
-	const skew = 500 * ms // MaxSkew
+	const skew = 500 * ms // the configured MaxSkew
 	tests := []struct {
 		name    string
 		ahead   int64 // offset of the received timestamp from the wall clock
@@ -170,7 +170,7 @@ func TestTTLStartsAtExplicitTimestamp(t *testing.T) {
 	c := w.nodes[1].core
 	for key, want := range map[string]int64{"stamped": 30 * second, "aged": 10 * second} {
 		if r := c.Record(key); r.Expires()-w.now != want {
-			t.Errorf("%s lives for %d s more, want %d", key, (r.Expires()-w.now)/second, want/second)
+			t.Errorf("%s expires in %d s, want %d", key, (r.Expires()-w.now)/second, want/second)
 		}
 	}
 	if r := c.Record("over"); r.State != wire.Expired {

@@ -22,7 +22,7 @@ func TestMisbehavingPeerLosesLink(t *testing.T) {
 		want wire.Refusal
 	}{
 		{"an entry that the node never wrote", func(own core.Origin) []part { return []part{info(own, 2, "k", "v", 1, 0)} }, wire.DuplicateNode},
-		{"a claim of what the node never wrote", func(own core.Origin) []part { return []part{claim(own, 0, 2)} }, wire.Misbehaved},
+		{"a range that the node never wrote", func(own core.Origin) []part { return []part{claim(own, 0, 2)} }, wire.Misbehaved},
 		{"an announcement of what the node never wrote", func(own core.Origin) []part { return []part{advert(own, 2)} }, wire.Misbehaved},
 		{"a mark of what the node never wrote", func(own core.Origin) []part {
 			return []part{func(b []byte) []byte {
@@ -74,11 +74,11 @@ func TestMisbehavingPeerLosesLink(t *testing.T) {
 			w.wantValid(t)
 		})
 	}
-	t.Run("a claim beside an entry that is refused", func(t *testing.T) {
+	t.Run("a range next to an entry that is refused", func(t *testing.T) {
 		w, p := nodeWithPeer(t, nil)
 		p.send(frame(claim(good, 0, 5), info(w.origin(1), 9, "k", "v", 1, 0)))
 		if got := w.nodes[1].core.Marks()[good]; got != 0 {
-			t.Errorf("high-water mark is %d for an origin claimed in that frame, want 0", got)
+			t.Errorf("high-water mark is %d for an origin with a range in that frame, want 0", got)
 		}
 	})
 	t.Run("a link that is not there", func(t *testing.T) {
@@ -368,7 +368,7 @@ func TestFrameOrderDoesNotMultiplyCost(t *testing.T) {
 			[][]part{infos(40_000, upwards)},
 		},
 		{
-			"a claim for each of many entries that came before",
+			"a range for each of many entries that came before",
 			[][]part{infos(8000, upwards), claims(8000)},
 			[][]part{claims(8000), infos(8000, upwards)},
 		},
@@ -499,7 +499,7 @@ func TestDigestTracksOutOfOrderRecords(t *testing.T) {
 		}
 	}
 	if strays, queued := w.nodes[1].core.OutOfOrder(o); strays != keys || queued > 3*keys+64 {
-		t.Errorf("of %d entries beyond the marks, %d wait, want %d, and not many more", strays, queued, keys)
+		t.Errorf("%d entries are out of order and %d are queued for a recheck, want %d and not many more", strays, queued, keys)
 	}
 	right := func(what string) {
 		t.Helper()
@@ -510,13 +510,13 @@ func TestDigestTracksOutOfOrderRecords(t *testing.T) {
 	right("before any claim")
 	p.send(frame(info(other, 1, "k3", "newer", int64(seq)+1, 0)))                                 // replaces an out-of-order record
 	p.send(frame(superseded(o, seq+50, "k4"), info(o, seq-500, "k5", "older", int64(seq)+99, 0))) // sequence numbers and timestamps in an order that no real node produces
-	right("when others stand there")
+	right("after other records replace some")
 	for to := uint64(7); to <= seq+60; to += 7 {
 		p.send(frame(claim(o, to-7, to)))
 		right(fmt.Sprint("after a claim up to ", to))
 	}
 	if strays, queued := w.nodes[1].core.OutOfOrder(o); strays != 0 || queued != 0 {
-		t.Errorf("when all is claimed, %d entries are beyond the marks, and %d wait", strays, queued)
+		t.Errorf("with all ranges complete, %d entries are out of order and %d are queued for a recheck, want none", strays, queued)
 	}
 }
 
@@ -530,7 +530,7 @@ func TestReplacedOutOfOrderRecordsAreDropped(t *testing.T) {
 		p.send(frame(info(other, seq, fmt.Sprint("k", seq), "newer", 2, 0)))
 	}
 	if strays, queued := w.nodes[1].core.OutOfOrder(o); strays != 0 || queued != 0 {
-		t.Errorf("%d entries are beyond the marks, and %d wait, want none", strays, queued)
+		t.Errorf("%d entries are out of order and %d are queued for a recheck, want none", strays, queued)
 	}
 }
 

@@ -106,7 +106,7 @@ func TestLongRangeIsCompletedFrameByFrame(t *testing.T) {
 			upTo = ranges[0].To
 		}
 		if upTo != 100 || frames < 5 {
-			t.Errorf("%d frames claim up to %d, want 100", frames, upTo)
+			t.Errorf("%d frames complete the range up to %d, want 100", frames, upTo)
 		}
 	})
 	t.Run("a key twice", func(t *testing.T) {
@@ -122,7 +122,7 @@ func TestLongRangeIsCompletedFrameByFrame(t *testing.T) {
 		for f := q.recv(); f != nil; f = q.recv() {
 			frames++
 			if len(ranges) > 0 {
-				t.Errorf("frame %d follows the claim of %+v", frames, ranges)
+				t.Errorf("frame %d follows the complete range %+v", frames, ranges)
 			}
 			for _, in := range f.Infos {
 				keys[in.Key()] = true
@@ -130,7 +130,7 @@ func TestLongRangeIsCompletedFrameByFrame(t *testing.T) {
 			ranges = append(ranges, claimsOf(f)...)
 		}
 		if len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 101 || frames < 5 || len(keys) != 100 {
-			t.Errorf("%d frames of %d keys claim %+v, want one claim up to 101", frames, len(keys), ranges)
+			t.Errorf("%d frames of %d keys complete ranges %+v, want one range up to 101", frames, len(keys), ranges)
 		}
 	})
 	t.Run("a few small keys twice", func(t *testing.T) {
@@ -151,19 +151,19 @@ func TestLongRangeIsCompletedFrameByFrame(t *testing.T) {
 			}
 			for _, r := range claimsOf(f) {
 				if r.From != upTo {
-					t.Errorf("frame %d claims %+v, want from %d", frames, r, upTo)
+					t.Errorf("frame %d completes range %+v, want from %d", frames, r, upTo)
 				}
 				upTo = r.To
 				if newest["k3"] != 101 || upTo > 90 && newest["k90"] != 102 {
-					t.Errorf("frame %d claims up to %d, and the peer has writes %d and %d of the keys that were written again", frames, upTo, newest["k3"], newest["k90"])
+					t.Errorf("frame %d completes the range up to %d, and the peer has writes %d and %d of the keys that were written again", frames, upTo, newest["k3"], newest["k90"])
 				}
 			}
 			if upTo == 0 {
-				t.Errorf("frame %d claims nothing", frames)
+				t.Errorf("frame %d completes no range", frames)
 			}
 		}
 		if upTo != 102 || frames < 4 || len(newest) != 100 {
-			t.Errorf("%d frames of %d keys claim up to %d, want 102", frames, len(newest), upTo)
+			t.Errorf("%d frames of %d keys complete the range up to %d, want 102", frames, len(newest), upTo)
 		}
 	})
 	t.Run("a prune in the midst", func(t *testing.T) {

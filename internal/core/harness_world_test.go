@@ -264,7 +264,7 @@ func (w *world) changed(i int, c core.Change) {
 	n := &w.nodes[i]
 	n.changes = append(n.changes, c)
 	if old := n.view[c.Record.Key()]; old != nil && compare(c.Record, old) < 0 {
-		w.violations = append(w.violations, fmt.Errorf("node %d shows %s after %s", i, show(c.Record), show(old)))
+		w.violations = append(w.violations, fmt.Errorf("node %d reports %s after the newer %s", i, show(c.Record), show(old)))
 	}
 	n.view[c.Record.Key()] = c.Record
 	if r := c.Record; r.From == 0 && r.Node == n.cfg.Node && r.Incarnation == n.core.Incarnation() && r.State != wire.Expired {

@@ -129,7 +129,7 @@ func TestEvictionPrefersLinksOutsideTrees(t *testing.T) {
 			t.Errorf("the peer of the closed link gets %+v, want a Bye without a reason", f)
 		}
 		if got := [3]bool{old.admitted(), idle.admitted(), trunk.admitted()}; got != want {
-			t.Errorf("by which two, none and three origins come, the links are up: %v, want %v", got, want)
+			t.Errorf("the links that carry two, zero and three origins are up: %v, want %v", got, want)
 		}
 	}
 	if s := trunk.recvAll(); !slices.ContainsFunc(s.grafts, func(g wire.Graft) bool { return g.NodeID == 20 }) {
@@ -316,7 +316,7 @@ func TestD13FullNodeRedirectsToLivePeers(t *testing.T) {
 			w.run(second)
 		}
 		if got := join(52); got != wire.Admitted || stay[3].admitted() {
-			t.Errorf("five seconds later, a join gets verdict %v, and the previous join link is up: %t; want it admitted in place of that", got, stay[3].admitted())
+			t.Errorf("five seconds later, a join gets verdict %v, and the previous join link is up: %t; want the join to replace that link", got, stay[3].admitted())
 		}
 	})
 	t.Run("to a leaf, which has no other link", func(t *testing.T) {

@@ -355,7 +355,7 @@ func TestTemporarilySlowPeerIsNotFarForever(t *testing.T) {
 	}
 	answers(6*second, 200*ms)
 	if grafted() || !far {
-		t.Fatalf("the slow peer is told that it is far: %t, want so; or it is grafted instead of a near one", far)
+		t.Fatalf("the slow peer was grafted, or was not marked as far (far = %t)", far)
 	}
 	if answers(40*second, 0); !grafted() || far {
 		t.Errorf("40 s after it was slow, the peer still counts as far, and is told so: %t", far)

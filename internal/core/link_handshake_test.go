@@ -99,7 +99,7 @@ func TestAcceptingNodeRespondsToHello(t *testing.T) {
 				t.Error("a second Hello overrides the refusal")
 			}
 			if !p.up() || w.countEvents(1, core.PeerRefused) != 1 {
-				t.Errorf("after the refusal the link is up: %t, and events are %+v; want it up until the peer ends it", p.up(), w.nodes[1].events)
+				t.Errorf("after the refusal the link is up: %t, and events are %+v; want it up until the peer closes it", p.up(), w.nodes[1].events)
 			}
 			w.run(second + ms)
 			if p.up() {

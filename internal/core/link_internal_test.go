@@ -26,17 +26,17 @@ func TestPerOrigin(t *testing.T) {
 				}
 				p.setPruned()
 				if _, ok := p.pruning(); !p.pruned() || ok || !p.is(f) || p.advertised() != told || p.mode() != mode {
-					t.Errorf("flag %b, told %d, mode %d, pruned: it is %+v", f, told, mode, p)
+					t.Errorf("flag %b, advertised %d, mode %d, pruned: got %+v", f, told, mode, p)
 				}
 				p.setPruning(pruning)
 				if got, ok := p.pruning(); p.pruned() || !p.is(f) || p.advertised() != told || p.mode() != mode || got != pruning || !ok {
-					t.Errorf("flag %b, told %d, mode %d, pruning %d: it is %+v", f, told, mode, pruning, p)
+					t.Errorf("flag %b, advertised %d, mode %d, pruning %d: got %+v", f, told, mode, pruning, p)
 				}
 				p.setPruning(-1)
 				p.set(f, false)
 				p.choose(wire.Lazy)
 				if _, ok := p.pruning(); ok || p.advertised() != told || p.mode() != wire.Lazy || p.bits != chosen {
-					t.Errorf("flag %b, told %d, mode %d: without them it is %+v", f, told, mode, p)
+					t.Errorf("flag %b, advertised %d, mode %d: after clearing, got %+v", f, told, mode, p)
 				}
 			}
 		}
@@ -53,7 +53,7 @@ func TestIsLeaf(t *testing.T) {
 	}{{id: 0, want: true}, {id: 7}, {id: 7, says: true, want: true}, {dialed: true}, {dialed: true, says: true}} {
 		f := &wire.Frame{NodeID: tt.id, Hello: &wire.Hello{Leaf: tt.says}}
 		if got := (&link{Peer: &overlay.Peer{IsDialed: tt.dialed}}).isLeaf(f); got != tt.want {
-			t.Errorf("%+v: it is %v", tt, got)
+			t.Errorf("%+v: isLeaf = %v", tt, got)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func TestLeafNodesDoNotDisplaceMembers(t *testing.T) {
 					joins++
 				}
 				if id == 0 && tt.settled && tt.maxPeers == 40 && left() != 3 {
-					t.Errorf("the first join ends a random link, as if leaves counted")
+					t.Errorf("the first join evicts a random link, as if leaves counted")
 				}
 			}
 			if joins != tt.joins || left() != tt.chords {
@@ -250,7 +250,7 @@ func TestLeafMayOnlyJoin(t *testing.T) {
 		}
 		for _, p := range peers {
 			if !p.admitted() {
-				t.Errorf("twelve leaves come, reason %d, and the link to %d ends", reason, p.id)
+				t.Errorf("after twelve leaf nodes dial with reason %d, the link to node %d is closed", reason, p.id)
 			}
 		}
 	}

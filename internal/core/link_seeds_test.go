@@ -102,7 +102,7 @@ func TestResolverIsPolledUntilItReturnsSeeds(t *testing.T) {
 		p.close()
 	}
 	if got := w.nodes[1].resolves - before; got < 7 || got > 14 {
-		t.Errorf("the resolver is asked %d times within ten seconds, want 7 to 14", got)
+		t.Errorf("the resolver is queried %d times within ten seconds, want 7 to 14", got)
 	}
 }
 
@@ -279,7 +279,7 @@ func TestSeedProbesAreLimited(t *testing.T) {
 				t.Errorf("%d dials in an hour, want %d to %d", got, tt.low, tt.top)
 			}
 			if got := n.resolves - asked; got < 50 || got > 75 {
-				t.Errorf("the resolvers are asked %d times in an hour, want 50 to 75", got)
+				t.Errorf("the resolvers are queried %d times in an hour, want 50 to 75", got)
 			}
 		})
 	}

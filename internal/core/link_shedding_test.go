@@ -168,7 +168,7 @@ func TestJoinLinksAreShedSlowly(t *testing.T) {
 		}
 	}
 	if soon < 2 || soon > seeds*3/4 {
-		t.Errorf("with %d of %d seeds, a link is ended by seven seconds, want some and not most", soon, seeds)
+		t.Errorf("with %d of %d seeds, a link is shed within seven seconds, want some and not most", soon, seeds)
 	}
 }
 
@@ -196,7 +196,7 @@ func TestLeafLinksAreNotSurplus(t *testing.T) {
 		k.run(20 * second)
 		for i, p := range k.peers {
 			if !p.up() {
-				t.Errorf("beside %d leaves, of %d links that of the peer at %d is ended", leaves, others+leaves, i)
+				t.Errorf("with %d leaf nodes among %d links, the link to peers[%d] was closed", leaves, others+leaves, i)
 			}
 		}
 		dialed := map[wire.Addr]bool{}

@@ -80,7 +80,7 @@ func TestSuspicionOfDescriptorWithMaxTTL(t *testing.T) {
 		t.Fatalf("suspicions %q, want one", keys)
 	}
 	if r := w.nodes[1].core.Record(keys[0]); r.TTL != 0 {
-		t.Errorf("the suspicion lives for %d ns, want 0, which is forever", r.TTL)
+		t.Errorf("the suspicion has a TTL of %d ns, want 0 (no expiry)", r.TTL)
 	}
 }
 
@@ -169,7 +169,7 @@ func TestNodeThatCannotDialSuspectsNobody(t *testing.T) {
 		}
 	}
 	if n, got := dialsTo(w, 1, 7), suspicions(w, 1, 7); n == 0 || len(got) != 0 {
-		t.Errorf("later, with room, %d dials, suspicions %q, want dials and no suspicion", n, got)
+		t.Errorf("later, with a free slot, %d dials, suspicions %q, want dials and no suspicion", n, got)
 	}
 }
 
@@ -219,7 +219,7 @@ func TestNodeRefutesSuspicionOfItsDescriptor(t *testing.T) {
 				t.Errorf("%s is written, want the same, timestamped later than %d", show(rec), before.Stamp.Wall+tt.stamp-epoch)
 			}
 			if got := countEventsOf(w, 1, core.Refuting, 7) == 1; got != tt.answer {
-				t.Errorf("an event tells of the refutation: %t, want %t", got, tt.answer)
+				t.Errorf("a Refuting event is reported: %t, want %t", got, tt.answer)
 			}
 		})
 	}

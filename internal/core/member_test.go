@@ -99,7 +99,7 @@ func TestD20DescriptorIsRefreshed(t *testing.T) {
 	for i := range uint64(3) {
 		r := w.nodes[1].core.Record("node:1")
 		if r.Born != w.now || r.TTL != 2*hour {
-			t.Errorf("after %d h the node holds %s with ttl %d s, want a new write to live for 2 h", i, show(r), r.TTL/second)
+			t.Errorf("after %d h the node holds %s with ttl %d s, want a new write with a TTL of 2 h", i, show(r), r.TTL/second)
 		}
 		w.now += hour
 		w.do(1, core.Input{Kind: core.InDeadline})
@@ -147,7 +147,7 @@ func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 		t.Errorf("a write without an ID returns %d, want %d", err, core.NoNodeID)
 	}
 	if r := w.nodes[2].core.Record("kept"); r != nil {
-		t.Errorf("the node without an ID keeps %s, want nothing", show(r))
+		t.Errorf("the node without an ID wrote %s, want nothing", show(r))
 	}
 	p, member := w.admitted(t, 10, 1, wire.Chord), core.Origin{Node: 30, Incarnation: 100}
 	p.send(firstDescriptor(member))
@@ -179,7 +179,7 @@ func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 	w.run(second)
 	for i := 1; i <= 3; i++ {
 		if live(w.nodes[i].core.Record("node:2")) == nil || live(w.nodes[i].core.Record("kept")) == nil {
-			t.Errorf("node %d is missing the descriptor of node 2 or the entry that it keeps", i)
+			t.Errorf("node %d is missing the descriptor of node 2 or its configured own entry", i)
 		}
 	}
 	if err := w.command(2, core.Command{Op: core.OpDescriptor, Node: 7, Key: "node:7"}); err != core.NodeIDSet {
@@ -431,7 +431,7 @@ func TestAddressOfDuplicateNeverTakesEffect(t *testing.T) {
 
 // The earlier process publishes an ID claim and then falls silent. The new address must be delayed by only one more
 // ping interval.
-func TestClaimDelaysNewAddressOnce(t *testing.T) {
+func TestIDClaimDelaysNewAddressOnce(t *testing.T) {
 	m := newMovedNode(t)
 	m.describe(m.later, 1, 70)
 	m.run(900 * ms)

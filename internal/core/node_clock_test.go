@@ -99,14 +99,14 @@ func TestClockIsCorrectedToMedian(t *testing.T) {
 			o := core.Origin{Node: 20, Incarnation: 100}
 			peers[0].send(frame(stampedInfo(o, 1, "ahead", wire.Stamp{Wall: epoch + w.now + tt.want + second})))
 			if w.countEvents(1, core.ClockAhead) != 1 {
-				t.Error("no event tells of an entry timestamped a second ahead of the corrected clock")
+				t.Error("no ClockAhead event for an entry timestamped a second ahead of the corrected clock")
 			}
 			var events []int64
 			if tt.want != tt.own {
 				events = append(events, tt.want-tt.own)
 			}
 			if got := corrections(w, 1); len(got) != len(events) || len(got) > 0 && max(got[0]-events[0], events[0]-got[0]) > 20*ms {
-				t.Errorf("events tell of corrections by %v, want %v", got, events)
+				t.Errorf("events report corrections by %v, want %v", got, events)
 			}
 		})
 	}
@@ -199,7 +199,7 @@ func TestClockJumpDiscardsOffsets(t *testing.T) {
 			w.add(1, "afterwards", "v", 0)
 			s := p.recvAll()
 			if len(s.pings) != 1 || !s.pings[0].Ask {
-				t.Fatalf("after the jump the peer gets %v, want a ping that asks for an answer", s)
+				t.Fatalf("after the jump the peer gets %v, want a ping request", s)
 			}
 			if tt.answered {
 				p.pingAt(tt.passed, s.pings[0].ID)
@@ -424,7 +424,7 @@ func TestPeerClockSetBackIsDetected(t *testing.T) {
 }
 
 // A new peer whose clock has not been measured yet must not cancel an existing correction.
-func TestNewPeerDoesNotEndCorrection(t *testing.T) {
+func TestNewPeerDoesNotCancelCorrection(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	p.showClock(-hour)
 	w.run(second)
@@ -495,7 +495,7 @@ func TestResponseFromBeforeSuspensionIsIgnored(t *testing.T) {
 		p.pingAt(-400*ms, 0)
 		questions := p.recvAll().pings
 		if len(questions) != 1 || !questions[0].Ask {
-			t.Fatalf("to a late ping the node says %v, want a question", questions)
+			t.Fatalf("after a late ping, the node sends %v, want a ping request", questions)
 		}
 		w.run(ms)
 		w.nodes[1].skew = hour // the monotonic clock stood still during the suspension

@@ -29,7 +29,7 @@ func TestLeavingNodeWaitsForPeers(t *testing.T) {
 				}
 			}
 		}
-		t.Errorf("peer %d gets no tombstone with a ping that asks for an answer", x.id)
+		t.Errorf("peer %d gets no tombstone with a ping request", x.id)
 	}
 	replied := func() *core.Reply {
 		for i := range n.replies {
@@ -113,7 +113,7 @@ func TestDrainSendsAnnouncedEntry(t *testing.T) {
 		}
 	}
 	if !sent || ping == 0 {
-		t.Fatalf("entry sent: %t, ID of the ping that asks: %d; want both", sent, ping)
+		t.Fatalf("entry sent: %t, ID of the ping request: %d; want both", sent, ping)
 	}
 	ended := func() bool {
 		for _, r := range w.nodes[1].replies {
@@ -124,11 +124,11 @@ func TestDrainSendsAnnouncedEntry(t *testing.T) {
 		return false
 	}
 	if ended() {
-		t.Error("the drain has ended before the peer has answered")
+		t.Error("the drain finished before the peer responded")
 	}
 	p.send(wire.AppendPing(nil, wire.Ping{ID: ping}))
 	if !ended() {
-		t.Error("the drain has not ended with the answer")
+		t.Error("the drain did not finish after the peer responded")
 	}
 }
 
@@ -149,7 +149,7 @@ func TestLeavingNodeForwardsOthersWrites(t *testing.T) {
 	for {
 		f := p.recv()
 		if f == nil {
-			t.Fatal("the peer is not asked whether it has everything")
+			t.Fatal("the peer gets no ping request")
 		}
 		for _, in := range f.Infos {
 			if in.Key() == "k" {
@@ -157,7 +157,7 @@ func TestLeavingNodeForwardsOthersWrites(t *testing.T) {
 			}
 		}
 		if f.Ping != nil && f.Ping.Ask {
-			t.Fatal("the peer is asked whether it has everything before it gets the last entry of the other node")
+			t.Fatal("the peer gets the ping request before it gets the last entry of the other node")
 		}
 	}
 }

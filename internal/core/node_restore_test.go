@@ -155,7 +155,7 @@ func TestNodeWithFailingLinksIsNotSoleSurvivor(t *testing.T) {
 			w.sever(1, 2)
 		}
 		if n := len(w.nodes[2].view); w.nodes[2].core.CaughtUp() && n < infos {
-			t.Fatalf("after %d ms and %d links, the node says that it has all, and has %d keys", (w.now-began)/ms, links, n)
+			t.Fatalf("after %d ms and %d links, the node reports that it has caught up, but has only %d keys", (w.now-began)/ms, links, n)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func TestImpossibleHopsBehind(t *testing.T) {
 			answer = p.recv()
 		}
 		if answer == nil || answer.Ping.HopsBehind < 8 {
-			t.Errorf("a peer says %d; the node answers %+v, want that nobody has caught up", behind, answer)
+			t.Errorf("a peer reports HopsBehind %d; the node responds with %+v, want HopsBehind of at least 8", behind, answer)
 		}
 	}
 }
@@ -226,6 +226,6 @@ func TestStoredTombstonesIgnoreEntryLimit(t *testing.T) {
 		t.Errorf("the node holds %s, want the deletion", show(rec))
 	}
 	if got := w.countEvents(1, core.LimitHit); got != 1 {
-		t.Errorf("%d events say that there is no capacity, want one", got)
+		t.Errorf("%d LimitHit events, want 1", got)
 	}
 }

@@ -31,13 +31,13 @@ func TestSentinelNeedsPeerWithID(t *testing.T) {
 	p.drop()
 	w.idle(p, 20*second)
 	if r := live(w.nodes[1].core.Record("sentinel")); r != nil {
-		t.Errorf("a node with only a leaf keeps %s, want no sentinel", show(r))
+		t.Errorf("a node with only a leaf peer wrote %s, want no sentinel", show(r))
 	}
 	p.id = 10
 	p.hello(wire.Hello{ClusterID: "test"})
 	w.idle(p, 20*second)
 	if r := live(w.nodes[1].core.Record("sentinel")); r == nil {
-		t.Error("nobody keeps the sentinel once the leaf has an ID")
+		t.Error("no node writes the sentinel once the leaf has an ID")
 	}
 }
 
@@ -76,7 +76,7 @@ func TestSoleNodeWritesSentinel(t *testing.T) {
 			}
 			w.run(second - 1)
 			if got := value("sentinel"); got == core.DefaultSentinel {
-				t.Errorf("keeps the sentinel by default before anybody else could")
+				t.Errorf("the node writes the default sentinel before its initial delay has passed")
 			}
 			for i := range 50 {
 				w.run(5 * second)
@@ -214,11 +214,11 @@ func TestSentinelExpiryQueriesResolvers(t *testing.T) {
 	p := w.admitted(t, 10, 1, wire.Chord)
 	self := core.Origin{Node: p.id, Incarnation: p.inc}
 	p.send(frame(info(self, 1, "node:10", descriptor(10), 2*second, hour), claim(self, 0, 1)))
-	w.idle(p, 3*second) // let the backoff from the two queries before the first link run out
+	w.idle(p, 3*second) // the node already made two fruitless queries before it had a link
 	before := asks()
 	w.idle(p, 300*second)
 	if got := asks() - before; got > 10 {
-		t.Fatalf("the resolvers are asked %d times in five minutes before there was a sentinel, want 10 at most", got)
+		t.Fatalf("the resolvers are queried %d times in five minutes before there was a sentinel, want 10 at most", got)
 	}
 	for id := range uint64(30) {
 		w.nodes[1].seeds = append(w.nodes[1].seeds, addrOf(100+id))
@@ -229,7 +229,7 @@ func TestSentinelExpiryQueriesResolvers(t *testing.T) {
 	before = asks()
 	w.idle(p, second)
 	if got := asks() - before; got != 1 {
-		t.Errorf("the resolvers are asked %d times within a second of the expiry, want once", got)
+		t.Errorf("the resolvers are queried %d times within a second of the expiry, want once", got)
 	}
 	w.idle(p, 2*second)
 	if got := len(w.nodes[1].dials); got != 4 {
@@ -237,13 +237,13 @@ func TestSentinelExpiryQueriesResolvers(t *testing.T) {
 	}
 	w.idle(p, 300*second)
 	if got := asks() - before; got < 8 || got > 13 {
-		t.Errorf("the resolvers are asked %d times within five minutes of the expiry, want 8 to 13", got)
+		t.Errorf("the resolvers are queried %d times within five minutes of the expiry, want 8 to 13", got)
 	}
 	p.send(frame(anyInfo("sentinel", infoForKey(keeper, 2, "test", 700*second, hour, 0)), claim(keeper, 1, 2)))
 	before = asks()
 	w.idle(p, 300*second)
 	if got := asks() - before; got > 6 {
-		t.Errorf("the resolvers are asked %d times in five minutes with the sentinel back, want 6 at most", got)
+		t.Errorf("the resolvers are queried %d times in five minutes with the sentinel back, want 6 at most", got)
 	}
 }
 

@@ -88,7 +88,7 @@ func TestBaseMatchesFullSync(t *testing.T) {
 		for _, key := range told.Keys() {
 			got, want := *c.Record(key), *told.Record(key)
 			if got.From != core.FromBase || want.From != 1 {
-				t.Errorf("%q came over link %d when told and link %d with the base, want 1 and FromBase", key, want.From, got.From)
+				t.Errorf("%q has From %d after a full sync and %d from the base, want 1 and FromBase", key, want.From, got.From)
 			}
 			got.From, got.Taken, want.From, want.Taken = 0, 0, 0, 0 // a base dates from the last step before it was taken
 			got.Class, want.Class = 0, 0                            // Class depends on TombstoneTTL, which clusterWithHistory shortens
@@ -102,7 +102,7 @@ func TestBaseMatchesFullSync(t *testing.T) {
 		// A record that outlives the writes it replaced does not carry their retention time.
 		own := c.Record(key).Expires()
 		if got, want := max(c.RejectOlderUntil(key), own), max(told.RejectOlderUntil(key), own); got != want {
-			t.Errorf("%q keeps older entries out until %d, want %d", key, got, want)
+			t.Errorf("%q rejects older writes until %d, want %d", key, got, want)
 		}
 	}
 	for node := uint64(2); node <= 6; node++ {
@@ -322,7 +322,7 @@ func TestBaseCountsAgainstLimits(t *testing.T) {
 		t.Error("a link closes over an origin that is known")
 	}
 	if p.send(claim(core.Origin{Node: 3, Incarnation: 101}, 0, 2)(nil)); p.up() {
-		t.Error("the link is still up after a claim of the 12th origin")
+		t.Error("the link is still up after a range from the 12th origin")
 	}
 }
 

@@ -57,7 +57,7 @@ func TestNewLinkComparesDigestsThenSendsMarks(t *testing.T) {
 	w.run(40 * ms)
 	s := q.recvAll()
 	if len(s.pings) != 1 || !s.pings[0].Ask || len(s.marks) != 0 {
-		t.Fatalf("40 ms later the peer gets %v, want a ping that asks for an answer", s)
+		t.Fatalf("40 ms later the peer gets %v, want a ping request", s)
 	}
 	q.send(wire.AppendPing(nil, wire.Ping{ID: s.pings[0].ID, Digest: 1}))
 	w.run(10 * ms)
@@ -163,7 +163,7 @@ func TestMarksAreComparedOnBusyLinks(t *testing.T) {
 	shown = 0
 	busy(200 * second)
 	if shown < 3 || shown > 10 {
-		t.Errorf("in 200 s, marks were shown %d times, want 3 to 10", shown)
+		t.Errorf("in 200 s, marks were sent %d times, want 3 to 10", shown)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestWriteDuringDigestComparisonIsSent(t *testing.T) {
 	w.run(40 * ms)
 	s := q.recvAll()
 	if len(s.pings) != 1 || !s.pings[0].Ask {
-		t.Fatalf("the peer gets %v, want a ping that asks for an answer", s)
+		t.Fatalf("the peer gets %v, want a ping request", s)
 	}
 	x := core.Origin{Node: 21, Incarnation: 100}
 	p.send(frame(info(x, 1, "k", "v", 1, 0), claim(x, 0, 1)))
@@ -642,7 +642,7 @@ func TestUndeclaredOriginVoidsRanges(t *testing.T) {
 	}{
 		{"an entry", info(unknown, 1, "k", "v", 1, 0), 1},
 		{"an entry of an origin that another link has declared", info(known, 2, "k", "v", 1, 0), 1},
-		{"a claim", claim(unknown, 0, 1), 1},
+		{"a range", claim(unknown, 0, 1), 1},
 		{"a stand-in", superseded(unknown, 1, "k"), 1},
 		{"an announcement", advert(unknown, 1), 1},
 		{"a graft", graft(unknown, 0), 1},
@@ -691,16 +691,16 @@ func TestUndeclaredOriginVoidsRanges(t *testing.T) {
 				}
 			}
 			if again != tt.marks {
-				t.Errorf("a ping interval later, marks are shown %d times, want %d", again, tt.marks)
+				t.Errorf("a ping interval later, marks are sent %d times, want %d", again, tt.marks)
 			}
 			w.wantValid(t)
 		})
 	}
-	t.Run("a claim of another origin beside an entry", func(t *testing.T) {
+	t.Run("a range of another origin next to an entry", func(t *testing.T) {
 		w, p := nodeWithPeer(t, nil)
 		p.send(frame(claim(good, 0, 5), info(unknown, 1, "k", "v", 1, 0)))
 		if got := w.nodes[1].core.Marks()[good]; got != 0 {
-			t.Errorf("high-water mark is %d for an origin claimed in that frame, want 0", got)
+			t.Errorf("high-water mark is %d for an origin with a range in that frame, want 0", got)
 		}
 	})
 }

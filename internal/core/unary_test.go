@@ -372,7 +372,7 @@ func TestExchangePaginatesLongResponses(t *testing.T) {
 			t.Errorf("%d entries in a frame of %d bytes", len(f.Infos), f.Size)
 		}
 		if len(f.Ranges) > 0 && len(c.infos) < 301 {
-			t.Errorf("page %d claims %v with %d entries known", pages, f.Ranges, len(c.infos))
+			t.Errorf("page %d completes ranges %v with %d entries known", pages, f.Ranges, len(c.infos))
 		}
 		if pages == 2 {
 			w.add(1, "k0", "rewritten meanwhile", 0) // k0 was already sent, so it must be sent again
@@ -675,7 +675,7 @@ func TestExchangeCallersKeepSlotsWhenNodeJoins(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, tt.keep) {
-			t.Errorf("%d slots, 7 links and two callers: %d keep theirs, want %d", tt.maxPeers, got, tt.keep)
+			t.Errorf("%d slots, 7 links and two callers: callers %d keep their slots, want %d", tt.maxPeers, got, tt.keep)
 		}
 	}
 }
@@ -769,7 +769,7 @@ func TestExchangeWithSeveralNodes(t *testing.T) {
 	w.add(2, "news", "2", 0)
 	w.run(200 * ms)
 	if f := c.call(2); keysOf(f) != "news" {
-		t.Errorf("node 2 tells %s, want the new entry", keysOf(f))
+		t.Errorf("node 2 sends %s, want the new entry", keysOf(f))
 	}
 }
 
