@@ -27,7 +27,7 @@ func (v Version) Compare(w Version) int {
 
 // Entry is what a node stores for a key: either a live value or the tombstone of a deleted or expired one.
 type Entry struct {
-	Key     string
+	Key     string        // the key under which the entry is stored
 	Value   string        // empty unless Live
 	Version Version       // identifies the write or deletion
 	TTL     time.Duration // TTL of the value, or minimum retention of the tombstone; zero means forever
