@@ -99,7 +99,7 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.IncarnationRaised:
 		peer.Addr = l.g.addr
 		l.report(logEvent{level: slog.LevelInfo, peer: peer, aboutSelf: true,
-			text: "raised the incarnation because peers know a newer one for this node ID"})
+			text: "raised the incarnation because peers know a newer one; another process may be using this node ID"})
 	case core.DuplicateID:
 		peer.Name = l.identity.nameOf(e.Addr)
 		l.report(logEvent{level: slog.LevelWarn, peer: peer,

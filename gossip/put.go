@@ -100,16 +100,16 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 func (g *Gossip) awaitReplicas(ctx context.Context, key string, n int) error {
 	c := &command{Command: core.Command{Op: core.OpReplicate, Key: key, Replicas: n}, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
-		return fmt.Errorf("wait for %d replicas: %w", n, err)
+		return fmt.Errorf("wait for replicas (want %d): %w", n, err)
 	}
 	r := g.awaitReply(ctx, c)
 	switch {
 	case r.err == nil:
 		return nil
 	case errors.Is(r.err, ErrTooFewPeers):
-		return fmt.Errorf("%w: want %d replicas, but only %d peers can confirm the write", r.err, n, r.peers)
+		return fmt.Errorf("%w: %d of the requested %d can confirm the write", r.err, r.peers, n)
 	}
 	cancel := &command{Command: core.Command{Op: core.OpCancel, Cancels: c.N}, reply: make(chan response, 1)}
 	_ = g.enqueue(cancel) // fails only if the node has stopped, when there is nothing to cancel
-	return fmt.Errorf("wait for %d replicas: %w", n, r.err)
+	return fmt.Errorf("wait for replicas (want %d): %w", n, r.err)
 }

@@ -285,3 +285,19 @@ func TestComparing(t *testing.T) {
 func compare(c *gossiptest.Cluster[*gossip.Gossip]) {
 	c.Converged(10*time.Second, func(g *gossip.Gossip) any { return maps.Collect(g.Infos("order/")) })
 }
+
+// TestMemnetSnippet runs the memnet example of docs/testing.md, and checks that the partition has healed.
+func TestMemnetSnippet(t *testing.T) {
+	network := memnet.New(nil, nil) // system clock and default options
+	a, b := network.Listen("a"), network.Listen("b")
+	network.Partition([]transport.Addr{a.Addr()}, []transport.Addr{b.Addr()})
+	network.Heal()
+	defer a.Close()
+	defer b.Close()
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := a.Dial(ctx, b.Addr()); err != nil {
+		t.Fatalf("Dial after Heal: %v", err)
+	}
+}

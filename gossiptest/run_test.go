@@ -47,7 +47,7 @@ func TestFailureExplainsItself(t *testing.T) {
 	for _, part := range []string{
 		`^seed \d+ \(run 1 of 10\), \d+ steps, trace [0-9a-f]{16}\n`,
 		`not converged within 10s: 2 different states on 5 hosts`,
-		`n0 n1 n4 agree\n`,
+		`reference state: n0 n1 n4\n`,
 		`diff for n2 n3 \(-n\d \+n2\):\n`,
 		`- \t"order/6": "paid",\n`,
 		`all hosts last agreed at 11\.99s\n`,

@@ -198,7 +198,7 @@ func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) stri
 		total += len(g.hosts)
 	}
 	fmt.Fprintf(&b, "%s: %d different states on %d hosts\n", what, len(groups), total)
-	fmt.Fprintf(&b, "  %s agree\n", names(groups[0].hosts))
+	fmt.Fprintf(&b, "  reference state: %s\n", names(groups[0].hosts))
 	lastAgreed, known := c.sim.lastAgreement(c.first)
 	for _, g := range groups[1:] {
 		first := simhost.Name(g.hosts[0])

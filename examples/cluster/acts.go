@@ -83,7 +83,7 @@ func (c *cluster) update(ctx context.Context, rep *report) error {
 		t, hops := took(n)
 		rep.UpdateMS, rep.UpdateHopsMax = ms(t), max(rep.UpdateHopsMax, hops)
 		copies += n.copies.n.Load()
-		fmt.Fprintf(c.progress, "  node %3d  %7.2f ms  %d hops\n", n.id, ms(t), hops)
+		fmt.Fprintf(c.progress, "  node %3d  %7.2f ms  hops: %d\n", n.id, ms(t), hops)
 	}
 	rep.UpdateCopies = float64(copies) / float64(max(1, len(c.nodes)-1))
 	return nil

@@ -202,7 +202,7 @@ func TestCommandsBeforeCatchUp(t *testing.T) {
 		{"export", "keys may be missing"},
 		{"import --undelete " + backup, "may be missing keys"},
 		{"delete color", "may be missing keys"},
-		{"delete --prefix job:", "deleted 1 keys, but there may be more: "},
+		{"delete --prefix job:", "more keys may remain (deleted so far: 1): "},
 		{"unbar b", "may be missing keys"},
 	} {
 		if out, code := p.run(strings.Fields(c.args)...); code != 1 || !strings.Contains(out, c.want) {

@@ -65,7 +65,7 @@ type refusal struct {
 func refusals(s gossip.Stats) []refusal {
 	by, us := s.Refused, s.RefusedUs
 	return []refusal{
-		{"OtherCluster", by.OtherCluster, us.OtherCluster, "The cluster IDs differ. Check the ClusterID and the seeds of both nodes.", true},
+		{"OtherCluster", by.OtherCluster, us.OtherCluster, "The cluster IDs differ. Check the ClusterID (--cluster in gossipd) and the seeds of both nodes.", true},
 		{"Version", by.Version, us.Version, "The protocol versions are incompatible. Upgrade the older node.", true},
 		{"Unauthorized", by.Unauthorized, us.Unauthorized, "A certificate or permission is missing, or was issued for a different name.", true},
 		{"NotMember", by.NotMember, us.NotMember, "The name in a certificate is not allowed by Admission.Names.", true},

@@ -24,25 +24,25 @@ type ResolverHarness struct {
 	Want []transport.Addr
 
 	// Nobody returns a resolver that finds no addresses, for example because its list is empty or its DNS name has
-	// no records. If it is nil, the "nobody" case is skipped.
+	// no records. If it is nil, the "nobody" case is omitted.
 	Nobody func(t *testing.T) resolver.Resolver
 
 	// Failing returns a resolver whose lookup fails, for example because its file is missing or its server refuses
-	// requests. If it is nil, the "failing" case is skipped, which is appropriate for a resolver that never fails.
+	// requests. If it is nil, the "failing" case is omitted, which is appropriate for a resolver that never fails.
 	Failing func(t *testing.T) resolver.Resolver
 
 	// Silent returns a resolver whose source never responds, so that Resolve blocks until its context is done. For
 	// a resolver that queries a server, use a socket that listens but never sends anything. If Silent is nil, the
-	// "silent" case is skipped, which is appropriate for a resolver that never blocks.
+	// "silent" case is omitted, which is appropriate for a resolver that never blocks.
 	Silent func(t *testing.T) resolver.Resolver
 
 	// Changing returns a resolver and a function that changes the resolver's source data and returns the new set of
 	// addresses. The function is called several times. If Changing is nil, the "of-the-moment" case, which checks
-	// that results are fresh, is skipped. That is appropriate for a resolver whose result never changes.
+	// that results are fresh, is omitted. That is appropriate for a resolver whose result never changes.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
-	// nil, the "one-answers" case is skipped, which is appropriate for a resolver with a single source.
+	// nil, the "one-answers" case is omitted, which is appropriate for a resolver with a single source.
 	Partly func(t *testing.T) resolver.Resolver
 
 	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.

@@ -22,7 +22,7 @@ type StoreHarness struct {
 	Open func(t *testing.T, dir string) storage.Store
 
 	// Reopen closes s cleanly and opens the store in dir again, as a restarted process would. If it is nil, the
-	// "reopen" case is skipped, which is appropriate for a store that is not persistent.
+	// "reopen" case is omitted, which is appropriate for a store that is not persistent.
 	Reopen func(t *testing.T, s storage.Store, dir string) storage.Store
 
 	// Crash simulates a crash of s, whose files are in dir. It returns a new store in the state that a process
@@ -33,20 +33,20 @@ type StoreHarness struct {
 	// not affect the new store. To simulate a process crash, it is enough to copy the files one by one, skipping
 	// any that disappear meanwhile. A file system that discards unsynced data finds more bugs.
 	//
-	// If Crash is nil, the cases "crash-after-put", "crash-after-delete" and "crash-during-put" are skipped.
+	// If Crash is nil, the cases "crash-after-put", "crash-after-delete" and "crash-during-put" are omitted.
 	Crash func(t *testing.T, s storage.Store, dir, image string) storage.Store
 
 	// Second opens the store in dir while it is already open, as a second process would. It returns an error if the
-	// store refuses. If Second is nil, the "second-process" case is skipped.
+	// store refuses. If Second is nil, the "second-process" case is omitted.
 	Second func(t *testing.T, dir string) (storage.Store, error)
 
 	// Waiting returns a store whose calls block on something that never happens, such as a response from an
-	// unresponsive server or the release of a lock. If it is nil, the "waiting" case is skipped, which is
+	// unresponsive server or the release of a lock. If it is nil, the "waiting" case is omitted, which is
 	// appropriate for a store whose calls never block.
 	Waiting func(t *testing.T, dir string) storage.Store
 
 	// Failing returns a store whose calls all fail, for example because its directory is a file or its server
-	// refuses requests. If it is nil, the "failing" case is skipped.
+	// refuses requests. If it is nil, the "failing" case is omitted.
 	Failing func(t *testing.T, dir string) storage.Store
 
 	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.

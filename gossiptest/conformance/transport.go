@@ -23,11 +23,11 @@ type TransportHarness struct {
 	// so they must exit when the transports are closed.
 	New func(t *testing.T, n int) []transport.Transport
 
-	// MaxFrame is the transport's maximum frame size in bytes. If it is zero, the frame-limit case is skipped.
+	// MaxFrame is the transport's maximum frame size in bytes. If it is zero, the frame-limit case is omitted.
 	MaxFrame int
 
 	// Silent is an address that never responds, so that dialing it blocks until the context is done. If it is the
-	// zero Addr, the dial-silent case is skipped. That case finds many bugs in Dial, so set Silent if you can.
+	// zero Addr, the dial-silent case is omitted. That case finds many bugs in Dial, so set Silent if you can.
 	//
 	// If the transport performs a handshake, use the address of a socket that listens but never sends anything. If
 	// Dial returns as soon as the connection is open, give the transport an option for its dial function, and set

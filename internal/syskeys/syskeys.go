@@ -32,7 +32,7 @@ const (
 	// descriptor cannot overwrite a current one.
 	suspicionPrefix = "suspect:"
 
-	// uptime is written by nodes of release 0e286598. Later nodes only forward it.
+	// uptime is written by nodes of release 3. Later nodes only forward it.
 	uptime = "network-uptime"
 )
 

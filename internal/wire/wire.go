@@ -128,14 +128,16 @@ func (i *Info) Claim() (r Range, ok bool) {
 
 // Frame is a decoded Request or Response. It does not share memory with the bytes that it was decoded from.
 //
-// To add a field, give it a number in gossip.proto and tags.go, encode it in append.go, and decode it in parts.go
-// or decode.go. Keep in mind:
+// To add a field, give it a number in gossip.proto and tags.go, run .ci/generate, encode the field in append.go,
+// and decode it in parts.go or decode.go. Keep in mind:
 //
 //   - The decoder counts the top-level fields of a frame in a fixed array of 32 elements (the type counts), and the
 //     numbers 16 to 31 are taken. Enlarge the array before adding a top-level field. Fields of nested messages are
 //     not affected.
-//   - Package core reads the first Hello on a link in a different place from later ones, which announce a change of
-//     identity. Package gossip also reads some fields of a Hello before the core sees the frame.
+//   - Package core fills in a [Hello] in frameBuilder.hello (frame_write.go), and reads it in two places, both in
+//     link_handshake.go: link.introduce reads the first Hello on a link, and Core.reintroduced reads later ones,
+//     which announce a change of identity. Package gossip also reads some fields of a Hello before the core sees
+//     the frame.
 //   - Earlier releases do not send the new field, and silently skip it.
 type Frame struct {
 	NodeID   uint64

@@ -63,7 +63,7 @@ func membersCommand(c *client) *cobra.Command {
 	var watch bool
 	cmd := &cobra.Command{
 		Use:   "members",
-		Short: "List the members and their states: alive, suspect, failed, left or barred",
+		Short: "List the members and their states: alive, suspect, failed, left or barred (banned)",
 		Args:  args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {

@@ -51,9 +51,10 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var(&s.maxValue, "max-value",
 		"maximum `size` of a value, such as 4MiB; use the same on all nodes (0 means 1MiB)")
 	f.Var((*Duration)(&s.tombstoneTTL), "tombstone-ttl",
-		"`duration` for which a deletion blocks imports and defaults; it is retained 30 times as long (0 means 1d)")
+		"import and put --default cannot restore a deleted key for this `duration`. "+
+			"Nodes remember the deletion 30 times as long (0 means 1d)")
 	f.Var(&s.maxTombstones, "max-tombstones",
-		"maximum `number` of deletions to retain (0 means 131072, or more within --tombstone-ttl)")
+		"maximum `number` of deletions to remember (0 means 131072, and more if they are newer than --tombstone-ttl)")
 
 	f = group("TLS")
 	f.StringVar(&s.cert, "tls-cert", "", "PEM `file` with this node's certificate")
@@ -72,7 +73,7 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		"`address` that serves only /metrics, /live and /ready; use :9946 for all interfaces")
 	f.Var(&s.trustedOrigins, "trusted-origins",
 		"`origins` at which a reverse proxy serves the status page, such as https://ops.example")
-	f.TextVar(&s.LogLevel, "log-level", slog.LevelInfo, "debug, info, warn or error")
+	f.TextVar(&s.LogLevel, "log-level", slog.LevelInfo, "minimum `level` to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "text or json")
 
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error {

@@ -82,14 +82,14 @@ func (s *Server) await(ctx context.Context, want acks, write func(context.Contex
 	interrupted := errors.Is(err, gossip.ErrStopped) || ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
 	switch {
 	case errors.Is(err, gossip.ErrTooFewPeers):
-		return fmt.Errorf("%w: %w", errNotReplicated, err)
+		return fmt.Errorf("%w: %w", err, errNotReplicated)
 	case !interrupted || want.timeout == 0:
 		return withAdvice(err)
 	}
 	if why := s.Node.Status().StoreError; want.Stored && (why != nil || want.Replicas == 0) {
-		return fmt.Errorf("%w: %w", errNotStored, cmp.Or(why, err))
+		return fmt.Errorf("%w: %w", cmp.Or(why, err), errNotStored)
 	}
-	return fmt.Errorf("%w: %w", errNotReplicated, err)
+	return fmt.Errorf("%w: %w", err, errNotReplicated)
 }
 
 // write returns the handler of a request that changes a single key.
@@ -240,7 +240,7 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 		}
 	}
 	if err := s.requireCaughtUp(); err != nil {
-		return nil, fmt.Errorf("deleted %d keys, but there may be more: %w", len(keys), err)
+		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), err)
 	}
 	if len(keys) == 0 && want.Written != (api.Written{}) {
 		// The client may be retrying deletions that were never confirmed. The disk and the peers acknowledge a
