@@ -2,7 +2,7 @@ module github.com/grapevine-go/grapevine/examples/gossipd
 
 go 1.26.0
 
-// .ci/pin writes the versions of Grapevine. In a clone, go.work replaces them by the modules of that clone.
+// .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/grapevine-go/grapevine v0.0.0-20261226015230-de0eeec5798e
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226015231-b9b654ad4094

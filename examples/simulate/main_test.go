@@ -110,7 +110,7 @@ func TestPictures(t *testing.T) {
 
 func TestSimulateFails(t *testing.T) {
 	for _, test := range []struct{ args, want string }{
-		{"-placed -cold", "placed: nobody can start cold"},
+		{"-placed -cold", "placed: cannot be combined with cold"},
 		{"-eager 3", "eager: 3, want 1 or 2"},
 		{"-events /nowhere/at/all", "no such file"},
 		{"-svg /nowhere/at/all -nodes 3 -cold", "no such file"},
