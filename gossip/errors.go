@@ -167,7 +167,7 @@ var (
 	closeReasons = [...]error{
 		core.Lost:     errReplaced,
 		core.Silent:   errors.New("ping timeout: nothing received for three ping intervals"),
-		core.Spare:    errors.New("surplus link: one of the two nodes has enough other links"),
+		core.Shed:     errors.New("surplus link: one of the two nodes has enough other links"),
 		core.Replaced: errReplaced,
 		core.Renamed:  errors.New("this node is switching to a new ID"),
 	}

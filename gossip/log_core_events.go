@@ -130,7 +130,7 @@ func (l *loop) handleEvent(e core.Event) {
 // linkDown reports that an admitted link has closed. As the cause, it prefers a refusal sent by either end, then
 // the transport's error, and then the core's own reason for closing the link.
 func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
-	err := closeReasons[e.Ending]
+	err := closeReasons[e.Down]
 	if k != nil {
 		err = cmp.Or(k.refusal, k.closeErr, err)
 		if k.dialed {

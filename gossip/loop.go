@@ -244,7 +244,7 @@ func (l *loop) step(in core.Input) {
 		l.complete(r)
 	}
 	if out.Fatal != 0 {
-		l.identity.handleDuplicate(out.Rival)
+		l.identity.handleDuplicate(out.Owner)
 	}
 }
 
@@ -260,7 +260,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 		missed := l.infos.missing[rec.Key()] != nil
 		l.infos.note(c)
 		switch c.Kind {
-		case core.Buried:
+		case core.AddedDead:
 			// A missing member has no live descriptor, but watchers still need to learn that another node has
 			// removed it.
 			if missed {

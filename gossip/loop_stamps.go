@@ -110,7 +110,7 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 		note(ch.Record)
 	}
 	if fell { // the clock moved backward, so older tombstones may now be ahead of it
-		for rec := range c.Graves() {
+		for rec := range c.DeadRecords() {
 			note(rec)
 		}
 	}

@@ -186,7 +186,7 @@ func (s *storedInfos) checkpoint() {
 // deadRecords returns the tombstones and expired records that must be persisted, and recomputes deadBytes.
 func (s *storedInfos) deadRecords() (recs []*core.Record) {
 	s.deadBytes = 0
-	for rec := range s.core.Graves() {
+	for rec := range s.core.DeadRecords() {
 		if s.persists(rec.Key()) && !s.g.barsSelf(rec.Key()) {
 			recs = append(recs, rec)
 			s.deadBytes += wire.InfoSize(&rec.Body)

@@ -81,7 +81,7 @@ func (s *subscriptions) remove(w *watch) {
 // notify queues a published change for each callback and watch whose pattern matches its key.
 func (s *subscriptions) notify(c core.Change) {
 	switch {
-	case c.Kind == core.Buried, c.Kind == core.Unchanged,
+	case c.Kind == core.AddedDead, c.Kind == core.Unchanged,
 		(c.Kind == core.Refreshed || c.Kind == core.Moved) && s.watches == 0:
 		return
 	}

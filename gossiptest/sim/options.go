@@ -203,7 +203,7 @@ func (o *Options) config(i, boot int) core.Config {
 			Resolve: int64(t.Resolve), TombstoneTTL: int64(t.TombstoneTTL), MaxSkew: int64(t.MaxSkew),
 		},
 		Sentinel: int64(o.Sentinel), ClusterLife: int64(o.Sentinel) * 12,
-		Buried: o.KeepInfos, // observers need to see restored deletions, because they count as writes
+		ReportDead: o.KeepInfos, // observers need to see restored deletions, because they count as writes
 	}
 }
 

@@ -116,7 +116,7 @@ func (k *writeLog) shareBodies(f *wire.Frame) {
 }
 
 func (s *Swarm) recordChange(n *node, c *core.Change) {
-	if c.Kind == core.Buried {
+	if c.Kind == core.AddedDead {
 		return // reported only to observers, by Swarm.observe
 	}
 	r := c.Record

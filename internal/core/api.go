@@ -151,7 +151,7 @@ type Outputs struct {
 	Replies []Reply      // results of completed commands
 	Next    int64        // monotonic time at which to report InDeadline, or 0 for no deadline
 	Fatal   wire.Refusal // if nonzero, the reason why the node must stop (always DuplicateNode)
-	Rival   wire.Addr    // with Fatal, the address of the process that owns this node's ID
+	Owner   wire.Addr    // with Fatal, the address of the process that owns this node's ID
 }
 
 // Send is an encoded frame to be sent over a link. The core never modifies Frame afterwards.
@@ -210,22 +210,22 @@ type Event struct {
 	Text    string
 	Count   int
 	Offset  int64       // for ClockCorrected, the correction in nanoseconds
-	Ending  Ending      // for LinkDown, why the link went down
+	Down    DownReason  // for LinkDown, why the link went down
 	Reason  wire.Reason // for a PeerRefused during the handshake, why the peer dialed
 	Cluster string      // for PeerRefused and PeerRefusedUs, the peer's cluster ID, if known
 }
 
-// Ending is the reason why an established link went down. If a PeerRefused or PeerRefusedUs event precedes the
+// DownReason is the reason why an established link went down. If a PeerRefused or PeerRefusedUs event precedes the
 // LinkDown event, that event has the more specific reason.
-type Ending uint8
+type DownReason uint8
 
 // Reasons for a LinkDown event.
 const (
-	Lost     Ending = iota // the transport reported that the link is closed
-	Silent                 // no frame arrived for three ping intervals
-	Spare                  // one of the two nodes has enough links without this one
-	Replaced               // a newer link connects the same nodes, or the peer restarted
-	Renamed                // this node is changing its ID
+	Lost     DownReason = iota // the transport reported that the link is closed
+	Silent                     // no frame arrived for three ping intervals
+	Shed                       // one of the two nodes has enough links without this one
+	Replaced                   // a newer link connects the same nodes, or the peer restarted
+	Renamed                    // this node is changing its ID
 )
 
 // Others summarizes whether the resolvers returned any node other than this one. A starting node uses it to decide
@@ -268,7 +268,7 @@ const (
 	Deleted   = store.Deleted
 	Expired   = store.Expired
 	Moved     = store.Moved
-	Buried    = store.AddedDead // a key without a live entry got a tombstone or expired record; see [Config].Buried
+	AddedDead = store.AddedDead // a key without a live entry got a tombstone or expired record; see [Config].ReportDead
 )
 
 // Now is the time at which an input is processed, in nanoseconds. Mono is monotonic and never decreases. Wall is

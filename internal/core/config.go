@@ -7,24 +7,24 @@ import (
 
 // Config holds the settings of a [Core]. The core applies no defaults except those documented here.
 type Config struct {
-	ClusterID string
-	Node      uint64                // the node ID, or 0 if it is not known yet
-	Name      string                // sent in each Hello, so that peers can log it
-	Addr      wire.Addr             // the address at which peers dial this node
-	Seed      uint64                // seeds all random choices
-	Instance  uint64                // a random number that distinguishes this process from all others
-	MaxPeers  int                   // the maximum number of links in each direction
-	Parents   int                   // how many peers push each origin's writes to this node: 1 (the default) or 2
-	OwnInfos  []OwnInfo             // entries that the node publishes and keeps refreshing
-	Base      *Base                 // the initial state of a simulated node, or nil
-	HadStore  bool                  // an earlier incarnation persisted its entries, even if Stored is empty
-	Stored    []*Record             // the records loaded from disk; the core takes ownership
-	Collected int64                 // the result of Core.Collected before the restart
-	Memory    func(size int) []byte // optionally supplies a buffer for each outgoing frame
-	Buried    bool                  // also report tombstones and expired records of keys that had no live entry
-	Resolvers int                   // the initial number of resolvers
-	Limits    Limits
-	Timers    Timers
+	ClusterID  string
+	Node       uint64                // the node ID, or 0 if it is not known yet
+	Name       string                // sent in each Hello, so that peers can log it
+	Addr       wire.Addr             // the address at which peers dial this node
+	Seed       uint64                // seeds all random choices
+	Instance   uint64                // a random number that distinguishes this process from all others
+	MaxPeers   int                   // the maximum number of links in each direction
+	Parents    int                   // how many peers push each origin's writes to this node: 1 (the default) or 2
+	OwnInfos   []OwnInfo             // entries that the node publishes and keeps refreshing
+	Base       *Base                 // the initial state of a simulated node, or nil
+	HadStore   bool                  // an earlier incarnation persisted its entries, even if Stored is empty
+	Stored     []*Record             // the records loaded from disk; the core takes ownership
+	Collected  int64                 // the result of Core.Collected before the restart
+	Memory     func(size int) []byte // optionally supplies a buffer for each outgoing frame
+	ReportDead bool                  // also report tombstones and expired records of keys that had no live entry
+	Resolvers  int                   // the initial number of resolvers
+	Limits     Limits
+	Timers     Timers
 
 	// Sentinel is the TTL, in nanoseconds, of the default sentinel, which is written when no node is configured to
 	// write one. If it is zero, this node never writes the default sentinel.

@@ -138,7 +138,7 @@ func (c *Core) changed(ch Change, old *Record) {
 		if rec.Key() == syskeys.Sentinel {
 			c.sentinel.foundDead()
 		}
-		if c.cfg.Buried || rec.From == FromBase && rec.Node == c.node { // a republished tombstone is a write of this node, so the driver must see it
+		if c.cfg.ReportDead || rec.From == FromBase && rec.Node == c.node { // a republished tombstone is a write of this node, so the driver must see it
 			c.out.Changes = append(c.out.Changes, ch)
 		}
 		return

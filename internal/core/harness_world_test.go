@@ -247,7 +247,7 @@ func (w *world) step(i int, in core.Input) {
 		w.todo = append(w.todo, task{i, core.Input{Kind: core.InCommand, Command: w.renaming(i)}})
 		n.cfg.Node, n.spareID = n.spareID, 0
 	case out.Fatal != 0:
-		n.fatal, n.rival = out.Fatal, out.Rival
+		n.fatal, n.rival = out.Fatal, out.Owner
 		w.crash(i) // a real driver would stop the node
 	}
 }

@@ -21,7 +21,7 @@ func (c *Core) addLink(id LinkID) *link {
 
 // sayBye takes l out of service and queues a Bye with the given reason. The peer is expected to close the link;
 // this node closes it after one ping interval otherwise.
-func (c *Core) sayBye(l *link, bye wire.Refusal, why Ending) {
+func (c *Core) sayBye(l *link, bye wire.Refusal, why DownReason) {
 	l.closeBy(c.now.Mono+c.cfg.Timers.Ping, parting)
 	l.out.queueBye(bye)
 	c.links.wake(l)
@@ -39,7 +39,7 @@ func (c *Core) closeLink(l *link, why wire.Refusal) {
 }
 
 // closeLinkAs is like closeLink, with an explicit reason for the LinkDown event.
-func (c *Core) closeLinkAs(l *link, why wire.Refusal, ending Ending) {
+func (c *Core) closeLinkAs(l *link, why wire.Refusal, ending DownReason) {
 	if l.phase == closing {
 		return
 	}
@@ -85,8 +85,8 @@ func (c *Core) down(id LinkID) {
 }
 
 // detach notifies the other components that l no longer carries gossip.
-func (c *Core) detach(l *link, why Ending) {
-	c.event(Event{Kind: LinkDown, Link: l.id, Node: l.Node, Addr: l.Addr, Ending: why})
+func (c *Core) detach(l *link, why DownReason) {
+	c.event(Event{Kind: LinkDown, Link: l.id, Node: l.Node, Addr: l.Addr, Down: why})
 	c.duplicates.linkClosed(l)
 	c.catchUp.sawPeer()
 	c.pings.rescale()
@@ -247,7 +247,7 @@ func (c *Core) shedOneOf(peers []*overlay.Peer) {
 // as a failure.
 func (c *Core) shedLink(l *link) {
 	l.shed = true
-	c.sayBye(l, wire.NoRefusal, Spare)
+	c.sayBye(l, wire.NoRefusal, Shed)
 }
 
 // byeIn closes l in response to the peer's Bye.
@@ -258,7 +258,7 @@ func (c *Core) byeIn(l *link, why wire.Refusal) {
 	switch why {
 	case wire.NoRefusal:
 		l.shed = true
-		c.closeLinkAs(l, 0, Spare)
+		c.closeLinkAs(l, 0, Shed)
 		return
 	case wire.Leaving:
 		c.overlay.Block(l.DialAddr(), l.Node)

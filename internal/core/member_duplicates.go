@@ -148,7 +148,7 @@ func (d *duplicates) encounter(l *link, h *wire.Hello) {
 
 // stop tells the driver to stop the node, because the process at addr owns its ID.
 func (d *duplicates) stop(addr wire.Addr) {
-	d.out.Fatal, d.out.Rival = wire.DuplicateNode, addr
+	d.out.Fatal, d.out.Owner = wire.DuplicateNode, addr
 }
 
 // reportDuplicate emits a DuplicateID event, at most once per newPings ping intervals for the same address. A new

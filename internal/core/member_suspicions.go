@@ -9,10 +9,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Patience is the number of ping intervals that a suspected node has to refute the suspicion before it is declared
+// RefutePings is the number of ping intervals that a suspected node has to refute the suspicion before it is declared
 // failed. It exceeds the link timeout, so that broadcast trees broken by the same fault are repaired in time to
 // carry the refutation. Each suspicion states the timeout in its value.
-const Patience = 5
+const RefutePings = 5
 
 // suspicions is the failure detector. When a link is lost, it dials the peer again. If that fails, it publishes a
 // suspicion, which the peer can refute by publishing a newer descriptor, as in SWIM.
@@ -126,7 +126,7 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 		s.event(Event{Kind: LimitHit, Node: rec.Node, Text: "infos"})
 		return OwnInfo{}
 	}
-	time, ttl := Patience*s.cfg.Timers.Ping, int64(0)
+	time, ttl := RefutePings*s.cfg.Timers.Ping, int64(0)
 	if rec.Expires() != never {
 		ttl = rec.Expires() - s.now.Mono + time
 	}

@@ -13,8 +13,8 @@ func (c *Core) Deletions() int { return c.store.NumDead() }
 // excludes entries that merely expired.
 func (c *Core) Tombstones() int { return c.store.Deletions() }
 
-// Graves iterates over the tombstones and expired records. It may yield a record twice.
-func (c *Core) Graves() iter.Seq[*Record] { return c.store.DeadRecords() }
+// DeadRecords iterates over the tombstones and expired records. It may yield a record twice.
+func (c *Core) DeadRecords() iter.Seq[*Record] { return c.store.DeadRecords() }
 
 // Collected returns the wall time of the newest deletion that the node has garbage-collected, or 0.
 func (c *Core) Collected() int64 { return c.store.Collected }

@@ -60,14 +60,14 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 	}
 	for i := range o.Events {
 		e := &o.Events[i]
-		h = mix(h, pack(e.Kind, e.Link), e.Node, uint64(e.Refusal), uint64(e.Count), uint64(e.Offset), pack(e.Ending, e.Reason))
+		h = mix(h, pack(e.Kind, e.Link), e.Node, uint64(e.Refusal), uint64(e.Count), uint64(e.Offset), pack(e.Down, e.Reason))
 		h = simnet.MixBytes(simnet.MixBytes(mixAddr(h, e.Addr), e.Text), e.Cluster) // Text is a key or a cluster ID, not a message
 	}
 	for _, r := range o.Replies {
 		h = mix(h, pack(r.Err, r.Peers))
 	}
-	if o.Rival != (wire.Addr{}) {
-		h = mixAddr(h, o.Rival)
+	if o.Owner != (wire.Addr{}) {
+		h = mixAddr(h, o.Owner)
 	}
 	return mix(h, o.Persist, pack(flags(o.Resolve, o.Links), o.Fatal), uint64(o.Next))
 }
