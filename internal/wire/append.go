@@ -67,8 +67,9 @@ func AppendExchange(b []byte, nodeID uint64, addr Addr, x *Exchange) []byte {
 // AppendAlternate appends a redirect target to a Response.
 func AppendAlternate(b []byte, addr Addr) []byte { return appendAddr(b, frameAlternate, addr) }
 
-// AppendOrigins appends origin declarations, as a packed list of three integers each. Call it at most once per
-// frame, because each incarnation is encoded relative to the previous one.
+// AppendOrigins appends origin declarations, each of which tells the peer which incarnation of a node later
+// messages on the link refer to. They are encoded as a packed list of three integers each. Call AppendOrigins at
+// most once per frame, because each incarnation is encoded relative to the previous one.
 func AppendOrigins(b []byte, origins ...Origin) []byte {
 	if len(origins) == 0 {
 		return b
@@ -84,8 +85,9 @@ func AppendOrigins(b []byte, origins ...Origin) []byte {
 	return end(b, at)
 }
 
-// OriginSize returns the encoded size of the declaration o, in bytes, if the previous declaration had the
-// incarnation last. The first declaration in a frame takes up to seven more bytes.
+// OriginSize returns the encoded size of the declaration o, in bytes. The parameter "last" is the incarnation in
+// the previous declaration, relative to which o is encoded. The first declaration in a frame takes up to seven more
+// bytes.
 func OriginSize(o Origin, last uint64) int {
 	return protowire.SizeVarint(o.NodeID) + protowire.SizeVarint(incarnationDelta(last, o.Incarnation)) + protowire.SizeVarint(o.Sponsor)
 }
@@ -94,7 +96,8 @@ func OriginSize(o Origin, last uint64) int {
 // and most nodes start within a day of each other, so the difference takes fewer bytes.
 func incarnationDelta(last, inc uint64) uint64 { return protowire.EncodeZigZag(int64(inc - last)) }
 
-// maxHop is the maximum encoded size of the fields of an entry that change at each hop, in bytes.
+// maxHop is the maximum encoded size, in bytes, of the fields of an entry that change at each hop. Each pair of
+// terms is the size of one field's tag and of its value.
 const maxHop = 1 + 5 + 2 + 10 + 2 + 10 + 2 + 10
 
 // InfoSize returns an upper bound on the number of bytes that [AppendInfo] appends for body.
@@ -110,8 +113,9 @@ func AppendInfo(b []byte, body *Body, incarnation uint64, hops uint32, age int64
 	return appendInfo(b, body, incarnation, hops, age, 0, 0)
 }
 
-// AppendClaimingInfo is like [AppendInfo], but also declares a complete range that ends with this entry and
-// consists of claims writes. repair is true if the receiver requested that range.
+// AppendClaimingInfo is like [AppendInfo], but also tells the receiver that it has been sent all of the origin's
+// writes in a range that ends with this entry. The parameter "claims" is the number of sequence numbers in that
+// range, and "repair" is true if the receiver requested the range.
 func AppendClaimingInfo(b []byte, body *Body, incarnation uint64, hops uint32, age int64, claims uint64, repair bool) []byte {
 	claims *= 2
 	if repair && claims > 0 {
@@ -120,7 +124,7 @@ func AppendClaimingInfo(b []byte, body *Body, incarnation uint64, hops uint32, a
 	return appendInfo(b, body, incarnation, hops, age, 0, claims)
 }
 
-// MaxPublic is the maximum number of bytes that [AppendPublicInfo] appends beyond what [AppendInfo] does.
+// MaxPublic is the maximum number of extra bytes that [AppendPublicInfo] appends, compared with [AppendInfo].
 const MaxPublic = 1 + 10
 
 // AppendPublicInfo is like [AppendInfo], for a request/response client. ttlStamp is the time at which the entry
@@ -147,7 +151,7 @@ func appendInfo(b []byte, body *Body, incarnation uint64, hops uint32, age, ttlS
 	return append(b, h...)
 }
 
-// AppendRange appends a declaration that the range r is complete.
+// AppendRange appends a declaration that the receiver has been sent all of one origin's writes in the range r.
 func AppendRange(b []byte, r Range) []byte {
 	repair := uint64(0)
 	if r.Repair {
@@ -160,7 +164,7 @@ func AppendRange(b []byte, r Range) []byte {
 // several frames.
 func AppendPart(b []byte, part uint64) []byte { return appendUint(b, framePart, part) }
 
-// AppendStandin appends a stand-in, which marks a write that has been superseded.
+// AppendStandin appends a stand-in, a marker that is sent in place of a write that has since been overwritten.
 func AppendStandin(b []byte, s Standin) []byte {
 	b, at := begin(b, frameStandin)
 	b = appendString(b, standinKey, s.Key)
@@ -171,7 +175,8 @@ func AppendStandin(b []byte, s Standin) []byte {
 	return end(b, at)
 }
 
-// AppendAdverts appends announcements, as a packed list of three to five integers each.
+// AppendAdverts appends announcements, which tell the receiver which writes the sender has without sending them.
+// They are encoded as a packed list of three to five integers each.
 func AppendAdverts(b []byte, adverts ...Advert) []byte {
 	if len(adverts) == 0 {
 		return b
@@ -270,8 +275,8 @@ func begin(b []byte, tag uint64) ([]byte, int) {
 	return b, len(b)
 }
 
-// end finishes the nested message whose content starts at the offset at, by filling in its length. If the length
-// needs more than one byte, end moves the content to make space.
+// The function end finishes a nested message by filling in its length. The parameter "at" is the offset that begin
+// returned. If the length needs more than one byte, the content is moved to make space.
 func end(b []byte, at int) []byte {
 	size := len(b) - at
 	if more := protowire.SizeVarint(uint64(size)) - 1; more > 0 {

@@ -26,7 +26,7 @@ import (
 //   - Reading: package gossip builds an Info from a record or from a pending write.
 //   - Exporting: the JSON form in package gossip, package gossip/inspect, and the API and backups of gossipd.
 type Body struct {
-	bytes string // the encoded key field of the map entry, followed by the Info's stable fields
+	bytes string // the encoded key field, followed by the Info fields that do not change per hop
 
 	// The key and the value are stored as offsets into bytes. Two strings would make each Body 24 bytes larger, and
 	// give the garbage collector three pointers to follow instead of one.
@@ -40,8 +40,8 @@ type Body struct {
 	TTL   int64 // in nanoseconds; 0 means that the entry never expires
 	Keep  int64 // nanoseconds for which older writes of the key must be rejected; see gossippb.Info
 
-	// Horizon is a wall time in Unix nanoseconds. Deletions made at or before it do not apply to this value. In a
-	// tombstone, it is the time of the deletion. See gossippb.Info.
+	// Horizon is a wall time in Unix nanoseconds. A value that is restored from a backup sets it, and then ignores
+	// deletions made at or before that time. In a tombstone, it is the time of the deletion. See gossippb.Info.
 	Horizon int64
 
 	State State
@@ -114,7 +114,7 @@ func (b *Body) encode(key, value string) {
 	sum := crc32.Update(crc32.ChecksumIEEE(all[keyAt:split]), crc32.IEEETable, all[valueEnd-len(value):valueEnd])
 	binary.LittleEndian.PutUint32(all[valueEnd+1:], sum)
 
-	b.bytes = unsafe.String(unsafe.SliceData(all), len(all)) // safe because all is never modified again
+	b.bytes = unsafe.String(unsafe.SliceData(all), len(all)) // safe because the slice is never modified again
 	b.key, b.split = uint32(keyAt), uint32(split)
 	b.value, b.valueEnd = uint32(valueEnd-len(value)), uint32(valueEnd)
 	b.hash = HashKey(key)

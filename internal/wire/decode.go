@@ -66,14 +66,15 @@ func (f *Frame) Clear() {
 	*f = Frame{Infos: f.Infos[:0]}
 }
 
-// counts holds the number of occurrences of each field in a frame, indexed by field number.
+// The type counts holds the number of occurrences of each field in a frame, indexed by field number.
 //
-// The array must be enlarged before a field numbered 32 or higher is added to the frame. count skips such a field,
-// so Limits.Items would not apply to it, and makeSlice would index out of range.
+// Enlarge the array before adding a field numbered 32 or higher to the frame. The function count skips such a
+// field, so Limits.Items would not apply to it, and makeSlice would index out of range.
 type counts [32]int
 
-// unpacked is the index in counts that tallies the integers of origins and adverts that were sent as separate
-// fields instead of a packed list. No protobuf field has the number 0.
+// unpacked is a special index in the counts array. It counts the integers of the origins and adverts fields that
+// were sent one by one instead of as a packed list. Index 0 is free for this because no protobuf field has the
+// number 0.
 const unpacked = 0
 
 func numberOf(tag uint64) int { return int(tag >> 3) }
@@ -215,8 +216,8 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 }
 
 // MaxPacked is the maximum size of a compressed frame in bytes, both before and after decompression. It protects
-// the receiver from decompression bombs. Release 1 compresses frames with 32 or more entries. Later releases read
-// such frames but never write them.
+// the receiver from decompression bombs. Only the first release of this library writes compressed frames, which it
+// does for frames with 32 or more entries. Later releases still read them.
 const MaxPacked = 128 << 10
 
 // unpack decompresses the frame b if it consists of the packed field (DEFLATE, RFC 1951). Otherwise it returns b. A
@@ -230,7 +231,7 @@ func unpack(b []byte, limit int) ([]byte, error) {
 	if r.next() || r.err != nil {
 		return nil, malformed("unexpected field %d after a compressed frame", r.tag>>3)
 	}
-	if len(packed) > MaxPacked { // even empty DEFLATE blocks take time to decode
+	if len(packed) > MaxPacked { // limit the input too, because even empty DEFLATE blocks cost time
 		return nil, tooLarge("compressed frame size", len(packed), MaxPacked)
 	}
 	limit = min(limit, MaxPacked)

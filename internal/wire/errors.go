@@ -25,8 +25,8 @@ func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrMalformed, fmt.Errorf(format, args...))
 }
 
-// tooLarge returns an error that wraps ErrTooLarge and says that the quantity what, whose value is n, exceeds
-// limit.
+// tooLarge returns an error that wraps ErrTooLarge. Its message names a quantity, such as "key size", and says that
+// its value n exceeds the limit.
 func tooLarge(what string, n, limit int) error {
 	return fmt.Errorf("%w: %s is %d, maximum is %d", ErrTooLarge, what, n, limit)
 }

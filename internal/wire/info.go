@@ -9,19 +9,19 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// minEntry is the minimum encoded size of an entry in the delta, which needs at least a key, a node ID and a
-// sequence number.
+// minEntry is the minimum encoded size of an entry in a frame, in bytes. An entry needs at least a key, a node ID
+// and a sequence number.
 const minEntry = 3 + 2 + 2 + 3
 
 // parsedInfo holds the intermediate results of parsing an Info message. Its stable fields are those that are the
 // same on every node, as opposed to the per-hop fields.
 type parsedInfo struct {
 	value    []byte // the encoded Value message, or nil if it is absent
-	valueAt  int    // offset of value in the message, not counting per-hop fields
+	valueAt  int    // offset of the Value message in the Info, not counting per-hop fields
 	stable   int    // offset at which the last stable field ends
 	hops     int    // total size of the per-hop fields before that offset
 	raw      []byte // the raw_bytes field of the Value
-	rawAt    int    // offset of raw in value
+	rawAt    int    // offset of the raw_bytes content in the Value message
 	checksum uint32
 	summed   bool // whether the checksum field is present
 }
@@ -212,8 +212,8 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 	return inRange("state", info.State, Expired)
 }
 
-// cut copies the key and the stable fields of message into b.bytes, and records the offsets of the key and the
-// value.
+// cut copies the key into b.bytes, followed by the fields of message that do not change from hop to hop. It also
+// records the offsets of the key and the value.
 func (b *Body) cut(key, message []byte, f *parsedInfo) {
 	var head [16]byte
 	h := protowire.AppendVarint(append(head[:0], entryKey), uint64(len(key)))

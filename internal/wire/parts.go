@@ -16,7 +16,7 @@ func add[T any](s *[]T) *T {
 	return &(*s)[len(*s)-1]
 }
 
-// text returns p as a string, after checking that it is valid UTF-8 and no longer than MaxText.
+// The function text returns p as a string, after checking that it is valid UTF-8 and no longer than MaxText.
 func text(p []byte) (string, error) {
 	switch {
 	case len(p) > MaxText:
@@ -361,8 +361,9 @@ func needNode(id uint64) error {
 	return nil
 }
 
-// needIncarnation returns an error if the node ID or the incarnation is zero. It is for declarations and high-water
-// marks. In other sections, a zero incarnation refers to the one that was declared on the link.
+// needIncarnation returns an error if the node ID or the incarnation is zero. It checks origin declarations and
+// high-water marks, which must name an incarnation. Other sections of a frame may use zero to mean the incarnation
+// that was declared earlier on the link.
 func needIncarnation(id, incarnation uint64) error {
 	if id != 0 && incarnation == 0 {
 		return malformed("node %d has no incarnation", id)

@@ -50,9 +50,9 @@ func (r *reader) bytes() []byte { return r.b[r.content():r.at] }
 // content returns the offset of the payload of the current field, which must be length-delimited.
 func (r *reader) content() int { return r.at - int(r.v) }
 
-// field parses the field that starts at b[at]. It returns the tag, the value or length, and the offset at which the
-// field ends. end is negative if the field is invalid, and [fieldError] then says why. Most varints are one byte
-// long, so that case is handled inline.
+// The function field parses the protobuf field that starts at b[at]. It returns the tag, the value or length, and
+// the offset at which the field ends. That offset is negative if the field is invalid, and [fieldError] then says
+// why. Most varints are one byte long, so that case is handled inline.
 func field(b []byte, at int) (tag, v uint64, end int) {
 	if tag = uint64(b[at]); tag < 0x80 {
 		at++
@@ -100,8 +100,8 @@ func field(b []byte, at int) (tag, v uint64, end int) {
 	return 0, 0, -1
 }
 
-// varint parses the varint that starts at b[at], and returns it with the offset at which it ends. end is negative
-// if the varint is invalid.
+// varint parses the varint that starts at b[at], and returns it with the offset at which it ends. That offset is
+// negative if the varint is invalid.
 func varint(b []byte, at int) (v uint64, end int) {
 	v, n := protowire.ConsumeVarint(b[at:])
 	if n < 0 {

@@ -104,10 +104,12 @@ const (
 // Limits holds the configurable limits that [Decode] enforces, in addition to [MaxText], [MaxPlaces] and
 // [MaxExtra]. A zero limit allows nothing.
 type Limits struct {
-	Frame int  // maximum size of a frame, in bytes
-	Key   int  // maximum size of a key, in bytes
-	Value int  // maximum size of a value, in bytes
-	Items int  // maximum length of each repeated field except the delta, which only Frame limits
+	Frame int // maximum size of a frame, in bytes
+	Key   int // maximum size of a key, in bytes
+	Value int // maximum size of a value, in bytes
+	// Items is the maximum length of each repeated field in a frame. It does not apply to the entries, whose number
+	// is limited only by the frame size.
+	Items int
 	Twice bool // whether a key may occur more than once in a frame
 }
 
@@ -117,7 +119,7 @@ type Info struct {
 	Incarnation uint64 // the origin's incarnation, or 0 for the one that was declared on the link
 	Hops        uint32
 	Age         int64  // nanoseconds since the entry was written
-	Claims      uint64 // if nonzero, the range (Seq-Claims, Seq] is complete
+	Claims      uint64 // if nonzero, all writes in (Seq-Claims, Seq] have been sent
 	Repair      bool   // whether the receiver had requested that range
 }
 
@@ -191,7 +193,9 @@ type (
 		NodeID, Incarnation, To uint64
 		Hops                    uint32
 		Pull                    bool
-		Held                    uint64 // 1 + the microseconds for which the sender has had the write, or 0 if not sent
+		// Held is how long the sender has had the write, in microseconds, plus 1. Zero means that the field was not
+		// sent.
+		Held uint64
 	}
 	Prune struct {
 		NodeID, Incarnation uint64
@@ -220,7 +224,9 @@ type (
 		Measure    bool
 		Far        bool
 		HopsBehind uint64 // how far the sender is from a node that has caught up; see gossippb.Ping.Behind
-		Holds      Mark   // a request for or confirmation of a write; zero in an ordinary ping
+		// Holds asks whether the receiver has a particular write, or confirms that the sender has it. It is zero in
+		// an ordinary ping.
+		Holds Mark
 	}
 	Exchange struct { // the top-level fields of a request/response exchange
 		MaxSeq      int64

@@ -53,7 +53,7 @@ func (l List[T]) First() int64 {
 	return l[0].At
 }
 
-// Push adds value to the list with the deadline at.
+// Push adds value to the list. The parameter at is the value's deadline.
 func (l *List[T]) Push(at int64, value T) {
 	*l = append(*l, Item[T]{at, value})
 	q := *l

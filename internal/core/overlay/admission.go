@@ -7,17 +7,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// chordReserve reserves connection slots for joining nodes: random links may not take the last 1/chordReserve of
-// the slots for incoming links.
+// chordReserve reserves connection slots for joining nodes. One in every chordReserve slots for incoming links is
+// off limits to links between randomly chosen members (chords).
 const chordReserve = 8
 
-// joinDegree returns the number of links up to which a node with the target degree d admits joining nodes
-// unconditionally.
+// joinDegree returns a threshold for a node that aims for d links. While the node has fewer links than the
+// threshold, it admits joining nodes without evicting or redirecting.
 func joinDegree(d int) int { return max(6, d+3) }
 
-// DecideAdmission decides whether to admit, redirect or refuse an incoming link that the peer p has dialed for the reason
-// why. If spare is not empty, the new link is admitted in place of another, and the caller must close the link to
-// one of the peers in spare.
+// DecideAdmission decides whether to admit, redirect or refuse an incoming link from the peer p. The parameter why
+// is the peer's reason for dialing. If spare is not empty, the new link is admitted in place of another, and the
+// caller must close the link to one of the peers in spare.
 func (o *Overlay) DecideAdmission(p *Peer, why wire.Reason) (verdict wire.Verdict, refusal wire.Refusal, spare []*Peer) {
 	degree, d := o.Degree(), degreeOf(o.Size())
 	hasRoom := o.Incoming() < o.cfg.MaxPeers
@@ -25,7 +25,9 @@ func (o *Overlay) DecideAdmission(p *Peer, why wire.Reason) (verdict wire.Verdic
 	case wire.Join:
 		counted := degree
 		if !o.IsStable() {
-			counted += o.leaves() // in a new cluster, a leaf node is likely to get an ID soon
+			// Count leaf nodes (clients without an ID) too, because in a new cluster they are likely to get an ID
+			// soon.
+			counted += o.leaves()
 		}
 		// Admit a seed even above the target degree. Every other node joins through the seeds, so they should be
 		// few hops apart.
@@ -109,9 +111,10 @@ func (o *Overlay) alternatesFor(node uint64) (all []*Peer) {
 // maxAlternates is the maximum number of targets in a redirect.
 const maxAlternates = 4
 
-// Alternates returns the redirect targets for a node that cannot be admitted. To spread the load, peers that have
-// been the first target least often come first. While the cluster is bootstrapping, peers that joined through this
-// node take precedence, because this node's own contact node is full too.
+// Alternates returns the peers that a node should try instead when this node cannot admit it. To spread the load,
+// the peers are sorted by how often they have headed such a list, least often first. While the cluster is
+// bootstrapping, peers that joined through this node come before all others, because the node through which this
+// node itself joined is probably full too.
 func (o *Overlay) Alternates(node uint64) []wire.Member {
 	all := o.alternatesFor(node)
 	if len(all) == 0 {

@@ -39,8 +39,9 @@ func (o *Overlay) Failed(d *Dial) {
 	o.tryAgain(d.Reason, o.Latency())
 }
 
-// Refused records that the peer p has refused the dial d. Depending on the reason why, it backs off from the
-// address and schedules another attempt. A probe is always refused, so Refused also handles the result of a probe.
+// Refused records that the peer p has refused the dial d. Depending on the peer's reason, it backs off from the
+// address and schedules another attempt. Refused also handles the result of a probe, which is a dial that only asks
+// who is at an address and is always refused.
 func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 	switch why {
 	case wire.DuplicateLink:
@@ -60,21 +61,26 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 		h := o.historyOf(d.Addr)
 		until := &h.fullUntil
 		switch d.Reason {
-		case wire.Join: // joins have priority, so any other dial would be refused too
+		// A peer that is too busy for a join would refuse anything else too, so back off from all dials.
+		case wire.Join:
 			until = &h.backoffUntil
-		case wire.Chord, wire.Near: // the peer may still admit a ring link
+		// Back off only from random links, because the peer may still admit a ring link.
+		case wire.Chord, wire.Near:
 			until = &h.noChordUntil
 		}
 		o.backOff(until, 10*o.cfg.Graft, maxBackoff, h.busy)
 		h.busy++
 	case wire.Self:
-		if d.Reason != wire.Probe { // behind a load balancer, the next dial may reach another node
+		// The dial reached this node itself. Back off, except after a probe: if the address is a load balancer, the
+		// next probe may reach another node.
+		if d.Reason != wire.Probe {
 			h := o.historyOf(d.Addr)
 			o.backOff(&h.backoffUntil, o.cfg.Resolve/2, maxBackoff, h.busy)
 			h.busy++
 		}
 	case wire.DuplicateNode:
-		// Do not back off. The peer may admit this node as soon as it has raised its incarnation.
+		// The peer knows another node with this node's ID. Do not back off, because the peer may admit this node as
+		// soon as this node has raised its incarnation number.
 	default:
 		o.Block(d.Addr, p.Node)
 	}
@@ -106,7 +112,8 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 	o.redirects++
 }
 
-// tryAgain schedules another attempt to find a peer, after a random delay between in and 2*in nanoseconds.
+// tryAgain schedules another attempt to find a peer. The parameter "in" is the minimum delay in nanoseconds, and
+// jitter makes the actual delay up to twice as long.
 func (o *Overlay) tryAgain(why wire.Reason, in int64) {
 	at := max(o.now+in+o.rng.Int64N(in+1), 1)
 	switch why {

@@ -34,7 +34,7 @@ func (o *Overlay) AdmitCaller(node, inc uint64, addr wire.Addr) *Caller {
 	k := &Caller{ID: o.lastCaller, Node: node, Incarnation: inc, Addr: addr, seen: o.now}
 	switch {
 	case node != 0 && o.Linked(node) != nil:
-		return k // the node's link already holds a slot
+		return k // the node's link already holds a slot, so do not allocate another
 	case i < 0 && o.Incoming() >= o.cfg.MaxPeers:
 		return nil
 	case i >= 0:

@@ -24,8 +24,8 @@ func (o *Overlay) historyOf(addr wire.Addr) *history {
 	return h
 }
 
-// BackoffUntil returns the time until which addr is in backoff because its recent links closed right after they were
-// established. It returns 0 if they did not.
+// BackoffUntil returns the time until which addr must not be dialed, if recent links to addr closed right after
+// they were established. Otherwise it returns 0.
 func (o *Overlay) BackoffUntil(addr wire.Addr) int64 {
 	if h := o.history[addr]; h != nil && h.shortLinks > 0 {
 		return h.backoffUntil
@@ -80,8 +80,8 @@ func doubled(first int64, times int, longest int64) int64 {
 	return first << times
 }
 
-// backOff extends the deadline *until by exponential backoff. The delay from now is first * 2^times, capped at
-// longest, with 25% jitter either way. The deadline never moves earlier.
+// backOff extends the deadline *until by exponential backoff. The new deadline is doubled(first, times, longest)
+// nanoseconds from now, with 25% jitter either way. The deadline never moves earlier.
 func (o *Overlay) backOff(until *int64, first, longest int64, times int) {
 	d := doubled(first, times, longest)
 	if d <= 0 {
@@ -201,9 +201,10 @@ func (o *Overlay) IsDialing(addr wire.Addr) bool {
 }
 
 // IsCrossing reports whether an incoming link from the given node should be refused because this node is dialing
-// that node at the same time. When two dials cross, the one from the lower node ID wins. This node's dial does not
-// count if it is meant for an incarnation older than inc. Nor does it count after one ping interval without a
-// response, because the peer may be unable to accept connections at all.
+// that node at the same time. When two dials cross, the one from the lower node ID wins.
+//
+// IsCrossing ignores a dial that is meant for an incarnation of the peer older than inc. It also ignores a dial
+// that has had no response for one ping interval, because the peer may be unable to accept connections at all.
 func (o *Overlay) IsCrossing(node, inc uint64) bool {
 	if node == 0 || o.self == 0 || o.self > node {
 		return false
@@ -218,8 +219,9 @@ func (o *Overlay) isPending(why wire.Reason) bool {
 	return slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.Reason == why })
 }
 
-// countDials returns the number of pending dials, and how many of them are likely to become links. Probes never
-// become links, and suspected members rarely respond.
+// countDials returns the number of pending dials, and how many of them are likely to become links. The second count
+// excludes probes, which never become links, and dials to suspected members (wire.Heal), which rarely get a
+// response.
 func (o *Overlay) countDials() (all, hopeful int) {
 	for _, d := range o.dials {
 		if d.Reason != wire.Heal && d.Reason != wire.Probe {

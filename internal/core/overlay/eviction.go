@@ -19,8 +19,8 @@ const (
 	// surplus.
 	shedAfter = 5 * tick
 
-	// joinsShed is the approximate number of join links that the whole cluster closes per tick, if every node has
-	// surplus links.
+	// joinsShed limits how fast the cluster closes join links, which are the links through which nodes first
+	// joined. If every node has surplus links, the whole cluster closes about this many join links per tick.
 	joinsShed = 4
 )
 
@@ -34,13 +34,13 @@ func degreeOf(n int) int { return max(minDegree, int(math.Ceil(2*math.Pow(float6
 // Degree returns the number of links that a node aims for in a stable cluster of n nodes.
 func Degree(n int) int { return min(degreeOf(n), n-1) }
 
-// maxKeptDegree returns the number of links above which a node with the target degree d closes some. The slack
-// exists because incoming random links can add up to two links. A slack of one gives the most even load in small
-// clusters, and a slack of three the shortest paths in large ones.
+// maxKeptDegree returns the maximum number of links that a node keeps if it aims for d links. The result is d plus
+// some slack, because other nodes also dial this node at random, which can add up to two links. A slack of one
+// gives the most even load in small clusters, and a slack of three gives the shortest paths in large ones.
 func maxKeptDegree(d int) int { return d + min(3, d/3) }
 
-// evictable returns the peers whose links could be closed, considering only those for which may returns true. It
-// never returns ring links, links to leaf nodes, or links younger than shedAfter.
+// evictable returns the peers whose links could be closed. It considers only peers for which may(p) is true, and
+// never returns ring neighbors, leaf nodes, or peers whose links are younger than shedAfter.
 func (o *Overlay) evictable(may func(*Peer) bool) (spare []*Peer) {
 	next, previous := o.neighbors()
 	for _, p := range o.peers {
@@ -55,9 +55,10 @@ func (o *Overlay) evictable(may func(*Peer) bool) (spare []*Peer) {
 // closes one of them. A node has surplus links after many nodes have joined through it, or after a partition has
 // healed. tooMany returns nil until the membership has been stable for shedAfter.
 //
-// The links through which nodes joined carry the broadcast trees of all origins that rarely write. The whole
-// cluster therefore closes only a few of them per tick, so that each tree is repaired before it loses another link.
-// In clusters of more than 16 nodes they are not closed at all, because there no single node has most of them.
+// The writes of a node that rarely writes still travel along the links through which nodes joined. The whole
+// cluster therefore closes only a few of these join links per tick, so that each broadcast tree is repaired before
+// it loses another link. In clusters of more than 16 nodes, join links are not closed at all, because they are not
+// concentrated on a single node.
 func (o *Overlay) tooMany() []*Peer {
 	d := degreeOf(o.Size())
 	if o.Degree() <= maxKeptDegree(d) || o.now-o.changedAt < shedAfter || o.lagging {
@@ -71,9 +72,11 @@ func (o *Overlay) tooMany() []*Peer {
 // such eviction by one tick.
 func (o *Overlay) Shed() { o.changedAt = o.now - shedAfter + tick }
 
-// replaceableFor returns the peers, other than but, whose links could be evicted to admit a new link. Only incoming
-// links qualify: random links, and join links or obsolete ring links that are old enough for the peer to have found
-// other links. A leaf node never qualifies, because it has no other link.
+// replaceableFor returns the peers whose links could be evicted to admit a new link. The parameter "but" is a peer
+// to exclude, or nil.
+//
+// Only incoming links qualify. A random link qualifies at any age. A join link or an obsolete ring link must be old
+// enough for the peer to have found other links. A leaf node never qualifies, because it has no other link.
 func (o *Overlay) replaceableFor(but *Peer) (spare []*Peer) {
 	next, previous := o.neighbors()
 	for _, p := range slices.Backward(o.peers) {
@@ -140,8 +143,8 @@ func (o *Overlay) skipsOnlyUnreachable(p *Peer) bool {
 	return true
 }
 
-// farKept is the number of links to far peers, including ring links, that a node keeps when it could replace them
-// with links to near peers.
+// farKept is the number of links to far (high-latency) peers that a node keeps even if it could replace them with
+// links to near peers. Ring links count toward this number.
 const farKept = 2
 
 // farLinks returns the number of links to far peers. It also returns the farthest of those peers whose link could

@@ -12,7 +12,9 @@ func (o *Overlay) join() {
 	for _, a := range o.seeds {
 		if o.isLinked(a) {
 			if o.self == 0 && o.Degree() == 0 {
-				continue // only leaf nodes are linked, and they may all be isolated from the cluster
+				// Do not count this seed as a way into the cluster. Only leaf nodes (clients without an ID) are
+				// linked, and they may all be isolated from the cluster.
+				continue
 			}
 			o.joined = true // the seed has already joined through this node
 			return
@@ -46,8 +48,8 @@ const (
 	laggingSeedTimeout = 2e9
 )
 
-// waitsForSeed reports whether the node has not joined yet and its latest dial to a seed has timed out. The timeout
-// doubles with each additional pending dial.
+// waitsForSeed reports whether the node has waited so long for a seed to respond that it should dial another one in
+// parallel. It returns false once the node has joined. The timeout doubles with each additional pending dial.
 func (o *Overlay) waitsForSeed() bool {
 	last, wait := int64(0), int64(seedTimeout)
 	if o.lagging {

@@ -55,7 +55,7 @@ func (o *Overlay) maintain() (spare []*Peer) {
 	}
 	if o.self == 0 || o.members.n == 0 {
 		if o.members.n == 0 && o.joined {
-			o.probeSeeds() // a group of leaf nodes may be linked only to each other
+			o.probeSeeds() // look for the cluster, because this node may know only leaf nodes
 		}
 		o.maintainIn(o.idleInterval())
 		return nil
@@ -78,8 +78,8 @@ func (o *Overlay) maintain() (spare []*Peer) {
 // longer, plus jitter.
 func (o *Overlay) idleInterval() int64 { return max(tick, o.cfg.Ping) + o.rng.Int64N(tick/2) }
 
-// ringSearch limits how far dialSuccessor scans the ring for an existing link once it has found a member that it
-// could dial.
+// ringSearch is the number of members that dialSuccessor checks for an existing link before it stops searching and
+// dials the best candidate that it has found.
 const ringSearch = 8
 
 // dialSuccessor dials this node's ring successor, the next reachable member on the ring, unless the two are already
@@ -113,9 +113,9 @@ func (o *Overlay) dialSuccessor() {
 	}
 }
 
-// dialChords dials random members to bring the node from its current number of links, has, toward the target
-// degree. It dials only half of the missing links at a time, because incoming links from other nodes are likely to
-// supply the rest.
+// dialChords dials random members to bring the node's number of links toward the target degree. The parameter "has"
+// is the current number of links. dialChords dials only half of the missing links at a time, because incoming links
+// from other nodes are likely to supply the rest.
 func (o *Overlay) dialChords(has int) {
 	want := min(degreeOf(o.Size()), o.Size()-1)
 	_, hopeful := o.countDials()
@@ -161,8 +161,8 @@ func (o *Overlay) dialLost() {
 	if o.lost == 0 || o.rng.IntN(o.Size()) >= min(max(o.lost, minLostDials), maxLostDials) {
 		return
 	}
-	// taken holds the addresses of live members. It is built at most once per call, because the loop may have to
-	// check any number of suspected members against it.
+	// The map "taken" holds the addresses of live members. It is built on first use and then reused, because the
+	// loop may have to look up many suspected members in it.
 	var taken map[wire.Addr]bool
 	for m := range o.members.from(o.rng.IntN(o.members.n)) {
 		age := o.now - m.lostChangedAt

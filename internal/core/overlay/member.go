@@ -18,7 +18,9 @@ type member struct {
 	pos           uint64 // position on the ring
 	since         int64  // time at which this incarnation became known
 	lostChangedAt int64  // time at which IsLost last changed, or 0 if it never has
-	shared        bool   // whether the member belongs to a Base and must be copied by ring.edit
+	// shared is true if the member belongs to a Base, which simulated nodes share. ring.edit must then copy the
+	// member before it is modified.
+	shared bool
 }
 
 // position returns the position of a node on the ring.

@@ -60,9 +60,11 @@ type Config struct {
 	Addr     wire.Addr // the address that this node advertises
 	MaxPeers int       // limit on incoming links, and separately on outgoing links
 	Ping     int64     // ping interval of an idle link
-	Graft    int64     // graft timeout; also the lowest one-way latency that the overlay assumes
-	Resolve  int64     // interval at which an isolated node queries its resolvers
-	Interval int64     // expected interval between the requests of a request/response client
+	// Graft is how long the node waits for an announced write before it requests the write. The overlay also uses
+	// it as the lowest one-way latency that it assumes.
+	Graft    int64
+	Resolve  int64 // interval at which an isolated node queries its resolvers
+	Interval int64 // expected interval between the requests of a request/response client
 }
 
 // Overlay is one node's view of the overlay network. It is not safe for concurrent use.
@@ -99,21 +101,24 @@ type Overlay struct {
 	resolving bool
 	noSeeds   bool // whether Resolved has already reported that there are no seeds
 	joined    bool
-	redirects int    // number of join attempts since the last new link that ended in redirects
+	// redirects counts the join attempts that ended in redirects. It is reset when a link is established.
+	redirects int
 	contact   uint64 // ID of the node through which this node first joined, or 0
 
 	members       ring
 	lost          int   // number of members that are currently suspected
 	firstNew      int64 // start of the current wait for new members to stop arriving
-	lastNew       int64 // time at which the latest new member arrived, or 0 if there was no member yet
+	lastNew       int64 // time at which the latest new member arrived, or 0 if none has arrived
 	firstMemberAt int64 // time at which the first member arrived
 	changedAt     int64 // time of the latest change in membership
 	bootstrapping bool  // whether the cluster appears to be still forming
 
-	roundTrip    int64 // moving average of the time from starting a dial to the handshake response
-	scale        scale
-	probeAt      int64 // earliest time for the next latency probe
-	failedProbes int   // number of latency probes since one last led to a link to a near peer
+	roundTrip int64 // moving average of the time from starting a dial to the handshake response
+	scale     scale
+	probeAt   int64 // earliest time for the next latency probe
+	// failedProbes counts the latency probes that have been sent since this node last dialed and established a link
+	// to a near peer.
+	failedProbes int
 }
 
 // New returns the overlay of a node that knows no members yet. self is the node's ID, or 0 if it has no ID.
@@ -131,7 +136,8 @@ type Dial struct {
 	Incarnation uint64 // expected incarnation of that node, or 0 if unknown
 	Reason      wire.Reason
 	At          int64
-	IsSame      bool // whether the node that responded had the same digest as this node
+	// IsSame is true if the node that responded had the same digest (hash of its entries) as this node.
+	IsSame bool
 
 	via []wire.Addr // addresses that have redirected this join attempt so far
 }
@@ -184,11 +190,13 @@ type Distance struct {
 
 // scale summarizes the latencies of all links, to decide whether the cluster spans several zones.
 type scale struct {
-	minLatency     int64 // lowest latency of any link, or 0 if no link has been measured
-	near           int64 // lowest Peer.Longest of the fully measured links, or 0; the baseline for IsFar
-	maybeMultiZone bool  // latencies differ widely, though pings may not have confirmed that yet
-	multiZone      bool  // pings have confirmed that some peers are far and others are near
-	peerMeasures   bool  // some peer has sent a ping to measure its latency to this node
+	minLatency int64 // lowest latency of any link, or 0 if no link has been measured
+	// near is the baseline against which IsFar compares. It is the lowest Peer.Longest among the links that have
+	// had minTrips pings, or 0 if there is no such link.
+	near           int64
+	maybeMultiZone bool // latencies differ widely, though pings may not have confirmed that yet
+	multiZone      bool // pings have confirmed that some peers are far and others are near
+	peerMeasures   bool // some peer has sent a ping to measure its latency to this node
 }
 
 // Caller is a request/response client, which exchanges entries with this node without holding a link. It occupies a
@@ -226,8 +234,8 @@ func (o *Overlay) maintainIn(d int64) {
 	}
 }
 
-// settledAfter is how long no new member must have arrived for the cluster to count as stable, as a multiple of the
-// link latency.
+// settledAfter defines when the cluster counts as stable: no new member has arrived for settledAfter times the link
+// latency.
 const settledAfter = 50
 
 // IsStable reports whether the cluster is stable, meaning that no new member has arrived for settledAfter link

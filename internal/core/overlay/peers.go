@@ -93,7 +93,8 @@ const (
 // keeps a single delayed ping from causing a misclassification.
 const minTrips = 3
 
-// isMuchFarther reports whether a peer with the given latency is far, compared with a peer whose latency is near.
+// isMuchFarther reports whether the first latency is so much higher than the second that a peer with the first
+// latency counts as far. It returns false if the second latency is unknown (0).
 func isMuchFarther(latency, near int64) bool {
 	return near > 0 && latency >= farFactor*near && latency >= near+farMargin
 }

@@ -70,7 +70,7 @@ func (r *ring) at(i int) *member {
 	return nil
 }
 
-// from iterates once around the ring, starting at the i-th member.
+// The method from iterates once around the ring, starting at the i-th member.
 func (r *ring) from(i int) iter.Seq[*member] {
 	return func(yield func(*member) bool) {
 		k, before := 0, 0 // index of the arc that holds member i, and number of members in earlier arcs
@@ -135,7 +135,8 @@ func (r *ring) member(node uint64) *member {
 	return nil
 }
 
-// own returns the arc with the index part for modification, copying it first if it is shared.
+// own returns r.parts[part] in a form that the caller may modify. If the arc is shared, own first replaces it with
+// a private copy.
 func (r *ring) own(part int) *arc {
 	p := r.parts[part]
 	if p.shared {

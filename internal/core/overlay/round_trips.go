@@ -28,7 +28,7 @@ func (o *Overlay) probeDistance() {
 			return
 		}
 	}
-	o.dialNear(1) // no unmeasured member was found
+	o.dialNear(1) // no member is left to probe, so dial one that is known to be near
 }
 
 // distanceProbed handles the response to a latency probe. If the member turned out to be near, it dials a link to

@@ -18,27 +18,29 @@ import (
 // The durations below are in nanoseconds.
 
 const (
-	// maxLookupInterval is the longest interval between two queries to the resolvers, before a jitter of 25% either
-	// way.
+	// maxLookupInterval (one minute) is the longest interval between two queries to the resolvers, before a jitter
+	// of 25% either way.
 	maxLookupInterval = 60e9
 
 	// maxProbesPerTick is the maximum number of seeds that a node probes in one round of maintenance.
 	maxProbesPerTick = 3
 
-	// deadSeedInterval and minDeadSeeds limit the probing of seeds that do not respond. With n such seeds, the
-	// interval for each backs off to deadSeedInterval * max(n, minDeadSeeds). A node therefore sends at most about
-	// ten probes per minute, however many seeds are dead.
+	// deadSeedInterval (6 seconds) and minDeadSeeds limit the probing of seeds that do not respond. If n seeds are
+	// dead, each of them is eventually probed only once every n * 6 seconds, where n counts as at least
+	// minDeadSeeds. In total, that is at most one probe every 6 seconds, however many seeds are dead.
 	deadSeedInterval = 6e9
 	minDeadSeeds     = 12
 
-	// aliasInterval and maxAliasInterval limit the probing of aliases. An alias is a seed that leads to a live
-	// member but is not the address that the member advertises, such as a load balancer. The whole cluster sends
-	// about one such probe per aliasInterval, but each node sends at least one per maxAliasInterval.
+	// aliasInterval (90 seconds) and maxAliasInterval (10 minutes) limit the probing of aliases. An alias is a seed
+	// that leads to a live member but is not the address that the member advertises, such as a load balancer. The
+	// whole cluster sends about one such probe per aliasInterval, but each node sends at least one per
+	// maxAliasInterval.
 	aliasInterval    = 90e9
 	maxAliasInterval = 600e9
 
-	// settledProbes is the probe count that is recorded for a seed that a live member advertises. It puts the seed
-	// at maximum backoff, so probeSeeds rechecks it only after about a minute, or when that member changes.
+	// settledProbes is the value to which history.probes is set when a seed turns out to be the address of a live
+	// member. The value is high enough to put the seed at maximum backoff, so probeSeeds rechecks the seed only
+	// after about a minute, or when that member changes.
 	settledProbes = 20
 )
 
@@ -51,9 +53,9 @@ func (o *Overlay) SeedsLeadToSelf() bool {
 	return len(o.seeds) > 0 && !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !isHere(a) })
 }
 
-// HasTriedSeeds reports whether there is no seed left that could lead to an unknown node: each seed is advertised
-// by a live member or a linked peer, or failed to respond to the last dial. A seed such as a load balancer never
-// counts as tried, because the next dial may reach a different node.
+// HasTriedSeeds reports whether there is no seed left that could lead to an unknown node. A seed counts as tried if
+// it is the advertised address of a live member or a linked peer, or if the last dial to it failed. A working load
+// balancer never counts as tried, because the next dial may reach a different node.
 func (o *Overlay) HasTriedSeeds() bool {
 	advertised := o.advertised()
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isUnreachable(a, 1) })
@@ -80,8 +82,8 @@ func (o *Overlay) SetResolvers(n int) {
 }
 
 // Resolved records the addresses that the resolvers have returned, and schedules the next query with exponential
-// backoff. noSeeds is true if this result contains no seeds and the previous one did, or there was no previous one,
-// so that the caller reports the condition only once.
+// backoff. noSeeds is true only for the first of a series of results without seeds, so that the caller reports the
+// condition only once.
 func (o *Overlay) Resolved(addrs []wire.Addr) (noSeeds bool) {
 	o.resolving = false
 	was := make(map[wire.Addr]bool, len(o.seeds))
@@ -211,9 +213,10 @@ func (o *Overlay) leadsToMember(addr wire.Addr) bool {
 	return h.node == o.self || m != nil && !m.IsLost || o.Linked(h.node) != nil
 }
 
-// seedAnswered handles the response of p to the probe of a seed. If p belongs to another partition, it dials p to
-// merge the two. p is in this partition if it is linked, is a live member, or has the same digest, as a leaf node
-// of this cluster does.
+// seedAnswered handles the response of the peer p to the probe of a seed. If p belongs to another partition,
+// seedAnswered dials p to merge the two partitions. p counts as part of this partition if it is linked, is a live
+// member, or has the same digest (hash of its entries). The last test recognizes this cluster's leaf nodes, which
+// are not members.
 //
 // The dial goes to the address that p advertises, because the seed may lead to a different node next time. It goes
 // to the seed only if the advertised address is unusable.

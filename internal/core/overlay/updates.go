@@ -97,7 +97,7 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 // newMember records the arrival of a new member. The bootstrapping phase is over once a member arrives after a
 // pause, or long after the first member.
 func (o *Overlay) newMember() {
-	now, latency := max(o.now, 1), o.Latency() // a zero lastNew means that no member has arrived
+	now, latency := max(o.now, 1), o.Latency() // now must not be 0, which in lastNew means "never"
 	if o.lastNew == 0 {
 		o.firstNew, o.firstMemberAt = now, now
 	}
@@ -128,7 +128,7 @@ func (o *Overlay) Begin(b *Base) bool {
 	if o.self != 0 {
 		o.Remove(o.self) // the Base may list this node as a member
 	}
-	now := max(o.now, 1) // a zero lastNew means that no member has arrived
+	now := max(o.now, 1) // now must not be 0, which in lastNew means "never"
 	o.firstNew, o.firstMemberAt, o.lastNew = now, now, now
 	o.maintainIn(o.quietPeriod())
 	return true

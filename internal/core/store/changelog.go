@@ -43,10 +43,10 @@ func (l *Changelog) After(seq uint64) []Entry {
 }
 
 // StartLog turns the changelog on and fills it with the current contents of the store. Positions start at first+1.
-// The core passes its incarnation as first, so that a restarted node does not reuse positions that clients may
-// still remember.
+// The core passes its incarnation number for that parameter, so that a restarted node does not reuse positions that
+// clients may still remember.
 //
-// If the store has a Base, all origins must have been copied from it beforehand.
+// In a simulation, the caller must first copy all origins from the shared [Base] (see [Store.CopyIncarnations]).
 func (s *Store) StartLog(first uint64) {
 	s.Log.On, s.Log.Last = true, first
 	for _, k := range slices.SortedFunc(s.keys.all(), (*Key).Compare) {
@@ -59,7 +59,8 @@ func (s *Store) StartLog(first uint64) {
 	}
 }
 
-// key logs that k has a new record or a new writer. via is the ID of the client that supplied the record, or 0.
+// The method key logs that k has a new record or a new writer. The parameter via is the ID of the client that
+// supplied the record, or 0.
 func (l *Changelog) key(k *Key, via uint64) {
 	if l.On {
 		l.drop(k)
@@ -74,7 +75,7 @@ func (l *Changelog) drop(k *Key) {
 	}
 }
 
-// origin logs that the high-water mark of o has advanced.
+// The method origin logs that the high-water mark of o has advanced.
 func (l *Changelog) origin(o *Origin) {
 	if !l.On {
 		return

@@ -16,8 +16,9 @@ func Wins(a, b *Record) bool {
 	return a.overrides(b) || !b.overrides(a) && Compare(a, b) > 0
 }
 
-// overrides reports whether r beats the tombstone or expired record d even though r's timestamp is not newer,
-// because d ended at or before r's horizon.
+// overrides reports whether r beats d, a tombstone or expired record, even though r's timestamp is not newer. That
+// happens if r was restored from a backup and d was deleted or expired no later than r.Horizon, the time up to
+// which r ignores deletions.
 func (r *Record) overrides(d *Record) bool {
 	return r.Horizon != 0 && r.State != wire.Tombstone && d.State != wire.Live &&
 		CompareStamp(r.Stamp, d.Stamp) <= 0 && d.EndedAt() <= r.Horizon
@@ -33,12 +34,14 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 	horizon, keep, born := winner.Horizon, winner.Keep, winner.Born
 	switch {
 	case winner.State != wire.Tombstone:
-		// Keep the loser's horizon, so that an old deletion that loser had overridden cannot remove winner.
+		// Keep the loser's Horizon, the time up to which it ignores deletions. Otherwise an old deletion that the
+		// loser had overridden could remove the winner.
 		if loser.State != wire.Tombstone && loser.Horizon >= winner.Stamp.Wall {
 			horizon = max(horizon, loser.Horizon)
 		}
-		// After winner expires, it must go on rejecting older values for as long as loser would have. In legacy
-		// mode, Key.RejectOlderUntil does that instead.
+		// After the winner expires, it must go on rejecting older values for as long as the loser would have, so
+		// extend its Keep duration. This is unnecessary in legacy mode (see Store.KeepAll), where
+		// Key.RejectOlderUntil has the same effect.
 		if winner.TTL != 0 && !s.keepsAll && !s.outlasts(winner, keep) {
 			if need := s.protectionNeeded(loser, born); s.outlasts(winner, need) && s.Retains(winner.Key()) {
 				keep = need
@@ -57,8 +60,9 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 	return &rec
 }
 
-// protectionNeeded returns how long the key of r must keep rejecting older writes, in nanoseconds counted from the
-// monotonic time from. Until then, r or a value that r replaced may still arrive from another node.
+// protectionNeeded returns how long the key of r must keep rejecting older writes. During that period, r or a value
+// that r replaced may still arrive from another node. The result is in nanoseconds, counted from the monotonic time
+// in the parameter "from".
 func (s *Store) protectionNeeded(r *Record, from int64) int64 {
 	until := max(r.Expires(), rejectOlderUntil(r))
 	if r.State == wire.Tombstone {
@@ -82,8 +86,8 @@ func (s *Store) isRedundant(old, rec *Record) bool {
 	if old == nil || old.Stamp != rec.Stamp || old.State != rec.State || old.Horizon != rec.Horizon {
 		return false
 	}
-	// A tombstone does not age while its node is down, so a copy from a peer may be much older than the copy on
-	// disk. In that case the corrected age is worth persisting.
+	// If the copy from a peer is much older than the copy on disk, persist the corrected age. The ages can differ
+	// because a tombstone on disk does not age while its node is down.
 	if rec.State != wire.Live {
 		return old.Born-rec.Born < s.tombstoneTTL/24 && (old.Class == Lapsed) == (rec.Class == Lapsed)
 	}

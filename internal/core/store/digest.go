@@ -28,8 +28,8 @@ func (s *Store) Flush() {
 	s.unsorted = s.unsorted[:0]
 	for _, o := range s.advanced {
 		o.isAdvanced = false
-		// Visit only the records that the high-water mark has reached. Rescanning all out-of-order records would
-		// take quadratic time if a peer advanced the mark one step per frame below a million of them.
+		// Rehash only the records that the high-water mark has now reached. Rescanning all records above the mark
+		// would take quadratic time if there were many of them and a peer advanced the mark by one in each frame.
 		for {
 			_, k, ok := o.recheck.Pop(int64(o.Covered))
 			if !ok {
@@ -54,7 +54,8 @@ func (s *Store) hashKey(k *Key) {
 	was, old := k.digest, k.outOfOrderIn
 	k.digest, k.outOfOrderIn = 0, nil
 	if !k.isRemoved() && k.Record.isDigested() {
-		// o is nil if the origin is only in the Base. Such an origin has no out-of-order records.
+		// o is nil only in a simulation, for an origin that has not been copied from the shared Base. Such an
+		// origin has no records above its high-water mark.
 		o := s.Origin(k.Record.Node, k.Record.Incarnation)
 		if o != nil && k.Record.Seq > o.Covered {
 			k.digest, k.outOfOrderIn = outOfOrderHash(k.Record), o
@@ -79,8 +80,8 @@ func (s *Store) hashKey(k *Key) {
 	s.hash ^= was ^ k.digest
 }
 
-// isDigested reports whether r contributes to the digest while it is out of order. Expired records and aged
-// tombstones never do.
+// isDigested reports whether r contributes to the digest while it is above its origin's high-water mark. Expired
+// records never contribute, and neither do tombstones older than tombstoneTTL.
 func (r *Record) isDigested() bool { return r.State != wire.Expired && r.Class != Aged }
 
 // outOfOrderHash returns the term that an out-of-order record contributes to the digest.
@@ -120,9 +121,10 @@ func (s *Store) recount() {
 // KeepsAll reports whether the store is in legacy mode. See [Store.KeepAll].
 func (s *Store) KeepsAll() bool { return s.keepsAll }
 
-// KeepAll turns legacy mode on or off. The mode must be on while any member of the cluster runs release 1 or 2,
-// which never garbage-collect an origin. In legacy mode the store does the same and includes every origin in the
-// digest, so that its digest can match theirs.
+// KeepAll turns legacy mode on or off. The mode must be on while any member of the cluster runs one of the first
+// two releases of this library (releases 1 and 2 in the CHANGELOG). Those releases never garbage-collect an origin.
+// In legacy mode the store also keeps every origin and includes it in the digest, so that its digest can match
+// theirs.
 func (s *Store) KeepAll(on bool) {
 	if s.keepsAll == on {
 		return

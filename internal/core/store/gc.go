@@ -21,8 +21,8 @@ import (
 // zero field means no limit.
 type Budget struct {
 	Lapsed    int // limit on expired records
-	Deletions int // hard limit on deletions, both recent and aged
-	Retained  int // soft limit on deletions: only aged ones are evicted to meet it
+	Deletions int // hard limit on tombstones of any age
+	Retained  int // soft limit on tombstones; only those older than tombstoneTTL are evicted for it
 }
 
 // classOf returns the garbage-collection class of a record that is about to be stored. An expired record that
@@ -37,8 +37,8 @@ func (s *Store) classOf(r *Record) GCClass {
 	return Lapsed
 }
 
-// scheduleGC schedules the dead record of k to be aged or garbage-collected at the monotonic time at. If dead
-// records now exceed the budget, it evicts the oldest.
+// scheduleGC schedules a call to collect for k, whose record is a tombstone or has expired. The parameter "at" is
+// the monotonic time of that call. If such records now exceed the budget, scheduleGC evicts the oldest.
 func (s *Store) scheduleGC(k *Key, at int64) {
 	k.collectAt = max(at, 1)
 	s.schedule(k)
@@ -68,8 +68,13 @@ func isCurrent(class GCClass, x due.Item[*Key]) bool {
 	return x.Value.collectAt == x.At && x.Value.Record.Class == class
 }
 
-// collect handles the dead record of k when its deadline, at, has passed. A recent tombstone becomes an aged one,
-// and any other record is garbage-collected, unless legacy mode still needs it.
+// collect handles a tombstone or expired record whose deadline (the parameter "at") has passed. Usually it removes
+// the key k from the store. There are two exceptions:
+//
+//   - In legacy mode (see [Store.KeepAll]), removal is postponed while an entry that the record replaced may still
+//     be live on another node.
+//   - A tombstone that is still within its retention period stays, but moves from the class Recent to the class
+//     Aged, which leaves it out of the digest.
 func (s *Store) collect(now, at int64, k *Key) {
 	old := k.Record
 	until := old.RetainedUntil(now, Retention(s.tombstoneTTL))
@@ -89,11 +94,12 @@ func (s *Store) collect(now, at int64, k *Key) {
 		s.release(k)
 	}
 	for q := &s.dead[old.Class]; len(*q) > 0 && !isCurrent(old.Class, (*q)[0]); {
-		q.Pop(due.Never) // a stale item would keep its removed key in memory
+		q.Pop(due.Never) // drop stale heap items, which would keep removed keys in memory
 	}
 }
 
-// release garbage-collects the dead record of k. If the record was a deletion, it advances Collected.
+// release garbage-collects k, whose record is a tombstone or has expired. If the record was retained as a deletion,
+// release advances s.Collected to the time of that deletion.
 func (s *Store) release(k *Key) {
 	if r := k.Record; r.Class != Lapsed && s.Retains(r.Key()) {
 		s.Collected = max(s.Collected, min(r.Stamp.Wall, r.EndedAt()))
@@ -101,11 +107,12 @@ func (s *Store) release(k *Key) {
 	s.remove(k)
 }
 
-// evict garbage-collects the oldest record of a class ahead of its time, and reports whether it found one. It
-// evicts nothing in legacy mode.
+// evict garbage-collects the oldest record of a class before its deadline, and reports whether it found one. It
+// evicts nothing in legacy mode (see [Store.KeepAll]).
 //
-// If spareLast is true, evict skips a record that is the last of its origin. Evicting that record would remove the
-// origin from the digest, and a peer with a larger budget would then resend the origin's records forever.
+// If spareLast is true, evict skips a record that is the only one left from its origin (its writer). Evicting that
+// record would remove the origin from the digest, and a peer with a larger budget would then resend the origin's
+// records forever.
 func (s *Store) evict(class GCClass, spareLast bool) bool {
 	for !s.keepsAll {
 		at, k, ok := s.dead[class].Pop(due.Never)
@@ -154,11 +161,11 @@ func (s *Store) Evict(n int) bool {
 	return false
 }
 
-// Deletions returns the number of records that are retained as deletions, both recent and aged.
+// Deletions returns the number of records that are retained as deletions, whatever their age.
 func (s *Store) Deletions() int { return s.classCount[Recent] + s.classCount[Aged] }
 
-// DeadRecords iterates over the tombstones and expired records, except those that came from a Base. It may yield a
-// record twice.
+// DeadRecords iterates over the tombstones and expired records. It may yield a record twice. In a simulation, it
+// omits the records that came from the shared [Base].
 func (s *Store) DeadRecords() iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
 		for _, q := range append(s.dead[:], s.spared) {
@@ -215,7 +222,7 @@ func (s *Store) remove(k *Key) {
 	for index := range k.Writers() {
 		if o := s.Copied(index); o != nil {
 			o.stale++
-			o.compact() // a stopped origin has no further writes that would trigger this
+			o.compact() // compact now, because a stopped node sends no more writes to trigger it
 		}
 	}
 	s.keys.remove(k)
@@ -254,8 +261,8 @@ func (s *Store) Expire(now int64) (ch Change, old *Record, ok bool) {
 }
 
 // ExpireKey is like [Store.Expire] for one key, which the caller is about to read or modify. It is needed because
-// Expire may lag behind when many keys are due at the same time. left is k, or nil if k is nil or has just been
-// garbage-collected.
+// Expire may lag behind when many keys are due at the same time. The first result is k if the key is still in the
+// store, and nil otherwise. k may be nil.
 func (s *Store) ExpireKey(now int64, k *Key) (left *Key, ch Change, old *Record) {
 	if k == nil || k.endsAt() > now {
 		return k, Change{Kind: Unchanged}, nil
@@ -266,8 +273,8 @@ func (s *Store) ExpireKey(now int64, k *Key) (left *Key, ch Change, old *Record)
 	return k, ch, old
 }
 
-// expireOrCollect handles a key whose deadline, at, has passed. A live entry becomes an expired record, and a dead
-// record is aged or garbage-collected.
+// expireOrCollect handles a key whose deadline (the parameter "at") has passed. A live entry becomes an expired
+// record. A tombstone or expired record is passed to collect.
 func (s *Store) expireOrCollect(now, at int64, k *Key) (Change, *Record) {
 	if k.Record.State != wire.Live {
 		s.collect(now, at, k)

@@ -10,30 +10,33 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Key is the state of one key: its current record, and the origins that have written it.
+// Key is the state of one key: its current record, and the origins (node incarnations) that have written it.
 //
-// The writers are needed to send complete ranges. A range of an origin must include the current record of every key
-// that the origin wrote in that range, even if another origin has overwritten the key since.
+// The store remembers all writers because of how it tells a peer "these are all of this origin's writes in this
+// range of sequence numbers". Such a range must include the current record of every key that the origin wrote in
+// it, even if another origin has overwritten the key since.
 type Key struct {
 	Record *Record // the current record; never nil
-	// RejectOlderUntil is the monotonic time until which an overwritten entry of this key may still be live on another
-	// node. In legacy mode, a dead record is not garbage-collected before then.
+	// RejectOlderUntil is the monotonic time until which an overwritten entry of this key may still be live on
+	// another node. In legacy mode (see [Store.KeepAll]), a tombstone or expired record is not garbage-collected
+	// before then.
 	RejectOlderUntil int64
 
-	// collectAt is the monotonic time at which the dead record is aged or garbage-collected. It is 0 while the
-	// record is live, and -1 once the key has been removed.
+	// collectAt is the monotonic time at which Store.collect next handles the key's tombstone or expired record. It
+	// is 0 while the record is live, and -1 once the key has been removed.
 	collectAt int64
 	// dueAt is the deadline of the key's current item in Store.expiry, or 0 if the key is not scheduled.
 	dueAt int64
-	// digest is the term that the record contributes to the store's digest. It is 0 unless the record is out of
-	// order.
+	// digest is the hash that the record contributes to the store's digest. It is 0 unless the record is out of
+	// order, meaning that its sequence number is above Origin.Covered.
 	digest uint64
 	// outOfOrderIn is the origin whose outOfOrder map lists this key, or nil if the record is not out of order.
 	outOfOrderIn *Origin
 	// logged is the position of the key's latest changelog entry, or 0 if it was never logged.
 	logged uint64
 	first  writer
-	// others lists the writers other than first. It is nil for the typical key, which has only one writer.
+	// The field others lists the writers that are not in the field first. It is nil for the typical key, which has
+	// only one writer.
 	others *writers
 }
 
@@ -60,8 +63,8 @@ func (k *Key) Compare(x *Key) int { return strings.Compare(k.Name(), x.Name()) }
 // key.
 func (k *Key) isRemoved() bool { return k.collectAt < 0 }
 
-// endsAt returns the key's next deadline: the time at which its live entry expires, or at which its dead record is
-// aged or garbage-collected.
+// endsAt returns the key's next deadline. For a live entry, that is the time at which it expires. For a tombstone
+// or expired record, it is the time at which Store.collect should handle it.
 func (k *Key) endsAt() int64 {
 	if k.Record.State == wire.Live {
 		return k.Record.Expires()
@@ -69,8 +72,8 @@ func (k *Key) endsAt() int64 {
 	return k.collectAt
 }
 
-// manyWriters is the largest number of writers of a key that are searched linearly. Beyond it, they are indexed by
-// a map.
+// manyWriters is the maximum number of writers of a key for which a linear search is used. A longer list is indexed
+// by a map.
 const manyWriters = 16
 
 // clone returns a deep copy of w, or nil if w is nil.

@@ -16,8 +16,8 @@ type Origin struct {
 	ID OriginID
 	// Index is the origin's position among all known origins. It does not change until the origin is dropped.
 	Index int32
-	// Slot is the origin's position among the origins that are not only in the Base. The core uses it to index its
-	// per-origin arrays. Without a Base, Slot equals Index.
+	// Slot is the position that the core uses for the origin in its per-origin arrays. In production it equals
+	// Index. In a simulation, only origins that have been copied from the shared [Base] have a Slot.
 	Slot int32
 	// Sponsor is the ID of the contact node through which the origin joined the cluster, or 0 if that is unknown.
 	Sponsor uint64
@@ -32,8 +32,8 @@ type Origin struct {
 	// ahead lists the complete ranges that were received above Covered. They are sorted and do not touch each
 	// other.
 	ahead []span
-	// missing encloses the writes that were discarded because the node was at capacity. It is zero if no write is
-	// missing.
+	// The field missing is a range of sequence numbers that includes every write that was discarded because the
+	// store was full. It is zero if no write is missing.
 	missing span
 	// writes lists the origin's latest write to each key, sorted by sequence number. It may also contain obsolete
 	// writes: see Write.IsLast.
@@ -57,8 +57,8 @@ type span struct{ from, to uint64 }
 // incarnations lists the origins that share one node ID, oldest first.
 type incarnations struct {
 	all []*Origin
-	// first is the initial backing array of all. It saves an allocation for the typical node, which has only one
-	// incarnation.
+	// The field first is the initial backing array of the slice above. It saves an allocation for the typical node,
+	// which has only one incarnation.
 	first [1]*Origin
 }
 
@@ -95,18 +95,20 @@ func (o *Origin) Wrote(k *Key) bool {
 	return k.Record.Node == o.ID.Node && k.Record.Incarnation == o.ID.Incarnation
 }
 
-// Known returns the number of known origins, including those that are only in the Base.
+// Known returns the number of known origins. In a simulation, that includes origins that have not been copied from
+// the shared [Base].
 func (s *Store) Known() int { return s.known - len(s.dropped) }
 
 // Indexes returns the highest Origin.Index plus one. The index of a dropped origin refers to an empty Origin with a
 // zero ID until it is reused.
 func (s *Store) Indexes() int32 { return int32(s.known) }
 
-// Origins returns the origins in order of Index, except those that are only in the Base. The caller must not modify
-// the slice.
+// Origins returns the origins in order of Index. The caller must not modify the slice. In a simulation, it omits
+// origins that have not been copied from the shared [Base].
 func (s *Store) Origins() []*Origin { return s.origins }
 
-// Origin returns the origin with the given node ID and incarnation, or nil if it is unknown or only in the Base.
+// Origin returns the origin with the given node ID and incarnation, or nil if it is unknown. In a simulation, it
+// also returns nil if the origin has not been copied from the shared [Base].
 func (s *Store) Origin(node, inc uint64) *Origin {
 	if n := s.nodes[node]; n != nil {
 		if i, ok := n.find(inc); ok {
@@ -116,7 +118,8 @@ func (s *Store) Origin(node, inc uint64) *Origin {
 	return nil
 }
 
-// Newest returns the newest incarnation of a node, or nil if the node is unknown or only in the Base.
+// Newest returns the newest incarnation of a node, or nil if the node is unknown. In a simulation, it also returns
+// nil if the node has not been copied from the shared [Base].
 func (s *Store) Newest(node uint64) *Origin {
 	if n := s.nodes[node]; n != nil {
 		return n.newest()
@@ -174,8 +177,8 @@ func addIncarnation(nodes map[uint64]*incarnations, o *Origin) {
 	n.add(o)
 }
 
-// Copied returns the origin with the given Index, or nil if that origin is only in the Base. In production there is
-// no Base, and the result is never nil.
+// Copied returns the origin with the given Index. In a simulation, it returns nil if the origin has not been copied
+// from the shared [Base]. In production, the result is never nil.
 func (s *Store) Copied(index int32) *Origin {
 	if s.base == nil {
 		return s.origins[index]
@@ -187,7 +190,8 @@ func (s *Store) Copied(index int32) *Origin {
 	return s.origins[i]
 }
 
-// At returns the origin with the given Index. If the origin is only in the Base, the caller must not modify it.
+// At returns the origin with the given Index. In a simulation, the result may belong to the shared [Base], and the
+// caller must not modify it in that case.
 func (s *Store) At(index int32) *Origin {
 	if o := s.Copied(index); o != nil {
 		return o
@@ -199,8 +203,8 @@ func (s *Store) At(index int32) *Origin {
 func (s *Store) HasBase() bool { return s.base != nil }
 
 // Claim records that the store has received all writes of o with sequence numbers in (from, to]. It reports whether
-// the high-water mark, o.Covered, has advanced. If from is above the mark, the range is remembered until the gap
-// below it is filled.
+// the high-water mark, o.Covered, has advanced. If the range starts above the mark, Claim remembers the range until
+// the gap below it is filled.
 func (s *Store) Claim(now int64, o *Origin, from, to uint64) bool {
 	if from > o.Covered {
 		o.addAhead(span{from, to})

@@ -69,14 +69,14 @@ func (o *Origin) sort() {
 // 100] complete unless it includes k, but k is now listed under 900. So every frame of a split range also carries
 // the keys that were rewritten later in the range.
 type rewritten struct {
-	lastAgain uint64  // sequence number of the newest write that overwrote an earlier one
+	lastAgain uint64  // sequence number of the newest rewrite (a write to a key that was written before)
 	again     []Write // up to maxRewritten of the newest rewrites, sorted; some may be obsolete
-	unlisted  uint64  // sequence number of the newest rewrite that did not fit in again, or 0
+	unlisted  uint64  // sequence number of the newest rewrite that did not fit in the list above, or 0
 }
 
-// maxRewritten is the number of rewritten keys that are tracked per origin. A typical node refreshes only a few
-// keys, such as its descriptor and the sentinel. With more than this, repeating them in every frame of a split
-// range would cost more than resending the range after a loss.
+// maxRewritten is the maximum number of rewritten keys that are tracked per origin. A typical node rewrites only a
+// few keys, such as the one that describes the node itself. The tracked keys are repeated in every frame of a large
+// transfer, and repeating more than this would cost more than resending the transfer after a loss.
 const maxRewritten = 32
 
 // addRewrite records that w overwrote an earlier write of o to the same key.
@@ -96,8 +96,8 @@ func (r *rewritten) addRewrite(o *Origin, w Write) {
 // HasRewritten reports whether a write after seq overwrote an earlier write of the same origin.
 func (r *rewritten) HasRewritten(seq uint64) bool { return r.lastAgain > seq }
 
-// Rewritten returns the tracked writes after seq that overwrote an earlier write of the same origin. all is false
-// if there are more such writes than could be tracked.
+// Rewritten returns the tracked writes with sequence numbers above seq that overwrote an earlier write of the same
+// origin. The second result is false if the list is incomplete, because there were too many such writes to track.
 func (r *rewritten) Rewritten(seq uint64) (ws []Write, all bool) {
 	if r.lastAgain <= seq {
 		return nil, true

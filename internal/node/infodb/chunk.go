@@ -19,8 +19,9 @@ const (
 	maxRunTime = 100 * 365 * 24 * 3600e9
 )
 
-// ageAt returns the current age of an entry that had the given age when it was persisted. at is the wall time of
-// persisting and wall is the current wall time, both in Unix nanoseconds. The result is at least 1.
+// ageAt returns the current age of a persisted entry, in nanoseconds. The result is at least 1. The arguments are
+// the current wall time, the wall time at which the entry was persisted (both in Unix nanoseconds), and the age
+// that the entry had then.
 //
 // If the clock has been set back since, or had not yet been set when the entry was persisted, the elapsed time is
 // unknown and counts as zero.
@@ -77,8 +78,10 @@ func newChunkMerger(tombstoneTTL, ping int64) *chunkMerger {
 	return &chunkMerger{byHash: make(map[uint64]int), legacy: legacyClock{tombstoneTTL: tombstoneTTL, ping: ping}}
 }
 
-// records returns the newest record of each key. It adds to the age of each tombstone or expired record the run
-// time between the writing of its chunk and runTime. It must be called only once.
+// The method records returns the newest record of each key. It must be called only once.
+//
+// runTime is the current value of chunkMeta.runTime. Each tombstone or expired record is made older by the time for
+// which the node has run since its chunk was written.
 func (cm *chunkMerger) records(now core.Now, runTime int64) []*core.Record {
 	kept := cm.infos[:0]
 	for i, rec := range cm.infos {
@@ -105,7 +108,8 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 		return fmt.Errorf("%w: chunk has format %d, but this release reads format %d", ErrOtherStore, version, infosVersion)
 	}
 	cm.frame.Clear()
-	// Earlier releases wrote a descriptor twice if its node had left and returned within a second.
+	// Allow duplicate keys. Earlier releases wrote a node's descriptor twice if the node had left and returned
+	// within a second.
 	limits := wire.Limits{Frame: len(frame), Key: len(frame), Value: len(frame), Twice: true}
 	if err := cm.frame.Decode(frame, limits); err != nil {
 		cm.frame = wire.Frame{}
@@ -125,7 +129,7 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	cm.lastAt, cm.isLegacy = at, from.seq == 0
 	for i := range cm.frame.Infos {
 		info := &cm.frame.Infos[i]
-		age := info.Age // tombstones and expired records are aged later, in records
+		age := info.Age // the method records adjusts the age of tombstones and expired records later
 		if info.State == wire.Live {
 			age = ageAt(now.Wall, at, age)
 		}
@@ -150,11 +154,11 @@ func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 		cm.infos, cm.from = append(cm.infos, rec), append(cm.from, from)
 		return
 	}
-	// The record that was persisted last wins, even if its timestamp is lower: a versioned write may have
-	// overridden a tombstone with a higher timestamp.
+	// The record that was persisted last wins, even if its timestamp is lower, because a value restored from a
+	// backup may have replaced a tombstone with a higher timestamp.
 	isLater := from.seq >= cm.from[n].seq
-	// A legacy chunk has no seq. mergeTail never moves legacy chunks, so one can only follow a newer-format chunk
-	// if the node was downgraded in between.
+	// A chunk from an earlier release has no seq, so it needs a different comparison. mergeTail never moves such
+	// chunks, so one can follow a chunk in the current format only if the node was downgraded in between.
 	if from.seq == 0 {
 		isLater = isLaterInLegacy(cm.infos[n], rec, cm.from[n], from)
 	}
@@ -193,11 +197,12 @@ func toStore(rec *core.Record) wire.Body {
 	_, isDescriptor := syskeys.ParseNode(b.Key(), syskeys.DescriptorPrefix)
 	switch {
 	case rec.IsStored():
-		// A restored record has no origin, but the encoding requires one, so use a placeholder.
+		// A record restored from disk has no node ID or sequence number. The encoding requires both, so use
+		// placeholders.
 		b.Node, b.Seq, b.Again = 1, 1, false
 	case isDescriptor && b.State == wire.Live:
-		// Descriptors are persisted only to detect missing members after a restart. A TTL of 1ns makes releases
-		// without that feature discard them as expired.
+		// A node's descriptor is persisted only to detect missing members after a restart. Set its TTL to 1ns, so
+		// that earlier releases, which lack that feature, discard it as expired.
 		b.TTL, b.Keep = 1, 0
 	default:
 		return b

@@ -91,7 +91,8 @@ type DB struct {
 	meta   chunkMeta // metadata of the newest chunk
 	metaAt int64     // monotonic time at which meta.runTime was last updated
 
-	// recoveryErr is set if Open had to rebuild the index, and found no chunks or a damaged chunk. Read reports it.
+	// recoveryErr is set if Open had to rebuild the index and the scan found either a damaged chunk or no chunks at
+	// all. Read reports the error.
 	recoveryErr error
 
 	unreadable map[uint64]bool // chunks that Read failed to decode; a rewrite does not delete them
@@ -159,8 +160,8 @@ func (o Owner) check(owner Owner) error {
 // Open reads the index, and rebuilds it if it is damaged. The error wraps ErrOtherStore if the store belongs to
 // another node or cluster, or has an unknown format.
 func (db *DB) Open(ctx context.Context) error {
-	// Chunk 0 never exists. Reject a Store that returns a value for every key, because Read would search forever
-	// for the end of the log.
+	// Chunk 0 never exists, so reading it must fail. This check rejects a faulty Store that returns a value for
+	// every key, in which Read would search forever for the end of the log.
 	if _, err := db.store.Get(ctx, chunkKey(0)); err == nil {
 		return fmt.Errorf("Store.Get returned no error for the missing key %q; it must return storage.ErrNotFound", chunkKey(0))
 	}
@@ -259,8 +260,11 @@ func (db *DB) readIndex(ctx context.Context, key string) (index infoIndex, err e
 	return index, nil
 }
 
-// nextMeta returns the metadata for the next chunk. seq advances by two, which leaves a number free for mergeTail.
-// It also never falls below the wall time, so that it exceeds the seq of any chunk that was unreadable at startup.
+// nextMeta returns the metadata for the next chunk.
+//
+// It advances the sequence number by two, because mergeTail uses the number in between for a merged chunk. It also
+// raises the sequence number to at least the current wall time in nanoseconds. That way, the new chunk sorts after
+// any chunk that could not be read at startup, whose sequence number is unknown.
 func (db *DB) nextMeta(now core.Now, collected int64) chunkMeta {
 	db.meta = chunkMeta{seq: max(db.meta.seq, uint64(max(now.Wall, 0))) + 2, collected: collected,
 		runTime: min(db.meta.runTime+now.Mono-db.metaAt, maxRunTime)}
@@ -274,7 +278,7 @@ func chunkKey(n uint64) string { return infosKey + "." + strconv.FormatUint(n, 1
 type Contents struct {
 	Records   []*core.Record // the newest record of each key
 	Damaged   []error        // one error for each chunk that could not be read
-	Collected int64          // the value for core.Config.Collected
+	Collected int64          // wall time of the newest garbage-collected tombstone; see core.Config.Collected
 	WrittenAt int64          // wall time at which the last chunk was written, or 0 if there are no chunks
 	HasLegacy bool           // whether an earlier release wrote any of the chunks
 
@@ -323,8 +327,8 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	found.Records, found.Collected, found.WrittenAt = newest.records(now, db.meta.runTime), db.meta.collected, newest.lastAt
 	db.end = c.next
 	db.chunks.Store(&c)
-	// Delete chunks outside the indexed range. A crash leaves them before the range if it interrupts a rewrite, and
-	// after the range if it precedes the index update.
+	// Delete chunks outside the indexed range. A crash during a rewrite leaves old chunks below the range. A crash
+	// just before an update of the index leaves new chunks above it.
 	for n := index.First - 1; n > 0 && db.deleteChunk(ctx, n); n-- {
 	}
 	for n := index.Next; db.deleteChunk(ctx, n); n++ {
@@ -381,7 +385,8 @@ func (db *DB) Write(
 	}
 	var value []byte
 	var lost error
-	// Write at least one chunk even without records, because it records the wall time and the run time.
+	// Write at least one chunk even if recs is empty, because every chunk also stores the wall time and how long
+	// the node has run.
 	for n := 0; len(recs) > 0 || value == nil; recs = recs[n:] {
 		value, n = appendChunk(value[:0], now, db.nextMeta(now, collected), recs) // Put does not retain the buffer
 		n := c.next - c.tail
@@ -476,9 +481,9 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	return nil
 }
 
-// truncate deletes the chunks numbered next and higher, last to first, and returns the number to use for the next
-// chunk. If a deletion fails, the chunk may or may not still exist, so truncate returns its number to have it
-// overwritten.
+// truncate deletes the chunks whose numbers are >= next, highest first, and returns the number to use for the next
+// chunk. If a deletion fails, the chunk may still exist, so truncate returns that chunk's number, and the next
+// write overwrites it.
 func (db *DB) truncate(ctx context.Context, next uint64) uint64 {
 	for ; db.end > next; db.end-- {
 		if db.store.Delete(ctx, chunkKey(db.end-1)) != nil {

@@ -16,7 +16,8 @@ import (
 // delete a key that has been written again since, so legacy chunks are read with the retention rules of the release
 // that wrote them. The node then rewrites the store in the current format.
 
-// legacyUptimeKey is gossip.KeyNetworkUptime, the counter by which release 3 ages its persisted tombstones.
+// legacyUptimeKey equals gossip.KeyNetworkUptime. The entry holds a counter of the cluster's uptime, which an
+// earlier release (release 3 in the CHANGELOG) uses to compute the age of its persisted tombstones.
 const legacyUptimeKey = "network-uptime"
 
 // legacyClock reconstructs from the uptime counter how long the cluster ran while the legacy chunks were written.
@@ -36,7 +37,8 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 		}
 		first, _, _ := strings.Cut(infos[i].Value(), " ")
 		count, err := strconv.ParseUint(first, 10, 40)
-		if err != nil || count <= c.count { // a lower count comes from a stale chunk left by a crash
+		// Skip a count that has not increased. A lower count comes from a stale chunk left by a crash.
+		if err != nil || count <= c.count {
 			continue
 		}
 		if c.count != 0 {
@@ -48,15 +50,18 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 	return c.runTime
 }
 
-// age ages rec, a tombstone or expired record from a legacy chunk, by the time since that chunk was written. It
-// returns false if the release that wrote the chunk would have discarded rec by now.
+// The method age makes rec older by the time that has passed since its chunk was written. rec is a tombstone or
+// expired record from a chunk that an earlier release wrote. The result is false if that release would have
+// discarded rec by now.
 func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool {
 	switch {
 	case rec.State == wire.Expired && (rec.TTL == 0 || rec.Stamp.Logical > 0):
-		// The writer dropped this entry because its peers did not have it. The record is not a deletion.
+		// The node that wrote the chunk dropped this entry because its peers did not have it. Discard the record,
+		// because it does not stand for a deletion.
 		return false
 	case c.count == 0:
-		// In releases 1 and 2, a tombstone has a TTL that runs on the wall clock.
+		// There is no uptime counter, so the chunk comes from one of the first two releases. In those releases, a
+		// tombstone has a TTL that runs on the wall clock.
 		age := ageAt(now.Wall, from.at, now.Mono-rec.Born)
 		return rec.State != wire.Tombstone || rec.TTL == 0 || age < rec.TTL
 	}

@@ -15,11 +15,11 @@ import (
 type form uint8
 
 const (
-	expression form = iota // the key must begin with text and match expr
-	exact                  // the key must equal text
-	prefixed               // the key must begin with text
-	suffixed               // the key must end with text
-	containing             // the key must contain text
+	expression form = iota // the key must begin with Pattern.text and match Pattern.expr
+	exact                  // the key must equal Pattern.text
+	prefixed               // the key must begin with Pattern.text
+	suffixed               // the key must end with Pattern.text
+	containing             // the key must contain Pattern.text
 )
 
 // A Pattern matches keys with the same result as regexp.MatchString. It is immutable and safe for concurrent use.
@@ -56,7 +56,8 @@ func Parse(expr string) (Pattern, error) {
 	return p, nil
 }
 
-// LiteralPrefix returns a string that begins every matching key, and whether it is the only matching key.
+// LiteralPrefix returns a prefix that all matching keys share. The result complete is true if the prefix itself is
+// the only key that matches.
 func (p *Pattern) LiteralPrefix() (prefix string, complete bool) {
 	if p.form == suffixed || p.form == containing {
 		return "", false
@@ -151,7 +152,7 @@ func matchesAnything(re *syntax.Regexp, open bool) bool {
 type Index[T comparable] struct {
 	exact    map[string][]T
 	prefixed map[string][]T
-	lengths  []int          // the distinct lengths of the keys of prefixed
+	lengths  []int          // the distinct lengths of the prefixes in the map above
 	others   []patternOf[T] // patterns that are neither exact nor a prefix, in insertion order
 }
 
@@ -225,7 +226,8 @@ func (x *Index[T]) Remove(p *Pattern, v T) {
 		return
 	}
 	delete(from, p.text)
-	// A stale length only costs a map lookup in Match, so lengths is reset only when no prefix remains.
+	// Reset x.lengths only when no prefix remains. Until then, an unused length costs Match just one extra map
+	// lookup.
 	if len(x.prefixed) == 0 {
 		x.lengths = nil
 	}

@@ -12,12 +12,13 @@ import (
 
 // order is a sorted list of all keys, which lets a read by prefix avoid scanning every record.
 //
-// Readers do the sorting, so that the event loop never has to. The loop only appends added and removed keys to
-// changes, and the next reader merges them into runs. If too many changes accumulate between two reads, the loop
-// discards the order, and the next reader rebuilds it. A node that never reads by prefix pays nothing.
+// Readers do the sorting, so that the event loop never has to. The loop only appends added and removed keys to a
+// list of changes, and the next reader merges that list into the sorted keys. If too many changes accumulate
+// between two reads, the loop discards the sorted keys, and the next reader rebuilds them. A node that never reads
+// by prefix pays nothing.
 type order struct {
-	// maintained reports that runs plus changes describe the current set of keys. A reader sets it, and the loop
-	// clears it when it discards the order.
+	// maintained is true while the fields runs and changes together describe the current set of keys. A reader sets
+	// it, and the event loop clears it when it discards the sorted keys.
 	maintained atomic.Bool
 
 	mu      sync.Mutex // guards changes; the loop takes it, so it must only be held briefly
@@ -54,7 +55,7 @@ func (o *order) free() {
 	}
 }
 
-// read returns, in sorted order, the first limit keys that begin with prefix and are greater than after. Keys that
+// read returns up to limit keys that begin with prefix, in sorted order. It skips keys that are <= after. Keys that
 // are added or removed concurrently may or may not be included.
 func (o *order) read(x *Index, prefix, after string, limit int) []string {
 	begin := max(prefix, after)
@@ -74,8 +75,8 @@ func (o *order) read(x *Index, prefix, after string, limit int) []string {
 	return found
 }
 
-// runsFrom brings the order up to date. It then returns the runs that may contain the first limit keys that have
-// the given prefix and are not less than begin.
+// runsFrom applies the pending changes, and then returns the runs that read has to search. They contain the lowest
+// keys that have the given prefix and are >= begin, up to the given limit.
 func (o *order) runsFrom(x *Index, begin, prefix string, limit int) []run {
 	defer func() {
 		o.mu.Lock()

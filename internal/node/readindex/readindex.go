@@ -173,7 +173,8 @@ func IsLive(rec *core.Record, now int64) bool {
 	return rec != nil && rec.State == wire.Live && now < rec.Expires()
 }
 
-// Match returns the records whose keys match wanted and that are live at the monotonic time now, sorted by key.
+// Match returns the live records whose keys match the pattern, sorted by key. The parameter now is the current
+// monotonic time.
 func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	prefix, exact := wanted.LiteralPrefix()
 	keys := []string{prefix}
@@ -192,8 +193,9 @@ func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	return recs
 }
 
-// Page scans up to 256 keys that begin with prefix and are greater than after, and returns their live records
-// sorted by key. To get the next page, pass last as after. last is "" when there are no more keys.
+// Page scans up to 256 keys that begin with prefix, skipping keys that are <= after, and returns their live records
+// sorted by key. To get the next page, call Page again with the result "last" as the argument "after". The result
+// "last" is empty when there are no more keys.
 func (x *Index) Page(now int64, prefix, after string) (recs []*core.Record, last string) {
 	const limit = 256
 	keys := x.order.read(x, prefix, after, limit)

@@ -23,8 +23,8 @@ type Scheduler interface {
 	// be swapped.
 	Post(what, key, value string, f func())
 
-	// Gate blocks until the Scheduler lets the caller proceed. A blocking method of the node calls it just before
-	// returning, so that callers resume in a deterministic order. what names the method.
+	// Gate blocks until the Scheduler lets the caller proceed. A blocking method of the node calls Gate just before
+	// returning, so that callers resume in a deterministic order. The argument is the name of that method.
 	Gate(what string)
 }
 

@@ -43,8 +43,8 @@ func (g *Group) Done(name string) {
 	}
 }
 
-// Wait blocks until all goroutines have finished or expired is closed. It returns the names of the goroutines that
-// are still running, or "" if all have finished. Add must not be called during Wait.
+// Wait blocks until all goroutines have finished or the given channel is closed. It returns the names of the
+// goroutines that are still running, or "" if all have finished. Add must not be called during Wait.
 func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	idle := make(chan struct{})
 	g.mu.Lock()
@@ -61,8 +61,10 @@ func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	return g.names()
 }
 
-// names lists the running goroutines in sorted order, with a count after any shared name, as in `callback "a", dial
-// 10.0.0.1:7946 (2)`.
+// names returns the names of the running goroutines, sorted and separated by commas. If several goroutines have the
+// same name, the name appears once, followed by their number in parentheses:
+//
+//	callback "a", dial 10.0.0.1:7946 (2)
 func (g *Group) names() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
