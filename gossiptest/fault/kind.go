@@ -14,9 +14,9 @@ const (
 	// Network faults.
 	Partition Kind = iota + 1 // Nodes are partitioned from all other nodes
 	OneWay                    // nothing sent by Nodes reaches the nodes in To
-	Flap                      // Nodes alternate between partitioned and connected, for Every each
+	Flap                      // Nodes are partitioned for the duration Every, then connected for as long, and so on
 	Slow                      // the latency to and from Nodes is multiplied by Amount (1 to 1000)
-	Loss                      // a fraction Amount (at most 0.9) of frames is lost and retransmitted
+	Loss                      // frames are lost with probability Amount (at most 0.9), and retransmitted
 	// Burst is like Loss, but the losses come in bursts of 50ms during which every frame is lost. Amount is the
 	// fraction of the time spent in bursts.
 	Burst
@@ -38,10 +38,10 @@ const (
 	Clock
 	Drift // the clocks of Nodes gain Amount seconds per second (-0.5 to 1); see Clock
 
-	// Link faults that violate the contract of package transport.
-	Datagrams // a fraction Amount of frames is dropped and never retransmitted
-	Duplicate // a fraction Amount of frames is delivered twice
-	Reorder   // a fraction Amount of frames is delayed by one latency and may be overtaken
+	// Link faults that break the promise of package transport to deliver every frame once and in order.
+	Datagrams // frames are dropped with probability Amount, and never retransmitted
+	Duplicate // frames are delivered twice with probability Amount
+	Reorder   // with probability Amount, a frame takes one extra latency and may be overtaken
 
 	// Resolver and store faults, which only gossiptest.Run supports. If Nodes is empty, they affect every node.
 	// Store faults affect Host.Store, not the files in Host.Dir.
@@ -49,7 +49,7 @@ const (
 	ResolverStale // resolvers keep returning the addresses from before the fault
 	ResolverSlow  // each lookup takes Amount seconds
 	ResolverError // resolvers return errors
-	ResolverFlap  // resolvers alternate between empty and correct results, for Every each
+	ResolverFlap  // resolvers switch between empty and correct results at the interval Every
 	StoreError    // stores return errors; a gossip node that starts during the fault fails
 	StoreSlow     // each store operation takes Amount seconds
 	StoreTorn     // a crash during a write leaves only the first half of the value

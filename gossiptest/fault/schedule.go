@@ -123,11 +123,12 @@ func numbers(value string) (list []int, err error) {
 // minShrunkDuration is the shortest duration to which Shrink reduces a fault.
 const minShrunkDuration = 10 * time.Millisecond
 
-// Shrink reduces a failing schedule to a minimal one that still fails: removing any fault from the result, or
-// halving its duration, makes fails return false. Shrink does not modify s.
+// Shrink reduces a failing schedule to a minimal one that still fails. The callback "fails" runs a candidate
+// schedule and reports whether it fails. Removing any fault from the result, or halving its duration, makes the
+// failure disappear. Shrink does not modify s.
 //
-// The function fails must be deterministic and must return true for s. Shrink first tries the empty schedule and
-// returns nil if it also fails, because the faults are then not the cause. It calls fails at most about
+// The callback must be deterministic and must return true for s. Shrink first tries the empty schedule and returns
+// nil if that also fails, because the faults are then not the cause. Shrink invokes the callback at most about
 // len(s)*len(s) times.
 //
 // Faults are removed with the ddmin delta debugging algorithm (A. Zeller and R. Hildebrandt, "Simplifying and
@@ -150,11 +151,11 @@ func (s Schedule) Shrink(fails func(Schedule) bool) Schedule {
 	return minimize(left, fails) // shortening some faults may have made others unnecessary
 }
 
-// Minimize is like [Schedule.Shrink] for any list. It returns a sublist for which fails returns true, and from
-// which no single element can be removed without fails returning false. It returns nil if fails(nil) is true.
+// Minimize is like [Schedule.Shrink] for any list. It returns a sublist that still fails, according to the callback
+// "fails", but that passes if any single element is removed. It returns nil if fails(nil) is true.
 //
-// The function fails must return true for the whole list. Minimize calls it at most about len(list)*len(list) times
-// and does not modify the list.
+// The callback must return true for the whole list. Minimize calls it at most about len(list)*len(list) times and
+// does not modify the list.
 func Minimize[T any](list []T, fails func([]T) bool) []T {
 	if len(list) == 0 || fails(nil) {
 		return nil
@@ -162,7 +163,8 @@ func Minimize[T any](list []T, fails func([]T) bool) []T {
 	return minimize(list, fails)
 }
 
-// minimize removes elements from s for as long as fails stays true. It never tries the empty list.
+// minimize removes elements from s for as long as the callback "fails" returns true for the remaining elements. It
+// never tries the empty list.
 func minimize[S ~[]T, T any](s S, fails func(S) bool) S {
 	for parts := 2; len(s) >= 2; {
 		size, smaller := (len(s)+parts-1)/parts, false

@@ -44,8 +44,9 @@ func (s *Swarm) Restart(node int) {
 // entries.
 func (s *Swarm) Wipe(node int) { s.nodes[node].stored = 0 }
 
-// Churn crashes random running nodes for the duration d. In each second, the fraction share of all nodes crashes at
-// random times, and each of those nodes restarts after pause. Churn panics unless share is between 0 and 1.
+// Churn crashes random running nodes for the duration d. The argument "share" is the fraction of all nodes that
+// crash in each second, at random times. Each crashed node stays down for the duration "pause" and then restarts.
+// Churn panics unless share is between 0 and 1.
 //
 // The random choices for a node depend only on the seed, the node and the number of seconds since the call, so
 // Churn and other faults do not affect each other's choices.
@@ -155,9 +156,9 @@ func (s *Swarm) Partition(groups ...[]int) {
 	s.net.Partition(func(node int) int { return part[node] })
 }
 
-// OneWay blocks all frames from the nodes in from to the nodes in to, but not in the reverse direction. It adds to
-// earlier one-way blocks and to any partition. Dials time out in both directions, because a dial needs a round
-// trip.
+// OneWay blocks all frames that the nodes listed in "from" send to the nodes listed in "to". Frames in the reverse
+// direction still arrive. The block adds to earlier one-way blocks and to any partition. Dials time out in both
+// directions, because a dial needs a round trip.
 func (s *Swarm) OneWay(from, to []int) { s.net.OneWay(from, to) }
 
 // Heal removes the partition and all one-way blocks. A link that dropped a frame while it was blocked stays dead in

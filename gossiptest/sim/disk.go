@@ -16,7 +16,8 @@ import (
 // are simulated by internal/sim/simhost instead.
 type disk map[string]*core.Record
 
-// save snapshots the node's application entries to its disk. at is the node's current monotonic time.
+// save snapshots the node's application entries to its disk. The argument "at" is the node's current monotonic
+// time, in nanoseconds.
 func (n *node) save(at int64) {
 	held := disk{}
 	n.inspected.Records(func(r *core.Record) bool {
@@ -36,14 +37,16 @@ func (d disk) original(r *core.Record) *core.Record {
 	return r
 }
 
-// read returns the records that a core restores after down nanoseconds of downtime. As in package gossip, their
-// order differs from node to node. A simulated node's monotonic clock keeps running during downtime, so live
-// entries age. Tombstones must not age, so their creation time is moved forward.
+// read returns the records that a node restores when it restarts. The argument "down" is how long the node was
+// stopped, in nanoseconds. As in package gossip, the order of the records differs from node to node.
+//
+// A simulated node's monotonic clock keeps running during downtime, so live entries age. Tombstones must not age,
+// so read moves their creation time forward by the downtime.
 func (d disk) read(instance uint64, down int64) []*core.Record {
 	var all []*core.Record
-	for _, r := range d { // order: sorted below
+	for _, r := range d { // order: the records are sorted below, so map order does not matter
 		body := r.Body
-		body.Node, body.Seq, body.Again = 0, 0, false // a restored record has no origin
+		body.Node, body.Seq, body.Again = 0, 0, false // a restored record does not say which node wrote it
 		born := r.Born
 		if r.State != wire.Live {
 			born += down

@@ -16,8 +16,8 @@ type EventKind uint8
 const (
 	NodeUp    EventKind = iota // the node has started
 	NodeDown                   // the node has stopped; Text is "crash" or "silence"
-	LinkUp                     // the node has admitted Link to Peer
-	LinkDown                   // an admitted Link to Peer has closed while the node is running
+	LinkUp                     // the node has completed the handshake with Peer on Link
+	LinkDown                   // Link to Peer, reported earlier by LinkUp, has closed while the node is running
 	FrameSent                  // the node has sent a frame of size Bytes to Peer over Link
 	// FrameReceived reports a frame from Peer over Link, and sets Bytes, Control, Parts and Writes. Text is "ping"
 	// if the frame contains only a ping.
@@ -56,8 +56,8 @@ type Event struct {
 	Bytes   int           // size of the frame, or of the entry's key and value
 	Control int           // protocol overhead of the frame in bytes; see [Stats]
 	Parts   Parts         // the contents of the frame
-	// Writes identifies the write ([Update.N]) behind each entry in the frame, with 0 for an unknown write. The
-	// slice is valid only during the callback.
+	// Writes holds, for each entry in the frame, the ID ([Update.N]) of the write that created it, or 0 if the
+	// write is unknown. The slice is valid only during the callback.
 	Writes []int
 	Write  int    // identifies the write that created the entry; see [Update.N]
 	Hops   int    // number of links that the entry traveled over

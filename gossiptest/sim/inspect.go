@@ -59,7 +59,7 @@ type Step struct {
 	Wrote   []Entry // entries that the node itself wrote
 	Changed []Entry // new entry of each changed key, in order, including local writes
 	Links   bool    // whether the node's links have changed
-	Placed  bool    // the entries come from [Swarm.Place] and date from their versions' timestamps
+	Placed  bool    // the step was made by [Swarm.Place]; its entries were written at their Version.Wall
 }
 
 // inspector is the part of [core.Core] that the inspection methods use.
@@ -114,7 +114,8 @@ func (s *Swarm) observe(n *node, in *core.Input, out *core.Outputs) {
 	s.notifyObservers(st)
 }
 
-// observeWritten reports the initial entries of a placed cluster to the observers, as writes by their origins.
+// observeWritten reports the descriptors that [Swarm.Place] creates to the observers, as if each node had written
+// its own.
 func (s *Swarm) observeWritten(held []*core.Record) {
 	if len(s.observers) == 0 {
 		return
@@ -126,7 +127,8 @@ func (s *Swarm) observeWritten(held []*core.Record) {
 	}
 }
 
-// observeHeld reports to the observers that the placed node n holds the initial entries of all other nodes.
+// observeHeld reports to the observers that node n, started by [Swarm.Place], holds the descriptors of all other
+// nodes.
 func (s *Swarm) observeHeld(n *node, held []*core.Record) {
 	if len(s.observers) == 0 {
 		return
@@ -210,8 +212,8 @@ func (s *Swarm) Incarnation(node int) uint64 {
 	return 0
 }
 
-// Backlog returns the length of the longest queue on any of the node's links, counted in origins with writes
-// waiting to be sent, announced or requested.
+// Backlog returns the length of the longest queue on any of the node's links. The length is the number of origins
+// (see [Origin]) that have writes waiting to be sent, announced or requested.
 func (s *Swarm) Backlog(node int) int {
 	n, most := &s.nodes[node], 0
 	if n.inspected == nil {
@@ -221,7 +223,8 @@ func (s *Swarm) Backlog(node int) int {
 	return most
 }
 
-// Degree returns the number of the node's admitted links, split into outbound (dialed) and inbound (accepted).
+// Degree returns the number of the node's links that have completed the handshake, split into outbound (dialed) and
+// inbound (accepted).
 func (s *Swarm) Degree(node int) (dialed, accepted int) {
 	n := &s.nodes[node]
 	if !n.running() {

@@ -15,7 +15,7 @@ import (
 
 // node is a simulated node. A crash discards its core and its in-memory entries; see halt.
 type node struct {
-	core      machine   // nil if the node is down
+	core      machine   // the protocol state machine, or nil if the node is down
 	inspected inspector // the core, if it supports inspection
 	id        int32
 
@@ -27,10 +27,11 @@ type node struct {
 	trace    uint64            // running hash of the core's inputs and outputs
 	reported map[uint64]uint64 // last sequence number reported to observers, per incarnation
 
-	// The following fields mirror the node's live entries, indexed by writeLog key index. The initial entries of a
-	// placed cluster have the lowest indexes and are shared between nodes to save memory.
+	// The following fields mirror the node's live entries, indexed by writeLog key index. The field placed holds
+	// the initial entries that Swarm.Place created. They have the lowest indexes, and all nodes share the slice to
+	// save memory.
 	placed        []*core.Record
-	placedChanges map[int32]*core.Record // this node's overrides of placed; a nil value means removed
+	placedChanges map[int32]*core.Record // this node's changes to the shared slice above; nil means removed
 	live          []*core.Record         // entries of all other keys, at key index minus len(placed)
 	liveCount     int                    // number of live entries
 	liveSum       uint64                 // sum of the hashes of the live entries

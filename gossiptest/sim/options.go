@@ -34,10 +34,9 @@ type Options struct {
 	// gives each node its own processor. The setting matters only with [Swarm.Busy].
 	Processors int
 
-	// Batch makes nodes handle their inputs in random batches, as a busy real node
-	// does: a node sends no frames until the last input of a batch. A batch lasts
-	// for at most this long, which adds to the latency of the frames that it holds
-	// back. Zero means that nodes do not batch.
+	// Batch makes nodes handle their inputs in random batches, as a busy real node does: a node sends no frames
+	// until the last input of a batch. The value is the maximum duration of a batch, which adds to the latency of
+	// the frames that are held back. Zero means that nodes do not batch.
 	Batch time.Duration
 
 	// Seeds is the number of seed nodes. Every resolver returns nodes 0 to Seeds-1 unless [Swarm.SetSeeds]
@@ -55,8 +54,9 @@ type Options struct {
 	KeepInfos bool
 
 	// Parents returns the number of parents (1 or 2) that a node has in each broadcast tree, like
-	// gossip.Config.Parents. If it is nil, every node has one parent. It is called whenever a node starts and must
-	// always return the same value for the same node.
+	// gossip.Config.Parents. A parent is a peer that forwards a writer's updates to the node. If Parents is nil,
+	// every node has one parent. Parents is called whenever a node starts and must always return the same value for
+	// the same node.
 	Parents func(node int) int
 
 	// OnLearn is called when a node receives an entry that another node wrote. It is called once per node and
@@ -163,7 +163,7 @@ const (
 	longest = 3650 * day     // limit for all other durations
 )
 
-// durationOr returns d, or unset if d is zero. It panics if d is negative.
+// durationOr returns d, or the default value "unset" if d is zero. It panics if d is negative.
 func durationOr(field string, d, unset time.Duration) time.Duration {
 	if d < 0 {
 		panic(fmt.Sprintf("sim: Options.%s is %v, must not be negative", field, d))
@@ -185,7 +185,8 @@ func (o *Options) network(s *Swarm) simnet.Options {
 	return opts
 }
 
-// config returns the core configuration for node i. boot is the number of times that the node has been started.
+// config returns the core configuration for node i. The argument "boot" is the number of times that the node has
+// been started.
 func (o *Options) config(i, boot int) core.Config {
 	t := o.Timers
 	return core.Config{

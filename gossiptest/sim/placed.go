@@ -43,7 +43,8 @@ func (s *Swarm) Place() {
 		n := &s.nodes[i]
 		cfg := s.opts.config(i, 1)
 		cfg.Base = base
-		// A node with a skewed clock needs its own base. Otherwise the skew would be mistaken for elapsed time.
+		// The nodes normally share one read-only set of initial records, the base. A node with a skewed clock needs
+		// its own, or it would mistake the skew for time that has elapsed since the base was created.
 		if ahead := s.Clock(i); ahead != 0 {
 			cfg.Base = s.placedBase(ahead)
 		}
@@ -70,13 +71,15 @@ func (s *Swarm) Place() {
 	}
 }
 
-// placedIncarnation returns the incarnation number of all placed nodes. It is a wall time that precedes every
-// placed descriptor.
+// placedIncarnation returns the incarnation number of all nodes that Place starts. Incarnation numbers are wall
+// times in Unix nanoseconds. The initial descriptors are backdated by up to a quarter of their TTL, so this number
+// is backdated by a full quarter to precede them all.
 func (s *Swarm) placedIncarnation() uint64 {
 	return uint64(epoch + int64(s.Now()) - int64(s.opts.DescriptorTTL)/4)
 }
 
-// placedBase returns the initial records for a placed node whose wall clock is ahead by the given offset.
+// placedBase returns the records with which Place starts a node: one descriptor for every node. The argument
+// "ahead" is the offset of the node's wall clock from the Swarm's time.
 func (s *Swarm) placedBase(ahead time.Duration) *core.Base {
 	now := core.Now{Mono: int64(s.Now()), Wall: epoch + int64(s.Now())}
 	records := make([]core.Record, len(s.nodes))
@@ -107,8 +110,8 @@ func (s *Swarm) descriptor(i int) string {
 	return string(b)
 }
 
-// establishLink hands node's core an already established link l to the node other. verdict is the admission verdict
-// in the other node's Hello.
+// establishLink tells the node's core that link l to the peer "other" is already established. It does so by passing
+// the core the handshake message (Hello) that the peer would have sent, with the given admission verdict.
 func (s *Swarm) establishLink(node int, l simnet.ID, other int, verdict wire.Verdict, reason wire.Reason, base *core.Base) {
 	n, peer := &s.nodes[node], &s.nodes[other]
 	cfg := s.opts.config(other, s.net.Boots(other))
@@ -171,10 +174,12 @@ func placedLinks(seed uint64, n, degree int) []placedLink {
 	return links
 }
 
-// chordOrder returns a random permutation of n nodes in which neighbors can be linked: for every position i where
-// linked(i) is true, free is true for the nodes at i and (i+1)%n.
+// chordOrder returns a random permutation of n nodes from which placedLinks creates random links (chords). The
+// callback "linked" reports whether the nodes at positions i and (i+1)%n are going to be linked. The permutation is
+// chosen so that the callback "free", which reports whether two nodes have no link yet, returns true for each such
+// pair.
 func chordOrder(seed uint64, n int, linked func(i int) bool, free func(a, b int) bool) []int {
-	const tries = 1000 // may be exhausted in a tiny cluster, which then gets fewer links
+	const tries = 1000 // in a tiny cluster all tries may fail, and the cluster then gets fewer links
 	var order []int
 	for try := range uint64(tries) {
 		order = order[:0]

@@ -24,7 +24,7 @@ type Swarm struct {
 
 	learned     []Learned // queued calls to OnLearn
 	changes     []Change  // queued calls to OnChange
-	reporting   bool      // prevents reentrant calls to report
+	reporting   bool      // the method report is running; prevents reentrant calls
 	eventWrites []int     // reusable buffer for Event.Writes
 
 	stats Stats

@@ -63,7 +63,7 @@ func (s *Swarm) Stats() Stats {
 	return t
 }
 
-// Links returns the sorted list of peers to which the node believes it has an admitted link.
+// Links returns the sorted list of peers to which the node believes it has an open link with a completed handshake.
 func (s *Swarm) Links(node int) []int {
 	n := &s.nodes[node]
 	if !n.running() {
@@ -103,8 +103,9 @@ func (s *Swarm) Parts() [][]int {
 	return parts
 }
 
-// Ring returns all nodes, whether started or not, in the order of the protocol's ring. Each node should have a link
-// to the next running node in the list, wrapping around at the end.
+// Ring returns all nodes, whether started or not, ordered by hashed node ID. The protocol links the nodes into a
+// ring in this order, so each node should have a link to the next running node in the list, wrapping around at the
+// end.
 func (s *Swarm) Ring() []int {
 	ring := make([]int, len(s.nodes))
 	for i, id := range s.placedBase(0).Members() {
@@ -119,11 +120,11 @@ type Parts uint16
 // The message types that a frame can contain.
 const (
 	Hello   Parts = 1 << iota // the handshake, or the decision to admit or refuse the peer
-	Infos                     // entries, or the complete ranges and stand-ins that account for omitted writes
+	Infos                     // entries, or markers that account for writes that the sender omits
 	Adverts                   // announcements of entries that the peer may request
-	Grafts                    // requests for an origin's missing and future entries
-	Prunes                    // requests to stop sending an origin's entries, and at most announce them
-	Marks                     // the sender's high-water mark for each origin
+	Grafts                    // requests to send a writer's missing and future entries
+	Prunes                    // requests to stop sending a writer's entries, and at most announce them
+	Marks                     // the sender's high-water mark for each writer; see [Origin.Covered]
 	Ping                      // a heartbeat with a digest of the high-water marks, or the response to one
 	Bye                       // the reason for closing the link
 )

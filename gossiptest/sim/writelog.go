@@ -117,7 +117,7 @@ func (k *writeLog) shareBodies(f *wire.Frame) {
 
 func (s *Swarm) recordChange(n *node, c *core.Change) {
 	if c.Kind == core.AddedDead {
-		return // reported only to observers, by Swarm.observe
+		return // the entry was not live when added; only Swarm.observe reports such a change
 	}
 	r := c.Record
 	w := s.writeLog.find(&n.disk.original(r).Body)

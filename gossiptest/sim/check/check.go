@@ -21,17 +21,17 @@ type Checker struct {
 	s              *sim.Swarm
 	log            log
 	nodes          []node
-	datagrams      bool // frames may be dropped, so Coverage and Merge are checked only in Quiet
+	datagrams      bool // frames may be lost permanently, which relaxes some rules; see Datagrams
 	missing        map[missingEntry]missingSince
 	parentsAtWrite map[string][]int // by key, each node's number of parents when the key was last written
 	rewrites       bool             // some node has restored entries from disk and may republish them
 	err            error
 }
 
-// Datagrams tells the checker that frames may be lost permanently, in violation of the link contract. The rules
+// Datagrams tells the checker that frames may be lost permanently, which a real link must never allow. The rules
 // [Coverage] and [Merge] are then checked only by [Checker.Quiet], because nodes need time to detect the loss.
-// High-water marks for past incarnations are not checked at all, because a node can overstate them if it missed the
-// frame that introduced the next incarnation.
+// High-water marks (see [sim.Origin.Covered]) for a writer's past incarnations are not checked at all, because a
+// node can overstate them if it missed the frame that introduced the next incarnation.
 func (c *Checker) Datagrams() { c.datagrams = true }
 
 // node is the last checked state of a node's current incarnation.
@@ -43,8 +43,8 @@ type node struct {
 	marks  []highWaterMark // high-water marks, in the order in which the node learned of the origins
 }
 
-// Watch starts checking a Swarm. It panics if a node has already been started or placed, since the
-// checker would not know its writes.
+// Watch starts checking a Swarm. It panics if any node is already running, because the checker would have missed
+// that node's earlier writes.
 func Watch(s *sim.Swarm) *Checker {
 	for i := range s.Len() {
 		if s.Running(i) {
@@ -179,9 +179,11 @@ func (c *Checker) checkMarks(i int, n *node) {
 	})
 }
 
-// checkMark verifies that node i has every write between its previous high-water mark for an origin, from, and its
-// current one, or a newer write to the same key. The mark decreases if the node garbage-collected the origin after
-// all of its writes were superseded. In that case the node must still have the superseding writes.
+// checkMark verifies a change in node i's high-water mark for origin o. The argument "from" is the previous mark.
+// The node must have every write between the previous and the current mark, or a newer write to the same key.
+//
+// The mark decreases if the node garbage-collected the origin after all of its writes were superseded. In that case
+// the node must still have the superseding writes.
 func (c *Checker) checkMark(i int, o sim.Origin, from uint64) {
 	if c.datagrams && c.s.Incarnation(o.Node) != o.Incarnation {
 		return

@@ -8,9 +8,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// Grace is the time that the protocol is given to pass on a write. Once a node that has the write has been linked
-// for this long to a peer that is missing it, and no holder has crashed in between, losing the write in a crash is
-// a violation.
+// Grace is the time that the protocol is given to pass on a write. A crash may destroy the only copies of a recent
+// write. That counts as a violation only if a node with the write had been linked for this long to a peer without
+// it. The time restarts whenever a node that holds the key crashes.
 const Grace = 10 * time.Second
 
 // Flood is a reference model of ideal replication: every write instantly reaches all nodes that are connected to
@@ -20,7 +20,7 @@ type Flood struct {
 	c             *Checker
 	nodes         []map[string]sim.Version // each node's versions by key; nil for a node that is down
 	exposed       map[string]exposure
-	holderCrashed map[string]bool // keys for which a holder has crashed since their exposure was last reset
+	holderCrashed map[string]bool // keys held by a node that crashed after their entry in exposed was last reset
 	lost          map[string][]loss
 	at            time.Duration // virtual time of the last call to Spread
 }
@@ -62,8 +62,8 @@ func (f *Flood) apply(node int, key string, v sim.Version) {
 	}
 }
 
-// restore adds an entry that a node loaded from disk to the model. The entry survived the crash, so recorded losses
-// of its key can no longer excuse an older version.
+// restore adds an entry that a node loaded from disk to the model. The entry survived the crash after all, so
+// restore also updates the recorded losses of its key: from now on, the cluster must have at least this version.
 func (f *Flood) restore(node int, e *sim.Entry) {
 	f.apply(node, e.Key, e.Version)
 	for i := range f.lost[e.Key] {
@@ -107,7 +107,8 @@ func (f *Flood) Spread() {
 	}
 }
 
-// expose adds d to the exposure of every version that a node in group is missing although a linked peer has it.
+// expose finds every version that a node in group is missing although a linked peer has it, and adds d to the time
+// for which that version could have propagated (see the type exposure).
 func (f *Flood) expose(group []int, d time.Duration) {
 	first := group[0]
 	if !slices.ContainsFunc(group, func(j int) bool { return f.c.s.Digest(j) != f.c.s.Digest(first) }) {
@@ -162,8 +163,8 @@ func (f *Flood) Down(node int) {
 	f.nodes[node] = nil
 }
 
-// newestElsewhere returns the newest version of key on any running node other than but. It returns the zero Version
-// if there is none.
+// newestElsewhere returns the newest version of key on any running node, skipping the node given as "but". It
+// returns the zero Version if there is none.
 func (f *Flood) newestElsewhere(but int, key string) (newest sim.Version) {
 	for j := range f.nodes {
 		if j == but || f.nodes[j] == nil {
@@ -213,7 +214,7 @@ func (f *Flood) compare(i int, key string, want sim.Version) {
 	case !ok && live:
 		f.c.fail(Survival, "n%d is missing %s, written at %v", i, show(&w.entry), w.at)
 	case !ok:
-	case f.c.rewrites && !live && !e.Live && !w.entry.Deleted: // entries that expire while on disk are not republished
+	case f.c.rewrites && !live && !e.Live && !w.entry.Deleted: // allowed: entries that expire on disk are not republished
 	case f.c.compare(e.Version, want) < 0:
 		f.c.fail(Survival, "n%d has %s instead of %s, written at %v", i, show(&e), show(&w.entry), w.at)
 	case e.Version == want && e.Live != live && (w.entry.TTL == 0 || now < end || now > end+Slack):
@@ -221,9 +222,9 @@ func (f *Flood) compare(i int, key string, want sim.Version) {
 	}
 }
 
-// excuse returns a loss that justifies the absence of version want: want or a newer version was lost in a crash
-// after less than Grace of exposure. If several losses qualify, it returns the one with the oldest surviving
-// version. It returns nil if none does.
+// excuse returns a recorded loss that explains why the version "want" is absent: that version or a newer one was
+// lost in a crash before it had had the time Grace to propagate. If several losses qualify, excuse returns the one
+// with the oldest surviving version. It returns nil if none qualifies.
 func (f *Flood) excuse(key string, want sim.Version) (least *loss) {
 	for i := range f.lost[key] {
 		x := &f.lost[key][i]

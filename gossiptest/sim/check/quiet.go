@@ -150,8 +150,9 @@ func (c *Checker) Links() error {
 	return c.err
 }
 
-// maxDialed returns the most outbound links that a node may keep in a cluster of n nodes, which is slightly more
-// than its target. Links through which other nodes joined do not count.
+// maxDialed returns the maximum number of outbound links that a node may keep in a cluster of n nodes. This is
+// slightly more than the number that a node aims for, which is twice the fourth root of n, but at least 4. Links
+// through which other nodes joined do not count.
 func maxDialed(n int) int {
 	wanted := max(4, int(math.Ceil(2*math.Sqrt(math.Sqrt(float64(n))))))
 	return wanted + min(3, wanted/3)

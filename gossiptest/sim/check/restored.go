@@ -35,8 +35,8 @@ func (c *Checker) compare(v, w sim.Version) int {
 	return v.Compare(w)
 }
 
-// bornAt returns the time from which the TTL of write e counts. This is normally at, the time of the write. An
-// entry that is republished from disk keeps the time of its original write.
+// bornAt returns the time from which the TTL of write e counts. This is normally the argument "at", the time of the
+// write. If the node is republishing an entry from disk, it is the time of the original write.
 func (c *Checker) bornAt(n *node, e *sim.Entry, at time.Duration) time.Duration {
 	if key, ok := c.log.keys[e.Key]; ok && e.Live && c.rewrites {
 		w := c.log.find(*n.latestOf(key))

@@ -11,15 +11,15 @@ type Rule uint8
 // The rules that a [Checker] verifies.
 const (
 	Merge    Rule = iota + 1 // every entry at a node matches a write that actually happened
-	Coverage                 // a node has every write up to its high-water marks, or newer writes to those keys
+	Coverage                 // a node has every write that it claims to have (see [sim.Origin.Covered])
 	Order                    // a node never replaces an entry with an older write
 	Lifetime                 // an entry expires when its TTL has elapsed, provided that clocks do not drift
 	Equal                    // nodes that can reach each other converge once no frames are in flight
 	Copies                   // once its broadcast tree has formed, an update reaches each node exactly once
 	Trees                    // broadcast trees have no cycles once no frames are in flight
-	Bounds                   // a node's links are limited in number, and no queue exceeds the number of origins
-	// Incarnations requires that an origin never reuses a sequence number, and that a restarted node has a higher
-	// incarnation number than before.
+	Bounds                   // the number of links is limited, and a link queues each [sim.Origin] at most once
+	// Incarnations requires that a node never reuses a sequence number between two restarts, and that a restarted
+	// node has a higher incarnation number than before.
 	Incarnations
 	Survival // no write is lost that ideal flooding would have preserved; see [Flood]
 	// Together requires that nodes that can reach each other eventually form one cluster, regardless of what their

@@ -25,8 +25,8 @@ func (c *Checker) Once(key string) error {
 	return c.err
 }
 
-// recordParents records the number of parents of all nodes at the time of a write, if some nodes
-// may have two.
+// recordParents records how many parents each node has in the writer's broadcast tree at the time of a write to
+// key. It records nothing unless some node is configured to have two parents.
 func (c *Checker) recordParents(key string, writer int) {
 	two := false
 	had := make([]int, c.s.Len())

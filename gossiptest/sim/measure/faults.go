@@ -56,8 +56,8 @@ func (t *trial) churn() {
 	t.collectAfterCrash(25 * time.Second)
 }
 
-// collectAfterCrash waits up to limit for the updates to arrive, adds their delivery times to the tally, and
-// updates StallMax.
+// collectAfterCrash waits for the updates to arrive, for at most the duration limit. It adds their delivery times
+// to the tally and records the longest in Result.StallMax.
 func (t *trial) collectAfterCrash(limit time.Duration) {
 	t.awaitDelivery(limit)
 	from := len(t.last)
@@ -79,7 +79,7 @@ func (t *trial) partition() {
 	}
 	t.measureUpdates(split, splitKey, "partition")
 	t.s.Partition(left)
-	const writes = 5 // per origin
+	const writes = 5 // per writing node
 	pause := t.Partition * 3 / 4 / time.Duration(writes*len(t.origins))
 	heal := t.s.Now() + t.Partition
 	for i := range writes * len(t.origins) {
@@ -287,8 +287,8 @@ func (t *trial) joinOne(node int, g group) {
 	t.s.RunFor(4 * time.Second)
 }
 
-// sponsor adds nodes one at a time and measures the first entry that each writes. If Options.Sponsor is "dead",
-// each new node's contact node is silenced, and the new node writes an entry half a second later.
+// sponsor adds nodes one at a time and measures the first entry that each writes. If Options.Sponsor is "dead", the
+// node through which the new node joined stops responding, and the new node writes an entry half a second later.
 func (t *trial) sponsor() {
 	t.startLosses()
 	for i := range t.Updates {

@@ -28,9 +28,10 @@ type Options struct {
 	Datagram bool          // lost frames are not retransmitted
 	Virtual  time.Duration // virtual duration of the scenario; zero means 30s for Churn and 10s for Rate
 
-	Cold bool // measure only the cold start
-	// Kill is the number of nodes that crash simultaneously. They crash 1.5 latencies after the first half of the
-	// updates is written, just before the second half. With Cold, they crash 6 latencies after the start.
+	Cold bool // measure only the cold start, in which all nodes start at once and find each other
+	// Kill is the number of nodes that crash simultaneously. The trial writes half of the updates, waits 1.5 times
+	// Latency, crashes the nodes, and writes the other half. If Cold is set, the nodes instead crash 6 times
+	// Latency after the start.
 	Kill      int
 	Silent    bool          // killed nodes become black holes instead of closing their links
 	Restart   bool          // killed nodes restart after 2s; with Join, existing members crash and rejoin
@@ -39,9 +40,9 @@ type Options struct {
 	Skew      time.Duration // offset of one node's clock; each trial runs once with +Skew and once with -Skew
 	Rate      float64       // number of updates that each node writes per second
 	Join      int           // number of nodes that join the stable cluster, one at a time
-	// Sponsor, if not empty, measures the first write of a joining node. It is repeated for as many nodes as
-	// Updates specifies. With "known", the contact node through which a node joined stays up. With "dead", it
-	// becomes a black hole.
+	// Sponsor, if not empty, selects the scenario that measures the first write of a joining node. Updates is then
+	// the number of nodes that join. With "known", the contact node through which a node joined stays up. With
+	// "dead", the contact node stops responding without closing its links.
 	Sponsor string
 	// Placed starts from an established cluster (see [sim.Swarm.Place]) instead of letting one form. The idle phase
 	// is skipped, and all writers warm up concurrently.

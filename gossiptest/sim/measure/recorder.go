@@ -37,7 +37,7 @@ type update struct {
 type recorder struct {
 	nodes   int
 	zone    func(node int) int
-	group   group  // group assigned to new writes; none disables measuring
+	group   group  // group assigned to new writes; they are not measured if it is the constant none
 	prefix  string // only writes with this key prefix are measured
 	updates []*update
 	byWrite []*update // indexed by sim.Event.Write; nil for writes that are not measured
@@ -58,7 +58,7 @@ type recorder struct {
 	frames     int   // number of frames sent by all nodes
 	parent     []int // union-find forest of the nodes connected by links
 	components int   // number of connected components
-	connected  int   // value of frames when the cluster first became connected, or 0 until then
+	connected  int   // number of frames sent before the cluster first became connected, or 0 until then
 }
 
 func newRecorder(nodes, all int, zone func(int) int) *recorder {
@@ -198,8 +198,9 @@ func (r *recorder) copies(u *update) (copies, nodes float64) {
 	return copies, nodes
 }
 
-// missing counts the (running node, update) pairs in which the node has not received the update. A superseded
-// update counts only if the node was expected to receive it and is also missing the latest update to that key.
+// missing returns the number of outstanding deliveries: for each update, it counts the running nodes that have not
+// received it. If the key has been written again since, a node counts only if it was expected to receive the update
+// (see the method expects) and is also missing the latest update to that key.
 func (r *recorder) missing() int {
 	n := 0
 	for _, u := range r.updates {

@@ -61,8 +61,8 @@ type Result struct {
 	// HealP99 is the 99th percentile of the time from the end of a partition until a node receives an update
 	// written on the other side.
 	HealP99 float64 `json:"heal_p99"`
-	// HealCopies is the number of copies of updates from the partition that are received after it heals, divided by
-	// the number of deliveries that were missing.
+	// HealCopies measures duplicates after a partition heals. It is the number of copies that nodes then receive of
+	// updates written during the partition, divided by the number of copies that they needed.
 	HealCopies float64 `json:"heal_copies"`
 
 	ExpiredEarly int `json:"expired_early"` // (entry, node) pairs that expired before the TTL elapsed

@@ -76,7 +76,7 @@ type trial struct {
 	log     *eventLog
 	rand    *rand.Rand // chooses which nodes act and when, independently of the Swarm's randomness
 	origins []int      // the writing nodes, in round-robin order
-	turns   int        // round-robin position in origins
+	turns   int        // round-robin position in the field origins
 	failed  error      // first error of the trial itself, as opposed to s.Err
 }
 
@@ -193,7 +193,7 @@ func (t *trial) span(n float64) time.Duration { return time.Duration(n * float64
 
 func (t *trial) graph() graph { return newGraph(t.s.Len(), t.s.Running, t.s.Links) }
 
-// cold starts all nodes within one latency, and waits until they all know each other.
+// cold starts all nodes at random times within the first Options.Latency, and waits until they all know each other.
 func (t *trial) cold() {
 	t.beginPhase("cold start")
 	for i := range t.Nodes {

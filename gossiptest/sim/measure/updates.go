@@ -14,8 +14,8 @@ func (t *trial) write(node int, key string) {
 	t.fail(t.s.Add(node, key, make([]byte, max(payload-len(key), 0)), 0))
 }
 
-// writeNext writes an update at the next origin in round-robin order. It skips origins that have crashed, because
-// their broadcast trees are no longer warmed up.
+// writeNext makes the next writing node, in round-robin order, write an update. It skips nodes that have ever
+// crashed, because a restarted node has to build its broadcast tree again.
 func (t *trial) writeNext() {
 	for range t.origins {
 		node := t.origins[t.turns%len(t.origins)]
@@ -27,8 +27,8 @@ func (t *trial) writeNext() {
 	}
 }
 
-// writeRounds has each origin write n updates. The origins normally take turns, but in a placed cluster, which may
-// be large, they write concurrently.
+// writeRounds makes each writing node write n updates. The nodes normally take turns. With Options.Placed, which is
+// meant for large clusters, they write concurrently.
 func (t *trial) writeRounds(n int) {
 	for range n {
 		for _, node := range t.origins {
@@ -45,7 +45,7 @@ func (t *trial) writeRounds(n int) {
 
 const (
 	updateGap    = 30 // time between two updates, as a multiple of the latency
-	warmUpWrites = 8  // updates that each origin writes before measuring starts
+	warmUpWrites = 8  // number of updates that each writing node writes before measuring starts
 )
 
 // warmUp lets the broadcast trees form and then enables frame loss.

@@ -27,8 +27,8 @@ func FromBytes(data []byte) Schedule {
 }
 
 // add appends the fault or write that the five bytes in b encode: kind, time, nodes, duration or key, and amount.
-// The caller passes a unique offset in late so that no two events coincide. Otherwise a node could start twice at
-// the same instant.
+// The argument "late" is added to the event's time, and must differ in each call so that no two events coincide.
+// Otherwise a node could start twice at the same instant.
 func (s *Schedule) add(late time.Duration, b []byte) {
 	at := time.Duration(b[1])*s.For/256 + late
 	var in []int

@@ -21,8 +21,8 @@ const (
 
 // Generate returns a random schedule determined by seed. It runs 20 nodes for a minute, with 100 writes and at
 // least 8 overlapping faults of at least 4 kinds. A third of the keys have several writers. Schedules with odd
-// seeds never drop frames permanently, so stricter rules apply to them. In one schedule in eight, all nodes have
-// two parents per broadcast tree, and in another one in eight, some nodes do.
+// seeds never drop frames permanently, so the checker applies stricter rules to them. In an eighth of
+// the schedules, all nodes have two parents per broadcast tree. In another eighth, only some nodes do.
 func Generate(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x736561726368)), nodes}
 	s := Schedule{Seed: seed, Nodes: nodes, For: running}
@@ -163,7 +163,8 @@ func number(key string) (n int) {
 }
 
 // Draw returns the schedule that [Seeds] runs for a seed. On average, 14 of 16 seeds yield a schedule from
-// [Generate], one yields the same with all nodes writing continuously, and one yields a schedule from [Handover].
+// [Generate]. One in 16 yields such a schedule with all nodes also writing continuously, and one in 16 yields a
+// schedule from [Handover].
 func Draw(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x64726177)), nodes}
 	switch g.IntN(16) {

@@ -71,8 +71,8 @@ func (w *Write) fields() []field {
 	return all
 }
 
-// format returns "name value" for each field. It omits fields with zero values, except for those at an index below
-// first.
+// format returns "name value" for each field. The argument "first" is the number of leading fields that are always
+// included. Later fields are omitted if their value is zero.
 func format(fields []field, first int) (parts []string) {
 	for i, f := range fields {
 		if v := reflect.ValueOf(f.value).Elem(); i < first || !v.IsZero() {

@@ -36,8 +36,9 @@ type Result struct {
 	Steps int           // inputs processed by all nodes
 	Quiet time.Duration // longest time that the nodes took to converge once writes and faults had stopped
 
-	// Restless is the number of writers for which the final check for duplicate deliveries was skipped, because
-	// links or parents kept changing or the writer made other writes.
+	// Restless is the number of writers for which the final check for duplicate deliveries was skipped. The check
+	// is skipped if links or broadcast trees keep changing, or if the writer keeps making unrelated writes, because
+	// duplicates are then legitimate.
 	Restless int
 }
 
@@ -74,7 +75,7 @@ type run struct {
 	quiet   time.Duration
 	changes int   // number of link changes since testTrees began
 	wrote   []int // number of writes per node since testTrees began
-	updates int   // number of calls to update, used to make each value unique
+	updates int   // number of calls to the method update, used to make each value unique
 
 	disturbed int // reported as Result.Restless
 

@@ -15,7 +15,7 @@ import (
 // convert it to and from text.
 type Schedule struct {
 	Seed      uint64         // seed for the simulation's random choices
-	Nodes     int            // number of nodes, all of which start within the first latency
+	Nodes     int            // number of nodes; all start within one network latency of time 0
 	For       time.Duration  // time at which any remaining faults end
 	Sentinel  time.Duration  // as in [sim.Options]
 	MaxTTL    time.Duration  // used as [sim.Timers.TombstoneTTL]
@@ -56,8 +56,8 @@ func (w *Write) value() []byte {
 	return value
 }
 
-// batchTime is the [sim.Options.Batch] of all searches. It is about the jitter
-// of a link, so that a batch often includes frames from several peers.
+// batchTime is the [sim.Options.Batch] of all searches. It roughly equals the variation in a link's latency, so
+// that a batch of inputs often includes frames from several peers.
 const batchTime = time.Millisecond
 
 // Options returns the options for a Swarm that runs the schedule.

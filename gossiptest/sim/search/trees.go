@@ -14,11 +14,11 @@ const (
 	// linkTime is the time allowed for nodes to reconnect and to close most surplus links, which they start doing
 	// 5s after the last change.
 	linkTime = 12 * time.Second
-	// minWrites is the minimum number of updates that an origin writes before the checked update, so that its
-	// broadcast tree has formed.
+	// minWrites is the minimum number of updates that a node writes before the update that is checked for
+	// duplicates, so that the node's broadcast tree has formed.
 	minWrites = 8
-	// measuredWrites is the number of consecutive updates per attempt. The last one is checked if nothing else
-	// changed during the attempt.
+	// measuredWrites is the number of consecutive updates in each attempt of writeUndisturbed. The last update is
+	// checked for duplicates if nothing else changed during the attempt.
 	measuredWrites = 3
 	maxTries       = 10 // maximum number of attempts in writeUndisturbed
 	writerStep     = 5  // every fifth node is a writer
@@ -128,7 +128,7 @@ func (r *run) update(node int) error {
 	return err
 }
 
-// losesDatagrams reports whether the schedule drops frames permanently, in violation of the link contract.
+// losesDatagrams reports whether the schedule drops frames permanently, which a real link must never do.
 func (r *run) losesDatagrams() bool {
 	return slices.ContainsFunc(r.Faults, func(f fault.Fault) bool { return f.Kind == fault.Datagrams })
 }

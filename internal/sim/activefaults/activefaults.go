@@ -95,9 +95,9 @@ func (l *Set) Sum(k fault.Kind, node int) (amount float64) {
 	return amount
 }
 
-// Parts combines all active Partition and Flap faults, and returns the group of each of the given number of nodes.
-// Two nodes are in the same group if no fault separates them. Groups are numbered from 0 in the order of their
-// first nodes. The result is valid until the next call.
+// Parts combines all active Partition and Flap faults. Given the number of nodes, it returns a slice that holds
+// each node's group. Two nodes are in the same group if no fault separates them. Groups are numbered from 0 in the
+// order of their first nodes. The result is valid until the next call.
 func (l *Set) Parts(nodes int) []int {
 	l.groups = l.groups[:0]
 	for range nodes {

@@ -15,8 +15,9 @@ type Alarm struct {
 	at    time.Time // when the timer fires, or zero if it is not set
 }
 
-// Set makes the alarm call ring at time at, which must be d from now. It does nothing if the alarm is already
-// set to that time. Every call must pass the same clk and ring, and ring must call [Alarm.Fired].
+// Set arranges for the function ring to be called at the time "at". The duration d must be the time remaining until
+// then. Set does nothing if the alarm is already set to that time. Every call must pass the same clock and
+// function, and the function must call [Alarm.Fired].
 func (a *Alarm) Set(clk clock.Clock, at time.Time, d time.Duration, ring func()) {
 	if at.Equal(a.at) {
 		return

@@ -12,12 +12,12 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
 )
 
-// Clock is the clock and the scheduler of a run. It starts at the time that the synctest bubble had when the World
-// was created.
+// Clock is the clock and the goroutine scheduler of a [Run]. It starts at the time that the synctest bubble had
+// when the World was created.
 //
-// A gossip node reads the monotonic and wall clocks separately, with Times. Other callers use Now. A time.Time
-// cannot represent a wall clock that was set back while the monotonic clock kept going, so after such a jump Now
-// stands still until the wall clock has caught up.
+// A gossip node reads the monotonic and wall clocks separately, with [Clock.Times]. Other callers use [Clock.Now].
+// A time.Time cannot represent a wall clock that was set back while the monotonic clock kept going, so after such a
+// jump Clock.Now stands still until the wall clock has caught up.
 type Clock struct{ r *Run }
 
 var (
@@ -43,7 +43,7 @@ func (c Clock) More(flush func()) bool {
 	return !r.dead && r.w.net.More(r.host.id, flush)
 }
 
-// Times returns the monotonic and the wall time of the host.
+// Times returns the monotonic and the wall time of the host, in nanoseconds.
 func (c Clock) Times() (mono, wall int64) {
 	r := c.r
 	r.w.lock()
@@ -52,14 +52,15 @@ func (c Clock) Times() (mono, wall int64) {
 	return mono, r.w.start.UnixNano() + mono + r.w.net.Offset(r.host.id)
 }
 
-// Begin reports the configuration of a core to Options.OnCore.
+// Begin reports the configuration of a starting node's protocol state machine (its core) to Options.OnCore.
 func (c Clock) Begin(cfg core.Config) {
 	if f := c.r.w.opts.OnCore; f != nil {
 		f(c.r.host.id, c.r.n, cfg)
 	}
 }
 
-// Step adds one step of a core to the log and reports it to Options.OnStep.
+// Step adds one input of the node's state machine, and the resulting outputs, to the log and reports them to
+// Options.OnStep.
 func (c Clock) Step(now core.Now, in *core.Input, out *core.Outputs) {
 	r := c.r
 	r.w.mu.Lock()
@@ -87,7 +88,7 @@ func (c Clock) Now() time.Time {
 type timer struct {
 	r         *Run
 	id        uint64
-	scheduled uint64 // number of calls to schedule; only the latest event fires the timer
+	scheduled uint64 // counts calls to the method schedule; events from all but the latest call are ignored
 	f         func()
 	at        int64 // due time on the host's monotonic clock
 	armed     bool

@@ -12,7 +12,8 @@ import (
 
 // A Lifecycle stops and starts hosts when faults such as fault.Crash begin and end.
 type Lifecycle interface {
-	// Crash stops the host if it is up. With silence, its peers are not notified. With wipe, its store is erased.
+	// Crash stops the host if it is up. If silence is true, its peers are not notified. If wipe is true, its store
+	// is erased.
 	Crash(host int, silence, wipe bool)
 	// Start starts the host again. It is called when no fault keeps the host down any more.
 	Start(host int)
@@ -104,9 +105,10 @@ func (w *World) updateSynced() {
 	}
 }
 
-// ApplyFaults applies the active network faults in a to n. stream and datagram are the loss rates that the network
-// has when no fault is active. If resets is true, links that lost data to a partition are broken once the partition
-// heals. The caller must apply faults of the hosts themselves, such as clock changes and pauses.
+// ApplyFaults applies the active network faults in the set a to the network n. The arguments stream and datagram
+// are the loss rates that the network has when no fault is active. If resets is true, links that lost data to a
+// partition are broken once the partition heals. The caller must apply faults of the hosts themselves, such as
+// clock changes and pauses.
 func ApplyFaults(n *simnet.Net, a *activefaults.Set, hosts int, stream, datagram float64, resets bool) {
 	a.Cut(n, hosts)
 	if resets {

@@ -19,7 +19,7 @@ type Host struct {
 	id    int
 	store *store // persists across restarts
 	run   *Run   // nil if the host is down
-	runs  []*Run // runs whose function has not returned yet, including crashed runs
+	runs  []*Run // processes whose function has not returned yet, including crashed ones
 
 	trace   uint64        // hash of the inputs and outputs of the gossip nodes on this host
 	lastNow time.Duration // latest time that Clock.Now returned, measured from the start of the World
@@ -46,13 +46,13 @@ type Run struct {
 	dead     bool // the run was halted or has crashed, so its goroutines have no further effect
 	ended    bool // the function passed to Host.Start has returned, or will never be called
 	err      error
-	joins    []func()       // callbacks of Join, called when ended is set
+	joins    []func()       // callbacks that wake callers of Join when the function has returned
 	timers   []*timer       // armed timers
 	starting []*func()      // goroutines that have not started yet
-	delayed  []*delayedTask // pending tasks of the delay method
+	delayed  []*delayedTask // tasks that Run.delay has scheduled and that have not run yet
 	writes   []*write       // store writes in progress
-	// posts holds the pending calls of Post, in call order. While it is not empty, exactly one task is scheduled to
-	// run the next post.
+	// posts holds the calls of Run.Post that have not been executed yet, in call order. While it is not empty,
+	// exactly one task is scheduled to execute the next of them.
 	posts      []*post
 	timersMade uint64
 	waiting    []*call // blocked calls, which fail if the run crashes
@@ -200,7 +200,7 @@ func (h *Host) Silence() {
 	}
 }
 
-// Halt closes any connections that the run left open. The run's function must have returned.
+// Halt closes any connections that the process left open. The function passed to Host.Start must have returned.
 func (r *Run) Halt() {
 	r.w.lock()
 	defer r.w.unlock()
@@ -254,8 +254,8 @@ func (r *Run) kill() {
 	r.stop()
 }
 
-// task schedules f to run after d with World.mu held, unless the run is dead by then. Tasks with the same class and
-// instant are ordered by a hash of name and n.
+// task schedules f to be called after d with World.mu held, unless the process has crashed or halted by then. Tasks
+// of the same class that are due at the same instant are ordered by a hash of the arguments name and n.
 func (r *Run) task(d time.Duration, c simnet.Class, name string, n uint64, f func()) {
 	r.w.net.Task(d, c, r.host.id, simnet.NameKey(name, n), func() {
 		r.w.log.nameStep(name)
@@ -270,8 +270,8 @@ type delayedTask struct {
 	f    func()
 }
 
-// delay is like task, but allows several pending tasks with the same name. If they are due at the same instant,
-// they run in the order in which they were scheduled.
+// delay is like [Run.task], but allows several pending tasks with the same name. If they are due at the same
+// instant, they run in the order in which they were scheduled.
 func (r *Run) delay(d time.Duration, c simnet.Class, name string, f func()) {
 	r.delayed = append(r.delayed, &delayedTask{r.w.net.Now() + d, name, f})
 	r.task(d, c, name, 0, func() { // the event queue cannot order tasks with equal keys, so pick the earliest here
@@ -291,7 +291,7 @@ func (r *Run) delay(d time.Duration, c simnet.Class, name string, f func()) {
 func (r *Run) Go(name string, n uint64, f func()) {
 	r.w.lock()
 	defer r.w.unlock()
-	if r.dead { // a dead run has no effect, so scheduling order does not matter
+	if r.dead { // the process has crashed or halted, so f has no effect and need not be ordered
 		go r.withLabels(f)
 		return
 	}
@@ -302,7 +302,8 @@ func (r *Run) Go(name string, n uint64, f func()) {
 	})
 }
 
-// Gate implements simhook.Scheduler. It blocks until the World wakes the caller in a step of its own.
+// Gate implements simhook.Scheduler. It blocks until the World wakes the caller in a separate simulation step, so
+// that goroutines that became runnable together continue one at a time.
 func (r *Run) Gate(what string) {
 	_ = r.takeTurn(context.Background(), simnet.Leave, what+"\x00\x00", 0, func(*call) bool { return true })
 }

@@ -20,8 +20,9 @@ var _ net.Listener = (*Listener)(nil)
 // Listen accepts streams on a port until the Listener is closed. Port 0 stands for all ports that have no listener
 // of their own.
 //
-// While a run has a listener, it accepts links only if Transport.Accept has been called. A link to a host that only
-// serves streams is therefore closed immediately.
+// A stream is a net.Conn, whereas a link is a connection between gossip transports. While a process has a listener,
+// it accepts links only if Transport.Accept has been called. A link to a host that serves only streams is therefore
+// closed immediately.
 func (r *Run) Listen(port int) (*Listener, error) {
 	r.w.lock()
 	defer r.w.unlock()

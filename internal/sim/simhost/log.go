@@ -23,7 +23,7 @@ type Log struct {
 type step struct {
 	simnet.Event
 	name  string // name of the task, or empty if the event is not a task
-	cores uint64 // hash of the inputs and outputs of the cores during this step
+	cores uint64 // hash of the inputs and outputs of the nodes' state machines during this step
 	raced bool   // the step ran a Post call whose order may depend on the Go scheduler
 }
 
@@ -50,7 +50,7 @@ func (l *Log) namePost(name string, steps int) {
 	s.name, s.raced = name, l.races[steps]
 }
 
-// addCoreHash adds the hash of one input and output of a core to the current step.
+// addCoreHash adds the hash of one input and output of a node's state machine (its core) to the current step.
 func (l *Log) addCoreHash(hash uint64) {
 	l.hash = simnet.Mix(l.hash, hash)
 	if n := len(l.steps); n > 0 {

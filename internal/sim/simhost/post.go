@@ -10,14 +10,14 @@ import (
 // post is a call of Run.Post that has not been executed yet.
 type post struct {
 	what      string
-	name      string // the arguments what, key and value, joined by NUL bytes
+	name      string // the three string arguments of Post, joined by NUL bytes
 	goroutine string // ID of the calling goroutine
 	step      int    // length of the log when Post was called
 	f         func()
 }
 
-// waits reports whether the post only waits for a reply and changes nothing, so that delaying it cannot be
-// observed.
+// waits reports whether the posted command only waits for a reply and changes nothing, so that delaying it cannot
+// be observed.
 func (p *post) waits() bool { return p.what == "sync" || p.what == "catch up" || p.what == "gossip" }
 
 // concurrent reports whether different goroutines made the two calls during the same step. The World cannot tell
@@ -38,8 +38,9 @@ func (p *post) sortsBefore(q *post) bool {
 	return p.name < q.name
 }
 
-// Post implements simhook.Scheduler. The posts of a run are executed in call order, one per step. To keep seeds
-// reproducible, concurrent posts are put in a fixed order wherever no caller can observe the reordering.
+// Post implements simhook.Scheduler. It queues f, which hands a command to a gossip node. The queued functions
+// (posts) of a process are executed in call order, one per simulation step. To keep simulations reproducible,
+// concurrent posts are put in a fixed order wherever no caller can observe the reordering.
 func (r *Run) Post(what, key, value string, f func()) {
 	w := r.w
 	w.lock()
@@ -80,7 +81,7 @@ func (r *Run) takePost() *post {
 			next = i
 		}
 		if !p.waits() && p.what != "register" {
-			break // no post overtakes a write
+			break // p may change the node's state, so no later post may run before it
 		}
 	}
 	p := r.posts[next]

@@ -18,8 +18,8 @@ import (
 // store is the simulated disk of a host. World.mu guards it.
 type store struct {
 	values map[string][]byte
-	// synced is the snapshot that a crash rolls values back to during a fault.StoreLost. It is nil at all other
-	// times.
+	// synced is a snapshot of the values, taken when a fault.StoreLost begins. A crash during that fault restores
+	// the snapshot. It is nil at all other times.
 	synced map[string][]byte
 }
 
@@ -27,7 +27,9 @@ func newStore() *store { return &store{values: make(map[string][]byte)} }
 
 // write is a Put in progress.
 type write struct {
-	call  *call // the blocked Put; if it has finished early, the value is not written
+	// call is the blocked Put. If its context is canceled before the simulated disk answers, the value is not
+	// written.
+	call  *call
 	key   string
 	value []byte
 }
@@ -67,8 +69,9 @@ func (r *Run) Store() Store { return Store{r} }
 
 var errStore = errors.New("simulated disk failure")
 
-// request performs one request to the store or the resolver, unless ctx is done. It calls begin when the request
-// starts. It calls answer in an event of class c, after the delay that active faults of kind slow impose.
+// request performs one request to the store or the resolver, unless ctx is done. It calls the function begin when
+// the request starts, and the function answer, in an event of class c, when the request completes. The argument
+// "slow" is the kind of fault that delays the completion while it is active.
 func (r *Run) request(ctx context.Context, name string, c simnet.Class, slow fault.Kind, begin func(*call), answer func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err

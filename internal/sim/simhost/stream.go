@@ -20,7 +20,8 @@ const (
 )
 
 // Stream is a net.Conn between two simulated hosts. Its data travels in frames on a link. Unlike the methods of a
-// link, Read and Write do not wait for a step of their own, because their callers may hold a lock.
+// link, Read and Write act immediately instead of waiting for the World to schedule them, because their callers may
+// hold a lock.
 type Stream struct {
 	c       *conn
 	link    int
@@ -61,7 +62,8 @@ func (l *deadline) set(t time.Time, f func()) {
 	}
 }
 
-// startStream makes c the given side of a new stream to a port.
+// startStream turns c into one end of a new stream to the given port. Side 0 is the dialing end, and side 1 the
+// accepting end.
 func (c *conn) startStream(side, port int) {
 	w := c.run.w
 	s := &Stream{c: c, link: c.link, side: side, port: port}
@@ -81,7 +83,8 @@ func (r *Run) Stream(ctx context.Context, to transport.Addr, port int) (*Stream,
 	return c.stream, nil
 }
 
-// unusable reports whether the run is dead or this end of the stream is closed. The caller must hold World.mu.
+// unusable reports whether the process has crashed or halted, or this end of the stream is closed. The caller must
+// hold World.mu.
 func (s *Stream) unusable() bool { return s.closed || s.c.run.dead }
 
 // push sends the next chunk of buffered data. If the buffer is empty and Close has been called, it closes the link.

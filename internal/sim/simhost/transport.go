@@ -127,7 +127,7 @@ func (t Transport) Accept() (transport.Link, error) {
 func (t Transport) Close() error {
 	r, w := t.r, t.r.w
 	e := &r.endpoint
-	// Close succeeds after a crash, too.
+	// Ignore the error, which only says that the process has crashed. Close succeeds in that case too.
 	_ = r.takeTurn(context.Background(), simnet.Out, "close", 0, func(*call) bool {
 		if e.closed {
 			return true
@@ -254,7 +254,7 @@ func (c *conn) Close() error {
 		return nil
 	}
 	k := c.closing
-	if k == nil { // concurrent calls share one task, because two tasks would have the same key
+	if k == nil { // concurrent calls of Close share one task, because the event queue cannot order identical tasks
 		k = newCall()
 		c.closing = k
 		r.register(k)

@@ -46,9 +46,9 @@ type queuedCall struct {
 	turn      uint64        // position among the executed calls of the run, or 0 while the call is waiting
 }
 
-// takeTurn blocks until the World executes the call in a step of its own, called its turn, and runs f in that step.
-// If f returns false, takeTurn keeps blocking until the call is finished. If ctx is done before the turn, f is not
-// run. If ctx is done later, the call is finished in a separate step.
+// takeTurn blocks until the World gives the caller a simulation step of its own, called its turn, and runs f in
+// that step. If f returns false, takeTurn keeps blocking until a later event invokes call.finish. If ctx is done
+// before the turn, f is not run. If ctx is done later, takeTurn returns the context's error in a separate step.
 //
 // If n is not zero, at most one call with the same name and n may be waiting at a time. If n is zero, calls with
 // the same name run in the order of their goroutine IDs. That is the order in which the goroutines were started,
@@ -128,9 +128,9 @@ func (r *Run) execute(t *queuedCall) {
 	}
 }
 
-// await blocks until there is something to receive, such as a frame or a connection. f is called with World.mu held
-// and reports whether something is available already; if so, await returns in a later step at the same instant.
-// Otherwise f must store the call, and await returns when the call is finished.
+// await blocks until there is something to receive, such as a frame or a connection. It calls f with World.mu held,
+// and f reports whether something is available already. If so, await returns in a later step at the same instant.
+// Otherwise f must save its *call argument, and await returns when a later event invokes call.finish on it.
 func (r *Run) await(name string, n uint64, f func(*call) (there bool)) error {
 	k := newCall()
 	r.w.lock()

@@ -65,8 +65,9 @@ func (w *World) releaseWaiters(now time.Duration) (any bool) {
 	return any
 }
 
-// block calls begin with a function done, and blocks until done is called. Both begin and done must run with w.mu
-// held. If the World is stopped, block calls runtime.Goexit.
+// block calls the function "begin", passing it a callback, and blocks until that callback is called. Both functions
+// must run with w.mu held. If background is true, the caller does not count as a waiting test goroutine. If the
+// World is stopped, block calls runtime.Goexit.
 func (w *World) block(background bool, begin func(done func())) {
 	c := make(chan struct{})
 	w.lock()

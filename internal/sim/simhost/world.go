@@ -40,8 +40,9 @@ type Options struct {
 	// Seeds returns the hosts whose addresses the simulated resolvers report. It is called with the World locked.
 	Seeds func() []int
 
-	// OnCore, if not nil, is called with the core's configuration whenever a gossip node starts. OnStep, if not
-	// nil, is called after each step of a core, with the World locked.
+	// OnCore, if not nil, is called whenever a gossip node starts, with the configuration of its protocol state
+	// machine (its core). OnStep, if not nil, is called after the core has handled each input, with the World
+	// locked.
 	OnCore func(host, run int, cfg core.Config)
 	OnStep func(host, run int, now core.Now, in *core.Input, out *core.Outputs)
 
@@ -76,12 +77,12 @@ type World struct {
 	streams  map[int][2]*Stream // the two ends of each stream, by link number
 	ports    map[int]int        // target port of each stream that is dialed but not yet accepted, by link number
 	returned bool               // the function passed to Run has returned
-	sleeping int                // number of test goroutines that are waiting in the block method
+	sleeping int                // number of test goroutines that are waiting in World.block
 	activeAt int                // length of the log when a test goroutine was last known to be active
 	stopped  bool               // Stop or Abandon was called
 	shutdown bool               // End was called, so pause and overload faults no longer apply
 	wakeAt   time.Duration      // time at which the sleeping runUntil will next check for events
-	sleepers []chan struct{}    // one channel for each goroutine in the block method, closed to wake it
+	sleepers []chan struct{}    // one channel for each goroutine in World.block, closed to wake it
 	waiters  []waiter           // goroutines in Change, Watch or Settle, in call order
 	timeout  time.Duration      // earliest time at which a waiter times out, or 0 if none is scheduled
 	err      error
@@ -204,9 +205,10 @@ func (w *World) wake(f func()) {
 // Stop makes Run return before the next event.
 func (w *World) Stop() { w.wake(func() { w.stopped = true }) }
 
-// End shuts down the hosts one at a time, by canceling each run's context and waiting for the run to return. If a
-// run does not return within limit, End calls hangs with its host and then halts the run. Because a paused host
-// cannot shut down, End first lifts all fault.Pause faults and ignores later ones.
+// End shuts down the hosts one at a time, by canceling the context of each host's process and waiting for the
+// process to return. If a process does not return within the duration limit, End reports its host to the callback
+// "hangs" and then halts the process. Because a paused host cannot shut down, End first lifts all fault.Pause
+// faults and ignores later ones.
 func (w *World) End(limit time.Duration, hangs func(host int)) {
 	w.wake(func() {
 		w.shutdown = true
@@ -264,7 +266,7 @@ func (w *World) Abandon(limit time.Duration) (hung []int, body bool) {
 	}
 }
 
-// runUntil executes events until done returns true. done is called with mu held.
+// runUntil executes events until the function "done" returns true. That function is called with w.mu held.
 func (w *World) runUntil(done func() bool) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()

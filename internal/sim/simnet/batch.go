@@ -2,19 +2,18 @@ package simnet
 
 // batch is the state of a host's input batching.
 type batch struct {
-	inputs  uint64 // number of calls of More in all runs of the host
+	inputs  uint64 // number of calls of Net.More for this host, across restarts
 	first   uint64 // number of the input that began the open batch, or 0 if none is open
 	overdue bool   // whether the next input must end the open batch
 }
 
-// More groups the inputs of a host into random batches, as the event loop of a
-// busy node does. A driver calls it once before each input, and uses the result
-// as core.Input.More: true means that the batch stays open after this input.
+// More groups the inputs of a host into random batches, as the event loop of a busy node does. A driver calls it
+// once before each input, and uses the result as core.Input.More: true means that the batch stays open after this
+// input.
 //
-// One input in eight begins a batch, and one in four ends the open batch. If no
-// input has ended a batch after a random time of up to Options.Batch, the
-// network calls flush. The driver must then give the host one more input, for
-// which More returns false.
+// If no batch is open, an input begins one with probability 1/8. Otherwise it ends the open batch with probability
+// 1/4. If the batch is still open after a random time of up to Options.Batch, the network calls the function flush.
+// The driver must then give the host one more input, for which More returns false.
 func (n *Net) More(host int, flush func()) bool {
 	b := &n.hosts[host].batch
 	b.inputs++

@@ -28,8 +28,8 @@ func (n *Net) Partition(part func(host int) int) {
 	}
 }
 
-// OneWay drops all frames from the hosts in from to the hosts in to, but not in the opposite direction. It applies
-// in addition to earlier calls and to any partition.
+// OneWay drops all frames that the hosts listed in "from" send to the hosts listed in "to". Frames in the opposite
+// direction still arrive. The block adds to earlier one-way blocks and to any partition.
 func (n *Net) OneWay(from, to []int) {
 	for _, i := range from {
 		n.hosts[i].cutsFrom.add(n.cuts)
@@ -59,8 +59,8 @@ func (c cutSet) intersects(other cutSet) bool {
 	return false
 }
 
-// Heal removes the partition and all one-way blocks. A link that has lost data to them stays dead in each direction
-// that was blocked; see [Net.Reset].
+// Heal removes the partition and all one-way blocks. A link that lost data while it was blocked stays dead in each
+// direction that was blocked; see [Net.Reset].
 func (n *Net) Heal() {
 	for i := range n.hosts {
 		h := &n.hosts[i]

@@ -11,7 +11,7 @@ type ID uint32
 // host is one simulated machine. Everything except its links survives a crash.
 type host struct {
 	id       int32
-	boots    uint32 // number of calls to Boot, which identifies the current run
+	boots    uint32 // number of calls to Boot; tells tasks scheduled before a crash from later ones
 	part     int32  // group of the host in the current partition
 	cutsFrom cutSet // one-way blocks that drop frames from this host
 	cutsTo   cutSet // one-way blocks that drop frames to this host
@@ -180,8 +180,9 @@ func (n *Net) onDeadline(h *host, at int64) {
 	n.scheduleDeadline(h)
 }
 
-// clock is the clock of a host. Its monotonic reading was mono at network time at, and it has run at its own rate
-// since then.
+// clock is the clock of a host. The fields "at" and "mono" are a reference point: the network's time and the
+// clock's monotonic reading at the same instant, in nanoseconds. Since that instant, the clock has run at its own
+// rate.
 type clock struct {
 	at, mono int64
 	rate     int64 // drift, in nanoseconds gained per second
@@ -190,7 +191,7 @@ type clock struct {
 
 const perSecond = int64(time.Second)
 
-// now returns the clock's monotonic reading at network time at.
+// now converts the network time "at" to the clock's monotonic reading. Both are in nanoseconds.
 func (c *clock) now(at int64) int64 {
 	d := at - c.at
 	if c.rate != 0 {
@@ -199,7 +200,8 @@ func (c *clock) now(at int64) int64 {
 	return c.mono + d
 }
 
-// when returns the first instant at which the clock shows at least mono.
+// when is the inverse of the method now: it returns the earliest network time at which the clock reads at least
+// mono.
 func (c *clock) when(mono int64) int64 {
 	d := mono - c.mono
 	if c.rate == 0 || d <= 0 {

@@ -11,10 +11,10 @@ type Spread uint8
 
 // Latency distributions. The mean of each is the mean latency of the link.
 const (
-	// Uniform draws latencies within Jitter times the mean on either side of the mean.
+	// Uniform draws latencies uniformly from the range mean ± Jitter*mean.
 	Uniform Spread = iota
-	// Exponential draws a fixed 1-Jitter times the mean plus an exponential tail. The standard deviation is Jitter
-	// times the mean.
+	// Exponential draws a fixed minimum of (1-Jitter)*mean plus an exponential tail. The standard deviation is
+	// Jitter*mean.
 	Exponential
 	// LogNormal has no minimum and a heavier tail than Exponential. The standard deviation is Jitter times the
 	// mean, and Jitter may exceed 1.
@@ -76,7 +76,7 @@ func (n *Net) latency(mean int64, p path, k uint32) int64 {
 	return max(d, 1)
 }
 
-// resent draws how many times the k-th frame of a path is lost before it arrives.
+// resent randomly decides how many times the k-th frame on path p is lost before it arrives.
 func (n *Net) resent(p path, k uint32) (times int64) {
 	for times < maxResent && chance(Hash(n.opts.Seed, saltLoss, p.pair, p.dial, uint64(k), uint64(times)), n.opts.Loss) {
 		times++
@@ -89,7 +89,8 @@ const (
 	resendTime = 4  // delay of one retransmission, as a multiple of the mean latency
 )
 
-// dropped draws whether the k-th frame on path p is lost permanently under DatagramLoss.
+// dropped randomly decides whether the k-th frame on path p is lost permanently, with probability
+// Options.DatagramLoss.
 func (n *Net) dropped(p path, k uint32) bool {
 	return chance(Hash(n.opts.Seed, saltDatagram, p.pair, p.dial, uint64(k)), n.opts.DatagramLoss)
 }

@@ -8,8 +8,8 @@ import (
 
 // link is a connection between two hosts. Side 0 is the host that dialed, and side 1 is the host that accepted.
 type link struct {
-	// dial counts the dials from the host of side 0 to the host of side 1, up to and including this link. It tells
-	// apart links between the same two hosts.
+	// dial is n if this link came from the n-th dial that the dialing host made to the accepting host. It
+	// distinguishes links between the same two hosts.
 	dial uint32
 	// refs is the number of queued events that refer to the link, plus the number of sides that are not down. The
 	// link is freed when it reaches zero.
@@ -49,7 +49,7 @@ func (l *link) direction(side uint8) Direction {
 	return Direction{Link: int(l.num), From: int(l.ends[side].host), To: int(l.ends[1-side].host), Stream: l.stream}
 }
 
-// newLink creates a link that host from has dialed, and returns its index in n.links.
+// newLink creates a link that the host "from" has dialed to the host "to", and returns its index in n.links.
 func (n *Net) newLink(from, to int32, dial uint32) int32 {
 	n.linksMade++
 	l := link{dial: dial, refs: 2, num: n.linksMade, ends: [2]end{
@@ -90,7 +90,7 @@ func (n *Net) scheduleAtEnd(at int64, c Class, i int32, side uint8, k uint32, fr
 }
 
 // arrival returns the time at which the k-th message from one side of a link reaches the other side. The message
-// takes a random latency plus late nanoseconds, but never overtakes an earlier message.
+// takes a random latency plus the extra delay "late", in nanoseconds, but never overtakes an earlier message.
 func (n *Net) arrival(l *link, side uint8, k uint32, late int64) int64 {
 	e := &l.ends[side]
 	d := late + n.latency(e.latency, l.path(side), k)
@@ -125,9 +125,9 @@ func (n *Net) endDirection(l *link, side uint8) {
 // noHost is the host index of an address that belongs to no host.
 const noHost = -1
 
-// Dial starts a dial from host to the host numbered to. The driver chooses the identifier dial and gets it back in
-// Dialed or DialFailed. Whether the target answers is decided after DialLatency. If to is negative, the dial fails
-// immediately.
+// Dial starts a dial from the given host to the host "to". The argument "dial" is an identifier that the driver
+// chooses and gets back in Driver.Dialed or Driver.DialFailed. Whether the target answers is decided after
+// DialLatency. If the target is negative, the dial fails immediately.
 func (n *Net) Dial(host int, dial uint64, to int) {
 	h := &n.hosts[host]
 	h.dials++
@@ -206,8 +206,8 @@ func (n *Net) onOpen(h *host, v payload) {
 // frame on the link before that is an error, reported by Err, unless the link carries a byte stream.
 func (n *Net) Send(host int, id ID, frame []byte) { n.SendLate(host, id, frame, 0, false) }
 
-// SendLate is like Send, but delays the frame by an additional late, which also holds up later frames. If lost is
-// true, the frame is dropped.
+// SendLate is like Send, but adds the duration "late" to the frame's latency, which also holds up later frames. If
+// lost is true, the frame is dropped.
 func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost bool) {
 	h := &n.hosts[host]
 	r, ok := h.ref(id)
@@ -355,9 +355,9 @@ func (n *Net) closeEnd(i int32, side uint8) {
 
 // sendEnd notifies the other side that the link has closed, unless it has been notified already.
 //
-// broken is false for Close and Crash. It is true for Break and Reset, and when the other side has sent something
-// to a host that no longer knows the link. That happens if the host crashed silently, during a partition, or before
-// the link was established.
+// The argument "broken" is false for Close and Crash. It is true for Break and Reset, and when the other side has
+// sent something to a host that no longer knows the link. That happens if the host's crash went unnoticed, because
+// it was silent, or occurred during a partition or before the link was established.
 func (n *Net) sendEnd(i int32, side uint8, broken bool) {
 	l := &n.links[i]
 	e := &l.ends[side]

@@ -28,8 +28,8 @@ type Options struct {
 	Instant bool
 	Model
 
-	// Batch is the longest time for which a batch of inputs stays open; see
-	// [Net.More]. If it is zero, a batch ends at the instant at which it began.
+	// Batch is the longest time for which a host groups its inputs into one batch; see [Net.More]. If it is zero, a
+	// batch ends at the instant at which it began.
 	Batch time.Duration
 
 	Loss         float64
@@ -110,7 +110,7 @@ type Net struct {
 
 	now      int64
 	due      queue // events scheduled for a later instant
-	ready    queue // events scheduled for the current instant, which run before any event in due
+	ready    queue // events scheduled for the current instant, which run before those in the queue above
 	payloads payloadStore
 	hosts    []host
 	calls    uint64 // number of calls to After and Last, used to order their events
@@ -204,7 +204,7 @@ func (n *Net) Ready() bool {
 	return len(n.ready.events) > 0 || len(n.due.events) > 0 && n.due.events[0].at <= n.now
 }
 
-// Advance moves the time forward to at. The caller must ensure that no event is due earlier.
+// Advance moves the virtual time forward to the given instant. The caller must ensure that no event is due earlier.
 func (n *Net) Advance(at time.Duration) {
 	if int64(at) > n.now {
 		n.now, n.budget = int64(at), n.eventLimit()
@@ -214,14 +214,14 @@ func (n *Net) Advance(at time.Duration) {
 // Refill resets the count of events at this instant, which is used to detect livelock.
 func (n *Net) Refill() { n.budget = n.eventLimit() }
 
-// eventsPerHost is the number of events that each host may cause at one instant.
+// eventsPerHost is the number of events that each host may cause at one instant before the Net reports a livelock.
 const eventsPerHost = 10_000
 
 // eventLimit returns the maximum number of events at one instant.
 func (n *Net) eventLimit() int { return eventsPerHost * (1 + len(n.hosts)) }
 
-// Step runs the next event that is due at or before until, and returns true. If there is no such event, it advances
-// the time to until and returns false. After an error it does nothing and returns false.
+// Step runs the next event that is due at or before the time "until", and returns true. If there is no such event,
+// it advances to that time and returns false. After an error it does nothing and returns false.
 func (n *Net) Step(until time.Duration) bool {
 	if n.err != nil {
 		return false

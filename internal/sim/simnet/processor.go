@@ -38,7 +38,7 @@ func (n *Net) tryRun(h *host, e event) bool {
 	p := h.processor
 	if p.resumes || p.freeAt <= n.now && len(p.waiting) == 0 {
 		p.resumes = false
-		if e.class() != evDeadline { // onDeadline charges only for deadlines that are still valid
+		if e.class() != evDeadline { // for a deadline, onDeadline charges the processor time, and only if it is still valid
 			h.charge(n.now, e.class())
 		}
 		return true
@@ -67,7 +67,7 @@ func (n *Net) resume(p *processor) {
 	e := p.waiting[0]
 	n.waited, p.resumes = n.now-e.at, true
 	n.execute(e)
-	n.waited, p.resumes = 0, false // resumes is still set if the host is paused
+	n.waited, p.resumes = 0, false // tryRun normally clears p.resumes, but is not called for a paused host
 	if p.waiting = p.waiting[1:]; len(p.waiting) > 0 {
 		n.After(time.Duration(p.freeAt-n.now), func() { n.resume(p) })
 	}

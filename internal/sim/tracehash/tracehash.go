@@ -1,9 +1,8 @@
-// Package tracehash hashes the inputs and outputs of a core, so that two
+// Package tracehash hashes the inputs and outputs of a node's protocol state machine (its core), so that two
 // simulations can be compared.
 //
-// The functions name every field that they hash. Renaming a field or adding an
-// unused one therefore leaves all hashes unchanged. TestEveryFieldIsHashed fails
-// for a field that is neither hashed nor listed there as ignored.
+// The functions name every field that they hash. Renaming a field or adding an unused one therefore leaves all
+// hashes unchanged. TestEveryFieldIsHashed fails for a field that is neither hashed nor listed there as ignored.
 package tracehash
 
 import (
@@ -72,9 +71,8 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 	return mix(h, o.Persist, pack(flags(o.Resolve, o.Links), o.Fatal), uint64(o.Next))
 }
 
-// Identity returns a hash of the fields of a record that are the same on every
-// node. It leaves out Keep and Horizon, which a node may raise when records
-// conflict.
+// Identity returns a hash of the fields of a record that are the same on every node. It leaves out the fields
+// [core.Record.Keep] and [core.Record.Horizon], because a node may increase them when records conflict.
 func Identity(r *core.Record) uint64 {
 	h := mix(r.Node, r.Incarnation, r.Seq, uint64(r.Stamp.Wall), uint64(r.Stamp.Logical), pack(r.State, r.Tag), uint64(r.TTL))
 	return simnet.MixBytes(simnet.MixBytes(h, r.Key()), r.Value())

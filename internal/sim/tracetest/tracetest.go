@@ -31,7 +31,7 @@ var (
 
 const (
 	checkpoints = 12 // hashes recorded for each run
-	maxFailures = 3  // failing runs after which Check stops
+	maxFailures = 3  // Check stops after this many runs have failed
 )
 
 // A Run is a deterministic simulation that passes each step to [tracehash.Step].
@@ -148,8 +148,8 @@ func (tr trace) describe(i int) string {
 		s.sends, s.dials, s.closes, s.changes, s.events, time.Duration(s.next), uint32(s.sum))
 }
 
-// checkpoint returns the number of steps up to checkpoint k, from 1 to
-// checkpoints, in a run of n steps.
+// checkpoint returns how many steps precede the k-th checkpoint in a run of n steps. The checkpoints are evenly
+// spaced and numbered from 1.
 func checkpoint(k, n int) int { return (k*n + checkpoints - 1) / checkpoints }
 
 // hashes returns the hashes at the checkpoints of a run of n steps. Only the
@@ -177,7 +177,7 @@ func (tr trace) summary() string {
 // recorded summary.
 func (tr trace) differingRange(recorded string) string {
 	var n int
-	_, _ = fmt.Sscan(recorded, &n) // in a damaged line, no checkpoint matches
+	_, _ = fmt.Sscan(recorded, &n) // if the line is damaged, n stays 0 and no checkpoint matches
 	got, want := tr.hashes(n), strings.Fields(recorded)[1:]
 	k := 0
 	for k < min(len(got), len(want)) && got[k] == want[k] {
