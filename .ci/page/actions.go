@@ -68,8 +68,8 @@ func unfold() action {
 	return chromedp.Evaluate[chromedp.Void](`document.querySelectorAll('details').forEach(d => { d.open = true })`)
 }
 
-// quick checks that the browser applies and lays out a refresh within 100 ms. It uses the fastest of ten runs,
-// because other processes compete for the CPU.
+// quick checks that the browser needs at most 100 ms to render one automatic refresh of the page. It uses the
+// fastest of ten runs, because other processes compete for the CPU.
 func quick() action {
 	const update = `(async () => {
 		const times = []
@@ -120,8 +120,8 @@ func shoot(name, axe string) action {
 	})
 }
 
-// photo saves a screenshot of the page, from its top to the bottom of the element that the selector last matches.
-// It resizes the viewport to that height.
+// photo saves a screenshot of the page, from its top to the bottom of the element selected by the CSS selector
+// "last". It resizes the viewport to that height.
 func photo(file string, width int64, scheme, last string) action {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		if _, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{

@@ -54,8 +54,8 @@ func fetchAxe(ctx context.Context, dir string) (string, error) {
 	}
 }
 
-// audit runs axe-core on the current page and fails on any violation. While axe-core runs, the page measures slow
-// responses and lengthens its refresh interval, so audit forces a refresh afterward.
+// audit runs axe-core on the current page and fails on any violation. Running axe-core slows the page down, and the
+// page reacts by refreshing less often. To avoid a long wait in the next step, audit forces a refresh afterward.
 func audit(script string) action {
 	const run = `(async () => {
 		const found = (await axe.run({resultTypes: ['violations']})).violations

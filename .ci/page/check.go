@@ -19,9 +19,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// check exercises the page at link, which belongs to the first of the n nodes in the process cluster. It kills that
-// process at the end. It saves the README's screenshot to the file named picture. The argument axe is the source of
-// axe-core.
+// check exercises the live page at the URL link. The argument cluster is the examples/cluster process, which runs n
+// nodes, and the page belongs to node 1. At the end, check kills that process. It saves the README's screenshot to
+// the file named by picture. The argument axe is the source code of the accessibility checker axe-core.
 func check(ctx context.Context, link string, cluster *exec.Cmd, n int, picture, axe string) error {
 	var t browserErrors
 	if err := t.listen(ctx, link); err != nil {

@@ -3,7 +3,7 @@
 //	typecheck linux/386 windows/amd64
 //
 // It loads all dependencies from source, which takes about 4 CPU seconds per platform. Running go vet would take
-// about 100, because it compiles everything first.
+// about 100 CPU seconds, because go vet compiles everything first.
 package main
 
 import (

@@ -12,12 +12,12 @@ import (
 
 const (
 	near     = "10.98.0.1"
-	far      = "10.98.0.2"          // reaches the local host through the delay line
+	far      = "10.98.0.2"          // packets to this address return to the local host after a delay; see openLine
 	byteTime = 40 * time.Nanosecond // transmission time per byte (25 MB/s, shared by both directions)
 	mtu      = 1500
 )
 
-// across rewrites a local listen address so that connections to it go through the delay line.
+// across rewrites a local listen address so that connections to it go through the slow path that openLine creates.
 func across(address string) string {
 	_, port, _ := net.SplitHostPort(address)
 	return net.JoinHostPort(far, port)

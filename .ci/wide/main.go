@@ -24,8 +24,8 @@ const (
 	defaultRTT = 40 * time.Millisecond // default round-trip time
 )
 
-// maxBuffered is the number of bytes that a link may buffer for a peer that has stopped reading. main scales it up
-// for round-trip times above the default.
+// maxBuffered is the maximum number of bytes that a link may buffer for a peer that has stopped reading. The main
+// function scales it up for round-trip times above the default.
 var maxBuffered = 1400 << 10
 
 func main() {

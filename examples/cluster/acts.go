@@ -13,7 +13,7 @@ import (
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// converge waits until every node has received the descriptor of every node.
+// converge waits until every node knows every other node, that is, has received its descriptor (ID and address).
 func (c *cluster) converge(ctx context.Context, rep *report) error {
 	fmt.Fprintf(c.progress, "starting %d nodes; the first %d are seeds\n", len(c.nodes), min(seeds, len(c.nodes)))
 	shown := -1

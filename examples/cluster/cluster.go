@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// seeds is the number of nodes that serve as seeds.
+// seeds is the number of nodes that serve as seeds: the nodes that a starting node dials to join the cluster.
 const seeds = 3
 
 // cluster holds all the nodes and the writer for progress messages.
@@ -70,8 +70,9 @@ func newCluster(n int, stableFor time.Duration, progress io.Writer) (*cluster, e
 	return c, nil
 }
 
-// assemble creates the gossip.Gossip for n. Node 1 is the sentinel keeper, so after a partition the nodes on the
-// other side report that they are partitioned.
+// assemble creates the gossip.Gossip for n. Node 1 keeps refreshing the sentinel, an entry that the other nodes use
+// to detect partitions. Nodes that are cut off from node 1 see the sentinel expire and report that they are
+// partitioned.
 func (c *cluster) assemble(n *node, t transport.Transport) (err error) {
 	n.gossip, err = gossip.New(gossip.Config{
 		ClusterID:    "example",

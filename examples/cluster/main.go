@@ -33,8 +33,8 @@ type report struct {
 	ConvergeMS    float64 `json:"converge_ms"`     // Time from startup to convergence.
 	Links         int     `json:"links"`           // Number of links in the cluster.
 	UpdateMS      float64 `json:"update_ms"`       // Time for one update to reach every node.
-	UpdateHopsMax int     `json:"update_hops_max"` // Most hops that the update took to reach a node.
-	UpdateCopies  float64 `json:"update_copies"`   // Average copies of the update per receiving node.
+	UpdateHopsMax int     `json:"update_hops_max"` // Largest number of hops that the update took to reach a node.
+	UpdateCopies  float64 `json:"update_copies"`   // Average number of times that each node received the update.
 	Killed        int     `json:"killed"`
 	Recovered     bool    `json:"recovered"`  // Whether the survivors reconnected and dropped all dead links.
 	RecoverMS     float64 `json:"recover_ms"` // Time from the kill to recovery.

@@ -125,8 +125,8 @@ func (s *sockets) dial(ctx context.Context, to transport.Addr) (net.Conn, error)
 	return s.track(conn, to.String())
 }
 
-// track records conn until it is closed. It rejects conn if the node is dead or partitioned from to, the dialed
-// address. For an accepted connection, to is empty.
+// track records conn until it is closed. The argument "to" is the dialed address, or empty for an accepted
+// connection. If the node is dead, or is partitioned from that address, track closes conn and returns an error.
 func (s *sockets) track(conn net.Conn, to string) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -43,7 +43,8 @@ func (s *star) stop() {
 	s.work.Wait()
 }
 
-// add connects a node to the hub. send transmits or buffers one value, and flush transmits any buffered values.
+// add connects a node to the hub. The function send transmits or buffers one value, and the function flush
+// transmits any buffered values.
 func (s *star) add(send func([]byte) error, flush func() error) {
 	q := make(chan []byte, 1024)
 	s.queues = append(s.queues, q)

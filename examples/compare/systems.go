@@ -25,8 +25,9 @@ const prefix = "measured"
 type system struct {
 	name string
 
-	// start starts n nodes and returns once they have discovered each other. It calls heard each time a node other
-	// than the first receives a measured value for the first time.
+	// start starts n nodes and returns once they have discovered each other. The callback heard is called once for
+	// each benchmark value that arrives at each node, not counting duplicates or the first node, which is the
+	// writer.
 	start func(n int, heard func()) network
 }
 
@@ -47,7 +48,8 @@ var systems = []system{
 func listenStream() transport.Transport { return try(streamtransport.Listen("127.0.0.1:0", nil)) }
 func listenGRPC() transport.Transport   { return try(grpctransport.Listen("127.0.0.1:0", nil)) }
 
-// few is the largest cluster size in which nodes have no surplus links to close.
+// few is the largest cluster size at which nodes keep all the links that they open while joining. In larger
+// clusters they close some of them later, and the benchmark has to wait for that.
 const few = 4
 
 type gossipNetwork struct {

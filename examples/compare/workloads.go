@@ -122,7 +122,7 @@ func burst(f flags, s system) []figure { return spread(f, s, f.infos, 0) }
 
 func paced(f flags, s system) []figure { return spread(f, s, 5000, time.Millisecond) }
 
-// one writes entries one at a time, and measures how long each takes to reach the last node.
+// one is the workload that writes a single entry at a time, and measures how long each takes to reach all nodes.
 func one(f flags, s system) []figure {
 	var c counter
 	done := make(chan struct{}, 1)
@@ -260,7 +260,7 @@ func joined(f flags, listen func() transport.Transport, seeds []transport.Addr) 
 	used, begin := cpu(), time.Now()
 	stop := g.Start(context.Background())
 	defer func() { must(stop()) }()
-	var first time.Duration // The time until the first entries arrived, which is spent finding the cluster.
+	var first time.Duration // Time spent finding the cluster, before the first entries arrived.
 	for s := g.Stats(); s.InfosTaken < uint64(f.infos); s = g.Stats() {
 		if first == 0 && s.InfosTaken > uint64(f.nodes) {
 			first = time.Since(begin)

@@ -56,8 +56,8 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
-// refresh updates the cached flag from the node. It reads the current value instead of using the one in an event,
-// because a later local write may have replaced that. The caller must hold s.mu.
+// refresh updates the cached flag from the node. It reads the node's current value instead of taking the value from
+// a watch event, because a local write may have changed the flag since the event. The caller must hold s.mu.
 func (s *Service) refresh(name string) {
 	f, err := flagKey.For(name).Value(s.g)
 	old, known := s.flags[name]
@@ -161,8 +161,9 @@ func (s *Service) Watch(ctx context.Context, name string) iter.Seq[Flag] {
 // errOvertaken aborts a rollout when another writer changes the flag.
 var errOvertaken = errors.New("the flag was changed by another writer")
 
-// Rollout enables a flag for 10% of users, and adds another 10% after each interval of length every, until all
-// users have it. It returns an error if another writer changes the flag in the meantime, or if ctx is canceled.
+// Rollout enables a flag for 10% of users, and then adds another 10% at regular intervals until all users have it.
+// The argument "every" is the interval. Rollout returns an error if another writer changes the flag in the
+// meantime, or if ctx is canceled.
 func (s *Service) Rollout(ctx context.Context, name string, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()

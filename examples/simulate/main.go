@@ -100,8 +100,8 @@ func parse(args []string, errOut io.Writer) (options, error) {
 // is true, it shows a progress bar on errOut.
 func run(o options, out, errOut io.Writer, terminal bool) (err error) {
 	if o.events != "" {
-		// Use a placeholder until the options are validated, because creating the file would truncate an existing
-		// one.
+		// o.Check only needs to see that an event log is requested, so give it a placeholder. Creating the file now
+		// would truncate an existing one even if the options turn out to be invalid.
 		o.Events = io.Discard
 	}
 	if err := o.Check(); err != nil {
@@ -152,7 +152,7 @@ func run(o options, out, errOut io.Writer, terminal bool) (err error) {
 func bar(w io.Writer, trials int) func(trial int, what string) {
 	const (
 		width  = 20
-		phases = 6 // The phases of a fault-free trial. Extra phases do not advance the bar.
+		phases = 6 // Number of phases in a trial without faults. Extra phases do not advance the bar.
 	)
 	last, phase := -1, 0
 	return func(trial int, what string) {

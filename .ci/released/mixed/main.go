@@ -25,8 +25,10 @@ import (
 )
 
 const (
-	nodes = 6  // cluster size; the builds are assigned to the nodes round-robin
-	infos = 80 // entries per node and round; enough to trigger compression, which release 1 applies from 32 entries per frame
+	nodes = 6 // cluster size; the builds are assigned to the nodes round-robin
+	// infos is the number of entries that each node writes per round. It is large enough to trigger compression:
+	// release 1 (see CHANGELOG.md) compresses frames that have 32 or more entries.
+	infos = 80
 )
 
 func main() {
@@ -102,7 +104,7 @@ func (c *cluster) roll(builds []string, step func(string, ...any)) error {
 			continue
 		case len(builds) - 2:
 			if kept == 0 {
-				kept = id // this node is upgraded last, by restore
+				kept = id // this node keeps its old build until c.restore, below, upgrades it
 				continue
 			}
 		}
@@ -169,8 +171,8 @@ func (c *cluster) upgrade(id int, program string) error {
 	return c.agree()
 }
 
-// restore stops all nodes and restarts node first alone, which must recover every entry from its store. It then
-// starts the other nodes.
+// restore stops all nodes and then restarts only the node whose ID is "first". That node must recover every entry
+// from its store. Then restore starts the other nodes.
 func (c *cluster) restore(first int, program string) error {
 	if err := c.stopAll(); err != nil {
 		return err

@@ -11,7 +11,8 @@ const (
 	tombstones   = 200
 )
 
-// fill writes 2*tombstones keys without a TTL on node id, and then deletes every second key on node deleter.
+// fill writes 2*tombstones keys without a TTL on the node with the given id, and then deletes every second key on
+// the node whose ID is deleter. Each deletion leaves a tombstone (a deletion marker).
 func (c *cluster) fill(id, deleter int, round string) error {
 	for i := range 2 * tombstones {
 		if err := c.putBy(id, "set", key(id, round, i), "v"); err != nil {
@@ -29,16 +30,17 @@ func (c *cluster) fill(id, deleter int, round string) error {
 	return c.agree()
 }
 
-// reopen checks that the current build can read the store of an earlier release. It starts the current build twice:
-// the first start converts the store, and the second reads the result. The node runs alone, so no peer can supply
-// entries that the store loses.
+// reopen checks that the current build can read a store written by an earlier release. It starts the current build
+// twice: the first start converts the store, and the second reads the result. The node runs alone, so no peer can
+// supply entries that the store loses.
 //
-// The store holds values with and without a TTL, a recent tombstone, and old tombstones. If the earlier release
-// garbage-collects the old tombstones, an old version of one deleted key is imported. The import would be lost if
-// the conversion revived that key's tombstone.
+// The store holds values with and without a TTL, one new tombstone (deletion marker), and many tombstones older
+// than tombstoneTTL. Some releases garbage-collect those old tombstones. For such a release, reopen also tells the
+// node to write one of the deleted keys again, with a timestamp from before its deletion. If the conversion wrongly
+// brought the key's tombstone back, the tombstone would win over that value, and the test would fail.
 func (c *cluster) reopen(released, current string, build int, step func(string, ...any)) error {
-	// Release 1 does not persist entries, and release 2 never garbage-collects the tombstone of a value without a
-	// TTL.
+	// build is the number of the earlier release, as listed in CHANGELOG.md. Release 1 does not persist entries,
+	// and release 2 never garbage-collects the tombstone of a value without a TTL.
 	keeps, collects := build > 1, build > 2
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
 	if err := c.start(1, released); err != nil {
@@ -84,7 +86,8 @@ func (c *cluster) reopen(released, current string, build int, step func(string, 
 }
 
 // idle checks that a cluster of one node of an earlier release and two current nodes stops exchanging data once its
-// tombstones are older than TombstoneTTL, although only the current nodes retain them.
+// tombstones are older than TombstoneTTL. From then on, only the current nodes retain the tombstones, and they must
+// not keep sending them to the older node.
 func (c *cluster) idle(released, current string, step func(string, ...any)) error {
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
 	for i, program := range []string{released, current, current} {
@@ -100,9 +103,9 @@ func (c *cluster) idle(released, current string, step func(string, ...any)) erro
 	}
 	time.Sleep(aged)
 
-	// Pings and the nodes' own entries use about half of these limits, and a single transfer of the tombstones
-	// exceeds them. A busy machine may delay the last repair, so the measurement is repeated until it passes or
-	// c.ctx expires.
+	// The traffic of an idle cluster (pings and the entries that nodes publish about themselves) reaches about half
+	// of these limits, whereas sending the tombstones even once exceeds them. On a busy machine, the nodes may
+	// still be synchronizing, so repeat the measurement until it passes or c.ctx expires.
 	const window, maxInfos, maxBytes = 5 * time.Second, tombstones / 4, 3000
 	before, err := c.traffic()
 	for err == nil {

@@ -59,7 +59,8 @@ func run(args []string) error {
 		ClusterID: "released", NodeID: gossip.NodeID(id), Transport: t, Resolvers: seeds, Store: dirStore(args[2]),
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)).With("id", id),
 	}
-	// Set these fields by reflection, because they do not exist in release 1.
+	// Set Name and KeepInfos by reflection, because this file must also compile against the oldest release, whose
+	// Config does not have these fields.
 	set := func(field string, value any) {
 		if f := reflect.ValueOf(&cfg).Elem().FieldByName(field); f.IsValid() {
 			f.Set(reflect.ValueOf(value))
@@ -100,7 +101,8 @@ func run(args []string) error {
 	return err
 }
 
-// versioned is the part of the API for versioned writes, which does not exist in release 1.
+// versioned is the API for writing with an explicit timestamp. It is called through this interface because this
+// file must also compile against the oldest release, which does not have the method.
 type versioned interface {
 	AddInfoAt(key string, val []byte, at time.Time, ttl time.Duration) error
 }

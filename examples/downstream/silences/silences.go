@@ -86,7 +86,8 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 // apply stores silence under id unless the service has a newer version, and reports whether anything changed. If
-// the versions are equal, it accepts the silence, because the node has already broken the tie.
+// the versions are equal, it accepts the silence, because the gossip node has already picked the same winner on
+// every server.
 func (s *Service) apply(id string, silence Silence) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +118,7 @@ func (s *Service) load(ctx context.Context) error {
 	return s.publish(ctx, loaded)
 }
 
-// publish writes the silences to the node as versioned writes.
+// publish writes the silences to the gossip node, using each silence's Updated time as the timestamp of its write.
 func (s *Service) publish(ctx context.Context, silences map[string]Silence) error {
 	return silenceKey.SetAll(ctx, s.g, func(yield func(string, gossip.KeyInfo[Silence]) bool) {
 		for _, id := range slices.Sorted(maps.Keys(silences)) {

@@ -207,7 +207,7 @@ func startDskit() system {
 	return s
 }
 
-// change updates an instance in the same way as dskit's lifecycler.
+// change updates an instance's record with a compare-and-swap, as dskit's own ring.Lifecycler does.
 func (s *onMemberlist) change(node int, name string, change func(*dskit.InstanceDesc)) error {
 	return s.clients[node].CAS(s.ctx, "ring", func(in any) (any, bool, error) {
 		desc, ok := in.(*dskit.Desc)

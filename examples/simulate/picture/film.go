@@ -40,7 +40,7 @@ type Film struct {
 	Ring    []Place  `json:"ring"`        // Each node's position on the unit circle.
 	Halves  []Place  `json:"two"`         // Each node's position during the partition, on one of two smaller circles.
 	Left    []bool   `json:"left"`        // Whether each node is on the left side of the partition.
-	Parts   []string `json:"parts"`       // Names of the bits in a frame's content mask, lowest bit first.
+	Parts   []string `json:"parts"`       // Names of the kinds of content in a frame, one per bit of the mask in Scene.Frames, lowest bit first.
 	Scenes  []*Scene `json:"scenes"`      // The scenes, in playing order.
 }
 
@@ -50,24 +50,30 @@ type Place [2]float64
 // Scene is one part of a Film. Its times are in microseconds, relative to the scene's main event, such as a write,
 // a crash or a partition.
 type Scene struct {
-	Name    string   `json:"name"`    // Title.
-	About   string   `json:"about"`   // A short explanation for the viewer.
-	From    int64    `json:"from"`    // Start time.
-	To      int64    `json:"to"`      // End time.
-	Zero    int64    `json:"zero"`    // The scene's time 0, measured from the start of the simulation.
-	Play    int64    `json:"play"`    // Real time that playback should take.
-	Split   bool     `json:"split"`   // Whether nodes are drawn at Film.Halves instead of Film.Ring.
-	Cut     [2]int64 `json:"cut"`     // Start and end of the partition. They are equal if there is none.
-	Updates []Update `json:"updates"` // The writes to follow. If empty, the scene follows all node descriptors.
-	Learned [][4]int `json:"learned"` // Deliveries: index in Updates (-1 for a descriptor), node, time, hops.
-	Up      [][2]int `json:"up"`      // Node starts: node, time.
-	Down    [][2]int `json:"down"`    // Node crashes: node, time.
-	Links   [][4]int `json:"links"`   // Links: the two nodes, time opened, time closed.
-	Frames  [][5]int `json:"frames"`  // Frames other than pings: sender, receiver, time sent, time received, content mask (-1 if lost).
-	Notes   []Note   `json:"notes"`   // Captions, sorted by time.
+	Name  string   `json:"name"`  // Title.
+	About string   `json:"about"` // A short explanation for the viewer.
+	From  int64    `json:"from"`  // Start time.
+	To    int64    `json:"to"`    // End time.
+	Zero  int64    `json:"zero"`  // The scene's time 0, measured from the start of the simulation.
+	Play  int64    `json:"play"`  // Real time that playback should take.
+	Split bool     `json:"split"` // Whether nodes are drawn at Film.Halves instead of Film.Ring.
+	Cut   [2]int64 `json:"cut"`   // Start and end of the partition. They are equal if there is none.
+	// Updates lists the writes whose spread the scene shows. If it is empty, the scene instead shows the spread of
+	// the node descriptors, through which nodes discover each other.
+	Updates []Update `json:"updates"`
+	// Learned has an element for each time that a node receives a write. The columns are the index in Updates (-1
+	// for a node descriptor), the node, the time and the hop count.
+	Learned [][4]int `json:"learned"`
+	Up      [][2]int `json:"up"`    // Node starts: node, time.
+	Down    [][2]int `json:"down"`  // Node crashes: node, time.
+	Links   [][4]int `json:"links"` // Links: the two nodes, time opened, time closed.
+	// Frames lists the frames (messages) other than pings. The columns are the sender, the receiver, the time sent,
+	// the time received, and a bit mask of the contents (see Film.Parts), which is -1 for a lost frame.
+	Frames [][5]int `json:"frames"`
+	Notes  []Note   `json:"notes"` // Captions, sorted by time.
 }
 
-// Update is a write that a scene follows.
+// Update is a write whose spread through the cluster a scene shows.
 type Update struct {
 	Node  int    `json:"node"` // The node that makes the write.
 	At    int64  `json:"at"`   // Time of the write.

@@ -9,13 +9,15 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
-// recorder turns the events of a Swarm into scenes. It tracks links at all times, and records everything else only
-// while a scene is in progress.
+// recorder turns the events of a simulated cluster (sim.Swarm) into scenes. It tracks links at all times, and
+// records everything else only while a scene is in progress.
 type recorder struct {
 	links  [][4]int      // All links so far, as in Scene.Links but in simulation time.
 	opened map[int]int   // Maps a link's number to its index in links.
 	flying map[way][]int // Frames in flight, as indexes into scene.Frames, or -1 if sent before the scene.
-	sent   way           // The direction of the previous event if it sent a frame, and otherwise zero.
+	// sent is the link and direction on which the previous event sent a frame. It is zero if that event was of
+	// another kind.
+	sent way
 
 	scene *Scene
 }
@@ -41,7 +43,7 @@ func (r *recorder) begin(s *Scene) {
 	}
 }
 
-// end finishes the current scene at time to, which is relative to the scene's time 0.
+// end finishes the current scene. The argument is the end time, in microseconds relative to the scene's time 0.
 func (r *recorder) end(to int64) {
 	s := r.scene
 	s.To = to
@@ -87,8 +89,8 @@ func (r *recorder) event(e sim.Event) {
 		r.frameSent(e)
 	case sim.FrameReceived:
 		r.frameEnds(way{e.Link, e.Peer}, false, e.At, int(e.Parts))
-	// A frame is lost either when it is sent, in which case it is the newest in flight, or when it would have
-	// arrived, in which case it is the oldest.
+	// The event does not say which frame was lost. If it directly follows a send in the same direction, the frame
+	// was dropped on sending and is the newest in flight. Otherwise it was dropped on arrival and is the oldest.
 	case sim.FrameLost:
 		w := way{e.Link, e.Node}
 		r.frameEnds(w, w == last, e.At, -1)

@@ -47,7 +47,8 @@ func place(p point) Place {
 // l returns the duration of n one-way link latencies.
 func (d *director) l(n float64) time.Duration { return time.Duration(n * float64(d.s.Latency())) }
 
-// begin starts recording a scene, and runs the simulation for lead so that it reaches the scene's time 0.
+// begin starts recording a scene. The argument lead is how long before the scene's time 0 the recording starts, and
+// begin runs the simulation for that long.
 func (d *director) begin(s *Scene, lead time.Duration) {
 	s.Zero = (d.s.Now() + lead).Microseconds()
 	s.From = -lead.Microseconds()
@@ -71,7 +72,8 @@ func (d *director) note(at int, format string, args ...any) {
 	d.rec.scene.Notes = append(d.rec.scene.Notes, Note{int64(at), fmt.Sprintf(format, args...)})
 }
 
-// write makes a write on a node. If a scene is being recorded, the scene follows the write under the given name.
+// write writes an entry on the given node. If a scene is being recorded, the scene shows the spread of the write,
+// labeled with name.
 func (d *director) write(node int, name string) {
 	d.writes++
 	key := "update/" + strconv.Itoa(node)
@@ -101,8 +103,8 @@ func (d *director) last(update int) (nodes, at int) {
 	return nodes, at
 }
 
-// warmUp makes several writes on each of the nodes, so that their broadcast trees have formed before a scene
-// starts.
+// warmUp writes several times on each of the nodes before a scene starts. A node's broadcast tree, the set of links
+// along which its writes travel, only forms once the node has written.
 func (d *director) warmUp(nodes ...int) {
 	for range 8 {
 		for _, node := range nodes {

@@ -20,12 +20,13 @@ const (
 	svgLabels = 60    // Nodes are labeled with their numbers only in clusters up to this size.
 )
 
-// hopColors are the colors of nodes that are 0, 1, 2, ... hops from the origin. The last color is also used for all
-// greater distances. All are visible on both light and dark backgrounds.
+// hopColors are the colors of nodes that are 0, 1, 2, ... hops from the root of the broadcast tree. The last color
+// is also used for all greater distances. All are visible on both light and dark backgrounds.
 var hopColors = [...]string{"#f0e442", "#7ad151", "#22a884", "#3a8bc2", "#7a68d0", "#c05bb0"}
 
-// Overlay writes an SVG drawing of the current state of s. Nodes are arranged on a circle in ring order, with a
-// curve for each link. The broadcast tree of the node origin is colored by hop count. The output is deterministic.
+// Overlay writes an SVG drawing of the current state of s. Nodes are arranged on a circle in ring order (see
+// [sim.Swarm.Ring]), with a curve for each link. The argument origin selects a node, and the links along which that
+// node's writes travel (its broadcast tree) are colored by hop count. The output is deterministic.
 func Overlay(w io.Writer, s *sim.Swarm, origin int) error {
 	if s.Len() > MaxOverlay {
 		return fmt.Errorf("picture: cannot draw %d nodes: at most %d are supported", s.Len(), MaxOverlay)
@@ -67,7 +68,7 @@ svg { font: 13px system-ui, sans-serif; --paper: #fff; --ink: #24292f; --soft: #
 		-svgWidth/2, -svgHeight/2-10, svgWidth, svgHeight)
 }
 
-// class returns the CSS class for a node or link at the given hop count from the origin.
+// class returns the CSS class for a node or link at the given hop count from the root of the broadcast tree.
 func class(hops int) string {
 	if hops < 0 {
 		return "apart"

@@ -28,13 +28,14 @@ func own(key string) bool {
 		strings.HasPrefix(key, "duplicate:") || key == "sentinel" || key == "cluster-id"
 }
 
-// tree is the broadcast tree of one origin. Its slices are indexed by node.
+// tree is a broadcast tree: the links along which the writes of one node, called the origin, reach all other nodes.
+// Its slices are indexed by node.
 type tree struct {
 	parent []int // The node's parent, or -1 if it has none.
 	hops   []int // The node's depth, or -1 if it is not connected to the origin.
 }
 
-// treeOf returns the broadcast tree of the current incarnation of origin.
+// treeOf returns the broadcast tree for the writes that the node "origin" has made since it last started.
 func treeOf(s *sim.Swarm, origin int) tree {
 	t := tree{make([]int, s.Len()), make([]int, s.Len())}
 	for i := range s.Len() {
@@ -103,8 +104,8 @@ func ringPlaces(s *sim.Swarm, radius float64) []point {
 	return places
 }
 
-// twoCircles returns each node's position on one of two circles, in ring order. The circles are centered at the
-// distance apart to the left and right of the center.
+// twoCircles returns each node's position on one of two circles, in ring order. The argument "apart" is the
+// horizontal distance from the center of the drawing to the center of each circle.
 func twoCircles(s *sim.Swarm, left []bool, radius, apart float64) []point {
 	places := make([]point, s.Len())
 	for _, side := range []bool{true, false} {
@@ -125,8 +126,8 @@ func twoCircles(s *sim.Swarm, left []bool, radius, apart float64) []point {
 	return places
 }
 
-// bend returns the control point of the curve from a to b. Longer links bend more toward the center, which
-// separates the random links from the ring.
+// bend returns the Bézier control point of the curve from a to b. Longer links bend more toward the center, which
+// makes links across the circle easy to tell from links between neighbors.
 func bend(a, b point, radius float64) point {
 	half := a.plus(b).scaled(0.5)
 	apart := a.plus(b.scaled(-1)).length() / (2 * radius)

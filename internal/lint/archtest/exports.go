@@ -64,8 +64,8 @@ type exportWalker struct {
 	seen map[types.Type]bool
 }
 
-// walk reports the internal types that t exposes. Findings are positioned at at, the innermost declaration that
-// contains t.
+// walk reports the internal types that t exposes. The argument "at" is the innermost declaration that contains t,
+// and gives the source position for the findings.
 func (x *exportWalker) walk(at types.Object, t types.Type) {
 	if t == nil || x.seen[t] {
 		return

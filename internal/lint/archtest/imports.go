@@ -11,7 +11,8 @@ func (m *module) checkImports(p *pkg) {
 			dir, ours := m.dirOf(importPath)
 			switch {
 			case ours && p.rule.Public && ownsInternal(p.dir, dir):
-				// An example may be split into internal packages of its own, like any user's program.
+				// Allow the import. An example may be split into internal packages of its own, like any user's
+				// program.
 			case f.test:
 				if p.rule.Public && ours && internal(dir) {
 					m.report(spec.Pos(), "tests of package %s must not import %s: they may use only the public API", p.dir, dir)
@@ -35,8 +36,8 @@ func (m *module) checkImports(p *pkg) {
 	}
 }
 
-// supportsTests reports whether the non-test files of packages under r may import importPath, which is one of the
-// testSupport packages. The wildcard in Libs does not grant this permission.
+// supportsTests reports whether the non-test files of the packages that r applies to may import importPath, which
+// is one of the testSupport packages. A "*" in r.Libs does not grant this permission.
 func (r *Rule) supportsTests(importPath string) bool {
 	if standard(importPath) {
 		return r.Testing

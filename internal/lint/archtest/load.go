@@ -22,7 +22,7 @@ type module struct {
 	path     string // module path from go.mod
 	fset     *token.FileSet
 	packages map[string]*pkg // keyed by directory, relative to the module root
-	dirs     []string        // sorted keys of packages
+	dirs     []string        // the keys of the packages map, sorted
 	types    map[string]*types.Package
 	findings []Finding
 }

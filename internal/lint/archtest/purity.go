@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// purity checks one file of a pure package for nondeterminism and side effects.
+// purity checks one file for nondeterminism and side effects, which are forbidden in packages marked [Rule.Pure].
 type purity struct {
 	*module
 	pkg    *pkg
@@ -171,8 +171,8 @@ func mayBeMap(t types.Type) bool {
 	return false
 }
 
-// call reports calls of print, println and panic. It also records the argument of slices.Sorted, so that selector
-// accepts slices.Sorted(maps.Keys(m)).
+// call reports calls of print, println and panic. It also records the argument of slices.Sorted in l.sorted, so
+// that the method selector does not report the maps.Keys in slices.Sorted(maps.Keys(m)).
 func (l *purity) call(n *ast.CallExpr) {
 	switch fun := n.Fun.(type) {
 	case *ast.Ident:
@@ -199,7 +199,8 @@ func (l *purity) call(n *ast.CallExpr) {
 	}
 }
 
-// selector reports uses of the impure functions of otherwise permitted packages, such as fmt.Println.
+// selector reports uses of functions that are nondeterministic or have side effects, such as fmt.Println, even
+// though their packages may be imported.
 func (l *purity) selector(n *ast.SelectorExpr) {
 	switch name := n.Sel.Name; l.imported(n) {
 	case "fmt":

@@ -41,7 +41,8 @@ func find(rules []Rule, dir string) (rule *Rule, root string) {
 	return nil, ""
 }
 
-// allowed reports whether a package under r may import the package in dir. root is the directory that find returned.
+// allowed reports whether a package that r applies to may import the package in dir. The argument root is the
+// directory that "./..." refers to, as returned by the function find.
 func (r *Rule) allowed(root, dir string) bool {
 	return slices.ContainsFunc(r.Module, func(pattern string) bool {
 		if pattern == "./..." {
@@ -68,8 +69,8 @@ func match(pattern, dir string) bool {
 // internal reports whether path has a segment "internal".
 func internal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
 
-// ownsInternal reports whether dir is an internal package of the program that contains importer, as
-// examples/a/internal/x is for examples/a. The module's top-level internal directory belongs to no such program.
+// ownsInternal reports whether dir is an internal package of the same program as importer. For example, examples/a
+// owns examples/a/internal/x. No program owns the module's top-level internal directory.
 func ownsInternal(importer, dir string) bool {
 	owner, _, nested := strings.Cut(dir+"/", "/internal/")
 	return nested && !internal(owner) && below(importer, []string{owner})

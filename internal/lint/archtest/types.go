@@ -12,7 +12,7 @@ import (
 )
 
 // check type-checks the non-test files of p and fills in info, which may be nil. Function bodies are checked only
-// if bodies is true.
+// if the argument bodies is true.
 //
 // Types from other modules are not resolved, nor are most types that one standard library package imports from
 // another. Type errors are therefore expected and ignored; the compiler reports the real ones.

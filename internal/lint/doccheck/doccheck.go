@@ -139,9 +139,9 @@ func Tests(fsys fs.FS, files []string) []error {
 	return errs
 }
 
-// Shown checks that every Go code block in a Markdown file appears, line for line, in one of the given Go files.
-// The code may be indented by up to two more tabs in the Go file, so that a page can show the body of a function or
-// of a closure without its indentation.
+// Shown checks that every Go code block in a Markdown file appears, line for line, in one of the given Go files. In
+// the Go file, the code may be indented by one or two additional tabs. This lets a page show the body of a function
+// or closure without its indentation.
 func Shown(fsys fs.FS, file string, sources ...string) []error {
 	var errs []error
 	var texts []string

@@ -48,14 +48,15 @@ type Failure struct {
 type Info struct {
 	// Event and Time are set only in watch streams. Event is "added", "updated", "deleted" or "expired", or
 	// "replayed" to mark the end of the initial entries. Time is when the event occurred.
-	Event     string    `json:"event,omitempty"`
-	Time      time.Time `json:"time,omitzero"`
-	Key       string    `json:"key"`
-	Text      string    `json:"text,omitempty"`               // the value, if it is valid UTF-8
-	RawBytes  []byte    `json:"raw_bytes"`                    // the value, encoded as base64 in JSON
-	NodeID    uint64    `json:"node_id"`                      // ID of the node that wrote the entry
-	Node      string    `json:"node,omitempty"`               // name of the node that wrote the entry
-	NodeIDStr uint64    `json:"node_id_str,string,omitempty"` // exact NodeID for jq and JavaScript, which round numbers
+	Event    string    `json:"event,omitempty"`
+	Time     time.Time `json:"time,omitzero"`
+	Key      string    `json:"key"`
+	Text     string    `json:"text,omitempty"` // the value, if it is valid UTF-8
+	RawBytes []byte    `json:"raw_bytes"`      // the value, encoded as base64 in JSON
+	NodeID   uint64    `json:"node_id"`        // ID of the node that wrote the entry
+	Node     string    `json:"node,omitempty"` // name of the node that wrote the entry
+	// NodeIDStr repeats NodeID as a JSON string, because jq and JavaScript round large numbers.
+	NodeIDStr uint64    `json:"node_id_str,string,omitempty"`
 	Written   time.Time `json:"written"`
 	Expires   time.Time `json:"expires,omitzero"` // omitted if the entry never expires
 }
@@ -88,11 +89,12 @@ type Imported struct {
 	Deleted int `json:"deleted"` // skipped because the key was deleted after the entry was written
 	Expired int `json:"expired"` // skipped because the entry has expired
 
-	// Forgotten counts the restored keys that may have been deleted on purpose: they were missing from a non-empty
-	// cluster, and are older than --tombstone-ttl, after which a deletion no longer blocks an import.
+	// Forgotten counts the restored keys that a user may have deleted on purpose. These keys were missing from a
+	// non-empty cluster and were written more than --tombstone-ttl ago. A deletion blocks an import only for that
+	// long, so the import cannot tell whether they were deleted or lost.
 	Forgotten int `json:"forgotten,omitempty"`
 
-	// NoEnd reports that the backup has no trailer line, so it may be truncated.
+	// NoEnd reports that the backup does not end with the line that gives its entry count, so it may be truncated.
 	NoEnd bool `json:"no_end,omitempty"`
 }
 

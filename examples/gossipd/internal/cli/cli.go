@@ -186,13 +186,14 @@ func args(min, max int) cobra.PositionalArgs {
 	}
 }
 
-// show sends a GET request and prints each JSON value in the response, using print unless --json is set.
+// show sends a GET request and prints each JSON value in the response: as JSON if --json is set, and otherwise by
+// calling the function print.
 func show[T any](cmd *cobra.Command, c *client, path string, query url.Values, print func(io.Writer, T)) error {
 	return getJSON(cmd.Context(), c, path, query, func(v T) error { return output(cmd, c, v, print) })
 }
 
-// follow sends a GET request and calls each for every value in the streamed response. It returns nil if the user
-// interrupts the command, and an error if the daemon ends the stream.
+// follow sends a GET request and passes every value in the streamed response to the callback "each". It returns nil
+// if the user interrupts the command, and an error if the daemon ends the stream.
 func follow[T any](cmd *cobra.Command, c *client, path string, query url.Values, each func(T) error) error {
 	err := getJSON(cmd.Context(), c, path, query, each)
 	switch {
@@ -217,7 +218,7 @@ func (c *client) copy(cmd *cobra.Command, path string, query url.Values) error {
 	return nil
 }
 
-// output writes v to standard output, as JSON if --json is set and using print otherwise.
+// output writes v to standard output: as JSON if --json is set, and otherwise formatted by the function print.
 func output[T any](cmd *cobra.Command, c *client, v T, print func(io.Writer, T)) error {
 	if c.json {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(v)

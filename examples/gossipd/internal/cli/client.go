@@ -34,7 +34,7 @@ type client struct {
 	timeout time.Duration
 }
 
-// getJSON sends a GET request and calls each for every JSON value in the response.
+// getJSON sends a GET request and passes every JSON value in the response to the callback "each".
 func getJSON[T any](ctx context.Context, c *client, path string, query url.Values, each func(T) error) error {
 	resp, err := c.call(ctx, http.MethodGet, path, query, nil)
 	if err != nil {
@@ -55,8 +55,8 @@ func getJSON[T any](ctx context.Context, c *client, path string, query url.Value
 	}
 }
 
-// infos calls each for every entry that /v1/infos returns. It decodes one entry at a time, because the whole list
-// may not fit in memory.
+// infos passes every entry that /v1/infos returns to the callback "each". It decodes one entry at a time, because
+// the whole list may not fit in memory.
 func (c *client) infos(ctx context.Context, query url.Values, each func(api.Info)) error {
 	resp, err := c.call(ctx, http.MethodGet, "/v1/infos", query, nil)
 	if err != nil {
@@ -141,7 +141,8 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	if err != nil {
 		return nil, err
 	}
-	// The server sends plain-text errors to Go's default User-Agent, for the sake of older clients.
+	// Override Go's default User-Agent. The server takes the default to mean an older client, and would send errors
+	// as plain text instead of JSON.
 	req.Header.Set("User-Agent", "gossipd")
 	timeout := c.timeout
 	for _, name := range []string{"wait", "stored", "timeout"} {
@@ -196,8 +197,8 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	return nil, errors.New(f.Error)
 }
 
-// ready returns the node's status as soon as the node is ready or wait has elapsed. It retries if the daemon does
-// not respond, because the daemon may still be starting.
+// ready returns the node's status as soon as the node is ready, or after the duration "wait" at the latest. It
+// retries if the daemon does not respond, because the daemon may still be starting.
 func (c *client) ready(ctx context.Context, wait time.Duration) (s api.Status, err error) {
 	end := time.Now().Add(max(0, wait))
 	// Give up shortly after the wait ends, so that a hung daemon cannot block a health check.

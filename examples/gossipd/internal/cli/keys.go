@@ -151,7 +151,8 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: nothing was written. To store this text literally, pipe it to "+
 			"\"gossipd put KEY -\"", err)
 	}
-	// Release 2 had no @FILE syntax, so existing scripts may pass literal values such as @daily.
+	// Earlier releases had no @FILE syntax, so existing scripts may pass literal values such as @daily. If there is
+	// no such file, store the argument itself.
 	if errors.Is(err, fs.ErrNotExist) {
 		cmd.PrintErrf("File %s does not exist; storing the literal value %s\n", api.Printable(path), api.Printable(arg))
 		return api.ReadValue(strings.NewReader(arg))

@@ -64,7 +64,8 @@ func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
 			return err
 		}
 	}
-	// The terminal sends Ctrl-C and hangups to the child as well. Ignore them there, so that it can finish.
+	// The terminal sends Ctrl-C and hangups to the child process too. Make the child ignore them, so that the
+	// command can finish.
 	p := exec.Command("sh", "-c", `trap "" INT HUP; `+command)
 	changed := cmp.Or(i.Time, i.Written) // older daemons do not set Time
 	p.Env = append(os.Environ(),
@@ -73,12 +74,13 @@ func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
 	return p.Run()
 }
 
-// resyncDelay is how long to wait after a daemon restart before reporting missing keys as deleted. A node without
-// --seeds reports that it is ready before its peers have reconnected and sent it their keys.
+// resyncDelay is how long to wait after a daemon restart before reporting missing keys as deleted. The delay is
+// needed because a node without --seeds reports that it is ready before its peers have reconnected and sent it
+// their keys.
 const resyncDelay = 5 * time.Second
 
-// resume watches the keys with the given prefix and calls each for every existing key and every change. If the
-// daemon restarts, resume reconnects and reports only what changed in the meantime.
+// resume watches the keys with the given prefix, and passes every existing key and every change to the callback
+// "each". If the daemon restarts, resume reconnects and reports only what changed in the meantime.
 func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Info) error) error {
 	values := make(map[string][sha256.Size]byte) // hash of the last reported value of each key
 	query := url.Values{"prefix": prefixes, "mark": {"true"}}

@@ -113,8 +113,8 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
 	return nil
 }
 
-// scalars returns the values in node as strings. YAML parses list items such as "- config:" and "- db.example:
-// 7946" as mappings; scalars turns them back into the text that the user meant.
+// scalars returns the values in node as strings. YAML parses list items that contain a colon, such as "- config:"
+// and "- db.example: 7946", as mappings. This function turns them back into the text that the user meant.
 func scalars(node *yaml.Node) (all []string) {
 	switch {
 	case node.Kind == yaml.MappingNode:

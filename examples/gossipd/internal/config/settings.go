@@ -186,8 +186,9 @@ var FlagNames = strings.NewReplacer(
 func (s *Settings) limits() gossip.Limits {
 	l := gossip.Limits{Infos: int(s.maxKeys), Value: int(s.maxValue), Tombstones: int(s.maxTombstones)}
 	if l.Infos > 0 {
-		// Each key could have been written by a different node incarnation (an origin), so allow as many origins as
-		// keys, but no fewer than the library's default.
+		// Limits.Origins caps the number of distinct writers, and a node counts as a new writer each time it
+		// restarts. Every key could have a different writer, so allow as many writers as keys, but no fewer than
+		// the library's default of 65,536.
 		l.Origins = max(1<<16, l.Infos)
 	}
 	if frame := l.Value + frameOverhead; frame > 2<<20 {

@@ -43,7 +43,8 @@ func (s *Settings) TLS() (*tls.Config, error) {
 	}
 	tlsConfig, err := transport.LoadTLS(s.ca, s.cert, s.key)
 	if err != nil {
-		// This is not a configuration error either: another program may be about to write the files.
+		// Do not wrap the error in Error, which would stop systemd from retrying: another program may be about to
+		// write the files.
 		text := strings.ReplaceAll(err.Error(), "\n", "; ")
 		return nil, errors.New(text + ": check --tls-ca, --tls-cert and --tls-key, and renew the files together")
 	}
@@ -51,9 +52,9 @@ func (s *Settings) TLS() (*tls.Config, error) {
 	return tlsConfig, nil
 }
 
-// WarnCertificate logs a warning if other nodes would reject this node's certificate. It must be called before the
-// node starts. Other dial errors are ignored, because a node behind NAT may be unable to reach its own advertised
-// address.
+// WarnCertificate logs a warning if other nodes would reject this node's certificate. It finds out by dialing the
+// node's own address, so it must be called before the node starts. Dial errors that are unrelated to the
+// certificate are ignored, because a node behind NAT may be unable to reach its own advertised address.
 func (s *Settings) WarnCertificate(t *streamtransport.Transport, log *slog.Logger) {
 	err := s.CheckCertificate(t, 2*time.Second)
 	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, errNotAdmitted) {
@@ -87,8 +88,8 @@ func (s *Settings) CheckCertificate(t *streamtransport.Transport, timeout time.D
 	return nil
 }
 
+// CertificateWarning is the log message for a certificate that expires soon or cannot be reloaded.
 const CertificateWarning = "TLS certificate needs attention; renew the certificate and key, " +
-	// CertificateWarning is the log message for a certificate that expires soon or cannot be reloaded.
 	"and restart gossipd if systemd loads them as credentials"
 
 // WatchTLS checks the certificate files every minute until stop is called. It logs a problem, such as an upcoming

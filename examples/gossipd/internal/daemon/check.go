@@ -19,8 +19,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// prepare validates the settings and returns the node's configuration, without Transport and Store, and its TLS
-// configuration. It also sets d.log. The returned error lists every problem found.
+// prepare validates the settings and sets d.log. It returns the node's configuration, in which Transport and Store
+// are not yet set, and the TLS configuration. The returned error lists every problem found.
 func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 	cfg, err := d.NodeConfig(logs)
 	d.log = slog.New(selfHandler{cfg.Logger.Handler(), d.nodeID})
@@ -66,7 +66,7 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if err := transport.CheckTLS(security); err != nil {
 		d.log.Warn(config.CertificateWarning, "err", err)
 	}
-	if d.Store != "" && len(cfg.KeepInfos) == 1 { // only the prefix for bans, which is always persisted
+	if d.Store != "" && len(cfg.KeepInfos) == 1 { // the only prefix is the one for bans, which gossipd always adds
 		d.log.Warn("no keys are persisted, so restarting all nodes loses them; select keys with --keep", "store", d.Store)
 	}
 	verdict := "Configuration OK"

@@ -50,7 +50,8 @@ func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtran
 		text := strings.ReplaceAll(errors.Unwrap(err).Error(), "Advertise is needed", "choose one with --advertise")
 		err = errors.New(text + ": check --listen and --advertise")
 		if d.Advertise != "" {
-			// Without --advertise the failure may be temporary, because the machine's addresses can change.
+			// An invalid --advertise is a permanent configuration error. Without that flag, the failure may be
+			// temporary, because the machine's addresses can change.
 			err = config.Error{Err: err}
 		}
 		return nil, err
@@ -107,8 +108,9 @@ func (d *Daemon) choosesAddress() bool {
 	return err == nil && d.Advertise == "" && (host == "" || net.ParseIP(host).IsUnspecified())
 }
 
-// recordAddress logs the address that the node advertises, if the node picked it, and saves it for lastAddress.
-// locals lists the machine's addresses. recordAddress also warns about an unintended loopback address.
+// recordAddress logs the address that the node advertises and saves it for lastAddress, provided that the node
+// picked the address itself. In any case, it warns if the address is a loopback address that the user did not ask
+// for. The argument locals lists the machine's addresses.
 func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *slog.Logger) {
 	at, err := netip.ParseAddrPort(chosen.String())
 	if err != nil {
@@ -116,8 +118,8 @@ func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *sl
 	}
 	host, _, _ := net.SplitHostPort(d.Listen)
 	isIntended := d.Advertise != "" || strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-	// This happens if the network is down, or if /etc/hosts maps the host name to a loopback address, as it does on
-	// Debian.
+	// A node ends up with a loopback address by accident if the network is down, or if /etc/hosts maps the host
+	// name to a loopback address, as it does on Debian.
 	if at.Addr().IsLoopback() && !isIntended {
 		log.Warn("other machines cannot reach this node on a loopback address; "+
 			"set --advertise, or start it after the network is up", "addr", at)
@@ -142,9 +144,9 @@ func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *sl
 	}
 }
 
-// lastAddress returns the address that the node chose on a previous run, if it is still one of the machine's
-// addresses in locals. It is the fallback when the choice has become ambiguous, for example because a VPN interface
-// has been added.
+// lastAddress returns the address that the node chose to advertise on a previous run, if that address is still in
+// locals, the list of the machine's addresses. The node falls back on it when there are several candidates to
+// choose from, for example because a VPN interface has been added.
 func (d *Daemon) lastAddress(listening net.Addr, locals []net.Addr) (last transport.Addr, ok bool) {
 	text, err := os.ReadFile(filepath.Join(d.Store, chosenFile))
 	bound, isTCP := listening.(*net.TCPAddr)

@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// storeError adds advice to an error from opening the store. Most such errors are not reported as a [config.Error],
-// because they go away if the disk is merely mounted late.
+// storeError adds advice to an error from opening the store. Most such errors are not wrapped in [config.Error], so
+// that systemd keeps retrying: the disk may simply not be mounted yet.
 func storeError(err error) error {
 	switch {
 	case errors.Is(err, filestore.ErrInUse):
@@ -32,8 +32,8 @@ func storeError(err error) error {
 }
 
 // checkOwner returns an error if the --store directory holds the data of another node or cluster. It neither locks
-// nor modifies the directory. The library would reject such a store too, but could not tell the user which flags to
-// change.
+// nor modifies the directory. Package gossip would reject such a store too, but its error could not tell the user
+// which flags to change.
 func (d *Daemon) checkOwner() error {
 	var owner struct {
 		Node          gossip.NodeID

@@ -67,8 +67,9 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	prefix, overwrite, undelete := query.Get("prefix"), query.Get("overwrite") == "true", query.Get("undelete") == "true"
 	if undelete {
-		// A node that has not caught up would mistake keys that it has not received yet for deleted keys, and would
-		// overwrite their newer values.
+		// With undelete, missing keys are rewritten with the current time. A node that has not caught up would do
+		// that for keys that it simply has not received yet, and would overwrite their newer values. Refuse until
+		// it has caught up.
 		if err := s.requireCaughtUp(); err != nil {
 			return nil, err
 		}
@@ -96,7 +97,9 @@ func (s *Server) restore(r *http.Request) (any, error) {
 			continue
 		}
 		line, err := parseLine(text)
-		truncated = err == nil && line.Infos == nil // the input is truncated if it ends after an entry instead of a trailer
+		// If this line is an entry, the backup counts as truncated until its trailer (the final line with the entry
+		// count) is read.
+		truncated = err == nil && line.Infos == nil
 		switch {
 		case truncated:
 			if strings.HasPrefix(line.Key, prefix) {
@@ -145,8 +148,9 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	return done, nil
 }
 
-// restoreOne writes one backup entry and counts the outcome in done. The entry keeps its original timestamp, so
-// that it cannot replace a newer value, unless isNew asks to write it with the current time.
+// restoreOne writes one backup entry and increments the counter in "done" that matches the outcome. If isNew is
+// true, the entry is written with the current time. Otherwise it keeps its original timestamp, so that it cannot
+// replace a newer value.
 func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, done *api.Imported) error {
 	now := time.Now()
 	if !line.Expires.IsZero() && !line.Expires.After(now) {

@@ -30,7 +30,7 @@ var errNoNode = errors.New("no node specified: provide its name or ID")
 func (s *Server) bar(r *http.Request) (any, error) {
 	// Do not use FormValue: curl labels the body as a form, so FormValue would consume it.
 	node := r.URL.Query().Get("node")
-	// An empty string would match any member that has no name.
+	// Reject an empty name, which would match any member that has no name.
 	if node == "" {
 		return nil, errNoNode
 	}
@@ -172,7 +172,9 @@ func (s *Server) forget(r *http.Request) (any, error) {
 				return api.Forgotten{}, err
 			}
 			f, err = api.Forgotten{State: m.State.String(), ListedUntil: time.Now().Add(MemberRetention)}, nil
-		case members.StateLeft: // a member that left triggers no alert, so it can stay until it expires
+		// A member that left cleanly triggers no alert, so do not remove it. Just report when it will drop off the
+		// list.
+		case members.StateLeft:
 			f, err = api.Forgotten{State: m.State.String(), ListedUntil: m.Since.Add(MemberRetention)}, nil
 		case members.StateSuspect:
 			err = fmt.Errorf("%s is suspected but has not failed yet: try again in a few seconds", m.Name)

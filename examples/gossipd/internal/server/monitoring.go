@@ -92,11 +92,13 @@ func notReady(g *gossip.Gossip) string {
 	return ""
 }
 
-// pageAttr is the prefix of the descriptor attribute in which a node publishes the URL of its status page.
+// pageAttr is the prefix of the attribute that holds the URL of a node's status page. The attribute is part of the
+// node's descriptor, the record that each node publishes about itself.
 const pageAttr = "page="
 
 // Describe publishes the gossipd version and the URL of the status page in the node's descriptor, which all other
-// nodes receive. node is the address that the node advertises, and control is the address of the control API.
+// nodes receive. The argument node is the address that the node advertises, and the argument control is the address
+// of the control API.
 func (s *Server) Describe(node, control string) error {
 	desc := new(gossip.NodeDescriptor)
 	if version, _, _ := strings.Cut(s.Version, ", "); !strings.HasPrefix(version, "unknown") {

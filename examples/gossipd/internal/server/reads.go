@@ -26,7 +26,8 @@ func (s *Server) toInfo(key string, i gossip.Info) api.Info {
 	return shown
 }
 
-// reserved reports whether a key, or every key with the given prefix, is reserved for Grapevine's own use.
+// reserved reports whether key is reserved for Grapevine's own use. The argument may also be a prefix, in which
+// case the result applies to all keys with that prefix.
 func reserved(key string) bool {
 	kind, _, _ := strings.Cut(key, ":")
 	switch kind {

@@ -39,8 +39,8 @@ type Server struct {
 	Version string           // the gossipd version to report
 }
 
-// Serve starts the node and serves the control API on control until ctx is canceled, the node stops, or a client
-// asks the node to leave. It does not accept requests until the node has loaded its persisted entries.
+// Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
+// a client asks the node to leave. It does not accept requests until the node has loaded its persisted entries.
 //
 // On shutdown, Serve stops the API before the node leaves the cluster, so that every accepted write can still be
 // sent to other nodes.
@@ -132,7 +132,8 @@ func (s *Server) handler() http.Handler {
 			hosts = append(hosts, u.Hostname())
 		}
 	}
-	// Rejected cross-origin requests go to the fallback handlers, which also reject them but explain why.
+	// Send rejected cross-origin requests to the status page or to unknownRoute. Both also reject them, but with a
+	// message that explains why.
 	sites.SetDenyHandler(others)
 	return restrictHosts(requireValidQuery(sites.Handler(mux)), hosts)
 }
@@ -206,9 +207,9 @@ func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handl
 	})
 }
 
-// writeError sends an error response: JSON for API routes, and plain text for other paths. The command-line client
-// of release 2 also gets plain text, because it prints the body verbatim. It is recognized by Go's default
-// User-Agent.
+// writeError sends an error response: JSON for API routes, and plain text for other paths. Older gossipd
+// command-line clients also get plain text, because they print the body verbatim. They are recognized by sending
+// Go's default User-Agent.
 func writeError(w http.ResponseWriter, r *http.Request, text string, status int) {
 	isOldClient := r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
 	if isOldClient || !strings.HasPrefix(r.URL.Path, "/v1/") {

@@ -69,9 +69,9 @@ func (s *Server) parseAcks(query url.Values, key string) (want acks, err error) 
 	return want, nil
 }
 
-// await calls write, which must call Put or Delete, with the options and timeout for the acknowledgments in want.
-// Unlike WaitStored, those methods report on a single write, so concurrent clients cannot affect each other's
-// result.
+// await performs a write and waits for the acknowledgments in want. It passes the matching options and timeout to
+// the callback "write", which must call Gossip.Put or Gossip.Delete. Those methods wait for just that one write,
+// unlike Gossip.WaitStored, so concurrent clients cannot affect each other's result.
 func (s *Server) await(ctx context.Context, want acks, write func(context.Context, *gossip.WriteOptions) error) error {
 	if want.timeout != 0 {
 		var cancel context.CancelFunc
@@ -124,14 +124,15 @@ func (s *Server) put(r *http.Request, key string, want acks) error {
 	})
 }
 
-// putDefault sets a key only if it has no value. It writes with [api.DefaultVersion], so it also loses to any value
-// that has not reached this node yet.
+// putDefault sets a key only if it has no value. It writes with the very old timestamp [api.DefaultVersion], so a
+// regular value wins over the default even if that value has not reached this node yet.
 func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 	if ttl, err := api.DurationParam(r.URL.Query(), "ttl"); ttl != 0 || err != nil {
 		return errDefaultTTL
 	}
-	// An existing value is kept, even if it is itself a default. If the client wants acknowledgments, write the
-	// existing value again as the default: that changes nothing, but waits for them.
+	// An existing value is kept, even if it is itself a default. If the client asked for acknowledgments, write the
+	// existing value again as the default. That leaves the value unchanged, but gives the request a write whose
+	// acknowledgments it can wait for.
 	value, err := s.Node.GetInfo(key)
 	if err == nil && want.timeout == 0 {
 		return nil
@@ -151,7 +152,8 @@ func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 	return err
 }
 
-// add writes an entry. It uses AddInfos because, unlike AddInfo, that returns an error if the node is at capacity.
+// add writes an entry. It uses AddInfos rather than AddInfo, because only AddInfos returns an error if the node has
+// reached its limit on the number of entries.
 func (s *Server) add(ctx context.Context, key string, i gossip.Info) error {
 	err := s.Node.AddInfos(ctx, maps.All(map[string]gossip.Info{key: i}))
 	return withAdvice(cmp.Or(errors.Unwrap(err), err)) // unwrap to drop the batch summary from the message
@@ -202,7 +204,8 @@ func (s *Server) requireCaughtUp() error {
 	return errNotReady
 }
 
-// deleteBatch is how many deletions deleteAll runs concurrently, so that they share disk writes and round trips.
+// deleteBatch is the number of deletions that deleteAll runs concurrently, so that they share disk writes and round
+// trips.
 const deleteBatch = 1024
 
 // deleteAll deletes all non-reserved keys with a prefix. The request's timeout applies to each batch. If a batch is
