@@ -46,7 +46,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		return wire.Barred
 	}
 	if _, isLocal := k.conn.(*call); isLocal {
-		return 0 // the application received this request, and is responsible for authenticating it
+		return 0 // admit: the application passed this request to Gossip.Gossip, and must authenticate it itself
 	}
 	refusal := wire.NotMember // the result if Admission.NodeID panics
 	if err := tasks.Guard(func() error {

@@ -88,18 +88,18 @@ type Config struct {
 	KeepInfos []string
 
 	// Interval is the base interval for resolver retries (see [Timers.Resolve]) and for clients that poll with
-	// [Gossip.Gossip]. A poll that finds nothing new returns after about one Interval, and the client keeps its
-	// connection slot for ten. Interval does not affect how quickly entries propagate. The default is 200 ms, and
-	// the maximum is one day.
+	// [Gossip.Gossip]. A poll that finds nothing new returns after about one Interval, and the node reserves a
+	// connection slot for the client for ten Intervals. Interval does not affect how quickly entries propagate. The
+	// default is 200 ms, and the maximum is one day.
 	Interval time.Duration
 
 	// MaxPeers limits the number of outgoing links and, separately, the number of incoming links. If it is zero,
 	// the constant [MaxPeers] is used. With a limit of 1, a cluster of more than three nodes may fail to form.
 	MaxPeers int
 
-	// Parents is the number of peers that push each writer's entries to this node, that is, the node's number of
-	// parents in each broadcast tree. It must be 1 or 2; the default is 1. Nodes in a cluster may use different
-	// values.
+	// Parents is the number of peers that push each writer's entries to this node. Each writer's entries spread
+	// along a tree of links, and these peers are the node's parents in that tree. It must be 1 or 2; the default is
+	// 1. Nodes in a cluster may use different values.
 	//
 	// With 2, the node receives most entries twice, which roughly doubles its incoming traffic but reduces tail
 	// latency: an entry that is lost or delayed on one link still arrives over the other. In a cluster of 1,000
@@ -147,8 +147,8 @@ type Limits struct {
 	// from peers. The default is 1,048,576.
 	Infos int
 
-	// Origins is the maximum number of origins that have a live entry or a tombstone in the replica. An origin is
-	// one incarnation of a node, so each restart can add one. The default is 65,536.
+	// Origins is the maximum number of origins that have a live entry or a tombstone on this node. An origin is one
+	// run of a writing node, from start to stop, so each restart can add an origin. The default is 65,536.
 	Origins int
 
 	// Commands is the maximum number of calls, such as AddInfo, that can be queued for the event loop, including
@@ -192,7 +192,8 @@ type Timers struct {
 	// other data. The default is 20 ms.
 	Advert time.Duration
 
-	// Graft is how long the node waits for an announced entry to arrive before requesting it. The default is 10 ms.
+	// Graft is how long the node waits for an entry that a peer has announced, but not sent, before it requests the
+	// entry from that peer. The default is 10 ms.
 	Graft time.Duration
 
 	// Pace limits the send rate of a busy link. After a burst of two frames, the link sends one frame per Pace, or
@@ -379,10 +380,10 @@ type frameLimits struct {
 // newFrameLimits derives a node's frame limits from cfg. Outgoing frames are limited by Limits.Frame or by the
 // Transport's maximum frame size, whichever is smaller.
 //
-// With a small Transport limit, Limits.Key and Limits.Value may allow entries that do not fit in a frame. New
-// accepts that configuration, because it always has, and because it works as long as no such entry is written.
-// Sending such an entry would close each of the writer's links, and again after every reconnect, so checkInfo
-// rejects the write instead.
+// With a small Transport limit, Limits.Key and Limits.Value may allow entries that do not fit in a frame. The
+// function New accepts that configuration for backward compatibility, and because it works as long as no such entry
+// is written. Sending such an entry would close each of the writer's links, and would do so again after every
+// reconnect, so checkInfo rejects the write instead.
 func newFrameLimits(cfg *Config) frameLimits {
 	own := cfg.Limits
 	l := frameLimits{frame: own.Frame,
@@ -409,7 +410,7 @@ func (l *frameLimits) decode(f *wire.Frame, raw []byte) error {
 	return nil
 }
 
-// maxOpenLinks returns the limit on open incoming links, and on dials in progress. It is higher than the number of
-// links that the core admits, so that the core gets the chance to redirect surplus peers, but low enough to keep
-// their cost small.
+// maxOpenLinks returns the maximum number of open incoming links, which is also the maximum number of dials in
+// progress. The limit is higher than MaxPeers, so that a surplus peer can connect and be redirected to another
+// node, but low enough that such connections use few resources.
 func (c *Config) maxOpenLinks() int { return 4*c.MaxPeers + 16 }

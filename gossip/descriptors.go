@@ -27,9 +27,9 @@ func descriptorAddr(d *NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}
 }
 
-// SetNodeDescriptor publishes a copy of desc as this node's descriptor, under the key [MakeNodeIDKey] of the node's
-// ID. The descriptor stays published until the node leaves. SetNodeDescriptor may be called before Run, and may be
-// called again to change anything but the ID. It never blocks.
+// SetNodeDescriptor publishes a copy of desc as this node's descriptor, under the key that [MakeNodeIDKey] returns
+// for the node's ID. The descriptor stays published until the node leaves. SetNodeDescriptor may be called before
+// Run, and may be called again to change anything but the ID. It never blocks.
 //
 // The ID, address and name default to the node's ID, the address of its Transport, and Config.Name, so a program
 // only has to set its own attributes:
@@ -44,7 +44,8 @@ func descriptorAddr(d *NodeDescriptor) wire.Addr {
 //
 // The error wraps:
 //
-//   - ErrConfig if desc is nil, contains invalid UTF-8, or has no ID or address while the node has no ID;
+//   - ErrConfig if desc is nil or contains invalid UTF-8, or if the node has no ID yet and desc is missing the ID
+//     or the address;
 //   - ErrConfig if desc.Name fails CheckName, or differs from a non-empty Config.Name;
 //   - ErrNodeIDSet if the node already has a different ID;
 //   - ErrTooLarge, ErrLimit or ErrStopped in the same cases as for [Gossip.AddInfo].
@@ -250,13 +251,15 @@ func (g *Gossip) nodeNames(ids []NodeID) nameList {
 	return names
 }
 
-// peerName returns the name of the node id, preferring the name in the Hello on link k to the one in its
-// descriptor. k may be nil.
+// peerName returns the name of the node with the given ID. It uses the name from the handshake on link k if there
+// is one, and otherwise the name in the node's descriptor. The link k may be nil.
 func (g *Gossip) peerName(k *link, id NodeID) string {
 	if k != nil && k.name != "" {
 		return k.name
 	}
-	if id == g.GetNodeID() { // the peer is another process with this node's ID, and the descriptor would name this node
+	// If the peer is another process that uses this node's ID, the descriptor would give this node's own name, so
+	// return no name.
+	if id == g.GetNodeID() {
 		return ""
 	}
 	return g.NodeName(id)

@@ -36,11 +36,12 @@ var (
 	// ErrNodeIDSet means that the node already has a different ID.
 	ErrNodeIDSet = errors.New("gossip: node ID is already set")
 
-	// ErrDuplicateNodeID is returned by Run if another process has the same node ID and has had it longer. The
-	// error text includes the addresses of both processes, and their names if they have any.
+	// ErrDuplicateNodeID is returned by Run if another process uses the same node ID and started using it first.
+	// The error text includes the addresses of both processes, and their names if they have any.
 	ErrDuplicateNodeID = errors.New("gossip: duplicate node ID")
 
-	// ErrExpired means that the TTL of a versioned write has already elapsed.
+	// ErrExpired means that an entry passed to [Gossip.AddInfoAt] has already expired, because its TTL counts from
+	// its version.
 	ErrExpired = errors.New("gossip: expired")
 
 	// ErrOldVersion means that the node already has the same or a newer version of the entry.
@@ -90,8 +91,8 @@ var (
 	ErrBarred = fmt.Errorf("%w: node is banned", ErrUnauthorized)
 )
 
-// refusalErrors maps the refusals that need an operator's attention to their errors. The others are in
-// routineRefusals.
+// refusalErrors maps each reason for refusing a link that needs an operator's attention to its error. The remaining
+// reasons are in routineRefusals.
 var refusalErrors = map[wire.Refusal]error{
 	wire.OtherCluster: ErrOtherCluster,
 	wire.Version:      ErrVersion,

@@ -38,7 +38,7 @@ func (k EventKind) gone() bool { return k == Expired || k == Deleted }
 // An Event describes a change to one key. [Gossip.Watch] yields Events.
 type Event struct {
 	Kind   EventKind // the kind of change
-	Replay bool      // the entry existed before the watch began; Kind is Added
+	Replay bool      // whether the entry existed before the watch began; if so, Kind is Added
 
 	// Dropped is the number of events that were dropped between the previous event and this one, because the
 	// watch's buffer was full. It is always 0 unless [WatchOptions.Every] is set.
@@ -53,18 +53,18 @@ type Event struct {
 
 // WatchOptions configures [Gossip.Watch]. A nil *WatchOptions is equivalent to the zero value.
 type WatchOptions struct {
-	// Prefix treats the pattern as a literal key prefix instead of a regular expression.
+	// If Prefix is true, the pattern is a literal key prefix instead of a regular expression.
 	Prefix bool
 
-	// Redundant also reports writes that leave the value unchanged, as [Refreshed] events.
+	// If Redundant is true, the watch also reports writes that leave the value unchanged, as [Refreshed] events.
 	Redundant bool
 
-	// Every reports every change that the node applies. By default, changes to the same key are coalesced while
-	// they wait for the consumer.
+	// If Every is true, the watch reports each change that the node applies. By default, changes to the same key
+	// are coalesced while they wait for the consumer.
 	Every bool
 
-	// Buffer is the maximum number of queued changes when Every is set, not counting the initial replay. The
-	// default is 1,024.
+	// Buffer is the maximum number of queued changes when the Every option is set, not counting the initial replay
+	// of existing entries. The default is 1,024.
 	Buffer int
 
 	// SkipOwn omits events whose [Info.Own] is set: this node's writes, refreshes and deletions, and the expiry of
@@ -73,8 +73,8 @@ type WatchOptions struct {
 	// this node's entries, the event's Kind may be either Added or Updated.
 	SkipOwn bool
 
-	// Mark adds a [Replayed] event, which has no key, after the replay of existing entries. The event is sent even
-	// if there were no entries to replay.
+	// If Mark is true, the watch sends a [Replayed] event, which has no key, after it has reported all existing
+	// entries. The event is sent even if there were no existing entries.
 	Mark bool
 
 	// Sync makes [Gossip.Sync] wait for this watch, as it does for callbacks. Gossip.Sync then returns only after

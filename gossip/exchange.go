@@ -121,7 +121,7 @@ func decodeResponse(b []byte) (*gossippb.Response, error) {
 // A call is an in-process transport.Link for one request. It delivers the request as its only frame. The first
 // frame sent on it is the response, which also closes it.
 type call struct {
-	request  []byte // request and taken are used only by the goroutine that calls Recv
+	request  []byte // the encoded request; only the goroutine that calls Recv uses this field and the next
 	taken    bool
 	response chan []byte
 	closed   chan struct{}

@@ -43,13 +43,15 @@ type Gossip struct {
 	records    *readindex.Index
 	snapshot   atomic.Pointer[snapshot]
 	nodeID     atomic.Uint64
-	joinedAt   atomic.Int64                // monotonic time at which the node joined, or math.MaxInt64 until then
+	joinedAt   atomic.Int64                // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
-	tombstones atomic.Int64                // number of tombstones, a subset of deletions
+	tombstones atomic.Int64                // number of deleted entries that the core still tracks; included in the field deletions
 	system     atomic.Pointer[core.Record] // the latest valid system config, or nil
 	missing    []*gossippb.NodeDescriptor  // members from the previous run that have not rejoined
 
-	failsAt      sync.Map // maps each live suspicion's key to the monotonic time at which it times out
+	// failsAt maps the key of each live suspicion (a report that a node may have failed) to the monotonic time at
+	// which the suspicion times out.
+	failsAt      sync.Map
 	unreachable  sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
 	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
@@ -64,7 +66,7 @@ type Gossip struct {
 	connected    chan struct{} // the node first sees an entry under KeyClusterID
 	restored     chan struct{} // the node has loaded the entries in its Store
 	caughtUp     chan struct{} // the node has caught up with the cluster
-	missingKnown chan struct{} // the field missing has been set
+	missingKnown chan struct{} // the list Gossip.missing has been filled in
 	stopped      chan struct{} // the node begins to stop
 	done         chan struct{} // Run returns
 }
@@ -75,10 +77,10 @@ type Gossip struct {
 type snapshot struct {
 	running     bool
 	started     time.Time
-	incarnation uint64 // the incarnation recorded in the Store, or 0 until then
+	incarnation uint64 // the node's incarnation (restart) number; 0 until it has been persisted
 	cluster     string
-	hasOthers   bool // the resolvers list other nodes, or have not responded yet
-	sentinel    bool // the node has seen KeySentinel at least once
+	hasOthers   bool // whether the resolvers have returned other nodes, or may still do so
+	sentinel    bool // whether the node has ever seen an entry under KeySentinel
 	caughtUp    bool
 	clockOffset time.Duration // correction applied to this node's timestamps
 	links       []core.LinkInfo
@@ -119,7 +121,8 @@ func New(cfg Config) (*Gossip, error) {
 	}
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
-	if !cfg.KeepNodeID { // with KeepNodeID, Run reads the ID from the Store
+	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.
+	if !cfg.KeepNodeID {
 		g.nodeID.Store(uint64(cfg.NodeID))
 	}
 	g.joinedAt.Store(math.MaxInt64)

@@ -14,9 +14,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// renameWindowPings is the number of ping intervals, after its first link, during which a node with KeepNodeID may
-// switch to a new ID because an older process has the same one. After that, the application may already have
-// published the ID, so the node stops instead. A duplicate is normally detected within five seconds.
+// renameWindowPings limits how long a node with KeepNodeID may switch to a new ID when it finds that an older
+// process uses the same ID. It is counted in ping intervals from the node's first link. After that time, the
+// application may already have published the ID, so the node stops instead. A duplicate is normally detected within
+// five seconds.
 const renameWindowPings = 10
 
 // identity assigns the node's ID and handles conflicts with another process that uses the same ID. Only the event
@@ -32,8 +33,8 @@ type identity struct {
 	duplicateName string
 }
 
-// adopt sets the node's ID to stored, the ID read from the Store. If stored is 0, it uses first, the configured ID,
-// or generates a new ID if that is also 0.
+// adopt sets the node's ID. It prefers the argument stored, which is the ID read from the Store, and then the
+// argument first, which is the configured ID. If both are 0, it generates a new ID.
 func (i *identity) adopt(stored, first NodeID) {
 	id := cmp.Or(stored, first, i.newID())
 	i.g.nodeID.Store(uint64(id))
@@ -48,19 +49,19 @@ func (i *identity) newID() NodeID {
 	return NodeID(max(1, wire.Hash(i.instance, uint64(i.g.GetNodeID()))>>12))
 }
 
-// handleDuplicate is called when this node has lost an ID conflict to the process at address winner. With
-// KeepNodeID, a node that has only just joined switches to a new ID and keeps running, and any other node persists
-// a new ID for its next start and stops. Without KeepNodeID, the node just stops.
+// handleDuplicate is called when this node has to give up its ID, because the process at the address winner uses
+// the same ID. Without KeepNodeID, the node stops. With KeepNodeID, a node that has only just joined switches to a
+// new ID and keeps running, while a node that joined earlier persists a new ID for its next start and then stops.
 func (i *identity) handleDuplicate(winner wire.Addr) {
 	g, id, err := i.g, i.newID(), i.duplicateError(winner)
 	switch {
-	case i.fatal != nil: // already stopping; a banned node must not escape under a new ID
+	case i.fatal != nil: // already stopping, so keep the ID; otherwise a banned node could return under a new one
 	case !g.cfg.KeepNodeID:
 		i.fail(err)
 	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > renameWindowPings*int64(g.cfg.Timers.Ping):
 		i.runAtShutdown("put a new node ID into the store", func(ctx context.Context) error {
 			if tasks.Guard(func() error { return g.putNodeID(ctx, id) }) != nil {
-				g.stats.storeErrors.Add(1) // the next start will detect the duplicate again
+				g.stats.storeErrors.Add(1) // the old ID stays in the Store, so the next start detects the duplicate again
 			}
 			return nil
 		})
@@ -106,7 +107,9 @@ func (i *identity) noteHello(k *link, f *wire.Frame) {
 	}
 	i.duplicateAddr, i.duplicateName = f.Addr, k.name
 	if k.dialed && (f.Addr.Address == "" || f.Addr == toWire(i.g.addr)) {
-		i.duplicateAddr = toWire(k.addr) // the core identifies the duplicate by the dialed address, too
+		// The advertised address is empty or the same as this node's, so identify the other process by the dialed
+		// address, as the core does.
+		i.duplicateAddr = toWire(k.addr)
 	}
 }
 

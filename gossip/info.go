@@ -27,8 +27,8 @@ type Info struct {
 	// not affected by clock skew.
 	Age time.Duration
 
-	// Known is the time since this node received the entry. For an entry received while the node was joining, Known
-	// equals Age, because the cluster had the entry before this node did.
+	// Known is how long ago this node received the entry. For an entry received while the node was joining, the
+	// field Known equals Age, because the cluster had the entry before this node did.
 	Known time.Duration
 
 	// Own reports whether this Gossip wrote the entry. It is false for entries that the node wrote before a

@@ -117,9 +117,9 @@ func textOf(b []byte) string {
 }
 
 // ShowAsJSON registers k's codec with g, so that [Gossip.GetInfosAsJSON] includes the decoded values of k and of
-// all keys in its family. Each value is formatted as [encoding/json] formats a T. If several registered keys match
-// an entry, the longest is used. Registering the same key again replaces its codec. The error wraps [ErrConfig] or
-// [ErrBadKey] if k is invalid.
+// all keys that start with k's name and a colon. Each value is formatted as [encoding/json] formats a T. If several
+// registered keys match an entry, the longest is used. Registering the same key again replaces its codec. The error
+// wraps [ErrConfig] or [ErrBadKey] if k is invalid.
 func (k Key[T]) ShowAsJSON(g *Gossip) error {
 	if err := k.check(g); err != nil {
 		return fmt.Errorf("show %s as JSON: %w", quoted(k.name), err)
@@ -185,8 +185,9 @@ func descriptorJSON(_ string, info Info) (any, error) {
 	return desc, err
 }
 
-// systemConfigJSON converts a system config to a list of key-value pairs for JSON output. Unlike the standard
-// protobuf JSON mapping, which uses only base64, it also shows text as text.
+// systemConfigJSON converts a system config to a list of key-value pairs for JSON output. The standard protobuf
+// JSON mapping would show keys and values only in base64, so this function adds a readable string wherever the
+// bytes are printable.
 func systemConfigJSON(_ string, info Info) (any, error) {
 	cfg, err := decodeSystemConfig(info.Value)
 	values := []any{}
@@ -198,7 +199,8 @@ func systemConfigJSON(_ string, info Info) (any, error) {
 	return map[string]any{"values": values}, err
 }
 
-// bytesJSON converts b to a JSON object with the fields raw_bytes and, if b is text, text.
+// bytesJSON converts b to a JSON object. The field "raw_bytes" holds b in base64. If b is printable UTF-8, the
+// object also has a field "text" that holds b as a string.
 func bytesJSON(b []byte) map[string]any {
 	shown := map[string]any{"raw_bytes": append([]byte{}, b...)} // a nil slice would encode as null
 	if text := textOf(b); text != "" {

@@ -19,8 +19,9 @@ type joining struct {
 	waiting []*command // pending WaitJoined calls
 }
 
-// check runs after every message. It unblocks WaitCaughtUp once the node has caught up. It completes WaitJoined
-// once the node has also linked to a peer, or has concluded that no peer responds.
+// check runs after the event loop handles each message. Once the node has received the cluster's existing entries
+// (has caught up), check unblocks WaitCaughtUp. Pending WaitJoined calls return once the node has also linked to a
+// peer, or has concluded that no peer responds.
 func (j *joining) check() {
 	if !j.state.caughtUp && j.state.incarnation != 0 && j.core.Restored() && j.core.CaughtUp() {
 		j.state.caughtUp = true
@@ -44,9 +45,9 @@ func (j *joining) check() {
 	j.waiting = nil
 }
 
-// linksChanged sets joinedAt to one ping interval after the node has both caught up and linked to a peer. Entries
-// that arrive before joinedAt are treated as existing state rather than as new writes, so their Info.Known equals
-// their Age.
+// linksChanged records when the node counts as joined: one ping interval after it has both caught up and linked to
+// a peer. Entries that arrive before that time, Gossip.joinedAt, are treated as existing state rather than as new
+// writes, so their Info.Known equals their Info.Age.
 func (j *joining) linksChanged() {
 	g := j.g
 	if j.state.caughtUp && j.state.hasLink() && g.joinedAt.Load() == math.MaxInt64 {
@@ -67,15 +68,16 @@ func (j *joining) refusedByOthers() error {
 	return nil
 }
 
-// isolation tracks and logs the periods in which the node is isolated: it has no link, although its resolvers have
-// returned other nodes or have not responded yet. It is owned by the loop.
+// isolation tracks and logs the periods in which the node is isolated. A node is isolated if it has no link even
+// though other nodes may exist, meaning that a resolver has returned another node or has not yet succeeded. It is
+// owned by the event loop.
 type isolation struct {
 	*loop
 
 	since          int64         // monotonic time when the node became isolated, or 0 if it is not isolated
 	backoff        time.Duration // delay until the next warning
 	warned         bool
-	selfOnlyLogged bool // whether this period has logged that the node is its own only seed
+	selfOnlyLogged bool // whether "the only seed is this node itself" was logged during this isolation
 	warnTimer      *loopTimer
 }
 
@@ -165,7 +167,8 @@ func (s *isolation) failures() (all []Attempt) {
 		}
 	}
 	for _, a := range slices.Backward(s.attempts.all) {
-		if a.at >= s.since-int64(time.Second) { // include the failure that closed the last link
+		// Start one second before the isolation began, to include the failure that closed the last link.
+		if a.at >= s.since-int64(time.Second) {
 			add(Attempt{Addr: a.addr}, a.at, a.err)
 		}
 	}
@@ -205,8 +208,8 @@ func (a *attempts) find(addr transport.Addr) int {
 	return slices.IndexFunc(a.all, func(x attempt) bool { return x.addr == addr })
 }
 
-// begin records that addr is being dialed. It keeps the previous error for addr, which says more than "no response
-// yet", unless that error predates the current period of isolation.
+// begin records that addr is being dialed, with the placeholder error "no response yet". If addr already has an
+// error from the current period of isolation, begin keeps that error, because it is more informative.
 func (a *attempts) begin(addr transport.Addr) {
 	if i := a.find(addr); i < 0 || a.all[i].at < a.isolation.since {
 		a.record(addr, errNoResponseYet)

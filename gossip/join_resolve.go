@@ -23,7 +23,7 @@ type resolverState struct {
 	addrs          []wire.Addr          // addresses returned by the last successful call
 	serverNames    map[wire.Addr]string // the host name that each of addrs was resolved from, if any
 	unresolved     []wire.Addr          // host names whose DNS lookup failed; nil once a call has succeeded
-	dialerResolves bool                 // whether dialing one of the unresolved names has worked
+	dialerResolves bool                 // whether the transport has connected to a name in the unresolved list
 	lastErr        error                // error of the last call, or nil if it succeeded
 	returnedAt     int64                // monotonic time when the last call returned
 
@@ -46,8 +46,8 @@ func toWires(addrs []transport.Addr) (all []wire.Addr) {
 	return all
 }
 
-// update records the result of a call that returned at the monotonic time now. It reports whether the set of
-// unresolved host names has changed.
+// update records the result of a Resolve call; the argument now is the monotonic time at which the call returned.
+// It reports whether the set of unresolved host names has changed.
 func (s *resolverState) update(addrs []transport.Addr, err error, now int64) (moreNames bool) {
 	s.returnedAt = now
 	// If DNS cannot resolve the names but the transport's Dialer can, use the names themselves as the result, so
@@ -98,8 +98,8 @@ func (s *resolverState) lookedUp() (names []wire.Addr) {
 	return slices.Compact(names)
 }
 
-// othersResolved summarizes for the core whether the resolvers have returned any node other than own, and whether
-// their results are complete.
+// othersResolved summarizes the resolvers' results for the core: whether they include any address besides this
+// node's (the argument own), and whether the results are complete.
 func othersResolved(all []*resolverState, own wire.Addr) core.Others {
 	named, complete := false, true
 	for _, s := range all {
@@ -241,8 +241,8 @@ func (r *resolvers) sendResolved() {
 	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Others: others})
 }
 
-// resend passes the current addresses to the core again. It does nothing during a round, whose end will do the
-// same.
+// resend passes the current addresses to the core again. It does nothing while a round of resolver calls is in
+// progress, because the addresses are passed anyway when the round ends.
 func (r *resolvers) resend() {
 	if !r.active {
 		r.sendResolved()
@@ -254,8 +254,9 @@ func (r *resolvers) endRound() {
 	r.timeout.stop()
 }
 
-// namesToDial returns the host names to dial unresolved: those whose DNS lookup failed and, once the node has been
-// isolated for a while, also those whose resolved addresses did not lead to a link.
+// namesToDial returns the host names that the transport should dial by name rather than by IP address. These are
+// the names whose DNS lookup failed. Once the node has been isolated for as long as firstWarning, they also include
+// the names that did resolve, because their addresses have not led to a link.
 func (r *resolvers) namesToDial() (names []wire.Addr) {
 	since := r.isolation.since
 	isolated := since != 0 && r.g.now().Mono-since >= int64(firstWarning)
@@ -268,16 +269,17 @@ func (r *resolvers) namesToDial() (names []wire.Addr) {
 	return names
 }
 
-// noteDialerResolves records that dialing a succeeded. If a is a host name that DNS could not resolve, the
-// transport's Dialer evidently can.
+// noteDialerResolves records that a dial to the address a succeeded. If that address is a host name that DNS could
+// not resolve, the transport's Dialer must have its own way to resolve it.
 func (r *resolvers) noteDialerResolves(a wire.Addr) {
 	for _, s := range r.all {
 		s.dialerResolves = s.dialerResolves || slices.Contains(s.unresolved, a)
 	}
 }
 
-// withServerName converts a to a transport address, and attaches the host name that it was resolved from, if any.
-// The transport needs that name to verify certificates, but the core does not carry it.
+// withServerName converts the address a to a transport.Addr, and attaches the host name that the address was
+// resolved from, if any. The transport needs that name to verify certificates, but the core's addresses do not
+// include it.
 func (r *resolvers) withServerName(a wire.Addr) transport.Addr {
 	for _, s := range r.all {
 		if name := s.serverNames[a]; name != "" {
@@ -287,8 +289,9 @@ func (r *resolvers) withServerName(a wire.Addr) transport.Addr {
 	return fromWire(a)
 }
 
-// forgetName is called when a dial to a failed in a way that suggests the wrong host name. It forgets the name that
-// a was resolved from if DNS no longer knows it, because the address may now belong to another node.
+// forgetName is called when dialing the address a failed in a way that suggests a wrong host name, such as a
+// certificate mismatch. If DNS no longer has a record for the host name that the address was resolved from,
+// forgetName discards the name, because the address may now belong to another node.
 func (r *resolvers) forgetName(a wire.Addr) {
 	for _, s := range r.all {
 		if s.nameNotFound() {

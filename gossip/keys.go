@@ -45,7 +45,8 @@ const (
 	// node with the next lowest ID takes over. A node that has resolvers but no links never takes over.
 	KeySentinel = "sentinel"
 
-	// KeyNetworkUptime is the key of a counter that nodes running release 3 write. The key remains reserved.
+	// KeyNetworkUptime is the key of a counter that an earlier release of this package writes (release 3 in
+	// CHANGELOG.md). The key remains reserved.
 	//
 	// Deprecated: Nodes no longer write or read it.
 	KeyNetworkUptime = "network-uptime"

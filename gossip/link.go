@@ -14,8 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// maxQueuedFrames is the maximum number of frames from one link in the inbox. At the limit, the link's reader
-// blocks, which applies backpressure to the peer.
+// maxQueuedFrames is the maximum number of frames from one link that may wait in the event loop's inbox. At the
+// limit, the link's reader goroutine blocks, which applies backpressure to the peer.
 const maxQueuedFrames = 4
 
 // A link is an open connection to a peer. Each link has a reader goroutine and a writer goroutine (see link_io.go),
@@ -28,27 +28,28 @@ type link struct {
 	credit chan struct{} // holds one token for each of this link's frames in the inbox
 	traffic
 
-	// open is the accept goroutine's reference to the link. The reader sets it to nil when the link closes, so that
-	// the link can be garbage-collected while accept is blocked.
+	// The field open points to this link while it is open, and the reader goroutine sets it to nil when the link
+	// closes. Gossip.accept tracks incoming links through this pointer instead of holding them directly. Otherwise
+	// a closed link could not be garbage-collected until the next connection arrived.
 	open *atomic.Pointer[link]
 
-	// names are the identities under which the transport authenticated the peer. The reader sets them before it
-	// queues its first message.
+	// The field names lists the identities under which the transport authenticated the peer. The reader goroutine
+	// sets it before sending its first message to the event loop.
 	names []string
 
 	// The remaining fields are owned by the loop.
 	id       core.LinkID
-	name     string      // the peer's name, from its Hello
-	limits   wire.Limits // the peer's size limits, from its Hello
-	isCaller bool        // whether the peer sent a one-off request instead of a Hello
+	name     string      // the peer's name, from its handshake
+	limits   wire.Limits // the peer's size limits, from its handshake
+	isCaller bool        // whether the peer sent a one-off request instead of a handshake
 	// sending is true from the time a frame is passed to the writer until the loop learns that it was sent.
 	sending   bool
-	closing   bool // whether out has been closed
+	closing   bool // whether the channel k.out has been closed
 	closeErr  error
 	badFrame  error       // the decoding error, if the peer sent an invalid frame
 	refusal   error       // the reason, if either end refused the link
 	reported  bool        // whether the core has emitted an event for this link
-	stopTimer func() bool // stops the timer that limits sending the last frame; may be nil
+	stopTimer func() bool // cancels the timeout that links.close sets for the final frame; may be nil
 }
 
 // traffic counts the frame bytes sent and received on a link.
@@ -79,7 +80,8 @@ func (k *link) release() {
 // closeLink closes conn. It ignores errors and panics, because the node has no further use for the link either way.
 func closeLink(conn transport.Link) { _ = tasks.Guard(conn.Close) }
 
-// admissionError adds the peer's authenticated names to reason, the error for which Admission refused the peer.
+// admissionError returns the error for a peer that Admission refused. It wraps reason and adds the peer's
+// authenticated names.
 func (k *link) admissionError(reason error, id NodeID) error {
 	if len(k.names) == 0 {
 		return fmt.Errorf("%w: the transport did not authenticate the peer", reason)
@@ -122,8 +124,8 @@ func (l *links) sent(k *link) {
 	}
 }
 
-// close closes a link gracefully. A frame that is still being sent, which may tell the peer the reason, gets up to
-// one ping interval to complete.
+// close closes a link gracefully. If a frame is still being sent, close gives it up to one ping interval to
+// complete, because the frame may tell the peer why the link is closing.
 func (l *links) close(id core.LinkID) {
 	k := l.open[id]
 	if k == nil || k.closing {
@@ -181,8 +183,8 @@ func (l *links) isResponse(s core.Send) bool {
 	return k != nil && k.isCaller
 }
 
-// barGrace is how long links to a banned node stay open, so that the entry with the reason for the ban can reach
-// it.
+// barGrace is how long links to a banned node stay open after the ban. The delay lets the banned node receive the
+// entry that states why it was banned.
 const barGrace = time.Second
 
 // barred enforces a new ban, an entry under KeyBarredPrefix. If the ban names this node, the node stops. Otherwise

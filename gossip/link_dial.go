@@ -27,8 +27,8 @@ type dialing struct {
 	reported bool   // whether the core has been told that the dial failed
 }
 
-// dial calls Transport.Dial on a new goroutine. After Timers.Dial, the dial is reported as failed even if the call
-// has not returned, so that a transport that ignores its context cannot stall the core.
+// dial calls Transport.Dial on a new goroutine. Once the timeout Timers.Dial has elapsed, the dial is reported as
+// failed even if the call has not returned, so that a transport that ignores its context cannot stall the core.
 func (d *dials) dial(to core.Dial) {
 	g := d.g
 	g.stats.dials.Add(1)

@@ -89,8 +89,9 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 		observe: func(o *Observer) { callIfSet(o.Refused, err) }})
 }
 
-// read is the reader goroutine of a link. It decodes frames and puts them into the inbox. When it exits, it queues
-// InDown; no other goroutine does, so InDown is always the last message from the reader.
+// read is the reader goroutine of a link. It decodes frames and puts them into the event loop's inbox. When it
+// exits, it queues an InDown message to report that the link has closed. Only this goroutine queues InDown, so the
+// loop always sees InDown after the link's last frame.
 func (g *Gossip) read(k *link) {
 	var readErr error
 	defer func() {
@@ -196,8 +197,8 @@ var frames = sync.Pool{New: func() any { return new(wire.Frame) }}
 // to the garbage collector.
 const maxReusedInfos = 1024
 
-// recycle returns a frame that the core has processed to the pool. It skips handshakes and one-off requests,
-// because the core may retain parts of them, and it skips all frames while a tracer is attached.
+// recycle puts f back into the frames pool after the core has processed it. It does not reuse handshakes and
+// one-off requests, because the core may retain parts of them, and it reuses no frames while a tracer is attached.
 func (g *Gossip) recycle(f *wire.Frame) {
 	if f.Hello == nil && f.Exchange == nil && len(f.Infos) <= maxReusedInfos && g.tracer == nil {
 		f.Clear()
@@ -205,8 +206,8 @@ func (g *Gossip) recycle(f *wire.Frame) {
 	}
 }
 
-// sentFrames pools the buffers of large sent frames. A buffer is only pooled if its link is a transport.Copier,
-// which does not retain it.
+// sentFrames pools the buffers of large frames that have been sent. A buffer is only pooled if its link is a
+// transport.Copier, because other links may keep using the buffer after Send returns.
 var sentFrames sync.Pool
 
 // largeFrame is the minimum size in bytes of a buffer in sentFrames. Smaller buffers would displace the large ones,

@@ -13,15 +13,16 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Log keys that tell the two nodes of an event apart. Both hold a node ID, or 0 if the node has none yet. The
-// older keys "node", "name" and "addr" describe the subject of a line, which can be either node.
+// These log keys distinguish the node that logs an event from the other node involved. Both hold a node ID, or 0 if
+// the node has none yet. The older keys "node", "name" and "addr" describe whichever of the two nodes the log line
+// is about.
 const (
 	selfKey = "self"      // ID of the node that logs the line; present on every line
 	peerKey = "peer_node" // ID of the other node; present only if the line is about another node
 )
 
-// A logEvent is a record for the Logger and, optionally, a notification for the Observer. A zero peer, from, key or
-// err is omitted from the record.
+// A logEvent is a record for the Logger and, optionally, a notification for the Observer. The fields "peer",
+// "from", "key" and "err" are left out of the record if they have their zero value.
 type logEvent struct {
 	level     slog.Level
 	text      string // the log message; constant for each kind of event
@@ -120,7 +121,7 @@ func (l *eventLog) report(e logEvent) {
 // queueEvent queues e for the Logger and the Observer, without starting its delivery.
 func (l *eventLog) queueEvent(e logEvent) {
 	e.locate(l.g.cfg.Logger)
-	e.self = cmp.Or(e.self, l.g.GetNodeID()) // an event delayed by the limiter keeps its original ID
+	e.self = cmp.Or(e.self, l.g.GetNodeID()) // set only once, so that an event delayed by the limiter keeps its original ID
 	cfg, now := &l.g.cfg, l.g.now().Mono
 	if cfg.Logger != nil && l.limiter.allow(now, &e) {
 		l.queueCall(&l.logger, func() { e.log(cfg.Logger) })
@@ -211,7 +212,7 @@ type logLimiter []*limitedEvents
 
 const (
 	logBurst       = 3
-	maxKeysPerText = 256 // kinds tracked per message; any further kinds share one limit
+	maxKeysPerText = 256 // maximum number of limitKeys per log message; further keys share one rate limit
 	minLogBackoff  = time.Minute
 	maxLogBackoff  = 10 * time.Minute
 )
@@ -231,7 +232,7 @@ type limitedEvents struct {
 	backoff  time.Duration
 	omitted  int      // number of events suppressed in this period
 	latest   logEvent // the most recent suppressed event
-	latestAt int64    // monotonic time of latest
+	latestAt int64    // monotonic time at which the most recent suppressed event occurred
 }
 
 func limitKeyOf(e *logEvent) limitKey {
@@ -283,8 +284,9 @@ func (m logLimiter) nextAt() int64 {
 	return slices.MinFunc(m, func(a, b *limitedEvents) int { return cmp.Compare(a.until, b.until) }).until
 }
 
-// expire ends the backoff periods that are over, or all periods if stops is true, and returns the latest suppressed
-// event of each. Kinds that had no suppressed events are forgotten.
+// expire ends the backoff periods that are over, and returns the latest suppressed event from each. If the argument
+// stops is true, the node is shutting down and all periods end. The limiter drops its state for each kind of event
+// that had nothing suppressed.
 func (m *logLimiter) expire(now int64, stops bool) (events []logEvent) {
 	*m = slices.DeleteFunc(*m, func(x *limitedEvents) bool {
 		if now < x.until && !stops {

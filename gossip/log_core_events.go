@@ -113,7 +113,9 @@ func (l *loop) handleEvent(e core.Event) {
 		l.report(logEvent{level: slog.LevelWarn, args: []any{"offset", l.state.clockOffset},
 			text: "clock skew: the local clock differs from the peers' clocks; correcting timestamps"})
 	case core.NoSeeds:
-		if !l.resolvers.anyFailed() { // a resolver failure has already been logged as the cause
+		// Skip this message if a resolver failed, because that failure has already been logged and explains why
+		// there are no seeds.
+		if !l.resolvers.anyFailed() {
 			l.report(logEvent{level: slog.LevelInfo, text: "no seeds found"})
 		}
 	case core.Suspecting:
@@ -138,7 +140,8 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 		}
 	}
 	level := slog.LevelInfo
-	if errors.Is(err, transport.ErrFrameTooLarge) { // likely to recur: the same frame will be sent on the next link
+	// Log an oversized frame as a warning, because the same frame is likely to close the next link too.
+	if errors.Is(err, transport.ErrFrameTooLarge) {
 		level = slog.LevelWarn
 	}
 	l.report(logEvent{level: level, text: "link down", peer: peer, err: err,
@@ -167,7 +170,8 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 		k.refusal = cmp.Or(reason, routine)
 		if k.dialed {
 			l.attempts.record(k.addr, k.refusal)
-		} else if reason != nil && !peer.Addr.IsZero() { // record incoming refusals too, since they may explain why the node is isolated
+		} else if reason != nil && !peer.Addr.IsZero() {
+			// Record the refusal of an incoming link too, because it may explain why the node is isolated.
 			l.attempts.record(peer.Addr, k.refusal)
 		}
 	}
@@ -177,7 +181,7 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	} else {
 		event.level, event.args = slog.LevelDebug, []any{"why", routine.Error()}
 		if !byPeer && (e.Refusal == wire.Busy && e.Reason == wire.Join || e.Refusal == wire.DuplicateNode) {
-			event.level = slog.LevelInfo // this refusal keeps the peer from joining
+			event.level = slog.LevelInfo // more visible than Debug, because this refusal keeps the peer from joining
 		}
 	}
 	l.report(event)
@@ -209,7 +213,7 @@ type warnings struct {
 	*loop
 	isFull       bool                   // whether the capacity warning was logged and still applies
 	clockAt      int64                  // monotonic time of the last clock skew warning, or 0
-	limitedPeers map[NodeID]wire.Limits // the lower limits that have been logged for each peer
+	limitedPeers map[NodeID]wire.Limits // for each peer whose limits are lower than ours, the limits last warned about
 }
 
 // Thresholds for the capacity warning, in percent of Limits.Infos. The node warns when usage reaches nearlyFull,
@@ -254,7 +258,7 @@ func (w *warnings) clockAhead(peer Peer, e core.Event) {
 	}
 	w.clockAt = now
 	text := "clock skew: another node's clock is ahead"
-	if e.Link == 0 { // a local write whose version was supplied by the application
+	if e.Link == 0 { // no link, so the entry is a local write whose timestamp the application supplied
 		text = "local write has a version in the future"
 	}
 	w.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, aboutSelf: e.Link == 0, key: e.Text, unlimited: true})
@@ -264,7 +268,8 @@ func (w *warnings) clockAhead(peer Peer, e core.Event) {
 const maxLimitedPeers = 1024
 
 // compareLimits warns, once per peer, if the peer's size limits would make it refuse entries that this node can
-// write. theirs comes from the peer's Hello, and is zero for earlier releases.
+// write. The argument theirs holds the limits from the peer's handshake. It is zero if the peer runs an earlier
+// release that does not send them.
 func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
 	own, maxInfo := &w.g.cfg.Limits, w.g.limits.info
 	what, ownLimit, peerLimit := "Limits.Value", min(own.Value, maxInfo), theirs.Value

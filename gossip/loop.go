@@ -53,7 +53,7 @@ import (
 type loop struct {
 	eventLog            // also provides goroutines and timers, through the embedded jobs
 	core     *core.Core // the protocol state machine; nil until the Store has been loaded
-	state    snapshot   // the current status; publishStatus gives readers a copy
+	state    snapshot   // the current status; publishStatus publishes a copy for other goroutines
 	calls    pendingCalls
 	fatal    error // the error that stops the node; the loop exits once it is set
 
@@ -161,8 +161,8 @@ func (l *loop) handleCommand(c *command) {
 		l.resolvers.replace(c.resolvers)
 	}
 	if c.Op == core.OpDescriptor && l.g.cfg.KeepNodeID {
-		// If the node ID has changed since the call, applyNodeID changes the key of c, so remove the pending write
-		// while c still has its original key.
+		// If the node ID has changed since the call, applyNodeID changes the key of c. Pending writes are indexed
+		// by key, so remove the pending write first, while c still has its original key.
 		l.g.commands.endWrite(c, false)
 		l.identity.applyNodeID(&c.Command)
 	}
@@ -261,8 +261,9 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 		l.infos.note(c)
 		switch c.Kind {
 		case core.AddedDead:
-			// A missing member has no live descriptor, but watchers still need to learn that another node has
-			// removed it.
+			// The node received an entry that is already deleted or expired. Normally there is nothing to report.
+			// But if it is the descriptor of a missing member (see Gossip.WaitMissing), report a deletion, so that
+			// watchers learn that another node has removed the member.
 			if missed {
 				changes[i].Kind = core.Deleted
 			}
@@ -357,7 +358,9 @@ func (l *loop) complete(r core.Reply) {
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
 		l.infos.noteResult(c, err)
 	}
-	if c.until == untilStored { // the reply was not deferred, so either a write was refused or everything is persisted
+	// For WaitStored, reaching this point means that either everything is persisted or a write was refused. Report
+	// any refused writes.
+	if c.until == untilStored {
 		err = l.infos.refusals.report()
 	}
 	switch {
@@ -407,7 +410,8 @@ func (l *loop) arm(next, now int64) {
 	case next == 0:
 		l.timer.Stop()
 	case next <= now && l.g.sched == nil:
-		// The deadline has already passed. Do not use a timer, because a test's manual clock might never fire it.
+		// The deadline has already passed, so queue the message directly. A test's manual clock might never fire a
+		// timer.
 		l.g.inbox.put(message{kind: core.InDeadline})
 	default:
 		l.resetTimer(next - now)

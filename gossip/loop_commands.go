@@ -18,7 +18,7 @@ import (
 type command struct {
 	core.Command
 	until     waitKind            // for OpSync and OpCatchUp, the condition that the caller waits for
-	fallback  bool                // marks the default descriptor, which yields to one set by the application
+	fallback  bool                // whether this is the default descriptor, which is skipped if the application has set its own
 	abandoned atomic.Bool         // set when the caller has stopped waiting for the reply
 	resolvers []resolver.Resolver // for OpResolvers, the new resolvers
 	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
@@ -98,9 +98,9 @@ func (q *commands) dequeued(size int) {
 	q.bytes -= size
 }
 
-// endWrite removes the pending write of c, unless a newer write of the key has replaced it. The loop must publish
-// the result of c first, or readers would briefly see the old value. If left is true, endWrite also records that
-// the node has left the cluster.
+// endWrite removes the pendingWrite for command c, unless a newer write of the key has replaced it. The event loop
+// must publish the result of c first, or readers would briefly see the old value. If the argument left is true,
+// endWrite also records that the node has left the cluster.
 func (q *commands) endWrite(c *command, left bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -130,7 +130,7 @@ func (q *commands) pendingUnder(key string) (pendingWrite, bool) {
 	return w, ok
 }
 
-// pendingMatching returns the pending writes whose keys satisfy wanted, indexed by key.
+// pendingMatching returns, indexed by key, the pending writes for whose keys the function wanted returns true.
 func (q *commands) pendingMatching(wanted func(key string) bool) map[string]pendingWrite {
 	if q.pending.Load() == 0 {
 		return nil
@@ -186,18 +186,19 @@ func withoutAbandoned(all []*command) []*command {
 type syncCall struct {
 	c         *command
 	calls     pendingCalls
-	remaining int // number of callbacks and watches that have not caught up
+	remaining int // number of callbacks and watches that still have earlier events to handle
 }
 
-// finish records that one callback or watch has caught up, and completes the Sync call after the last one.
+// finish records that one callback or watch has handled all events that preceded the Sync call. When none remain,
+// it completes the Sync call.
 func (s *syncCall) finish() {
 	if s.remaining--; s.remaining == 0 {
 		s.calls.replyAll([]*command{s.c}, response{})
 	}
 }
 
-// enqueue queues c for the loop. If c is a write without a version, it also becomes visible to local reads. enqueue
-// never blocks.
+// enqueue queues the command c for the event loop, and never blocks. If c is a write, local reads see it
+// immediately, unless the application supplied its timestamp, as with AddInfoAt.
 func (g *Gossip) enqueue(c *command) error {
 	wall := g.now().Wall
 	q := &g.commands
@@ -226,12 +227,13 @@ func (g *Gossip) enqueue(c *command) error {
 		q.overlay[c.Key] = c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID())
 		q.pending.Store(int64(len(q.overlay)))
 	case g.stamps.isAhead(c.Stamp, wall):
-		// A versioned write may lose, so readers see it only after the core has accepted it. But a later write of
-		// the key must get a higher timestamp.
+		// The application supplied this write's timestamp, and the timestamp is in the future. The write may lose
+		// to a newer entry, so do not show it to readers yet. Only record the timestamp, so that the next write of
+		// the key gets a higher one.
 		g.stamps.noteAhead(c.Key, c.Stamp)
 	}
-	// Outside a simulation, skip post to avoid allocating its closure. A descriptor always skips post, because it
-	// sets the node ID that later commands depend on.
+	// Outside a simulation, put the command straight into the inbox, which avoids allocating a closure for g.post.
+	// Do the same for a descriptor even in a simulation, because it sets the node ID that later commands depend on.
 	if g.sched == nil || c.Op == core.OpDescriptor {
 		g.inbox.put(message{kind: inCommand, body: c})
 		return nil
@@ -260,7 +262,8 @@ func (g *Gossip) checkCommand(c *command) error {
 		return fmt.Errorf("%w to %d", ErrNodeIDSet, id)
 	case c.fallback: // the default descriptor is exempt from the limits, because no caller could retry it
 	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel:
-		// These commands are exempt from the limits, because their callers block.
+		// These commands are exempt from the queue limits. Their callers block, so each caller has few of them
+		// queued.
 	case q.count >= limits.Commands:
 		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
 	case q.bytes+c.size() > limits.CommandBytes:
@@ -301,8 +304,8 @@ func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 	return r
 }
 
-// post calls put, which hands an API call to the loop. In a simulation, the scheduler decides when put runs; what,
-// key and value describe the call to it.
+// post calls the function put, which hands an API call to the event loop. In a simulation, the scheduler decides
+// when that function runs, and the three string arguments describe the API call to the scheduler.
 func (g *Gossip) post(what, key, value string, put func()) {
 	if g.sched == nil {
 		put()

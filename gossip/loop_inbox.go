@@ -29,14 +29,14 @@ type message struct {
 	body   any
 }
 
-// inbox is the loop's message queue. Any goroutine may put messages; only the loop takes them.
+// inbox is the event loop's message queue. Any goroutine may put messages; only the loop takes them.
 //
 // API calls have a separate queue, from which each batch takes only a limited number. Otherwise, frames could wait
 // behind thousands of calls, and healthy links would time out.
 //
-// put never blocks, so it is safe to call while holding any lock. The queue is still bounded, because every
-// producer is: a link has at most maxQueuedFrames frames queued, a finished goroutine sends one message, and
-// enqueue limits the number of commands.
+// The method put never blocks, so it is safe to call while holding any lock. The queue is still bounded, because
+// each producer limits itself: a link has at most maxQueuedFrames frames queued, a finished goroutine sends one
+// message, and Gossip.enqueue limits the number of commands.
 type inbox struct {
 	wake   chan struct{} // holds a token whenever messages are queued
 	mu     sync.Mutex    // guards the fields below
@@ -66,7 +66,9 @@ func (b *inbox) put(m message) bool {
 	} else {
 		b.queue = append(b.queue, m)
 	}
-	if len(b.queue)+len(b.calls) == 1 { // the inbox was empty, so wake has no token and the send cannot block
+	// If the inbox was empty before this message, wake the event loop. The channel is empty in that case, so the
+	// send cannot block.
+	if len(b.queue)+len(b.calls) == 1 {
 		b.wake <- struct{}{}
 	}
 	return true

@@ -18,11 +18,12 @@ type jobs struct {
 	timers  []*loopTimer
 }
 
-// spawn starts a goroutine that Run waits for at shutdown. name identifies it in the error if it does not finish in
-// time.
+// spawn runs f on a new goroutine that Run waits for at shutdown. If the goroutine does not finish in time, Run's
+// error includes the given name.
 //
-// A simulation also uses the name to order goroutines, so renaming one changes which run a seed produces. Only the
-// loop calls spawn, which makes the nth goroutine of a name the same in every replay.
+// The deterministic simulator also uses the name to order goroutines, so changing a name changes the outcome of a
+// simulation with a given random seed. Only the event loop calls spawn, so goroutines with the same name are
+// numbered identically each time a simulation is repeated.
 func (j *jobs) spawn(name string, f func()) {
 	j.g.goroutines.Add(name)
 	run := func() {
@@ -37,8 +38,9 @@ func (j *jobs) spawn(name string, f func()) {
 	j.g.sched.Go(name, j.spawned[name], run)
 }
 
-// background runs work on a new goroutine, and then calls done with its result on the loop. A panic or
-// runtime.Goexit in work is converted to an error. done is not called if the loop has exited.
+// background runs the function work on a new goroutine, and then passes its result to the function done on the
+// event loop. A panic or runtime.Goexit on that goroutine is converted to an error. If the loop has exited by then,
+// the result is discarded.
 func (j *jobs) background(name string, work func() error, done func(error)) {
 	j.spawn(name, func() {
 		err := tasks.ErrGoexit
@@ -47,8 +49,9 @@ func (j *jobs) background(name string, work func() error, done func(error)) {
 	})
 }
 
-// runAtShutdown runs work on a new goroutine, with a context that survives the loop and expires shortly before
-// Timers.Shutdown. The result is stored in *failed, which may only be read after the goroutine has finished.
+// runAtShutdown runs the function work on a new goroutine. Its context stays valid after the event loop exits, and
+// expires after 90% of Timers.Shutdown. The returned pointer receives the function's error, and may only be read
+// after the goroutine has finished.
 func (j *jobs) runAtShutdown(name string, work func(context.Context) error) (failed *error) {
 	failed = new(error)
 	ctx, cancel := j.g.withTimeout(context.WithoutCancel(j.ctx), j.g.cfg.Timers.Shutdown*9/10)

@@ -15,8 +15,9 @@ import (
 // see the write immediately and may pass its timestamp to DeleteInfoAt, so the timestamp must not change
 // afterwards.
 type stamps struct {
-	// newest and correction mirror the core's hybrid logical clock; see core.Core.NewestStamp. The loop updates
-	// them before it publishes the changes of a step.
+	// The fields newest and correction are copies of the core's hybrid logical clock state, in nanoseconds: its
+	// newest timestamp, and the offset that it adds to the wall clock. See core.Core.NewestStamp. The event loop
+	// updates them before it publishes the changes of a step.
 	newest, correction atomic.Int64
 
 	wall int64 // wall time of the last step; used only by the loop
@@ -24,22 +25,23 @@ type stamps struct {
 	// The remaining fields are guarded by commands.mu.
 	// queued is the value of the hybrid logical clock after the last queued write.
 	queued int64
-	// ahead holds, by key, future timestamps that are not in the read index: those of tombstones, expired records
-	// and queued versioned writes. A new write of the key must exceed them.
+	// The map ahead holds, by key, the future timestamps that cannot be found in Gossip.records: those of
+	// tombstones, expired records and queued AddInfoAt or DeleteInfoAt calls. A new write of the key must get a
+	// higher timestamp.
 	ahead map[string]int64
-	// overflow counts the timestamps that were dropped because ahead was full.
+	// overflow counts the timestamps that were dropped because the map above was full.
 	overflow int
 }
 
 // clockStep is the smallest change of the wall clock, in nanoseconds, that is treated as a clock jump.
 const clockStep = int64(time.Second)
 
-// maxAhead is the maximum size of stamps.ahead. If a write replaces a future timestamp that did not fit, the core
-// raises the write's timestamp itself.
+// maxAhead is the maximum number of keys in the map stamps.ahead. If a key's future timestamp did not fit in the
+// map, the next write of the key may get too low a timestamp, which the core then raises.
 const maxAhead = 1 << 12
 
-// isAhead reports whether stamp is at or beyond the timestamp that the hybrid logical clock could give the next
-// write.
+// isAhead reports whether stamp is in the future, meaning that the next local write might not get a higher
+// timestamp from the hybrid logical clock. The argument wall is the current time in Unix nanoseconds.
 func (s *stamps) isAhead(stamp wire.Stamp, wall int64) bool {
 	return stamp.Wall > s.newest.Load() && stamp.Wall >= wall+s.correction.Load()
 }
@@ -60,8 +62,8 @@ func (s *stamps) noteAhead(key string, stamp wire.Stamp) {
 	}
 }
 
-// storeIfChanged stores n in a unless a already holds n, because an atomic load is cheaper than a store. The caller
-// must be the only writer of a.
+// storeIfChanged sets *a to n. It skips the store if the value is unchanged, because an atomic load is cheaper than
+// a store. No other goroutine may write to *a.
 func storeIfChanged(a *atomic.Int64, n int64) {
 	if a.Load() != n {
 		a.Store(n)
@@ -92,7 +94,8 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 	return max(s.queued, replaced+1)
 }
 
-// publish copies the state that next needs out of the core c, after a step that produced the given changes.
+// publish copies the clock state that the method stamps.next needs out of the core c. It is called after each step
+// of the core, with the changes that the step produced.
 func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall int64) {
 	newest, correction := c.NewestStamp()
 	fell := newest < s.newest.Load() || correction < s.correction.Load() || s.wall-wall > clockStep
@@ -109,7 +112,9 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 	for _, ch := range changes {
 		note(ch.Record)
 	}
-	if fell { // the clock moved backward, so older tombstones may now be ahead of it
+	// If the clock has moved backward, existing tombstones may now have timestamps in the future, so check all of
+	// them again.
+	if fell {
 		for rec := range c.DeadRecords() {
 			note(rec)
 		}

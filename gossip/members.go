@@ -16,15 +16,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// isAlive reports whether the node has a live descriptor that is not suspected.
+// isAlive reports whether the given node has a live descriptor and is not suspected of having failed.
 func (g *Gossip) isAlive(id NodeID) bool {
 	incarnation, until := g.liveIncarnation(id, g.now())
 	return incarnation != 0 && until == math.MaxInt64
 }
 
-// liveIncarnation returns the node's current incarnation, or 0 if the node is unknown, has left or has failed. If
-// the node is suspected, until is the monotonic time at which it will count as failed; otherwise until is
-// math.MaxInt64.
+// liveIncarnation returns the given node's current incarnation (the number of its current run), or 0 if the node is
+// unknown, has left or has failed. If the node is suspected of having failed, the second result is the monotonic
+// time at which it will count as failed. Otherwise the second result is math.MaxInt64.
 func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
 	rec := g.records.Get(MakeNodeIDKey(id))
 	if !readindex.IsLive(rec, now.Mono) {
@@ -52,7 +52,9 @@ func (g *Gossip) suspicionChanged(c core.Change) {
 	case !ok:
 	case rec.Taken > g.joinedAt.Load():
 		g.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
-	default: // received while joining, so count from when the suspicion was written
+	// The suspicion arrived while this node was joining and may be old, so start the timeout from when it was
+	// written.
+	default:
 		g.failsAt.LoadOrStore(rec.Key(), rec.Born+timeout)
 	}
 }
@@ -92,8 +94,8 @@ func (r *reachability) advertises(peer Peer) bool {
 	return err == nil && addr == peer.Addr && r.g.isAlive(peer.NodeID)
 }
 
-// check schedules a retry after a failed dial to peer, unless one is already scheduled. The argument to is the
-// peer's advertised address, including the TLS server name.
+// check schedules a retry after a failed dial to peer, unless a retry is already scheduled. The last argument is
+// the peer's advertised address, including the TLS server name.
 func (r *reachability) check(peer Peer, to transport.Addr) {
 	if peer.NodeID != 0 && !r.checking[peer.NodeID] && r.advertises(peer) {
 		r.checking[peer.NodeID] = true
@@ -204,8 +206,8 @@ type memberAddresses struct {
 	members   map[NodeID]struct{} // the members that have a live descriptor
 	scheduled bool                // a timer for the next check is running
 
-	// shared holds the addresses that several members advertised at the last check. The value is true if the
-	// warning has been logged.
+	// The map shared holds the addresses that several members advertised at the last check. The value is true if
+	// the warning has been logged.
 	shared map[wire.Addr]bool
 }
 
@@ -236,7 +238,8 @@ func (m *memberAddresses) schedule() {
 	}
 }
 
-// check logs one warning for each address that has been shared in two consecutive checks.
+// check logs a warning, once, for each address that several members advertised at both this check and the previous
+// one.
 func (m *memberAddresses) check() {
 	m.scheduled = false
 	byAddr, previous := m.all(), m.shared
@@ -245,7 +248,9 @@ func (m *memberAddresses) check() {
 	for addr, ids := range byAddr {
 		warned, wasShared := previous[addr]
 		if len(ids) < 2 {
-			if warned { // do not warn twice if a suspected member recovers
+			// Remember the warning, so that it is not repeated if a suspected member recovers and the address is
+			// shared again.
+			if warned {
 				m.shared[addr] = true
 			}
 			continue

@@ -27,7 +27,8 @@ type WriteOptions struct {
 
 	// Replicas delays the acknowledgment until this many directly linked peers have the write, or a newer write to
 	// the same key, in memory. A peer does not count if it has no node ID, has reached [Limits.Infos], or does not
-	// support protocol version 2. Even in a large cluster, a node may have as few as four links.
+	// support protocol version 2. Keep Replicas small, because even in a large cluster a node may have as few as
+	// four links.
 	Replicas int
 }
 

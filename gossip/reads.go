@@ -19,7 +19,7 @@ import (
 // GetInfo returns a copy of the value stored under key in the local replica. The error wraps [ErrNotFound] if the
 // key was never written, was deleted or has expired. GetInfo never blocks, and works before, during and after Run.
 func (g *Gossip) GetInfo(key string) ([]byte, error) {
-	// This duplicates lookup, to avoid copying a visibleInfo on the hot path.
+	// This repeats the logic of Gossip.lookup, to avoid copying a visibleInfo on the hot path.
 	if w, ok := g.commands.pendingUnder(key); ok {
 		if w.deleted {
 			return nil, notFound(key)
@@ -45,7 +45,7 @@ func (g *Gossip) info(key string) (Info, bool) {
 // A visibleInfo is a live entry as readers see it. It is either a local write that the event loop has not applied
 // yet, or a record that the loop has published.
 type visibleInfo struct {
-	rec   *core.Record // if nil, the entry is the pending write
+	rec   *core.Record // the published record, or nil if the entry is the pending write in the next field
 	write pendingWrite
 }
 
@@ -94,8 +94,9 @@ func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	}
 }
 
-// InfosAfter returns an iterator over the live entries whose keys start with prefix and sort after the key after,
-// in key order. Use it for pagination and for streaming large results.
+// InfosAfter returns an iterator over the live entries whose keys start with prefix, in key order. It skips all
+// keys up to and including the one given as the second argument. Use it for pagination and for streaming large
+// results.
 //
 // Unlike [Gossip.Infos], it does not take a snapshot, but reads a few hundred entries at a time. Stopping early is
 // therefore cheap, and a long iteration may see entries that were written after it began.
@@ -124,8 +125,8 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 func (g *Gossip) lookupPrefix(prefix string, now core.Now) iter.Seq2[string, visibleInfo] {
 	return func(yield func(string, visibleInfo) bool) {
 		wanted := keymatch.Prefix(prefix)
-		// Read the pending writes first. The loop moves writes from there to the records, so in the other order a
-		// write could be missed in both places.
+		// Read the pending writes before the published records. The event loop publishes a record and then removes
+		// its pending write, so reading in the opposite order could miss the write in both places.
 		writes := g.commands.pendingMatching(wanted.Match)
 		merged(g.records.Match(now.Mono, &wanted), writes)(yield)
 	}
@@ -213,12 +214,13 @@ func (g *Gossip) MaxHops() uint32 {
 // from the Store.
 func isOwn(rec *core.Record) bool { return rec.From == 0 }
 
-// ageAtWrite returns how old rec already was when its origin wrote it, in nanoseconds. That is 0 unless the write
-// had an application-supplied version, or republished an entry from an earlier incarnation.
+// ageAtWrite returns how old rec already was when a node wrote it, in nanoseconds. The result is 0 unless the write
+// was backdated, either because the application supplied its timestamp (AddInfoAt) or because the node republished
+// an entry from before a restart.
 //
 // The age is not sent separately. It is inferred from rec.Keep, the time for which the record blocks older writes,
-// which the origin sets to at least that age. If Keep exceeds the record's total age, it was extended to outlast a
-// replaced entry, so the age at the write is unknown and ageAtWrite returns 0.
+// which the writer sets to at least that age. If Keep exceeds the record's total age, the writer extended Keep to
+// outlast a replaced entry, so the age at the write is unknown and ageAtWrite returns 0.
 func ageAtWrite(rec *core.Record) int64 {
 	if rec.Keep > rec.Taken-rec.Born {
 		return 0

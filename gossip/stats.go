@@ -27,10 +27,10 @@ type Stats struct {
 	// or [Limits.Origins]. A node that missed one of those deletions can bring the key back.
 	TombstonesEvicted uint64
 
-	// RetentionExceeded counts evidence that a node was offline for longer than tombstones are retained, in which
-	// case deleted keys may reappear. It is incremented when this node starts from a Store that old, and when it
-	// receives an unknown entry that is older than a tombstone it has garbage-collected. The second case is counted
-	// at most 24 times per [Timers.TombstoneTTL].
+	// RetentionExceeded counts signs that some node was offline for longer than tombstones are retained, in which
+	// case deleted keys may reappear. It is incremented when this node starts from a Store that was last written
+	// longer ago than the retention period, and when it receives an unknown entry that is older than a tombstone it
+	// has garbage-collected. The second case is counted at most 24 times per [Timers.TombstoneTTL].
 	RetentionExceeded uint64
 
 	// Delays is a histogram of propagation delay, the time from a write on another node to its arrival at this
@@ -43,8 +43,8 @@ type Stats struct {
 
 	DelaySum time.Duration // sum of the delays in Delays, each capped at one hour
 
-	// Grafts counts the times that this node had to request entries that a peer had announced, because they did not
-	// arrive in time through the broadcast tree.
+	// Grafts counts the times that this node had to request entries from a peer that had announced them, because no
+	// other peer had sent the entries within [Timers.Graft].
 	Grafts uint64
 
 	Dials          uint64   // attempts to open a link

@@ -43,8 +43,8 @@ type Status struct {
 	InfosLimit int // the configured Limits.Infos
 	Deletions  int // number of deleted and expired entries that have not been garbage-collected
 
-	Tombstones      int // number of Deletions that count toward Limits.Tombstones
-	TombstonesLimit int // number of tombstones that the node can retain for the full retention period
+	Tombstones      int // number of deleted entries among Deletions; these count toward Limits.Tombstones
+	TombstonesLimit int // number of tombstones that fit before any are evicted early; see Limits.Tombstones
 
 	// StoreError is the error from the last write to the Store, or nil if that write succeeded.
 	StoreError error
@@ -181,7 +181,7 @@ func (g *Gossip) Explain(key string) (Explanation, error) {
 // linkPeer returns the peer on the link with the given ID, or the zero Peer if there is no such open link.
 func (g *Gossip) linkPeer(id core.LinkID) Peer {
 	for _, k := range g.snapshot.Load().links {
-		if k.Link == id && !k.Caller { // a polling client has no real link
+		if k.Link == id && !k.Caller { // skip polling clients, which have no persistent link
 			return g.peer(&k)
 		}
 	}

@@ -15,10 +15,10 @@ import (
 )
 
 // A storeWriter persists one kind of data in the background. It runs one write at a time, and retries a failed
-// write with exponential backoff. storedIncarnation, storedPeers and storedInfos each embed one.
+// write with exponential backoff. It is embedded in storedIncarnation, storedPeers and storedInfos.
 //
-// A storeWriter is idle (busy is false), scheduled (due is set) or writing. It is owned by the loop; only lock and
-// *finalErr are used by the writing goroutine.
+// A storeWriter is always in one of three states: idle (w.busy is false), scheduled (w.due is not nil) or writing.
+// It is owned by the event loop; the writing goroutine uses only w.lock and *w.finalErr.
 type storeWriter struct {
 	*loop
 	name       string        // name of the writing goroutine
@@ -26,10 +26,10 @@ type storeWriter struct {
 	minBackoff time.Duration // delay before the first retry; it doubles up to maxBackoff
 	maxBackoff time.Duration
 
-	// prepare runs on the loop and returns a function that does the I/O in the background. It returns nil if there
-	// is nothing to write.
+	// The function prepare runs on the event loop and returns another function, which does the I/O in the
+	// background. It returns nil if there is nothing to write.
 	prepare func() func(context.Context) error
-	// written is called on the loop with the result of each write.
+	// The function written is called on the event loop with the result of each write.
 	written func(error)
 
 	busy     bool          // whether a write is scheduled or in flight

@@ -24,7 +24,8 @@ const (
 	// maxChanges is the number of pending changes above which superseded changes are dropped.
 	maxChanges = 1 << 16
 
-	// checkpointsPerTTL is how many times per Timers.TombstoneTTL an idle node persists its run time.
+	// checkpointsPerTTL is the number of checkpoints per Timers.TombstoneTTL. A checkpoint is a periodic write to
+	// the Store that happens even if no entry has changed; see storedInfos.checkpoint.
 	checkpointsPerTTL = 48
 
 	// slackBytes is a fixed allowance in isBloated, which keeps a nearly empty store from being compacted
@@ -42,7 +43,7 @@ type storedInfos struct {
 	store *infodb.DB // nil if Config.KeepInfos is empty
 
 	changed          []*core.Record // records that the next write will persist
-	coalesceAbove    int            // length of changed above which coalesce runs again, if greater than maxChanges
+	coalesceAbove    int            // twice len(s.changed) after the last s.coalesce; the next one waits for this length
 	writing          []*core.Record // records of the write in flight; they are requeued if it fails
 	refusals         refusedWrites
 	deadBytes        int        // upper bound on the size of the persisted tombstones and expired records
@@ -52,7 +53,7 @@ type storedInfos struct {
 	rewrite          bool       // whether the next write must be a rewrite
 	rewriting        bool       // whether the write in flight is a required rewrite, which is repeated if it fails
 	partial          bool       // whether the store has entries that were not loaded, which a rewrite would lose
-	wallOffset       int64      // wall time minus monotonic time when the persisted ages were written
+	wallOffset       int64      // wall time minus monotonic time, in nanoseconds; s.noteTime uses it to detect clock jumps
 	waiting          []*command // WaitStored calls that the next write completes
 	waitingInFlight  []*command // WaitStored calls that the write in flight completes
 
@@ -64,7 +65,7 @@ type storedInfos struct {
 	// missing holds the descriptors of the members of the previous run that this run has not heard of yet, indexed
 	// by descriptor key.
 	missing         map[string]*core.Record
-	awaitingMissing bool // whether the missingAfter wait has started
+	awaitingMissing bool // whether the missingAfter timeout for those members has started
 }
 
 func newStoredInfos(l *loop, cfg *core.Config) *storedInfos {
@@ -81,8 +82,8 @@ func newStoredInfos(l *loop, cfg *core.Config) *storedInfos {
 	return s
 }
 
-// scheduleRewrite makes the next write a rewrite. It does nothing if the store has entries that were not loaded,
-// because a rewrite would lose them.
+// scheduleRewrite makes the next write replace the Store's entries with the full current set, instead of appending
+// changes. It does nothing if the Store has entries that were not loaded, because they would be lost.
 func (s *storedInfos) scheduleRewrite() {
 	if s.rewrite = !s.partial; s.rewrite {
 		s.schedule(infosWriteDelay)
@@ -96,14 +97,16 @@ func (s *storedInfos) persists(key string) bool {
 }
 
 // note queues a changed record for the next write if its key is persisted. It must be called before the change is
-// applied to the read index, where it looks up the replaced record.
+// applied to Gossip.records, because note looks up the old record there.
 func (s *storedInfos) note(c core.Change) {
 	rec := c.Record
 	switch {
 	case s.store == nil, c.Kind == core.Unchanged, !s.persists(rec.Key()):
 		return
 	case s.g.barsSelf(rec.Key()):
-		return // a persisted ban of this node would stop it at every start, even after Unbar
+		// Do not persist a ban of this node itself. The stored ban would stop the node at every start, even after
+		// Unbar.
+		return
 	}
 	if c.Kind != core.Added {
 		if old := s.g.records.Get(rec.Key()); old != nil {
@@ -131,11 +134,11 @@ func (s *storedInfos) note(c core.Change) {
 	s.schedule(infosWriteDelay)
 }
 
-// coalesce bounds the pending changes to about twice the number of persisted keys, no matter how long the Store
-// keeps failing. It drops superseded changes, and tombstones that the core has garbage-collected.
+// coalesce limits the list of pending changes to about twice the number of persisted keys, no matter how long the
+// Store keeps failing. It drops superseded changes, and tombstones that the core has garbage-collected.
 //
-// The Store may still hold the entry that a dropped tombstone deleted, so coalesce also makes the next write a
-// rewrite.
+// The Store may still hold the entry that a dropped tombstone deleted. To remove such entries, coalesce also makes
+// the next write replace the Store's entries instead of appending to them.
 func (s *storedInfos) coalesce() {
 	if len(s.changed) <= max(s.coalesceAbove, maxChanges) {
 		return
@@ -170,8 +173,9 @@ func (s *storedInfos) noteResult(c *command, err error) {
 	}
 }
 
-// checkpoint schedules periodic writes, even on an idle node. They persist the run time, by which stored tombstones
-// age, and they compact the Store after tombstones have been garbage-collected.
+// checkpoint schedules periodic writes to the Store, even on an idle node. Each write records how long the node has
+// been running, because stored tombstones age only while the node runs. The writes also compact the Store after
+// tombstones have been garbage-collected.
 func (s *storedInfos) checkpoint() {
 	if s.store == nil {
 		return
@@ -197,7 +201,8 @@ func (s *storedInfos) deadRecords() (recs []*core.Record) {
 }
 
 // isBloated reports whether the Store should be compacted because it is more than twice as large as the data it has
-// to hold. At a checkpoint the threshold is 1.25 times the data, because checkpoints are rare.
+// to hold. During a periodic write (see the method checkpoint), the threshold is only 1.25 times the data. Those
+// writes are rare, so compacting then costs little.
 func (s *storedInfos) isBloated() bool {
 	// The core does not report when it garbage-collects tombstones, so recount them from time to time.
 	if s.checkpointDue || s.deadBytes > 2*s.deadBytesCounted+infodb.ChunkSize {
@@ -217,9 +222,9 @@ func (s *storedInfos) isBloated() bool {
 // errStoreLost reports that the Store was emptied while the node was running. The node recovers with a rewrite.
 var errStoreLost = errors.New("the store was emptied while the node was running")
 
-// write takes the pending changes and returns a function that persists them in the background. If final is true,
-// this is the last write at shutdown; it cannot be retried, so it falls back to a rewrite immediately if the Store
-// was emptied.
+// write takes the pending changes and returns a function that persists them in the background. The argument final
+// is true for the last write at shutdown. That write cannot be retried, so if it finds that the Store was emptied,
+// it stores all entries again immediately instead of returning errStoreLost.
 func (s *storedInfos) write(final bool) func(context.Context) error {
 	s.waitingInFlight, s.waiting = append(s.waitingInFlight, s.waiting...), nil
 	g, rewrite, collected := s.g, s.rewrite, s.core.Collected()
@@ -234,7 +239,9 @@ func (s *storedInfos) write(final bool) func(context.Context) error {
 		now := g.now()
 		s.wallOffset = now.Wall - now.Mono
 	}
-	var recs, others []*core.Record // the changed records, and the records that allStored cannot find in the read index
+	// The slice recs holds the changed records. The slice "others" holds tombstones, expired records and
+	// descriptors of missing members, which a rewrite needs but cannot find in Gossip.records.
+	var recs, others []*core.Record
 	if !rewrite {
 		recs = slices.Clone(s.writing)
 	}
@@ -262,14 +269,16 @@ func (s *storedInfos) write(final bool) func(context.Context) error {
 	}
 }
 
-// allStored returns all records that a rewrite must persist, sorted by key: the live records in the read index,
-// plus those of others whose keys have no live record. It runs on the writing goroutine.
+// allStored returns all records that a full rewrite of the Store must persist, sorted by key. These are the live
+// records in Gossip.records, plus each record in the argument whose key has no live record. It runs on the writing
+// goroutine.
 func (s *storedInfos) allStored(others []*core.Record) []*core.Record {
 	newest := make(map[string]*core.Record)
 	for _, rec := range others {
 		newest[rec.Key()] = rec
 	}
-	s.g.records.Each(func(rec *core.Record) { // the read index is at least as recent as others
+	// A live record replaces the caller's record of the same key, because it is at least as recent.
+	s.g.records.Each(func(rec *core.Record) {
 		if s.persists(rec.Key()) {
 			newest[rec.Key()] = rec
 		}
@@ -278,8 +287,9 @@ func (s *storedInfos) allStored(others []*core.Record) []*core.Record {
 	return slices.SortedFunc(maps.Values(newest), byKey)
 }
 
-// noteTime schedules a rewrite if the wall clock has jumped. Persisted ages are relative to the wall time of their
-// chunk, so after a jump the entries would be restored with the wrong remaining TTL.
+// noteTime schedules a full rewrite of the Store if the wall clock has jumped. Each entry's age is stored relative
+// to the wall time at which it was persisted, so after a jump the entries would be restored with the wrong
+// remaining TTL.
 func (s *storedInfos) noteTime(now core.Now) {
 	offset := now.Wall - now.Mono
 	if s.store != nil && max(offset-s.wallOffset, s.wallOffset-offset) > clockStep {
@@ -352,7 +362,8 @@ type refusedWrites struct {
 
 const maxRefused = 1 << 10
 
-// refuse records that a write of key was refused. returned reports whether the writer receives err directly.
+// refuse records that a write of key was refused with err. The last argument is true if err is also returned
+// directly to the caller that made the write.
 func (r *refusedWrites) refuse(key string, err error, returned bool) {
 	r.reported = returned && (r.reported || len(r.byKey) == 0)
 	if r.byKey == nil {

@@ -44,9 +44,9 @@ const (
 	// the stored peers.
 	peersReadDelay = time.Second
 
-	// storedPeersWindow is how long the node keeps dialing the stored peers if its resolvers work but return no
-	// other node. It is also how long the node keeps them after its first link, because after a restart of the
-	// whole cluster that link may reach only some of the nodes.
+	// storedPeersWindow is how long the node keeps dialing the peers of its previous run if its resolvers work but
+	// return no other node. The node also keeps those peers as seeds for this long after its first link, because
+	// after a restart of the whole cluster that link may reach only some of the nodes.
 	storedPeersWindow = time.Minute
 )
 
@@ -57,11 +57,11 @@ type storedPeers struct {
 
 	linked  []wire.Addr // sorted addresses of the linked peers
 	writing []wire.Addr // addresses passed to the most recent write
-	leaving bool        // whether Leave was called, which freezes linked
+	leaving bool        // whether Leave was called; p.linked does not change after that
 	members []wire.Addr // addresses of all members when Leave was called
 
 	linkedOnce bool        // whether this run has had a link
-	forgotten  bool        // whether lastRun was discarded, storedPeersWindow after the first link
+	forgotten  bool        // whether p.lastRun was discarded, which happens storedPeersWindow after the first link
 	aloneSince int64       // monotonic time when the resolvers first returned no other node, or 0
 	readAt     int64       // monotonic time when the Store was read, or 0 if it has not been
 	lastRun    []wire.Addr // peer addresses loaded from the Store
@@ -137,8 +137,8 @@ func (p *storedPeers) leave(members []wire.Addr) {
 	}
 }
 
-// writeFinal persists the addresses of the linked peers at shutdown, and fills the remaining capacity with those of
-// other live members.
+// writeFinal persists the addresses of the linked peers at shutdown. If there are fewer than maxStoredPeers, it
+// adds the addresses of other live members up to that limit.
 func (p *storedPeers) writeFinal(members []wire.Addr) {
 	if len(p.linked) == 0 {
 		return
@@ -163,11 +163,11 @@ func (p *storedPeers) forget() {
 	}
 }
 
-// previous returns the peers of the previous run, for use as seeds when the resolvers return no other node. failing
-// reports whether any resolver has failed or is still running.
+// previous returns the peers of the previous run, for use as seeds when the resolvers return no other node. The
+// argument is true if any resolver has failed or is still running.
 //
-// The addresses are loaded lazily: immediately if failing is true, and otherwise after peersReadDelay. previous
-// returns nil until they are loaded, and again after forget has been called.
+// The addresses are loaded lazily: immediately if the argument is true, and otherwise after peersReadDelay. The
+// result is nil until they are loaded, and again after p.forget has been called.
 func (p *storedPeers) previous(failing bool) []wire.Addr {
 	if p.g.cfg.Store == nil || p.forgotten {
 		return nil
@@ -256,8 +256,8 @@ func decodePeers(value []byte) ([]wire.Addr, error) {
 	return addrs, nil
 }
 
-// storable reports whether a is valid and short enough to be persisted. The check is needed because a peer can
-// advertise any address.
+// storable reports whether the address is valid and short enough to be persisted. The check is needed because a
+// peer can advertise any address.
 func storable(a wire.Addr) bool {
 	return a.Address != "" && len(a.Network)+len(a.Address) <= maxStoredAddr &&
 		utf8.ValidString(a.Network) && utf8.ValidString(a.Address)

@@ -31,8 +31,8 @@ type lastRun struct {
 	hadInfos bool         // whether the previous run persisted entries, even if none remain
 }
 
-// readLastRun loads the persisted state. It runs on a background goroutine, before the core is created. instance
-// seeds the order of the entries.
+// readLastRun loads the persisted state. It runs on a background goroutine, before the core is created. The entries
+// are returned in a random order, with the argument instance as the random seed.
 func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *lastRun, err error) {
 	g, store := s.g, s.store
 	r = new(lastRun)
@@ -56,7 +56,8 @@ func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 		key := rec.Key()
 		switch {
 		case !syskeys.IsReserved(key):
-			// A restored entry has no origin. Peers receive it only if the core writes it again as this node's own.
+			// Clear the writer's identity, so that the restored entry is not sent to peers as it is. Peers receive
+			// it only if the core later republishes it as a write of this node.
 			rec.Node, rec.Seq, rec.Incarnation = 0, 0, 0
 			rec.From = core.FromBase
 			r.infos = append(r.infos, rec)
@@ -76,7 +77,7 @@ func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 }
 
 // restore returns the persisted entries that the core should start with, and logs any problems found while loading
-// them. limits are the core's limits.
+// them.
 func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 	if s.store == nil {
 		return nil
@@ -109,7 +110,9 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 		s.report(logEvent{level: slog.LevelWarn, args: []any{"for", time.Duration(now.Wall - at)},
 			text: "deleted entries may reappear: this node was down for longer than tombstones are retained"})
 	}
-	if len(r.Damaged) > 0 || r.HasLegacy { // replace damaged and legacy chunks before the next start
+	// Rewrite the Store if parts of it are damaged or use the format of an earlier release, so that the next start
+	// finds neither.
+	if len(r.Damaged) > 0 || r.HasLegacy {
 		s.scheduleRewrite()
 	}
 	return r.infos
@@ -135,7 +138,8 @@ const (
 	missingFor = 3 * time.Hour
 )
 
-// awaitMissing starts the missingAfter timer once this node has caught up or has found no peers.
+// awaitMissing starts the timeout, missingAfter, within which the members of the previous run are expected to
+// rejoin. It does nothing until this node has caught up with the cluster or has found no peers.
 func (s *storedInfos) awaitMissing() {
 	if s.awaitingMissing || !s.core.Restored() || !s.core.CaughtUp() && !s.core.Alone() {
 		return

@@ -63,7 +63,7 @@ func (k Key[T]) For(suffix string) Key[T] {
 }
 
 // Suffix is the inverse of [Key.For]. For example, if k is "load", then k.Suffix("load:7") returns "7". It returns
-// false if key is not in k's family.
+// false if key does not start with k's name and a colon.
 func (k Key[T]) Suffix(key string) (suffix string, ok bool) {
 	if suffix, ok = strings.CutPrefix(key, k.name+separator); !ok {
 		return "", false
@@ -177,7 +177,7 @@ func (k Key[T]) decode(key string, info Info) (T, error) {
 	var v T
 	err := k.checkSize(len(info.Value))
 	if err == nil {
-		err = tasks.Guard(func() (err error) { // a peer's value must not crash this process
+		err = tasks.Guard(func() (err error) { // recover from panics, so that a peer's bad value cannot crash this process
 			v, err = k.codec.Decode(info.Value)
 			return err
 		})
@@ -198,12 +198,12 @@ func (k Key[T]) Delete(g *Gossip) error {
 	return g.DeleteInfo(k.name)
 }
 
-// SetAll writes any number of values in k's family, as [Gossip.AddInfos] does. For each suffix and KeyInfo that
-// values yields, it writes k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's own TTL, so a
-// value with a zero TTL never expires.
+// SetAll writes any number of values under keys derived from k, as [Gossip.AddInfos] does. For each suffix and
+// KeyInfo that the iterator yields, it writes k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's
+// own TTL, so a value with a zero TTL never expires.
 //
-// The output of [Key.All] is valid input. If you modify a value from All, clear its Stamp, or the write may lose to
-// the existing entry.
+// The output of [Key.All] is valid input. If you modify a value from Key.All, clear its Stamp, or the write may
+// lose to the existing entry.
 //
 // SetAll rejects any value whose Err is set. It returns the same errors as AddInfos, which in this case may wrap an
 // [*EncodeError] or the Err of the first rejected value.
@@ -299,10 +299,10 @@ type KeyInfo[T any] struct {
 	Err   error // a *DecodeError if Info.Value could not be decoded
 }
 
-// All returns an iterator over the live entries in k's family, not including k itself. It yields each entry's
-// suffix and decoded value in key order, from a snapshot taken when iteration begins. An entry that cannot be
-// decoded, for example because a newer version of the program wrote it, is yielded with Err set and does not stop
-// the iteration. Like [Gossip.Infos], All never blocks.
+// All returns an iterator over the live entries whose keys are derived from k with [Key.For], not including k
+// itself. It yields each entry's suffix and decoded value in key order, from a snapshot taken when iteration
+// begins. An entry that cannot be decoded, for example because a newer version of the program wrote it, is yielded
+// with Err set and does not stop the iteration. Like [Gossip.Infos], this method never blocks.
 func (k Key[T]) All(g *Gossip) iter.Seq2[string, KeyInfo[T]] {
 	return func(yield func(string, KeyInfo[T]) bool) {
 		bad := k.check(g)

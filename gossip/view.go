@@ -46,9 +46,9 @@ type decoded[T any] struct {
 
 // ViewOptions configures [Key.View]. A nil *ViewOptions is equivalent to the zero value.
 type ViewOptions[T any] struct {
-	// Version returns the version of a value that carries its own, such as the time of its last heartbeat. If
-	// Version is set, [View.Update] makes versioned writes, as [Gossip.AddInfoAt] does. If it is nil, the last
-	// writer wins.
+	// Version extracts a version timestamp from a value, such as the time of the last heartbeat that the value
+	// records. If Version is set, [View.Update] uses the result as the write's timestamp, as [Gossip.AddInfoAt]
+	// does. If it is nil, the last writer wins.
 	Version func(T) time.Time
 
 	// SkipGone omits entries whose writer has left, failed or restarted since writing them. An entry's writer is
@@ -81,7 +81,8 @@ func (v *View[T]) Get(suffix string) (value T, ok bool) {
 }
 
 // All returns an iterator over the View's suffixes and values, in key order. It yields a snapshot taken when
-// iteration begins. All may wait for a concurrent reader that is sorting new keys, but never for the node.
+// iteration begins. The iterator may wait for a concurrent reader that is sorting new keys, but never for the
+// node's event loop.
 func (v *View[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		now := v.g.now()
@@ -100,7 +101,9 @@ func (v *View[T]) All() iter.Seq2[string, T] {
 
 // includes reports whether the entry h passes the View's SkipGone filter.
 func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
-	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() { // pending and restored entries count as this node's
+	// Pending local writes and entries restored from the Store belong to this node, which is alive, so they are
+	// always included.
+	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() {
 		return true
 	}
 	incarnation, _ := v.g.liveIncarnation(NodeID(h.rec.Node), now)
@@ -120,7 +123,7 @@ func (v *View[T]) decode(key string, h visibleInfo) (value T, ok bool) {
 		return old.value, !old.bad
 	}
 	next := &decoded[T]{rec: h.rec}
-	if cached && old.rec.Value() == h.rec.Value() { // a new record with the same bytes
+	if cached && old.rec.Value() == h.rec.Value() { // the record is new but its bytes are not, so reuse the decoded value
 		next.value, next.bad = old.value, old.bad
 	} else {
 		var err error
@@ -148,14 +151,14 @@ func (v *View[T]) sweep() {
 	v.sweepAt.Store(2*kept + 16)
 }
 
-// Update performs a read-modify-write on the entry with the given suffix. It calls change with the current value
-// and writes the result. The argument old is a private copy, which change may modify or retain; found is false if
-// the View has no such entry. If change returns an error, Update writes nothing and returns that error. When Update
-// succeeds, local reads see the new value.
+// Update performs a read-modify-write on the entry with the given suffix. It calls the function change with the
+// current value and writes the result. The function receives a private copy of the value, which it may modify or
+// retain, and a flag that is false if the View has no such entry. If the function returns an error, Update writes
+// nothing and returns that error. When Update succeeds, local reads see the new value.
 //
-// Updates on the same node are not lost: if the entry changes while change is running, Update calls change again.
-// Updates on different nodes are not coordinated, so the last writer wins and the other updates are lost. See
-// docs/guide/entries.md.
+// Updates on the same node are not lost: if the entry is modified while the function is running, Update calls the
+// function again. Updates on different nodes are not coordinated, so the last writer wins and the other updates are
+// lost. See docs/guide/entries.md.
 //
 // Update blocks until the node is running and has processed the write. It returns the same errors as
 // [Gossip.AddInfos], or a [*DecodeError] if the current value cannot be decoded. With [ViewOptions.Version], the
@@ -186,8 +189,8 @@ func (v *View[T]) Update(
 	}
 }
 
-// replace is a local compare-and-swap: it writes value only if the entry under key is still before. It reports
-// whether it wrote the value.
+// replace is a local compare-and-swap. It writes value only if the entry under key still equals the argument
+// "before", which the caller read earlier. It reports whether it wrote the value.
 func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, value T) (done bool, err error) {
 	val, err := key.encode(v.g, value)
 	if err != nil {
@@ -242,8 +245,9 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 	if v.opts.SkipGone {
 		prefixes = append(prefixes, KeyNodeIDPrefix+separator, KeySuspectPrefix+separator)
 	}
-	// With SkipGone, even a write that leaves the value unchanged matters: it may come from a new incarnation of
-	// its node, or refute a suspicion, and so make an entry visible again.
+	// With SkipGone, also watch writes that leave the value unchanged, because they can make a hidden entry visible
+	// again. Such a write may come from a node that has restarted, or may show that a node suspected of failure is
+	// alive.
 	w := newWatch(v.g, prefixes[0], WatchOptions{Mark: true, Redundant: v.opts.SkipGone})
 	w.wantsOriginChanges = v.opts.SkipGone
 	for _, prefix := range prefixes {
@@ -315,7 +319,8 @@ func (c *viewChanges[T]) excludes(suffix string) bool {
 }
 
 // checkOwners finds the nodes that have failed, left or started since the last call, and adds the suffixes of their
-// entries to c.changed. It then sets a timer for the next suspicion to time out.
+// entries to c.changed. If any node is suspected of having failed, checkOwners then sets a timer for the earliest
+// time at which such a node will count as failed.
 func (c *viewChanges[T]) checkOwners() {
 	g := c.view.g
 	now, next, changedOwners := g.now(), int64(math.MaxInt64), map[NodeID]bool{}

@@ -73,7 +73,7 @@ func (g *Gossip) WatchBatches(
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", quoted(pattern), err)
 	}
-	w.opts.Mark = true // the Replayed event delimits the first batch
+	w.opts.Mark = true // the Replayed event marks the end of the first batch
 	return iterate(ctx, w, w.tryBatch), nil
 }
 
@@ -106,8 +106,8 @@ func newWatch(g *Gossip, text string, opts WatchOptions, p ...keymatch.Pattern) 
 		watchQueue: watchQueue{g: g, opts: opts, wake: make(chan struct{}, 1)}}
 }
 
-// register queues a command that adds w to the event loop's subscriptions. The argument what is the watched key or
-// pattern, which identifies the command to a simulated scheduler.
+// register queues a command that adds w to the event loop's subscriptions. The second argument is the watched key
+// or pattern, which is used only to label the command in a simulation.
 func (g *Gossip) register(w *watch, what string) error {
 	q := &g.commands
 	q.mu.Lock()
@@ -135,8 +135,8 @@ func (w *watch) release() {
 	w.g.inbox.put(message{kind: inUnregister, body: w})
 }
 
-// iterate returns a single-use iterator over the values that the non-blocking function try produces. It releases w
-// when the iteration stops or ctx is done.
+// iterate returns a single-use iterator that gets its values by calling the non-blocking function "try". It
+// releases w when the iteration stops or ctx is done.
 func iterate[E any](ctx context.Context, w *watch, try func() (E, bool)) iter.Seq[E] {
 	stop := context.AfterFunc(ctx, w.release)
 	var begun atomic.Bool
@@ -157,8 +157,8 @@ func iterate[E any](ctx context.Context, w *watch, try func() (E, bool)) iter.Se
 	}
 }
 
-// next blocks until try produces a value, and returns that value. It returns false if ctx is done or the node is
-// stopping.
+// next calls the non-blocking function "try" each time w is woken, until that function returns a value. It returns
+// false if ctx is done or the node is stopping.
 func next[E any](ctx context.Context, w *watch, try func() (E, bool)) (e E, ok bool) {
 	for {
 		if ctx.Err() != nil || w.g.stopping.Load() {
@@ -213,30 +213,30 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 	return fail(ErrStopped)
 }
 
-// A Callback receives the key and the new value of an entry. It may retain or modify content.
+// A Callback receives the key and the new value of an entry. It may retain or modify the byte slice.
 type Callback func(key string, content []byte)
 
-// RegisterCallback arranges for method to be called for each entry whose key matches pattern: first for the
-// existing entries, in key order, and then for each new write. The pattern is a regular expression that may match
-// any part of the key. Matching is fastest for a literal that is anchored at the start, like those from
+// RegisterCallback arranges for the given callback to be called for each entry whose key matches pattern: first for
+// the existing entries, in key order, and then for each new write. The pattern is a regular expression that may
+// match any part of the key. Matching is fastest for a literal that is anchored at the start, like those from
 // [MakePrefixPattern], or at both ends.
 //
-// Calls to method are made one at a time, on a goroutine dedicated to this registration, and only once Run has been
-// called. A slow or blocked method does not delay the node or other callbacks. It may call any method of g except
-// Sync and WaitJoined, and must not call the stop function returned by Start, because all three wait for method to
-// return. If method panics, the panic is logged and counted, and later calls are still made.
+// Calls to the callback are made one at a time, on a goroutine dedicated to this registration, and only once Run
+// has been called. A slow or blocked callback does not delay the node or other callbacks. It may call any method of
+// g except Sync and WaitJoined, and must not call the stop function returned by Start, because all three wait for
+// the callback to return. If the callback panics, the panic is logged and counted, and later calls are still made.
 //
-// For each key, method sees writes in timestamp order, but may not see all of them: if a key is written several
-// times during a call, only the latest value is delivered. It is not called when an entry is deleted, expires, or
-// is rewritten with the same value; use [Gossip.Watch] for those events. It is called for this node's own writes,
-// which [Gossip.RegisterInfoCallback] can tell apart.
+// For each key, the callback sees writes in timestamp order, but may not see all of them: if a key is written
+// several times during a call, only the latest value is delivered. It is not called when an entry is deleted,
+// expires, or is rewritten with the same value; use [Gossip.Watch] for those events. It is called for this node's
+// own writes, which [Gossip.RegisterInfoCallback] can tell apart.
 //
 // The returned function cancels the registration. It may be called more than once and from any goroutine, including
-// from method. No further call is dispatched after it returns, but it does not wait for a call that is running or
-// just starting, so anything that method uses must remain valid until that call returns. The registration is also
-// canceled when the node begins to stop.
+// from the callback. No further call is dispatched after it returns, but it does not wait for a call that is
+// running or just starting, so anything that the callback uses must remain valid until that call returns. The
+// registration is also canceled when the node begins to stop.
 //
-// RegisterCallback never blocks. The error wraps [ErrConfig] if the pattern is invalid or method is nil,
+// RegisterCallback never blocks. The error wraps [ErrConfig] if the pattern is invalid or the callback is nil,
 // [ErrStopped] if the node has stopped, or [ErrLimit] if the command queue is full.
 func (g *Gossip) RegisterCallback(pattern string, method Callback) (unregister func(), err error) {
 	var call func(*core.Record)
@@ -246,8 +246,8 @@ func (g *Gossip) RegisterCallback(pattern string, method Callback) (unregister f
 	return g.registerCallback(pattern, call)
 }
 
-// RegisterInfoCallback is like [Gossip.RegisterCallback], but passes the whole [Info] to method. For example, this
-// callback skips the node's own writes:
+// RegisterInfoCallback is like [Gossip.RegisterCallback], but passes the whole [Info] to the callback. For example,
+// this callback skips the node's own writes:
 //
 //	func(key string, info gossip.Info) {
 //		if info.Own {

@@ -33,15 +33,16 @@ func (s *subscriptions) add(w *watch) {
 	if w.callback == nil {
 		s.watches++
 	}
-	// Collect the existing entries for the replay in the background, and install the replay back on the loop. The
-	// loop publishes a change to readers before it queues the change for watches, so the background read can be
-	// ahead of w's queue. Only between two steps is w sure to have every change that the read may have seen, which
-	// addReplay needs in order to drop duplicates.
+	// A new watch first receives the existing entries, called the replay. Collect them in the background, but hand
+	// them to w on the event loop. The loop publishes a change to readers before it queues the change for watches,
+	// so the background read may see a change that is not in w's queue yet. On the loop, between two steps of the
+	// core, every such change has been queued, so addReplay can detect the duplicates.
 	var replay eventQueue
 	began := s.g.lastInput.Load()
 	s.background(w.name, func() error {
-		// A watch also replays entries whose TTL has just elapsed, because the loop is about to send it their
-		// Expired events.
+		// For a watch, use the earliest possible time, so that Match includes entries whose TTL has just elapsed.
+		// The event loop is about to send the watch an Expired event for each of them. A callback gets no such
+		// events, so it uses the current time.
 		now := int64(math.MinInt64)
 		if w.callback != nil {
 			now = s.g.now().Mono
@@ -88,7 +89,7 @@ func (s *subscriptions) notify(c core.Change) {
 	s.matched = s.index.Match(c.Record.Key(), s.matched[:0])
 	for _, w := range s.matched {
 		switch {
-		case w.isSystemConfig: // notified by systemConfig instead
+		case w.isSystemConfig: // skip; the method subscriptions.systemConfig notifies this callback
 		case c.Kind == core.Moved:
 			if w.wantsOriginChanges {
 				w.push(core.Change{Kind: core.Refreshed, Record: c.Record})

@@ -30,7 +30,7 @@ type watchQueue struct {
 	current    queuedEvent // the event that the consumer is handling
 	barriers   []*syncCall // Sync calls that complete once the consumer finishes its current batch
 	isReleased bool
-	ready      bool // whether the replay is installed; nothing is delivered before that
+	ready      bool // whether addReplay has supplied the existing entries; nothing is delivered until then
 	replay     eventQueue
 	live       eventQueue
 	dropped    uint64
@@ -96,8 +96,9 @@ func (w *watchQueue) skips(n *queuedEvent) bool { return w.opts.SkipOwn && isOwn
 // isPending reports whether the consumer has queued events or is still handling one. The caller must hold w.mu.
 func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.live.size > 0 }
 
-// await queues a barrier for the Sync call s, unless the consumer is idle or does not take part in Sync. It also
-// drops abandoned Sync calls, so that they do not accumulate behind a stuck consumer.
+// await queues a marker (a barrier) that holds up the Sync call s until the consumer has handled all earlier
+// events. It does nothing if the consumer is idle or WatchOptions.Sync is not set. It also drops Sync calls whose
+// callers have given up, so that they do not accumulate behind a stuck consumer.
 func (w *watchQueue) await(s *syncCall) {
 	w.syncs = slices.DeleteFunc(w.syncs, func(old *syncCall) bool { return old.c.abandoned.Load() })
 	w.mu.Lock()
@@ -159,8 +160,8 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 		}
 		return
 	}
-	// Skip the search if a callback gets an Added event. The key had no entry, and a callback's queue keeps no
-	// events for deleted or expired keys.
+	// Look for a queued event of the same key to merge with. The search is unnecessary for an Added event sent to a
+	// callback: the key had no entry before, and a callback's queue keeps no events for deleted or expired keys.
 	if w.callback == nil || !w.ready || n.kind != Added {
 		for _, q := range [...]*eventQueue{&w.live, &w.replay} {
 			if p := q.find(n.rec.Key()); p != nil {
@@ -186,8 +187,8 @@ func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	case n.kind.gone() && !p.consumerHasKey && w.ready:
 		q.remove(p)
 	case n.kind.gone():
-		// Keep the removal. Even if the consumer has not seen the key, a replay that is still being collected may
-		// contain an older value, which this event has to cancel.
+		// Keep the deletion or expiry in the queue. Even if the consumer has not seen the key, the existing entries
+		// that are still being collected for it may include an older value, which this event has to cancel.
 		p.kind = n.kind
 	case !p.consumerHasKey:
 		p.kind = Added
@@ -196,14 +197,14 @@ func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	}
 }
 
-// newReplay returns a queue with an Added event for each of recs, in the same order. began is the monotonic time at
-// which the watch was registered.
+// newReplay returns a queue with an Added event for each of recs, in the same order. The second argument is the
+// monotonic time at which the watch was registered.
 func newReplay(recs []*core.Record, began int64) eventQueue {
 	q := eventQueue{events: make([]queuedEvent, len(recs)), size: len(recs)}
 	for i, rec := range recs {
 		q.events[i] = queuedEvent{rec: rec, kind: Added, replay: true, at: began}
 	}
-	q.find("") // build byKey now, so that the loop does not have to
+	q.find("") // a dummy lookup builds the index q.byKey here, rather than later on the event loop
 	return q
 }
 
@@ -217,8 +218,8 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 	if w.isReleased {
 		return
 	}
-	// With WatchOptions.Every, added holds the keys that are not in the replay and whose first change has been
-	// turned into an Added event. Their later changes are delivered as they are.
+	// The map "added" is needed only with WatchOptions.Every. It holds the keys that are not in the replay and
+	// whose first change has been turned into an Added event. Later changes of those keys are delivered unmodified.
 	added := map[string]bool{}
 	events := w.live.events
 	for i := range events {
@@ -407,8 +408,8 @@ func (q *eventQueue) find(key string) *queuedEvent {
 func (q *eventQueue) update(e *queuedEvent, rec *core.Record) {
 	e.rec = rec
 	if i, ok := q.byKey[rec.Key()]; ok {
-		// Reassigning replaces the map's key string, which shares memory with the old record and would keep its
-		// value from being garbage-collected.
+		// This assignment looks redundant, but it replaces the map's key string. The old string shares memory with
+		// the old record, and would keep that record's value from being garbage-collected.
 		q.byKey[rec.Key()] = i
 	}
 }

@@ -14,27 +14,29 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// AddInfoAt is like [Gossip.AddInfo], but for data that carries its own version: at is the time at which the
-// application created this version. On every node, the write replaces only older entries, regardless of which node
-// wrote them or the order in which they arrive. If two writes have the same version, the higher node ID wins.
+// AddInfoAt is like [Gossip.AddInfo], but for data that carries its own version. The version, given by the argument
+// "at", is the time when the application created this value. On every node, the write replaces only older entries,
+// regardless of which node wrote them or the order in which they arrive. If two writes have the same version, the
+// higher node ID wins.
 //
-// If this node already has a newer entry, a recent newer tombstone, or the same version with the same value,
-// AddInfoAt sends nothing and returns nil. Any number of nodes can therefore load the same file and write its
-// contents. A tombstone that is older than [Timers.TombstoneTTL] at the time of the call does not block the write,
-// so a deleted key can be restored from a backup.
+// AddInfoAt sends nothing and returns nil if this node already has a newer entry, a newer tombstone, or the same
+// version with the same value. Any number of nodes can therefore load the same file and write its contents. A
+// tombstone that is older than [Timers.TombstoneTTL] at the time of the call is an exception: it does not block the
+// write, so a deleted key can be restored from a backup.
 //
-// The TTL is measured from at, and reads report at as [Info.Stamp]. Unlike with AddInfo, local reads do not see the
-// value until the node has processed the call, because only then is it known whether the write wins. Use
-// [Gossip.Sync] to wait for that.
+// The TTL is measured from the version, and reads report the version as [Info.Stamp]. Unlike with AddInfo, local
+// reads do not see the value until the node has processed the call, because only then is it known whether the write
+// wins. Use [Gossip.Sync] to wait for that.
 //
 // AddInfoAt returns the same errors as AddInfo. In addition, the error wraps [ErrExpired] if the TTL has already
-// elapsed, or [ErrConfig] if at is not between the years 1970 and 2262. A version more than [Timers.MaxSkew] in the
-// future is counted in [Stats.ClocksAhead], and a later AddInfo of the same key still replaces it.
+// elapsed, or [ErrConfig] if the version is not between the years 1970 and 2262. A version more than
+// [Timers.MaxSkew] in the future is counted in [Stats.ClocksAhead], and a later AddInfo of the same key still
+// replaces it.
 func (g *Gossip) AddInfoAt(key string, val []byte, at time.Time, ttl time.Duration) error {
 	return g.addVersion(newWrite(key, val, ttl), at)
 }
 
-// addVersion submits the write c with version at, and adds the key and version to any error.
+// addVersion submits the write c with the given time as its version, and adds the key and version to any error.
 func (g *Gossip) addVersion(c *command, at time.Time) error {
 	if err := g.submitVersion(c, at); err != nil {
 		return fmt.Errorf("add info %s with version %v: %w", quoted(c.Key), at, err)
@@ -43,10 +45,12 @@ func (g *Gossip) addVersion(c *command, at time.Time) error {
 }
 
 // DeleteInfoAt is like [Gossip.DeleteInfo], but for data that carries its own version (see [Gossip.AddInfoAt]). On
-// every node, it deletes the entry if its version is at or earlier, and blocks later writes of such versions.
+// every node, it deletes the entry unless the entry's version is later than the given time. Versions up to and
+// including that time are also blocked from being written again.
 //
 // If the key already has a tombstone with a later timestamp, DeleteInfoAt has no effect. In particular, it does not
-// extend that tombstone's retention, and it does not block a versioned write that overrides that tombstone.
+// extend that tombstone's retention, and it does not block an AddInfoAt call that the tombstone is too old to
+// block.
 func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	c := &command{Command: core.Command{Op: core.OpDelete, Key: key}}
 	if err := g.submitVersion(c, at); err != nil {
@@ -55,8 +59,8 @@ func (g *Gossip) DeleteInfoAt(key string, at time.Time) error {
 	return nil
 }
 
-// submitVersion submits c with at as its timestamp. It rejects a version at the end of the timestamp range, because
-// no later write could supersede it.
+// submitVersion submits c with the given time as its timestamp. It rejects a time at the end of the timestamp
+// range, because no later write could supersede it.
 func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	if at.Unix() <= 0 || at.Unix() >= math.MaxInt64/int64(time.Second) {
 		return fmt.Errorf("%w: version must be between the years 1970 and 2262", ErrConfig)
@@ -71,7 +75,7 @@ func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	return g.submit(c)
 }
 
-// checkAge returns an error wrapping ErrExpired if an entry with version at and the given TTL has already expired.
+// checkAge returns an error wrapping ErrExpired if an entry with the given timestamp and TTL has already expired.
 func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 	if age := g.cfg.Clock.Now().Round(0).Sub(at.Round(0)); ttl > 0 && age >= ttl {
 		return fmt.Errorf("%w: TTL of %v has elapsed since the version's timestamp", ErrExpired, ttl)
