@@ -88,11 +88,11 @@ func newSRV(service string, opts *Options) (Resolver, error) {
 		var incomplete error
 		for _, t := range targets {
 			port := strconv.Itoa(int(t.Port))
-			if t.Port == 0 { // the service was registered without a port
+			if t.Port == 0 { // the record has no port, so use the default port
 				port = opts.port()
 			}
 			switch {
-			case t.Target == ".": // a target of "." means that the service is not available
+			case t.Target == ".": // skip this record: "." means that the service is not available
 			case port == "":
 				incomplete = fmt.Errorf("lookup %s: the SRV record for %s has no port", service, t.Target)
 			default:

@@ -65,7 +65,9 @@ func newHTTP(address string, opts *Options) (Resolver, error) {
 			own := newTransport(&proxy)
 			client.Transport = own
 			if t, isCopy := own.(*http.Transport); isCopy {
-				defer t.CloseIdleConnections() // also closes a connection that is established after the request was canceled
+				// Close the cloned transport's connections on return. This also closes a connection whose dial
+				// completes only after the request was canceled.
+				defer t.CloseIdleConnections()
 			}
 		}
 		l, err := get(ctx, &client, u, opts.port())
@@ -102,7 +104,7 @@ func newTransport(proxy *string) http.RoundTripper {
 	}
 	dial := t.DialContext
 	if reflect.ValueOf(dial).Pointer() != reflect.ValueOf(new(net.Dialer).DialContext).Pointer() {
-		return t // the application has a custom dialer, which may need the unresolved host name
+		return t // keep the application's custom dialer, which may need the unresolved host name
 	}
 	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		return lookup.Dial(ctx, dial, network, address)
@@ -133,7 +135,8 @@ func get(ctx context.Context, client *http.Client, u *url.URL, port string) (lis
 	if err != nil {
 		return list{}, err
 	}
-	request.Close = true // behind a load balancer, a reused connection would always reach the same node
+	// Do not reuse the connection. Behind a load balancer, it would always reach the same node.
+	request.Close = true
 	request.Header.Set("Accept", "text/plain, application/json")
 	response, err := client.Do(request)
 	if failed := new(url.Error); errors.As(err, &failed) {
@@ -181,8 +184,8 @@ func Handler(r Resolver) http.Handler {
 	})
 }
 
-// entry formats a as a line of an address list, and reports whether parseList would parse that line back to the
-// same address.
+// entry formats the given address as a line of an address list. It also reports whether parseList would parse that
+// line back to the same address.
 func entry(a transport.Addr) (string, bool) {
 	a = a.WithServerName("")
 	text := a.Network() + "=" + a.String()

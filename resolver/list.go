@@ -21,18 +21,18 @@ const (
 	maxAddress = 1 << 10 // maximum size in bytes of one entry in a list
 )
 
-// list is a parsed list of addresses and of host names that still have to be resolved.
+// A list holds parsed addresses, and host names that still have to be resolved.
 type list struct {
 	port  string // the default port; if it is empty, an address without a port is an error
 	addrs []transport.Addr
 	names []name
 }
 
-// name is a host name to resolve, and the port to use with each of its IP addresses.
+// A name is a host name to resolve, together with the port to use with each of its IP addresses.
 type name struct {
 	host, port string
-	// dialable is true if the name was written without a "kind=" prefix. If DNS cannot resolve such a name, the
-	// node dials it unresolved, because a custom Dialer may know it.
+	// dialable is true if the name was written without a prefix such as "dns=". If DNS cannot resolve such a name,
+	// the node passes the name itself to its transport, because a custom Dialer may be able to resolve it.
 	dialable bool
 }
 
@@ -75,7 +75,8 @@ func (l *list) add(spec string) error {
 	return nil
 }
 
-// addPort appends port to address if address is only a host: a name, or an IP address with or without brackets.
+// addPort appends the given port to an address that has none, that is, to a host name or an IP address with or
+// without brackets. It returns any other address unchanged.
 func addPort(address, port string) string {
 	host := address
 	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
@@ -94,7 +95,7 @@ func splitHostPort(address string) (host, port string, err error) {
 	if err != nil {
 		var form *net.AddrError
 		if errors.As(err, &form) {
-			return "", "", errors.New(form.Err) // the caller's message already quotes the address
+			return "", "", errors.New(form.Err) // drop the address, which the caller's message already quotes
 		}
 		return "", "", err
 	}

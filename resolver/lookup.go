@@ -18,7 +18,7 @@ const (
 	maxAddrs    = 1000            // maximum number of addresses that one Resolve returns
 	maxNames    = 50              // maximum number of names that one Resolve looks up
 	maxLookups  = 8               // maximum number of concurrent lookups
-	lookupGrace = 2 * time.Second // time left for the remaining lookups once one address is known
+	lookupGrace = 2 * time.Second // how long to wait for the remaining lookups once one address is known
 )
 
 // resolver returns a Resolver that resolves l on every call.
@@ -76,7 +76,8 @@ func (n name) lookUp(ctx context.Context, r *net.Resolver) ([]transport.Addr, er
 	return addrs, nil
 }
 
-// wrapContextErr returns err, and makes it wrap ctx.Err() if ctx is done, as the [Resolver] contract requires.
+// wrapContextErr returns err unchanged unless ctx is done. In that case it returns an error that wraps both err and
+// ctx.Err(), as the [Resolver] contract requires.
 func wrapContextErr(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
 		return fmt.Errorf("%w: %w", ended, err)
@@ -109,12 +110,12 @@ func sample[T any](all []T, n int) []T {
 	return drawn
 }
 
-// LookupError reports that a resolver could not resolve any of its host names, and lists the names that the node
-// should dial unresolved until the resolver succeeds. This helps when the transport has a custom Dialer that knows
-// names that DNS does not.
+// LookupError reports that a resolver could not resolve any of its host names. Until the resolver succeeds, the
+// node dials the host names in Addrs directly. This helps when the transport has a custom Dialer that can resolve
+// names that are not in DNS.
 //
-// The resolvers in this package wrap a LookupError in their errors only for names written without a kind, such as
-// "db.example:7946". Any other [Resolver] may return one too.
+// The resolvers in this package wrap a LookupError in their errors only for names written without a prefix such as
+// "dns=", for example "db.example:7946". Any other [Resolver] may return one too.
 type LookupError struct {
 	Addrs []transport.Addr // the unresolved host names, with their ports
 	Err   error            // the error from the lookup
@@ -126,8 +127,8 @@ func (e *LookupError) Error() string { return e.Err.Error() }
 // Unwrap returns Err.
 func (e *LookupError) Unwrap() error { return e.Err }
 
-// withDialableNames wraps err in a LookupError that lists the names that may be dialed unresolved. It returns err
-// itself if there are no such names.
+// withDialableNames wraps err in a LookupError that lists the names that the node may dial without resolving them;
+// see name.dialable. It returns err itself if there are no such names.
 func withDialableNames(names []name, err error) error {
 	var addrs []transport.Addr
 	for _, n := range names {

@@ -17,8 +17,8 @@ import (
 var ErrNotFound = errors.New("storage: not found")
 
 // ErrDamaged is wrapped by the error that Get returns when a value is permanently lost, so that retrying cannot
-// help. A starting node continues without a damaged value if it can, whereas other read errors prevent it from
-// starting.
+// help. If a node gets this error at startup, it continues without the value where possible. Any other read error
+// prevents the node from starting.
 var ErrDamaged = errors.New("storage: damaged")
 
 // Store is a key-value store whose contents survive a crash.

@@ -25,9 +25,9 @@ var _ net.Addr = Addr{}
 // network or a malformed address, and [Addr.MarshalText] reports an invalid network name or an empty address.
 func MakeAddr(network, address string) Addr { return Addr{network: network, address: address} }
 
-// WithServerName returns a copy of a that records the host name it was resolved from. A transport that
+// WithServerName returns a copy of the address that records the host name it was resolved from. A transport that
 // authenticates servers then expects a certificate for that name instead of for the IP address. An empty name
-// removes the server name. String and MarshalText do not include it.
+// removes the server name. String and MarshalText do not include the server name.
 func (a Addr) WithServerName(name string) Addr {
 	a.serverName = name
 	return a
@@ -74,8 +74,8 @@ func (a Addr) MarshalText() ([]byte, error) {
 	return []byte(a.network + ":" + a.address), nil
 }
 
-// UnmarshalText parses text with [ParseAddr] and stores the result in a. Empty text yields the zero Addr. On error,
-// a is unchanged.
+// UnmarshalText parses text with [ParseAddr] and stores the result in the receiver. Empty text yields the zero
+// Addr. On error, the receiver is unchanged.
 func (a *Addr) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
 		*a = Addr{}
@@ -89,7 +89,7 @@ func (a *Addr) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// check returns an error if a would not survive a round trip through MarshalText and ParseAddr.
+// check returns an error if the address would not survive a round trip through MarshalText and ParseAddr.
 func (a Addr) check() error {
 	for i, c := range []byte(a.network) {
 		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'

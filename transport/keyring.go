@@ -94,8 +94,8 @@ func (k *Keyring) TLS() *tls.Config {
 	}
 }
 
-// verify returns an error unless the peer's certificate was derived from a key in the keyring. Package tls has the
-// job of checking that the peer owns the certificate's private key.
+// verify returns an error unless the peer's certificate was derived from a key in the keyring. It compares only
+// public keys, because package tls checks that the peer owns the matching private key.
 func (k *Keyring) verify(state tls.ConnectionState) error {
 	var peer ed25519.PublicKey
 	if len(state.PeerCertificates) > 0 {

@@ -29,8 +29,8 @@ func Listen(address string) (net.Listener, error) {
 		l, err := net.Listen("unix", path)
 		return l, system.SocketError(err)
 	}
-	// Without a lock, two processes could both find the same stale socket file, and one could then remove the
-	// socket that the other has just created.
+	// Hold a lock file while starting to listen. Without it, two processes could both find the same stale socket
+	// file, and one could then remove the socket that the other has just created.
 	lock := path + ".starting"
 	unlock, err := system.Lock(lock)
 	if errors.Is(err, system.ErrLocked) {
@@ -78,7 +78,7 @@ func listenUnix(path string) (net.Listener, error) {
 		}
 		l, err = net.Listen("unix", path)
 	}
-	const limit = 104 // maximum socket path in bytes on BSD and macOS; Linux allows 108
+	const limit = 104 // maximum length of a socket path in bytes on BSD and macOS; Linux allows 108
 	if errors.Is(err, syscall.EINVAL) && len(path) >= limit {
 		return nil, fmt.Errorf("%w: a socket path must be shorter than %d bytes, and this one has %d", err, limit, len(path))
 	}

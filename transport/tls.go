@@ -65,11 +65,13 @@ func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	if err := errors.Join(l.cas.load(), l.node.load()); err != nil {
 		return nil, fmt.Errorf("load TLS: %w", err)
 	}
-	l.pair() // records the certificate as the fallback in case a later one fails verification
+	// Call the method pair for its side effect: if the certificate passes verification, pair saves it as the
+	// fallback for a later certificate that does not.
+	l.pair()
 	return l.config(), nil
 }
 
-// content caches the parsed contents of a set of files. It is safe for concurrent use.
+// A content caches the parsed contents of a set of files. It is safe for concurrent use.
 type content[T any] struct {
 	paths []string
 	parse func([]file) (T, error)
@@ -109,8 +111,8 @@ func (c *content[T]) load() error {
 }
 
 // latest reloads the files and returns their parsed value. If that fails, it returns the last good value together
-// with the error. It does not reload if a path is not a regular file, because a pipe has already been drained and
-// reading it again could block.
+// with the error. It skips the reload if any path is not a regular file. Such a path may be a pipe, which the first
+// load has drained, so reading it again could block.
 func (c *content[T]) latest() (T, error) {
 	for _, path := range c.paths {
 		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
@@ -162,7 +164,8 @@ func parsePair(files []file) (*tls.Certificate, error) {
 	}
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	own := -1
-	// A renewed certificate may have been appended after the old ones, so pick the match that expires last.
+	// Find the certificate that matches the private key. If several match, pick the one that expires last, because
+	// a renewed certificate may have been appended after the old ones.
 	for i, c := range certs {
 		if ok && public.Equal(c.PublicKey) && (own < 0 || c.NotAfter.After(certs[own].NotAfter)) {
 			own = i
@@ -248,8 +251,8 @@ func (f file) missingErr(what string, blocks []*pem.Block) error {
 	return fmt.Errorf("%s has no %s in PEM", f.path, what)
 }
 
-// blocks returns the PEM blocks in f. Package pem silently skips malformed blocks, but blocks reports them, so that
-// a partly written file is not mistaken for a valid file with fewer certificates.
+// blocks returns the PEM blocks in f. Unlike package pem, which silently skips a malformed block, it returns an
+// error, so that a partly written file is not mistaken for a valid file with fewer certificates.
 func (f file) blocks() ([]*pem.Block, error) {
 	const begin = "\n-----BEGIN "
 	var blocks []*pem.Block

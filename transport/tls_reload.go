@@ -40,10 +40,11 @@ func CheckTLS(config *tls.Config) error {
 		l.checkUsage(pair.Leaf, x509.ExtKeyUsageClientAuth))
 }
 
-// maxExpiryWarning is how long before a certificate expires CheckTLS starts to warn, at the earliest.
+// maxExpiryWarning is the longest advance warning that CheckTLS gives of a certificate's expiry. Short-lived
+// certificates get a shorter warning; see checkExpiry.
 const maxExpiryWarning = 30 * 24 * time.Hour
 
-// chains returns the chains from pair's leaf certificate to a trusted CA that are valid at the given time.
+// chains returns the certificate chains that lead from pair.Leaf to a trusted CA and are valid at the given time.
 func (l *tlsFiles) chains(pair *tls.Certificate, at time.Time) ([][]*x509.Certificate, error) {
 	opts := x509.VerifyOptions{Roots: l.cas.good.Load().value, Intermediates: x509.NewCertPool(),
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: at}
@@ -59,7 +60,8 @@ func parse(pair *tls.Certificate) []*x509.Certificate {
 	return certs
 }
 
-// verify returns an error if a peer that trusts the same CAs as this node would reject pair now.
+// verify checks the given certificate as a peer with the same CAs would. It returns an error if that peer would
+// reject the certificate now.
 func (l *tlsFiles) verify(pair *tls.Certificate) error {
 	_, err := l.chains(pair, time.Now())
 	if err == nil {
@@ -73,17 +75,18 @@ func (l *tlsFiles) verify(pair *tls.Certificate) error {
 	return fmt.Errorf("peers that trust the same CAs will reject the certificate in %s: %w%s", cert, err, advice)
 }
 
-// checkChainExpiry returns nil if pair has at least one chain to a trusted CA in which no certificate expires soon.
-// Otherwise it returns the problems of the chain that stays valid longest.
+// checkChainExpiry returns nil if the given certificate has at least one chain to a trusted CA in which no
+// certificate expires soon. Otherwise it returns the problems of the chain that stays valid longest.
 func (l *tlsFiles) checkChainExpiry(pair *tls.Certificate) error {
 	leaf, node := pair.Leaf, parse(pair)
 	cas, _ := l.cas.good.Load().files[0].certificates()           // cannot fail: the file was parsed before
 	err := errors.Join(l.verify(pair), l.checkExpiry(leaf, leaf)) // the result if the loop finds no chain
 	certs := slices.Concat(node, cas)
 	slices.SortFunc(certs, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-	// A chain is still valid at the instant its first certificate expires, so verifying at every expiration time
-	// finds all chains, including those that have already expired. The times are in ascending order, so the last
-	// error belongs to the chain that stays valid longest.
+	// Verify finds only the chains that are valid at one given time. A chain is still valid at the instant when the
+	// earliest of its certificates expires, so trying each certificate's expiration time finds all chains, even
+	// expired ones. The times are in ascending order, so the last error belongs to the chain that stays valid
+	// longest.
 	for _, cert := range certs {
 		chains, _ := l.chains(pair, cert.NotAfter)
 		for _, chain := range chains {
@@ -99,8 +102,8 @@ func (l *tlsFiles) checkChainExpiry(pair *tls.Certificate) error {
 	return err
 }
 
-// checkExpiry returns an error if cert has expired, expires soon or is not valid yet. The argument cert is either
-// leaf or a CA certificate in leaf's chain.
+// checkExpiry returns an error if cert has expired, expires soon or is not valid yet. The argument leaf is the
+// node's own certificate, and cert is either that certificate or a CA certificate in its chain.
 func (l *tlsFiles) checkExpiry(cert, leaf *x509.Certificate) error {
 	name := "the certificate loaded from " + l.node.paths[0]
 	if cert != leaf {
@@ -142,8 +145,8 @@ type tlsFiles struct {
 	node     content[*tls.Certificate]
 	verified atomic.Pointer[tls.Certificate] // the most recent certificate that chained to a trusted CA
 
-	// These are the values that config put into the tls.Config. Renew and CheckClient compare against them to
-	// detect fields that the application has overridden.
+	// These are the values that the method config stored in the tls.Config. Renew and CheckClient compare a
+	// configuration's fields with them to detect which fields the application has overridden.
 	pool      *x509.CertPool
 	forClient func(*tls.ClientHelloInfo) (*tls.Config, error)
 	forServer func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
@@ -181,10 +184,11 @@ func (l *tlsFiles) config() *tls.Config {
 	return config
 }
 
-// pair returns the certificate to use for new links. If the certificate on disk cannot be loaded, or fails
-// verification while an earlier one still passes, pair returns the earlier certificate together with the reason.
+// pair returns the certificate and key to use for new links, normally the ones on disk. It falls back to an earlier
+// certificate if the files cannot be loaded, or if the new certificate fails verification and the earlier one still
+// passes. The error then gives the reason for the fallback.
 func (l *tlsFiles) pair() (*tls.Certificate, error) {
-	l.cas.latest() // reload the CAs, which verify uses
+	l.cas.latest() // reload the CAs before l.verify uses them
 	latest, err := l.node.latest()
 	refusal := l.verify(latest)
 	if refusal == nil {
@@ -208,8 +212,9 @@ func (l *tlsFiles) certificate() (*tls.Certificate, error) {
 // GetConfigForClient that LoadTLS installed, which would otherwise replace c with a copy of the original
 // configuration. Fields that the application has overridden in c are left unchanged.
 func (l *tlsFiles) Renew(c *tls.Config) {
-	// An application may have copied only GetConfigForClient into a configuration of its own that requires no
-	// client certificate. Clearing the function there would turn off client authentication.
+	// Clear GetConfigForClient below only if c is a clone, or verifies clients against the same CAs. An application
+	// may instead have copied just that function into its own configuration, which requires no client certificate
+	// by itself. Clearing the function there would turn off client authentication.
 	isClone := c.ClientSessionCache == l || c.ClientCAs == l.pool && c.ClientAuth != tls.NoClientCert
 	latest, _ := l.cas.latest()
 	if c.RootCAs == l.pool {
@@ -223,8 +228,9 @@ func (l *tlsFiles) Renew(c *tls.Config) {
 	}
 }
 
-// CheckClient returns an error if c, a clone of the configuration, presents the certificate from the files and that
-// certificate is not valid for client authentication.
+// CheckClient returns an error if the certificate in the files is not valid for client authentication. The argument
+// c is a clone of the configuration. CheckClient returns nil if the application has changed c to present a
+// different certificate.
 func (l *tlsFiles) CheckClient(c *tls.Config) error {
 	if !sameFunc(c.GetClientCertificate, l.forServer) {
 		return nil

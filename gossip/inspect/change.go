@@ -19,8 +19,8 @@ import (
 type Action struct {
 	Name string // the button's label, which must be unique among the Actions
 
-	// Each adds the button to every member's row, and passes that member's ID to Do. If Each is false, the page has
-	// a single button and Do receives 0.
+	// If Each is true, the button appears in every member's row, and Do receives that member's ID. If it is false,
+	// the page has a single button and Do receives 0.
 	Each bool
 
 	// Do is called once per click, on the request's goroutine, and may block. The context is canceled if the
@@ -115,8 +115,9 @@ func inHours(text string) string {
 	return strconv.FormatFloat(24*n, 'f', -1, 64) + "h"
 }
 
-// delete deletes the entry under key. Another member's descriptor is deleted through the View, if there is one, so
-// that a failed member leaves the list even if its descriptor has already expired.
+// delete deletes the entry under key. If the entry is another member's descriptor (the entry that makes a node a
+// member) and the History has a members.View, delete calls View.Forget instead. That removes a failed member from
+// the list even if its descriptor has already expired.
 func (h *handler) delete(key string) error {
 	id, isDescriptor := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":")
 	if view := h.opts.History.members(); view != nil && isDescriptor && gossip.NodeID(id) != h.g.GetNodeID() {

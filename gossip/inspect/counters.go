@@ -14,8 +14,8 @@ type counter struct {
 	Problem bool // a nonzero value needs the operator's attention
 }
 
-// counters returns the scalar counters in s, starting with those that indicate a problem. In the Meaning of a
-// problem, a colon separates the description from the advice; state.problemSummary relies on that.
+// counters returns the scalar counters in s, starting with those that indicate a problem. For those counters,
+// Meaning has the form "description: advice", and state.problemSummary splits it at the colon.
 func counters(s gossip.Stats) []counter {
 	return []counter{
 		{"InfosRefused", s.InfosRefused, "local or remote entries that this node rejected: see the log for the reason", true},

@@ -14,8 +14,10 @@ import (
 type diagram struct {
 	Dots  []dot
 	Lines []line
-	Many  bool   // there are so many links that those of other nodes are merged into one path per class
-	Route []line // the route of the selected entry
+	// Many is true if there are more than maxLines links. Links that do not involve this node are then merged into
+	// one SVG path per CSS class.
+	Many  bool
+	Route []line // the links over which the entry that the user selected was delivered
 	Parts int
 	About string // description for screen readers
 }
@@ -26,7 +28,7 @@ type dot struct {
 	Name    string
 	State   string // the node's member state, used as a CSS class
 	Self    bool
-	Without bool // the node does not have the selected entry
+	Without bool // true if the node does not have the entry that the user selected
 	X, Y    int
 	R       int
 	Label   string // short name, or "" if there is no space for labels
@@ -41,12 +43,14 @@ type line struct {
 }
 
 const (
-	width    = 500
-	height   = 400
-	maxLines = 300 // most links that are drawn, and animated, as separate elements
+	width  = 500
+	height = 400
+	// maxLines is the maximum number of links for which the diagram draws each link as a separate, animated SVG
+	// element. With more links, it merges them; see diagram.Many.
+	maxLines = 300
 )
 
-// draw lays out the nodes and links of n. If w is not nil, it also draws that route.
+// draw lays out the nodes and links of the topology n. If the route w is not nil, draw adds it to the diagram.
 func draw(n *topology, w *route) diagram {
 	p := diagram{Dots: n.dots, Parts: len(n.parts)}
 	columns := int(math.Ceil(math.Sqrt(float64(p.Parts))))
@@ -76,7 +80,7 @@ func draw(n *topology, w *route) diagram {
 		switch {
 		case n.dots[n.at[k.a]].Self || n.dots[n.at[k.b]].Self:
 			l.Class += " own"
-			own = append(own, l) // appended last, so that they are drawn on top
+			own = append(own, l) // this node's own links are added last, so that they are drawn on top
 		case !p.Many:
 			p.Lines = append(p.Lines, l)
 		default:
@@ -117,14 +121,15 @@ func draw(n *topology, w *route) diagram {
 // labels.
 type circle struct{ x, y, r, width, height float64 }
 
-// place positions the dots whose indexes are in part clockwise around c, starting at the top. If the dots are
-// crowded, it drops their labels and staggers them over up to three rings.
+// place positions dots clockwise around c, starting at the top. The slice part holds the indexes of the dots to
+// position. If the dots are crowded, place drops their labels and staggers them over up to three concentric rings.
 func (c *circle) place(dots []dot, part []int) {
 	n, longest := float64(len(part)), 0
 	for _, i := range part {
 		longest = max(longest, utf8.RuneCountInString(dots[i].Label))
 	}
-	c.r = min(c.width/2-float64(20+10*longest), c.height/2-32) // a character is at most 10 units wide, even on a phone
+	// Leave room for the longest label. A character is at most 10 SVG units wide, even on a phone.
+	c.r = min(c.width/2-float64(20+10*longest), c.height/2-32)
 	labels := 2*math.Pi*c.r/n > 18
 	if !labels {
 		c.r = max(5, min(c.width, c.height)/2-14)
@@ -168,10 +173,11 @@ func (c circle) curve(e circle, a, b dot) string {
 
 func round(f float64) int { return int(math.Round(f)) }
 
-const maxLabel = 9 // in characters
+// maxLabel is the maximum length of a dot's label, in characters.
+const maxLabel = 9
 
-// setLabels gives each dot a short label. It tries several ways to shorten the names, and applies to all dots the
-// first that yields the most distinct labels.
+// setLabels gives each dot a short label. It tries several ways to shorten the names and uses the same way for all
+// dots: the one that produces the largest number of distinct labels. In a tie, the earlier way wins.
 func setLabels(dots []dot) {
 	host := func(name string) string {
 		first, _, _ := strings.Cut(name, ".")

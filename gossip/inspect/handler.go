@@ -135,7 +135,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	kind := "application/json"
 	switch name {
 	case "":
-		if r.URL.Path == "" { // http.StripPrefix removed the whole path
+		if r.URL.Path == "" { // http.StripPrefix removed the whole path, so redirect to the URL with a trailing slash
 			header.Set("Location", path.Base(requestPath(r))+"/")
 			w.WriteHeader(http.StatusTemporaryRedirect)
 			return
@@ -164,8 +164,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.respond(w, r, http.StatusOK, kind, body)
 }
 
-// respond calls body and sends its result. Only one request at a time runs body, which bounds the load that the
-// page can put on the node.
+// respond calls the function body to compute the response, and sends the result. Only one request at a time
+// computes its response, which bounds the load that the page can put on the node.
 func (h *handler) respond(w http.ResponseWriter, r *http.Request, status int, kind string,
 	body func(*http.Request) ([]byte, error)) {
 	select {

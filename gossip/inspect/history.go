@@ -50,16 +50,18 @@ func (e event) Text() string {
 const (
 	historyTime = time.Hour
 
-	// maxEvents is a limit per kind of event, so that a flapping link cannot push member failures out of the
-	// history.
+	// maxEvents is the maximum number of events of each kind in a History. The limit is per kind so that a flapping
+	// link cannot push member failures out of the history.
 	maxEvents     = 100
 	maxEventNodes = 8
 )
 
-// Follow records members that join, leave, fail and recover. It blocks until ctx is done or the view stops.
+// Follow records an event whenever a member joins, leaves, fails or recovers. It blocks until ctx is done or the
+// view stops.
 //
-// Once Follow has been called, the page also lists failed members that no longer have a descriptor and are known
-// only to the view, such as members that did not rejoin after a restart of the whole cluster.
+// Once Follow has been called, the page also lists failed members that only the view remembers, because their
+// descriptors (the entries that describe them) are gone. An example is a member that did not rejoin after a restart
+// of the whole cluster.
 func (h *History) Follow(ctx context.Context, view *members.View) {
 	h.mu.Lock()
 	h.view = view
@@ -68,7 +70,7 @@ func (h *History) Follow(ctx context.Context, view *members.View) {
 		switch e.Kind {
 		case members.Joined, members.Left, members.Failed:
 		case members.Recovered:
-			if e.Was.State != members.StateFailed { // a refuted suspicion is not worth recording
+			if e.Was.State != members.StateFailed { // skip a member that was only suspected and never failed
 				continue
 			}
 		default:
@@ -84,7 +86,9 @@ func (h *History) LinkDown(p gossip.Peer) { h.add(time.Now(), "link_down", peer{
 func (h *History) add(at time.Time, kind string, node peer) {
 	now := time.Now()
 	isOld := func(e event) bool { return now.Sub(e.Time) > historyTime }
-	if isOld(event{Time: at}) { // View.Watch replays changes of any age
+	// Ignore an event that is older than historyTime. View.Watch starts by replaying past changes, however old they
+	// are.
+	if isOld(event{Time: at}) {
 		return
 	}
 	h.mu.Lock()

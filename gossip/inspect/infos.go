@@ -16,20 +16,22 @@ import (
 )
 
 const (
-	maxInfos   = 100      // entries per page of search results
-	maxPreview = 200      // bytes of each value shown in search results
-	maxValue   = 64 << 10 // bytes of the value shown for a single entry
-	maxDump    = 1 << 10  // bytes of a binary value shown as a hex dump
-	maxJSON    = 1 << 20  // bytes of WriteInfosAsJSON output read to decode one entry
+	maxInfos   = 100      // maximum number of entries per page of search results
+	maxPreview = 200      // maximum bytes of each value shown in search results
+	maxValue   = 64 << 10 // maximum bytes of the value shown for a single entry
+	maxDump    = 1 << 10  // maximum bytes of a binary value shown as a hex dump
+	maxJSON    = 1 << 20  // maximum bytes of WriteInfosAsJSON output read to decode one entry
 )
 
 // An infoList is one page of search results. It is the response of infos.json.
 type infoList struct {
-	Query   string `json:"query"`
-	List    []info `json:"infos"`
-	After   string `json:"after"`   // the page starts after this key
-	More    bool   `json:"more"`    // another page follows the last key in List
-	Partial bool   `json:"partial"` // there was too much data to scan, so Query was matched as a prefix
+	Query string `json:"query"`
+	List  []info `json:"infos"`
+	After string `json:"after"` // the page starts after this key
+	More  bool   `json:"more"`  // another page follows the last key in List
+	// Partial is true if there were too many entries to search for Query as a substring. List then holds only keys
+	// that begin with Query.
+	Partial bool `json:"partial"`
 }
 
 // Last returns the key after which the next page starts, or "" if this is the last page.
@@ -56,7 +58,7 @@ type info struct {
 type value struct {
 	Hidden bool   `json:"hidden,omitempty"` // the value matches Options.HideValues; all other fields are zero
 	Size   int    `json:"size"`             // size of the whole value, in bytes
-	Text   string `json:"text,omitempty"`   // set if the value is text; otherwise Bytes is set
+	Text   string `json:"text,omitempty"`   // the value, if it is printable; otherwise Bytes holds the value
 	Bytes  []byte `json:"raw_bytes,omitempty"`
 	Cut    bool   `json:"cut,omitempty"` // Text or Bytes is truncated
 
@@ -93,8 +95,9 @@ func isApplicationKey(key string) bool { return !isSystemKey(key) }
 
 func isAnyKey(string) bool { return true }
 
-// search returns one page of the entries that satisfy has and whose keys contain query, ignoring case. It scans
-// only the given key prefixes, which must be sorted, and starts after the key after.
+// search returns one page of the entries whose keys contain query, ignoring case, and are accepted by the filter
+// function "has". It scans only the given key prefixes, which must be sorted. The argument "after" is the last key
+// of the previous page, or "" for the first page.
 func (h *handler) search(query, after string, has func(key string) bool, prefixes ...string) infoList {
 	list := infoList{Query: query, After: after, List: []info{}}
 	lower := strings.ToLower(query)
@@ -116,7 +119,7 @@ func (h *handler) search(query, after string, has func(key string) bool, prefixe
 		}
 	}
 	// If there was too much data for a substring search, fall back to a prefix search. The scan above always starts
-	// at the first key, so every page of a search makes the same choice.
+	// at the first key, so either all pages of a search fall back or none does.
 	if list.Partial {
 		list.List, list.More = list.List[:0], false
 		add(query, after, &list.More)
@@ -200,11 +203,14 @@ func isText(b []byte) bool {
 	})
 }
 
-// decode returns the value under key as Gossip.GetInfosAsJSON decodes it, or content itself if that is a JSON
-// object or array. Otherwise it returns nil. The caller must check that the value is not hidden.
+// decode returns a JSON form of the entry under key, whose raw value is content. It prefers the decoded form that
+// Gossip.GetInfosAsJSON shows, and falls back to content itself if content is a JSON object or array. Otherwise it
+// returns nil. The caller must check that Options.HideValues does not hide the value.
 func (h *handler) decode(key string, content []byte) any {
 	var text firstBytes
-	_ = h.g.WriteInfosAsJSON(&text, key) // matches key as a prefix, but the exact key sorts first
+	// WriteInfosAsJSON writes every entry whose key starts with the given key. An exact match sorts first, so only
+	// the first entry of the output is needed.
+	_ = h.g.WriteInfosAsJSON(&text, key)
 	d := json.NewDecoder(&text.first)
 	for range 3 {
 		_, _ = d.Token() // skip the opening tokens: {"infos": {
@@ -241,8 +247,8 @@ func (v value) DecodedText() string {
 	if v.Decoded == nil || err != nil {
 		return ""
 	}
-	// Undo the HTML escaping of encoding/json, because the template does its own. The first pair consumes escaped
-	// backslashes, so that a literal backslash followed by "u003c" is left alone.
+	// Undo the HTML escaping of encoding/json, because the template escapes the text again. The first replacement
+	// maps an escaped backslash to itself, so that a literal backslash followed by "u003c" is left alone.
 	return strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&").Replace(string(text))
 }
 

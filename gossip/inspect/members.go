@@ -14,15 +14,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// A memberList holds the cluster's members, sorted by rank and then by ID, and the number of members in each state.
+// A memberList holds the cluster's members and the number of members in each state. The members are sorted by the
+// method member.rank, and then by ID.
 type memberList struct {
 	Alive   int      `json:"alive"`
 	Suspect int      `json:"suspect"`
 	Failed  int      `json:"failed"`
 	Barred  int      `json:"barred"`
-	List    []member `json:"list"`    // the first maxMembers members
-	More    int      `json:"more"`    // number of members omitted from List
-	Partial bool     `json:"partial"` // there were too many descriptors or suspicions to scan them all
+	List    []member `json:"list"` // the first maxMembers members
+	More    int      `json:"more"` // number of members omitted from List
+	// Partial is true if the list may be incomplete, because there were too many entries to read; see handler.scan.
+	Partial bool `json:"partial"`
 
 	all []member
 }
@@ -39,12 +41,13 @@ type member struct {
 	State   string        `json:"state"`           // "alive", "suspect", "failed" or "barred"
 	Since   *time.Time    `json:"since,omitempty"` // when this node learned that the member is unreachable
 	Self    bool          `json:"self"`
-	Hops    int           `json:"hops"`          // number of links that the member's descriptor traversed
+	Hops    int           `json:"hops"`          // number of links that the member's descriptor crossed to reach this node
 	Via     gossip.NodeID `json:"via,omitempty"` // the peer that delivered the descriptor, or 0 if unknown
 	Link    *link         `json:"-"`             // this node's link to the member, or nil
 }
 
-// Member states. All but barred are the states of the same name in package members.
+// These are the states of a member. Package members defines the states alive, suspect and failed; this package adds
+// the state barred.
 const (
 	alive   = "alive"
 	suspect = "suspect"
@@ -52,19 +55,22 @@ const (
 	barred  = "barred" // banned by Gossip.Bar, and so expected to be unreachable
 )
 
-// stateLabel returns the page's word for a member state. The JSON and the CSS use "barred", after Gossip.Bar.
+// stateLabel returns the word that the page displays for a member state. It differs from the state only for
+// "barred", which is named after Gossip.Bar and is displayed as "banned".
 func stateLabel(state string) string { return strings.Replace(state, barred, "banned", 1) }
 
 // Limits on how much data one request scans and shows.
 const (
-	maxMembers      = 500
-	maxUnsorted     = 20 // number of member rows that fit on a screen
+	maxMembers = 500
+	// maxUnsorted is the number of member rows that fit on a screen. A longer list is sorted by state; see
+	// member.rank.
+	maxUnsorted     = 20
 	maxScanned      = 100_000
 	maxScannedBytes = 32 << 20
 )
 
-// scan yields the entries with the given prefix whose keys sort after the key after. It stops early, and sets
-// *partial, once it has read maxScanned entries or maxScannedBytes bytes.
+// scan yields, in key order, the entries whose keys start with prefix and are greater than the argument "after". It
+// stops early, and sets *partial, once it has read maxScanned entries or maxScannedBytes bytes.
 func (h *handler) scan(prefix, after string, partial *bool) iter.Seq2[string, gossip.Info] {
 	return func(yield func(string, gossip.Info) bool) {
 		count, size := 0, 0
@@ -82,6 +88,8 @@ func (h *handler) scan(prefix, after string, partial *bool) iter.Seq2[string, go
 	}
 }
 
+// A suspicion is another node's report that a member is unreachable. The member can refute it by publishing its
+// descriptor again; see package members.
 type suspicion struct {
 	since time.Time
 	over  bool // the deadline for refuting the suspicion has passed
@@ -152,8 +160,8 @@ func (h *handler) members(s *state) memberList {
 	return list
 }
 
-// missing returns the failed members that the History's View knows but that are not in list, because they no longer
-// have a descriptor.
+// missing returns the failed members that are absent from the given list because their descriptors are gone. It
+// gets them from the members.View of Options.History, and returns nil if there is no View.
 func (h *handler) missing(list []member) (all []member) {
 	view := h.opts.History.members()
 	if view == nil {
@@ -181,7 +189,7 @@ func (l *memberList) limit() {
 // Large reports whether there are more members than fit on a screen.
 func (l memberList) Large() bool { return len(l.all) > maxUnsorted }
 
-// find returns the members whose name, ID, address, build or state contains text, ignoring case.
+// find returns the members whose name, ID, address, build or state contains the given text, ignoring case.
 func (l memberList) find(text string) memberList {
 	text = strings.ToLower(strings.TrimSpace(text))
 	l.List = slices.DeleteFunc(slices.Clone(l.all), func(m member) bool {

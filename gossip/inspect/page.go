@@ -26,7 +26,7 @@ type pageData struct {
 	Filter  string     // substring that filters the member table
 	Members memberList // the members that match Filter
 
-	Brief    bool       // omit the entries, which are slow to search in a large replica
+	Brief    bool       // true to omit the entries, because searching many of them is slow
 	Infos    []infoList // two lists: application entries, then system entries
 	Query    string     // substring that filters the keys in Infos
 	After    string     // the key after which the current page of entries starts
@@ -44,9 +44,9 @@ type pageData struct {
 	Submitted     url.Values // the form that the client posted, shown again after an error
 }
 
-// page returns a function that renders the page, with errText as the error message if it is not empty. It calls
-// Options.Allow and Options.Nodes immediately, rather than from the returned function, so that other requests do
-// not have to wait for them.
+// page returns a function that renders the page. If errText is not empty, the page shows it as an error message.
+// Because the returned functions run one at a time (see handler.respond), page calls Options.Allow and
+// Options.Nodes itself, so that a slow callback does not delay other requests.
 func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]byte, error) {
 	data := pageData{Error: errText, Allowed: h.allow(r), PageOf: h.opts.PageOf}
 	if data.PageOf == nil {
@@ -91,9 +91,9 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 	}
 }
 
-// bothLists returns a page of application entries and a page of system entries. The cursor after belongs to one of
-// the two lists. If it is a system key, the application list is empty; otherwise the system list starts at its
-// first key.
+// bothLists returns a page of application entries and a page of system entries. The argument "after" is the last
+// key of the previous page. If it is a system key, the system list continues from there and the application list is
+// empty. Otherwise the application list continues from there, and the system list starts at its first key.
 func (h *handler) bothLists(query, after string) []infoList {
 	program := infoList{List: []info{}}
 	if isSystemKey(after) {

@@ -41,15 +41,18 @@ type node struct {
 	Stopped     bool          `json:"stopped"`
 	Incarnation uint64        `json:"incarnation"`
 	Started     time.Time     `json:"started,omitzero"`
-	Program     string        `json:"program,omitempty"` // the descriptor's Build, or else the executable's name and version
-	ClockOffset float64       `json:"clock_offset_seconds"`
-	Infos       int           `json:"infos"`
-	InfosLimit  int           `json:"infos_limit"`           // the configured Limits.Infos
-	StoreError  string        `json:"store_error,omitempty"` // the error of the last Store write, if it failed
-	Certificate string        `json:"certificate,omitempty"` // the problem found by transport.CheckTLS, if any
+	// Program identifies the running build. It is the Build field of the node's descriptor or, if that is empty,
+	// the executable's name and version.
+	Program     string  `json:"program,omitempty"`
+	ClockOffset float64 `json:"clock_offset_seconds"`
+	Infos       int     `json:"infos"`
+	InfosLimit  int     `json:"infos_limit"`           // the configured Limits.Infos
+	StoreError  string  `json:"store_error,omitempty"` // the error of the last Store write, if it failed
+	Certificate string  `json:"certificate,omitempty"` // the problem found by transport.CheckTLS, if any
 }
 
-// A link is a row in the page's link table: a link to a peer, or a peer that polls this node with unary calls.
+// A link is a row in the page's link table. It describes either a connection to a peer or, if Caller is set, a
+// client that polls this node with individual request/response calls.
 type link struct {
 	ID       gossip.NodeID `json:"id"` // the peer's ID, or 0 before the handshake
 	Name     string        `json:"name,omitempty"`
@@ -84,7 +87,7 @@ type callback struct {
 
 const maxCallbacks = 100
 
-// lagging is the lag, in seconds, at which a callback is reported as too slow.
+// lagging is how far, in seconds, a callback must fall behind for the page to report it as too slow.
 const lagging = 2.0
 
 // An attempt describes a failed attempt to reach another node.
@@ -114,7 +117,9 @@ func (h *handler) state() state {
 		s.Node.Certificate = err.Error()
 	}
 	if _, err := h.g.GetInfo(gossip.MakeNodeIDKey(status.NodeID)); err != nil {
-		s.Node.Left = status.NodeID != 0 && status.Incarnation != 0 // only Leave deletes the descriptor
+		// The node's own descriptor is missing. If the node has an ID and has started, it must have left, because
+		// only Leave deletes the descriptor.
+		s.Node.Left = status.NodeID != 0 && status.Incarnation != 0
 	}
 	for _, k := range status.Links {
 		s.Links = append(s.Links, link{
@@ -144,10 +149,10 @@ func (h *handler) state() state {
 	return s
 }
 
-// Since returns the seconds from t to the time of s.
+// Since returns the number of seconds from t to s.Time.
 func (s state) Since(t time.Time) float64 { return s.Time.Sub(t).Seconds() }
 
-// Lagging returns the callbacks that are at least lagging seconds behind.
+// Lagging returns the callbacks that are too slow: those whose lag has reached the constant "lagging".
 func (s state) Lagging() []callback {
 	n := slices.IndexFunc(s.Callbacks, func(c callback) bool { return c.Behind < lagging })
 	if n < 0 {
@@ -156,8 +161,9 @@ func (s state) Lagging() []callback {
 	return s.Callbacks[:n]
 }
 
-// Delay returns an upper bound for the given quantile, between 0 and 1, of the propagation delay of entries from
-// other nodes. It returns 0 if there are no samples or the quantile is beyond the histogram's range.
+// Delay returns an upper bound on a quantile of the time that entries from other nodes took to arrive. The argument
+// share selects the quantile, such as 0.99 for the 99th percentile. Delay returns 0 if there are no samples or the
+// quantile is beyond the histogram's range.
 func (s state) Delay(share float64) time.Duration {
 	total, count := uint64(0), uint64(0)
 	for _, n := range s.Stats.Delays {

@@ -27,13 +27,14 @@ func pairOf(a, b gossip.NodeID) pair { return pair{min(a, b), max(a, b)} }
 const (
 	solid = "link"       // a link that both ends have admitted
 	loose = "link loose" // a link that is opening or closing, or a peer that only polls
-	far   = "link far"   // a path of several links through unknown nodes
+	far   = "link far"   // an indirect path of several links, through unknown nodes
 )
 
 const maxDots = 500
 
 // connect builds the topology from the members and links in s. If nodes is not nil, it adds the links of all those
-// nodes. Otherwise it infers further links from how descriptors arrived.
+// nodes. Otherwise it guesses the links between other nodes from the peer that delivered each member's descriptor;
+// see addTree.
 func connect(s *state, nodes []*gossip.Gossip) *topology {
 	n := &topology{at: map[gossip.NodeID]int{}, links: map[pair]string{}}
 	n.add(s.Node.ID, s.Node.Name, alive)
@@ -81,7 +82,8 @@ func (n *topology) add(id gossip.NodeID, name, state string) bool {
 	return true
 }
 
-// addTree connects each live member that is not a direct peer to the peer that delivered its descriptor.
+// addTree adds a line for each live member that has no link to this node. The line leads to the peer that delivered
+// the member's descriptor, because some path must connect the two.
 func (n *topology) addTree(members []member) {
 	for _, m := range members {
 		if m.Via == 0 || m.State != alive || m.Link != nil || !n.add(m.Via, "", alive) {
@@ -124,7 +126,7 @@ func (n *topology) addNodes(nodes []*gossip.Gossip) {
 	}
 }
 
-// stopped reports whether Run of g has returned.
+// stopped reports whether g.Run has returned.
 func stopped(g *gossip.Gossip) bool {
 	select {
 	case <-g.Done():
@@ -202,16 +204,17 @@ type route struct {
 	without map[gossip.NodeID]bool // nodes that do not have this version
 }
 
-// A step is one link of a route or, if far is set, several links through unknown nodes.
+// A step is one link of a route. If the field "far" is true, the step stands for several links through unknown
+// nodes.
 type step struct {
 	from, to gossip.NodeID
-	hops     int // number of links between the origin and the node at the end of this step
+	hops     int // number of links between the entry's writer and the node at the end of this step
 	far      bool
 }
 
-// route traces how this node's version of the entry under key reached each of the given nodes. If nodes is nil, it
-// returns only the part of the route that this node knows. It returns nil if there is no such entry or the write is
-// still pending.
+// route traces the links over which the entry under key reached each of the given nodes. It considers only the
+// version of the entry that this node has. If nodes is nil, it returns only the part of the route that this node
+// knows. It returns nil if there is no such entry, or if the entry is a local write that is still queued.
 func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) *route {
 	e, err := h.g.Explain(key)
 	if key == "" || err != nil || e.Pending {
@@ -244,9 +247,13 @@ func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) 
 		w.Have++
 		w.Hops = max(w.Hops, x.Info.Hops)
 		if x.Info.Hops == 0 {
-			written = x.Taken // with AddInfoAt, the timestamp can be much older than the write
+			// This node wrote the entry. Use the time at which it applied the write, because with AddInfoAt the
+			// entry's timestamp can be much older.
+			written = x.Taken
 		}
-		if (x.Delay == 0 || x.Info.Known != x.Info.Age) && x.Taken.After(last) { // skip nodes that received the entry while joining
+		// Find the latest arrival time. Skip nodes that received the entry while joining the cluster, because their
+		// delay does not measure propagation. On those nodes, Info.Known equals Info.Age.
+		if (x.Delay == 0 || x.Info.Known != x.Info.Age) && x.Taken.After(last) {
 			last = x.Taken
 		}
 		if x.Peer.NodeID != 0 {

@@ -121,7 +121,7 @@ func assess(s *state) verdict {
 	}
 	if s.Node.ClockOffset != 0 {
 		off, direction := s.Node.ClockOffset, "behind"
-		if off < 0 { // a negative correction means that the clock is ahead
+		if off < 0 { // a negative offset means that the node has to correct a clock that is ahead
 			off, direction = -off, "ahead of"
 		}
 		say(levelWarning, fmt.Sprintf("This machine's clock is %s %s most of its peers.",
@@ -129,7 +129,8 @@ func assess(s *state) verdict {
 			"Check time synchronization (NTP). In the meantime, this node corrects the timestamps of its writes.")
 	}
 	if slow := s.Lagging(); len(slow) > 0 {
-		say(levelWarning, fmt.Sprintf("%s %s.", // omit the lag, or screen readers would announce it every second
+		// Keep the lag out of the headline. It changes every second, and screen readers would announce each change.
+		say(levelWarning, fmt.Sprintf("%s %s.",
 			plural(len(slow), "callback is lagging:", "callbacks are lagging. The slowest is"),
 			short(60, slow[0].Name)),
 			fmt.Sprintf("It is %s behind. If the lag grows steadily, the callback is stuck; otherwise it is slow. "+
@@ -158,8 +159,8 @@ func assess(s *state) verdict {
 	return v
 }
 
-// problemSummary describes the refusals and counters that need attention. Their cause may be on another node. It
-// omits the refusals that are expected after a restart or a ban.
+// problemSummary describes the refused links and the counters that need attention. Their cause may be on another
+// node. It omits the refusal reasons DuplicateNode and Barred, which are expected after a restart or a ban.
 func (s *state) problemSummary() string {
 	var all []string
 	for _, r := range s.Refusals() {

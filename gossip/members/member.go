@@ -15,7 +15,7 @@ type State uint8
 const (
 	StateAlive   State = iota // the member is running, as far as the local node knows
 	StateSuspect              // another node has reported the member as unreachable
-	StateFailed               // the member did not refute a suspicion in time, or its descriptor expired
+	StateFailed               // the member stayed suspect for too long, or its descriptor expired
 	StateLeft                 // the member announced that it was leaving the cluster
 )
 
@@ -76,7 +76,7 @@ const (
 	Joined         EventKind = iota // the member is new, or has rejoined after leaving
 	Suspected                       // another node has reported the member as unreachable
 	Recovered                       // the member is alive again after being suspect or failed
-	Failed                          // the member did not refute a suspicion in time, or its descriptor expired
+	Failed                          // the member stayed suspect for too long, or its descriptor expired
 	Left                            // the member announced that it was leaving the cluster
 	AddressChanged                  // the member advertises a new address
 	Updated                         // a field of the member's descriptor other than the address changed
@@ -94,7 +94,7 @@ type Event struct {
 	Kind   EventKind // the kind of change
 	Replay bool      // whether the change happened before the watch began
 	Member Member    // the member after the change or, for Forgotten, just before its removal
-	Was    Member    // the member as of its previous event, or the zero Member if this is its first
+	Was    Member    // the member as of its previous event, or the zero Member if there was none
 }
 
 // String formats e for logs, as in "node 3 failed" or "node 3 address changed from 10.0.0.1:7946 to 10.0.0.2:7946".
@@ -107,21 +107,22 @@ func (e Event) String() string {
 	return fmt.Sprintf("%s %v", e.Member.label(), e.Kind)
 }
 
-// diff returns the events that describe a member's change from was to now. A nil argument means that the member was
-// not on the list at that time. The caller passes base as was in its next call for the same member.
+// diff returns the events that describe how a member changed between two snapshots, the older "was" and the newer
+// "now". A nil snapshot means that the member was not on the list at that time. The result "base" is the snapshot
+// to pass as the older one in the next call for the same member.
 func diff(was, now *Member) (events []Event, base *Member) {
 	add := func(k EventKind) { events = append(events, Event{Kind: k, Member: *now, Was: *was}) }
 	switch {
 	case was == nil && now == nil:
 		return nil, nil
-	case was == nil && now.State == StateLeft: // the member joined and left between two calls
+	case was == nil && now.State == StateLeft: // the member joined and left between two calls; report nothing
 		return nil, nil
 	case now == nil:
 		return []Event{{Kind: Forgotten, Member: *was, Was: *was}}, nil
 	case was == nil:
 		was = &Member{}
 		add(Joined)
-	case was.State == StateLeft && now.State == StateLeft: // the member may have rejoined and left again
+	case was.State == StateLeft && now.State == StateLeft: // report nothing, even if it rejoined and left again
 		return nil, now
 	case was.State == StateLeft:
 		add(Joined)

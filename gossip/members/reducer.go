@@ -8,16 +8,16 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// A reducer is the state machine behind a View. It computes the member list from changes to descriptors and
-// suspicions, and from the times that its caller passes in. It does not read a clock and is not safe for concurrent
-// use.
+// A reducer is the state machine behind a View. It computes the member list from changes to two kinds of entries,
+// descriptors and suspicions, which the package documentation describes. It never reads a clock; its caller passes
+// in the current time. A reducer is not safe for concurrent use.
 type reducer struct {
 	forget time.Duration
 	nodes  map[gossip.NodeID]*nodeState
 	timed  map[gossip.NodeID]*nodeState // the subset of nodes that have a deadline
 
-	// next is when advance should be called. It is never later than the earliest deadline, but may be earlier. It
-	// is zero only if no node has a deadline.
+	// next is the time at which the caller should call the method advance. It is never later than the earliest
+	// deadline, but may be earlier. It is zero only if no node has a deadline.
 	next time.Time
 }
 
@@ -25,16 +25,17 @@ type reducer struct {
 type nodeState struct {
 	member    Member
 	listed    bool  // the node is on the member list; if false, only its suspicions are tracked
-	described bool  // the node's descriptor is live
+	described bool  // the node's descriptor exists and has not expired
 	missing   bool  // the node was a member before the local node restarted, and has not rejoined
 	stamp     int64 // timestamp of the node's descriptor, in Unix nanoseconds
 
-	// suspicions holds the live suspicions of the node, including those of its older descriptors. The key is the
-	// timestamp of the suspected descriptor, and the value is the deadline for refuting the suspicion.
+	// suspicions holds the unexpired reports that the node is unreachable. Each report refers to one version of the
+	// node's descriptor, which may be an old one. The map key is the timestamp of that version, and the value is
+	// the deadline by which the node must refute the report.
 	suspicions map[int64]time.Time
 
-	// deadline is when the member next changes without any input: a suspicion times out, or a member without a
-	// descriptor is removed from the list. It is zero if neither is pending.
+	// deadline is the time of the member's next automatic change: either a suspect member becomes failed, or a
+	// member without a descriptor is removed from the list. It is zero if neither is pending.
 	deadline time.Time
 }
 
@@ -111,7 +112,7 @@ func (r *reducer) applyDescriptor(now time.Time, e *nodeState, id gossip.NodeID,
 	r.update(now, id, e)
 }
 
-// describe sets m's name, address and descriptor from d. The argument text is the encoding of d.
+// describe sets m's name, address and descriptor from d. The argument "text" is the protobuf encoding of d.
 func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
 	m.Network, m.Address, m.descriptor = d.GetAddress().GetNetwork(), d.GetAddress().GetAddress(), text
 	if m.Name = d.GetName(); gossip.CheckName(m.Name) != nil {
@@ -119,12 +120,14 @@ func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
 	}
 }
 
-// descriptorTTL is the minimum time for which the descriptor of a failed node stays live in most clusters.
+// descriptorTTL is how long, at least, a node's descriptor remains unexpired after the node fails. This holds for
+// most clusters, so addMissing uses it as an estimate.
 const descriptorTTL = 2 * time.Hour
 
-// addMissing lists a node as failed because it was a member before the local node restarted and has not rejoined.
-// The node stays on the list for as long as a member that failed just now would. addMissing returns the node's ID,
-// or 0 if the node is already listed.
+// addMissing adds the node that d describes to the list as failed. It is for a node that was a member before the
+// local node restarted and has not rejoined. The node stays on the list as long as any newly failed member would:
+// until its descriptor would expire, plus the duration r.forget. addMissing returns the node's ID, or 0 if the node
+// is already listed.
 func (r *reducer) addMissing(now time.Time, d *gossip.NodeDescriptor) gossip.NodeID {
 	id := gossip.NodeID(d.GetNodeId())
 	text, err := d.MarshalVT()
@@ -140,7 +143,7 @@ func (r *reducer) addMissing(now time.Time, d *gossip.NodeDescriptor) gossip.Nod
 }
 
 // endDescriptor records that e's descriptor was deleted or has expired. The member enters state s, and is removed
-// from the list once r.forget has passed.
+// from the list after the duration r.forget.
 func (r *reducer) endDescriptor(now time.Time, e *nodeState, s State) {
 	if !e.described {
 		return
@@ -150,8 +153,8 @@ func (r *reducer) endDescriptor(now time.Time, e *nodeState, s State) {
 	e.enter(now, s)
 }
 
-// forgetExpired removes a failed member whose descriptor has expired from the list. It returns id, or 0 if the
-// member is not in that state.
+// forgetExpired removes a member from the list if it has failed and its descriptor has expired. It returns id if it
+// removed the member, and 0 otherwise.
 func (r *reducer) forgetExpired(now time.Time, id gossip.NodeID) gossip.NodeID {
 	e := r.nodes[id]
 	if e == nil || !e.listed || e.described || e.member.State != StateFailed {
@@ -168,7 +171,8 @@ func (e *nodeState) enter(now time.Time, s State) {
 	}
 }
 
-// update recomputes e's state and deadline, and discards e once it is neither listed nor suspected.
+// update recomputes e's state and deadline. It deletes e from the reducer if the node is not on the member list and
+// has no suspicions.
 func (r *reducer) update(now time.Time, id gossip.NodeID, e *nodeState) {
 	if e.described {
 		ends, suspected := e.suspicions[e.stamp]
@@ -198,8 +202,8 @@ func (r *reducer) update(now time.Time, id gossip.NodeID, e *nodeState) {
 	}
 }
 
-// advance processes all deadlines up to and including now. It returns the sorted IDs of the members that may have
-// changed.
+// advance updates every member whose deadline is at or before the given time. It returns the sorted IDs of the
+// members that may have changed.
 func (r *reducer) advance(now time.Time) []gossip.NodeID {
 	if r.next.IsZero() || now.Before(r.next) {
 		return nil

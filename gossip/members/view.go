@@ -91,8 +91,8 @@ func (v *View) end() {
 	close(v.done)
 }
 
-// step calls process with v.mu held. It then handles the deadlines that have passed and sets the timer for the next
-// deadline.
+// step calls the given function with v.mu held. It then handles the deadlines that have passed and sets the timer
+// for the next deadline.
 func (v *View) step(process func(now time.Time)) {
 	now := v.g.Clock().Now()
 	v.mu.Lock()
@@ -124,9 +124,9 @@ func (v *View) notify(id gossip.NodeID) {
 	}
 }
 
-// Members returns all members on the list, sorted by ID. The list includes failed members and, for
-// [Options.Forget], members that have left. It includes the local node once that node has published its descriptor.
-// The caller may modify the returned slice.
+// Members returns all members on the list, sorted by ID. The list includes failed members, and members that left
+// less than [Options.Forget] ago. It includes the local node once that node has published its descriptor. The
+// caller may modify the returned slice.
 func (v *View) Members() []Member {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -138,8 +138,8 @@ func (v *View) Members() []Member {
 	return all
 }
 
-// Living returns the members that are alive or suspect, sorted by ID. Suspect members are included because they
-// have five ping intervals to refute the suspicion, and usually do. The caller may modify the returned slice.
+// Living returns the members that are alive or suspect, sorted by ID. Suspect members are included because most of
+// them turn out to be alive; they have five ping intervals to show it. The caller may modify the returned slice.
 func (v *View) Living() []Member {
 	return slices.DeleteFunc(v.Members(), func(m Member) bool {
 		return m.State != StateAlive && m.State != StateSuspect

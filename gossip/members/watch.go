@@ -9,9 +9,9 @@ import (
 // A watch is the event queue of one call to View.Watch. View.mu guards all fields except wake.
 type watch struct {
 	wake      chan struct{}             // signals that an event may be available
-	delivered map[gossip.NodeID]*Member // each member as of its last event
+	delivered map[gossip.NodeID]*Member // each member's state when its most recent event was computed
 	queue     []gossip.NodeID           // members with pending changes, oldest change first
-	queued    map[gossip.NodeID]bool    // the IDs in queue; the value is true for replayed members
+	queued    map[gossip.NodeID]bool    // the IDs in queue; true if the member's events get Event.Replay set
 	events    []Event                   // undelivered events of the member most recently dequeued
 }
 
@@ -27,8 +27,9 @@ func (w *watch) enqueue(id gossip.NodeID, replay bool) {
 	}
 }
 
-// pop returns the next event, or false if no change is pending. Events are computed only at this point, from the
-// member's current state, which is how changes are coalesced.
+// pop returns the next event, or false if no change is pending. It computes a member's events only when it dequeues
+// the member, by comparing the current state with the last one delivered. Several changes in between are therefore
+// coalesced.
 func (w *watch) pop(r *reducer) (e Event, ok bool) {
 	for len(w.events) == 0 && len(w.queue) > 0 {
 		id := w.queue[0]

@@ -90,7 +90,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	status := c.g.Status()
 	collectStatus(ch, status)
 	ch <- gauge(nodeInfo, 1, id(status.NodeID), c.g.NodeName(status.NodeID),
-		strings.ToValidUTF8(status.ClusterID, "\uFFFD")) // an ID adopted from a peer may be invalid UTF-8
+		strings.ToValidUTF8(status.ClusterID, "\uFFFD")) // a cluster ID learned from a peer may be invalid UTF-8
 	if delay, ok := c.sentinelDelay(status); ok {
 		ch <- gauge(sentinelDelay, delay.Seconds())
 	}
@@ -107,8 +107,9 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// sentinelDelay returns how long the latest sentinel spent in other nodes before it reached this node. It returns
-// false if this node has no links or no sentinel, or wrote the sentinel itself.
+// sentinelDelay returns how long the latest sentinel spent in other nodes before it reached this node. The sentinel
+// is an entry that one node rewrites periodically so that the others can detect a partition. The result ok is false
+// if this node has no links, does not have the sentinel, or wrote the sentinel itself.
 func (c *Collector) sentinelDelay(status gossip.Status) (delay time.Duration, ok bool) {
 	if len(status.Links) == 0 {
 		return 0, false
@@ -145,10 +146,10 @@ func (c *Collector) collectMembers(ch chan<- prometheus.Metric) {
 	ch <- gauge(memberFailed, longest.Seconds())
 }
 
-// barred is the state label for a member that is unreachable because Gossip.Bar banned it.
+// barred is the value of the "state" label for a member that is unreachable because Gossip.Bar banned it.
 const barred = "barred"
 
-// A single is the name, help text and current value of a metric without labels.
+// The type single holds the name, help text and current value of a metric without labels.
 type single[T uint64 | float64] struct {
 	name, help string
 	value      T

@@ -49,7 +49,7 @@ type Store struct {
 	dir  string
 	sync func(*os.File) error // flushes a file or directory to disk; replaced in tests
 
-	// turn is a semaphore that is held during each call. It guards the files and the fields below.
+	// The channel turn is a semaphore that each method call holds. It guards the files and the fields below.
 	turn      chan struct{}
 	lockedDir *os.File     // the directory that Open locked
 	unlock    func() error // releases the locks; nil after Close
@@ -91,7 +91,8 @@ func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 		return err
 	}
 	if err = os.Remove(s.path(tempName)); err == nil || errors.Is(err, fs.ErrNotExist) {
-		// A previous process may have crashed after renaming a file but before making the rename durable.
+		// Sync the directory, because a previous process may have crashed after renaming a file but before making
+		// the rename durable.
 		err = syncDir(s.dir, s.sync)
 	}
 	if err != nil {
@@ -178,20 +179,24 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.do(ctx, "delete", key, func() error {
 		err := s.rename(fileName(key), tempName)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = syncDir(s.dir, s.sync) // an earlier Delete may have removed the file but failed to sync
+			// The file is already gone. Sync anyway, because an earlier Delete may have removed it but failed to
+			// sync.
+			err = syncDir(s.dir, s.sync)
 		}
-		// Remove the renamed file even after an error. If the rename is not durable, the disk may still list the
-		// file under the key's name, so a later Put must not overwrite its contents.
+		// Remove the temporary file even after an error. Otherwise the next Put would overwrite its contents. If
+		// the rename did not reach the disk, a crash could then bring the file back under the deleted key's name,
+		// with the wrong contents.
 		os.Remove(s.path(tempName))
 		return err
 	})
 }
 
-// do runs call with exclusive access to the store, and adds the operation name and the key to any error.
+// do runs the given function with exclusive access to the store, and adds the operation name and the key to any
+// error.
 func (s *Store) do(ctx context.Context, name, key string, call func() error) error {
 	err := s.begin(ctx)
 	if err == nil {
-		defer s.end() // deferred so that a panic in call releases the store too
+		defer s.end() // deferred so that a panic also releases the store
 		err = call()
 	}
 	if err != nil {
@@ -201,7 +206,7 @@ func (s *Store) do(ctx context.Context, name, key string, call func() error) err
 }
 
 // begin acquires exclusive access to the store, and checks that the store is still usable. If it returns nil, the
-// caller must call end.
+// caller must call s.end to release the store.
 func (s *Store) begin(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -223,8 +228,8 @@ func (s *Store) begin(ctx context.Context) error {
 
 func (s *Store) end() { <-s.turn }
 
-// tempName is the name of the temporary file. Put writes a value to it before renaming it into place, and Delete
-// renames a key's file to it before removing it.
+// tempName is the name of the temporary file. Put writes the new value to this file and then renames it to the
+// key's file. Delete renames the key's file to this name and then removes it.
 const tempName = "new"
 
 func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }

@@ -24,12 +24,13 @@ import (
 // pooled, and smaller ones double the number of system calls.
 const readBuffer = 4 << 10
 
-// These are the HTTP/2 flow-control windows in bytes, for both sides of a link. They are fixed because gRPC would
-// otherwise grow a window to 16 MiB, which fills the link of a briefly slow peer with stale frames, and would send
-// bandwidth-estimation pings on idle links.
+// These are the sizes in bytes of the HTTP/2 flow-control windows, for both sides of a link. Setting them turns off
+// gRPC's automatic window sizing, which has two drawbacks. It grows a window up to 16 MiB, so that stale frames
+// pile up when a peer is briefly slow, and it sends bandwidth-estimation pings on idle links.
 //
-// gRPC sends a window update after a quarter of the window is consumed. The stream window therefore allows 18 MB/s
-// at a round-trip time of 40 ms, and 5 MB/s at 150 ms. An idle link does not allocate this memory.
+// The receiver sends a window update only after consuming a quarter of the window, so about 750 KiB can be sent per
+// round trip. That allows 18 MB/s at a round-trip time of 40 ms, and 5 MB/s at 150 ms. An idle link does not
+// allocate this memory.
 const (
 	streamWindow = 1 << 20          // bytes that a peer may send before Recv consumes them
 	connWindow   = 2 * streamWindow // bytes in flight on the connection; costs the receiver no memory
@@ -47,7 +48,7 @@ type conn struct {
 	err   error      // why the last connection attempt failed, or nil if it did not fail
 }
 
-// recordErr saves the result of a connection attempt, so that explain can report it.
+// recordErr saves the result of a connection attempt, so that the method explain can report it.
 func (c *conn) recordErr(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,8 +85,9 @@ func (c *conn) close() {
 	})
 	left := c.grpc.GetState() == connectivity.Idle
 	c.grpc.Close()
-	// After a GOAWAY, the ClientConn is idle and no longer tracks the old connection, which stays open until the
-	// peer has read the pending data. Close does not wait for it, so wait for the timer to close it.
+	// If the server has sent an HTTP/2 GOAWAY, the ClientConn was idle and no longer tracked the network
+	// connection, so Close did not close it. That connection stays open until the peer has read the pending data.
+	// Wait for the timer above to close it.
 	if left {
 		<-aborted
 	}
@@ -152,8 +154,9 @@ func (c alertCreds) Clone() credentials.TransportCredentials {
 	return alertCreds{c.TransportCredentials.Clone(), c.recordErr}
 }
 
-// alertConn is a connection whose failed Write returns the error of the first Read instead, because that error may
-// be the server's TLS alert. This works because gRPC starts reading before it writes.
+// alertConn is a TLS connection that reports why the server rejected it. If a Write fails, it returns the error of
+// the first Read instead of its own, because the Read may have received the server's TLS alert. This works because
+// gRPC starts reading before it writes.
 type alertConn struct {
 	net.Conn
 	recordErr func(error) // called with a TLS alert from the server

@@ -43,7 +43,8 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		return nil, errors.New("no address")
 	}
 	target := target(to)
-	// The server name is only for gRPC and TLS. Remove it, so that the Dialer gets an Addr equal to the peer's own.
+	// Only gRPC and TLS need the server name. Remove it, so that the Dialer gets an Addr that compares equal to the
+	// one that the peer advertises.
 	to = to.WithServerName("")
 	c, err := t.client(to, target)
 	if err != nil {
@@ -78,7 +79,8 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		l.terminate(err)
 		return nil, c.explain(err)
 	}
-	// Calling s.Context also commits the stream, so gRPC stops buffering sent frames for a retry.
+	// Calling s.Context has a useful side effect: it tells gRPC that the stream will not be retried, so gRPC stops
+	// keeping the frames that were sent.
 	l.attach(s.Context(), s, to)
 	return l, nil
 }

@@ -32,7 +32,7 @@ type frame struct {
 	protoreflect.Message
 	bytes   []byte
 	held    mem.Buffer           // the pooled buffer that backs bytes; nil unless the frame was received
-	decoded protoreflect.Message // cached by view; nil until a field is accessed
+	decoded protoreflect.Message // cached result of the method view; nil until a field is accessed
 }
 
 func (f *frame) set(bytes []byte) { f.bytes, f.held, f.decoded = bytes, nil, nil }
@@ -147,8 +147,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(f.bytes)}, nil
 }
 
-// Unmarshal makes a frame reference data directly if data is a single buffer. Otherwise it concatenates the pieces
-// into a pooled buffer.
+// Unmarshal stores the received bytes in v. If v is a frame and the bytes are in a single buffer, the frame refers
+// to that buffer without copying. Several buffers are first concatenated into one from the pool.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	f, ok := v.(*frame)
 	if !ok {

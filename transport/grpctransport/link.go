@@ -32,7 +32,7 @@ type link struct {
 	once     sync.Once
 	done     chan struct{}
 	cause    error       // why the link closed, or nil for Close; valid once done is closed
-	sendEOF  atomic.Bool // SendMsg returned io.EOF, so RecvMsg has the stream's final status
+	sendEOF  atomic.Bool // true if SendMsg returned io.EOF; RecvMsg then returns the final status
 
 	// These fields are set by attach, before the link is returned from Dial or Accept.
 	stream stream
@@ -132,12 +132,14 @@ func (l *link) Recv() ([]byte, error) {
 	}
 	if err != nil {
 		l.terminate(err)
-		// On an accepted link, this status means that the frame exceeded the local size limit.
+		// Only an accepted link receives Requests. On such a link, ResourceExhausted means that the frame exceeded
+		// this node's own size limit.
 		if l.rx.Message == requestType && status.Code(err) == codes.ResourceExhausted {
 			err = fmt.Errorf("%w: %w", transport.ErrFrameTooLarge, err)
 		}
 	}
-	// Check even if RecvMsg succeeded: gRPC may return a buffered frame after a concurrent Close.
+	// Check whether the link is closed even if RecvMsg succeeded, because gRPC may return a buffered frame after a
+	// concurrent Close.
 	if l.isDone() {
 		l.rx = l.recycle(l.rx)
 		return nil, l.closedErr("recv from", err)

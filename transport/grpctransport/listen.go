@@ -79,7 +79,7 @@ func (t *Transport) register(s grpc.ServiceRegistrar) {
 		HandlerType: (*transport.Transport)(nil),
 		Methods:     []grpc.MethodDesc{{MethodName: "Gossip", Handler: t.handleUnary}},
 		Streams:     []grpc.StreamDesc{connect},
-		Metadata:    file.Path(), // for server reflection
+		Metadata:    file.Path(), // lets gRPC's reflection service find the .proto file
 	}, t)
 }
 

@@ -111,7 +111,7 @@ func (o *Options) orDefault() Options {
 	// Only the server credentials are built here. Transport.client builds the credentials for each dialed link.
 	if c.TLS != nil {
 		accepting := c.TLS.Clone()
-		// gRPC 1.66 adds "h2" itself only if GetConfigForClient is nil.
+		// Add the ALPN protocol "h2" here, because gRPC 1.66 adds it only if GetConfigForClient is nil.
 		if !slices.Contains(accepting.NextProtos, "h2") {
 			accepting.NextProtos = append(slices.Clone(accepting.NextProtos), "h2")
 		}

@@ -82,16 +82,17 @@ func (s *server) stop() {
 	}
 }
 
-// connSet tracks the open connections of a server. Some of them carry no link: they are still in their handshake,
-// which gRPC's Stop would wait for, or their client has not opened a stream that became a link.
+// connSet tracks the open connections of a server, including those that carry no link. A connection has no link
+// while it is in its handshake, or if its client has not opened a gossip stream. Tracking connections during the
+// handshake lets the server close them, instead of having gRPC's Stop wait for them.
 type connSet struct {
-	mu   sync.Mutex    // guards open, and the from and links fields of each connection
+	mu   sync.Mutex    // guards the list below, and serverConn.from and serverConn.links
 	open []*serverConn // oldest first
 }
 
-// serverConn is the connection that gRPC uses after the handshake. The raw connection is not wrapped any earlier,
-// because gRPC sets TCP_USER_TIMEOUT only on a *net.TCPConn, and credentials may depend on the concrete type that
-// the listener returns.
+// serverConn wraps a connection after its handshake, so that connSet can track it. Wrapping it before the handshake
+// would hide its concrete type. That type matters, because gRPC sets TCP_USER_TIMEOUT only on a *net.TCPConn, and
+// credentials may expect the type that the listener returns.
 type serverConn struct {
 	net.Conn          // returned by the handshake
 	raw      net.Conn // returned by the listener
@@ -121,11 +122,11 @@ func (s *connSet) remove(a *serverConn) {
 	s.open = slices.DeleteFunc(s.open, func(b *serverConn) bool { return a == b })
 }
 
-// addLink counts a link on the connection with the remote address from, and returns a function that removes the
-// link from the count.
+// addLink increments the link count of the connection that has the given remote address. It returns a function that
+// decrements the count again.
 //
 // For TCP and Unix sockets, the address is a pointer that identifies one connection. On other networks, several
-// connections may have equal addresses. Any of them can be charged with the link, because only the number of
+// connections may have equal addresses. The link can be counted on any of them, because only the number of
 // connections without a link matters.
 func (s *connSet) addLink(from net.Addr) (remove func()) {
 	if !reflect.ValueOf(from).Comparable() {
@@ -164,7 +165,7 @@ func (s *connSet) abort() {
 func (a *serverConn) RemoteAddr() net.Addr { return a.from }
 
 // Close closes the connection and only then stops tracking it. Closing a TLS connection can block on the peer, and
-// abort must still be able to find the connection to unblock it.
+// connSet.abort must still be able to find the connection to unblock it.
 func (a *serverConn) Close() error {
 	defer a.all.remove(a)
 	return a.Conn.Close()

@@ -86,7 +86,8 @@ func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 	}
 	defer t.work.Done()
 	defer l.terminate(nil)
-	// Send the response header now, or a generated client would wait for it until the first frame.
+	// Send the response header now. Otherwise gRPC would send it only with the first frame, and a client that waits
+	// for the header would block until then.
 	if s, ok := s.(grpc.ServerStream); ok {
 		if err := s.SendHeader(nil); err != nil {
 			return err
@@ -122,11 +123,13 @@ var errStopping = status.Error(codes.Unavailable, "gossip is stopping")
 // newLink returns a link that receives and sends the given message types. The caller must attach a stream to it.
 func (t *Transport) newLink(received, sent protoreflect.Message) *link {
 	return &link{
-		maxFrame:     t.opts.MaxFrame,
-		done:         make(chan struct{}),
-		rx:           &frame{Message: received},
-		tx:           &frame{Message: sent},
-		retainFrames: grpc.EnableTracing, // gRPC's trace pages show the recent messages of each stream
+		maxFrame: t.opts.MaxFrame,
+		done:     make(chan struct{}),
+		rx:       &frame{Message: received},
+		tx:       &frame{Message: sent},
+		// With tracing on, gRPC keeps the recent messages of each stream for its trace pages, so frames must not be
+		// reused.
+		retainFrames: grpc.EnableTracing,
 	}
 }
 
@@ -163,8 +166,8 @@ func (t *Transport) closedErr() error {
 	}
 }
 
-// shutdown closes all links and unblocks Accept and Dial. Calls after the first do nothing. The argument failure is
-// the server error that caused the shutdown, or nil if Close did.
+// shutdown closes all links and unblocks Accept and Dial. Calls after the first do nothing. The argument "failure"
+// is the server error that caused the shutdown. It is nil when the caller is Close.
 func (t *Transport) shutdown(failure error) {
 	t.mu.Lock()
 	links := t.links

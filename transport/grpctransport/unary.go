@@ -70,7 +70,7 @@ var errNoResponse = status.Error(codes.InvalidArgument, "no answer: the request 
 // call adapts a unary RPC to the stream interface. Sending the response closes the link.
 type call struct {
 	link     *link
-	request  []byte // request and taken are used only by RecvMsg
+	request  []byte // the encoded request; only RecvMsg uses this field and the next
 	taken    bool
 	response chan []byte // has capacity 1
 }

@@ -27,11 +27,11 @@ const (
 )
 
 // link implements [transport.Link] over a net.Conn. At most one Send and one Recv run at a time, so neither needs a
-// lock. Both block only on the connection, so closing raw unblocks them.
+// lock. Both block only on the network connection, so closing l.raw unblocks them.
 type link struct {
 	transport  *Transport
 	raw        net.Conn
-	conn       net.Conn // the TLS connection on top of raw, or raw itself without TLS
+	conn       net.Conn // the TLS connection on top of l.raw, or l.raw itself without TLS
 	peer       transport.Peer
 	names      []string // the names in the peer's verified TLS certificate
 	isAccepted bool
@@ -41,14 +41,14 @@ type link struct {
 	in      reader
 }
 
-// maxUnread limits the number of bytes that a peer has sent but Recv has not read yet. By default, Linux would
-// queue up to 32 MB of increasingly stale frames for a receiver that is briefly slow. This limit still allows 19
-// MB/s at a round-trip time of 40 ms, and on Linux it is raised for longer round trips. An idle link does not
-// allocate this memory.
+// maxUnread is the maximum number of bytes that a peer may have sent but Recv has not read yet. Without a limit,
+// Linux would queue up to 32 MB of increasingly stale frames for a receiver that is briefly slow. A peer can send
+// this much per round trip, which is 19 MB/s at a round-trip time of 40 ms. On Linux, unreadLimit raises the limit
+// for longer round trips. An idle link does not allocate this memory.
 const maxUnread = 768 << 10
 
-// handshake starts TLS, if configured, and exchanges greetings. The argument to is the dialed address, or the zero
-// Addr for an accepted connection.
+// handshake starts TLS, if configured, and exchanges greetings. The argument "to" is the dialed address, or the
+// zero Addr for an accepted connection.
 func (l *link) handshake(ctx context.Context, to transport.Addr) error {
 	l.conn = l.raw
 	limitQueue(l.raw)
@@ -206,7 +206,7 @@ func (l *link) Close() error {
 		return nil
 	}
 	l.transport.untrack(l.raw)
-	// net.ErrClosed only means that the transport closed the connection first.
+	// Ignore net.ErrClosed, which only means that the transport closed the connection first.
 	if err := l.raw.Close(); !errors.Is(err, net.ErrClosed) {
 		return err
 	}
@@ -246,8 +246,8 @@ func (r *reader) next(limit int) ([]byte, error) {
 	}
 }
 
-// fill reads more data into the buffer, resizing the buffer if necessary. The argument size is the size of the
-// incomplete frame including its length prefix, or zero if that is not known yet.
+// fill reads more data into the buffer, resizing the buffer if necessary. Its argument is the total size in bytes
+// of the frame being read, including the length prefix, or zero if that size is not known yet.
 func (r *reader) fill(size int) error {
 	switch {
 	case r.from == r.to && (r.buf == nil || len(r.buf) > idleBufferSize && r.last < idleBufferSize/2):

@@ -16,16 +16,16 @@ const (
 	soBufLockRcv    = 2  // SOCK_RCVBUF_LOCK
 )
 
-// unreadLimit returns the receive buffer size in bytes for a link with the given round-trip time. The size is
-// maxUnread up to 50 ms. Beyond that, it grows proportionally, up to 4 MiB, so that distant links get the same
-// throughput.
+// unreadLimit returns the receive buffer size in bytes for a link with the given round-trip time. For round trips
+// of up to 50 ms, the size is maxUnread. For longer ones, it grows in proportion to the round-trip time, so that
+// distant links get the same throughput, but never exceeds 4 MiB.
 func unreadLimit(roundTrip time.Duration) int {
 	return int(min(max(roundTrip, 50*time.Millisecond)*maxUnread/(50*time.Millisecond), 4<<20))
 }
 
 // limitQueue limits how much data the kernel queues for a slow peer: unreadLimit bytes on the receiving side and
-// maxUnsent bytes on the sending side. The peer's receive window already limits the bytes in flight, so the kernel
-// is free to size the TCP send buffer.
+// maxUnsent bytes on the sending side. It does not limit the TCP send buffer as a whole, because the peer's receive
+// window already limits the bytes in flight.
 func limitQueue(conn net.Conn) {
 	c, ok := conn.(syscall.Conn)
 	if !ok {
@@ -43,10 +43,12 @@ func limitQueue(conn net.Conn) {
 			_ = set(syscall.SOL_SOCKET, syscall.SO_SNDBUF, maxUnsent)
 			return
 		}
-		// Most machines cap SO_RCVBUF at 208 KiB (net.core.rmem_max), which is too small. Raising SO_RCVLOWAT
-		// temporarily grows the receive buffer beyond that cap, and SO_BUF_LOCK then stops the kernel from growing
-		// it further. Before Linux 5.14, only SO_RCVBUF can fix the size. Its cap would slow down distant links, so
-		// on those the kernel is left to grow the buffer, up to 6 MB.
+		// Fix the size of the receive buffer. The usual option, SO_RCVBUF, is capped at 208 KiB on most machines
+		// (net.core.rmem_max), which is too small. Instead, briefly raise SO_RCVLOWAT, which makes the kernel grow
+		// the buffer beyond that cap, and then set SO_BUF_LOCK to stop further growth.
+		//
+		// Kernels before Linux 5.14 have no SO_BUF_LOCK. On them, fall back to SO_RCVBUF for nearby peers. For
+		// distant peers the cap would limit throughput, so let the kernel grow the buffer, up to 6 MB.
 		distance := roundTrip(fd)
 		size := unreadLimit(distance)
 		_ = set(syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, size)

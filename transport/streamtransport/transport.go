@@ -39,7 +39,7 @@ type Transport struct {
 	acceptTLS *tls.Config // TLS configuration for accepted links; nil means plaintext
 	accepted  chan *link
 	closing   context.Context
-	cancel    context.CancelFunc // cancels the closing context; called by shutdown
+	cancel    context.CancelFunc // cancels t.closing; called by shutdown
 	work      sync.WaitGroup     // counts the serve goroutine and the handshakes that it starts
 
 	mu          sync.Mutex            // guards the fields below
@@ -101,7 +101,7 @@ func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 // the error wraps both transport.ErrClosed and the listener's error.
 func (t *Transport) Accept() (transport.Link, error) {
 	select {
-	case <-t.closing.Done(): // links may still be queued, but they have been closed
+	case <-t.closing.Done(): // do not return queued links, because they are closed too
 	default:
 		select {
 		case l := <-t.accepted:
@@ -170,7 +170,7 @@ func (t *Transport) connect(ctx context.Context, to transport.Addr) (*link, erro
 }
 
 // comparableConn returns conn in a form that is usable as a map key. A custom net.Conn may be a struct value that
-// is not comparable, in which case it is wrapped in a pointer.
+// is not comparable, in which case comparableConn returns a pointer to a wrapper around it.
 func comparableConn(conn net.Conn) net.Conn {
 	if reflect.ValueOf(conn).Comparable() {
 		return conn
@@ -300,8 +300,8 @@ func (t *Transport) closedErr() error {
 	return transport.ErrClosed
 }
 
-// shutdown closes the listener and all connections. Calls after the first do nothing. The argument failure is the
-// listener error that caused the shutdown, or nil if Close did.
+// shutdown closes the listener and all connections. Calls after the first do nothing. The argument "failure" is the
+// listener error that caused the shutdown. It is nil when the caller is Close.
 func (t *Transport) shutdown(failure error) error {
 	t.mu.Lock()
 	conns := t.conns

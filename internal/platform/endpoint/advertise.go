@@ -18,15 +18,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// CheckAdvertised returns an error if peers cannot dial a because its host is a wildcard or its port is zero. It
-// checks only TCP addresses; other networks are up to the transport's Dialer.
+// CheckAdvertised returns an error if peers cannot dial the given address, because its host is a wildcard or its
+// port is zero. It checks only TCP addresses; other networks are up to the transport's Dialer.
 func CheckAdvertised(a transport.Addr) error {
 	if !strings.HasPrefix(a.Network(), "tcp") {
 		return nil
 	}
 	host, port, err := net.SplitHostPort(a.String())
 	if err != nil {
-		return nil // a custom Dialer may supply the port
+		return nil // accept an address without a port, because a custom Dialer may supply one
 	}
 	ip, err := netip.ParseAddr(host)
 	if host == "" || err == nil && ip.Unmap().IsUnspecified() {
@@ -42,7 +42,8 @@ func CheckAdvertised(a transport.Addr) error {
 // address, it picks one of the machine's IP addresses.
 func Advertised(listening net.Addr) (transport.Addr, error) {
 	if socket, ok := listening.(*net.UnixAddr); ok && !strings.HasPrefix(socket.Name, "@") {
-		if path, err := filepath.Abs(socket.Name); err == nil { // peers may have a different working directory
+		// Advertise an absolute path, because peers may have a different working directory.
+		if path, err := filepath.Abs(socket.Name); err == nil {
 			return transport.MakeAddr("unix", path), nil
 		}
 	}
@@ -145,13 +146,14 @@ func isInnerBridge(dir, name string) bool {
 		return false
 	}
 	cards, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "device"))
-	stacked, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "lower_*")) // a virtual device, such as a VLAN
+	// A bridge also reaches the outside if it has a port that is stacked on another interface, as a VLAN is.
+	stacked, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "lower_*"))
 	return len(cards)+len(stacked) == 0
 }
 
-// withoutVirtual returns the IP addresses of one interface, given in the operating system's order. It omits any
-// IPv4 address in the same subnet as an earlier one, because that is typically a virtual IP that a tool such as
-// keepalived moves between machines.
+// withoutVirtual takes the addresses of one interface, in the order that the operating system lists them, and
+// returns their IPs. It omits any IPv4 address in the same subnet as an earlier one, because that is typically a
+// virtual IP that a tool such as keepalived moves between machines.
 func withoutVirtual(addrs []net.Addr) (ips []netip.Addr) {
 	var networks []netip.Prefix
 	for _, a := range addrs {

@@ -14,8 +14,8 @@ import (
 )
 
 // Listen returns a listener and the address that peers should dial to reach it. If l is nil, Listen opens a
-// listener at address; see [transport.Listen]. If advertise is the zero Addr, Listen derives the address from the
-// listener; see [Advertised].
+// listener at the given address; see [transport.Listen]. The returned address is the argument "advertise" or, if
+// that is the zero Addr, an address derived from the listener; see [Advertised].
 func Listen(address string, l net.Listener, advertise transport.Addr) (net.Listener, transport.Addr, error) {
 	isOwn := l == nil
 	if isOwn {
@@ -61,7 +61,7 @@ func IsTemporary(err error) bool {
 	}
 	switch errno {
 	case syscall.EBADF, syscall.EINVAL, syscall.ENOTSOCK,
-		10009, 10022, 10038: // the Windows equivalents
+		10009, 10022, 10038: // the Winsock codes for the same three errors
 		return false
 	}
 	return true

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 )
 
-// CheckTLS validates the TLS (accepting) and DialTLS (dialing) options of a transport. Both may be nil, which means
-// plaintext.
+// CheckTLS validates a transport's two TLS configurations: Options.TLS, passed as "accepting", and Options.DialTLS,
+// passed as "dialing". If both are nil, links use plaintext, which is valid.
 func CheckTLS(accepting, dialing *tls.Config) error {
 	switch {
 	case accepting == nil && dialing != nil:
@@ -31,15 +31,16 @@ func CheckTLS(accepting, dialing *tls.Config) error {
 	return nil
 }
 
-// loaded is implemented by the value that transport.LoadTLS stores in a configuration's ClientSessionCache field.
-// It gives access to the reloadable certificate files.
+// The interface loaded gives access to the certificate files behind a configuration from transport.LoadTLS, so that
+// they can be reloaded. LoadTLS stores its implementation in the configuration's ClientSessionCache field.
 type loaded interface {
 	Renew(*tls.Config)
 	CheckClient(*tls.Config) error
 }
 
-// DialTLS returns the TLS configuration for one dialed link: a clone of dialing, or of accepting if dialing is nil.
-// If the original came from transport.LoadTLS, the clone trusts the CAs that are currently in the CA file.
+// DialTLS returns the TLS configuration for one dialed link. It clones the configuration "dialing" or, if that is
+// nil, the configuration "accepting". If the original came from transport.LoadTLS, the clone trusts the CAs that
+// are currently in the CA file.
 func DialTLS(accepting, dialing *tls.Config) *tls.Config {
 	config := cmp.Or(dialing, accepting).Clone()
 	if l, ok := config.ClientSessionCache.(loaded); ok {
@@ -60,8 +61,8 @@ func AcceptTLS(config *tls.Config) *tls.Config {
 	}
 	c := config.Clone()
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		// The application cleared GetConfigForClient so that its other servers honor the clone's settings. The CAs
-		// must still be reloaded here.
+		// The configuration came from transport.LoadTLS, but the application has set GetConfigForClient to nil, as
+		// LoadTLS advises for a modified clone. That turns off the reloading of the CA file, so reload it here.
 		if config.GetConfigForClient == nil {
 			own := config.Clone()
 			l.Renew(own)
@@ -73,7 +74,8 @@ func AcceptTLS(config *tls.Config) *tls.Config {
 		}
 		if l, ok := chosen.ClientSessionCache.(loaded); ok {
 			own := config.Clone()
-			// Renew clears GetConfigForClient only if it is the function that LoadTLS installed.
+			// If Renew clears GetConfigForClient, the function was the one that LoadTLS installed, so use the
+			// refreshed clone. Otherwise it is the application's own function, whose result is returned below.
 			if l.Renew(own); own.GetConfigForClient == nil {
 				return own, nil
 			}
@@ -100,8 +102,9 @@ func Explain(err error) error {
 	return err
 }
 
-// ExplainDial is like [Explain], but for an error from dialing with the given TLS and DialTLS options. It also
-// points out when a certificate from transport.LoadTLS is missing the clientAuth extended key usage.
+// ExplainDial is like [Explain], but for a dial error. Its other arguments are the transport's Options.TLS and
+// Options.DialTLS. If the node's certificate came from transport.LoadTLS and is missing the clientAuth extended key
+// usage, the returned error gives that as the reason.
 func ExplainDial(err error, accepting, dialing *tls.Config) error {
 	config := cmp.Or(dialing, accepting)
 	if config == nil || !IsRejection(err) {

@@ -16,8 +16,9 @@ const (
 	// value.
 	attemptDelay = 250 * time.Millisecond
 
-	// maxDelay is the time within which Dial aims to have tried all addresses. With many addresses, Dial shortens
-	// attemptDelay to meet it, but not below minAttemptDelay, which limits how fast sockets are opened.
+	// maxDelay is the time within which Dial aims to have tried all addresses. If there are many addresses, Dial
+	// waits less than attemptDelay between attempts. It always waits at least minAttemptDelay, which limits how
+	// fast sockets are opened.
 	maxDelay        = 2 * time.Second
 	minAttemptDelay = 20 * time.Millisecond
 )
@@ -25,11 +26,11 @@ const (
 // DialFunc opens a connection, like [net.Dialer.DialContext].
 type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Dial connects to address using dial, and gives up when ctx is done.
+// Dial connects to the given address with the given dial function, and gives up when ctx is done.
 //
 // If the host is a name, Dial resolves it with net.DefaultResolver and races its IP addresses as in RFC 8305 (Happy
-// Eyeballs): it starts the next attempt when the previous one fails or is slow. A [net.Dialer] moves on from an
-// unresponsive address only if it has a deadline to divide among the addresses. Dial shuffles the addresses on each
+// Eyeballs): it starts the next attempt when the previous one fails or is slow. A plain [net.Dialer] is not enough,
+// because without a deadline it does not move on from an unresponsive address. Dial shuffles the addresses on each
 // call, so that a host that accepts connections but never serves them does not win every time.
 func Dial(ctx context.Context, dial DialFunc, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)

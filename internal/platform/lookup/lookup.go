@@ -24,8 +24,9 @@ import (
 // retryDelay is how long to wait for a DNS server before repeating the query or trying the next server.
 const retryDelay = 1 * time.Second
 
-// headStart is how long IPs waits for the repeated query for both address families before it also queries each
-// family separately. A result with both is preferable, because the machine may be able to reach only one family.
+// headStart delays the separate IPv4 and IPv6 queries that the function IPs falls back to when a lookup is slow.
+// The delay gives a retry of the combined query time to finish first. A combined result is preferable, because the
+// machine may be able to reach only one address family.
 const headStart = 250 * time.Millisecond
 
 // IPs resolves host to its IP addresses using r. The standard library queries A and AAAA records together and waits
@@ -110,7 +111,7 @@ func withFastFailover(r *net.Resolver) *net.Resolver {
 		dial = new(net.Dialer).DialContext
 	}
 	var mu sync.Mutex                 // guards isSilent
-	isSilent := make(map[string]bool) // has an element for every server queried so far; true if it timed out
+	isSilent := make(map[string]bool) // keyed by each server queried so far; true if the server timed out
 	skip := func(server string) bool {
 		mu.Lock()
 		defer mu.Unlock()
@@ -132,7 +133,7 @@ func withFastFailover(r *net.Resolver) *net.Resolver {
 					mu.Lock()
 					isSilent[server] = true
 					mu.Unlock()
-					_ = conn.SetDeadline(time.Now()) // if this fails, the standard 5-second timeout applies
+					_ = conn.SetDeadline(time.Now()) // abort the query; if this fails, it times out after the usual 5 seconds
 				})
 			}
 			return conn, err
@@ -142,9 +143,9 @@ func withFastFailover(r *net.Resolver) *net.Resolver {
 // errSilent is the dial error for a DNS server that is skipped because it timed out earlier.
 var errSilent = errors.New("DNS server skipped because it did not respond earlier")
 
-// query looks up name by calling first. If there is no result after retryDelay, it also calls all of the retries
-// concurrently, and returns the earliest successful result. The standard library on its own would wait 5 seconds
-// before retrying after a lost packet.
+// query looks up a DNS name by calling the function "first". If there is no result after retryDelay, it also calls
+// all of the functions in "retries" concurrently, and returns the earliest successful result. The standard library
+// on its own would wait 5 seconds before retrying after a lost packet.
 //
 // query returns as soon as ctx is done. Some standard library lookups ignore cancellation; they keep running in the
 // background until they time out.
@@ -188,8 +189,8 @@ func query[T any](
 	return none, MostSerious(errs)
 }
 
-// MostSerious returns the first error in errs that is not a DNS "no such host" error. If there is no such error, it
-// returns the first non-nil error, or nil.
+// MostSerious returns the first non-nil error in errs, preferring any other error to a DNS "no such host" error. It
+// returns nil if all elements of errs are nil.
 func MostSerious(errs []error) error {
 	var missing error
 	for _, err := range errs {

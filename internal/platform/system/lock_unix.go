@@ -34,11 +34,12 @@ func Lock(path string) (unlock func() error, err error) {
 }
 
 // LockDir opens dir and locks the directory itself, which protects it even if its lock file is deleted. The error
-// wraps [ErrLocked] if another LockDir holds the directory.
+// wraps [ErrLocked] if another call of LockDir has locked the directory.
 //
-// The lock is a shared lock, which distinguishes it from the exclusive lock of a wrapper such as "flock DIR
-// COMMAND". LockDir succeeds without locking if such a wrapper holds the directory, or if the file system cannot
-// lock directories.
+// LockDir first tries to take an exclusive lock, to find out whether anyone else holds a lock, and then keeps only
+// a shared lock. A shared lock therefore indicates another LockDir, whereas an exclusive lock indicates a wrapper
+// such as "flock DIR COMMAND" that started this program. LockDir succeeds without locking if such a wrapper holds
+// the lock, or if the file system cannot lock directories.
 func LockDir(dir string) (_ *os.File, unlock func() error, err error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -58,7 +59,8 @@ func LockDir(dir string) (_ *os.File, unlock func() error, err error) {
 // flock calls flock(2) without blocking. The new lock replaces any lock that f already holds.
 func flock(f *os.File, how int) error {
 	err := error(syscall.EINTR)
-	// Network file systems return EINTR when a signal arrives, and the Go runtime sends signals to itself.
+	// Retry on EINTR. Network file systems return it when a signal arrives, and the Go runtime sends signals to
+	// itself.
 	for errors.Is(err, syscall.EINTR) {
 		err = syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB)
 	}

@@ -101,8 +101,8 @@ func (s *Server) Resolver() *net.Resolver {
 	return &net.Resolver{
 		PreferGo: true,
 		Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			// Avoid reading net.DefaultResolver here: a lookup may outlive its test and race with the cleanup that
-			// restores that variable.
+			// Give the dialer its own resolver, so that it does not read net.DefaultResolver. A lookup may outlive
+			// its test, and the read would race with the cleanup that restores that variable.
 			dialer := net.Dialer{Resolver: new(net.Resolver)}
 			return dialer.DialContext(ctx, network, s.Addr())
 		},
@@ -120,8 +120,8 @@ func (s *Server) InMemory() *net.Resolver {
 				return nil, err
 			}
 			client, server := net.Pipe()
-			// Package net would wait for its read deadline even after cancellation, which would keep the bubble
-			// from exiting.
+			// Close the pipe when ctx is canceled. Otherwise package net would keep waiting until its read
+			// deadline, and the synctest bubble could not exit.
 			context.AfterFunc(ctx, func() { client.Close() })
 			go s.serveStream("pipe", server)
 			return client, nil
@@ -205,7 +205,7 @@ func (s *Server) servePackets() {
 			return
 		}
 		if reply := s.reply("udp", request[:n]); reply != nil {
-			_, _ = s.packets.WriteTo(reply, from) // the client may be gone
+			_, _ = s.packets.WriteTo(reply, from) // ignore the error, because the client may be gone
 		}
 	}
 }
