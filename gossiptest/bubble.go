@@ -31,9 +31,9 @@ func newBubbleRunner(t *testing.T, body func(s *Sim)) *runner {
 	return r
 }
 
-// state describes the hosts at the end of a run. It returns "" if an application panics or does not respond within
-// a second. The timeout is needed because the application may be waiting for the network, which is no longer
-// running.
+// The method state returns a description of the hosts at the end of a run. It returns "" if an application panics
+// or does not respond within a second. The timeout is needed because the application may be waiting for the
+// simulated network, which is no longer running.
 func (s *Sim) state() string {
 	text := make(chan string, 1)
 	go func() {

@@ -105,8 +105,8 @@ func (c *Clock) Next() (time.Time, bool) {
 	return c.armed[0].Due, true
 }
 
-// moveTo advances the clock to until, running the functions that become due. c.mu must be held; it is released
-// while each function runs.
+// moveTo advances the clock to the time "until", running the functions that become due. c.mu must be held; it is
+// released while each function runs.
 func (c *Clock) moveTo(until time.Time) {
 	if c.moving {
 		panic("gossiptest: Advance or AdvanceToNext called while the clock is moving: " +
@@ -114,8 +114,9 @@ func (c *Clock) moveTo(until time.Time) {
 	}
 	c.moving = true
 	defer func() { c.moving = false }() // deferred in case a function panics or calls runtime.Goexit
-	// To detect infinite loops, count the functions that were both scheduled and run at the current instant. They
-	// are the ones whose serial number is greater than before.
+	// To detect infinite loops, count the functions that were both scheduled and run at the current instant. The
+	// variable "before" holds the last serial number issued before this instant, so those functions have a higher
+	// number.
 	before, immediate := c.serial, 0
 	for len(c.armed) > 0 && !c.armed[0].Due.After(until) {
 		t := c.armed[0]

@@ -42,7 +42,7 @@ type History struct {
 	sim *Sim
 
 	mu         sync.Mutex    // guards the following fields
-	last       time.Duration // the last time returned by tick
+	last       time.Duration // the latest result of the method tick
 	operations []*recorded   // in call order
 }
 

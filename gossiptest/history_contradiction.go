@@ -15,7 +15,7 @@ import (
 // explainLimit is the maximum real time spent searching for a minimal set of contradictory operations.
 const explainLimit = 5 * time.Second
 
-// recorded is an Operation together with its number among all operations of the run.
+// The type recorded is an Operation together with its position n among all operations of the run.
 type recorded struct {
 	Operation
 	n int
@@ -27,7 +27,7 @@ type contradiction struct {
 	ok  func([]Operation) bool
 
 	explained bool
-	result    []recorded // cached result of find, valid once explained is set
+	result    []recorded // cached result of the method find; valid if the field explained is true
 }
 
 // minimal returns a minimal set of operations that contradict each other. It returns nil if c is nil or no such set
@@ -42,9 +42,10 @@ func (c *contradiction) minimal() []recorded {
 	return c.result
 }
 
-// find searches for the earliest response that the checker rejects, and returns a list that ends with that
-// operation. The list starts with the operations that would make the response valid, followed by one operation that
-// rules it out. It returns nil if the search takes longer than explainLimit.
+// find returns a small set of operations that explains why the checker c.ok rejects the history. The last operation
+// in the result is the earliest one whose response is rejected. The operations before it would allow that response,
+// except for the second to last, which makes the response impossible. find returns nil if the search takes longer
+// than explainLimit.
 func (c *contradiction) find() []recorded {
 	end := time.Now().Add(explainLimit)
 	fits := func(list []recorded) bool { return time.Now().Before(end) && c.ok(plain(list)) }
@@ -78,8 +79,8 @@ func (c *contradiction) find() []recorded {
 	return append(slices.Clone(few), before[k], wrong)
 }
 
-// until returns the history as it was at time at: later calls are omitted, and operations that returned later have
-// an unknown outcome.
+// The method "until" returns the history as it was at the given time. Operations that started later are omitted,
+// and operations that returned later have an unknown outcome.
 func (c *contradiction) until(at time.Duration) (list []recorded) {
 	for _, o := range c.all {
 		if o.Call > at {
@@ -93,7 +94,7 @@ func (c *contradiction) until(at time.Duration) (list []recorded) {
 	return list
 }
 
-// plain strips the operation numbers from list.
+// plain converts recorded operations to Operations by dropping their position numbers.
 func plain(list []recorded) []Operation {
 	operations := make([]Operation, len(list))
 	for i, o := range list {
@@ -102,8 +103,9 @@ func plain(list []recorded) []Operation {
 	return operations
 }
 
-// text formats the minimal set of contradictory operations. It returns "" if the set is unknown, or if it consists
-// of all the run's operations, which the report lists anyway.
+// The method text formats the minimal set of contradictory operations. The argument "all" is the number of
+// operations in the run. The result is "" if the set is unknown, or if it contains every operation, because the
+// report lists those anyway.
 func (c *contradiction) text(all int) string {
 	few := c.minimal()
 	if len(few) == 0 || len(few) == all {

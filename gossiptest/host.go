@@ -90,8 +90,8 @@ func (h *Host) Config() gossip.Config {
 	}
 }
 
-// These salts are hashed with the run's seed to give each use of randomness an independent stream. They start at
-// 1000 to stay clear of the salts that the simulated network uses.
+// Each of these salts is hashed with the run's seed to give one use of randomness its own independent sequence.
+// They start at 1000 so that they differ from the salts that the simulated network uses.
 const (
 	saltRand uint64 = iota + 1000
 	saltNode
@@ -110,9 +110,11 @@ type Cluster[A App] struct {
 
 // A slot holds the state of one of a cluster's hosts across restarts.
 type slot[A App] struct {
-	app     A
-	host    *Host
-	stopped bool // the test called Crash or Stop, so the end of a fault must not restart the host
+	app  A
+	host *Host
+	// stopped is true if the test called Crash or Stop. The host is then not restarted automatically when an
+	// injected fault ends.
+	stopped bool
 }
 
 // NewCluster adds n hosts to the simulation and starts an application on each, one host at a time. On each host's
@@ -186,7 +188,7 @@ func (c *Cluster[A]) Ask(i int, f func(app A) (answer any, err error)) (answer a
 	return answer, err
 }
 
-// app is like App but returns nil if the application has not been created yet.
+// The method app is like App but returns nil if the application has not been created yet.
 func (c *Cluster[A]) app(i int) any {
 	if c.Host(i) == nil {
 		return nil
@@ -214,8 +216,8 @@ func (c *Cluster[A]) Up(i int) bool {
 func (c *Cluster[A]) down(i int) bool { return c.sim.world.Host(c.first+i).Run() == nil }
 
 // Crash simulates a crash of the process on the i'th host. Its links break, its store keeps what was written, and
-// nothing that the application does afterward has any effect. The host then stays down until [Cluster.Start], even
-// if a fault had already taken it down and that fault ends.
+// nothing that the application does afterward has any effect. The host then stays down until the test calls
+// [Cluster.Start]. This holds even if an injected fault had already crashed the host and would have restarted it.
 func (c *Cluster[A]) Crash(i int) {
 	c.setStopped(i, true)
 	c.crash(i, false)
@@ -239,7 +241,8 @@ func (c *Cluster[A]) setStopped(i int, down bool) {
 	c.slots[i].stopped = down
 }
 
-// restart starts the i'th host at the end of a fault, unless the test has stopped it.
+// restart starts the i'th host when the injected fault that crashed it ends, unless the test has called Crash or
+// Stop for that host.
 func (c *Cluster[A]) restart(i int) {
 	c.sim.mu.Lock()
 	kept := c.slots[i].stopped
@@ -288,7 +291,9 @@ func (c *Cluster[A]) start(i int) {
 		s.mu.Lock()
 		c.slots[i].app, c.slots[i].host = app, h
 		s.mu.Unlock()
-		s.world.After(0, func() { close(made) }) // runs as the next step, once the application has blocked
+		// Signal that the application has started. The simulator runs this function only once app.Run, below, has
+		// blocked.
+		s.world.After(0, func() { close(made) })
 		err := app.Run(r.Context())
 		if r.Context().Err() == nil {
 			text := fmt.Sprintf("%v: Run: %v", h, cmp.Or(err, errors.New("returned before its context was canceled")))

@@ -10,9 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Call sends a request to the host with index to and returns the response from that host's [Host.Serve]. It returns
-// an error if ctx is done, or if the other host is down, crashes or is unreachable. After an error, the request may
-// or may not have been served.
+// Call sends a request to the host whose index is the argument "to", and returns the response from that host's
+// [Host.Serve]. It returns an error if ctx is done, or if the other host is down, crashes or is unreachable. After
+// an error, the request may or may not have been served.
 //
 // Each call opens its own link. A host that uses Call must not also use [Host.Transport].
 func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte, err error) {
@@ -38,7 +38,7 @@ func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte,
 
 // Serve handles the requests that other hosts send with [Host.Call]. It calls f on a new goroutine for each request
 // and sends back the result. Serve returns after ctx is done or the host crashes, once all calls to f have
-// returned. A response larger than 4 MiB fails and ends the run.
+// returned. If f returns more than 4 MiB, the test fails and the run ends.
 func (h *Host) Serve(ctx context.Context, f func(from int, request []byte) (answer []byte)) {
 	h.acceptLinks()
 	var wg sync.WaitGroup

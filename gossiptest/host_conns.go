@@ -30,7 +30,7 @@ import (
 func (h *Host) Listen() net.Listener { return h.ListenPort(0) }
 
 // ListenPort is like [Host.Listen] for a single port, so that a host can run several servers. Listen is equivalent
-// to port 0, which receives the connections to every port that has no listener of its own.
+// to ListenPort(0). The listener on port 0 accepts connections to every port that has no listener of its own.
 func (h *Host) ListenPort(port int) net.Listener {
 	h.sim.useConns()
 	l, err := h.run.Listen(port)
@@ -41,8 +41,8 @@ func (h *Host) ListenPort(port int) net.Listener {
 }
 
 // Dial connects to the host at the given address and returns once the connection is open. It returns an error if
-// ctx is done, or if there is no response within the DialTimeout of the [NetworkModel]. If the other host is up but
-// not listening, it closes the connection.
+// ctx is done, or if there is no response within the DialTimeout of the [NetworkModel]. A host that is up but not
+// listening closes the connection.
 func (h *Host) Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 	name, text, _ := strings.Cut(to.String(), ":")
 	port, _ := strconv.Atoi(text)
@@ -61,9 +61,9 @@ func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, er
 	return h.Dial(ctx, transport.MakeAddr(simhost.Network, address))
 }
 
-// useConns records that the run uses connections. The first call empties every sync.Pool, which takes two garbage
-// collections. Libraries keep channels and timers in pools, and using one that was created in an earlier run's
-// bubble would crash the process.
+// useConns records that the run uses net.Conn connections. The first call forces two garbage collections, which
+// empties every sync.Pool. Libraries keep channels and timers in pools, and using one that was created in the
+// synctest bubble of an earlier run would crash the process.
 func (s *Sim) useConns() {
 	s.mu.Lock()
 	first := !s.usesConns

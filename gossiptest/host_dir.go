@@ -15,8 +15,8 @@ import (
 // dirs manages the directories returned by Host.Dir.
 type dirs struct {
 	temp    func() string // creates a directory that is deleted after the run
-	root    string        // the result of temp; empty until a host calls Dir
-	version map[int]int   // current directory version of each host, by host index
+	root    string        // created by calling temp; empty until a host calls Dir
+	version map[int]int   // for each host index, the numeric suffix of its current directory; see nextDir
 }
 
 func (d *dirs) path(host, version int) string {

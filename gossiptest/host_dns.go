@@ -33,7 +33,8 @@ func HostResolver() *net.Resolver {
 }
 
 // prepareLookups makes package net load its resolver configuration before the first run. Package net creates a
-// global channel when it does so, and a channel created inside one run's bubble cannot be used outside it.
+// global channel when it does so, and a channel created inside one run's synctest bubble could not be used by later
+// runs.
 var prepareLookups = sync.OnceFunc(func() {
 	r := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }}
 	_, _ = r.LookupHost(context.Background(), "n0")
@@ -47,8 +48,8 @@ type dnsConn struct {
 }
 
 func (s *dnsConn) Write(query []byte) (int, error) {
-	// In bytes, header is the length prefix plus the DNS header, and fixed is the type and class that follow the
-	// name.
+	// Both constants are sizes in bytes. "header" is the 2-byte length prefix plus the 12-byte DNS header, and
+	// "fixed" is the type and class fields that follow the queried name.
 	const header, fixed = 2 + 12, 4
 	end := header
 	for end < len(query) && query[end] != 0 {
@@ -67,8 +68,8 @@ func (s *dnsConn) Write(query []byte) (int, error) {
 	}
 	switch {
 	case host < 0 || host >= 1<<16 || err != nil:
-		a[5] |= 3 // NXDOMAIN
-	case kind == 1: // query for an A record
+		a[5] |= 3 // set the response code to NXDOMAIN (no such name)
+	case kind == 1: // query for an A record; append one answer with the address 10.0.x.y
 		a[9] = 1
 		a = append(a, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, byte(host>>8), byte(host))
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Send sends a datagram to the host with index to. It copies the message and returns immediately, so it may be
-// called while holding a lock. A message larger than 4 MiB fails and ends the run.
+// Send sends a datagram to the host whose index is the argument "to". It copies the message and returns
+// immediately, so it may be called while holding a lock. If the message is larger than 4 MiB, the test fails and
+// the run ends.
 //
 // The message arrives after the network's one-way latency. It is lost if the other host is down or unreachable. It
 // is subject to [fault.Datagrams], [fault.Duplicate] and [fault.Reorder]. Without Reorder, messages from one host
@@ -45,7 +46,7 @@ func (h *Host) Send(to int, message []byte) {
 	}
 }
 
-// checkSize fails and ends the run if message is too large for a link.
+// checkSize fails the test and ends the run if the message is too large for a link.
 func (h *Host) checkSize(to int, message []byte) {
 	if n := len(message); n > maxSimFrame {
 		h.sim.Fatalf("%v sent %d bytes to %s, but the maximum message size is %d", h, n, simhost.Name(to), maxSimFrame)
@@ -87,9 +88,9 @@ func (h *Host) Receive(ctx context.Context) iter.Seq2[int, []byte] {
 	}
 }
 
-// messages holds a host's state for Send, Receive and Serve.
+// The type messages holds a host's state for Send, Receive and Serve.
 type messages struct {
-	mu     sync.Mutex // guards out and each outbox's queue and busy fields
+	mu     sync.Mutex // guards the map "out" and each outbox's queue and busy fields
 	out    map[int]*outbox
 	accept sync.Once
 	in     chan receivedMessage
@@ -114,9 +115,9 @@ type queuedMessage struct {
 type outbox struct {
 	host  *Host
 	to    int
-	link  transport.Link // accessed only by flush
+	link  transport.Link // accessed only by the method flush
 	queue []queuedMessage
-	busy  bool // flush is running
+	busy  bool // whether a goroutine is running the method flush
 }
 
 func (o *outbox) flush() {
@@ -148,8 +149,8 @@ func (o *outbox) flush() {
 	}
 }
 
-// dropQueued drops the messages that were already queued when a failed dial started at time dialed. Messages queued
-// later stay, and trigger another dial.
+// dropQueued is called after a dial has failed. It drops the messages that were already queued when the dial
+// started, at the time "dialed". Messages queued later stay in the queue and trigger another dial.
 func (o *outbox) dropQueued(dialed time.Duration) {
 	h, n := o.host, 0
 	h.mu.Lock()

@@ -32,7 +32,7 @@ type packetConn struct {
 	closed chan struct{}
 
 	mu       sync.Mutex // guards the following fields
-	isClosed bool       // the closed channel has been closed
+	isClosed bool       // whether Close has been called
 	deadline time.Time  // read deadline; the zero Time disables it
 	changed  chan struct{}
 }

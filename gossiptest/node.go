@@ -123,16 +123,18 @@ func Start(t testing.TB, app App) (stop func() error) {
 	return stop
 }
 
-// stopTimeout is how long to wait, in real time, for a node with a manual clock to stop before advancing that
-// clock. The node's shutdown timeout runs on the manual clock, so a blocked callback would otherwise hang the test.
+// stopTimeout is how long to wait, in real time, for a node with a manual clock to stop. After that, the test
+// helper advances the clock so that the node's own shutdown timeout can expire. Otherwise a blocked callback would
+// hang the test.
 const stopTimeout = 3 * time.Second
 
-// runUntilStopped runs app on a new goroutine until stop is called or the test ends. The ended channel is closed
-// when app.Run returns. If the application uses a manual clock, clk is that clock; otherwise it is nil.
+// runUntilStopped runs app on a new goroutine until the returned function stop is called or the test finishes. The
+// channel "ended" is closed when app.Run returns. If the application uses a manual clock, clk is that clock;
+// otherwise it is nil.
 func runUntilStopped(t testing.TB, name string, clk *Clock, app App) (stop func() error, ended <-chan struct{}) {
 	t.Helper()
-	// t.Context is canceled before any cleanup runs. Detach from it so that applications and nodes stop in cleanup
-	// order instead of all together.
+	// t.Context is canceled before any cleanup runs. Ignore that cancellation so that each application or node is
+	// stopped by its own cleanup, one after another, instead of all at once.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	var result error // valid once done is closed
 	done := make(chan struct{})
@@ -157,7 +159,7 @@ func runUntilStopped(t testing.TB, name string, clk *Clock, app App) (stop func(
 			}
 		}
 	}
-	var stopped atomic.Bool // the test called stop, so it is responsible for the error
+	var stopped atomic.Bool // whether the test called the stop function, and so received the error itself
 	t.Cleanup(func() {
 		if err := end(); err != nil && !stopped.Load() {
 			t.Errorf("gossiptest: %sRun: %v", name, err)

@@ -23,7 +23,7 @@ type runner struct {
 	settings    settings
 	fail        func(text string)
 	dir         string        // directory of saved failures
-	hangTimeout time.Duration // real time without a step after which a run counts as hung
+	hangTimeout time.Duration // a run counts as hung after this much real time without a simulation step
 	leaked      bool          // the current run leaked goroutines, and the leak has been recorded
 	bubbleMode  bool          // the runner was created by Bubble, so runs need not be deterministic
 	progress    atomic.Pointer[simhost.Log]
@@ -42,8 +42,9 @@ func (r *runner) trySeed(a attempt, i int) bool {
 		switch differs := difference(first, second); {
 		case differs == "" || first.failed() && second.leaked:
 		case first.usesConns, first.log.DiffersByRace(second.log):
-			// These differences are not the test's fault. The simulator does not control the order of goroutines
-			// that use a net.Conn, or of goroutines that write to one node during the same step.
+			// Tolerate the difference, and keep the failed run if there is one. The simulator does not control the
+			// order of goroutines that use a net.Conn, or of goroutines that write to one node during the same
+			// simulation step, so the test is not to blame.
 			if !first.failed() {
 				first = second
 			}
@@ -98,7 +99,8 @@ If you cannot change the code, change the check:
   - Sim.DescribeFrames compares your descriptions of frames instead of their bytes, so you can omit random IDs and sort entries;
   - Sim.SkipCheck turns the check off.`
 
-// report shrinks a failed run, saves it, and fails the test with the full report.
+// report reduces a failed run to the fewest faults and operations that reproduce the failure, saves the result, and
+// fails the test with the full report.
 func (r *runner) report(a attempt, i int, first outcome) {
 	r.t.Helper()
 	d := r.shrink(a, first, nil)
@@ -140,7 +142,7 @@ func (r *runner) describe(d shrinkResult) string {
 	return before + o.text() + after + o.operationsLiteral() + d.literals(o.requested > 0)
 }
 
-// text formats the run's failures, its last 20 log messages and its most recent writes.
+// The method text formats the run's failures, its last 20 log messages and its most recent writes.
 func (o outcome) text() string {
 	var b strings.Builder
 	b.WriteString(failuresText(o.failures) + o.contradiction.text(len(o.operations)))
@@ -151,8 +153,8 @@ func (o outcome) text() string {
 	return b.String()
 }
 
-// writesText formats up to 12 writes, which are each a host's last write to a key. If there are more, it prefers
-// keys written by several hosts, and then recent writes.
+// writesText formats up to 12 of the given writes. Each write is the last one that a host made to a key. If there
+// are more than 12, writesText prefers keys written by several hosts, and then recent writes.
 func writesText(writes []simhost.Write) string {
 	const shown = 12
 	if len(writes) == 0 {
@@ -198,9 +200,10 @@ func (g override) list() string {
 	return indent(strings.TrimRight(g.Faults.String(), "\n"), "    ")
 }
 
-// literals formats the faults as Go code. It emits one call to Sim.Faults for each call that the test made, because
-// a test may wait for all faults to end between two calls. If separate is set, the code does not directly follow
-// the list of faults in the report, so it gets a longer label.
+// literals formats the faults as Go code that the user can paste into the test. It emits one call to Sim.Faults for
+// each call that the test made, because a test may wait for all faults to end between two calls. The argument
+// "separate" is true if the report has other text between the list of faults and this code; the code then gets a
+// more explicit label.
 func (g override) literals(separate bool) string {
 	var b strings.Builder
 	what, place := "as Go", ""
@@ -221,8 +224,9 @@ func (g override) literals(separate bool) string {
 	return b.String()
 }
 
-// call returns the number, starting at 1, of the test's call to Sim.Faults that f is attributed to: the last call
-// made no later than f begins. It returns 0 if the call times are unknown.
+// The method "call" determines which of the test's calls to Sim.Faults scheduled f, and returns that call's
+// position, starting at 1. It picks the last call made at or before f's start time. It returns 0 if the call times
+// are unknown.
 func (g override) call(f fault.Fault) (n int) {
 	for n < len(g.CallTimes) && g.CallTimes[n] <= f.At {
 		n++

@@ -78,8 +78,8 @@ func drawFrames(o outcome) string {
 	return p.b.String()
 }
 
-// frameID matches the sending of a frame with its delivery. The address of the first byte identifies the frame,
-// because frames on one link never share memory.
+// A frameID identifies a frame, so that its send event can be paired with its delivery event. It uses the address
+// of the frame's first byte, which is unique because frames on one link never share memory.
 type frameID struct {
 	link, from int
 	first      *byte

@@ -17,10 +17,10 @@ import (
 type frameHistory struct {
 	last ring          // the most recent frame events on all hosts, for the diagram
 	to   map[int]*ring // the most recent deliveries and drops, by receiving host
-	keep int           // capacity of each ring in to
+	keep int           // capacity of each ring buffer in the map above
 
-	received [][]byte // the first frames delivered, for showing where two runs differ
-	size     int      // memory used by received, in bytes
+	received [][]byte // the earliest frames delivered, for showing where two runs differ
+	size     int      // memory used by the frames above, in bytes
 
 	nonGossip    bool                      // the test uses Host.Send or Host.Call, so frames are not decoded as gossip
 	describeFunc func(frame []byte) string // set by DescribeFrames; may be nil
@@ -32,8 +32,9 @@ type frameHistory struct {
 // maxCompared is the maximum number of frame descriptions kept for comparing two runs.
 const maxCompared = 100_000
 
-// keptFrames is the number of frames normally kept for each receiving host. A replay by findDivergence keeps
-// keptFramesWhenFollowing instead, because the hosts may have diverged long before the run ends.
+// keptFrames is the number of frames normally kept for each receiving host. When findDivergence replays a run to
+// find out when the hosts stopped agreeing, the limit is keptFramesWhenFollowing instead, because that moment may
+// be long before the end of the run.
 const keptFrames, keptFramesWhenFollowing = 200, 1 << 16
 
 // maxReceived is the maximum total size, in bytes, of the frames kept for comparing two runs.
@@ -48,7 +49,8 @@ type ring struct {
 	n    int                  // total number of events added
 }
 
-// add adds an event, overwriting the oldest one if the ring already holds keep events.
+// add adds an event. The argument "keep" is the capacity of the ring; when the ring is full, the oldest event is
+// overwritten.
 func (r *ring) add(p simhost.FrameEvent, keep int) {
 	if len(r.last) < keep {
 		r.last = append(r.last, p)
@@ -67,11 +69,11 @@ func (r *ring) all() []simhost.FrameEvent {
 	return slices.Concat(r.last[i:], r.last[:i])
 }
 
-// shownFrames is the number of frames that a failure report shows for a host, both before and after the time of
-// interest.
+// shownFrames is the number of frames that a failure report shows for a host before the hosts diverged. The report
+// shows the same number of frames after that time.
 const shownFrames = 6
 
-// record records that a frame was sent, delivered or dropped. It is called with the World locked.
+// record notes that a frame was sent, delivered or dropped. It is called with the lock of the simhost.World held.
 func (h *frameHistory) record(p simhost.FrameEvent) {
 	if h.to == nil {
 		h.to, h.usage = make(map[int]*ring), make(map[int]Usage)
@@ -94,7 +96,9 @@ func (h *frameHistory) record(p simhost.FrameEvent) {
 		h.size += len(p.Frame) + 24 // 24 bytes for the slice header
 	}
 	if h.describeFunc != nil {
-		what := h.describeFunc(p.Frame) // called even past maxCompared, because DescribeFrames promises a call for every frame
+		// Call describeFunc even if the result will not be stored, because DescribeFrames promises a call for every
+		// frame.
+		what := h.describeFunc(p.Frame)
 		if len(h.described) < maxCompared {
 			h.described = append(h.described, fmt.Sprintf("%v %s -> %s %s", p.At, simhost.Name(p.From), simhost.Name(p.To), what))
 		}
@@ -129,9 +133,9 @@ func diffFrames(first, second outcome) string {
 		at, quote(a[at:]), quote(b[at:]))
 }
 
-// deliveries describes the last frames sent to host up to time until, and the first frames after it. Uninformative
-// frames are omitted, and aside is a note for the report that says so. n is the total number of frames up to time
-// until.
+// deliveries describes the frames sent to a host around the time "until". It returns the last few frames up to that
+// time, the first few frames after it, and the total number n of frames up to that time. If it leaves out
+// uninformative frames, the result "aside" is a note for the report that says so.
 func (s *Sim) deliveries(host int, until time.Duration) (before, after []string, n int, aside string) {
 	s.world.Locked(func() {
 		t := s.history.to[host]
@@ -157,9 +161,9 @@ func (s *Sim) deliveries(host int, until time.Duration) (before, after []string,
 	return before[max(len(before)-shownFrames, 0):], after[:min(len(after), shownFrames)], n, aside
 }
 
-// notable filters out the frames that would not help the reader of a report: routine gossip frames, and non-gossip
-// frames that repeat an earlier one. It also returns a note that says what was omitted. If no frame would remain,
-// it returns all of them.
+// notable filters out the frames that would not help the reader of a report: routine gossip frames (see isRoutine),
+// and non-gossip frames that repeat an earlier one. The second result is a note that says what was omitted. If no
+// frame would remain, notable returns all of them.
 func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.FrameEvent, aside string) {
 	seen := map[string]bool{}
 	for _, p := range frames {
@@ -190,8 +194,8 @@ func (h *frameHistory) isGossip(p simhost.FrameEvent) bool {
 	return ok && !h.nonGossip && !p.Stream
 }
 
-// isRoutine reports whether p is a delivered gossip frame that carries no handshake and no entries other than the
-// periodically refreshed sentinel and cluster ID.
+// isRoutine reports whether p is a delivered gossip frame with nothing of interest in it: no handshake, and no
+// entries except the two that are rewritten periodically, gossip.KeySentinel and gossip.KeyClusterID.
 func isRoutine(p simhost.FrameEvent) bool {
 	f, _ := decodeGossip(p.Frame)
 	return p.Fate == "recv" && f.Hello == nil && !slices.ContainsFunc(f.Infos,
@@ -243,7 +247,8 @@ func describeContent(p simhost.FrameEvent) string {
 	return quote(string(raw))
 }
 
-// quote quotes the first 40 bytes of s. quoted does the same but uses backquotes if possible.
+// The function quote returns the first 40 bytes of s in double quotes. The function quoted does the same but uses
+// backquotes if possible.
 func quote(s string) string  { return formatStart("%q", s) }
 func quoted(s string) string { return formatStart("%#q", s) }
 
@@ -265,7 +270,7 @@ func gossipContent(f *wire.Frame, size int) string {
 		keys = append(keys, fmt.Sprintf("%d more entries", n))
 	}
 	parts := f.Summary()
-	if f.Hello != nil { // the hello comes first
+	if f.Hello != nil { // list the handshake, which is parts[0], before the keys
 		parts = slices.Concat(parts[:1], keys, parts[1:])
 	} else {
 		parts = append(keys, parts...)
@@ -291,8 +296,8 @@ func (s *Sim) DescribeFrames(f func(frame []byte) string) {
 
 // SkipCheck turns off the check by [Run] that two runs with the same seed are identical. Call it if the code under
 // test is not deterministic, for example because it uses its own source of randomness. A seed then produces similar
-// runs instead of identical ones. Run still shrinks a failure, to a set of faults and operations that it has seen
-// fail.
+// runs instead of identical ones. After a failure, Run still searches for a smaller set of faults and operations,
+// and reports a set with which the test failed at least once.
 func (s *Sim) SkipCheck() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

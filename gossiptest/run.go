@@ -24,12 +24,12 @@ const defaultRuns = 10
 
 const (
 	maxSimFrame        = 4 << 20          // maximum size of a frame on a link, in bytes
-	maxSteps           = 5_000_000        // default limit on the number of steps in a run
+	maxSteps           = 5_000_000        // default limit on the number of simulated events in a run
 	hostStopTimeout    = time.Minute      // virtual time that a host gets to stop at the end of a run
 	settleTime         = 5 * time.Second  // virtual time that always passes after the hosts have stopped
 	leakTimeout        = 10 * time.Minute // virtual time after which a remaining goroutine counts as leaked
-	defaultHangTimeout = 5 * time.Second  // real time without a step after which a run counts as hung
-	shrinkLimit        = 20 * time.Second // default real time spent shrinking a failure
+	defaultHangTimeout = 5 * time.Second  // a run counts as hung after this much real time without an event
+	shrinkLimit        = 20 * time.Second // default real time spent minimizing a failed run; see shrinker
 )
 
 // Run runs body as a simulation, once for each of ten seeds, and stops at the first failure. Each execution of body
@@ -185,8 +185,9 @@ func (r *runner) runSeeds() {
 	}
 }
 
-// seedOf returns the i'th seed of the named test. Only the first seed is odd. An odd seed selects the fixed order
-// of simultaneous events, so GOSSIPTEST_SEED alone is enough to reproduce a run.
+// seedOf returns the i'th seed of the named test. The first seed is odd and all others are even. Simultaneous
+// events run in a fixed order with an odd seed and are shuffled with an even one. Encoding this choice in the seed
+// makes GOSSIPTEST_SEED alone enough to reproduce a run.
 func seedOf(name string, i int) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s %d", name, i)
@@ -201,25 +202,27 @@ func seedOf(name string, i int) uint64 {
 type attempt struct {
 	seed    uint64
 	explore bool
-	// change replaces the faults and operations that the test requests. If it is nil, the test runs as written.
+	// The field "change" replaces the faults and operations that the test requests. If it is nil, the test runs as
+	// written.
 	change *override
-	// follow, if not nil, is a convergence condition to evaluate throughout the run. See findDivergence.
+	// The field "follow" is set only when findDivergence replays a run in which the hosts failed to converge. It is
+	// the convergence check, which the replay evaluates repeatedly.
 	follow *agreement
 }
 
 // An outcome is the result of one run.
 type outcome struct {
 	evidence
-	// differs describes how a second run with the same seed differed from this one. It is empty if the runs matched
-	// or were allowed to differ.
+	// The field "differs" describes how a second run with the same seed differed from this one. It is empty if the
+	// runs matched or were allowed to differ.
 	differs string
 	log     *simhost.Log
 	history *frameHistory
 	hosts   int
 	leaked  bool // the run leaked goroutines
 	end     time.Duration
-	// state describes the hosts at the end of a failed run of Bubble. It is empty otherwise, or if the applications
-	// could not be queried.
+	// The field "state" describes the hosts at the end of the run. It is set only if the run was started by Bubble
+	// and failed, and the applications could be queried.
 	state string
 }
 
@@ -234,7 +237,8 @@ func (o outcome) failedLike(other outcome) bool {
 	return o.anyFirst(func(f failure) bool { return f.id == other.failures[0].id })
 }
 
-// anyFirst reports whether any failure recorded at the same instant as the first failure satisfies is.
+// anyFirst reports whether the predicate returns true for any of the run's earliest failures, that is, those
+// recorded at the same instant as the first.
 func (o outcome) anyFirst(is func(f failure) bool) bool {
 	return slices.ContainsFunc(o.failures, func(f failure) bool { return f.at == o.failures[0].at && is(f) })
 }
@@ -267,7 +271,8 @@ func (r *runner) run(a attempt) (o outcome) {
 // inBubble executes one run and stops its hosts. It must be called inside the run's synctest bubble.
 func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	s := new(Sim)
-	// The user's view function may have captured the Sim of the failed run, so reuse that Sim for this run.
+	// When findDivergence replays a failed run, it calls the function that the failed run passed to Converged. That
+	// closure may have captured the failed run's Sim, so reuse the same Sim for the replay.
 	if a.follow != nil {
 		s = a.follow.sim
 	}
@@ -301,7 +306,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 			defer s.runCleanups()
 			defer s.recoverPanic("the test")
 			r.body(s)
-			s.world.Settle() // let Always check the final instant
+			s.world.Settle() // let invariants registered with Sim.Always be checked one last time
 		})
 	})
 	if err != nil {
@@ -345,8 +350,8 @@ func (s *Sim) runCleanups() {
 	f()
 }
 
-// stopAll abandons everything that is still running, and records a failure for each host or test function that does
-// not return.
+// stopAll forcibly ends the simulation. It records a failure for each host whose application does not return within
+// hostStopTimeout, and likewise for the test function.
 func (r *runner) stopAll(s *Sim) {
 	hung, body := s.world.Abandon(hostStopTimeout)
 	for _, host := range hung {
@@ -358,8 +363,8 @@ func (r *runner) stopAll(s *Sim) {
 	r.leaked = r.leaked || len(hung) > 0 || body
 }
 
-// seeds returns the hosts that Host.Resolver lists: the first three of each cluster. It is called with the World
-// locked.
+// seeds returns the indexes of the hosts that Host.Resolver lists for joining a cluster: the first three of each
+// cluster. It is called with the lock of s.world held.
 func (s *Sim) seeds() (hosts []int) {
 	for host, o := range s.owners {
 		if o.i < 3 {

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// seedGlobals seeds the global source of math/rand and, from Go 1.26 on, crypto/rand until t ends. This makes
-// libraries deterministic that cannot be given another source. The global source of math/rand/v2 cannot be seeded.
+// seedGlobals seeds the global source of math/rand and, in Go 1.26 and later, crypto/rand for the duration of the
+// test t. Libraries that use these sources then behave deterministically. The global source of math/rand/v2 cannot
+// be seeded.
 func seedGlobals(t *testing.T, seed uint64) {
 	rand.Seed(int64(seed))                          //lint:ignore SA1019 libraries use the global source
 	t.Cleanup(func() { rand.Seed(randv2.Int64()) }) //lint:ignore SA1019 as above

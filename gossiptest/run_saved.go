@@ -19,8 +19,9 @@ type savedFailure struct {
 	Explore bool   `json:"explore"`
 	Failure string `json:"failure"` // first line of the first failure message
 	override
-	// Tried holds the IDs of the candidates that shrinking had ruled out when it ran out of time, so that it can
-	// resume. It is nil if shrinking finished.
+	// Tried lets a later test run resume an unfinished search for a minimal failure (see shrinker). It holds a hash
+	// of each combination of faults and operations that did not reproduce the failure. It is nil if the search
+	// finished.
 	Tried []uint64 `json:"tried,omitzero"`
 	// Varies is set if the code under test is not deterministic.
 	Varies bool `json:"varies,omitzero"`
@@ -113,8 +114,8 @@ func (r *runner) replaySaved() bool {
 	return true
 }
 
-// failedWith reports whether the run's first failure matches line, the message stored in a saved failure. The
-// comparison ignores numbers. It also ignores directories, because assertion libraries may begin a message with the
+// failedWith reports whether the run's first failure matches the given line, which is the message stored in a saved
+// failure. The comparison ignores numbers and directory names; assertion libraries may begin a message with the
 // path of the test file. An empty line matches any failure, because earlier releases saved an empty line for a
 // message that began with a newline.
 func (o outcome) failedWith(line string) bool {

@@ -18,7 +18,7 @@ type settings struct {
 	explore   bool
 	check     string
 	shrink    bool
-	shrinkFor time.Duration // time limit for shrinking; zero means shrinkLimit
+	shrinkFor time.Duration // time limit for minimizing a failed run; zero means shrinkLimit
 	save      bool
 }
 
@@ -54,8 +54,8 @@ func readSettings(t *testing.T, runs int) settings {
 	e.shrink = true
 	if text := os.Getenv("GOSSIPTEST_SHRINK"); text != "" {
 		d, err := time.ParseDuration(text)
-		// A number without a unit is a switch: 0 disables shrinking, and any other number selects the default
-		// limit.
+		// Treat a number without a unit as on or off: 0 disables the minimization of failed runs, and any other
+		// number enables it with the default time limit.
 		if n, notNumber := strconv.ParseUint(text, 10, 64); notNumber == nil {
 			d, err = time.Duration(min(n, 1))*shrinkLimit, nil
 		}

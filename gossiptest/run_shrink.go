@@ -13,7 +13,7 @@ import (
 )
 
 // A shrinker searches for a minimal subset of a failed run's faults and operations that still causes the same
-// failure.
+// failure. This search is called shrinking, and each subset that it replays is called a candidate.
 type shrinker struct {
 	r        *runner
 	attempt  attempt
@@ -23,12 +23,12 @@ type shrinker struct {
 	replays  int
 	timedOut bool // the deadline passed before the search finished
 
-	// tried holds the IDs of the candidates that did not reproduce the failure. They are saved with the failure so
-	// that a resumed search does not replay them.
+	// The map "tried" holds the hashes (see override.id) of the candidates that did not reproduce the failure. They
+	// are saved with the failure so that a resumed search does not replay them.
 	tried map[uint64]bool
 
 	best        override // smallest candidate so far that reproduces the failure
-	bestOutcome outcome  // result of the run with best
+	bestOutcome outcome  // result of replaying the candidate above
 	improved    bool     // at least one candidate has reproduced the failure
 }
 
@@ -37,11 +37,12 @@ type shrinkResult struct {
 	override          // the faults and operations that remain
 	o        outcome  // result of the run with only those faults and operations
 	headline string   // heading for the report; empty if the test has no faults or operations
-	tried    []uint64 // IDs of the candidates ruled out so far; nil if the search finished
+	tried    []uint64 // hashes of the subsets that did not reproduce the failure; nil if the search finished
 }
 
-// shrink minimizes the faults and operations of the failed run first. When an earlier search is being resumed,
-// tried holds the IDs of the candidates that it ruled out.
+// shrink searches for a minimal set of faults and operations that reproduces a failure. The argument "first" is the
+// original failed run. When an earlier search is being resumed, "tried" holds the hashes of the sets that are
+// already known not to reproduce the failure.
 func (r *runner) shrink(a attempt, first outcome, tried []uint64) shrinkResult {
 	d := &shrinker{r: r, attempt: a, first: first, begin: time.Now(), tried: map[uint64]bool{}}
 	d.best, d.bestOutcome = override{Faults: first.schedule, CallTimes: d.first.faultCalls}, first
@@ -72,9 +73,9 @@ func (r *runner) shrink(a attempt, first outcome, tried []uint64) shrinkResult {
 	return left
 }
 
-// shrinkDeadline returns the time at which a search that starts at begin must stop. The search gets at most limit,
-// and at most 90% of the time until the test's deadline, so that the failure is reported before go test kills the
-// process. A zero deadline means that the test has none.
+// shrinkDeadline returns the time at which a search that starts at the time "begin" must stop. The search may last
+// no longer than the given limit, and may use no more than 90% of the time until the test's deadline, so that the
+// failure is reported before go test kills the process. A zero deadline means that the test has none.
 func shrinkDeadline(begin time.Time, limit time.Duration, deadline time.Time) time.Time {
 	if !deadline.IsZero() {
 		limit = min(limit, deadline.Sub(begin)*9/10)
@@ -118,7 +119,8 @@ func (d *shrinker) search() (fault.Schedule, []performed) {
 }
 
 // try replays the run with only the given faults and operations, and reports whether it fails in the same way. It
-// returns false without a replay if the candidate is already ruled out or the deadline has passed.
+// returns false without a replay if this combination has already failed to reproduce the failure, or if the
+// deadline has passed.
 func (d *shrinker) try(faults fault.Schedule, keep []performed) bool {
 	change := override{Faults: faults, CallTimes: d.first.faultCalls}
 	if len(d.first.operations) > 0 {
@@ -150,8 +152,8 @@ func (g override) id() uint64 {
 	return h.Sum64()
 }
 
-// headline returns the report's heading for the faults and operations that remain after shrinking. The what
-// argument is the result of inputKinds.
+// headline returns the report's heading for the faults and operations that remain after shrinking. The string
+// "what" names them, for example "operations and faults"; see inputKinds.
 func (d *shrinker) headline(what string, faults, operations int) string {
 	allFaults, allOperations := len(d.first.schedule), len(d.first.operations)
 	how := "minimal " + what + " that reproduce the failure"

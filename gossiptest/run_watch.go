@@ -12,14 +12,15 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// The watchdog checks for progress checksPerLimit times per hang timeout. A goroutine that is running, as opposed
-// to blocked, gets endlessLimits hang timeouts before it is considered to be in an infinite loop.
+// checksPerLimit is the number of times that the watchdog checks for progress during one runner.hangTimeout. A
+// goroutine that keeps running without blocking is assumed to be in an infinite loop after hangTimeout multiplied
+// by endlessLimits.
 const checksPerLimit, endlessLimits = 5, 6
 
-// watch starts a watchdog that prints a diagnosis and exits the process if the run hangs. A run hangs if no step
-// has been executed for hangTimeout and a goroutine in the bubble is blocked on something outside it, typically a
-// mutex, or if a goroutine keeps running for much longer. Exiting is the only option, because a bubble in that
-// state never returns to the test.
+// watch starts a watchdog that prints a diagnosis and exits the process if the run hangs. A run counts as hung if
+// the simulator has executed no event for r.hangTimeout while a goroutine in the synctest bubble is blocked on
+// something outside it, typically a mutex. It also counts as hung if a goroutine runs for several times that long
+// without blocking. Exiting is the only option, because a hung bubble never returns to the test.
 func (r *runner) watch(a attempt) (stop func()) {
 	done := make(chan struct{})
 	r.progress.Store(nil)
@@ -34,8 +35,8 @@ func (r *runner) watch(a attempt) (stop func()) {
 			case <-tick.C:
 			}
 			log := r.progress.Load()
-			// The bubble has not started. With the overlay of gossiptest/locks, it may be waiting for another
-			// bubble to finish.
+			// The run has not started yet, so skip this check. If the test was built with gossiptest/locks,
+			// synctest bubbles run one at a time, and this run may be waiting for its turn.
 			if log == nil {
 				continue
 			}
@@ -70,11 +71,12 @@ func (s *Sim) earlierFailures() string {
 	return "\nThe run failed before it hung. A panic leaves a mutex locked unless the Unlock is deferred.\n" + failuresText(s.failures)
 }
 
-// overlayAdvice is the workaround for a hang in code that the user cannot change.
+// overlayAdvice tells the user how to work around a hang in code that they cannot change.
 const overlayAdvice = "use the overlay that lets time pass anyway: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
 
 // describeHang explains why a run is making no progress and what to do about it. It returns "" if the run may still
-// continue. If late is set, goroutines that are still running are reported as a hang too.
+// continue. The argument "late" is true once the run has stalled for so long that even goroutines that are still
+// running should be reported as hung.
 func describeHang(late bool) string {
 	stuck, busy := blocked(dump())
 	switch {
@@ -132,18 +134,19 @@ func dump() []string {
 	return goroutines.All()
 }
 
-// blocked classifies the stacks of the goroutines that are in a bubble. If any of them are running, it returns
-// those as busy. Otherwise it returns, as stuck, the ones that are blocked on something outside the bubble.
+// blocked classifies the stacks of the goroutines that are in a synctest bubble. If any of them are running, it
+// returns their stacks in the result "busy". Otherwise the result "stuck" holds the stacks of those that are
+// blocked on something outside the bubble.
 func blocked(all []string) (stuck, busy []string) {
 	for _, g := range all {
 		head, _, _ := strings.Cut(g, "\n")
 		switch {
 		case !strings.Contains(head, "synctest bubble"), strings.Contains(head, "(durable)"), strings.Contains(head, "synctest.Wait"):
-		case strings.Contains(g, "gossiptest.dump("): // awaitGoroutines, waiting for the watchdog's own dump to finish
+		case strings.Contains(g, "gossiptest.dump("): // skip awaitGoroutines, which is only waiting for the watchdog's stack dump to finish
 		case heldOutside(g):
 			stuck = append(stuck, g)
 		case strings.Contains(head, "[running"), strings.Contains(head, "[runnable"),
-			strings.Contains(head, "[syscall"): // a slow disk is not a hang
+			strings.Contains(head, "[syscall"): // count a system call as running, because a slow disk is not a hang
 			busy = append(busy, g)
 		default:
 			stuck = append(stuck, g)
@@ -155,8 +158,9 @@ func blocked(all []string) (stuck, busy []string) {
 	return stuck, nil
 }
 
-// heldOutside reports whether a goroutine is waiting for a mutex that is held outside its bubble. This can be
-// detected only with the overlay of gossiptest/locks, under which such a goroutine appears to be running.
+// heldOutside reports whether a goroutine is waiting for a mutex that is held outside its synctest bubble. This can
+// be detected only if the test was built with the patched mutex from gossiptest/locks, where such a goroutine spins
+// in awaitOutside.
 func heldOutside(stack string) bool {
 	return strings.Contains(stack, "\ninternal/sync.(*Mutex).awaitOutside(")
 }
@@ -169,10 +173,10 @@ func creatorStack(stack string) string {
 	return goroutines.Stack(id)
 }
 
-// holders guesses which goroutines hold the mutex that the goroutine with stack stuck is waiting for, and returns
-// their stacks. The candidates are goroutines that are blocked in the same package on the same host, or on any host
-// if stuck belongs to the test itself. If the mutex is held outside the bubble, the candidates are that package's
-// goroutines outside any bubble.
+// holders takes the stack of a goroutine that is waiting for a mutex, and returns the stacks of the goroutines that
+// may hold that mutex. It picks goroutines that are blocked in the same package as the waiter and on the same
+// simulated host, or on any host if the waiter belongs to the test itself. If the mutex is held outside the
+// synctest bubble, it picks that package's goroutines outside any bubble.
 func holders(stuck string) (list []string) {
 	head, _, _ := strings.Cut(stuck, "\n")
 	_, host, _ := strings.Cut(head, ", synctest bubble ")
@@ -235,22 +239,22 @@ func testStack() string {
 	})
 }
 
-// stacks formats the stacks of the goroutines in the caller's bubble that satisfy wanted, preceded by a colon and a
-// newline. It returns "" if no stack matches.
+// stacks formats the stacks of the goroutines in the caller's synctest bubble for which the predicate returns true.
+// The result begins with a colon and a newline, or is "" if no stack matches.
 func stacks(wanted func(stack string) bool) string {
 	list := slices.DeleteFunc(inBubble(goroutines.Bubble(goroutines.Own())), func(g string) bool { return !wanted(g) })
 	if len(list) == 0 {
 		return ""
 	}
 	text := ":\n" + strings.Join(list, "\n\n")
-	if strings.Contains(text, "Lock (durable)") { // this state exists only with the overlay of gossiptest/locks
+	if strings.Contains(text, "Lock (durable)") { // only the runtime patched by gossiptest/locks prints this goroutine state
 		text += "\nThe lock is never released. If it is a sync.RWMutex, a goroutine outside the run may hold it."
 	}
 	return text
 }
 
-// describeLeaks describes the goroutines that remain in a bubble, grouped by stack. It ignores goroutines of the
-// packages listed in may, and returns "" if no others remain.
+// describeLeaks describes the goroutines that remain in a synctest bubble, grouped by stack. The argument "may"
+// lists the packages that are allowed to leak goroutines. The result is "" if no other goroutines remain.
 func describeLeaks(bubble string, may []string) string {
 	const shown = 5
 	stacks, count := inBubble(bubble), map[string]int{}
@@ -297,9 +301,9 @@ func inBubble(bubble string) (stacks []string) {
 }
 
 // awaitGoroutines advances virtual time, for up to about leakTimeout, so that goroutines waiting on timers can
-// exit. It must be called inside the bubble, because time stops once the bubble's function returns. It returns
-// early when only the two goroutines of synctest.Test remain. It counts only the bubble's goroutines, because
-// others in the process may start or exit meanwhile.
+// exit. It returns as soon as the synctest bubble contains only the two goroutines that synctest.Test itself
+// starts. Goroutines outside the bubble are not counted, because other tests may start or stop them meanwhile.
+// awaitGoroutines must be called inside the bubble, because virtual time stops once the bubble's function returns.
 func (r *runner) awaitGoroutines() {
 	bubble := goroutines.Bubble(goroutines.Own())
 	for wait := 10 * time.Millisecond; wait < leakTimeout && len(inBubble(bubble)) > 2; wait += wait / 4 {

@@ -27,11 +27,13 @@ type Sim struct {
 	seed  uint64
 	ctx   runContext
 	rand  *rand.Rand
-	// follow, if not nil, is a convergence condition to evaluate throughout the run. See findDivergence.
+	// The field "follow" is set only when findDivergence replays a run in which the hosts failed to converge. It is
+	// the convergence check, which the replay evaluates repeatedly.
 	follow *agreement
 
-	// calls is the set of numbers of the links opened by Host.Call, which lets the receiver tell a request from a
-	// message. Numbers are never removed, because a request can arrive after its Call has returned.
+	// The set "calls" holds the link number of every link opened by Host.Call. The receiver uses it to distinguish
+	// a request from a message sent with Host.Send. Numbers are never removed, because a request can arrive after
+	// its Call has returned.
 	calls sync.Map
 
 	mu sync.Mutex // guards the following fields
@@ -42,27 +44,27 @@ type Sim struct {
 	skipped  map[operation]bool
 	mayLeak  []string // packages passed to AllowLeaks
 	dirs     dirs
-	agreed   time.Duration // last time at which the follow condition held, or -1 if it never has
+	agreed   time.Duration // last time at which s.follow found the hosts in agreement, or -1 if never
 	owners   []owner       // the cluster of each host, by host index
 	fatal    bool
 	cleanups []func()
 
-	// The following fields are guarded by the World's lock.
+	// The following fields are guarded by the lock of s.world, not by mu.
 	rules   frameRules
 	history frameHistory
 }
 
-// evidence is what a run records in order to report and replay a failure.
+// The type evidence holds what a run records in order to report and replay a failure.
 type evidence struct {
 	failures      []failure
 	logs          []message
 	schedule      fault.Schedule  // all faults scheduled in this run
 	faultCalls    []time.Duration // time of each call to Faults
-	unusedFaults  bool            // some faults of the override no longer fit the test
+	unusedFaults  bool            // some faults to be replayed could not be scheduled; see takeFaults
 	operations    []performed     // operations that Do and History.Do performed
 	requested     int             // number of operations requested, including skipped ones
 	contradiction *contradiction  // the first failed History.Check, or nil
-	agreement     *agreement      // the condition of the first failed Converged, or nil
+	agreement     *agreement      // the check made by the first Converged call that failed, or nil
 	unchecked     bool            // SkipCheck was called, or two runs of the seed differed
 	usesConns     bool            // a host has used a net.Conn, net.Listener or net.PacketConn
 }
@@ -71,8 +73,8 @@ type evidence struct {
 type override struct {
 	// Faults are scheduled instead of the faults that the test requests.
 	Faults fault.Schedule `json:"faults"`
-	// CallTimes holds the times at which the original run called Sim.Faults. Each fault is attributed to the last
-	// call before the fault begins.
+	// CallTimes holds the times at which the original run called Sim.Faults. A replay schedules each fault during
+	// the last of these calls that precedes the fault's start time.
 	CallTimes []time.Duration `json:"asked,omitempty"`
 	// Only lists the numbers of the operations to perform. If it is nil, all operations are performed.
 	Only []int `json:"operations,omitzero"`
@@ -150,9 +152,10 @@ func (s *Sim) At(d time.Duration, f func()) {
 	})
 }
 
-// MaxSteps sets the number of steps after which a run is considered endless. The default is 5,000,000. A run that
-// reaches the limit fails and reports its last steps. A run also fails if the test function spends a tenth of the
-// limit blocked on something other than virtual time, such as a channel; the report then shows where it is blocked.
+// MaxSteps sets the maximum number of steps (simulated events) in a run. The default is 5,000,000. A run that
+// reaches the limit is assumed to be in an infinite loop; it fails and reports its last steps. A run also fails if
+// the test function stays blocked on something other than virtual time, such as a channel, for n/10 steps; the
+// report then shows where it is blocked.
 //
 // Most runs take a few thousand steps. Lower the limit if your code's steps are slow, because Run replays an
 // endless run several times before reporting it.
@@ -187,9 +190,10 @@ func (s *Sim) Faults(faults ...fault.Fault) {
 	}
 }
 
-// takeFaults removes from the override, and returns, the faults to schedule for the current call to Faults. It
-// leaves the faults that involve hosts not yet created. It also leaves those attributed to a later call, because
-// the test may wait for all scheduled faults to end before making that call. s.mu must be held.
+// takeFaults is used when a run is replayed with a fixed list of faults, s.override.Faults. It removes and returns
+// the faults to schedule for the current call to Sim.Faults. Faults that involve hosts not yet created stay in the
+// list. So do faults that belong to a later call, because the test may wait for all scheduled faults to end before
+// making that call. s.mu must be held.
 func (s *Sim) takeFaults(now time.Duration, hosts int) (fit fault.Schedule) {
 	next := time.Duration(math.MaxInt64)
 	if n := len(s.faultCalls) + 1; n < len(s.override.CallTimes) {
@@ -239,9 +243,9 @@ type Verdict struct {
 	Late time.Duration // delay the packet by this much; later packets on its link wait behind it
 }
 
-// Rule calls f for every frame sent from now until remove is called, so that f can drop or delay individual frames.
-// If there are several rules, their delays add up, and a frame is dropped if any rule drops it. f is called with
-// the simulation locked, so it must use only the packet and its own variables.
+// Rule calls f for every frame sent from now on, so that f can drop or delay individual frames. Call the returned
+// function to remove the rule. If there are several rules, their delays add up, and a frame is dropped if any rule
+// drops it. f is called with the simulation locked, so it must use only the packet and its own variables.
 func (s *Sim) Rule(f func(p *Packet) Verdict) (remove func()) {
 	var undo func()
 	s.world.Locked(func() { undo = s.rules.add(f) })

@@ -17,11 +17,11 @@ import (
 // condition may depend only on the time.
 const checkInterval = 10 * time.Millisecond
 
-// Eventually waits until f returns nil. If f still returns an error after the duration within, Eventually reports a
-// failure with that error, labeled with what, and returns.
+// Eventually waits until f returns nil, for at most the duration "within". If f still returns an error then,
+// Eventually reports a failure and returns. The failure message contains the description "what" and the error.
 //
-// It calls f immediately, after every instant at which something happens on the network or on a Host, and at least
-// every 10 ms of virtual time. Timers of package time do not trigger a call.
+// Eventually calls f immediately, after every instant at which something happens on the network or on a Host, and
+// at least every 10 ms of virtual time. Timers of package time do not trigger a call.
 func (s *Sim) Eventually(within time.Duration, what string, f func() error) {
 	err := s.await(within, f)
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *Sim) Eventually(within time.Duration, what string, f func() error) {
 	}
 }
 
-// await polls f until it returns nil or within has elapsed, and returns f's last result.
+// await polls f until it returns nil or the given duration has elapsed, and returns f's last result.
 func (s *Sim) await(within time.Duration, f func() error) error {
 	begin := s.Now()
 	for {
@@ -94,8 +94,8 @@ func (c *Cluster[A]) Converged(within time.Duration, view func(app A) any, opts 
 	c.ConvergedFor(0, within, view, opts...)
 }
 
-// ConvergedFor is like [Cluster.Converged] but requires the views to stay equal for the duration lasting. That
-// period must begin no later than within after the last fault ends.
+// ConvergedFor is like [Cluster.Converged] but requires the views to stay equal for the duration "lasting". The
+// argument "within" is the maximum time from the end of the last fault to the start of that period.
 func (c *Cluster[A]) ConvergedFor(lasting, within time.Duration, view func(app A) any, opts ...cmp.Option) {
 	if len(opts) == 0 {
 		opts = []cmp.Option{InfoOptions()}
@@ -132,9 +132,9 @@ func (c *Cluster[A]) ConvergedFor(lasting, within time.Duration, view func(app A
 		c.report(fmt.Sprintf("%s within %v", what, s.Now()-begin), c.groups(view, opts), opts))
 }
 
-// checkAgreement returns an error if the running hosts have different views or no host is running. It may be called
-// thousands of times in a run, so it stops at the first difference and calls the slower cmp.Equal only if
-// reflect.DeepEqual finds a difference.
+// checkAgreement returns an error if no host is running, or if the function view returns different states for two
+// running hosts. It may be called thousands of times in a run, so it stops at the first difference and calls the
+// slower cmp.Equal only if reflect.DeepEqual finds a difference.
 func (c *Cluster[A]) checkAgreement(view func(A) any, opts []cmp.Option) error {
 	var first any
 	some := false
@@ -152,21 +152,21 @@ func (c *Cluster[A]) checkAgreement(view func(A) any, opts []cmp.Option) error {
 	if !some {
 		return errNoHosts
 	}
-	// cmp.Equal panics if an option that the view's type needs is missing. Call it here so that the mistake shows
-	// up in every run, and not only when two views differ.
+	// Compare a view with itself, because cmp.Equal panics if opts lacks an option that the view's type needs. The
+	// missing option is then noticed in every run, and not only when two views differ.
 	_ = cmp.Equal(first, first, opts...)
 	return nil
 }
 
 var errNoHosts = errors.New("no host is running")
 
-// A group is a set of hosts that have equal views.
+// A group is a set of hosts for which the view function passed to Converged returns equal states.
 type group struct {
 	hosts []int
 	view  any
 }
 
-// groups groups the running hosts by view, largest group first.
+// The method groups divides the running hosts into groups with equal views, and returns the largest group first.
 func (c *Cluster[A]) groups(view func(A) any, opts []cmp.Option) []group {
 	var groups []group
 next:
@@ -187,7 +187,8 @@ next:
 	return groups
 }
 
-// report formats a convergence failure under the heading what, comparing each group with the largest one.
+// report formats a convergence failure, comparing each group of hosts with the largest group. The string "what" is
+// the heading.
 func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) string {
 	if len(groups) == 0 {
 		return fmt.Sprintf("%s: %v", what, errNoHosts)
@@ -223,7 +224,8 @@ func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) stri
 	return b.String()
 }
 
-// framesText formats the last frames sent to a host up to time until, followed by the first frames after that time.
+// framesText formats the last frames sent to a host up to the given time, followed by the first frames after that
+// time.
 func (s *Sim) framesText(host int, until time.Duration) string {
 	before, after, n, aside := s.deliveries(host, until)
 	if until < s.Now() {
@@ -275,8 +277,8 @@ func (s *Sim) Usage(i int) (u Usage) {
 	return u
 }
 
-// Budget calls f and reports a failure, labeled with what, if all hosts together send more than most while f runs.
-// A zero field in most means no limit.
+// Budget calls f and reports a failure if the total traffic sent by all hosts while f runs exceeds the limit
+// "most". A zero field in the limit means unlimited. The description "what" labels the failure.
 func (s *Sim) Budget(what string, most Usage, f func()) {
 	before := s.Usage(-1)
 	f()
@@ -289,17 +291,18 @@ func (s *Sim) Budget(what string, most Usage, f func()) {
 
 // An agreement is the condition of a failed call to Converged, kept so that a replay can evaluate it.
 type agreement struct {
-	sim   *Sim // the failed run's Sim, which the user's view function may have captured
+	sim   *Sim // the failed run's Sim, which the function passed to Converged may have captured
 	first int  // index of the cluster's first host
 
-	// holds reports whether the hosts of cluster have equal views. The argument is the *Cluster[A] created by the
-	// replay.
+	// The function "holds" reports whether all running hosts of a cluster have equal states. Its argument is the
+	// *Cluster[A] created by the replay.
 	holds func(cluster any) bool
 }
 
-// findDivergence replays a run that failed to converge, evaluating the views throughout, so that the report can
-// show when the hosts diverged and which frames they received then. Calling the view function that often can change
-// the run. If the replay does not fail in the same way, findDivergence returns o unchanged.
+// findDivergence replays a run in which Converged failed, and compares the hosts' states throughout the replay. The
+// report can then show when the hosts diverged and which frames they received at that time. Reading the states so
+// often can change the behavior of the run, so if the replay does not fail in the same way, findDivergence returns
+// o unchanged.
 func (r *runner) findDivergence(a attempt, o outcome) outcome {
 	if o.agreement == nil || !r.settings.shrink {
 		return o
@@ -311,8 +314,9 @@ func (r *runner) findDivergence(a attempt, o outcome) outcome {
 	return o
 }
 
-// followAgreement starts recording the last time at which the hosts of cluster agree, if findDivergence is
-// replaying the run for that cluster.
+// followAgreement starts a goroutine that records in s.agreed the last time at which the cluster's hosts had equal
+// states. It does nothing unless findDivergence is replaying the run because this cluster failed to converge. The
+// argument "first" is the index of the cluster's first host.
 func (s *Sim) followAgreement(first int, cluster any) {
 	if s.follow == nil || s.follow.first != first {
 		return

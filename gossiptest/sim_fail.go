@@ -19,8 +19,9 @@ import (
 // Context returns a context that is canceled when the run ends.
 func (s *Sim) Context() context.Context { return &s.ctx }
 
-// runContext wraps the context of a run. Sim.Context returns a pointer to it, so that a context captured by a view
-// function refers to the new run when findDivergence reuses the Sim.
+// runContext wraps the context of a run so that the context can be replaced. Sim.Context returns a pointer to the
+// wrapper. When findDivergence reuses the Sim for a replay, a context that the test captured during the failed run
+// therefore refers to the replay.
 type runContext struct{ context.Context }
 
 // Name returns the name of the test.
@@ -69,7 +70,7 @@ func (r *runner) showLogs(a attempt, o outcome) {
 // A message is a log line or failure text, with the time and host at which it was recorded.
 type message struct {
 	at   time.Duration
-	step int    // number of steps executed before the message was recorded
+	step int    // number of simulated events executed before the message was recorded
 	host string // name of the host that recorded it, or "" for the test itself
 	text string
 }
@@ -98,8 +99,8 @@ func (s *Sim) Error(args ...any) {
 	s.recordFailure(withoutNumbers(fmt.Sprintln(args...)), fmt.Sprintln(args...))
 }
 
-// Errorf reports a failure and lets the run continue. When Run shrinks a failed run, it treats two failures as the
-// same if they have the same format string and call stack.
+// Errorf reports a failure and lets the run continue. When [Run] replays a failed run with fewer faults, it treats
+// two failures as the same if they have the same format string and call stack.
 func (s *Sim) Errorf(format string, args ...any) {
 	// Include the call stack in the ID, because assertion libraries use one format string for all failures.
 	pcs := make([]uintptr, 64)
@@ -108,13 +109,13 @@ func (s *Sim) Errorf(format string, args ...any) {
 
 // Fail marks the run as failed and lets it continue.
 func (s *Sim) Fail() {
-	if !s.Failed() { // an earlier failure is more informative than this one
+	if !s.Failed() { // add a generic message only if no more specific failure has been recorded
 		s.Error("Fail was called")
 	}
 }
 
-// recordFailure records a failure with the message text. The what argument identifies the failure, so that
-// shrinking can recognize it in other runs.
+// recordFailure records a failure with the given message text. The string "what" is an ID that stays the same from
+// run to run, so that a replay can tell whether it has reproduced this failure.
 func (s *Sim) recordFailure(what, text string) {
 	line := s.newMessage(text)
 	s.mu.Lock()

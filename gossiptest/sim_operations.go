@@ -43,8 +43,9 @@ func (s *Sim) DoOnly(numbers ...int) {
 	s.only = append([]int{}, numbers...)
 }
 
-// perform assigns the next operation number and calls f with it, unless the operation is skipped because of out,
-// DoOnly or shrinking. A failure report calls describe for the operation's text.
+// perform assigns the next operation number and calls f with it. It does not call f if the argument "out" is true,
+// or if DoOnly or a replay has excluded the operation. The function describe returns the operation's text for a
+// failure report.
 func (s *Sim) perform(describe func() string, out bool, f func(n int)) {
 	s.mu.Lock()
 	s.requested++
@@ -69,7 +70,7 @@ type operation struct {
 	N    int    `json:"n"`
 }
 
-// performed records an operation that was not skipped.
+// The type performed describes an operation that was executed, as opposed to skipped.
 type performed struct {
 	// n is the operation's position in call order, starting at 1. It identifies the operation, because the name may
 	// differ in a replay.
@@ -101,8 +102,8 @@ func (o outcome) operationsLiteral() string {
 // maxListed is the maximum number of operations and faults in a report's timeline.
 const maxListed = 40
 
-// timeline formats operations and faults in chronological order. If there are more than maxListed, it shows the
-// last ones, or the last ones up to time until if until is not zero.
+// timeline formats operations and faults in chronological order. If there are more than maxListed, it shows only
+// the most recent ones. In that case, a nonzero argument "until" also excludes everything after that time.
 func timeline(operations []performed, faults fault.Schedule, until time.Duration) string {
 	type entry struct {
 		at   time.Duration
@@ -139,7 +140,7 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 	return b.String()
 }
 
-// describeFault describes a fault in a sentence, for readers who do not know the kinds of package fault.
+// describeFault describes a fault in a sentence, for readers who are not familiar with the fault.Kind constants.
 func describeFault(f fault.Fault) string {
 	who, are, s, es := hostList(f.Nodes), "is", "s", "es"
 	if len(f.Nodes) != 1 {

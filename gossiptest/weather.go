@@ -62,7 +62,7 @@ type Weather struct {
 	dials       map[uint64]*wrappedDial
 	dialed      uint64
 	ends        map[linkEnd]*wrappedLink
-	links       map[int]*wrappedLink // by their link number in net
+	links       map[int]*wrappedLink // keyed by link number in the simulated network
 	faults      *activefaults.Set
 	schedule    fault.Schedule
 	rules       frameRules
@@ -107,11 +107,11 @@ func (w *Weather) Network(m NetworkModel) {
 }
 
 // Faults schedules faults, which may overlap. Their times are measured from the call to NewWeather. If a fault's
-// start time has passed, the remainder of the fault is applied.
+// start time has passed, the fault begins immediately and still ends at its scheduled time.
 //
 // Faults panics if a fault is invalid for the nodes wrapped so far, or is not a network fault (see
-// [fault.Kind.OfNetwork]). It also panics for Slow, Loss, Burst and Reorder faults unless Network has been called,
-// because their effects are multiples of the simulated latency.
+// [fault.Kind.OfNetwork]). It also panics for Slow, Loss, Burst and Reorder faults unless [Weather.Network] has
+// been called, because their effects are multiples of the simulated latency.
 func (w *Weather) Faults(faults ...fault.Fault) {
 	w.lock()
 	defer w.unlock()
@@ -129,8 +129,9 @@ func (w *Weather) Faults(faults ...fault.Fault) {
 	}
 }
 
-// Chaos schedules random faults generated from the seed. If c.Kinds is nil, it uses only kinds that respect the
-// contract of a link. Kinds that depend on latency are included only if Network has been called.
+// Chaos schedules random faults generated from the seed. If c.Kinds is nil, Chaos uses only kinds of faults that
+// respect the contract of [transport.Link]. Kinds that depend on latency are included only if [Weather.Network] has
+// been called.
 func (w *Weather) Chaos(c fault.Chaos) { w.Faults(w.draw(c)...) }
 
 // draw generates the faults for Chaos. It panics if c is invalid or there are fewer than two nodes.
@@ -146,8 +147,8 @@ func (w *Weather) draw(c fault.Chaos) fault.Schedule {
 	return c.Schedule(len(w.nodes), simnet.Hash(w.seed, saltFaults, uint64(len(w.schedule))))
 }
 
-// Begin starts a fault immediately, ignoring its At and For fields. The fault lasts until end is first called.
-// Begin panics under the same conditions as [Weather.Faults].
+// Begin starts a fault immediately, ignoring its At and For fields. The fault lasts until the returned function is
+// called. Begin panics under the same conditions as [Weather.Faults].
 func (w *Weather) Begin(f fault.Fault) (end func()) {
 	w.lock()
 	defer w.unlock()
@@ -162,7 +163,7 @@ func (w *Weather) Begin(f fault.Fault) (end func()) {
 	}
 }
 
-// Rule calls f for every frame that is sent from now on, until remove is called. See [Sim.Rule].
+// Rule calls f for every frame that is sent from now on, until the returned function is called. See [Sim.Rule].
 func (w *Weather) Rule(f func(p *Packet) Verdict) (remove func()) {
 	w.lock()
 	defer w.unlock()
@@ -217,7 +218,7 @@ func (w *Weather) beginFault(i int) {
 	}
 }
 
-// flap toggles the i-th fault at the given interval until the fault ends.
+// flap switches the i-th fault, a flapping partition, on and off at the given interval until the fault ends.
 func (w *Weather) flap(i int, every time.Duration) {
 	w.net.After(every, func() {
 		if w.faults.Toggle(i) {
@@ -276,7 +277,8 @@ func (w *Weather) arm() {
 	}
 }
 
-// ring runs the events that are due when the alarm fires.
+// The method ring is the callback of w.alarm. Locking and unlocking w runs the simulated events that are due and
+// sets the next alarm.
 func (w *Weather) ring() {
 	w.lock()
 	w.alarm.Fired()

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// maxInFlight is the number of frames that may be in flight in one direction of a link before Send blocks.
+// maxInFlight is the maximum number of frames in flight in one direction of a link. At this limit, Send blocks.
 const maxInFlight = 64
 
 // wrappedLink is a link that was dialed through a wrapped transport. It pairs the real link with a link in the
@@ -24,17 +24,17 @@ type wrappedLink struct {
 	w          *Weather
 	from       *wrapped
 	inner      transport.Link // the real link; nil until the real dial has succeeded
-	closeInner bool           // whether to close inner as soon as it is set
+	closeInner bool           // whether to close the real link as soon as the dial returns it
 	number     int            // number of the simulated link
 	out, in    path
-	sending    *path     // direction in which transmit is currently sending, or nil
+	sending    *path     // the direction of the call to transmit that is in progress, or nil
 	changed    sync.Cond // signaled whenever a field changes
 
-	open    bool // the far end has accepted the simulated link
+	open    bool // the far (peer's) end has accepted the simulated link
 	farDown bool // the far end of the simulated link is down
 	hungUp  bool // hangUp has closed the far end
 	closed  bool // Close was called
-	ended   bool // the near end went down without a call to Close
+	ended   bool // the near (dialer's) end went down without a call to Close
 	cause   error
 	// sendErr is the error with which the real link rejected a frame. Send returns it immediately, whereas Recv
 	// first returns the frames that were received earlier.
@@ -92,8 +92,8 @@ func (l *wrappedLink) Peer() transport.Peer { return l.inner.Peer() }
 
 func (l *wrappedLink) over() bool { return l.closed || l.ended }
 
-// wait blocks until the link changes. If functions are queued in afterUnlock, it runs them and returns instead, so
-// the caller must check its condition in a loop.
+// wait blocks until a field of l changes. If functions are queued in Weather.afterUnlock, wait runs them and
+// returns without blocking, so the caller must check its condition in a loop.
 func (l *wrappedLink) wait() {
 	w := l.w
 	w.arm()
@@ -196,7 +196,9 @@ func (l *wrappedLink) close() {
 	if !l.ended {
 		l.w.net.Close(l.out.host, l.out.id)
 	}
-	if l.bypassing || !l.open || l.ended { // close the real link now if a Send is blocked on it, or if no far-end event will close it
+	// Normally onFarDown closes the real link, once the close has crossed the simulated network. Close it now if a
+	// Send is blocked on it, or if the simulated link is not up and so cannot deliver the close.
+	if l.bypassing || !l.open || l.ended {
 		l.shutInner()
 	}
 	l.changed.Broadcast()
@@ -232,19 +234,21 @@ func (l *wrappedLink) pump(inner transport.Link) {
 	}
 }
 
-// hangUp closes the far end of the simulated link. Once the near end notices, Send and Recv return cause.
+// hangUp closes the peer's end of the simulated link. Once the close reaches the dialer's end, Send and Recv return
+// the given error.
 func (l *wrappedLink) hangUp(cause error) {
 	l.cause, l.hungUp = cause, true
 	l.w.net.Close(l.in.host, l.in.id)
 }
 
-// arrivedNear queues a frame that has reached the near end for Recv.
+// arrivedNear handles an incoming frame that has crossed the simulated link. It queues the frame for Recv.
 func (l *wrappedLink) arrivedNear(frame []byte) {
 	l.inbox = append(l.inbox, frame)
 	l.changed.Broadcast()
 }
 
-// arrivedFar queues a frame that has reached the far end for sending on the real link.
+// arrivedFar handles an outgoing frame that has crossed the simulated link. It queues the frame for sending on the
+// real link.
 func (l *wrappedLink) arrivedFar(frame []byte) {
 	l.outbox = append(l.outbox, frame)
 	if !l.pumping {
@@ -276,7 +280,8 @@ func (l *wrappedLink) sendOutbox() {
 	l.pumping = false
 }
 
-// onLost records that the simulated network has dropped a frame sent by node from.
+// onLost records that the simulated network has dropped a frame. The argument is the index of the node that sent
+// it.
 func (l *wrappedLink) onLost(from int) {
 	p := l.sending
 	if p == nil {
@@ -287,7 +292,7 @@ func (l *wrappedLink) onLost(from int) {
 	l.frameDone(p)
 }
 
-// onNearDown is called when the near end of the simulated link goes down.
+// onNearDown is called when the dialer's end of the simulated link goes down.
 func (l *wrappedLink) onNearDown() {
 	if !l.closed {
 		l.ended = true
@@ -296,7 +301,7 @@ func (l *wrappedLink) onNearDown() {
 	l.release()
 }
 
-// onFarDown is called when the far end of the simulated link goes down.
+// onFarDown is called when the peer's end of the simulated link goes down.
 func (l *wrappedLink) onFarDown() {
 	l.farDown = true
 	l.shutInner()

@@ -37,7 +37,7 @@ func Wrap(tr transport.Transport, w *Weather) transport.Transport {
 	return &wrapped{Transport: tr, w: w, node: node, closing: make(chan struct{})}
 }
 
-// wrapped is the transport that Wrap returns. Weather.mu guards its fields.
+// The type wrapped is the transport that Wrap returns. Weather.mu guards its fields.
 type wrapped struct {
 	transport.Transport
 	w       *Weather
@@ -47,12 +47,13 @@ type wrapped struct {
 	links   []*wrappedLink // links that this transport has dialed and not yet closed
 }
 
-// wrappedDial is a dial in progress in the simulated network. The real dial starts only after it has succeeded.
+// wrappedDial is a dial in progress in the simulated network. The dial on the real transport starts only after the
+// simulated dial has succeeded.
 type wrappedDial struct {
 	from      *wrapped
 	to        int
 	done      chan struct{}
-	link      *wrappedLink // set before done is closed; nil if the dial timed out
+	link      *wrappedLink // set before the channel done is closed; nil if the dial timed out
 	abandoned bool         // Dial has already returned an error
 }
 
@@ -134,7 +135,8 @@ type weatherDriver Weather
 func (d *weatherDriver) Start(int)    {}
 func (d *weatherDriver) Deadline(int) {}
 
-// number returns the network-wide number of the link that host knows as id.
+// Each host has its own ID for a link. The method number converts that ID to the link's number, which is the same
+// on both hosts.
 func (d *weatherDriver) number(host int, id simnet.ID) int {
 	way, _ := d.net.Direction(host, id)
 	return way.Link

@@ -60,7 +60,9 @@ func TestClock(t *testing.T, h ClockHarness) {
 func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 	t.Helper()
 	tr := newTrial()
-	abandoned := make(chan struct{}) // never closed; created outside the bubble, so blocking on it is not a deadlock
+	// A failed case blocks forever on this channel, which is never closed. It is created outside the synctest
+	// bubble so that synctest does not report the wait as a deadlock.
+	abandoned := make(chan struct{})
 	over := make(chan error, 1)
 	go labelGoroutines(context.Background(), tr.id, func() {
 		defer close(over) // deferred in case New calls t.Fatal
@@ -158,14 +160,14 @@ func ClockCases() []ClockCase {
 	}
 }
 
-// A clockTrial is one execution of a ClockCase. It keeps a model of each timer started by its after method, and
-// checks the clock against the model: the result of every Stop and Reset, and the number of calls after every
-// advance.
+// A clockTrial is one execution of a ClockCase. For each timer started with the method "after", it tracks the state
+// that the timer should be in (a modelTimer). It checks the result of every Stop and Reset against that state, and
+// also the number of times each timer has fired whenever the clock has advanced.
 type clockTrial struct {
 	trial
 	clock.Clock
 	move   func(d time.Duration) // advances the clock; must not be called concurrently
-	passed time.Duration         // total time by which advance has moved the clock
+	passed time.Duration         // total time by which the method advance has moved the clock
 	timers []*modelTimer
 }
 
@@ -184,7 +186,8 @@ type modelTimer struct {
 	last  time.Time // the clock's time during the most recent call
 }
 
-// after starts a timer and adds it to the model. Whenever the timer fires, it also calls the functions in also.
+// The method "after" starts a timer with duration d and tracks its expected state in tr.timers. Whenever the timer
+// fires, it calls the optional functions passed as "also".
 func (tr *clockTrial) after(d time.Duration, also ...func()) *modelTimer {
 	t := &modelTimer{trial: tr, number: len(tr.timers) + 1}
 	t.expect(d)
@@ -201,7 +204,7 @@ func (tr *clockTrial) after(d time.Duration, also ...func()) *modelTimer {
 	return t
 }
 
-// expect updates the model to a pending timer that is due after d.
+// expect records that the timer should now be pending and should fire after d.
 func (t *modelTimer) expect(d time.Duration) {
 	d = max(d, 0)
 	t.state, t.due, t.dueTime = "pending", t.trial.passed+min(d, math.MaxInt64-t.trial.passed), t.trial.Now().Add(d)
@@ -279,9 +282,9 @@ func wantResult(call string, got, want bool) error {
 	return nil
 }
 
-// wantCalls checks the number of times a timer fired against pending, the result of a Stop or Reset. The original
-// call must have happened if and only if pending is false. The again argument is the number of additional calls
-// expected: 1 after Reset and 0 after Stop.
+// wantCalls checks that a timer fired the right number of times after a Stop or Reset that returned the value
+// "pending". The timer's originally scheduled call must have happened if and only if pending is false. The argument
+// "again" is the number of additional calls expected: 1 after Reset and 0 after Stop.
 func wantCalls(call string, pending bool, calls, again int64) error {
 	want := again
 	if !pending {

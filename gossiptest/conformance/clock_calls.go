@@ -15,7 +15,7 @@ import (
 )
 
 func tryNow(tr *clockTrial) {
-	var mu sync.Mutex // guards latest and back
+	var mu sync.Mutex // guards the variables "latest" and "back"
 	var latest time.Time
 	var back error
 	look := func() {
@@ -209,8 +209,8 @@ func tryTies(tr *clockTrial) {
 	tr.stopTied(false)
 }
 
-// stopTied checks a timer function that stops another timer due at the same time. If before is set, the other timer
-// is started first.
+// stopTied checks a timer function that stops another timer due at the same time. If the argument "before" is true,
+// the timer to be stopped is started first.
 func (tr *clockTrial) stopTied(before bool) {
 	var calls atomic.Int64
 	victim, stopped := make(chan clock.Timer, 1), make(chan bool, 1)
@@ -359,7 +359,7 @@ func tryResetRunning(tr *clockTrial) {
 // one goroutine and is not due while it is being stopped or reset, so every result is predictable.
 func tryConcurrentTimers(tr *clockTrial) {
 	const workers, rounds = 8, 20
-	type counts struct{ reset, stopped, untouched atomic.Int64 } // number of calls of each of three timers
+	type counts struct{ reset, stopped, untouched atomic.Int64 } // how often each of the three timers fired
 	count := func(n *atomic.Int64) clock.Timer { return tr.AfterFunc(time.Hour, func() { n.Add(1) }) }
 	fs := []func() error{func() error {
 		for range rounds {

@@ -10,9 +10,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// A goroutineSet identifies the goroutines of a trial by ancestry, because Go 1.25 does not print labels in stack
-// traces. It contains the descendants of the goroutine that runs the trial and, in a synctest bubble, every new
-// goroutine of the bubble. It misses a goroutine whose parent started and exited between two stack dumps.
+// A goroutineSet identifies the goroutines of a trial (one execution of a test case). Go 1.25 does not print
+// profiler labels in stack traces, so the set follows parent-child relationships instead. It contains the
+// descendants of the goroutine that runs the trial and, in a synctest bubble, every new goroutine of the bubble. It
+// misses a goroutine whose parent started and exited between two stack dumps.
 type goroutineSet struct {
 	bubble string          // number of the trial's bubble, or "" outside a bubble
 	before map[string]bool // IDs of the goroutines that existed before the trial

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// A goroutineSet identifies the goroutines of a trial by their profiler label, which stack traces show from Go 1.26
-// on.
+// A goroutineSet identifies the goroutines of a trial (one execution of a test case) by their profiler label. Stack
+// traces show these labels in Go 1.26 and later.
 type goroutineSet struct{ label string }
 
 func newGoroutineSet(label string) *goroutineSet { return &goroutineSet{label} }

@@ -129,7 +129,7 @@ type resolverTrial struct {
 	change  func() []transport.Addr // returned by harness.Changing
 }
 
-// want returns the addresses that the resolver is expected to return.
+// The method want returns the addresses that the resolver is expected to return.
 func (tr *resolverTrial) want(ctx context.Context) []transport.Addr {
 	if tr.harness.Want != nil {
 		return tr.harness.Want
@@ -281,7 +281,8 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 		end()
 		tr.must(<-asking[i])
 	}
-	// Repeat to catch a race: a lower layer that watches the same deadline may notice it before ctx does.
+	// Repeat to catch a race: code inside the resolver, such as a socket with the same deadline as ctx, may time
+	// out before ctx.Err reports the deadline.
 	for range 10 {
 		ctx, cancel := context.WithTimeout(ctx, time.Millisecond)
 		err := check(ctx, context.DeadlineExceeded)
@@ -303,8 +304,8 @@ func tryPartialFailure(ctx context.Context, tr *resolverTrial) {
 		func(addrs []transport.Addr, err error) bool { return len(addrs) > 0 && err == nil })
 }
 
-// answers calls Resolve three times and fails the case unless right accepts each result. The want argument
-// describes an acceptable result.
+// The method answers calls Resolve three times and fails the case unless the function "right" accepts each result.
+// The string "want" describes an acceptable result in the failure message.
 func (tr *resolverTrial) answers(ctx context.Context, want string, right func(addrs []transport.Addr, err error) bool) {
 	for range 3 {
 		if addrs, err := tr.r.Resolve(ctx); !right(addrs, err) {

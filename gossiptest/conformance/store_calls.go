@@ -126,8 +126,8 @@ func tryEndedContext(ctx context.Context, tr *storeTrial) {
 // tryContextEnds cancels contexts while calls are in progress. Such a call may succeed or fail, but it must take
 // effect completely or not at all.
 func tryContextEnds(ctx context.Context, tr *storeTrial) {
-	// during calls f with a context that is canceled concurrently, and returns f's error. Any error other than the
-	// context's fails the case.
+	// The function "during" calls f with a context that is canceled concurrently, and returns f's error. Any error
+	// other than the context's fails the case.
 	during := func(call string, f func(ctx context.Context) ([]byte, error)) error {
 		ends, cancel := context.WithCancel(ctx)
 		go cancel()
@@ -356,7 +356,8 @@ func tryReturnedBytes(ctx context.Context, tr *storeTrial) {
 	tr.mustAfter("after the bytes returned by an earlier Get were changed", wantValue(ctx, tr.s, "two", two))
 }
 
-// oneOf gets the value of key and returns it, with an error if it is not one of wants.
+// oneOf returns the value that s stores under key. It also returns an error if that value is not in the list
+// "wants".
 func oneOf(ctx context.Context, s storage.Store, key string, wants ...[]byte) ([]byte, error) {
 	got, err := getValue(ctx, s, key)
 	if err == nil && !slices.ContainsFunc(wants, func(want []byte) bool { return bytes.Equal(got, want) }) {

@@ -10,7 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// fill writes values that depend on round. It also deletes one key, and deletes and recreates another.
+// fill writes a set of values that differ for each round number. It also deletes one key, and deletes and recreates
+// another.
 func (tr *storeTrial) fill(ctx context.Context, round int) {
 	for i, key := range storeKeys {
 		tr.must(putValue(ctx, tr.s, key, fmt.Appendf(nil, "%d of %d", round, i)))
@@ -25,7 +26,8 @@ func (tr *storeTrial) fill(ctx context.Context, round int) {
 		putValue(ctx, tr.s, "deleted before", fmt.Append(nil, round)))
 }
 
-// checkFilled checks that the store holds what fill wrote in the given round. The what argument prefixes any error.
+// checkFilled checks that the store holds the values that the method fill wrote in the given round. The string
+// "what" is prefixed to any error.
 func (tr *storeTrial) checkFilled(ctx context.Context, what string, round int) {
 	for i, key := range storeKeys {
 		tr.mustAfter(what, wantValue(ctx, tr.s, key, fmt.Appendf(nil, "%d of %d", round, i)))
@@ -80,7 +82,8 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "key", value(0)))
 	var n int64
 	for moment := range 24 {
-		var begun, over atomic.Int64 // numbers of the last Put that started and the last Put that returned
+		// These hold the sequence numbers of the last Put that started and of the last Put that returned.
+		var begun, over atomic.Int64
 		begun.Store(n)
 		over.Store(n)
 		s := tr.s
@@ -94,7 +97,7 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 					close(first)
 				}
 				if err := s.Put(writing, "key", value(i)); err != nil {
-					return nil // expected after the crash
+					return nil // stop writing; Put is expected to fail after the crash
 				}
 				over.Store(i)
 			}

@@ -22,8 +22,9 @@ import (
 const defaultTimeout = time.Minute // default time limit for a case
 
 // A case is considered hung when stalledSamples consecutive samples of its goroutines' stacks are identical, which
-// takes at least 3 s. Sampling stops the world, and is slow if there are thousands of goroutines, so the interval
-// between samples is at least sampleBackoff times the duration of the last sample.
+// takes at least 3 s. Taking a sample pauses all goroutines and is slow if there are thousands of them. The wait
+// between samples is therefore sampleInterval or the duration of the last sample multiplied by sampleBackoff,
+// whichever is longer.
 const (
 	stalledSamples = 15
 	sampleInterval = 200 * time.Millisecond
@@ -31,8 +32,8 @@ const (
 )
 
 // runSuite runs each case as a subtest of t. The timeout argument points to the harness's Timeout field. Before
-// each case, runSuite lowers it to an equal share of the time left until the test's deadline, so that every case is
-// reported even if all of them hang.
+// each case, runSuite divides the time left until the test's deadline among the remaining cases and lowers *timeout
+// to one share, so that every case is reported even if all of them hang.
 func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(C) string, run func(*testing.T, C) error) {
 	most := *timeout
 	for i, c := range cases {
@@ -58,16 +59,16 @@ type hangError struct{ summary, goroutines string }
 
 func (e *hangError) Error() string { return e.summary + "\n" + e.goroutines }
 
-// A trial is one execution of a case. Its goroutines are all those started by the case, the harness and the
-// implementation under test.
+// A trial is one execution of a test case. Every goroutine started by the case, the harness or the implementation
+// under test belongs to the trial.
 type trial struct {
 	id      string        // profiler label of the trial's goroutines
 	members *goroutineSet // selects the trial's goroutines from a stack dump
-	calls   chan func()   // functions to run on the goroutine that called try
-	failed  error         // set by must; accessed only by the case's goroutine
+	calls   chan func()   // functions for the test's goroutine to run; see onTest
+	failed  error         // why the case failed; accessed only by the case's goroutine
 }
 
-// newTrial returns a new trial. It must be called on the goroutine that will call try.
+// newTrial returns a new trial. It must be called on the goroutine that will call trial.try.
 func newTrial() trial {
 	id := fmt.Sprintf("%016x", rand.Uint64())
 	return trial{id: id, members: newGoroutineSet(id), calls: make(chan func())}
@@ -89,8 +90,9 @@ func (tr *trial) onTest(ctx context.Context, f func()) {
 	}
 }
 
-// must fails the case and exits its goroutine, like t.Fatal, if any of errs is not nil. It may be called only on
-// the goroutine on which try runs the case. Other goroutines must return their errors to that one.
+// The method must does nothing if all of errs are nil. Otherwise it fails the case and exits the calling goroutine,
+// like t.Fatal. It may be called only on the goroutine that runs the case; other goroutines have to return their
+// errors to that goroutine.
 func (tr *trial) must(errs ...error) {
 	if err := errors.Join(errs...); err != nil {
 		tr.failed = err
@@ -98,7 +100,8 @@ func (tr *trial) must(errs ...error) {
 	}
 }
 
-// mustAfter is like must but prefixes the error with what, a description of the circumstances of the check.
+// mustAfter is like trial.must but prefixes the error with the string "what", which describes the circumstances of
+// the check.
 func (tr *trial) mustAfter(what string, errs ...error) {
 	if err := errors.Join(errs...); err != nil {
 		tr.must(fmt.Errorf("%s: %w", what, err))
@@ -129,8 +132,8 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	defer watchdog.Stop()
 	sample := time.NewTimer(sampleInterval)
 	defer sample.Stop()
-	// A synctest bubble needs no sampling: when all its goroutines are blocked, the watchdog timer fires
-	// immediately.
+	// In a synctest bubble, stack sampling is not needed to detect a hang. When all goroutines of the bubble are
+	// blocked, virtual time jumps ahead and the watchdog timer fires immediately.
 	if goroutines.Bubble(goroutines.Own()) != "" {
 		sample.Stop()
 	}

@@ -39,8 +39,8 @@ type TransportHarness struct {
 	Links int
 
 	// Timeout is the time after which a case is reported as hung. Zero means one minute. It can be generous,
-	// because a passing case never waits for it. TestTransport lowers it to the case's share of the time left by go
-	// test -timeout, so that every case is reported even if all of them hang.
+	// because a passing case never waits for it. If little time remains before the deadline set by "go test
+	// -timeout", TestTransport shortens Timeout so that every case is reported even if all of them hang.
 	Timeout time.Duration
 }
 
@@ -183,7 +183,9 @@ func (tr *transportTrial) addRefusal(err error) error {
 
 // pair opens a link from transport i to transport j and returns both of its ends.
 func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted transport.Link) {
-	var d, a transport.Link // separate from the results, which a goroutine must not write after the case has failed
+	// The goroutines below write to d and a instead of the named results, because they may still be running after
+	// the case has failed.
+	var d, a transport.Link
 	tr.must(concurrently(
 		func() (err error) {
 			if d, err = tr.ts[i].Dial(ctx, tr.ts[j].Addr()); err != nil {
@@ -248,7 +250,8 @@ func sendFrames(l transport.Link, frames ...[]byte) error {
 	return nil
 }
 
-// recvFrame receives a frame. It uses number and size only to describe the expected frame in an error.
+// recvFrame receives a frame. The arguments "number" and "size" are used only to describe the expected frame in an
+// error.
 func recvFrame(l transport.Link, number, size int) ([]byte, error) {
 	f, err := l.Recv()
 	if err != nil {
@@ -299,12 +302,12 @@ func closeAll[C io.Closer](all ...C) error {
 	return errors.Join(errs...)
 }
 
-// flood sends frames that the peer does not receive, until stop is closed or Send fails. It returns an error after
-// 256 MiB, because a link must block long before it has buffered that much.
+// flood sends frames to a peer that is not calling Recv, until the channel stop is closed or Send fails. It returns
+// an error after sending 256 MiB, because a link must block long before it has buffered that much.
 func flood(l transport.Link, stop <-chan struct{}) error {
 	f := testFrame(0, floodFrameSize)
 	for i := range (256 << 20) / floodFrameSize {
-		// Pause after every 16 MiB, in case the link has been closed and this end has not learned of it yet.
+		// Pause after every 16 MiB. If the peer has closed the link, this gives the notification time to arrive.
 		if i > 0 && i%(16<<20/floodFrameSize) == 0 {
 			time.Sleep(100 * time.Millisecond)
 		}

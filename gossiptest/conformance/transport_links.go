@@ -203,7 +203,7 @@ func trySlowLink(ctx context.Context, tr *transportTrial) {
 	tr.must(exchange(d, a))
 }
 
-// endNames names the two results of pair in error messages.
+// endNames holds the names that error messages use for the two link ends returned by transportTrial.pair.
 var endNames = []string{"the dialing end", "the accepting end"}
 
 // wantEnded checks that Recv and Send on a closed link keep returning ErrClosed. The end argument names the link's
@@ -306,8 +306,8 @@ func sendNumbers(l transport.Link) error {
 	}
 }
 
-// recvNumbers receives and checks the frames of sendNumbers until Recv fails. It calls first once, after a few
-// frames have arrived.
+// recvNumbers receives and checks the frames sent by sendNumbers until Recv fails. After a few frames have arrived,
+// it calls the callback "first" one time.
 func recvNumbers(l transport.Link, first func()) error {
 	for n := uint64(0); ; n++ {
 		f, err := l.Recv()

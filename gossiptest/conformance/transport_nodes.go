@@ -146,7 +146,8 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 	if err := <-dialing; !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
 		tr.fatalf("Dial, when its context was done, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
 	}
-	// Repeat to catch a race: a lower layer that watches the same deadline may notice it before ctx does.
+	// Repeat to catch a race: code inside the transport, such as a socket with the same deadline as the context,
+	// may time out before the context reports the deadline.
 	for range 10 {
 		dctx, cancel := context.WithTimeout(ctx, time.Millisecond)
 		err := <-dial(dctx)

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// nobody returns the default address of a fake Transport and of a fake Link's peer.
+// The function nobody returns the default address of a fake Transport and of a fake Link's peer.
 func nobody() transport.Addr { return transport.MakeAddr("fake", "nobody") }
 
 // Transport is a fake transport.Transport. By default, it has no peers: Addr returns the address "nobody" in the
@@ -70,7 +70,8 @@ func (t *Transport) Accept() (transport.Link, error) {
 	return nil, fmt.Errorf("accept: %w", transport.ErrClosed)
 }
 
-// Close calls CloseFunc. CloseFunc must unblock AcceptFunc and DialFunc if they block.
+// Close calls CloseFunc. If the test supplies an AcceptFunc or DialFunc that blocks, its CloseFunc must unblock
+// them.
 func (t *Transport) Close() error {
 	t.end.trigger()
 	switch {
@@ -135,7 +136,7 @@ func (l *Link) Peer() transport.Peer {
 	return transport.Peer{Addr: nobody()}
 }
 
-// Close calls CloseFunc. CloseFunc must unblock RecvFunc if it blocks.
+// Close calls CloseFunc. If the test supplies a RecvFunc that blocks, its CloseFunc must unblock it.
 func (l *Link) Close() error {
 	l.end.trigger()
 	switch {
@@ -147,8 +148,8 @@ func (l *Link) Close() error {
 	return nil
 }
 
-// event is a one-time signal whose zero value is ready to use. The first call to wait creates the channel, so the
-// channel belongs to that caller's synctest bubble, if any.
+// An event is a one-time signal whose zero value is ready to use. The channel is created by the first call to the
+// method wait, so it belongs to that caller's synctest bubble, if any.
 type event struct {
 	mu   sync.Mutex // guards the following fields
 	done chan struct{}

@@ -49,8 +49,8 @@ func newController(t T, testTimeout, cleanupTimeout time.Duration) *gomock.Contr
 }
 
 // After a failure, the test function must return within testTimeout and its cleanups must finish within
-// cleanupTimeout, both in real time. Cleanups get longer because they may stop a node that is waiting for a peer to
-// time out.
+// cleanupTimeout, both in real time. Cleanups are given more time because they may stop a node that is waiting for
+// a peer to time out.
 const (
 	testTimeout    = 500 * time.Millisecond
 	cleanupTimeout = 10 * time.Second
@@ -97,8 +97,9 @@ func (r *reporter) exit(text string, waited time.Duration) {
 	os.Exit(2)
 }
 
-// outside runs f on a goroutine outside any synctest bubble, so that f sees real time and the bubble does not wait
-// for it. It escapes the bubble through runtime.AddCleanup, whose functions run outside all bubbles.
+// The function outside runs f on a goroutine that is not in any synctest bubble, so that f sees real time and the
+// bubble does not wait for it. To get such a goroutine, it registers a cleanup with runtime.AddCleanup and forces a
+// garbage collection; the runtime runs cleanups outside all bubbles.
 func outside(f func()) {
 	runtime.AddCleanup(new(*int), func(f func()) { go f() }, f)
 	runtime.GC()

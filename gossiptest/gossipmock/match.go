@@ -111,7 +111,7 @@ func listFacts(facts []gomock.Matcher) string {
 	return " with " + strings.Join(list, ", ")
 }
 
-// fact is a matcher for one property of an entry.
+// A fact is a matcher for one property of an entry.
 type fact struct {
 	text  string
 	holds func(*info) bool
@@ -166,7 +166,7 @@ type info struct {
 	ttl    time.Duration
 	hops   int
 	origin gossip.NodeID
-	gone   string // "deleted" or "expired" if the entry has no value or TTL; "" for a live entry
+	gone   string // "deleted" or "expired"; empty for a live entry
 }
 
 const deleted = "deleted"
@@ -182,7 +182,7 @@ const (
 
 func (i *info) has(p part) bool { return i.parts&p != 0 }
 
-// all reports whether i satisfies every matcher in facts.
+// The method "all" reports whether the entry satisfies every matcher in facts.
 func (i *info) all(facts []gomock.Matcher) bool {
 	for _, f := range facts {
 		if !f.Matches(i) {

@@ -114,7 +114,7 @@ func write(name, text string) error {
 	return os.Rename(f.Name(), name)
 }
 
-// installed describes the Go installation that the go command selects in the current directory.
+// The type installed describes the Go installation that the go command selects in the current directory.
 type installed struct{ GOROOT, GOVERSION, GOMODCACHE string }
 
 func findGo() (g installed, err error) {

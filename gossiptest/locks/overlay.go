@@ -11,7 +11,7 @@ import (
 // edit is a text replacement in a Go source file. The old text must occur exactly once.
 type edit struct{ old, new string }
 
-// change is the patch for one file: a list of edits and text to append. Edits must not add lines, so that line
+// A change is the patch for one file: a list of edits and text to append. Edits must not add lines, so that line
 // numbers in stack traces still match the original files.
 type change struct {
 	edits []edit
@@ -20,15 +20,16 @@ type change struct {
 
 // changes holds the patches, keyed by path relative to GOROOT/src.
 var changes = map[string]change{
-	// Count goroutines that wait for a mutex as idle.
+	// Make synctest treat a goroutine that waits for a mutex as idle, so that virtual time can advance.
 	"runtime/runtime2.go": {edits: []edit{{
 		"isIdleInSynctest = [len(waitReasonStrings)]bool{",
 		"isIdleInSynctest = [len(waitReasonStrings)]bool{" +
 			"waitReasonSyncMutexLock: true, waitReasonSyncRWMutexRLock: true, waitReasonSyncRWMutexLock: true,",
 	}}},
 
-	// Also count a select as idle if it receives from a chan struct{} that was created outside the bubble.
-	// Libraries keep such channels in package variables, and close them at shutdown or never.
+	// Make synctest treat a goroutine in a select as idle even if one case receives from a chan struct{} that was
+	// created outside the bubble. Libraries keep such channels in package variables, and close them at shutdown or
+	// never.
 	"runtime/select.go": {edits: []edit{{
 		"allSynctest = false",
 		"allSynctest = allSynctest && cas.c.elemtype.Size_ == 0 && i >= nsends",
@@ -40,8 +41,9 @@ var changes = map[string]change{
 		add:   "\nvar bubbleTurn uint32 = 1\n",
 	},
 
-	// Hand a mutex to its waiters in arrival order; by default, the order depends on real time. Only goroutines in
-	// a bubble reach lockSlow, and they never queue while a goroutine outside the bubble holds the mutex.
+	// Hand a mutex to its waiters in arrival order; without this patch, the order depends on real time. After the
+	// patch, only goroutines in a synctest bubble reach Mutex.lockSlow. If the holder is outside the bubble, they
+	// spin instead of joining the wait queue.
 	"internal/sync/mutex.go": {
 		edits: []edit{
 			{"import (", `import ("internal/synctest"; "runtime";`},
@@ -50,7 +52,8 @@ var changes = map[string]change{
 			{"func (m *Mutex) TryLock()", "func (m *Mutex) tryLock()"},
 			{"func (m *Mutex) Unlock()", "func (m *Mutex) unlock()"},
 			{"starving := false", "starving := true"},
-			// A mutex that is in the middle of waking a waiter cannot switch to direct handoff yet.
+			// Do not switch to starvation mode, in which the mutex is handed directly to the next waiter, while
+			// another waiter is being woken.
 			{"if starving && old&mutexLocked != 0", "if starving && old&mutexLocked != 0 && (awoke || old&mutexWoken == 0)"},
 			{"new := old", "if old&mutexOutside != 0 { old = m.awaitOutside(); continue }; new := old"},
 		},
@@ -58,9 +61,10 @@ var changes = map[string]change{
 	},
 }
 
-// outside is the code appended to mutex.go. It records in the mutex's state that the holder is outside any bubble.
-// Goroutines in a bubble then spin until the mutex is released, which keeps virtual time from advancing. Goroutines
-// outside a bubble never queue, so a queued goroutine is always waiting for another goroutine in the bubble.
+// The constant "outside" is the code appended to the standard library's mutex.go. When a goroutine that is not in a
+// synctest bubble locks a mutex, this code sets a flag in the mutex. Goroutines in a bubble that see the flag spin
+// until the mutex is released, which keeps virtual time from advancing. Goroutines outside a bubble always spin, so
+// a goroutine in the wait queue is always waiting for another goroutine in its bubble.
 const outside = `
 func (m *Mutex) Lock() {
 	if synctest.IsInBubble() {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// maxBacklog is the number of links that may wait for Accept. Further dials are refused.
+// maxBacklog is the maximum number of links that may wait for Accept. Further dials are refused.
 const maxBacklog = 1024
 
 // An endpoint implements transport.Transport on a Network. Network.mu guards its mutable fields.
@@ -73,7 +73,7 @@ func (ep *endpoint) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	switch {
 	case !d.finished:
 		d.finished = true
-		if d.link != nil { // the peer may already have accepted the link, so notify it
+		if d.link != nil { // the peer may already have accepted the link, so close it to notify the peer
 			d.link.close(nil)
 			n.run()
 		}
@@ -132,8 +132,8 @@ func (ep *endpoint) Close() error {
 	return nil
 }
 
-// close fails the endpoint's dials and closes its links, passing cause to their other ends. The caller must hold
-// Network.mu and call Network.run afterward.
+// close fails the endpoint's dials and closes its links. The peers of those links receive the error "cause", or
+// io.EOF if it is nil. The caller must hold Network.mu and call Network.run afterward.
 func (ep *endpoint) close(cause error) {
 	if ep.closed {
 		return
@@ -151,8 +151,8 @@ func (ep *endpoint) close(cause error) {
 	ep.incoming.Broadcast()
 }
 
-// maxFlight is the number of frames that may be sent but not yet received in one direction of a link before Send
-// blocks.
+// maxFlight is the maximum number of frames that have been sent but not yet received in one direction of a link. At
+// this limit, Send blocks.
 const maxFlight = 64
 
 // A link is one end of a connection and implements transport.Link. Network.mu guards its mutable fields.
@@ -166,11 +166,13 @@ type link struct {
 	inFlight int // number of frames sent from this end that the other end has not received
 	writable sync.Cond
 
-	closed    bool      // this end has been closed
-	remoteErr error     // why the other end closed the link; nil until that notification arrives
-	lostUpTo  uint64    // frames with a serial number up to this one are dropped, because their sender crashed
-	transit   []*packet // packets in flight to this end, in the order in which they were sent
-	lastDue   time.Time // latest arrival time scheduled for a packet to this end
+	closed    bool  // this end has been closed
+	remoteErr error // why the other end closed the link; nil until that notification arrives
+	// lostUpTo is set when the other end crashes. Arriving frames whose serial number is at most lostUpTo were in
+	// flight at the time of the crash, and are dropped.
+	lostUpTo uint64
+	transit  []*packet // packets in flight to this end, in the order in which they were sent
+	lastDue  time.Time // latest arrival time scheduled for a packet to this end
 }
 
 var _ transport.Link = (*link)(nil)
@@ -246,8 +248,8 @@ func (l *link) endError() error {
 	return fmt.Errorf("%w: %w", transport.ErrClosed, l.remoteErr)
 }
 
-// close closes this end and sends cause to the other end. A nil cause means an orderly close. The caller must hold
-// Network.mu and call Network.run afterward.
+// close closes this end and sends the error "cause" to the other end. A nil cause means an orderly close. The
+// caller must hold Network.mu and call Network.run afterward.
 func (l *link) close(cause error) {
 	if l.closed {
 		return
@@ -263,7 +265,8 @@ func (l *link) close(cause error) {
 	})
 }
 
-// post sends a packet to the other end of the link. The network calls arrive when the packet is delivered.
+// post sends a packet to the other end of the link. The network calls the callback "arrive" when the packet is
+// delivered.
 func (l *link) post(arrive func()) {
 	l.endpoint.network.post(&packet{
 		route: route{l.endpoint.addr, l.far}, sender: l.endpoint, receiver: l.peer.endpoint, link: l.peer, arrive: arrive,

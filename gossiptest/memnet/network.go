@@ -129,7 +129,7 @@ func (n *Network) Listen(name string) transport.Transport {
 	}
 	ep := newEndpoint(n, addr)
 	n.endpoints[addr] = ep
-	n.release() // dials held because the previous endpoint was silenced can now proceed
+	n.release() // retry dials that were blocked by Silence on the previous endpoint at addr
 	return ep
 }
 
@@ -268,7 +268,7 @@ func (n *Network) Silence(addr transport.Addr) {
 	}
 }
 
-// cut reports whether a partition or a one-way cut blocks route p. n.mu must be held.
+// The method cut reports whether route p is blocked by Partition or OneWay. n.mu must be held.
 func (n *Network) cut(p route) bool {
 	if n.oneWay[p] {
 		return true

@@ -12,8 +12,8 @@ import (
 type traffic struct {
 	serial    uint64                // serial number of the last packet sent
 	queue     agenda.Queue[*packet] // packets scheduled for delivery, by arrival time
-	held      []*packet             // packets blocked by a cut or a silenced endpoint
-	compactAt int                   // length of held above which obsolete packets are removed
+	held      []*packet             // packets blocked by Partition, OneWay or Silence
+	compactAt int                   // obsolete packets are removed when len(held) exceeds this
 	alarm     agenda.Alarm          // fires when the first packet in queue is due
 }
 
@@ -28,7 +28,7 @@ type packet struct {
 	arrive      func()
 }
 
-// post sends p. The caller must hold Network.mu and call run after its last post.
+// post sends p. The caller must hold Network.mu, and must call n.run once it has posted all its packets.
 func (n *Network) post(p *packet) {
 	n.serial++
 	p.Serial = n.serial
@@ -49,7 +49,7 @@ func (n *Network) dispatch(p *packet) {
 		latency = opts.Latency
 	}
 	p.Due = n.clock.Now().Add(latency)
-	if l := p.link; l != nil { // keep the link in order even if the latency has decreased
+	if l := p.link; l != nil { // do not overtake earlier packets on the link, even if the latency has decreased
 		if p.Due.Before(l.lastDue) {
 			p.Due = l.lastDue
 		}
@@ -58,14 +58,16 @@ func (n *Network) dispatch(p *packet) {
 	n.queue.Add(p)
 }
 
-// isBlocked reports whether p is blocked by a cut or by a silenced endpoint at either end.
+// isBlocked reports whether p is blocked by Partition or OneWay, or because Silence was called for its sender or
+// receiver.
 func (n *Network) isBlocked(p *packet) bool {
 	receiver := cmp.Or(p.receiver, n.endpoints[p.route.to])
 	return p.sender != nil && p.sender.silent || receiver != nil && receiver.silent || n.cut(p.route)
 }
 
-// hold stores p until the next call to release. Whenever the list has doubled in size, hold removes obsolete
-// packets, so that canceled dials and closed links do not accumulate during a long partition.
+// hold adds p to n.held, where it stays until the next call to n.release. Whenever the list has doubled in size,
+// hold removes obsolete packets, so that packets for canceled dials and closed links do not accumulate during a
+// long partition.
 func (n *Network) hold(p *packet) {
 	if n.held = append(n.held, p); len(n.held) > n.compactAt {
 		n.held = slices.DeleteFunc(n.held, (*packet).obsolete)
