@@ -21,7 +21,7 @@ const (
 	InDialed          // Dial succeeded and opened Link
 	InDialFailed      // Dial failed; Reason is Busy, Unauthorized or 0 (see Core.dialFailed)
 	InAccepted        // a peer opened Link
-	InFrame           // Frame arrived on Link; a nonzero Reason means that the driver rejects the sender
+	InFrame           // Frame arrived on Link; if Reason is nonzero, the driver rejects the sender for that reason
 	InBadFrame        // Link must be closed for Reason, for example after undecodable bytes
 	InSent            // the pending frame on Link was sent
 	InDown            // Link is closed; no further input refers to it
@@ -29,7 +29,7 @@ const (
 	InCommand         // the application submitted Command
 
 	// Simulations use the following kinds instead of InStart, to start from an already running cluster.
-	InResume // the node continues as Incarnation, whose writes are all in Config.Base
+	InResume // the node continues as Incarnation; its earlier writes are in Config.Base, the shared initial state
 	InLinked // a resumed node already has Link; Frame holds the peer's Hello
 )
 
@@ -39,8 +39,8 @@ type Input struct {
 	// Waited is an upper bound, in nanoseconds, on how long the input was queued in the driver. The core uses it to
 	// detect that the process is overloaded.
 	Waited int64
-	// More reports that another input follows immediately. The core defers Outputs.Sends and Outputs.Next until an
-	// input without More, so that a batch of inputs produces one frame per link.
+	// More reports that another input follows immediately. The core defers Outputs.Sends and Outputs.Next until it
+	// gets an input whose More is false, so that a batch of inputs produces one frame per link.
 	More        bool
 	Reason      wire.Refusal
 	Link        LinkID
@@ -80,7 +80,8 @@ type Command struct {
 	Value string
 	TTL   int64 // in nanoseconds; zero means that the entry never expires
 
-	// Unseen makes OpDelete write a tombstone even if Key has no entry here, because one may still be in flight.
+	// Unseen makes OpDelete write a tombstone even if this node has no entry for Key, because an entry written
+	// elsewhere may still be on its way.
 	Unseen bool
 
 	// Stamp is an optional version that the application assigns to an OpAdd or OpDelete. The write is dropped
@@ -97,11 +98,13 @@ type Command struct {
 	Replicas int    // for OpReplicate, the number of peers that must confirm the write
 	Cancels  uint64 // for OpCancel, the N of the command to cancel
 
-	// horizon is copied to the Horizon of the new record. Deletions made at or before that wall time do not apply
-	// to the record.
+	// horizon is copied to the Horizon field of the new record. It is a wall time: a deletion made at or before
+	// that time does not delete the record.
 	horizon int64
 
-	Restored    bool // the write republishes an existing entry, so its record is marked FromBase
+	// Restored reports that the write republishes an existing entry. The From field of its record is set to
+	// FromBase.
+	Restored    bool
 	BeforeStart bool // for OpResolvers, the application set the resolvers before starting the node
 	Resolvers   int  // for OpResolvers, the new number of resolvers
 }
@@ -110,8 +113,8 @@ type Command struct {
 type Reply struct {
 	N   uint64
 	Err Problem
-	// Peers is, for OpLeave, the number of peers that confirmed the departure. For OpReplicate it is the number of
-	// peers that hold the write or, on failure, that could hold it.
+	// Peers is a number of peers. For OpLeave, it counts those that confirmed the departure. For OpReplicate, it
+	// counts those that hold the write or, if the command failed, those that could have held it.
 	Peers int
 }
 
@@ -194,10 +197,10 @@ const (
 	LimitHit          // Limits.Infos or Limits.Origins was reached; Text says which
 	Suspecting        // Node does not answer at Addr, so this node publishes a suspicion
 	Refuting          // Node suspects this node, which responds with a fresh descriptor
-	DuplicateID       // the process at Addr uses this node's ID; this node keeps the ID
+	DuplicateID       // the process at Addr uses the same node ID as this node, but this node keeps the ID
 	StoredTooLarge    // a persisted entry exceeds the size limits; Text is its key
 	DeletionsEvicted  // Count tombstones were evicted before the end of their retention
-	RetentionExceeded // the entry with the key in Text may have been resurrected; see Core.warnIfResurrected
+	RetentionExceeded // a peer may have brought back the deleted key in Text; see Core.warnIfResurrected
 )
 
 // Event reports something that matters to operators. The driver logs or counts it.
@@ -223,7 +226,7 @@ type DownReason uint8
 const (
 	Lost     DownReason = iota // the transport reported that the link is closed
 	Silent                     // no frame arrived for three ping intervals
-	Shed                       // one of the two nodes has enough links without this one
+	Shed                       // the link was closed on purpose, because one of its two nodes has enough other links
 	Replaced                   // a newer link connects the same nodes, or the peer restarted
 	Renamed                    // this node is changing its ID
 )
@@ -264,7 +267,7 @@ const (
 	Added     = store.Added
 	Updated   = store.Updated
 	Refreshed = store.Refreshed
-	Unchanged = store.Unchanged // a new descriptor is stored, but readers keep the old one for now
+	Unchanged = store.Unchanged // a new node descriptor is stored, but readers still see the old one; see addressChanges
 	Deleted   = store.Deleted
 	Expired   = store.Expired
 	Moved     = store.Moved

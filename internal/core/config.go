@@ -26,8 +26,9 @@ type Config struct {
 	Limits     Limits
 	Timers     Timers
 
-	// Sentinel is the TTL, in nanoseconds, of the default sentinel, which is written when no node is configured to
-	// write one. If it is zero, this node never writes the default sentinel.
+	// Sentinel is the TTL, in nanoseconds, of the default sentinel. The sentinel is an entry that is refreshed
+	// regularly, so that a node can detect a partition when it expires. The default sentinel is written when no
+	// node is configured to write a sentinel. If Sentinel is zero, this node never writes it.
 	Sentinel int64
 	// ClusterLife is the TTL, in nanoseconds, of the cluster ID entry that is refreshed along with the default
 	// sentinel.
@@ -61,8 +62,9 @@ type Limits struct {
 // capacity returns the maximum number of keys, including those accepted from peers above the local write limit.
 func (l *Limits) capacity() int { return l.Infos + l.Spare }
 
-// budget returns the limits on tombstones and expired records. By default a node holds as many recent tombstones as
-// earlier releases do, but retains fewer old ones, because a month of deletions at that rate would take gigabytes.
+// budget returns the limits on tombstones and expired records. By default a node holds as many recent tombstones
+// (younger than Timers.TombstoneTTL) as earlier releases of this library do. The limit on older tombstones is
+// lower, because they are kept for a month and would otherwise take gigabytes.
 func (l *Limits) budget() store.Budget {
 	const maxLapsed, maxRetained = 1 << 16, 1 << 17
 	b := store.Budget{Lapsed: min(l.capacity(), maxLapsed), Deletions: l.capacity(), Retained: min(l.capacity(), maxRetained)}
@@ -88,18 +90,21 @@ func (l *Limits) allow(b *wire.Body) bool {
 type Timers struct {
 	// Ping is the heartbeat interval of an idle link. A link is closed after three intervals without a frame.
 	Ping int64
-	// Advert is how long an announcement may be delayed in the hope of sharing a frame with other data.
+	// Advert is the maximum time for which an announcement of new writes is delayed, so that it can share a frame
+	// with other data.
 	Advert int64
-	// Graft is how long a node waits for an announced write to be pushed before it requests the write.
+	// Graft is how long a node that has been told of a write waits for the write to arrive. After that, it requests
+	// the write from the peer that announced it.
 	Graft int64
-	// Pace rate-limits each link. After a burst of two frames, the link sends one frame per Pace, or two once the
-	// membership is stable.
+	// Pace rate-limits each link. After an initial burst of two frames, a link sends one frame per Pace interval.
+	// Once the membership is stable, it sends two frames per interval.
 	Pace int64
-	// Interval is roughly how long a unary request waits for changes before it gets an empty response. A caller
-	// loses its connection slot after ten intervals without a request.
+	// Interval is roughly how long a unary request (a single request from a caller that has no link) waits for
+	// changes before it gets an empty response. A caller loses its connection slot after ten intervals without a
+	// request.
 	Interval int64
-	// Resolve is the minimum time between queries to the resolvers while the node has no link or no seed has
-	// answered.
+	// Resolve is the minimum time between two queries to the resolvers, which supply the seed addresses. It applies
+	// in two situations: while the node has no links, and while none of the seeds has answered yet.
 	Resolve int64
 	// TombstoneTTL is how long the record of an expired entry is kept. Tombstones are kept longer, for
 	// Retention(TombstoneTTL).
@@ -109,7 +114,8 @@ type Timers struct {
 	MaxSkew int64
 }
 
-// DefaultTombstoneTTL is the default Timers.TombstoneTTL of real and simulated nodes. If you change it, search the
-// docs and tests for "24 hours" and "a day", and update the times derived from it in docs/guide/durability.md. The
-// constant longLived in package store is also one day, but it is part of the protocol and must not change.
+// DefaultTombstoneTTL is the default Timers.TombstoneTTL of real and simulated nodes: 24 hours, in nanoseconds. If
+// you change it, search the docs and tests for "24 hours" and "a day", and update the times derived from it in
+// docs/guide/durability.md. The constant longLived in package store is also one day, but it is part of the protocol
+// and must not change.
 const DefaultTombstoneTTL = 24 * 3600e9

@@ -7,9 +7,10 @@ import (
 )
 
 // replicas implements OpReplicate, which waits until enough peers have stored a write. It pings each peer to ask up
-// to which sequence number the peer holds the write's origin. High-water marks and announcements cannot serve as
-// acknowledgments, because a full node advances its marks over writes that it has dropped. One response confirms
-// all earlier writes of the origin, so concurrent writers share a request.
+// to which sequence number the peer has stored the writes of the same origin (the node incarnation that made the
+// write). The high-water marks and announcements that peers send anyway cannot serve as acknowledgments, because a
+// node with a full store advances its marks over writes that it has dropped. One response confirms all earlier
+// writes of the origin, so concurrent writers share a request.
 type replicas struct {
 	*env
 	waits []*replication
@@ -41,7 +42,7 @@ func (r *replicas) cancel(n uint64) {
 	}
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which replicas.due must run next.
 func (r *replicas) next() int64 {
 	if len(r.waits) == 0 {
 		return never
@@ -58,7 +59,7 @@ func (r *replicas) due() {
 	}
 }
 
-// advance does the work of due for one command, and reports whether it replied.
+// advance does the work of replicas.due for one command, and reports whether it replied to the command.
 func (r *replicas) advance(w *replication) bool {
 	if w.target.NodeID == 0 {
 		if rec := r.store.Record(w.cmd.Key); rec != nil {
@@ -93,13 +94,15 @@ func (r *replicas) advance(w *replication) bool {
 	return true
 }
 
-// ask asks the peer of l how far it holds the origin of target, unless the link is still backing off.
+// ask asks the peer of l up to which sequence number it has stored the writes of the node incarnation in target. It
+// sends nothing before l.acks.askAt.
 func (r *replicas) ask(l *link, target wire.Mark) {
 	if target.NodeID == 0 {
 		return
 	}
 	if r.now.Mono >= l.acks.askAt {
-		l.acks.asked, l.acks.askAt = true, r.now.Mono+r.cfg.Timers.Ping // retry then, in case the request or response is lost
+		// Ask again after one ping interval, in case the request or the response is lost.
+		l.acks.asked, l.acks.askAt = true, r.now.Mono+r.cfg.Timers.Ping
 		if !slices.ContainsFunc(l.out.pings, func(p wire.Ping) bool { return p.Ask && p.Holds.NodeID != 0 }) {
 			l.out.queuePing(wire.Ping{Ask: true, Holds: target})
 			r.links.wake(l)

@@ -70,9 +70,10 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	}
 }
 
-// forwardResurrected forwards an entry that arrived over from although it is below this node's high-water mark.
-// That happens when the node has garbage-collected the tombstone that deleted it; see antiEntropy.exchangeAll. The
-// other peers' marks are also past the entry, so normal dissemination would never reach them.
+// forwardResurrected forwards a deleted entry that has come back over the link "from". The entry's sequence number
+// is below this node's high-water mark, so the node had the entry before, but it has since garbage-collected the
+// tombstone that deleted it; see antiEntropy.exchangeAll. The other peers' marks are also past the entry, so it
+// would never be sent to them in the normal way.
 func (c *Core) forwardResurrected(rec *Record, o *origin, from *link) {
 	if rec.State != wire.Live {
 		return
@@ -91,7 +92,9 @@ func (c *Core) noteShorterPath(k *store.Key, in *wire.Info, l *link) {
 		return
 	}
 	rec := k.Reroute(in.Hops, l.id)
-	if rec.State == wire.Live && !c.moves.isPending(rec.Key()) { // readers do not see deleted entries or delayed descriptors
+	// Report the new route only for an entry that readers can see, which excludes deleted entries and descriptors
+	// that addressChanges is delaying.
+	if rec.State == wire.Live && !c.moves.isPending(rec.Key()) {
 		c.out.Changes = append(c.out.Changes, Change{Kind: Moved, Record: rec, Redundant: true})
 	}
 }
@@ -106,9 +109,9 @@ func (c *Core) put(k *store.Key, rec *Record, o *origin) {
 // requests an immediate deadline, so that frames and timers are not starved in the meantime.
 const maxExpiredPerBatch = 2048
 
-// expire expires entries whose TTL has elapsed, up to maxExpiredPerBatch. Because some may remain, code that
-// modifies a key must call current first, code that reads one must use liveInfo, and frames must encode records
-// with bodyOf.
+// expire expires entries whose TTL has elapsed, up to maxExpiredPerBatch of them. Overdue entries may therefore
+// remain in the store. To allow for them, code that modifies a key must call Core.current first, code that reads a
+// key must use env.liveInfo, and frames must encode records with env.bodyOf.
 func (c *Core) expire() {
 	for ; c.expired < maxExpiredPerBatch && c.store.FirstExpiry() <= c.now.Mono; c.expired++ {
 		ch, old, ok := c.store.Expire(c.now.Mono)
@@ -119,8 +122,8 @@ func (c *Core) expire() {
 	}
 }
 
-// current expires k if its TTL has elapsed and expire has not processed it yet. It returns k, or nil if k is nil or
-// the key has been removed.
+// current brings k up to date: it expires the entry if its TTL has elapsed and Core.expire has not processed it
+// yet. It returns k, or nil if k is nil or the key has been removed.
 func (c *Core) current(k *store.Key) *store.Key {
 	k, ch, old := c.store.ExpireKey(c.now.Mono, k)
 	c.changed(ch, old)
@@ -138,7 +141,9 @@ func (c *Core) changed(ch Change, old *Record) {
 		if rec.Key() == syskeys.Sentinel {
 			c.sentinel.foundDead()
 		}
-		if c.cfg.ReportDead || rec.From == FromBase && rec.Node == c.node { // a republished tombstone is a write of this node, so the driver must see it
+		// Report the change if the driver asked for such changes, or if this node republished the tombstone. The
+		// driver must see every write of this node.
+		if c.cfg.ReportDead || rec.From == FromBase && rec.Node == c.node {
 			c.out.Changes = append(c.out.Changes, ch)
 		}
 		return
@@ -171,7 +176,8 @@ func (c *Core) changed(ch Change, old *Record) {
 		}
 	case syskeys.Sentinel:
 		if rec.State == wire.Live && rec.Value() == DefaultSentinel && rec.From != 0 {
-			c.ownInfos.refreshNow(syskeys.Sentinel) // replace the default sentinel if this node is configured to write one
+			// If this node is configured to write a sentinel, write it now to replace the default sentinel.
+			c.ownInfos.refreshNow(syskeys.Sentinel)
 		}
 		c.sentinel.changed(ch.Kind, rec)
 	}

@@ -9,23 +9,25 @@ import (
 // gcPings is the time between garbage collection passes, in ping intervals.
 const gcPings = 60
 
-// originGC garbage-collects origins: past incarnations whose writes have all been overwritten or have expired and
-// been removed. Each node does this independently. No coordination is needed, because such an origin is not part of
-// the digest; see store.Counts.
+// originGC garbage-collects origins (node incarnations) that have stopped and whose writes have all been
+// overwritten or have expired and been removed. Each node does this independently. No coordination is needed,
+// because such an origin is not part of the digest that nodes compare; see store.Counts.
 //
-// Releases 1 and 2 include every origin in their digests forever. While any member runs one of them, no node
-// collects origins, or the digests would never agree.
+// Releases 1 and 2 of this library (see the CHANGELOG) include every origin in their digests forever. While any
+// member runs one of those releases, no node collects origins, because the digests would then never agree.
 type originGC struct {
 	*env
 	trees  *trees
 	legacy map[uint64]bool // IDs of the members that never collect origins
 	at     int64           // monotonic time of the next regular pass
 
-	pressureAt int64 // monotonic time before which nearing Limits.Origins does not trigger an early pass
+	// pressureAt is the earliest monotonic time for an extra pass, which runs when the number of origins is close
+	// to Limits.Origins.
+	pressureAt int64
 }
 
-// described records whether a member's descriptor d says that it collects origins. d is nil if the node is no
-// longer a member.
+// described records whether a member garbage-collects origins, according to its descriptor d. d is nil if the node
+// is no longer a member.
 func (f *originGC) described(node uint64, d *gossippb.NodeDescriptor) {
 	if node == f.node || d == nil || d.Forgets {
 		delete(f.legacy, node)
@@ -38,8 +40,9 @@ func (f *originGC) described(node uint64, d *gossippb.NodeDescriptor) {
 	f.store.KeepAll(len(f.legacy) > 0)
 }
 
-// due collects the origins that have been unused for two consecutive passes. Close to Limits.Origins, it collects
-// every unused origin immediately, and then evicts the oldest tombstones to free the origins that they refer to.
+// due garbage-collects the origins that have been unused for two consecutive passes. If the number of origins is
+// close to Limits.Origins, it collects every unused origin immediately, and then evicts the oldest tombstones to
+// free the origins that wrote them.
 func (f *originGC) due() {
 	limit := f.cfg.Limits.Origins
 	isCrowded := f.store.Known() > limit*7/8 && f.now.Mono >= f.pressureAt

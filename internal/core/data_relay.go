@@ -9,7 +9,7 @@ import (
 
 const (
 	maxRelayBytes  = 16 << 20 // maximum total size of the entries being relayed
-	refillPings    = 4        // ping intervals between two requests; by then a silent link has timed out
+	refillPings    = 4        // ping intervals between two requests for missing entries; longer than the link timeout
 	maxRefillPings = 32       // upper limit of the backoff between rounds of requests, in ping intervals
 )
 
@@ -71,8 +71,8 @@ func (p *relay) due() {
 	}
 }
 
-// refill requests the missing entries from the next peer. If every peer has been asked without result, the entries
-// no longer exist, and the node stops looking for them.
+// refill asks the next peer for the entries that this node dropped while its store was full. If every peer has been
+// asked without result, the entries no longer exist, and the node stops looking for them.
 func (p *relay) refill() {
 	var to *link
 	peers := 0
@@ -109,7 +109,8 @@ func (p *relay) refill() {
 
 // relayInfo holds an entry that does not fit in the store until it has been forwarded.
 func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link) {
-	if in.Seq > o.Covered { // report each entry only once, not again when a refill repeats it
+	// Report each entry only once, and not again when a peer resends it in response to relay.refill.
+	if in.Seq > o.Covered {
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key()})
 	}
 	p := &c.relay

@@ -29,8 +29,10 @@ func (c *Core) write(cmd *Command, state wire.State) {
 		c.clock.follow(at)
 	case old.From != 0 && old.From != FromBase && !syskeys.IsReserved(cmd.Key) &&
 		(old.State == wire.Live || old.Stamp.Wall <= c.clock.newest.Wall):
-		return // a newer write from a peer arrived after the application's call, and wins
-	default: // old predates the call but the driver had not seen it, so choose a timestamp that replaces it
+		return // drop this write: a newer one arrived from a peer after the application made its call
+	// The existing record was written before the application's call, but the driver had not seen it when it chose
+	// cmd.At. Choose a new timestamp that replaces the record.
+	default:
 		stamped.Stamp = c.clock.stamp(old)
 	}
 	if state == wire.Tombstone && stamped.Stamp.Wall-c.clock.wall() > c.cfg.Timers.MaxSkew {
@@ -48,11 +50,11 @@ func (c *Core) writeOwn(k OwnInfo) {
 // against the current record; see store.Wins. k is nil for a new key, and age is how old the write already is, in
 // nanoseconds.
 //
-// The record's Keep field says how long the value that it replaces may survive on other nodes. Earlier releases
-// remember the key for that long, so that the old value cannot return.
+// The Keep field of the new record says how long the replaced value may survive on other nodes. Nodes that run an
+// earlier release remember the key for that long, so that the replaced value cannot return.
 func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) {
 	o, born, ttl := c.trees.self, c.now.Mono-age, cmd.TTL
-	keep := int64(0) // relative to born
+	keep := int64(0) // the record's Keep field, in nanoseconds after the time "born"
 	if k != nil {
 		if until := max(k.RejectOlderUntil, k.Record.Expires()); until == never {
 			keep = never
@@ -60,7 +62,8 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 			keep = max(0, until-born)
 		}
 	}
-	if state == wire.Tombstone { // earlier releases discard a tombstone when its TTL elapses
+	// Earlier releases discard a tombstone when its TTL elapses, so give it a TTL that outlasts the deleted value.
+	if state == wire.Tombstone {
 		if ttl == 0 {
 			ttl = c.cfg.Timers.TombstoneTTL
 		}
@@ -70,14 +73,16 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 		}
 	} else {
 		if ttl == 0 || keep <= max(ttl, c.cfg.Timers.TombstoneTTL) {
-			keep = 0 // the record outlives the old value anyway
+			keep = 0 // not needed, because the new record is kept longer than the replaced value can survive
 		}
 		keep = max(keep, age) // tells receivers how old the entry was when it was published
 	}
 	horizon := cmd.horizon
 	if state == wire.Tombstone && k != nil && k.Record.State != wire.Tombstone &&
 		k.Record.Horizon >= cmp.Or(horizon, cmd.Stamp.Wall) {
-		horizon = store.After(k.Record.Horizon, 1) // a deletion must remove the value that it saw, even if clocks disagree
+		// A deletion has no effect on a value whose Horizon is at or after the time of the deletion. Date this
+		// deletion just after the Horizon, so that it removes the value even if clocks disagree.
+		horizon = store.After(k.Record.Horizon, 1)
 	}
 	seq := o.Covered + 1
 	again := k != nil && k.LastWrite(o.Origin) > 0
@@ -117,12 +122,14 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 		switch {
 		case order <= 0 && state == wire.Live && c.isOldDeletion(r):
 			versioned.horizon = max(versioned.horizon, r.EndedAt())
-		case order == 0 && state == wire.Tombstone && c.isOldDeletion(r): // publish it again, because an import may have overridden it elsewhere
+		// The same deletion was made long ago. Publish it again, because on other nodes a write with an
+		// application-supplied timestamp (an import) may have overridden it since.
+		case order == 0 && state == wire.Tombstone && c.isOldDeletion(r):
 			c.store.Disown(k)
 		case order < 0, order == 0 && (isSame || r.Node > c.node):
-			// The write is not published, but r inherits what the write would have protected: a repeated import
-			// must still override an old deletion that arrives later, and a deletion must still hold after r
-			// expires.
+			// The write is not published, but its lasting effect is merged into the current record r. If the write
+			// repeats r, then r must now override an old deletion that arrives later, as the write would have. If
+			// the write is a deletion, the key must stay deleted after r expires.
 			if r.State != wire.Tombstone && (order == 0 || state == wire.Tombstone) {
 				body := wire.Body{Stamp: cmd.Stamp, TTL: cmd.TTL, State: state, Horizon: versioned.horizon}
 				c.changed(c.store.Absorb(k, c.now.Mono, &Record{Body: body, Born: c.now.Mono - age}))
@@ -136,8 +143,9 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 	c.writeAs(k, &versioned, state, age)
 }
 
-// isOldDeletion reports whether rec was deleted or expired more than Timers.TombstoneTTL ago. Earlier releases have
-// discarded such a record and accept an older versioned write over it, so this node must do the same.
+// isOldDeletion reports whether rec was deleted or expired more than Timers.TombstoneTTL ago. By then, nodes that
+// run an earlier release have discarded the record, so they accept a write of the key even if its timestamp is
+// older. This node must accept such a write too.
 func (c *Core) isOldDeletion(rec *Record) bool {
 	return rec.Class == store.Aged ||
 		rec.State != wire.Live && rec.EndedAt() <= c.clock.wall()-c.cfg.Timers.TombstoneTTL
@@ -160,17 +168,18 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 	switch {
 	case l.exchange != nil || syskeys.IsReserved(k.Name()):
 	case !l.hs.retains && rec.Seq > o.Covered && c.isOldDeletion(dead):
-		// Earlier releases set no horizon, and this new write may be an acknowledged import. Let it override the
-		// old deletion.
+		// The peer runs an earlier release, which does not set Horizon, the time up to which deletions do not apply
+		// to a write. The application may have made this write with an old timestamp and been told that it
+		// succeeded. Set Horizon so that the write overrides the old deletion.
 		rec.Horizon = dead.EndedAt()
 		rec.Body = rec.Body.Encoded()
 	case dead.IsStored() || c.trees.self == nil || c.state.hasLeft() || dead.Stamp.Logical == math.MaxInt32:
-	case store.CompareStamp(rec.Stamp, dead.Stamp) == 0: // the same entry, which merely expired here first
-	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // the deletion is recent and may not have reached the peer yet
+	case store.CompareStamp(rec.Stamp, dead.Stamp) == 0: // nothing to do: rec is the same entry, which merely expired here first
+	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // do nothing yet: the deletion may still be on its way to the peer
 	default:
 		by := c.trees.origin(dead.Node, dead.Incarnation)
 		if l.of(by).known < dead.Seq || c.isRecent(by.resentAt) {
-			return // the tombstone is still to be sent, or crossed rec in flight
+			return // the peer will get the tombstone anyway: it is yet to be sent, or is in flight
 		}
 		// The peer's high-water mark is past the tombstone, so the peer has garbage-collected it. The replacement
 		// gets age zero, so that a peer short of capacity does not evict it before forwarding it, and a higher
@@ -181,9 +190,9 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 	}
 }
 
-// defendValue republishes the value of k if it has just overridden the deletion rec because this node raised its
-// horizon. The sender of rec had a copy with a lower horizon and deleted it, and anti-entropy would not send it the
-// value again.
+// defendValue republishes the value of k if that value has just won against the newer deletion rec. This happens
+// when this node has raised the value's Horizon, the time up to which deletions do not apply to it. The sender of
+// rec had a copy with a lower Horizon and deleted it, and anti-entropy would not send it the value again.
 func (c *Core) defendValue(k *store.Key, rec *Record) {
 	if k.Record.State == wire.Live && store.CompareStamp(rec.Stamp, k.Record.Stamp) > 0 && c.trees.self != nil && !c.state.hasLeft() {
 		c.store.Disown(k)

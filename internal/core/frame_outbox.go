@@ -14,16 +14,20 @@ import (
 // when the link can send it. Memory is therefore bounded even if the peer is slow, and a slow link skips values
 // that have been overwritten in the meantime.
 type outbox struct {
-	busy         bool      // a frame was handed to the driver, and its InSent has not arrived
-	reintroduce  bool      // send a new Hello, because this node's ID, incarnation or cluster ID changed
-	marksRequest bool      // ask the peer for its high-water marks
-	lastSent     int64     // monotonic time at which the last frame was sent
-	ahead        int32     // frames with entries or announcements sent, minus those received; see advertisesFirst
-	advertAt     int64     // deadline for sending the queued announcements, or 0 if the queue is empty
-	adverts      []*origin // origins to announce
-	tat          int64     // theoretical arrival time of the GCRA rate limiter; see writer.paceAllowsAt
-	hello        *wire.Hello
-	bye          *wire.Bye
+	busy         bool  // a frame was handed to the driver, and its InSent has not arrived
+	reintroduce  bool  // send a new Hello, because this node's ID, incarnation or cluster ID changed
+	marksRequest bool  // ask the peer for its high-water marks
+	lastSent     int64 // monotonic time at which the last frame was sent
+	// ahead is the number of frames sent minus the number received, counting only frames with entries or
+	// announcements. See link.advertisesFirst.
+	ahead    int32
+	advertAt int64     // deadline for sending the queued announcements, or 0 if the queue is empty
+	adverts  []*origin // origins to announce
+	// tat is the state of the rate limiter: the "theoretical arrival time" of the generic cell rate algorithm. See
+	// writer.paceAllowsAt.
+	tat   int64
+	hello *wire.Hello
+	bye   *wire.Bye
 	// pushes is a FIFO queue of the origins whose missing writes must be sent to the peer. One origin is sent
 	// completely before the next begins, so an origin that is held back blocks all others.
 	//
@@ -34,16 +38,18 @@ type outbox struct {
 	// and not here.
 	pushes        []*origin
 	pings         []wire.Ping
-	keepalive     bool          // send a frame as a heartbeat even if it is empty
-	prunes        []*origin     // origins to prune; perOrigin has the requested mode
-	grafts        []*origin     // origins to graft
-	marks         marksOut      // progress of sending this node's high-water marks
-	requests      []*origin     // origins whose writes to request once, without changing the tree
-	uncovered     []*store.Key  // keys with out-of-order records, which no high-water mark accounts for
-	uncoveredNext bool          // the next frame carries out-of-order records instead of ranges
-	repaired      *origin       // the origin whose repair the last frame completed, or nil
-	partsSent     uint64        // number of frames sent that belong to multi-frame ranges
-	redeclare     map[int32]int // by origin slot, how many more frames must repeat its declaration
+	keepalive     bool         // send a frame as a heartbeat even if it is empty
+	prunes        []*origin    // origins to prune; perOrigin has the requested mode
+	grafts        []*origin    // origins to graft
+	marks         marksOut     // progress of sending this node's high-water marks
+	requests      []*origin    // origins whose writes to request once, without changing the tree
+	uncovered     []*store.Key // keys to send whose records are above their origin's high-water mark (out of order)
+	uncoveredNext bool         // the next frame carries out-of-order records instead of ranges
+	repaired      *origin      // the origin whose missing writes the last frame finished resending, or nil
+	partsSent     uint64       // number of frames sent that belong to multi-frame ranges
+	// redeclare maps an origin's Slot to the number of further frames that must repeat the origin's declaration.
+	// See the constant declarations.
+	redeclare map[int32]int
 }
 
 // marksOut is the progress of sending all high-water marks, which may take several frames.
@@ -79,7 +85,8 @@ func (b *outbox) queueKeepalive() { b.keepalive = true }
 // queueMarks queues all of this node's high-water marks.
 func (b *outbox) queueMarks() { b.marks.pending = true }
 
-// queueMarksAfterCompare is like queueMarks, after a comparison found different digests. busy sets marksOut.busy.
+// queueMarksAfterCompare is like queueMarks, but is used after a comparison found that the digests differ. The
+// argument is stored in marksOut.busy.
 func (b *outbox) queueMarksAfterCompare(busy bool) { b.marks.pending, b.marks.busy = true, busy }
 
 // queueMarksRequest queues a request for the peer's high-water marks.
@@ -88,8 +95,8 @@ func (b *outbox) queueMarksRequest() { b.marksRequest = true }
 // queueUncovered queues the out-of-order record of k.
 func (b *outbox) queueUncovered(k *store.Key) { b.uncovered = append(b.uncovered, k) }
 
-// queuePush queues the writes of o that the peer is missing. repair marks them as filling a gap, so that the peer
-// does not adjust its broadcast tree as it would for a new update.
+// queuePush queues the writes of o that the peer is missing. If repair is true, the writes are marked as filling a
+// gap, so that the peer does not adjust its broadcast tree as it would for a new update.
 func (l *link) queuePush(o *origin, repair bool) {
 	p := l.of(o)
 	p.set(asRepair, repair || p.is(asRepair) && p.is(inPushes))
@@ -99,8 +106,8 @@ func (l *link) queuePush(o *origin, repair bool) {
 	}
 }
 
-// queueAdvert queues an announcement of o, to be sent by the monotonic time at. It reports whether that moves the
-// link's deadline earlier.
+// queueAdvert queues an announcement of o, to be sent no later than the given monotonic time. It reports whether
+// the link's deadline for announcements became earlier.
 func (l *link) queueAdvert(o *origin, at int64) (earlier bool) {
 	if p := l.of(o); !p.is(inAdverts) {
 		p.set(inAdverts, true)
@@ -112,7 +119,8 @@ func (l *link) queueAdvert(o *origin, at int64) (earlier bool) {
 	return earlier
 }
 
-// queuePrune queues a request that the peer send o in the given mode, Lazy or Mute.
+// queuePrune queues a request that the peer stop pushing the writes of o, and instead only announce them (mode
+// Lazy) or send nothing (mode Mute).
 func (l *link) queuePrune(o *origin, mode wire.Mode) {
 	p := l.of(o)
 	if _, there := p.pruning(); !there {
@@ -134,8 +142,8 @@ func (l *link) queueGraft(o *origin) {
 	p.set(inGrafts|wantsGraft, true)
 }
 
-// queueRequest queues a one-time request for the writes of o, starting at the first one that this node had to drop,
-// or at the beginning.
+// queueRequest queues a one-time request for the writes of o. The request starts at the first write that this node
+// dropped while its store was full or, if it dropped none, at the first write of o.
 func (l *link) queueRequest(o *origin) {
 	if !slices.Contains(l.out.requests, o) {
 		l.out.requests = append(l.out.requests, o)
@@ -177,8 +185,8 @@ func (l *link) advertisesFirst() bool {
 	return l.out.ahead < 0
 }
 
-// resetKnown records that the peer has the writes of o only up to seq. If this node assumed more, it abandons any
-// partly sent range of o, because that range starts too late.
+// resetKnown records that the peer has the writes of o only up to seq. If this node had assumed that the peer has
+// more, it abandons any partly sent range of o, because that range would skip writes that the peer is missing.
 func (l *link) resetKnown(o *origin, seq uint64) {
 	p := l.of(o)
 	if l.partial.o == o && seq < p.known {

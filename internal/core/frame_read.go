@@ -67,7 +67,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 		c.replicas.pingIn(l, p)
 	}
 	if f.Size == 0 && l.sync.commonDigest == c.store.Digest() {
-		c.sync.postponeComparison(l) // an empty frame means that the peer's digest is unchanged
+		c.sync.postponeComparison(l) // an empty frame means that the peer's digest still equals ours
 	}
 	if f.Bye != nil {
 		c.byeIn(l, f.Bye.Reason)
@@ -80,8 +80,8 @@ type inbound struct {
 	parts   partsIn
 }
 
-// dropOrigin forgets the declaration of o, which is being garbage-collected. The peer declares o again if it has
-// more to say about it.
+// dropOrigin forgets the peer's declaration of o, which is being garbage-collected. The peer declares o again if it
+// refers to o in a later frame.
 func (in *inbound) dropOrigin(o *origin) {
 	if in.origins[o.ID.Node] == o {
 		delete(in.origins, o.ID.Node)
@@ -91,7 +91,7 @@ func (in *inbound) dropOrigin(o *origin) {
 // partsIn detects lost frames in a range that is sent in several numbered frames.
 type partsIn struct {
 	last        uint64 // the number of the last numbered frame received
-	consecutive uint64 // how many numbered frames, ending with that one, arrived without a gap
+	consecutive uint64 // how many frames, up to and including the last one, had consecutive numbers
 }
 
 // add records the arrival of the frame with the given number.
@@ -139,7 +139,8 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 			c.store.PutStandin(k, o.Origin, s.Seq)
 		}
 	}
-	if f.Part != 0 { // counted only now, so that a frame abandoned above is treated as lost
+	// Count the frame only here, so that a frame whose processing returned early above is treated as lost.
+	if f.Part != 0 {
 		l.in.parts.add(f.Part)
 	}
 	for i := range f.Infos {
@@ -183,7 +184,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 	old, rested := o.Covered, c.isQuiet(o)
 	whole := r.Parts <= l.in.parts.consecutive // false if one of the range's frames was lost
 	if whole && c.store.FillMissing(o.Origin, r.From, r.To) {
-		c.relay.restartRound() // the dropped writes still exist, so all peers are worth asking again
+		c.relay.restartRound() // this peer had writes that we dropped, so ask all peers for the rest again
 	}
 	switch {
 	case whole && c.trees.claim(o, r.From, r.To):
@@ -208,7 +209,9 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		}
 		o.orphan = false
 		if o.parent == l.id {
-			o.hopsSeq = max(o.hopsSeq, o.Covered) // the newest write may have been superseded, in which case it carried no hop count
+			// o.hops now counts as current up to the high-water mark, even if the newest write was overwritten and
+			// therefore arrived without a hop count.
+			o.hopsSeq = max(o.hopsSeq, o.Covered)
 		}
 		if old == 0 {
 			c.trees.initTree(o, l)
@@ -216,11 +219,15 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		c.trees.published(o)
 	case r.From > old, !whole && r.To > old:
 		if o.pushedBy(l.id) {
-			o.progress = 0 // the parent assumes that this node has the gap, so waiting for it is pointless
+			// The parent believes that this node already has the missing writes and will not send them, so do not
+			// wait for the parent.
+			o.progress = 0
 		}
 		c.trees.missing(l, o, r.To, unknownHops, c.trees.graftDelay(o, r.To), never)
 	case o != c.trees.self && !c.links.isUp(o.parent):
-		if p.mode() != wire.Eager { // if both ends push to each other, the next update decides which is the parent
+		// Make the peer the parent, unless this node also pushes o to the peer. In that case the next update
+		// decides which of the two is the parent.
+		if p.mode() != wire.Eager {
 			c.trees.follow(l, o)
 			o.orphan = false
 		}
@@ -229,7 +236,9 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		canBeSecond := ok && o != c.trees.self && c.trees.canBeSecond(l, o, hops)
 		p.choose(wire.Lazy)
 		if canBeSecond {
-			o.secondParent = l.id // both ends grafted each other, and this end yields
+			// Both ends of the link asked the other to push o. This end stops pushing, and keeps the peer as its
+			// second parent.
+			o.secondParent = l.id
 			break
 		}
 		c.trees.prune(l, o, wire.Lazy)
@@ -238,8 +247,9 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		}
 	}
 	if _, waits := p.pruning(); (waits || p.pruned()) && o.pushedBy(l.id) {
-		// The peer's push crossed our prune and was the first copy to arrive, so the peer is now the parent. Undo
-		// the prune, or no peer might push the next update.
+		// The peer pushed the write before it received our prune, and its copy was the first to arrive, so the peer
+		// is now the parent. Undo the prune with a graft. Otherwise this node might have no peer that pushes the
+		// next update.
 		c.trees.queueGraft(l, o)
 	}
 }
@@ -256,7 +266,7 @@ func hopsOf(f *wire.Frame, o *origin, seq uint64) (uint32, bool) {
 
 // readTreeControl handles the announcements, prunes and grafts of a frame.
 func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
-	said := wire.NoRefusal // becomes undeclared if a section has to be skipped
+	said := wire.NoRefusal // the result; set to the constant undeclared if a section has to be skipped
 	if len(f.Infos)+len(f.Standins)+len(f.Ranges)+len(f.Adverts) > 0 {
 		l.out.countFrame(-1)
 	}
@@ -290,7 +300,9 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 			return said
 		}
 		p := l.of(o)
-		if !o.HasMissingAfter(g.From) || p.known <= g.From { // do not resend if this node is full and has already sent all that it holds
+		// Resend the requested writes, unless this node dropped some of them while its store was full and has
+		// already sent the peer the rest.
+		if !o.HasMissingAfter(g.From) || p.known <= g.From {
 			c.resend(l, o, g.From)
 		}
 		if g.Mode == wire.Eager {
@@ -301,7 +313,7 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 	return said
 }
 
-// resend pushes the writes of o after sequence number from to a peer that requested them.
+// resend pushes writes of o to a peer that requested them, starting after the given sequence number.
 func (c *Core) resend(l *link, o *origin, from uint64) {
 	p := l.of(o)
 	// Rewind to the requested position, unless the writes are probably still in flight because the link is new or
@@ -317,8 +329,8 @@ func (c *Core) resend(l *link, o *origin, from uint64) {
 	}
 }
 
-// callerRange applies a range received from a unary caller. Peers cannot graft a caller, so this node becomes the
-// root of the origin's broadcast tree.
+// callerRange applies a range of writes received in a unary request. The caller has no link over which it could
+// push further writes, so this node becomes the root of the origin's broadcast tree.
 func (c *Core) callerRange(o *origin, r wire.Range) {
 	old := o.Covered
 	if !c.trees.claim(o, r.From, r.To) {
@@ -346,8 +358,8 @@ func (c *Core) resolve(l *link, node, inc uint64) *origin {
 	return l.in.origins[node]
 }
 
-// unresolved returns the reason why resolve returned nil: undeclared, Busy if Limits.Origins is reached, or
-// Misbehaved for an invalid incarnation.
+// unresolved returns the reason why Core.resolve returned nil: the constant undeclared if the peer never declared
+// the node ID, Busy if Limits.Origins is reached, or Misbehaved for an invalid incarnation.
 func (c *Core) unresolved(inc uint64) wire.Refusal {
 	switch {
 	case inc == 0:

@@ -42,9 +42,11 @@ type frameBuilder struct {
 	entries  int             // number of entries and superseded-write markers written
 	full     bool            // more data is waiting, so the next frame follows without delay
 	numbered bool            // the frame belongs to a multi-frame range and needs a sequence number
-	reserved int             // bytes set aside for rewritten keys; see reserve
-	keys     map[string]bool // keys already written that another origin's range might include again
-	named    []*origin       // origins referred to by node ID alone although the node has several incarnations
+	reserved int             // bytes set aside for keys that were written again later; see frameBuilder.reserve
+	keys     map[string]bool // keys already in the frame, tracked so that another origin's range does not repeat them
+	// named lists the origins that the frame refers to by node ID alone, among nodes with several incarnations. See
+	// frameBuilder.ref.
+	named []*origin
 
 	origins     []wire.Origin // the origin declarations that the frame needs
 	originsSize int           // their encoded size in bytes
@@ -123,8 +125,8 @@ func (f *frameBuilder) ref(o *origin) uint64 {
 // updates, because recovering from a missing declaration costs a full exchange of high-water marks.
 const declarations = 3
 
-// info appends the record rec, which origin by wrote. If claims is nonzero, the entry also completes the range of
-// that many writes that ends with it.
+// info appends the record rec to the frame. The parameter "by" is the origin that wrote rec. If claims is n > 0,
+// the entry also tells the peer that it now has the n consecutive writes that end with rec.
 func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
 	inc := f.ref(by)
 	if rec.State != wire.Live && !f.w.isRecent(rec.Taken) {
@@ -162,8 +164,8 @@ func (w *writer) paceAllowsAt(l *link) int64 { return l.out.tat - (burst-1)*w.pa
 // so that a busy link batches its writes.
 const burst = 2
 
-// bodyOf returns the form in which rec is sent. If its TTL has elapsed but expire has not processed it yet, the
-// value is omitted.
+// bodyOf returns the form in which rec is sent. If its TTL has elapsed but Core.expire has not processed it yet,
+// the value is omitted.
 func (e *env) bodyOf(rec *Record) *wire.Body {
 	if rec.State != wire.Live || e.now.Mono < rec.Expires() {
 		return &rec.Body
@@ -216,8 +218,9 @@ func (f *frameBuilder) fill() {
 		f.marks()
 	}
 	f.uncovered()
-	// Announcements share a frame with other data, but not with a mere ping. They would then arrive long before the
-	// parent's push and trigger a needless graft.
+	// Add the announcements if they are due or if the frame already carries other data. A ping alone does not
+	// count, because the announcements would then arrive long before the write itself, and the peer would request
+	// the write needlessly.
 	if len(f.b) > was || f.w.now.Mono >= l.out.advertAt {
 		news = f.adverts() || news
 	}
@@ -394,7 +397,7 @@ func (f *frameBuilder) marks() {
 func (f *frameBuilder) uncovered() {
 	w, l := f.w, f.l
 	if f.entries > 0 && len(l.out.uncovered) > 0 {
-		f.full = true // defer them to the next frame, which will contain no other entries
+		f.full = true // leave the out-of-order records for the next frame, which will contain no other entries
 		l.out.uncoveredNext = true
 		return
 	}

@@ -63,7 +63,8 @@ func (f *frameBuilder) delta(o *origin) bool {
 		}
 		claims := uint64(0)
 		if i == len(writes)-1 && w.Seq == o.Covered && l.partial.frames == 0 && !isShort {
-			claims = o.Covered - p.known // encode the range in the last entry, which takes only three bytes
+			// Encode the range as part of the last entry, where it takes only three bytes.
+			claims = o.Covered - p.known
 		}
 		if f.entry(o, w, claims) {
 			p.known = o.Covered
@@ -83,9 +84,9 @@ func (f *frameBuilder) delta(o *origin) bool {
 	return true
 }
 
-// split ends a full frame that holds only the writes of o after sent and up to seq. If claims is true, the frame
-// has reserved space for the keys that o rewrote after seq, so split appends them and completes the range up to
-// seq. Otherwise the range stays open until a later frame.
+// split ends a full frame that holds only some writes of o: those with sequence numbers in (sent, seq]. If the
+// parameter "claims" is true, the frame has reserved space for the keys that o wrote again after seq. In that case
+// split appends those keys and marks the range up to seq as complete. Otherwise a later frame completes the range.
 func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 	l := f.l
 	f.full = true
@@ -105,8 +106,8 @@ func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 	}
 }
 
-// reserve sets aside space for the keys that o rewrote after seq. It returns false if there are too many, in which
-// case the frame cannot complete a part of the range.
+// reserve sets aside space in the frame for the keys that o wrote again after sequence number seq. It returns false
+// if there are too many such keys, in which case the frame cannot complete a part of the range.
 func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 	again, all := o.Rewritten(seq)
 	if !all {
@@ -118,15 +119,16 @@ func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 			size += entrySize(w.Key)
 		}
 	}
-	if size > f.limit/16 { // every frame of the range repeats them, so limit the overhead
+	// Every frame of the range repeats these keys, so limit them to a sixteenth of a frame.
+	if size > f.limit/16 {
 		return false
 	}
 	f.reserved = size
 	return true
 }
 
-// claim appends a range, which tells the peer that it now has every write of o up to to, provided that it received
-// all frames of the range.
+// claim appends a range to the frame. The range tells the peer that it now has every write of o up to the given
+// sequence number, provided that it received all frames of the range.
 func (f *frameBuilder) claim(o *origin, to uint64) {
 	p := f.l.of(o)
 	r := wire.Range{NodeID: o.ID.Node, Incarnation: f.ref(o), From: p.known, To: to, Repair: p.is(asRepair)}
@@ -138,12 +140,12 @@ func (f *frameBuilder) claim(o *origin, to uint64) {
 	p.known = to
 }
 
-// entry appends the current record for the key of w, a write of o. If another origin has overwritten the key, it
-// appends a superseded-write marker for w, and the other origin's record unless the peer or the frame already has
-// it.
+// entry appends the current record for the key of w, a write of o. If another origin has since overwritten the key,
+// entry appends a marker that says that w was superseded. The other origin's record follows the marker, unless the
+// peer already has it or it is already in the frame.
 //
-// If the record is w itself and claims is nonzero, the entry also completes the range of that many writes that ends
-// at w. The result reports whether it did.
+// If the record is w itself and claims is n > 0, the entry also tells the peer that it now has the n consecutive
+// writes that end with w. The result reports whether the entry says so.
 func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
 	rec, by := w.Key.Record, o

@@ -9,13 +9,13 @@ import (
 
 // handshakeState holds the progress of a link's handshake and what the peer said about itself in its Hello.
 type handshakeState struct {
-	deadline  int64         // when the handshake times out; never once the peer's Hello has arrived
+	deadline  int64         // when the handshake times out; set to "never" when the peer's Hello arrives
 	dial      *overlay.Dial // the dial that opened the link, until the peer responds to our Hello
 	inc       uint64        // the peer's incarnation
 	cluster   string        // the peer's cluster ID, or "" if it has not learned one yet
 	rejection wire.Refusal  // the driver's reason to reject the sender of the latest frame, or 0
 	maxFrame  int           // the largest frame that the peer accepts, in bytes, or 0 if unknown
-	ranked    bool          // the peer resolves duplicate IDs by rank, unlike releases 1 and 2
+	ranked    bool          // the peer resolves duplicate IDs by duplicates.rank; library releases 1 and 2 do not
 	retains   bool          // the peer supports protocol version 2; see maxVersion
 }
 
@@ -207,8 +207,8 @@ func (c *Core) addPeerOrigin(l *link) {
 	}
 }
 
-// joined is called when this node has joined the cluster through l. The peer becomes the node's contact, and
-// receives the node's own writes eagerly.
+// joined is called when this node has joined the cluster through l. The peer becomes the node's contact node (its
+// Sponsor), and this node pushes its own writes to the peer from now on.
 func (c *Core) joined(l *link) {
 	c.overlay.Joined(l.Peer)
 	if c.trees.self != nil {
@@ -284,11 +284,12 @@ func (c *Core) findDuplicateLink(l *link) (other *link, wins bool) {
 	return nil, true
 }
 
-// replace disposes of old, which lost against the link l to the same node ID.
+// replace disposes of the link "old", which is superseded by l, another link to the same node ID.
 //
-// If l leads to a newer process, that may be a restart or a second process with a duplicate ID. The old process may
-// then still be alive, so its link stays open if there is a free slot, and is challenged to respond. A process of
-// release 1 or 2 cannot resolve duplicate IDs, so it is told that it has been replaced.
+// If l leads to a newer process, that process may be a restart or a second process with a duplicate ID. The old
+// process may therefore still be alive. If there is a free connection slot, its link stays open and it must respond
+// promptly; see Core.challenge. A process that runs release 1 or 2 of this library cannot resolve duplicate IDs, so
+// it is told that it has been replaced.
 func (c *Core) replace(old, l *link) {
 	if old.hs.inc >= l.hs.inc || old.Node == 0 {
 		c.closeLink(old, 0)

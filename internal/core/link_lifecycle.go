@@ -29,7 +29,8 @@ func (c *Core) sayBye(l *link, bye wire.Refusal, why DownReason) {
 	c.detach(l, why)
 }
 
-// closeLink asks the driver to close l after any frame that is being sent. why is 0 unless the peer is at fault.
+// closeLink asks the driver to close l after any frame that is being sent. The argument "why" is the peer's fault
+// that caused the close, or 0 for a normal close.
 func (c *Core) closeLink(l *link, why wire.Refusal) {
 	ending := Replaced
 	if c.now.Mono >= l.lastRecv+silentPings*c.cfg.Timers.Ping {
@@ -137,9 +138,9 @@ func (c *Core) dialed(id DialID, lid LinkID) {
 	}
 }
 
-// dialFailed handles a dial that did not open a link. If why is Busy, this node did not have the resources to dial, so
-// the target is not suspected. If why is Unauthorized, a node answered but authentication failed, which shows that
-// this node is not the last one running.
+// dialFailed handles a dial that did not open a link. If the reason is Busy, this node did not have the resources
+// to dial, so it does not suspect the target of having failed. If the reason is Unauthorized, a node answered but
+// authentication failed, which shows that this node is not the last one running.
 func (c *Core) dialFailed(id DialID, why wire.Refusal) {
 	d := c.overlay.Find(uint32(id))
 	if d == nil {
@@ -201,8 +202,8 @@ func (c *Core) linkTo(p *overlay.Peer) *link {
 	return nil
 }
 
-// leastLoaded returns the link, among those to peers, for which carries returns the lowest value. The first peer
-// wins a tie. It returns nil if peers is empty.
+// leastLoaded returns the link to one of the given peers: the link for which the function "carries" returns the
+// lowest value. The first peer wins a tie. It returns nil if peers is empty.
 func (c *Core) leastLoaded(peers []*overlay.Peer, carries func(*link) int) (which *link) {
 	least := 0
 	for _, p := range peers {
@@ -234,9 +235,9 @@ func (c *Core) originsOver(l *link) (n int) {
 	return n
 }
 
-// shedOneOf closes the link to one of the peers, to free a connection slot. It picks the link over which the fewest
-// origins arrive. A tree is only optimized when its origin writes, so the tree of a quiet origin would keep any
-// detour that closing the link causes.
+// shedOneOf closes the link to one of the peers, to free a connection slot. It picks the link that delivers the
+// writes of the fewest origins. Closing a link lengthens the broadcast trees that used it, and a tree is shortened
+// again only when its origin writes, which may not happen for a long time.
 func (c *Core) shedOneOf(peers []*overlay.Peer) {
 	if l := c.leastLoaded(peers, c.originsOver); l != nil {
 		c.shedLink(l)

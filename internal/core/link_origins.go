@@ -8,7 +8,7 @@ type perOrigin struct {
 	// known is the peer's high-water mark for the origin, as far as this node knows. The peer either reported it or
 	// was sent the writes up to it.
 	known          uint64
-	advertisedLow  uint32 // the low 32 bits of the value that advertised returns
+	advertisedLow  uint32 // the low 32 bits of the result of perOrigin.advertised
 	advertisedHigh uint16
 	bits           flags // the flags, followed by the mode, the prune state and the hop count
 }
@@ -48,7 +48,8 @@ func (p *perOrigin) mode() wire.Mode { return wire.Mode(p.bits >> modeShift & 3)
 
 func (p *perOrigin) setMode(m wire.Mode) { p.bits = p.bits&^(3<<modeShift) | flags(m)<<modeShift }
 
-// choose sets the mode and marks it as explicit, so that trees.initTree does not override an Eager mode.
+// choose sets the mode and records that it was set explicitly, so that trees.initTree does not override an Eager
+// mode.
 func (p *perOrigin) choose(m wire.Mode) {
 	p.setMode(m)
 	p.bits |= chosen
@@ -68,7 +69,8 @@ func (p *perOrigin) setPruning(m wire.Mode) {
 // pruned reports whether a prune was sent to the peer and no graft has followed it.
 func (p *perOrigin) pruned() bool { return p.bits>>pruneShift&3 == flags(wire.Eager+1) }
 
-// setPruned records that a prune was sent. No prune requests Eager, so that value is free to mean "sent".
+// setPruned records that a prune was sent. It stores the mode Eager to mean "sent", which is unambiguous because a
+// prune never requests that mode.
 func (p *perOrigin) setPruned() { p.setPruning(wire.Eager) }
 
 // hops returns the hop count in the last announcement on this link, or 0 if there was no announcement.

@@ -42,7 +42,7 @@ func (p *pings) sent(l *link, ping *wire.Ping) {
 	}
 }
 
-// answer queues the response to a ping. same reports whether the two digests were equal.
+// answer queues the response to a ping. The argument "same" reports whether the ping's digest equals this node's.
 func (p *pings) answer(l *link, request *wire.Ping, same bool) {
 	answer := p.ping(l)
 	answer.ID, answer.Same = request.ID, same
@@ -50,8 +50,8 @@ func (p *pings) answer(l *link, request *wire.Ping, same bool) {
 	p.links.wake(l)
 }
 
-// fullPings is the number of heartbeats per full ping while the digest is unchanged. The other heartbeats are empty
-// frames, which saves bandwidth on idle links.
+// fullPings sets how often a heartbeat is a full ping while the digest is unchanged: one in every fullPings. The
+// other heartbeats are empty frames, which saves bandwidth on idle links.
 const fullPings = 4
 
 // heartbeat queues a heartbeat on l. It is a full ping if the peer may not know this node's current digest, and
@@ -67,7 +67,9 @@ func (p *pings) heartbeat(l *link) {
 		l.ping.toldFar = p.overlay.IsFar(l.Peer)
 		request.Measure, request.Far = true, l.ping.toldFar
 		l.out.queuePing(request)
-	case p.catchUp.done && l.ping.heartbeats > 2 && l.ping.heartbeats%fullPings != 0: // compareIdle needs two full pings to detect a difference
+	// Send an empty frame, but only after two full pings since the digest changed, because antiEntropy.compareIdle
+	// needs two to detect a difference.
+	case p.catchUp.done && l.ping.heartbeats > 2 && l.ping.heartbeats%fullPings != 0:
 		l.out.queueKeepalive()
 	default:
 		l.out.queuePing(p.ping(l))
@@ -87,8 +89,9 @@ func (p *pings) heartbeatAt(l *link) int64 {
 // temporarily slow.
 const remeasurePings = 30
 
-// needsMeasuring reports whether l needs another round-trip measurement. That is the case in a cluster that may
-// span zones if the latency is uncertain or outdated, or if the peer has not been told the result.
+// needsMeasuring reports whether l needs another round-trip measurement. Links are measured only if the cluster may
+// span several zones. A link then needs measuring if its latency is uncertain or outdated, or if the peer has not
+// been told the result.
 func (p *pings) needsMeasuring(l *link) bool {
 	if !p.overlay.MayBeMultiZone() {
 		return false
@@ -96,9 +99,9 @@ func (p *pings) needsMeasuring(l *link) bool {
 	return !l.IsDistanceKnown() || p.overlay.IsFar(l.Peer) != l.ping.toldFar || l.ping.toldFar && p.now.Mono-l.ping.askAt >= remeasurePings*p.cfg.Timers.Ping
 }
 
-// heard updates the heartbeat and latency state of l from a received ping. same reports whether the ping carries
-// this node's digest. If the ping responds to our latest request, heard returns the monotonic time at which the
-// request was sent, and otherwise 0.
+// heard updates the heartbeat and latency state of l from a received ping. The argument "same" reports whether the
+// ping's digest equals this node's. If the ping responds to our latest request, heard returns the monotonic time at
+// which the request was sent. Otherwise it returns 0.
 func (p *pings) heard(l *link, ping *wire.Ping, same bool) (asked int64) {
 	if !same {
 		l.ping.heartbeats = 0 // the digests differ, so send full pings again
@@ -120,7 +123,7 @@ func (p *pings) heard(l *link, ping *wire.Ping, same bool) (asked int64) {
 	return l.ping.askAt
 }
 
-// measured records a round-trip time of trip nanoseconds on l.
+// measured records a round-trip time on l, in nanoseconds.
 func (p *pings) measured(l *link, trip int64) {
 	l.Measured(trip)
 	p.rescale()

@@ -9,7 +9,7 @@ import (
 // step can find the links that are due without touching the memory of the others.
 type links struct {
 	all    []*link     // sorted by LinkID
-	timers []linkTimer // parallel to all
+	timers []linkTimer // timers[i] belongs to all[i]
 	nextAt int64       // the earliest time in timers
 	pace   int64       // the value of writer.pace when the timers were computed
 }
@@ -75,8 +75,8 @@ func (ls *links) wakeAll() {
 	}
 }
 
-// nextOf returns the earliest deadline of l: for its timeout, a digest comparison, a heartbeat or the next frame.
-// Each of these is never if it does not apply.
+// nextOf returns the earliest deadline of l, among those for its timeout, a digest comparison, a heartbeat and the
+// next frame. A deadline that does not apply has the value "never".
 func (w *writer) nextOf(l *link) int64 {
 	return min(w.closesAt(l), l.sync.compareAt, l.sync.agreeBy, w.heartbeatAt(l), w.sendsAt(l))
 }
@@ -116,8 +116,8 @@ func (e *env) closesAt(l *link) int64 {
 	return at
 }
 
-// heartbeatAt returns when a heartbeat is due on l, or never if the link cannot send one or is about to send a
-// frame anyway.
+// heartbeatAt returns when a heartbeat is due on l. It returns the constant "never" if the link cannot send a
+// heartbeat or is about to send a frame anyway.
 func (w *writer) heartbeatAt(l *link) int64 {
 	if !l.Up || l.out.busy || !w.state.maySend() || len(l.out.pings) > 0 || l.out.keepalive {
 		return never
@@ -125,13 +125,14 @@ func (w *writer) heartbeatAt(l *link) int64 {
 	return w.pings.heartbeatAt(l)
 }
 
-// sendsAt returns when the next frame may be written to l, or never if nothing is queued or the link cannot send.
+// sendsAt returns when the next frame may be written to l. It returns the constant "never" if nothing is queued or
+// the link cannot send.
 func (w *writer) sendsAt(l *link) int64 {
 	switch {
 	case l.out.busy || !w.state.maySend():
 		return never
 	case l.phase == unary:
-		return l.exchange.until // flush responds earlier if an entry changes
+		return l.exchange.until // writer.flush responds before this deadline if an entry changes
 	case !l.Up: // handshake and Bye frames are not rate limited; flush writes them immediately
 		return never
 	case l.out.pending():
@@ -142,11 +143,11 @@ func (w *writer) sendsAt(l *link) int64 {
 	return never
 }
 
-// linksDue runs the expired timers of all links. In the common case that no timer has expired, it only checks the
-// link about, which the current input refers to.
+// linksDue runs the expired timers of all links. The parameter "about" is the link that the current input refers
+// to. In the common case that no timer has expired, only that link is checked.
 func (c *Core) linksDue(about LinkID) {
-	// Recompute all timers if the rate limit changed or sending is suspended. Do the same once unary requests are
-	// in use, because they must check for changes in every step.
+	// Recompute all timers if the rate limit changed or sending is suspended. Also recompute them if this node has
+	// ever served a unary request (Log.On), because a waiting request must check for changed entries in every step.
 	if pace := c.writer.pace(); pace != c.links.pace || !c.state.maySend() || c.store.Log.On {
 		c.links.pace = pace
 		c.links.wakeAll()
@@ -169,7 +170,8 @@ func (c *Core) linksDue(about LinkID) {
 	}
 }
 
-// sendDue writes a frame for each woken link that has data to send, and recomputes the timers of the woken links.
+// sendDue visits the links that were marked by links.wake. For each, it writes a frame if there is data to send,
+// and recomputes the timer.
 func (w *writer) sendDue() {
 	w.links.nextAt = never
 	for i := range w.links.timers {

@@ -41,7 +41,7 @@ func (c *Core) memberChanged(rec, old *Record) {
 	}
 	d := descriptorOf(rec)
 	if d == nil {
-		// Take the ID from the key, because old has no Node if it was loaded from disk.
+		// Take the node ID from the key, because old.Node is zero if the record was loaded from disk.
 		if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok && old != nil && old.State == wire.Live {
 			c.overlay.Remove(id)
 			c.gc.described(id, nil)
@@ -72,12 +72,13 @@ type addressChange struct {
 	at      int64   // monotonic time at which the new descriptor takes effect
 }
 
-// maxAddressChanges bounds the number of delayed descriptors, so that a peer that invents many cannot slow this
-// node down. Further ones take effect immediately.
+// maxAddressChanges bounds the number of delayed descriptors, so that a peer that invents many of them cannot slow
+// this node down. Descriptors beyond the limit take effect immediately.
 const maxAddressChanges = 1000
 
-// delay reports whether ch, which replaces the record old, is an address change that must be delayed. If so, it
-// sets ch.Kind to Unchanged. Otherwise it makes ch.Kind describe the change relative to what readers have seen.
+// delay decides whether to postpone the change ch, which replaces the record "old". If ch is an address change that
+// must wait, the method sets ch.Kind to Unchanged and returns true. Otherwise it makes ch.Kind describe the change
+// relative to what readers have seen, and returns false.
 func (n *addressChanges) delay(ch *Change, old *Record) bool {
 	rec, at := ch.Record, n.now.Mono+n.cfg.Timers.Ping
 	if !strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) {
@@ -133,8 +134,9 @@ func (n *addressChanges) drop(key string) (p addressChange, ok bool) {
 	return p, true
 }
 
-// unanswered is called when a dial of node at addr fails. If addr is the old address of a delayed descriptor, the
-// old process is gone: unanswered returns true, and the new descriptor takes effect in this step.
+// unanswered is called when dialing the given node at addr fails. If addr is the address that a delayed descriptor
+// replaces, the old process is gone. In that case the method returns true, and the new descriptor takes effect in
+// this step.
 func (n *addressChanges) unanswered(node uint64, addr wire.Addr) bool {
 	for i := range n.pending {
 		p := &n.pending[i]
@@ -166,8 +168,8 @@ func (n *addressChanges) due(yield func(*Record) bool) {
 	}
 }
 
-// isClaimed reports whether, since the given monotonic time, another process has claimed the node ID against the
-// process that wrote rec.
+// isClaimed reports whether another process has disputed the node ID with the process that wrote rec, by publishing
+// an idClaim at or after the given monotonic time.
 func (n *addressChanges) isClaimed(rec *Record, since int64) bool {
 	said := n.liveInfo(syskeys.Claim(rec.Node))
 	if said == nil || said.Taken < since {
@@ -177,7 +179,7 @@ func (n *addressChanges) isClaimed(rec *Record, since int64) bool {
 	return ok && slices.Contains(cl.incarnations, rec.Incarnation)
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which addressChanges.due must run next.
 func (n *addressChanges) next() int64 {
 	at := int64(never)
 	for i := range n.pending {

@@ -16,7 +16,8 @@ const (
 	maxClaimed = 8  // maximum number of competing incarnations listed in an ID claim
 )
 
-// newRank is the bit that is set in the rank of a new process, so that it loses against every established one.
+// newRank is the bit that is set in the rank of a newly started process. It makes the process lose a conflict over
+// a node ID against every established process; see duplicates.rank.
 const newRank = maxIncarnation
 
 // duplicates decides which process keeps a node ID when several use the same one.
@@ -27,21 +28,22 @@ const newRank = maxIncarnation
 type duplicates struct {
 	*env
 	trees      *trees
-	idSince    uint64 // the incarnation with which this process last came out of isolation
+	idSince    uint64 // this process has held the ID since this incarnation; reset when an isolation ends
 	newUntil   int64  // the process counts as new until this time
-	raiseAt    int64  // gossip may not raise the incarnation again before this time
+	raiseAt    int64  // news from peers does not raise the incarnation again before this time
 	heardAt    int64  // when the last frame arrived on any link that has since closed, or 0
 	isolated   bool   // no link was established since startup or the last long silence
 	contested  bool   // another process uses this ID, so publish a claim in this step
-	clockLate  bool   // this node's descriptor lost against an earlier incarnation's, so its clock is behind
-	stopAt     int64  // when to stop because the process at owner keeps the ID, or 0
+	clockLate  bool   // the local clock is behind: an earlier incarnation's descriptor replaced this node's
+	stopAt     int64  // when this node must stop because the process at the address "owner" keeps the ID, or 0
 	owner      wire.Addr
-	reportedAt int64 // when a DuplicateID event was last reported, for the address in reported
+	reportedAt int64 // when the last DuplicateID event was emitted; the next field holds its address
 	reported   wire.Addr
 }
 
-// jitterIncarnation adds up to about a millisecond to inc. The amount depends on Config.Instance, so that two
-// processes get different incarnations even if they start at the same instant or from copies of one disk.
+// jitterIncarnation adds up to 2^20 to inc. Incarnations are derived from the wall time in nanoseconds, so that is
+// about a millisecond. The amount depends on Config.Instance, so that two processes get different incarnations even
+// if they start at the same instant or from copies of one disk.
 func (e *env) jitterIncarnation(inc uint64) uint64 {
 	return min(inc+wire.Hash(e.cfg.Instance, inc)%(1<<20), maxIncarnation-1)
 }
@@ -52,7 +54,7 @@ func (d *duplicates) newOrigin() {
 	case d.trees.self == nil:
 		d.idSince, d.isolated, d.newUntil = d.inc, d.overlay.Degree() == 0, d.now.Mono+newPings*d.cfg.Timers.Ping
 	case d.isIsolated():
-		d.idSince = d.inc // a process that took the ID during the isolation now has seniority
+		d.idSince = d.inc // give up seniority, in case another process took the ID during the isolation
 	}
 }
 
@@ -73,7 +75,7 @@ func (d *duplicates) linkClosed(l *link) { d.heardAt = max(d.heardAt, l.lastRecv
 func (d *duplicates) heardOf(inc uint64) (raise bool) {
 	d.contested = d.contested || d.isDuplicate(inc)
 	if raise = inc > d.inc && d.now.Mono >= d.raiseAt; raise {
-		d.raiseAt = d.now.Mono + 1e9 // at most once a second, because each raise costs a disk write
+		d.raiseAt = d.now.Mono + 1e9 // at most once a second (1e9 ns), because each raise costs a disk write
 	}
 	return raise
 }
@@ -101,8 +103,9 @@ func (d *duplicates) outranked(rank, instance uint64) bool {
 	return cmp.Or(cmp.Compare(rank, d.rank()), cmp.Compare(instance, d.cfg.Instance)) < 0
 }
 
-// isIsolated reports whether another process may have taken the ID while no peer could hear this node. Links that
-// remain after a long silence may be dead, so they only end the isolation once the process no longer counts as new.
+// isIsolated reports whether this node is or was recently cut off from its peers, so that another process may have
+// taken its ID. Links that remain after a long silence may be dead. Having such links therefore ends the isolation
+// only after the time newUntil.
 func (d *duplicates) isIsolated() bool {
 	return d.isolated && (d.now.Mono < d.newUntil || d.overlay.Degree() == 0)
 }
@@ -132,8 +135,9 @@ func (d *duplicates) noticeSilence(l *link, f *wire.Frame) {
 	}
 }
 
-// encounter decides which process stops when l leads directly to another process with this node's ID. Releases 1
-// and 2 send no rank; they rank behind established processes and ahead of new ones.
+// encounter decides which process stops when l leads directly to another process with this node's ID. A process
+// that runs release 1 or 2 of this library sends no rank. It is ranked behind established processes and ahead of
+// new ones.
 func (d *duplicates) encounter(l *link, h *wire.Hello) {
 	addr := l.Addr
 	if l.IsDialed && (addr.Address == "" || addr == d.cfg.Addr) {
@@ -163,8 +167,8 @@ func (d *duplicates) reportDuplicate(addr wire.Addr) {
 	}
 }
 
-// isDuplicate reports whether inc is an incarnation of another process that took this node's ID after this process
-// did.
+// isDuplicate reports whether the incarnation inc belongs to another process that uses this node's ID and started
+// using it later than this process.
 func (d *duplicates) isDuplicate(inc uint64) bool {
 	if d.trees.self == nil || inc <= d.idSince {
 		return false
@@ -207,7 +211,7 @@ func (d *duplicates) isOwn(inc uint64) bool {
 	return o != nil && o.own
 }
 
-// next returns the time at which the node must stop, or never.
+// next returns the time at which the node must stop, or the constant "never".
 func (d *duplicates) next() int64 {
 	if d.stopAt == 0 {
 		return never
@@ -242,18 +246,19 @@ func (d *duplicates) due(yield func(OwnInfo) bool) {
 	switch {
 	case rec == nil && !d.mayWriteNewKey(key):
 		d.event(Event{Kind: LimitHit, Node: d.node, Text: "infos"})
-	case rec != nil && rec.Value() == value && d.now.Mono-rec.Taken < d.cfg.Timers.Ping: // the same claim was just published
+	// Skip the write, because the same claim was published less than a ping interval ago.
+	case rec != nil && rec.Value() == value && d.now.Mono-rec.Taken < d.cfg.Timers.Ping:
 	default:
 		yield(OwnInfo{Key: key, Value: value, TTL: claimPings * d.cfg.Timers.Ping})
 	}
 }
 
-// idClaim is the statement of one process, to others with the same node ID, that it keeps the ID. It is encoded as
-// "<rank> <instance> <incarnations> <network> <address>".
+// idClaim is an entry in which a process tells other processes with the same node ID that it keeps the ID. It is
+// encoded as "<rank> <instance> <incarnations> <network> <address>".
 //
-// The incarnations are those of the competing processes that the claimant has seen. They prove that the claimant
-// was still alive after those processes started. A claim that lists no incarnation of its reader may be left over
-// from a crashed predecessor, and does not stop the reader.
+// The incarnations are those of the competing processes that the writer has seen. They prove that the writer was
+// still alive after those processes started. A process stops only for a claim that lists one of its own
+// incarnations, because any other claim may be left over from a predecessor that crashed.
 type idClaim struct {
 	rank, instance uint64
 	incarnations   []uint64

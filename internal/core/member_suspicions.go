@@ -28,12 +28,12 @@ type pendingProbe struct {
 	stamp      int64 // wall time of the descriptor that would be suspected
 	at         int64 // monotonic time of the next action
 	tries      int   // attempts that failed because this node could not start a dial
-	dialed     bool  // the member was dialed, and is suspected unless it responds by at
+	dialed     bool  // the member was dialed, and will be suspected unless it responds by the time "at"
 	lagRetries int   // retries granted because this node was lagging and may have missed the response
 }
 
-// maxBusyTries is how often a probe is retried when this node cannot start a dial. After that, probing is left to
-// other nodes.
+// maxBusyTries is the maximum number of attempts at a probe when this node cannot start a dial. After that, probing
+// is left to other nodes.
 const maxBusyTries = 3
 
 // descriptorRecord returns the record of a node's live descriptor, or nil.
@@ -58,8 +58,9 @@ func (s *suspicions) probeLater(l *link) {
 	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp.Wall, at: s.probeTime()})
 }
 
-// probeTime returns a random time within half a ping interval. All neighbors of a failed node lose their links
-// together; the jitter lets one or two of them probe first, and their suspicion makes the other probes unnecessary.
+// probeTime returns a random monotonic time within the next half ping interval. All neighbors of a failed node lose
+// their links together. The jitter lets one or two of them probe first, and their suspicion makes the other probes
+// unnecessary.
 func (s *suspicions) probeTime() int64 { return s.now.Mono + s.rng.Int64N(s.cfg.Timers.Ping/2+1) }
 
 // due runs the probes that are due, and yields the suspicions to publish.
@@ -101,14 +102,18 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 		return false, s.suspect(rec)
 	}
 	if at := s.overlay.BackoffUntil(m.Addr); at > s.now.Mono {
-		d.at = at // wait for the dial backoff of an address that accepts links and closes them immediately
+		// The address is in dial backoff, for example because it accepts links and closes them immediately. Probe
+		// it when the backoff ends.
+		d.at = at
 		return true, OwnInfo{}
 	}
-	d.at = s.now.Mono + max(s.cfg.Timers.Ping, 8*s.overlay.Latency()) // allow at least four round trips
+	d.at = s.now.Mono + max(s.cfg.Timers.Ping, 8*s.overlay.Latency()) // allow at least four round trips (Latency is one-way)
 	d.dialed = isDialing || s.overlay.Dial(overlay.Dial{
 		Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: wire.Chord,
 	})
-	if !d.dialed && !s.lagging() { // a lagging node dials one member at a time, so waiting is expected
+	// Count the failed attempt, unless this node is lagging. A lagging node dials only one member at a time, so
+	// having to wait is normal.
+	if !d.dialed && !s.lagging() {
 		d.tries++
 	}
 	return d.tries < maxBusyTries, OwnInfo{}
@@ -138,9 +143,11 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 // dialFailed schedules a suspicion of a member that did not answer the dial x. It does so even if this node had no
 // link to the member, because all of the member's neighbors may have failed with it.
 //
-// There are exceptions. A member that was suspected before in this incarnation may simply be unreachable for
-// incoming connections. A node without any link is more likely to be partitioned itself. A dial aimed at an earlier
-// incarnation or address proves nothing. Neither does a slow dial while this node was lagging, which is repeated.
+// The member is not suspected in these cases:
+//   - It was suspected before in this incarnation, so it may simply be unreachable for incoming connections.
+//   - This node has no links, so it is more likely to be partitioned itself.
+//   - The dial was aimed at an earlier incarnation or address of the member.
+//   - The dial was slow while this node was lagging. The member is dialed again instead.
 func (s *suspicions) dialFailed(x *overlay.Dial) {
 	m, is := s.overlay.Member(x.Node)
 	if x.Addr != m.Addr || x.Incarnation != 0 && x.Incarnation != m.Incarnation {
@@ -184,8 +191,8 @@ func (s *suspicions) heardFrom(node uint64) {
 	s.probes = slices.DeleteFunc(s.probes, func(d pendingProbe) bool { return d.node == node })
 }
 
-// changed tells the overlay about a suspicion that was added or removed; it ignores other keys. It reports whether
-// rec suspects this node's current descriptor and must be refuted.
+// changed tells the overlay if rec adds or removes a suspicion, and ignores all other records. The result reports
+// whether rec suspects this node's current descriptor, in which case this node must refute it.
 func (s *suspicions) changed(rec *Record) (refute bool) {
 	node, _, ok := syskeys.ParseSuspicion(rec.Key())
 	if !ok {
@@ -199,7 +206,7 @@ func (s *suspicions) changed(rec *Record) (refute bool) {
 	return node == s.node && about != nil && rec.State == wire.Live && rec.Key() == syskeys.Suspicion(about.Node, about.Stamp.Wall)
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which suspicions.due must run next.
 func (s *suspicions) next() int64 {
 	at := int64(never)
 	for _, d := range s.probes {

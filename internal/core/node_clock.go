@@ -39,8 +39,8 @@ const maxWall = (1 << 63) / 1_000_000
 // backward.
 const FirstTime = 631_152_000e9
 
-// record adds a sample of the peer's wall clock, in Unix milliseconds. If the sample is the response to a request,
-// asked is the monotonic time at which the request was sent, and otherwise 0.
+// record adds a sample of the peer's wall clock, in Unix milliseconds. If the sample came in the response to a
+// request, the argument "asked" is the monotonic time at which the request was sent. Otherwise it is 0.
 func (k *wallClock) record(l *link, millis, asked int64) {
 	if millis <= 0 || millis >= maxWall {
 		return // the peer sent no usable time
@@ -55,9 +55,13 @@ func (k *wallClock) record(l *link, millis, asked int64) {
 	if abs(least-l.clock.steady) > slack { // a clock was adjusted or the latency changed, so discard older samples
 		l.clock = clockSamples{offsets: [keptOffsets]int64{least}, maxOffset: never, count: 1, steady: least}
 	}
-	if asked != 0 && asked >= k.jumpedAt { // a round trip that spans a clock jump may include a suspension
+	// Derive an upper bound from the round trip, unless the local clock jumped during it. The process may then have
+	// been suspended in the meantime.
+	if asked != 0 && asked >= k.jumpedAt {
 		l.clock.maxOffset = offset + k.now.Mono - asked
-		l.clock.askFrom = 4 * l.clock.count // back off: one slow response may be an outlier, but the link may always be slow
+		// Back off exponentially before asking again. One slow response may be an outlier, but on a link that is
+		// always slow, asking again does not help.
+		l.clock.askFrom = 4 * l.clock.count
 	}
 	if l.clock.maxOffset > least+slack && l.clock.count >= l.clock.askFrom {
 		k.ask(l)
@@ -99,7 +103,9 @@ func (k *wallClock) offset(l *link) int64 {
 // or the process was suspended. All samples are invalid afterwards, so the node pings its peers for new ones.
 func (k *wallClock) jumped() {
 	k.jumpedAt, k.correctAt = k.now.Mono, k.now.Mono+k.cfg.Timers.Ping
-	if k.correction > 0 { // the jump may have fixed the clock, and the old correction would then put timestamps in the future
+	// Drop a forward correction. The jump may have fixed the clock, and the correction would then put timestamps in
+	// the future.
+	if k.correction > 0 {
 		k.correction = 0
 		k.event(Event{Kind: ClockCorrected, Node: k.node})
 	}
@@ -112,7 +118,7 @@ func (k *wallClock) jumped() {
 	}
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which wallClock.due must run next.
 func (k *wallClock) next() int64 {
 	if k.correctAt == 0 {
 		return never
@@ -143,13 +149,15 @@ func (k *wallClock) due() {
 		return
 	}
 	k.correction = wrong
-	// If the clock was ahead, move the hybrid clock back. The timestamps of any one key still increase; see stamp.
+	// If the wall clock was ahead, move the hybrid clock back. The timestamps of any one key still increase; see
+	// wallClock.stamp.
 	k.newest.Wall = min(k.newest.Wall, k.wall())
 	k.event(Event{Kind: ClockCorrected, Node: k.node, Offset: wrong})
 }
 
-// follow advances the hybrid clock to a timestamp that the node has seen. If s is more than MaxSkew in the future,
-// follow ignores it and returns true, so that one bad clock cannot drag the whole cluster forward.
+// follow advances the hybrid clock to s, a timestamp that the node has seen. If s is more than MaxSkew in the
+// future, the method leaves the clock alone and returns true, so that one bad clock cannot drag the whole cluster
+// forward.
 func (k *wallClock) follow(s wire.Stamp) (ahead bool) {
 	if store.CompareStamp(s, k.newest) <= 0 {
 		return false
@@ -161,8 +169,9 @@ func (k *wallClock) follow(s wire.Stamp) (ahead bool) {
 	return false
 }
 
-// stamp returns the timestamp for a write that replaces old, which may be nil. If old is ahead of the hybrid clock,
-// the result is just after old's timestamp, but the clock itself does not advance that far.
+// stamp returns the timestamp for a write that replaces the record "old", which may be nil. If that record's
+// timestamp is ahead of the hybrid clock, the result is just after that timestamp, but the clock itself does not
+// advance that far.
 func (k *wallClock) stamp(old *Record) wire.Stamp {
 	k.newest = wire.Stamp{Wall: max(k.wall(), k.newest.Wall+1)}
 	s := k.newest
@@ -180,7 +189,7 @@ func (k *wallClock) stamp(old *Record) wire.Stamp {
 // zero value describes a clock that agrees with ours. It belongs to wallClock.
 type clockSamples struct {
 	offsets   [keptOffsets]int64 // lower bounds from recent frames, assuming zero latency
-	maxOffset int64              // upper bound from the last response, or never if unknown
+	maxOffset int64              // upper bound from the last response, or the constant "never" if unknown
 
 	count   int   // number of consecutive samples with about the same offset
 	steady  int64 // the offset at the start of that series

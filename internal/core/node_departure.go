@@ -25,20 +25,20 @@ type pendingDeparture struct {
 	peers int    // for OpLeave, the number of peers that have confirmed
 }
 
-// sent is called when all writes of o have been written to frames for l. If o is this node, any outstanding request
-// for confirmation predates these writes, so it has to be repeated.
+// sent is called when all writes of o have been written to frames for l. If o is this node, the method discards any
+// outstanding request for confirmation. That request predates these writes, so a new one must be sent.
 func (d *departure) sent(l *link, o *origin) {
 	if o != d.trees.self {
 		return
 	}
 	if d.leaving != nil {
-		l.drain.pending = l.phase == linked // the link may have come up after the leave began
+		l.drain.pending = l.phase == linked // also wait for a link that was established after OpLeave began
 	}
 	l.drain.pingID = 0
 }
 
-// leave starts handling the OpLeave command n. It returns true if there is no peer to wait for; otherwise the reply
-// is sent when all peers have confirmed.
+// leave starts handling the OpLeave command whose N is n. It returns true if there is no peer to wait for.
+// Otherwise the reply is sent when all peers have confirmed.
 func (d *departure) leave(n uint64) (done bool) {
 	if !d.flushPeers() {
 		return true
@@ -47,8 +47,8 @@ func (d *departure) leave(n uint64) (done bool) {
 	return false
 }
 
-// drain starts handling the OpDrain command n. It returns true if there is nothing to wait for, because the node
-// has no peer or because one peer is known to have the same digest.
+// drain starts handling the OpDrain command whose N is n. It returns true if there is nothing to wait for, because
+// the node has no peer or because one peer is known to have the same digest.
 func (d *departure) drain(n uint64) (done bool) {
 	digest := d.store.Digest()
 	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.sync.commonDigest == digest }) {

@@ -63,8 +63,8 @@ func (c *Core) persist() {
 	c.out.Persist = c.inc
 }
 
-// start handles InStart. The first incarnation is the wall time, or one more than the persisted incarnation,
-// remembered, if that is higher.
+// start handles InStart. The argument is the incarnation that was persisted before the restart, or 0. The new
+// incarnation is the current wall time or the persisted incarnation plus one, whichever is higher.
 func (c *Core) start(remembered uint64) {
 	c.loadBase()
 	c.restore()
@@ -112,8 +112,8 @@ func (c *Core) adoptSelf() {
 	c.sentinel.wake()
 }
 
-// raiseIncarnation switches to an incarnation above seen, which an earlier run of this node or another process has
-// used. Peers would otherwise reject this node as outdated.
+// raiseIncarnation switches to an incarnation higher than the given one, which an earlier run of this node or
+// another process has used. Peers would otherwise reject this node as outdated.
 func (c *Core) raiseIncarnation(seen uint64) {
 	if seen < c.inc || seen >= maxIncarnation-1 || c.state.hasLeft() {
 		return

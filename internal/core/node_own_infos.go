@@ -19,8 +19,8 @@ type ownInfo struct {
 }
 
 // descriptorPeriod returns how often a node refreshes its descriptor in a cluster of n nodes, in nanoseconds. The
-// period is one hour, or longer in a very large cluster, so that all nodes together write at most two descriptors
-// per second.
+// period is one hour (3600e9) or n/2 seconds, whichever is longer, so that all nodes together write at most two
+// descriptors per second.
 func descriptorPeriod(n int) int64 { return max(3600e9, int64(n)*1e9/2) }
 
 // due yields the entries that must be written now. If several nodes refresh the same key and value, only the one
@@ -51,7 +51,7 @@ func (w *ownInfos) due(yield func(OwnInfo) bool) {
 	}
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which ownInfos.due must run next.
 func (w *ownInfos) next() int64 {
 	at := int64(never)
 	if w.trees.self == nil || w.state.hasLeft() {

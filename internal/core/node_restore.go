@@ -54,13 +54,17 @@ func (c *Core) restore() {
 		if c.store.KeyOf(&rec.Body) != nil {
 			continue // the key is in Config.Base, or appears twice
 		}
-		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.capacity() { // the limit includes Limits.Spare, which peers may have filled before the restart
+		// Skip entries that do not fit. The capacity includes Limits.Spare, because entries from peers may have
+		// filled that space before the restart.
+		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.capacity() {
 			skipped++
 			continue
 		}
 		rec.Taken = c.now.Mono
 		if rec.State == wire.Live && rec.Expires() < c.now.Mono {
-			rec.Born = c.now.Mono - rec.TTL // treat it as expiring now, so that it still suppresses older values on other disks
+			// The entry expired while the node was down. Treat it as expiring now, so that its record is kept long
+			// enough to override older values that other nodes load from disk.
+			rec.Born = c.now.Mono - rec.TTL
 		}
 		c.changed(c.store.PutStored(c.now.Mono, rec), nil)
 		c.restorer.phase = restoreWaits
@@ -91,17 +95,21 @@ func (c *Core) restoreDue() {
 		case k == nil: // the record has been garbage-collected
 			continue
 		case k.Record.IsStored() && k.Record.State == wire.Expired:
-			continue // the expiry may be due to a wrong clock; defendStored publishes it if a conflict arises
+			// Skip it, because it may only appear expired on account of a wrong clock. Core.defendStored publishes
+			// it if it later conflicts with another write.
+			continue
 		case !k.Record.IsStored() && !store.Wins(rec, k.Record):
 			continue // the cluster already has this entry or a newer one
 		case c.trees.self == nil: // a node without an ID cannot write
 			continue
-		case !c.cfg.Limits.allow(&rec.Body): // it was written under higher limits, so only local readers see it
+		// The entry exceeds the current size limits, so it is not published and only local readers see it.
+		case !c.cfg.Limits.allow(&rec.Body):
 			c.event(Event{Kind: StoredTooLarge, Node: c.node, Text: rec.Key()})
 			continue
 		}
 		if k.Record.IsStored() {
-			rec = k.Record // the store's copy may have inherited a horizon in a conflict
+			// Use the store's copy, because a conflict with another write may have raised its Horizon field.
+			rec = k.Record
 		}
 		c.writeAsOwn(k, rec)
 		written++

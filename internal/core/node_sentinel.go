@@ -13,9 +13,10 @@ const DefaultSentinel = "by default"
 // that it is partitioned from the writer.
 //
 // If no node is configured to write the sentinel, the live node with the lowest ID writes a default one, and
-// refreshes the cluster ID along with it. Nodes cannot know for certain who is alive, so each waits longer the more
-// members have lower IDs, and writes only if none of those has. No node takes over a configured sentinel, because
-// its absence is the signal.
+// refreshes the cluster ID along with it. Nodes cannot know for certain which members are alive. Each node
+// therefore waits for a time that grows with the number of members that have lower IDs, and writes only if none of
+// them has written by then. No node takes over a configured sentinel, because that would hide the loss of its
+// writer.
 type sentinel struct {
 	*env
 	trees *trees
@@ -30,9 +31,9 @@ type sentinel struct {
 
 // Delays before a node takes over the default sentinel. The first two are divisors of its TTL.
 const (
-	graceParts = 10     // no node takes over for TTL/graceParts, so that a configured writer goes first
-	delayParts = 20     // each doubling of the number of lower IDs adds TTL/delayParts
-	maxDelay   = 3600e9 // caps that step at one hour, so that the sum cannot overflow
+	graceParts = 10     // no node takes over until TTL/graceParts has passed, so that a configured writer goes first
+	delayParts = 20     // the wait grows by TTL/delayParts each time the number of members with lower IDs doubles
+	maxDelay   = 3600e9 // caps that increase at one hour (in nanoseconds), so that the total cannot overflow
 )
 
 // changed updates the state after the sentinel entry has changed.
@@ -54,8 +55,8 @@ func (s *sentinel) changed(kind ChangeKind, rec *Record) {
 	s.schedule()
 }
 
-// foundDead records that a peer sent an expired or deleted sentinel. If the node has never seen a live one, it
-// cannot tell who wrote it, and assumes that it was configured.
+// foundDead records that a peer sent an expired or deleted sentinel. If this node has never seen a live sentinel,
+// it cannot tell which kind this one was, and assumes that a node was configured to write it.
 func (s *sentinel) foundDead() { s.configured, s.seen = s.configured || !s.seen, true }
 
 // mayWriteDefault reports whether this node is a candidate for writing the default sentinel.
@@ -75,7 +76,7 @@ func (s *sentinel) turn() int64 {
 	return s.since + life/graceParts
 }
 
-// schedule sets the time at which due next checks whether to write the sentinel.
+// schedule sets the time at which sentinel.due next checks whether to write the sentinel.
 func (s *sentinel) schedule() {
 	s.at = 0
 	if s.mayWriteDefault() {
@@ -93,8 +94,9 @@ func (s *sentinel) wake() {
 	}
 }
 
-// stagger returns the extra delay of a node that has before members with lower IDs. The delay grows by step each
-// time that number doubles, and linearly in between.
+// stagger returns how much longer a node waits before it writes the default sentinel. The argument "before" is the
+// number of members with lower IDs. The delay grows by one step each time that number doubles, and linearly in
+// between.
 func stagger(before int, step int64) int64 {
 	n := uint64(before) + 1
 	log := bits.Len64(n) - 1
@@ -119,13 +121,15 @@ func (s *sentinel) due(yield func(OwnInfo) bool) {
 		s.at = at
 		return
 	}
-	s.at = s.now.Mono + s.cfg.Sentinel/2 // a fallback: changed resets the timer unless the write loses to a bogus timestamp
+	// This time is a fallback. Normally the write below leads to a call of sentinel.changed, which sets the timer
+	// again. That call does not happen if the write loses to a record with a bogus timestamp.
+	s.at = s.now.Mono + s.cfg.Sentinel/2
 	if yield(OwnInfo{Key: syskeys.Sentinel, Value: DefaultSentinel, TTL: s.cfg.Sentinel}) && s.cluster != "" && s.remaining(syskeys.ClusterID) <= s.cfg.ClusterLife/2 {
 		yield(OwnInfo{Key: syskeys.ClusterID, Value: s.cluster, TTL: s.cfg.ClusterLife})
 	}
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which sentinel.due must run next.
 func (s *sentinel) next() int64 {
 	if s.at == 0 {
 		return never

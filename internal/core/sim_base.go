@@ -18,8 +18,9 @@ type Base struct {
 	members *overlay.Base // all members, including the nodes that start from this base
 }
 
-// NewBase returns a base that contains the given live records, whose keys must be distinct. For each origin,
-// records must include every write up to the highest sequence number. Times in the records are relative to at.
+// NewBase returns a base that contains the given live records, whose keys must be distinct. For each origin, the
+// records must include every write up to the highest sequence number. The argument "at" is the time of the
+// snapshot, on the same clock as the times in the records.
 func NewBase(at Now, records []Record) *Base {
 	b := &Base{Base: store.NewBase(records), at: at}
 	for _, rec := range records {
@@ -58,7 +59,7 @@ func (c *Core) Base() *Base {
 }
 
 // loadBase initializes the core from Config.Base, if that is set. Entries that have expired since the snapshot are
-// removed by the next call of expire.
+// removed by the next call of Core.expire.
 func (c *Core) loadBase() {
 	b := c.cfg.Base
 	if b == nil {

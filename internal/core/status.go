@@ -38,8 +38,8 @@ type LinkInfo struct {
 	RoundTrip   int64 // the shortest measured round trip in nanoseconds, or 0
 }
 
-// Links returns all links in order of LinkID, including those that are not established, followed by the unary
-// callers. The caller owns the slice.
+// Links returns all links in order of LinkID, including those that are not established. They are followed by the
+// clients that gossip by unary requests instead of a link. The returned slice is newly allocated.
 func (c *Core) Links() []LinkInfo {
 	infos := make([]LinkInfo, 0, len(c.links.all))
 	for _, l := range c.links.all {
@@ -64,8 +64,8 @@ func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 // true.
 func (c *Core) CaughtUp() bool { return c.catchUp.done }
 
-// Alone reports whether the node has no link and has stopped expecting one: either every seed failed to answer two
-// dials, or five seconds have passed since startup.
+// Alone reports whether the node has no links and has stopped expecting any. It stops when there are no other nodes
+// to dial, when every seed has failed to answer two dials, or five seconds after startup.
 func (c *Core) Alone() bool {
 	u := &c.catchUp
 	if !u.state.started() || c.overlay.Degree() > 0 {

@@ -21,8 +21,9 @@ type antiEntropy struct {
 }
 
 // A link first compares digests after minSyncPings ping intervals. The interval doubles, up to maxSyncPings, each
-// time an exchange of marks finds nothing missing. It is also at least one ping interval per marksPerPing origins,
-// which limits the marks to about 100 bytes per link and ping interval.
+// time an exchange of high-water marks finds nothing missing. In a cluster with many origins, the interval is at
+// least (number of origins / marksPerPing) ping intervals. That limits the traffic for marks to about 100 bytes per
+// link and ping interval.
 const (
 	minSyncPings = 4
 	maxSyncPings = 32
@@ -37,20 +38,25 @@ func (s *antiEntropy) postponeComparison(l *link) {
 	l.sync.backoff = max(l.sync.backoff, minSyncPings*s.cfg.Timers.Ping, marks*s.cfg.Timers.Ping/marksPerPing)
 	l.sync.agreeBy = s.now.Mono + l.sync.backoff
 	if !l.IsDialed {
-		l.sync.agreeBy += l.sync.backoff // the accepting end is a fallback, because older releases may not compare
+		// The end that accepted the link waits twice as long. It compares only as a fallback, because a dialer that
+		// runs an earlier release may never do so.
+		l.sync.agreeBy += l.sync.backoff
 	}
 }
 
 // disagree starts a comparison on l, whose digests have not agreed for a whole interval.
 func (s *antiEntropy) disagree(l *link) {
 	s.postponeComparison(l)
-	if !l.out.hasBacklog() && len(l.out.uncovered) == 0 && l.sync.compareAt == never { // with data still queued, the digests are bound to differ
+	// Do not compare while data is still queued, because the digests are then bound to differ, or if a comparison
+	// is already scheduled.
+	if !l.out.hasBacklog() && len(l.out.uncovered) == 0 && l.sync.compareAt == never {
 		l.sync.compares = 0
 		s.compare(l)
 	}
 }
 
-// exchanged records that a full set of high-water marks was sent or received on l, and backs off.
+// exchanged records that a full set of high-water marks was sent or received on l, and lengthens the interval
+// before the next comparison.
 func (s *antiEntropy) exchanged(l *link) {
 	if !l.Up {
 		return // the marks were part of a joining node's Hello, not of a repair
@@ -89,8 +95,8 @@ func (s *antiEntropy) equal(l *link) {
 	}
 }
 
-// equalSince records that both ends of l had the same digest at an earlier moment. since holds the high-water marks
-// at that moment, by origin Index, for the origins that have advanced since.
+// equalSince records that both ends of l had the same digest at an earlier moment. For each origin whose high-water
+// mark has advanced after that moment, the map argument holds the earlier mark, keyed by the origin's Index.
 func (s *antiEntropy) equalSince(l *link, since map[int32]uint64) {
 	s.postponeComparison(l)
 	l.sync.hasBase = s.store.HasBase()
@@ -113,8 +119,8 @@ func (s *antiEntropy) compare(l *link) {
 	s.links.wake(l)
 }
 
-// answered handles the response to compare. If the digests differed, it tries again shortly while writes are still
-// arriving, and otherwise sends the high-water marks.
+// answered handles the response to the ping that antiEntropy.compare sent. If the digests differed and writes are
+// still arriving, it schedules another comparison. If they differed otherwise, it sends the high-water marks.
 func (s *antiEntropy) answered(l *link, same bool) {
 	since := l.sync.since
 	l.sync.compareID, l.sync.since = 0, nil
@@ -130,9 +136,9 @@ func (s *antiEntropy) answered(l *link, same bool) {
 	}
 }
 
-// compareIdle checks the digest in an unsolicited ping. If two consecutive pings show the same mismatch, no write
-// in flight can explain it, so the end that dialed sends its high-water marks. It backs off if that does not help,
-// as when one end is full.
+// compareIdle checks the digest in a ping that is neither a request nor a response. If two consecutive pings show
+// the same mismatch, no write in flight can explain it, so the end that dialed sends its high-water marks. If the
+// mismatch persists, for example because one node's store is full, the marks are sent less and less often.
 func (s *antiEntropy) compareIdle(l *link, p *wire.Ping, same bool) {
 	if same {
 		s.postponeComparison(l)
@@ -159,30 +165,31 @@ func (s *antiEntropy) compareIdle(l *link, p *wire.Ping, same bool) {
 	l.sync.lastPeerDigest, l.sync.lastOwnDigest = p.Digest, s.store.Digest()
 }
 
-// maxCompares is how often a link compares digests, while writes are still arriving, before it sends high-water
-// marks. By then the trees should have delivered whatever was in flight.
+// maxCompares is the maximum number of consecutive digest comparisons on a link while writes are still arriving.
+// After that, the node sends its high-water marks, because the trees should by then have delivered whatever was in
+// flight.
 const maxCompares = 3
 
 // syncState is the anti-entropy state of a link. It belongs to antiEntropy. All times are monotonic.
 type syncState struct {
-	// since is non-nil while a digest comparison is outstanding. For each origin that has advanced in the meantime,
-	// it holds the high-water mark at the start of the comparison, by origin Index.
+	// This map is non-nil while a digest comparison is outstanding. For each origin that has advanced in the
+	// meantime, it holds the high-water mark at the start of the comparison, keyed by the origin's Index.
 	since          map[int32]uint64
-	hasBase        bool             // in simulations, the peer is known to have everything in the shared base
-	compareAt      int64            // when to retry the digest comparison, or never
+	hasBase        bool             // in simulations, the peer is known to have every entry of Config.Base
+	compareAt      int64            // when to retry the digest comparison, or the constant "never"
 	compares       int              // number of consecutive comparisons that found a difference
 	compareID      uint64           // ID of the ping whose response is awaited, or 0
 	helloDigest    uint64           // the digest that this node sent in its Hello
 	lastPeerDigest uint64           // the peer's digest in its last ping, if it differed from ours, or 0
 	lastOwnDigest  uint64           // this node's digest at that time
-	equalDoneFor   uint64           // the digest for which equal last updated the per-origin state, or 0
+	equalDoneFor   uint64           // the digest for which antiEntropy.equal last did its per-origin work, or 0
 	commonDigest   uint64           // the last digest that both ends were seen to share, or 0
 	peerMarks      map[int32]uint64 // the peer's high-water marks by origin Index, while they are being received
 	diverged       []*origin        // origins with equal marks but different entries at the two ends; see exchangeAll
 	uneven         bool             // some origin has different marks at the two ends in the current exchange
-	wasUneven      bool             // exchangeAll was skipped in the previous exchange because it was uneven
+	wasUneven      bool             // the previous exchange skipped exchangeAll because some marks differed
 	nextMarksAt    int64            // a full set of marks that arrives before this time is not compared
-	resendMarksAt  int64            // rate-limits resendMarks
+	resendMarksAt  int64            // the earliest time at which resendMarks may send the marks again
 	foreign        bool             // the joining node already had writes of other origins when it sent its Hello
 	bulk           bool             // when the peer's marks are complete, push everything that it is missing
 
@@ -199,7 +206,8 @@ type syncState struct {
 // stop cancels the comparison timers of a link that is not carrying gossip.
 func (s *syncState) stop() { s.compareAt, s.agreeBy = never, never }
 
-// invalidate records that the peer turned out to be missing writes, so that the next call of equal is not skipped.
+// invalidate records that the peer turned out to be missing writes, so that the next call of antiEntropy.equal does
+// not skip its per-origin work.
 func (s *syncState) invalidate() { s.equalDoneFor = 0 }
 
 // markMoving must be called before the high-water mark of o advances. It remembers the old mark for any outstanding
@@ -221,7 +229,8 @@ func (s *syncState) recordMark(index int32, seq uint64) {
 	s.peerMarks[index] = seq
 }
 
-// baseMark returns the peer's high-water mark for an origin in a simulation's shared base, or 0 if it is unknown.
+// baseMark returns the peer's high-water mark for o, or 0 if it is unknown. o is an origin in Config.Base, the
+// initial state that simulated nodes share.
 func (s *syncState) baseMark(o *store.Origin) uint64 {
 	if s.hasBase {
 		return o.Covered
@@ -246,8 +255,8 @@ func (s *antiEntropy) helloSent(l *link, why wire.Reason) {
 	}
 }
 
-// accepted starts synchronizing a link that the peer dialed. same reports whether the peer's Hello had this node's
-// digest.
+// accepted starts synchronizing a link that the peer dialed. The argument "same" reports whether the digest in the
+// peer's Hello equals this node's.
 func (s *antiEntropy) accepted(l *link, same bool) {
 	if l.Reason == wire.Join {
 		l.sync.bulk = true
@@ -289,7 +298,7 @@ func (s *antiEntropy) due(l *link) {
 	}
 }
 
-// pingIn handles the digest in a received ping. same reports whether it equals this node's digest.
+// pingIn handles the digest in a received ping. The argument "same" reports whether that digest equals this node's.
 func (s *antiEntropy) pingIn(l *link, p *wire.Ping, same bool) {
 	if same {
 		l.sync.commonDigest = p.Digest
@@ -319,9 +328,9 @@ func (s *antiEntropy) resendMarks(l *link) {
 	}
 }
 
-// marksIn handles a batch of the peer's high-water marks, and requests the writes that this node is missing. After
-// the last batch, for which end is true, it also offers the writes that the peer is missing. It returns the reason
-// to close the link, or 0.
+// marksIn handles a batch of the peer's high-water marks, and requests the writes that this node is missing. The
+// argument "end" is true for the last batch, after which this node also offers the writes that the peer is missing.
+// The result is the reason to close the link, or 0.
 func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, end bool) wire.Refusal {
 	moving := s.isBusy(l)
 	for _, m := range marks {
@@ -340,7 +349,8 @@ func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, end bool) wire.Refusal
 	return 0
 }
 
-// markIn handles one of the peer's high-water marks. moving is the result of isBusy.
+// markIn handles one of the peer's high-water marks. The argument "moving" is the result of isBusy: it is true if
+// writes are arriving constantly.
 func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 	l.sync.foreign = l.sync.foreign || m.NodeID != l.Node || m.Incarnation != l.hs.inc
 	b := s.store.OnlyInBase(m.NodeID, m.Incarnation)
@@ -358,7 +368,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 		o.Sponsor = m.Sponsor
 	}
 	p := l.of(o)
-	p.set(declared, false) // the peer may have missed the origin's declaration
+	p.set(declared, false) // declare the origin again, in case the peer missed the declaration
 	l.sync.recordMark(o.Index, m.Seq)
 	p.raiseKnown(m.Seq)
 	l.sync.uneven = l.sync.uneven || m.Seq != o.Covered
@@ -372,7 +382,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 	delay := 2 * s.cfg.Timers.Graft
 	switch {
 	case l.Joined:
-		delay *= 4 // the peer will push the writes unasked when it has this node's marks
+		delay *= 4 // wait longer: the peer will push the writes unasked once it has this node's marks
 	case s.trees.isBridge(l):
 		delay = 0
 	case moving && !s.isQuiet(o): // the writes are probably in flight
@@ -382,18 +392,18 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 	return 0
 }
 
-// hasDiverged reports whether the peer's mark m shows that it holds different long-lived entries of an origin than
-// this node does. index is the origin's Index.
+// hasDiverged reports whether the hash in the peer's mark m shows that the two nodes hold different long-lived
+// entries of the origin with the given Index.
 func (s *antiEntropy) hasDiverged(index int32, m wire.Mark) bool {
 	return m.Lasting != 0 && !s.store.HasMissing() &&
 		(m.Lasting != s.store.LongLivedHash(index)+1 || !s.store.Holds(index))
 }
 
-// sendsMark reports whether the peer of l is sent the high-water mark of the origin with the given Index.
+// sendsMark reports whether this node sends the peer of l its high-water mark for the origin with the given Index.
 //
-// An origin with nothing but aged tombstones is hidden from earlier releases. They discard such tombstones on
-// arrival, so they would request the origin again forever. They receive the tombstones only once, when they join,
-// so that they still delete their stale values.
+// The mark is withheld from a peer that runs an earlier release if the origin has only tombstones older than
+// Timers.TombstoneTTL. Such a peer discards those tombstones on arrival, so it would request the origin again
+// forever. It is sent the tombstones only once, when it joins, so that it still deletes its stale values.
 func (e *env) sendsMark(l *link, index int32) bool {
 	return e.store.Counts(index) || l.hs.retains && e.store.Holds(index)
 }
@@ -438,7 +448,9 @@ func (s *antiEntropy) allMarksIn(l *link, moving bool) {
 		}
 	}
 	l.sync.wasUneven = l.sync.uneven && !l.sync.wasUneven
-	if !l.sync.wasUneven { // uneven marks may just mean that a tombstone is on its way, so wait one more exchange
+	// If some marks differ, a tombstone that explains the divergence may still be on its way. In that case, put off
+	// the full resend until the next exchange of marks.
+	if !l.sync.wasUneven {
 		for _, o := range l.sync.diverged {
 			s.exchangeAll(l, o)
 		}
@@ -465,7 +477,7 @@ func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	}
 	l.resetKnown(o, min(p.known, seq))
 	p.setAdvertised(min(p.advertised(), seq))
-	p.set(declared, false) // the peer may have missed the origin's declaration
+	p.set(declared, false) // declare the origin again, in case the peer missed the declaration
 	switch p.mode() {
 	case wire.Eager:
 		s.trees.push(l, o, true)
@@ -491,7 +503,9 @@ func (s *antiEntropy) pushAll(l *link) {
 			continue
 		}
 		if p.known == 0 {
-			s.trees.noParent(l, o) // the peer may have been grafted before its marks showed that it has nothing
+			// The peer has no writes of o, so it cannot be the parent. This node may have grafted it before
+			// learning that.
+			s.trees.noParent(l, o)
 			p.choose(wire.Eager)
 		}
 		s.trees.push(l, o, true)
@@ -499,9 +513,10 @@ func (s *antiEntropy) pushAll(l *link) {
 	l.sync.hasBase = s.store.HasBase()
 }
 
-// queueUncovered queues the out-of-order records for the peer of l, except those that came from that peer.
-// High-water marks do not account for these records, so they accompany each exchange of marks. If moving is true,
-// it omits the records that were queued before and those recent enough to still be in flight.
+// queueUncovered queues the out-of-order records (those above their origin's high-water mark) for the peer of l,
+// except the ones that came from that peer. The marks do not account for these records, so the records accompany
+// each exchange of marks. If the argument "moving" is true, writes are arriving constantly, and the method omits
+// records that it queued before or that may still be in flight.
 func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	if len(l.out.uncovered) > 0 {
 		return

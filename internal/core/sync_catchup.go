@@ -25,7 +25,7 @@ type catchUp struct {
 	pings *pings
 	// done reports that the node has caught up. Once the node is running, it never goes back to false.
 	done         bool
-	searched     bool  // the node has tried every seed, and some application is waiting to hear that
+	searched     bool  // the node has tried every seed, and an application here or nearby is waiting for that
 	restoring    bool  // the node has entries from disk left to publish
 	pollInterval int64 // time between checks while the application is waiting, or 0 if it is not
 	others       Others
@@ -64,8 +64,8 @@ func (u *catchUp) resolved(others Others) {
 	}
 }
 
-// expectPeers withdraws the conclusion of begin, because the application added resolvers before it started the
-// node.
+// expectPeers marks the node as not caught up, undoing catchUp.begin. It is called if the application added
+// resolvers before it started the node, so that there is a cluster to join after all.
 func (u *catchUp) expectPeers() { u.done = false }
 
 // resume marks a resumed, simulated node as caught up.
@@ -80,8 +80,8 @@ func (u *catchUp) setRestoring(restoring bool) { u.restoring = restoring }
 // checkSoon brings the next check forward.
 func (u *catchUp) checkSoon() { u.checkAt = min(u.checkAt, u.now.Mono+2*u.cfg.Timers.Graft) }
 
-// pingIn records the catch-up status in a ping from the peer of l. same reports whether the ping has this node's
-// digest.
+// pingIn records the catch-up status in a ping from the peer of l. The argument "same" reports whether the ping's
+// digest equals this node's.
 func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 	if u.done {
 		return
@@ -103,7 +103,7 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 	}
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which catchUp.due must run next.
 func (u *catchUp) next() int64 {
 	if u.done || !u.state.started() {
 		return never
@@ -173,9 +173,10 @@ func (u *catchUp) isAsked() bool {
 	return u.pollInterval != 0 || slices.ContainsFunc(u.links.all, func(l *link) bool { return l.catchUp.peer.toSearching > 0 })
 }
 
-// reportChanges pings the peers immediately if this node's encoded distances, behind, have changed in a way that
-// may let them finish: the nearest node with seeds left to try is farther away than they were told, or no nearby
-// node is restoring any more.
+// reportChanges pings the peers immediately if this node's status has changed in a way that may let them finish
+// catching up. The argument is the result of distances.encode. Two changes count: the nearest node with seeds left
+// to try is farther away than the peers were told, or no nearby node has entries from disk left to publish any
+// more.
 func (u *catchUp) reportChanges(behind uint64) {
 	for _, l := range u.links.all {
 		isNews := behind > farBehind && l.catchUp.reported < behind ||
@@ -199,8 +200,9 @@ func (u *catchUp) isSoleSurvivor() bool {
 	return u.cfg.HadStore && u.now.Mono-max(u.began, u.answeredAt) >= soleSurvivorTimeout
 }
 
-// askMarks requests high-water marks from the peers whose distance to a caught-up node is behind, if their digests
-// have not agreed with ours for a while. One caught-up peer is enough. If no peer has caught up, all are asked.
+// askMarks requests high-water marks from peers whose digests have not agreed with ours for a while. It considers
+// only the peers that are exactly the given number of hops from a caught-up node. If that number is 0, it asks only
+// one peer, because one caught-up peer is enough.
 func (u *catchUp) askMarks(behind uint64) {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	for _, l := range u.links.all {
@@ -219,8 +221,9 @@ func (u *catchUp) askMarks(behind uint64) {
 }
 
 const (
-	// bootstrapTimeout is how long, in nanoseconds, a node searches for a caught-up peer before concluding that it
-	// is among the first nodes of the cluster. It concludes that earlier if no node has seeds left to try.
+	// bootstrapTimeout (five seconds, in nanoseconds) is how long a node searches for a caught-up peer before
+	// concluding that it is among the first nodes of the cluster. The search ends earlier if no node has seeds left
+	// to try.
 	bootstrapTimeout = 5e9
 
 	// soleSurvivorTimeout is how long, in nanoseconds, a restarted node with persisted entries searches for peers
@@ -281,8 +284,8 @@ const (
 	// farSearch is the hop count that stands for infinity in distances.toSearching.
 	farSearch = 8
 
-	// behindRestoring is the encoded value at which distances.toRestoring starts, and farRestoring is the hop count
-	// that stands for infinity in that field.
+	// In the result of distances.encode, values from behindRestoring upward represent distances.toRestoring.
+	// farRestoring is the hop count that stands for infinity in that field.
 	behindRestoring = farBehind + farSearch + 1
 	farRestoring    = 3
 )
@@ -290,10 +293,10 @@ const (
 // distances is the catch-up status that a node sends in each ping. Each distance is a number of links, and is 0 if
 // the sender itself is the node in question. A field is only meaningful if the fields above it have found no node.
 type distances struct {
-	toCaughtUp  uint64 // to the nearest node that has caught up, or farBehind
+	toCaughtUp  uint64 // hops to the nearest node that has caught up, or farBehind if there is none
 	restoring   bool   // a nearby node has entries from disk left to publish
-	toRestoring uint64 // to that node, if restoring is true
-	toSearching uint64 // to the nearest node that has seeds left to try, or farSearch
+	toRestoring uint64 // hops to that node, if the field restoring is true
+	toSearching uint64 // hops to the nearest node with seeds left to try, or farSearch if there is none
 }
 
 // encode packs d into the single number Ping.HopsBehind:

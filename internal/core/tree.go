@@ -42,8 +42,8 @@ func (t *trees) of(o *store.Origin) *origin {
 	return t.origins[o.Slot]
 }
 
-// allOrigins iterates over the origins in the order in which they became known. It skips those that exist only in a
-// simulation's shared base.
+// allOrigins iterates over the origins in the order in which they became known. In a simulation, it skips those
+// that have not been copied out of Config.Base; see trees.copyIncarnations.
 func (t *trees) allOrigins() iter.Seq[*origin] {
 	return func(yield func(*origin) bool) {
 		for _, o := range t.store.Origins() {
@@ -54,15 +54,16 @@ func (t *trees) allOrigins() iter.Seq[*origin] {
 	}
 }
 
-// lookup returns the origin with the given node ID and incarnation, or nil if it is unknown or exists only in the
-// base.
+// lookup returns the origin with the given node ID and incarnation. It returns nil if the origin is unknown or, in
+// a simulation, has not been copied out of Config.Base.
 func (t *trees) lookup(node, inc uint64) *origin { return t.of(t.store.Origin(node, inc)) }
 
-// newest returns the latest incarnation of a node, or nil if the node is unknown or exists only in the base.
+// newest returns the latest incarnation of a node. It returns nil if the node is unknown or, in a simulation, has
+// not been copied out of Config.Base.
 func (t *trees) newest(node uint64) *origin { return t.of(t.store.Newest(node)) }
 
-// origin is like lookup, but adds the origin if it is unknown. It returns nil if the incarnation is invalid or
-// Limits.Origins is reached.
+// origin is like trees.lookup, but adds the origin if it is unknown. It returns nil if the incarnation is invalid
+// or Limits.Origins is reached.
 func (t *trees) origin(node, inc uint64) *origin {
 	if o := t.lookup(node, inc); o != nil {
 		return o
@@ -82,8 +83,9 @@ func (t *trees) origin(node, inc uint64) *origin {
 	return t.of(t.store.AddOrigin(node, inc))
 }
 
-// copyIncarnations copies all origins of a node out of a simulation's shared base, so that they can be modified,
-// and initializes each link's state for them.
+// copyIncarnations matters only in simulations, where many nodes start from one shared, read-only snapshot
+// (Config.Base). It gives this core its own modifiable copy of the snapshot's state for each incarnation of the
+// given node. It also records, on each link, which writes of those incarnations the peer is known to have.
 func (t *trees) copyIncarnations(node uint64) {
 	for _, o := range t.store.CopyIncarnations(node) {
 		for _, l := range t.links.all {
@@ -94,7 +96,8 @@ func (t *trees) copyIncarnations(node uint64) {
 	}
 }
 
-// copied returns the origin with the given Index, first copying it out of the base if necessary.
+// copied returns the origin with the given Index. In a simulation, it first copies the origin out of the shared
+// Config.Base if necessary.
 func (t *trees) copied(index int32) *origin {
 	if t.store.Copied(index) == nil {
 		t.copyIncarnations(t.store.At(index).ID.Node)
@@ -102,7 +105,7 @@ func (t *trees) copied(index int32) *origin {
 	return t.of(t.store.Copied(index))
 }
 
-// copyAll copies every origin out of the base.
+// copyAll copies every origin out of Config.Base, the read-only snapshot that simulated nodes share.
 func (t *trees) copyAll() {
 	for i := range t.store.Indexes() {
 		t.copied(i)
@@ -122,8 +125,8 @@ func (t *trees) claim(o *origin, from, to uint64) bool {
 	return t.store.Claim(t.now.Mono, o.Origin, from, to)
 }
 
-// isBridge reports whether l has just healed a partition. No other peer will push what that peer announces, so
-// there is no reason to wait before grafting it.
+// isBridge reports whether l has just been opened to heal a partition. No other peer will push the writes that are
+// announced over such a link, so the node can request them without waiting.
 func (t *trees) isBridge(l *link) bool {
 	return l.Reason == wire.Heal && t.now.Mono-l.UpAt < t.cfg.Timers.Ping/2
 }
@@ -173,13 +176,14 @@ type origin struct {
 // Compare orders origins by when they became known.
 func (o *origin) Compare(x *origin) int { return cmp.Compare(o.Index, x.Index) }
 
-// advert records a peer's announcement that it has every write of an origin up to the sequence number to.
+// advert records a peer's announcement that it has every write of an origin up to a sequence number, which is in
+// the field "to".
 type advert struct {
 	link   LinkID
 	to     uint64
 	hops   uint32
 	grafts uint8 // number of grafts sent to the peer without result
-	due    int64 // when the write would have arrived had the peer pushed it, or never if unknown
+	due    int64 // when the write would have arrived had the peer pushed it, or "never" if unknown
 }
 
 // maxIncarnation is an exclusive upper bound on incarnations, far beyond any real clock reading. Without it, a peer
@@ -189,8 +193,8 @@ const maxIncarnation = 1 << 62
 // pushedBy reports whether the link id leads to a parent of o.
 func (o *origin) pushedBy(id LinkID) bool { return id == o.parent || id == o.secondParent }
 
-// shortensPathOf reports whether the peer with state p would be fewer hops from the origin with this node as its
-// parent. Such a peer is sent an announcement even if the link is muted.
+// shortensPathOf reports whether a peer would be fewer hops from the origin if this node were its parent. p is the
+// peer's state for o. Such a peer is sent an announcement even if it asked not to receive any (mode Mute).
 func (o *origin) shortensPathOf(p *perOrigin) bool { return o.hops+2 <= p.hops() }
 
 // prefer makes the link id the first backup parent, to be grafted if the parent is lost.
@@ -209,14 +213,15 @@ func (o *origin) dropAlternate(id LinkID) {
 	}
 }
 
-// push queues the writes of o that the peer of l is missing. repair is true if they fill a gap and false for a new
-// update.
+// push queues the writes of o that the peer of l is missing. The argument "repair" is true if the writes fill a
+// gap, and false if they are a new update.
 func (t *trees) push(l *link, o *origin, repair bool) {
 	l.queuePush(o, repair)
 	t.links.wake(l)
 }
 
-// advertise queues an announcement of this node's high-water mark for o, to be sent on l within delay nanoseconds.
+// advertise queues an announcement of this node's high-water mark for o, to be sent on l within the given number of
+// nanoseconds.
 func (t *trees) advertise(l *link, o *origin, delay int64) {
 	if l.queueAdvert(o, t.now.Mono+delay) || delay == 0 {
 		t.links.wake(l)
@@ -260,18 +265,19 @@ func (t *trees) cancelGraft(l *link, o *origin) {
 	t.prune(l, o, wire.Lazy)
 }
 
-// queueGraft asks the peer of l to push o from now on. Unlike graft, it does not change the parent.
+// queueGraft asks the peer of l to push o from now on. Unlike trees.graft, it does not change the parent.
 func (t *trees) queueGraft(l *link, o *origin) {
 	l.queueGraft(o)
 	t.links.wake(l)
 }
 
 // muteAbove is the cluster size up to which every link outside a tree carries announcements. In a larger cluster, a
-// node keeps only a few such links per origin (see backups) and mutes the rest to save bandwidth.
+// node keeps only a few such links per origin (see the constant backups) and mutes the rest to save bandwidth.
 const muteAbove = 100
 
-// published disseminates the new writes of o: it pushes them on eager links and announces them on lazy links. It
-// skips peers that are known to have them, but not the sender if the sender is missing earlier writes.
+// published disseminates the new writes of o. It pushes them on the links of the origin's tree (mode Eager) and
+// announces them on the others (mode Lazy). It skips peers that are known to have every write of o. The peer that
+// delivered the writes is therefore included if it is missing earlier ones.
 func (t *trees) published(o *origin) {
 	if o.Covered == 0 {
 		return
@@ -307,7 +313,10 @@ func (t *trees) published(o *origin) {
 func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	p := l.of(o)
 	if p.advertised() >= a.To {
-		l.out.resetFrameCount() // both ends announced first, so lost frames must have skewed their counts
+		// The peer announced writes that this node had already announced to it, so both ends believe that they
+		// announce first (see link.advertisesFirst). Lost frames must have skewed their frame counts, so reset the
+		// count.
+		l.out.resetFrameCount()
 	}
 	p.raiseKnown(a.To)
 	p.setHops(a.Hops)
@@ -338,9 +347,9 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 		return
 	}
 	switch {
-	// Reattach only through a peer that is no farther from the origin than this node. Allowing one extra hop causes
-	// more duplicate deliveries after a partition heals. Skip that check in a multi-zone cluster, where the hop
-	// count says little about latency.
+	// If the parent was lost, make this peer the parent, provided that it is no farther from the origin than this
+	// node. Allowing one extra hop causes more duplicate deliveries after a partition heals. The distance is not
+	// checked in a multi-zone cluster, where the hop count says little about latency.
 	case o.orphan && (a.Hops <= o.hops || t.overlay.IsMultiZone()) && t.isNotDescendant(l, o, a.Hops+1):
 		t.graft(l, o)
 		return
@@ -350,8 +359,10 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 		return
 	}
 	switch {
+	// Remember the peer as a backup parent if alt or alt2 is free, except in the first two cases.
 	case l.id == o.alt || l.id == o.alt2:
-	case p.mode() == wire.Eager: // this node pushes to the peer, so using it as a backup parent could form a cycle
+	// Skip this peer. This node pushes the origin's writes to it, so making it a parent could form a cycle.
+	case p.mode() == wire.Eager:
 	case a.Hops <= o.hops && (!t.links.isUp(o.alt) || o.pushedBy(o.alt)):
 		o.alt = l.id
 	case a.Hops <= o.hops && (!t.links.isUp(o.alt2) || o.pushedBy(o.alt2)):
@@ -369,7 +380,7 @@ func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 	p := l.of(o)
 	p.set(chosen, true)
 	switch {
-	case mode == wire.Mute && o.pushedBy(l.id): // our graft crossed the prune and takes precedence
+	case mode == wire.Mute && o.pushedBy(l.id): // ignore it: this node has since asked the peer to be its parent
 	case mode == wire.Mute && p.mode() == wire.Lazy:
 		p.set(needed, false)
 		if t.lazyLinks(o, l) >= backups {
@@ -387,8 +398,8 @@ func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 	}
 }
 
-// lazyLinks returns the number of links, other than but, that carry announcements of o and do not lead to a parent.
-// If but leads to a nearby peer, only nearby peers count.
+// lazyLinks returns the number of links that carry announcements of o and do not lead to a parent, not counting the
+// link passed as "but". If that link leads to a nearby peer, only links to nearby peers are counted.
 func (t *trees) lazyLinks(o *origin, but *link) int {
 	n := 0
 	for _, l := range t.links.all {
@@ -399,16 +410,16 @@ func (t *trees) lazyLinks(o *origin, but *link) int {
 	return n
 }
 
-// initTree chooses the peers to which a previously unknown origin is pushed. from is the link over which its first
-// write arrived, or nil if the write entered the cluster at this node.
+// initTree chooses the peers to which the writes of a previously unknown origin are pushed. The argument "from" is
+// the link over which the origin's first write arrived, or nil if the write entered the cluster at this node.
 //
-// A new origin borrows the tree of its contact node (Sponsor), which is the first to receive its writes. That
-// avoids flooding the cluster for each node that joins. While the cluster is bootstrapping, the links through which
-// nodes joined serve as the tree. If neither is available, the origin is announced with a flag that asks peers to
-// graft immediately.
+// A new origin borrows the tree of the node through which it joined (its Sponsor), which is the first to receive
+// its writes. That avoids flooding the cluster for each node that joins. While the cluster is bootstrapping, the
+// links through which nodes joined serve as the tree. If neither is available, the origin is announced with a flag
+// that asks peers to graft immediately.
 func (t *trees) initTree(o *origin, from *link) {
 	eager := func(*link) bool { return false }
-	sponsor := t.newest(o.Sponsor) // nil also if the contact is known only from the base, and so has no tree
+	sponsor := t.newest(o.Sponsor) // nil if the sponsor is unknown, or is only in a simulation's Config.Base and so has no tree
 	o.hasTree = true
 	switch {
 	case t.overlay.IsBootstrapping():
@@ -433,7 +444,7 @@ func (t *trees) initTree(o *origin, from *link) {
 		switch {
 		case l == from || o.pushedBy(l.id):
 			p.setMode(wire.Lazy)
-		case p.is(chosen) && p.mode() == wire.Eager: // the peer has already grafted this node
+		case p.is(chosen) && p.mode() == wire.Eager: // keep pushing: the peer has already asked this node to do so
 		case eager(l):
 			p.setMode(wire.Eager)
 		default:

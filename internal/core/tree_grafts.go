@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// graftDelay returns how long to wait for the parent to push the writes of o up to to, after another peer has
-// announced them. Grafting too early makes the writes arrive twice, so the delay adapts to how late pushes have
-// recently been.
+// graftDelay returns how long to wait for the parent to push writes of o that another peer has announced, up to the
+// given sequence number. After that time the node grafts the announcer, that is, asks it to push them. Grafting too
+// early makes the writes arrive twice, so the delay adapts to how late pushes have recently been.
 func (t *trees) graftDelay(o *origin, to uint64) int64 {
 	g := t.cfg.Timers.Graft
 	switch {
@@ -21,14 +21,14 @@ func (t *trees) graftDelay(o *origin, to uint64) int64 {
 		// A large batch takes longer to transfer: add 1% of the base delay per write, for up to 10,000 writes.
 		g += int64(min(to-o.Covered, 1e4)) * (t.cfg.Timers.Graft / 100)
 	}
-	if t.lagging() { // the push may already be waiting in the local queue
+	if t.lagging() { // wait longer: the push may already be in the local input queue
 		g = max(g, 5*t.cfg.Timers.Ping)
 	}
 	return g
 }
 
-// graftTimeoutAt returns when to give up on the outstanding graft for the writes of o up to to, and try another
-// announcer. It returns 0 if no graft is outstanding.
+// graftTimeoutAt returns when to give up on the outstanding graft of o and try another announcer. The second
+// argument is the highest sequence number that is awaited. The result is 0 if no graft is outstanding.
 func (t *trees) graftTimeoutAt(o *origin, to uint64) int64 {
 	if o.graftedAt == 0 {
 		return 0
@@ -61,8 +61,9 @@ func (t *trees) graftSent(l *link, o *origin) {
 	}
 }
 
-// missing records that the peer of l has the writes of o up to to, and that this node does not. Unless they are
-// pushed within delay nanoseconds, the node grafts one of the peers that have them.
+// missing records that the peer of l has writes of o, up to the sequence number "to", that this node does not have.
+// Unless the writes are pushed within "delay" nanoseconds, this node asks one of the peers that have them to become
+// its parent.
 func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due int64) {
 	if o.want <= o.Covered {
 		o.wantSince, o.adverts = t.now.Mono, o.adverts[:0]
@@ -90,16 +91,16 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 	}
 }
 
-// arrived is called after the high-water mark of o has advanced from was. It cancels the graft timer if nothing is
-// missing any more.
+// arrived is called after the high-water mark of o has advanced; the argument "was" is the previous mark. The
+// method cancels the graft timer if no announced write is missing any more.
 //
-// If the parent pushed the writes, arrived also updates the push delay estimate; a push that preceded every
-// announcement counts as zero delay. The first few updates of an origin are excluded. Their tree is still being
-// repaired hop by hop, and counting them would make each node wait longer than the node before it.
+// If the parent pushed the writes, the method also updates t.pushDelay. A push that preceded every announcement
+// counts as zero delay. The first few updates of an origin are excluded, because its tree is still being repaired
+// hop by hop, and counting them would make each node wait longer than the node before it.
 func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 	late := o.want > was
 	if !late {
-		o.wantSince = 0 // the time referred to an earlier update
+		o.wantSince = 0 // this update was not announced first, so wantSince is left over from an earlier one
 	}
 	if pushed && o.updates >= settledUpdates {
 		d := int64(0)
@@ -122,7 +123,7 @@ func abs(d int64) int64 { return max(d, -d) }
 // the earlier updates, which travel along a tree that is still forming.
 const settledUpdates = 4
 
-// maxGrafts is how often a node grafts a peer that announces writes but does not deliver them.
+// maxGrafts is the maximum number of grafts sent to a peer that announces writes but does not deliver them.
 const maxGrafts = 2
 
 // graftDue grafts an announcer for each origin whose announced writes have not arrived in time.
@@ -152,7 +153,7 @@ func (t *trees) graftDue() {
 			wait *= 4 // grafting during a burst would duplicate everything in flight
 		}
 		if at := o.progress + wait; at > t.now.Mono && t.links.isUp(o.parent) {
-			o.graftAt = at // the parent is still making progress
+			o.graftAt = at // postpone the graft, because the parent is still delivering writes
 			t.grafts.Push(at, o)
 			continue
 		}
@@ -163,7 +164,8 @@ func (t *trees) graftDue() {
 		t.graft(t.links.find(a.link), o)
 		switch {
 		case old == a.link:
-		case several: // the old parent is missing the writes too, and would later push duplicates
+		// Prune the old parent now. It is missing these writes too, and would push duplicates once it gets them.
+		case several:
 			t.unfollow(old, o)
 		case t.links.isUp(old):
 			t.pruneLater(old, o)
@@ -180,8 +182,9 @@ func (t *trees) graftQueued(id LinkID, o *origin) int {
 	return 0
 }
 
-// dropAdverts discards the announcements of o that are satisfied, whose link is down, or whose sender failed to
-// deliver after maxGrafts grafts. If that sender was the parent, it is removed as parent and lost is true.
+// dropAdverts discards the announcements of o whose writes have arrived, whose link is down, or whose sender did
+// not deliver after maxGrafts grafts. If such a sender was the parent, it is removed as the parent and the result
+// is true.
 func (t *trees) dropAdverts(o *origin) (lost bool) {
 	o.want = 0
 	o.adverts = slices.DeleteFunc(o.adverts, func(a advert) bool {
@@ -213,7 +216,7 @@ func (t *trees) due() {
 	})
 }
 
-// next returns the deadline for due.
+// next returns the monotonic time at which trees.due must run next.
 func (t *trees) next() int64 {
 	at := t.grafts.First()
 	for _, r := range t.delayedPrunes {

@@ -20,12 +20,14 @@ func (t *trees) unparent(id LinkID, o *origin) bool {
 	return true
 }
 
-// noParent records that the peer of l does not push o, because it has grafted this node or has no writes of o. If
-// the peer was the parent, the node looks for another. Any graft of the peer is canceled, unless no other parent
-// was found.
+// noParent records that the peer of l will not push o, because it has asked this node to be its parent or has no
+// writes of o. If the peer was this node's parent, the node looks for another. It then cancels its request that the
+// peer push o, unless it found no other parent.
 func (t *trees) noParent(l *link, o *origin) {
 	wasSecond := l.id == o.secondParent
-	if !t.unparent(l.id, o) || wasSecond && t.node >= l.Node { // if two nodes graft each other as second parent, the node IDs break the tie
+	// Stop if the peer was not a parent. If two nodes chose each other as second parent, only the node with the
+	// lower ID goes on to cancel its graft.
+	if !t.unparent(l.id, o) || wasSecond && t.node >= l.Node {
 		return
 	}
 	if !wasSecond {
@@ -46,8 +48,8 @@ func (t *trees) withdraw(o *origin) {
 	}
 }
 
-// replaceParent grafts a backup parent of o. If it has no backup, it unmutes some links so that announcements can
-// reveal a new parent.
+// replaceParent grafts a backup parent of o. If there is no backup, it asks some muted peers to announce o again,
+// so that it can find a new parent among them.
 func (t *trees) replaceParent(o *origin) {
 	t.graftAlternate(o)
 	if o.orphan {
@@ -97,9 +99,10 @@ func (t *trees) unmuteBackups(o *origin) {
 // parentLost grafts a backup parent for each origin that was pushed over l, which is no longer usable. An origin
 // without a backup has no parent until some peer announces it.
 func (t *trees) parentLost(l *link) {
-	// If l was shed deliberately, its peer is still alive and still receives the same origins. So does any other
-	// peer whose own writes arrived over l. The closest such peer, beyond, becomes the parent of the origins that
-	// rarely write, for which no announcement would arrive soon.
+	// If l was closed only because it was surplus (l.shed), its peer is still alive and still receives the same
+	// origins. So does any other peer whose own writes used to arrive over l. The variable "beyond" is the link to
+	// the closest such peer. That peer becomes the parent for the origins that rarely write, because no
+	// announcement would reveal a parent for them soon.
 	var beyond *link
 	alone := true
 	for _, x := range t.links.all {
@@ -141,7 +144,9 @@ func (t *trees) follow(l *link, o *origin) {
 	if o.secondParent == l.id {
 		o.secondParent = 0
 	}
-	if t.needsSecond(o) && t.links.isUp(o.parent) && t.links.find(o.parent).of(o).mode() != wire.Eager { // an old parent that has since grafted this node no longer pushes
+	// Keep the old parent as the second parent, unless it has since become this node's child (mode Eager) and so no
+	// longer pushes.
+	if t.needsSecond(o) && t.links.isUp(o.parent) && t.links.find(o.parent).of(o).mode() != wire.Eager {
 		o.secondParent = o.parent
 	}
 	o.parent = l.id
@@ -161,8 +166,8 @@ func (t *trees) graft(l *link, o *origin) {
 	t.queueGraft(l, o)
 }
 
-// adopt replaces the parent of o with the peer of l, which offers a better path. at is when the newest write would
-// have arrived over that path.
+// adopt replaces the parent of o with the peer of l, which offers a better path. The last argument is the monotonic
+// time at which the newest write would have arrived over that path.
 func (t *trees) adopt(l *link, o *origin, at int64) {
 	old := o.parent
 	o.dueAt = at
@@ -179,7 +184,7 @@ func (t *trees) pruneLater(parent LinkID, o *origin) {
 	t.delayedPrunes = append(t.delayedPrunes, delayedPrune{t.now.Mono + t.cfg.Timers.Graft*5/2, parent, o})
 }
 
-// unfollow prunes the former parent id, unless it has become a parent again.
+// unfollow asks the former parent on the given link to stop pushing o, unless that peer has become a parent again.
 func (t *trees) unfollow(id LinkID, o *origin) {
 	if !o.pushedBy(id) && t.links.isUp(id) {
 		t.cancelGraft(t.links.find(id), o)
@@ -218,7 +223,7 @@ func (t *trees) heldFor(o *origin) uint64 {
 }
 
 // estimatedPushTime returns the monotonic time at which an announced write would have arrived if the announcer had
-// pushed it, or never if the announcement does not say.
+// pushed it. It returns the constant "never" if the announcement has no valid Held field, which is in microseconds.
 func (t *trees) estimatedPushTime(a wire.Advert) int64 {
 	if a.Held == 0 || a.Held > maxHeld {
 		return never
@@ -230,11 +235,11 @@ func (t *trees) estimatedPushTime(a wire.Advert) int64 {
 const maxHeld = 1 << 40
 
 // prefers reports whether, in a multi-zone cluster, the peer of l would be a better parent of o than the current
-// one. at is when the peer's push would have arrived.
+// one. The last argument is the monotonic time at which the peer's push would have arrived.
 //
-// The earlier push wins after adding a quarter of each link's latency as a penalty, so a nearby parent may be
-// slightly later than a distant one. The peer must have received the write before this node did; otherwise it could
-// be a descendant.
+// The two arrival times are compared after adding a quarter of each link's latency as a penalty, so a nearby parent
+// is preferred even if it is slightly later than a distant one. The peer must have received the write before this
+// node did, because otherwise it could be a descendant of this node.
 func (t *trees) prefers(l *link, o *origin, at int64) bool {
 	if !t.overlay.IsMultiZone() || at == never || l.Latency == 0 || o == t.self || o.parent == l.id || !t.links.isUp(o.parent) {
 		return false

@@ -15,9 +15,9 @@ import (
 type exchange struct {
 	node, inc  uint64
 	caller     *overlay.Caller // nil if no connection slot is free for the caller
-	sentTo     uint64          // offset up to which the caller has every entry
-	claimed    uint64          // offset up to which the caller has been sent the complete ranges
-	searchedTo uint64          // offset up to which hasNews found nothing for the caller
+	sentTo     uint64          // changelog offset up to which the caller has every entry
+	claimed    uint64          // changelog offset up to which the caller has been told of advanced high-water marks
+	searchedTo uint64          // changelog offset up to which hasNews found nothing for the caller
 	until      int64           // monotonic time at which to respond even if nothing has changed
 	bye        *wire.Bye       // non-nil if the response rejects or redirects the caller
 	elsewhere  []wire.Place    // the caller's changelog offsets on other nodes
@@ -50,7 +50,9 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	for _, s := range f.Standins {
 		c.heardOf(s.NodeID, s.Incarnation)
 	}
-	if x.caller != nil && x.node != 0 && x.inc != 0 { // an anonymous caller cannot be recognized in its next request
+	// Tag the new changelog entries with the caller, so that they are not sent back to it. An anonymous caller is
+	// not tagged, because it cannot be recognized in its next request.
+	if x.caller != nil && x.node != 0 && x.inc != 0 {
 		c.store.Log.Via = x.caller.ID
 	}
 	why := c.readDeltas(l, f)
@@ -90,8 +92,9 @@ func (c *Core) answerOldest() {
 	}
 }
 
-// cursorsOf splits the cursor of a request into the caller's offset at this incarnation of this node, which is zero
-// if it has no such offset, and its offsets at other nodes, most recent first. The response returns the latter
+// cursorsOf splits the cursor of a request, which lists how far the caller has read the changelogs of several
+// nodes. The first result is the caller's offset in the changelog of this node's current incarnation, or zero if it
+// has none. The second result holds its offsets at other nodes, most recent first. The response returns those
 // unchanged, because behind a load balancer each request may reach a different node.
 func (c *Core) cursorsOf(x *wire.Exchange) (own wire.Place, elsewhere []wire.Place) {
 	if x.MaxSeq <= 0 {
@@ -126,7 +129,9 @@ func (c *Core) checkRequest(x *exchange, f *wire.Frame) wire.Refusal {
 	case slices.ContainsFunc(f.Infos, func(in wire.Info) bool { return in.Incarnation == 0 }),
 		slices.ContainsFunc(f.Ranges, func(r wire.Range) bool { return r.Incarnation == 0 }),
 		slices.ContainsFunc(f.Standins, func(s wire.Standin) bool { return s.Incarnation == 0 }):
-		return wire.Misbehaved // a unary request has no declarations, so each section needs an incarnation
+		// A unary request has no origin declarations to look incarnations up in, so every section must state its
+		// incarnation.
+		return wire.Misbehaved
 	}
 	return 0
 }
@@ -165,7 +170,7 @@ func (f *frameBuilder) exchange() bool {
 		f.b = wire.AppendBye(f.b, *x.bye)
 	}
 	f.full = false
-	l.closeBy(w.now.Mono+w.cfg.Timers.Ping, parting) // a fallback: the transport normally closes the link first
+	l.closeBy(w.now.Mono+w.cfg.Timers.Ping, parting) // close the link after a ping interval, in case the transport does not
 	return true
 }
 
@@ -227,8 +232,8 @@ func (f *frameBuilder) unaryInfo(rec *Record) {
 	f.b = wire.AppendPublicInfo(f.b, body, rec.Incarnation, rec.Hops+1, max(0, now.Mono-rec.Born), expires)
 }
 
-// writers appends a superseded-write marker for each other origin that has written k, up to the maximum frame size,
-// which allows tens of thousands.
+// writers appends a marker for each origin whose write of k has been superseded by the current record. It stops at
+// the maximum frame size, which has room for tens of thousands of markers.
 func (f *frameBuilder) writers(k *store.Key) {
 	const others = 4 << 10 // bytes reserved for the rest of the frame
 	for index, seq := range k.Writers() {
@@ -245,8 +250,8 @@ func (f *frameBuilder) writers(k *store.Key) {
 	}
 }
 
-// claims appends a complete range for each origin whose high-water mark has advanced since the caller was last
-// told.
+// claims appends a range for each origin whose high-water mark has advanced since the caller was last told. The
+// range tells the caller that it now has every write of that origin up to the mark.
 func (f *frameBuilder) claims(x *exchange) {
 	log := &f.w.store.Log
 	for _, e := range log.After(x.claimed) {

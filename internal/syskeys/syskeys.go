@@ -32,7 +32,8 @@ const (
 	// descriptor cannot overwrite a current one.
 	suspicionPrefix = "suspect:"
 
-	// uptime is written by nodes of release 3. Later nodes only forward it.
+	// uptime is a key that nodes running release 3 of this library (see the CHANGELOG) write. Nodes running later
+	// releases do not write it, but still forward it.
 	uptime = "network-uptime"
 )
 
@@ -45,13 +46,14 @@ func Descriptor(node uint64) string { return DescriptorPrefix + strconv.FormatUi
 // Claim returns the key under which a process claims a contested node ID.
 func Claim(node uint64) string { return ClaimPrefix + strconv.FormatUint(node, 10) }
 
-// Suspicion returns the key under which other nodes suspect a node. stamp is the wall time in the timestamp of
-// the node's descriptor.
+// Suspicion returns the key that other nodes write to report that they suspect a node of having failed. The
+// argument "stamp" is the wall time in the timestamp of the suspected node's descriptor.
 func Suspicion(node uint64, stamp int64) string {
 	return suspicionPrefix + strconv.FormatUint(node, 10) + ":" + strconv.FormatInt(stamp, 10)
 }
 
-// ParseSuspicion is the inverse of [Suspicion]. ok is false if Suspicion cannot have returned key.
+// ParseSuspicion is the inverse of [Suspicion]. ok is false if key does not have exactly the form that Suspicion
+// produces.
 func ParseSuspicion(key string) (node uint64, stamp int64, ok bool) {
 	text, ok := strings.CutPrefix(key, suspicionPrefix)
 	if !ok {
@@ -64,14 +66,16 @@ func ParseSuspicion(key string) (node uint64, stamp int64, ok bool) {
 	return node, stamp, errs == [2]error{} && key == Suspicion(node, stamp)
 }
 
-// RefutationTimeout decodes the value of a suspicion: the nanoseconds that the suspected node has to refute it
-// before it is declared failed, at most one hour. ok is false if the value is not a number.
+// RefutationTimeout decodes the value of a suspicion entry. The value is the time, in nanoseconds, that the
+// suspected node has to refute the suspicion before it is declared failed. The result is capped at one hour. ok is
+// false if the value is not a number.
 func RefutationTimeout(suspicion string) (timeout int64, ok bool) {
 	timeout, err := strconv.ParseInt(suspicion, 10, 64)
 	return min(max(timeout, 0), maxRefutationTimeout), err == nil
 }
 
-// IsReserved reports whether key is one that running nodes write automatically.
+// IsReserved reports whether key is reserved by the protocol, which means that running nodes write it
+// automatically.
 func IsReserved(key string) (reserved bool) {
 	switch {
 	case strings.HasPrefix(key, DescriptorPrefix):
