@@ -23,7 +23,8 @@ func Step(h uint64, node int, epoch int64, now core.Now, in *core.Input, raw []b
 	h = mix(h, uint64(now.Mono), uint64(now.Wall-epoch-now.Mono))
 	h = mixOutputs(simnet.MixBytes(mixInput(h, in), raw), out)
 	if OnStep != nil {
-		OnStep(node, h, now, in, out)
+		input := *in // passing in itself would move every input of every simulation to the heap
+		OnStep(node, h, now, &input, out)
 	}
 	return h
 }
