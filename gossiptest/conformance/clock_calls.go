@@ -23,7 +23,7 @@ func tryNow(tr *clockTrial) {
 		defer mu.Unlock()
 		now := tr.Now()
 		if now.Before(latest) && back == nil {
-			back = fmt.Errorf("Now returned %v, and then %v, which is %v earlier", latest, now, latest.Sub(now))
+			back = fmt.Errorf("Clock.Now returned %v, and then %v, which is %v earlier", latest, now, latest.Sub(now))
 		}
 		latest = now
 	}

@@ -189,13 +189,13 @@ func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted 
 	tr.must(concurrently(
 		func() (err error) {
 			if d, err = tr.ts[i].Dial(ctx, tr.ts[j].Addr()); err != nil {
-				err = fmt.Errorf("Dial from transport %d to %d: %w", i, j, err)
+				err = fmt.Errorf("Transport.Dial from transport %d to %d: %w", i, j, err)
 			}
 			return err
 		},
 		func() (err error) {
 			if a, err = tr.ts[j].Accept(); err != nil {
-				err = fmt.Errorf("Accept at transport %d: %w", j, err)
+				err = fmt.Errorf("Transport.Accept at transport %d: %w", j, err)
 			}
 			return err
 		}))
@@ -244,7 +244,7 @@ func sendFrames(l transport.Link, frames ...[]byte) error {
 			err = fmt.Errorf("%w (every transport must support frames of %d bytes)", err, minFrameLimit)
 		}
 		if err != nil {
-			return fmt.Errorf("Send of frame %d, %d bytes: %w", i, len(f), err)
+			return fmt.Errorf("Link.Send of frame %d, %d bytes: %w", i, len(f), err)
 		}
 	}
 	return nil
@@ -255,7 +255,7 @@ func sendFrames(l transport.Link, frames ...[]byte) error {
 func recvFrame(l transport.Link, number, size int) ([]byte, error) {
 	f, err := l.Recv()
 	if err != nil {
-		err = fmt.Errorf("Recv of frame %d, %d bytes: %w", number, size, err)
+		err = fmt.Errorf("Link.Recv of frame %d, %d bytes: %w", number, size, err)
 	}
 	return f, err
 }
@@ -296,7 +296,7 @@ func closeAll[C io.Closer](all ...C) error {
 	var errs []error
 	for _, c := range all {
 		if err := c.Close(); err != nil {
-			errs = append(errs, fmt.Errorf("Close: %w", err))
+			errs = append(errs, fmt.Errorf("Transport.Close: %w", err))
 		}
 	}
 	return errors.Join(errs...)
@@ -320,7 +320,7 @@ func flood(l transport.Link, stop <-chan struct{}) error {
 			return err
 		}
 	}
-	return errors.New("Send accepted 256 MiB without blocking, although the peer did not call Recv")
+	return errors.New("Link.Send accepted 256 MiB without blocking, although the peer did not call Recv")
 }
 
 const (

@@ -212,7 +212,7 @@ func wantEnded(end string, l transport.Link) error {
 	for range 2 {
 		f, err := l.Recv()
 		if err == nil {
-			return fmt.Errorf("Recv at %s, after the link was closed, returned a frame of %d bytes", end, len(f))
+			return fmt.Errorf("Link.Recv at %s, after the link was closed, returned a frame of %d bytes", end, len(f))
 		}
 		if err := wantClosed("Recv at "+end, err); err != nil {
 			return err

@@ -134,7 +134,7 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 		return background(func() error {
 			l, err := t.Dial(ctx, tr.harness.Silent)
 			if err == nil {
-				return fmt.Errorf("Dial returned a link with %v", l.Peer())
+				return fmt.Errorf("Transport.Dial returned a link with %v", l.Peer())
 			}
 			return err
 		})
@@ -266,7 +266,7 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 			for range to - from {
 				l, err := tr.ts[1].Accept()
 				if err != nil {
-					return fmt.Errorf("Accept: %w", err)
+					return fmt.Errorf("Transport.Accept: %w", err)
 				}
 				go echo(l)
 			}
