@@ -4,8 +4,8 @@ go 1.26.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261226015230-de0eeec5798e
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226015231-b9b654ad4094
+	github.com/grapevine-go/grapevine v0.0.0-20261226042303-a0500d65b4ae
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226042309-00f6a8a85e46
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
