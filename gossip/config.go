@@ -397,8 +397,8 @@ func newFrameLimits(cfg *Config) frameLimits {
 
 // decode decodes raw, a frame received from a peer, into f. A client that writes with a unary call is held to the
 // same entry size limit as a local write, because this node has to forward the entry.
-func (l *frameLimits) decode(f *wire.Frame, raw []byte) error {
-	if err := f.Decode(raw, l.peers); err != nil || f.Exchange == nil {
+func (l *frameLimits) decode(a *wire.Assembler, f *wire.Frame, raw []byte) error {
+	if err := a.Decode(f, raw, l.peers); err != nil || f.Exchange == nil {
 		return err
 	}
 	for i := range f.Infos {

@@ -141,7 +141,7 @@ func invalidUTF8Field(desc *NodeDescriptor) (field, text string) {
 func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
-	desc.Forgets = true
+	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps)
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
 		if desc.GetAddress().GetAddress() == "" {

@@ -87,7 +87,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		return nil, ErrStopped
 	}
 	// The link was closed without a response. Decode the request again to find the reason.
-	if err := g.limits.decode(new(wire.Frame), request); errors.Is(err, wire.ErrTooLarge) {
+	if err := g.limits.decode(new(wire.Assembler), new(wire.Frame), request); errors.Is(err, wire.ErrTooLarge) {
 		return nil, fmt.Errorf("%w: %v", ErrMisbehaved, err)
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrCorrupt, err)

@@ -109,6 +109,7 @@ func (g *Gossip) read(k *link) {
 	if readErr = tasks.Guard(func() error { k.names = transport.Names(k.conn); return nil }); readErr != nil {
 		return
 	}
+	var fragments wire.Assembler
 	for bad := false; ; {
 		var raw []byte
 		readErr = tasks.ErrGoexit
@@ -126,7 +127,7 @@ func (g *Gossip) read(k *link) {
 		}
 		m := message{kind: core.InFrame, link: k}
 		frame := frames.Get().(*wire.Frame)
-		if err := g.limits.decode(frame, raw); err == nil {
+		if err := g.limits.decode(&fragments, frame, raw); err == nil {
 			m.body = frame
 			g.stats.infosReceived.Add(uint64(len(frame.Infos)))
 		} else {

@@ -85,6 +85,10 @@ func (l *loop) handleEvent(e core.Event) {
 		}
 		l.report(logEvent{level: slog.LevelWarn, text: "entry from peer refused", peer: peer, key: e.Text, err: err,
 			observe: refusedInfo(e.Text, err)})
+	case core.EntryWithheld:
+		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text, err: ErrTooLarge, args: []any{"bytes", e.Count},
+			text:    "entry exceeds this node's size limits and is missing here; raise Limits.Key, Limits.Value or Limits.Frame",
+			observe: refusedInfo(e.Text, ErrTooLarge)})
 	case core.StoredTooLarge:
 		l.report(logEvent{level: slog.LevelWarn, key: e.Text, err: ErrTooLarge,
 			text: "persisted entry exceeds the size limits and will not be replicated"})

@@ -273,6 +273,60 @@ func (Refusal) EnumDescriptor() ([]byte, []int) {
 	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{3}
 }
 
+// Capability is an optional protocol feature. A node uses one on a link only if the peer's Hello lists it, and
+// ignores the bits that it does not know.
+type Capability int32
+
+const (
+	Capability_CAPABILITY_NONE       Capability = 0
+	Capability_CAPABILITY_FRAGMENTS  Capability = 1 // the node reassembles Fragment messages
+	Capability_CAPABILITY_INTERLEAVE Capability = 2 // the node waits for a parent whose link is busy, so origins may take turns
+	Capability_CAPABILITY_WITHHELD   Capability = 4 // the node accepts a Withheld marker in place of a write
+)
+
+// Enum value maps for Capability.
+var (
+	Capability_name = map[int32]string{
+		0: "CAPABILITY_NONE",
+		1: "CAPABILITY_FRAGMENTS",
+		2: "CAPABILITY_INTERLEAVE",
+		4: "CAPABILITY_WITHHELD",
+	}
+	Capability_value = map[string]int32{
+		"CAPABILITY_NONE":       0,
+		"CAPABILITY_FRAGMENTS":  1,
+		"CAPABILITY_INTERLEAVE": 2,
+		"CAPABILITY_WITHHELD":   4,
+	}
+)
+
+func (x Capability) Enum() *Capability {
+	p := new(Capability)
+	*p = x
+	return p
+}
+
+func (x Capability) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Capability) Descriptor() protoreflect.EnumDescriptor {
+	return file_gossip_gossippb_gossip_proto_enumTypes[4].Descriptor()
+}
+
+func (Capability) Type() protoreflect.EnumType {
+	return &file_gossip_gossippb_gossip_proto_enumTypes[4]
+}
+
+func (x Capability) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Capability.Descriptor instead.
+func (Capability) EnumDescriptor() ([]byte, []int) {
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{4}
+}
+
 // Mode says how a node forwards an origin's writes to a peer.
 type Mode int32
 
@@ -307,11 +361,11 @@ func (x Mode) String() string {
 }
 
 func (Mode) Descriptor() protoreflect.EnumDescriptor {
-	return file_gossip_gossippb_gossip_proto_enumTypes[4].Descriptor()
+	return file_gossip_gossippb_gossip_proto_enumTypes[5].Descriptor()
 }
 
 func (Mode) Type() protoreflect.EnumType {
-	return &file_gossip_gossippb_gossip_proto_enumTypes[4]
+	return &file_gossip_gossippb_gossip_proto_enumTypes[5]
 }
 
 func (x Mode) Number() protoreflect.EnumNumber {
@@ -320,7 +374,7 @@ func (x Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Mode.Descriptor instead.
 func (Mode) EnumDescriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{4}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{5}
 }
 
 // UnresolvedAddr is a network address, as a node advertises it.
@@ -803,6 +857,7 @@ type NodeDescriptor struct {
 	Build         string                 `protobuf:"bytes,17,opt,name=build,proto3" json:"build,omitempty"`                 // optional version of the program
 	Name          string                 `protobuf:"bytes,18,opt,name=name,proto3" json:"name,omitempty"`                   // optional human-readable name, which need not be unique
 	Forgets       bool                   `protobuf:"varint,19,opt,name=forgets,proto3" json:"forgets,omitempty"`            // set automatically by nodes that garbage-collect the origins of stopped nodes
+	Capabilities  uint64                 `protobuf:"varint,20,opt,name=capabilities,proto3" json:"capabilities,omitempty"`  // set automatically to the sum of the Capability values that the node supports
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -884,6 +939,13 @@ func (x *NodeDescriptor) GetForgets() bool {
 		return x.Forgets
 	}
 	return false
+}
+
+func (x *NodeDescriptor) GetCapabilities() uint64 {
+	if x != nil {
+		return x.Capabilities
+	}
+	return 0
 }
 
 // KeyValue is one element of a SystemConfig.
@@ -1059,6 +1121,8 @@ type Hello struct {
 	MaxFrame         uint64                 `protobuf:"varint,18,opt,name=max_frame,json=maxFrame,proto3" json:"max_frame,omitempty"`                         // largest frame that the sender accepts, in bytes, or 0 if unspecified
 	MaxKey           uint64                 `protobuf:"varint,19,opt,name=max_key,json=maxKey,proto3" json:"max_key,omitempty"`                               // largest key that the sender accepts, in bytes, or 0 if unspecified
 	MaxValue         uint64                 `protobuf:"varint,20,opt,name=max_value,json=maxValue,proto3" json:"max_value,omitempty"`                         // largest value that the sender accepts, in bytes, or 0 if unspecified
+	Capabilities     uint64                 `protobuf:"varint,21,opt,name=capabilities,proto3" json:"capabilities,omitempty"`                                 // the optional features that the sender supports, as a sum of Capability values
+	PingInterval     int64                  `protobuf:"varint,22,opt,name=ping_interval,json=pingInterval,proto3" json:"ping_interval,omitempty"`             // the sender's ping interval in nanoseconds; both ends send at the shorter one
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1219,6 +1283,192 @@ func (x *Hello) GetMaxValue() uint64 {
 	return 0
 }
 
+func (x *Hello) GetCapabilities() uint64 {
+	if x != nil {
+		return x.Capabilities
+	}
+	return 0
+}
+
+func (x *Hello) GetPingInterval() int64 {
+	if x != nil {
+		return x.PingInterval
+	}
+	return 0
+}
+
+// Fragment is one piece of an encoded Request or Response. The pieces of a frame are sent in order. Unfragmented
+// frames may come between them, but no pieces of another frame.
+type Fragment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Size          uint64                 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`     // size of the whole frame, in bytes
+	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // position of data in the whole frame
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`      // never empty
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fragment) Reset() {
+	*x = Fragment{}
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fragment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fragment) ProtoMessage() {}
+
+func (x *Fragment) ProtoReflect() protoreflect.Message {
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
+func (*Fragment) Descriptor() ([]byte, []int) {
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Fragment) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Fragment) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Fragment) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// Withheld takes the place of a write that exceeds the receiver's size limits, or that the sender does not have
+// because it exceeded the limits of a node on the way. The range that includes the write still counts as complete.
+type Withheld struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                               // the key or, if that is too long for the receiver, "#" and its FNV-1a hash in hexadecimal
+	NodeId        uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`          // node ID of the origin
+	Seq           uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                              // sequence number of the write
+	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`              // the origin's incarnation, or 0 for the one last declared on this link
+	KeySize       uint64                 `protobuf:"varint,5,opt,name=key_size,json=keySize,proto3" json:"key_size,omitempty"`       // size of the key, in bytes
+	ValueSize     uint64                 `protobuf:"varint,6,opt,name=value_size,json=valueSize,proto3" json:"value_size,omitempty"` // size of the value, in bytes
+	Wall          int64                  `protobuf:"varint,7,opt,name=wall,proto3" json:"wall,omitempty"`                            // wall time of the entry's timestamp, in Unix nanoseconds
+	Logical       int32                  `protobuf:"varint,8,opt,name=logical,proto3" json:"logical,omitempty"`                      // logical part of the entry's timestamp
+	Ttl           int64                  `protobuf:"varint,9,opt,name=ttl,proto3" json:"ttl,omitempty"`                              // nanoseconds until the entry expires, or 0 if it does not
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Withheld) Reset() {
+	*x = Withheld{}
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Withheld) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Withheld) ProtoMessage() {}
+
+func (x *Withheld) ProtoReflect() protoreflect.Message {
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Withheld.ProtoReflect.Descriptor instead.
+func (*Withheld) Descriptor() ([]byte, []int) {
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Withheld) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Withheld) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Withheld) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Withheld) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Withheld) GetKeySize() uint64 {
+	if x != nil {
+		return x.KeySize
+	}
+	return 0
+}
+
+func (x *Withheld) GetValueSize() uint64 {
+	if x != nil {
+		return x.ValueSize
+	}
+	return 0
+}
+
+func (x *Withheld) GetWall() int64 {
+	if x != nil {
+		return x.Wall
+	}
+	return 0
+}
+
+func (x *Withheld) GetLogical() int32 {
+	if x != nil {
+		return x.Logical
+	}
+	return 0
+}
+
+func (x *Withheld) GetTtl() int64 {
+	if x != nil {
+		return x.Ttl
+	}
+	return 0
+}
+
 // Range declares a range of an origin's writes complete. For every write in (from, to], the current record of its key
 // is in this frame, or the receiver already has it.
 type Range struct {
@@ -1237,7 +1487,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1499,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1512,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{12}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Range) GetNodeId() uint64 {
@@ -1320,7 +1570,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1582,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1595,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{13}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Prune) GetNodeId() uint64 {
@@ -1382,7 +1632,7 @@ type Graft struct {
 
 func (x *Graft) Reset() {
 	*x = Graft{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1644,7 @@ func (x *Graft) String() string {
 func (*Graft) ProtoMessage() {}
 
 func (x *Graft) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1657,7 @@ func (x *Graft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Graft.ProtoReflect.Descriptor instead.
 func (*Graft) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Graft) GetNodeId() uint64 {
@@ -1452,7 +1702,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1714,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1727,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Mark) GetNodeId() uint64 {
@@ -1531,7 +1781,7 @@ type Standin struct {
 
 func (x *Standin) Reset() {
 	*x = Standin{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1793,7 @@ func (x *Standin) String() string {
 func (*Standin) ProtoMessage() {}
 
 func (x *Standin) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1806,7 @@ func (x *Standin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standin.ProtoReflect.Descriptor instead.
 func (*Standin) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Standin) GetKey() string {
@@ -1619,7 +1869,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1881,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1894,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Ping) GetDigest() uint64 {
@@ -1721,7 +1971,7 @@ type Bye struct {
 
 func (x *Bye) Reset() {
 	*x = Bye{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1733,7 +1983,7 @@ func (x *Bye) String() string {
 func (*Bye) ProtoMessage() {}
 
 func (x *Bye) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1746,7 +1996,7 @@ func (x *Bye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bye.ProtoReflect.Descriptor instead.
 func (*Bye) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Bye) GetReason() Refusal {
@@ -1778,7 +2028,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +2040,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +2053,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Cursor) GetNodeId() uint64 {
@@ -1847,7 +2097,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +2109,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +2122,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Place) GetNodeId() uint64 {
@@ -1941,14 +2191,16 @@ type Request struct {
 	Part uint64 `protobuf:"varint,30,opt,name=part,proto3" json:"part,omitempty"`
 	// All other fields, compressed with DEFLATE (RFC 1951), at most 128 KiB. Nodes still read this field, but only
 	// release 1 writes it.
-	Packed        []byte `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
+	Packed        []byte      `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
+	Fragment      *Fragment   `protobuf:"bytes,32,opt,name=fragment,proto3" json:"fragment,omitempty"` // a piece of a larger frame; if it is set, no other field is
+	Withheld      []*Withheld `protobuf:"bytes,33,rep,name=withheld,proto3" json:"withheld,omitempty"` // writes within the ranges that the frame does not carry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2212,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2225,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Request) GetNodeId() uint64 {
@@ -2123,6 +2375,20 @@ func (x *Request) GetPacked() []byte {
 	return nil
 }
 
+func (x *Request) GetFragment() *Fragment {
+	if x != nil {
+		return x.Fragment
+	}
+	return nil
+}
+
+func (x *Request) GetWithheld() []*Withheld {
+	if x != nil {
+		return x.Withheld
+	}
+	return nil
+}
+
 // Response is a frame from the node that accepted the link.
 type Response struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2157,14 +2423,16 @@ type Response struct {
 	Part uint64 `protobuf:"varint,30,opt,name=part,proto3" json:"part,omitempty"`
 	// All other fields, compressed with DEFLATE (RFC 1951), at most 128 KiB. Nodes still read this field, but only
 	// release 1 writes it.
-	Packed        []byte `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
+	Packed        []byte      `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
+	Fragment      *Fragment   `protobuf:"bytes,32,opt,name=fragment,proto3" json:"fragment,omitempty"` // a piece of a larger frame; if it is set, no other field is
+	Withheld      []*Withheld `protobuf:"bytes,33,rep,name=withheld,proto3" json:"withheld,omitempty"` // writes within the ranges that the frame does not carry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2176,7 +2444,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2189,7 +2457,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Response) GetNodeId() uint64 {
@@ -2332,6 +2600,20 @@ func (x *Response) GetPacked() []byte {
 	return nil
 }
 
+func (x *Response) GetFragment() *Fragment {
+	if x != nil {
+		return x.Fragment
+	}
+	return nil
+}
+
+func (x *Response) GetWithheld() []*Withheld {
+	if x != nil {
+		return x.Withheld
+	}
+	return nil
+}
+
 var File_gossip_gossippb_gossip_proto protoreflect.FileDescriptor
 
 const file_gossip_gossippb_gossip_proto_rawDesc = "" +
@@ -2370,7 +2652,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\";\n" +
 	"\bLocality\x12/\n" +
-	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\x9e\x02\n" +
+	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xc2\x02\n" +
 	"\x0eNodeDescriptor\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12=\n" +
 	"\aaddress\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\aaddress\x125\n" +
@@ -2378,7 +2660,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\blocality\x18\x10 \x01(\v2\x1d.grapevine.gossip.v1.LocalityR\blocality\x12\x14\n" +
 	"\x05build\x18\x11 \x01(\tR\x05build\x12\x12\n" +
 	"\x04name\x18\x12 \x01(\tR\x04name\x12\x18\n" +
-	"\aforgets\x18\x13 \x01(\bR\aforgets\"N\n" +
+	"\aforgets\x18\x13 \x01(\bR\aforgets\x12\"\n" +
+	"\fcapabilities\x18\x14 \x01(\x04R\fcapabilities\"N\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.grapevine.gossip.v1.ValueR\x05value\"E\n" +
@@ -2386,7 +2669,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x06values\x18\x01 \x03(\v2\x1d.grapevine.gossip.v1.KeyValueR\x06values\"Z\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
-	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\"\xf0\x04\n" +
+	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\"\xb9\x05\n" +
 	"\x05Hello\x12\x1f\n" +
 	"\vmin_version\x18\x01 \x01(\rR\n" +
 	"minVersion\x12\x1f\n" +
@@ -2411,7 +2694,24 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x04name\x18\x11 \x01(\tR\x04name\x12\x1b\n" +
 	"\tmax_frame\x18\x12 \x01(\x04R\bmaxFrame\x12\x17\n" +
 	"\amax_key\x18\x13 \x01(\x04R\x06maxKey\x12\x1b\n" +
-	"\tmax_value\x18\x14 \x01(\x04R\bmaxValue\"\x94\x01\n" +
+	"\tmax_value\x18\x14 \x01(\x04R\bmaxValue\x12\"\n" +
+	"\fcapabilities\x18\x15 \x01(\x04R\fcapabilities\x12#\n" +
+	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\"J\n" +
+	"\bFragment\x12\x12\n" +
+	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"\xe3\x01\n" +
+	"\bWithheld\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x10\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x19\n" +
+	"\bkey_size\x18\x05 \x01(\x04R\akeySize\x12\x1d\n" +
+	"\n" +
+	"value_size\x18\x06 \x01(\x04R\tvalueSize\x12\x12\n" +
+	"\x04wall\x18\a \x01(\x03R\x04wall\x12\x18\n" +
+	"\alogical\x18\b \x01(\x05R\alogical\x12\x10\n" +
+	"\x03ttl\x18\t \x01(\x03R\x03ttl\"\x94\x01\n" +
 	"\x05Range\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -2464,7 +2764,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x17\n" +
 	"\amax_seq\x18\x03 \x01(\x03R\x06maxSeq\x12\x18\n" +
-	"\aclaimed\x18\x04 \x01(\x04R\aclaimed\"\xcb\a\n" +
+	"\aclaimed\x18\x04 \x01(\x04R\aclaimed\"\xc1\b\n" +
 	"\aRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
 	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\x12:\n" +
@@ -2487,11 +2787,13 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x06cursor\x18\x1c \x01(\v2\x1b.grapevine.gossip.v1.CursorR\x06cursor\x12 \n" +
 	"\vincarnation\x18\x1d \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04part\x18\x1e \x01(\x04R\x04part\x12\x16\n" +
-	"\x06packed\x18\x1f \x01(\fR\x06packed\x1aS\n" +
+	"\x06packed\x18\x1f \x01(\fR\x06packed\x129\n" +
+	"\bfragment\x18  \x01(\v2\x1d.grapevine.gossip.v1.FragmentR\bfragment\x129\n" +
+	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x1aS\n" +
 	"\n" +
 	"DeltaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
-	"\x05value\x18\x02 \x01(\v2\x19.grapevine.gossip.v1.InfoR\x05value:\x028\x01\"\xb2\a\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.grapevine.gossip.v1.InfoR\x05value:\x028\x01\"\xa8\b\n" +
 	"\bResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
 	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\x12A\n" +
@@ -2513,7 +2815,9 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"cluster_id\x18\x1b \x01(\tR\tclusterId\x123\n" +
 	"\x06cursor\x18\x1c \x01(\v2\x1b.grapevine.gossip.v1.CursorR\x06cursor\x12\x12\n" +
 	"\x04part\x18\x1e \x01(\x04R\x04part\x12\x16\n" +
-	"\x06packed\x18\x1f \x01(\fR\x06packed\x1aS\n" +
+	"\x06packed\x18\x1f \x01(\fR\x06packed\x129\n" +
+	"\bfragment\x18  \x01(\v2\x1d.grapevine.gossip.v1.FragmentR\bfragment\x129\n" +
+	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x1aS\n" +
 	"\n" +
 	"DeltaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -2554,7 +2858,13 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"NOT_MEMBER\x10\v\x12\x11\n" +
 	"\rWRONG_NODE_ID\x10\f\x12\n" +
 	"\n" +
-	"\x06BARRED\x10\r*%\n" +
+	"\x06BARRED\x10\r*o\n" +
+	"\n" +
+	"Capability\x12\x13\n" +
+	"\x0fCAPABILITY_NONE\x10\x00\x12\x18\n" +
+	"\x14CAPABILITY_FRAGMENTS\x10\x01\x12\x19\n" +
+	"\x15CAPABILITY_INTERLEAVE\x10\x02\x12\x17\n" +
+	"\x13CAPABILITY_WITHHELD\x10\x04*%\n" +
 	"\x04Mode\x12\b\n" +
 	"\x04LAZY\x10\x00\x12\t\n" +
 	"\x05EAGER\x10\x01\x12\b\n" +
@@ -2572,92 +2882,99 @@ func file_gossip_gossippb_gossip_proto_rawDescGZIP() []byte {
 	return file_gossip_gossippb_gossip_proto_rawDescData
 }
 
-var file_gossip_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_gossip_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_gossip_gossippb_gossip_proto_goTypes = []any{
 	(State)(0),             // 0: grapevine.gossip.v1.State
 	(Reason)(0),            // 1: grapevine.gossip.v1.Reason
 	(Verdict)(0),           // 2: grapevine.gossip.v1.Verdict
 	(Refusal)(0),           // 3: grapevine.gossip.v1.Refusal
-	(Mode)(0),              // 4: grapevine.gossip.v1.Mode
-	(*UnresolvedAddr)(nil), // 5: grapevine.gossip.v1.UnresolvedAddr
-	(*Timestamp)(nil),      // 6: grapevine.gossip.v1.Timestamp
-	(*Value)(nil),          // 7: grapevine.gossip.v1.Value
-	(*Info)(nil),           // 8: grapevine.gossip.v1.Info
-	(*Attributes)(nil),     // 9: grapevine.gossip.v1.Attributes
-	(*Tier)(nil),           // 10: grapevine.gossip.v1.Tier
-	(*Locality)(nil),       // 11: grapevine.gossip.v1.Locality
-	(*NodeDescriptor)(nil), // 12: grapevine.gossip.v1.NodeDescriptor
-	(*KeyValue)(nil),       // 13: grapevine.gossip.v1.KeyValue
-	(*SystemConfig)(nil),   // 14: grapevine.gossip.v1.SystemConfig
-	(*Member)(nil),         // 15: grapevine.gossip.v1.Member
-	(*Hello)(nil),          // 16: grapevine.gossip.v1.Hello
-	(*Range)(nil),          // 17: grapevine.gossip.v1.Range
-	(*Prune)(nil),          // 18: grapevine.gossip.v1.Prune
-	(*Graft)(nil),          // 19: grapevine.gossip.v1.Graft
-	(*Mark)(nil),           // 20: grapevine.gossip.v1.Mark
-	(*Standin)(nil),        // 21: grapevine.gossip.v1.Standin
-	(*Ping)(nil),           // 22: grapevine.gossip.v1.Ping
-	(*Bye)(nil),            // 23: grapevine.gossip.v1.Bye
-	(*Cursor)(nil),         // 24: grapevine.gossip.v1.Cursor
-	(*Place)(nil),          // 25: grapevine.gossip.v1.Place
-	(*Request)(nil),        // 26: grapevine.gossip.v1.Request
-	(*Response)(nil),       // 27: grapevine.gossip.v1.Response
-	nil,                    // 28: grapevine.gossip.v1.Request.DeltaEntry
-	nil,                    // 29: grapevine.gossip.v1.Response.DeltaEntry
+	(Capability)(0),        // 4: grapevine.gossip.v1.Capability
+	(Mode)(0),              // 5: grapevine.gossip.v1.Mode
+	(*UnresolvedAddr)(nil), // 6: grapevine.gossip.v1.UnresolvedAddr
+	(*Timestamp)(nil),      // 7: grapevine.gossip.v1.Timestamp
+	(*Value)(nil),          // 8: grapevine.gossip.v1.Value
+	(*Info)(nil),           // 9: grapevine.gossip.v1.Info
+	(*Attributes)(nil),     // 10: grapevine.gossip.v1.Attributes
+	(*Tier)(nil),           // 11: grapevine.gossip.v1.Tier
+	(*Locality)(nil),       // 12: grapevine.gossip.v1.Locality
+	(*NodeDescriptor)(nil), // 13: grapevine.gossip.v1.NodeDescriptor
+	(*KeyValue)(nil),       // 14: grapevine.gossip.v1.KeyValue
+	(*SystemConfig)(nil),   // 15: grapevine.gossip.v1.SystemConfig
+	(*Member)(nil),         // 16: grapevine.gossip.v1.Member
+	(*Hello)(nil),          // 17: grapevine.gossip.v1.Hello
+	(*Fragment)(nil),       // 18: grapevine.gossip.v1.Fragment
+	(*Withheld)(nil),       // 19: grapevine.gossip.v1.Withheld
+	(*Range)(nil),          // 20: grapevine.gossip.v1.Range
+	(*Prune)(nil),          // 21: grapevine.gossip.v1.Prune
+	(*Graft)(nil),          // 22: grapevine.gossip.v1.Graft
+	(*Mark)(nil),           // 23: grapevine.gossip.v1.Mark
+	(*Standin)(nil),        // 24: grapevine.gossip.v1.Standin
+	(*Ping)(nil),           // 25: grapevine.gossip.v1.Ping
+	(*Bye)(nil),            // 26: grapevine.gossip.v1.Bye
+	(*Cursor)(nil),         // 27: grapevine.gossip.v1.Cursor
+	(*Place)(nil),          // 28: grapevine.gossip.v1.Place
+	(*Request)(nil),        // 29: grapevine.gossip.v1.Request
+	(*Response)(nil),       // 30: grapevine.gossip.v1.Response
+	nil,                    // 31: grapevine.gossip.v1.Request.DeltaEntry
+	nil,                    // 32: grapevine.gossip.v1.Response.DeltaEntry
 }
 var file_gossip_gossippb_gossip_proto_depIdxs = []int32{
-	6,  // 0: grapevine.gossip.v1.Value.timestamp:type_name -> grapevine.gossip.v1.Timestamp
-	7,  // 1: grapevine.gossip.v1.Info.value:type_name -> grapevine.gossip.v1.Value
+	7,  // 0: grapevine.gossip.v1.Value.timestamp:type_name -> grapevine.gossip.v1.Timestamp
+	8,  // 1: grapevine.gossip.v1.Info.value:type_name -> grapevine.gossip.v1.Value
 	0,  // 2: grapevine.gossip.v1.Info.state:type_name -> grapevine.gossip.v1.State
-	10, // 3: grapevine.gossip.v1.Locality.tiers:type_name -> grapevine.gossip.v1.Tier
-	5,  // 4: grapevine.gossip.v1.NodeDescriptor.address:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	9,  // 5: grapevine.gossip.v1.NodeDescriptor.attrs:type_name -> grapevine.gossip.v1.Attributes
-	11, // 6: grapevine.gossip.v1.NodeDescriptor.locality:type_name -> grapevine.gossip.v1.Locality
-	7,  // 7: grapevine.gossip.v1.KeyValue.value:type_name -> grapevine.gossip.v1.Value
-	13, // 8: grapevine.gossip.v1.SystemConfig.values:type_name -> grapevine.gossip.v1.KeyValue
-	5,  // 9: grapevine.gossip.v1.Member.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	11, // 3: grapevine.gossip.v1.Locality.tiers:type_name -> grapevine.gossip.v1.Tier
+	6,  // 4: grapevine.gossip.v1.NodeDescriptor.address:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	10, // 5: grapevine.gossip.v1.NodeDescriptor.attrs:type_name -> grapevine.gossip.v1.Attributes
+	12, // 6: grapevine.gossip.v1.NodeDescriptor.locality:type_name -> grapevine.gossip.v1.Locality
+	8,  // 7: grapevine.gossip.v1.KeyValue.value:type_name -> grapevine.gossip.v1.Value
+	14, // 8: grapevine.gossip.v1.SystemConfig.values:type_name -> grapevine.gossip.v1.KeyValue
+	6,  // 9: grapevine.gossip.v1.Member.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
 	1,  // 10: grapevine.gossip.v1.Hello.reason:type_name -> grapevine.gossip.v1.Reason
 	2,  // 11: grapevine.gossip.v1.Hello.verdict:type_name -> grapevine.gossip.v1.Verdict
 	3,  // 12: grapevine.gossip.v1.Hello.refusal:type_name -> grapevine.gossip.v1.Refusal
-	15, // 13: grapevine.gossip.v1.Hello.alternates:type_name -> grapevine.gossip.v1.Member
-	4,  // 14: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
-	4,  // 15: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
-	20, // 16: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
+	16, // 13: grapevine.gossip.v1.Hello.alternates:type_name -> grapevine.gossip.v1.Member
+	5,  // 14: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
+	5,  // 15: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
+	23, // 16: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
 	3,  // 17: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
-	15, // 18: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
-	25, // 19: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
-	5,  // 20: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	5,  // 21: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	28, // 22: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
-	16, // 23: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
-	17, // 24: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
-	18, // 25: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
-	19, // 26: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
-	20, // 27: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
-	22, // 28: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
-	23, // 29: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
-	21, // 30: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
-	24, // 31: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
-	5,  // 32: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	5,  // 33: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	29, // 34: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
-	16, // 35: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
-	17, // 36: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
-	18, // 37: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
-	19, // 38: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
-	20, // 39: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
-	22, // 40: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
-	23, // 41: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
-	21, // 42: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
-	24, // 43: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
-	8,  // 44: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	8,  // 45: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	16, // 18: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
+	28, // 19: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
+	6,  // 20: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	6,  // 21: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	31, // 22: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
+	17, // 23: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
+	20, // 24: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
+	21, // 25: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
+	22, // 26: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
+	23, // 27: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
+	25, // 28: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
+	26, // 29: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
+	24, // 30: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
+	27, // 31: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
+	18, // 32: grapevine.gossip.v1.Request.fragment:type_name -> grapevine.gossip.v1.Fragment
+	19, // 33: grapevine.gossip.v1.Request.withheld:type_name -> grapevine.gossip.v1.Withheld
+	6,  // 34: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	6,  // 35: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	32, // 36: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
+	17, // 37: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
+	20, // 38: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
+	21, // 39: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
+	22, // 40: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
+	23, // 41: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
+	25, // 42: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
+	26, // 43: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
+	24, // 44: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
+	27, // 45: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
+	18, // 46: grapevine.gossip.v1.Response.fragment:type_name -> grapevine.gossip.v1.Fragment
+	19, // 47: grapevine.gossip.v1.Response.withheld:type_name -> grapevine.gossip.v1.Withheld
+	9,  // 48: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	9,  // 49: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_gossip_gossippb_gossip_proto_init() }
@@ -2671,8 +2988,8 @@ func file_gossip_gossippb_gossip_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossip_gossippb_gossip_proto_rawDesc), len(file_gossip_gossippb_gossip_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   25,
+			NumEnums:      6,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

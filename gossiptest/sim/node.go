@@ -19,6 +19,8 @@ type node struct {
 	inspected inspector // the core, if it supports inspection
 	id        int32
 
+	fragments map[simnet.ID]wire.Assembler // the links on which a fragmented frame is incomplete
+
 	commands uint64            // number of commands issued, used to match replies
 	stored   uint64            // persisted incarnation number; 0 means the store is empty and disk is ignored
 	disk     disk              // entries persisted when the node last stopped
@@ -35,6 +37,21 @@ type node struct {
 	live          []*core.Record         // entries of all other keys, at key index minus len(placed)
 	liveCount     int                    // number of live entries
 	liveSum       uint64                 // sum of the hashes of the live entries
+}
+
+// decode decodes a frame that has arrived on link l, reassembling fragments as a real node does.
+func (n *node) decode(l simnet.ID, raw []byte) (*wire.Frame, error) {
+	f, a := new(wire.Frame), n.fragments[l]
+	err := a.Decode(f, raw, limits())
+	switch {
+	case f.Reassembled:
+		delete(n.fragments, l)
+	case f.Fragment != nil && n.fragments == nil:
+		n.fragments = map[simnet.ID]wire.Assembler{l: a}
+	case f.Fragment != nil:
+		n.fragments[l] = a
+	}
+	return f, err
 }
 
 func (n *node) running() bool { return n.core != nil }
@@ -203,7 +220,7 @@ func (d driver) Accepted(host int, l simnet.ID) {
 }
 
 func (d driver) Frame(host int, l simnet.ID, frame []byte) {
-	f, err := wire.Decode(frame, limits())
+	f, err := d.node(host).decode(l, frame)
 	if err != nil {
 		w, _ := d.net.Direction(host, l)
 		d.fail(fmt.Errorf("n%d received %d bytes from n%d: %w", host, len(frame), w.To, err))
@@ -221,6 +238,7 @@ func (d driver) Sent(host int, l simnet.ID) {
 }
 
 func (d driver) Down(host int, l simnet.ID, _ bool) {
+	delete(d.node(host).fragments, l)
 	d.step(d.node(host), core.Input{Kind: core.InDown, Link: core.LinkID(l)})
 }
 

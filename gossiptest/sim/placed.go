@@ -102,7 +102,7 @@ func (s *Swarm) descriptor(i int) string {
 	b, err := (&gossippb.NodeDescriptor{
 		NodeId:  uint64(i) + 1,
 		Address: &gossippb.UnresolvedAddr{Network: addr.Network, Address: addr.Address},
-		Forgets: true,
+		Forgets: true, Capabilities: uint64(wire.AllCaps),
 	}).MarshalVT()
 	if err != nil {
 		s.fail(fmt.Errorf("descriptor of n%d: %w", i, err))

@@ -201,6 +201,7 @@ const (
 	StoredTooLarge    // a persisted entry exceeds the size limits; Text is its key
 	DeletionsEvicted  // Count tombstones were evicted before the end of their retention
 	RetentionExceeded // a peer may have brought back the deleted key in Text; see Core.warnIfResurrected
+	EntryWithheld     // the entry with the key in Text, written by Node, has Count bytes and exceeds the size limits
 )
 
 // Event reports something that matters to operators. The driver logs or counts it.

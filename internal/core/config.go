@@ -81,8 +81,10 @@ func (l *Limits) Retained() int { return l.budget().Retained }
 const FrameOverhead = 2 * wire.MaxExtra
 
 // allow reports whether a peer with these limits would accept the entry b.
-func (l *Limits) allow(b *wire.Body) bool {
-	key, value := len(b.Key()), len(b.Value())
+func (l *Limits) allow(b *wire.Body) bool { return l.allowSizes(len(b.Key()), len(b.Value())) }
+
+// allowSizes is like allow, for an entry whose key and value have the given sizes in bytes.
+func (l *Limits) allowSizes(key, value int) bool {
 	return l.Value == 0 || key <= l.Key && value <= l.Value && key+value+FrameOverhead <= l.Frame
 }
 

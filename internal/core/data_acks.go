@@ -13,6 +13,8 @@ import (
 // writes of the origin, so concurrent writers share a request.
 type replicas struct {
 	*env
+	trees *trees
+	relay *relay
 	waits []*replication
 	at    int64 // monotonic time at which to send the next request, while waits is not empty
 }
@@ -123,7 +125,8 @@ func (r *replicas) pingIn(l *link, p *wire.Ping) {
 		return
 	}
 	answer := wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}
-	if o := r.store.Origin(answer.NodeID, answer.Incarnation); o != nil && !o.HasMissingAfter(0) && r.store.RelayedBytes == 0 {
+	if o := r.store.Origin(answer.NodeID, answer.Incarnation); o != nil && !o.HasMissingAfter(0) &&
+		len(r.relay.infos) == 0 && r.trees.of(o).withheldTo == 0 {
 		answer.Seq = o.Covered
 	}
 	l.out.queuePing(wire.Ping{Holds: answer})

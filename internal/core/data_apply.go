@@ -47,11 +47,12 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp) > 0) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
+	isWithheld := c.withheld.supersede(rec)
 	switch passes := c.store.Relayed(in.Key()); {
 	case k == nil && rec.State == wire.Live && c.isFull(in.Key()):
 		c.relayInfo(in, rec, o, l)
 	default:
-		if passes != nil {
+		if passes != nil && !isWithheld {
 			c.store.DropRelayed(passes) // the key was being relayed, but now fits in the store
 		}
 		c.put(k, rec, o)

@@ -85,7 +85,7 @@ func (f *originGC) collectUnused(atOnce bool) {
 
 // inUse reports whether o is an incarnation of this process or of a linked peer, or has a graft or prune scheduled.
 func (f *originGC) inUse(o *origin) bool {
-	return o.own || o.graftAt != 0 ||
+	return o.own || o.graftAt != 0 || o.withheldTo != 0 ||
 		slices.ContainsFunc(f.trees.delayedPrunes, func(p delayedPrune) bool { return p.o == o }) ||
 		slices.ContainsFunc(f.links.all, func(l *link) bool {
 			return l.Node == o.ID.Node && l.hs.inc == o.ID.Incarnation
@@ -101,6 +101,7 @@ func (f *originGC) collect(o *origin) {
 		l.sync.dropOrigin(o)
 		l.catchUp.dropOrigin(o)
 	}
+	f.trees.backlog.dropOrigin(o)
 	f.trees.origins[o.Slot] = nil
 	f.store.Drop(o.Origin)
 }

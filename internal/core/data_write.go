@@ -93,6 +93,7 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 	if cmd.Restored {
 		rec.From = FromBase
 	}
+	c.withheld.supersede(rec)
 	c.put(k, rec, o)
 	c.trees.claim(o, o.Covered, seq)
 	c.store.Flush()

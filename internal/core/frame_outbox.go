@@ -28,14 +28,15 @@ type outbox struct {
 	tat   int64
 	hello *wire.Hello
 	bye   *wire.Bye
-	// pushes is a FIFO queue of the origins whose missing writes must be sent to the peer. One origin is sent
-	// completely before the next begins, so an origin that is held back blocks all others.
+	// pushes is the queue of origins whose missing writes must be sent to the peer. An origin that does not fit in
+	// one frame goes to the back of the queue, so that writers share the link. For a peer without
+	// wire.CapInterleave it stays at the front until it is complete.
 	//
 	// Other components read the queue through hasBacklog, and assume that it drains promptly. While it is not
 	// empty, the link keeps scheduling frames, anti-entropy does not compare digests, a shutdown does not ask the
-	// peer for confirmation, and the overlay does not shed the link. The peer also treats a delayed push as a
-	// failed parent and grafts another one. For these reasons, a rate limit on writes belongs at the writing node
-	// and not here.
+	// peer for confirmation, and the overlay does not shed the link. If the link is idle, the peer also treats a
+	// delayed push as a failed parent and grafts another one. For these reasons, a rate limit on writes belongs
+	// at the writing node and not here.
 	pushes        []*origin
 	pings         []wire.Ping
 	keepalive     bool         // send a frame as a heartbeat even if it is empty
@@ -50,6 +51,9 @@ type outbox struct {
 	// redeclare maps an origin's Slot to the number of further frames that must repeat the origin's declaration.
 	// See the constant declarations.
 	redeclare map[int32]int
+
+	fragments  fragmenter
+	congestion congestion
 }
 
 // marksOut is the progress of sending all high-water marks, which may take several frames.
@@ -60,11 +64,10 @@ type marksOut struct {
 }
 
 // partialRange is a range of writes that is being sent in several frames, of which only the last marks the range as
-// complete. Its origin is the first in outbox.pushes.
+// complete.
 type partialRange struct {
-	o      *origin
-	seq    uint64 // sequence number of the last write sent
-	frames uint64 // number of frames sent so far
+	seq   uint64 // sequence number of the last write sent
+	first uint64 // number of the first frame, as counted by outbox.partsSent, or 0
 }
 
 // queueHello queues the Hello of the handshake. The writer fills in the fields that describe this node.
@@ -166,13 +169,14 @@ func (b *outbox) resetFrameCount() { b.ahead = 0 }
 // here, or queuing to it will not schedule a frame.
 func (b *outbox) pending() bool {
 	return b.hasBacklog() || b.hello != nil || b.bye != nil || len(b.pings) > 0 || b.keepalive || b.reintroduce ||
-		b.marks.pending || len(b.uncovered) > 0 || b.marksRequest || len(b.prunes)+len(b.grafts)+len(b.requests) > 0
+		b.marks.pending || len(b.uncovered) > 0 || b.marksRequest || len(b.prunes)+len(b.grafts)+len(b.requests) > 0 ||
+		len(b.congestion.urgent) > 0
 }
 
 // isRepairing reports whether the peer asked for missing writes of o and they have not all been sent yet.
 func (l *link) isRepairing(o *origin) bool {
 	p := l.of(o)
-	return p.is(inPushes) && p.is(asRepair) || l.out.busy && l.out.repaired == o
+	return p.is(inPushes) && p.is(asRepair) || (l.out.busy || l.out.fragments.pending()) && l.out.repaired == o
 }
 
 // advertisesFirst reports whether this end of the link uses the shorter announcement delay. One announcement is
@@ -189,8 +193,9 @@ func (l *link) advertisesFirst() bool {
 // more, it abandons any partly sent range of o, because that range would skip writes that the peer is missing.
 func (l *link) resetKnown(o *origin, seq uint64) {
 	p := l.of(o)
-	if l.partial.o == o && seq < p.known {
-		l.partial = partialRange{}
+	if seq < p.known {
+		delete(l.partial, o)
+		delete(l.out.congestion.scanned, o)
 	}
 	p.known = seq
 	l.sync.invalidate()
@@ -202,9 +207,8 @@ func (l *link) cancelPush(o *origin) {
 	if p := l.of(o); p.is(inPushes) {
 		p.set(inPushes|asRepair, false)
 	}
-	if l.partial.o == o {
-		l.partial = partialRange{}
-	}
+	delete(l.partial, o)
+	delete(l.out.congestion.scanned, o)
 }
 
 // dropCanceled removes the canceled pushes from the queue. Doing so in one pass avoids quadratic time when one
@@ -217,9 +221,17 @@ func (l *link) dropCanceled() {
 // out-of-order records above the old mark, and the writes that fill the gap below those records must not be
 // skipped.
 func (l *link) rewindPartial(o *origin) {
-	if l.partial.o == o {
-		l.partial.seq = min(l.partial.seq, o.Covered)
+	if r, ok := l.partial[o]; ok {
+		l.setPartial(o, min(r.seq, o.Covered), r.first)
 	}
+}
+
+// setPartial records the progress of a range of o that is being sent in several frames.
+func (l *link) setPartial(o *origin, seq, first uint64) {
+	if l.partial == nil {
+		l.partial = map[*origin]partialRange{}
+	}
+	l.partial[o] = partialRange{seq, first}
 }
 
 // dropQueued removes all queued work and per-origin state for o, which is being garbage-collected.

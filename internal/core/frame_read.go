@@ -35,6 +35,9 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 		}
 		return
 	}
+	if l.in.noteArrival(c.now.Mono, f) {
+		l.out.queueReintroduction() // withdraws wire.CapFragments
+	}
 	for _, d := range f.Origins {
 		if !c.declared(l, d) {
 			c.refuse(l, c.unresolved(d.Incarnation))
@@ -78,6 +81,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 type inbound struct {
 	origins map[uint64]*origin // the origin that each node ID refers to, as the peer last declared it
 	parts   partsIn
+	transfer
 }
 
 // dropOrigin forgets the peer's declaration of o, which is being garbage-collected. The peer declares o again if it
@@ -106,6 +110,7 @@ func (p *partsIn) add(part uint64) {
 // readDeltas applies the entries of a frame and then its ranges, which advance the high-water marks. If an entry is
 // invalid it returns the reason to close the link, without applying any range.
 func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
+	isExpress := l.Up && len(f.Ranges) == 0 && !slices.ContainsFunc(f.Infos, func(in wire.Info) bool { return in.Claims > 0 })
 	for i := range f.Infos {
 		in := &f.Infos[i]
 		o := c.resolve(l, in.Node, in.Incarnation)
@@ -116,6 +121,9 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 			return wire.DuplicateNode
 		}
 		c.apply(in, o, l)
+		if isExpress && in.Seq > o.Covered {
+			c.trees.forwardUrgent(l, o, in)
+		}
 	}
 	for _, s := range f.Standins {
 		o := c.resolve(l, s.NodeID, s.Incarnation)
@@ -137,6 +145,15 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 		}
 		if o != c.trees.self {
 			c.store.PutStandin(k, o.Origin, s.Seq)
+		}
+	}
+	for _, w := range f.Withheld {
+		o := c.resolve(l, w.NodeID, w.Incarnation)
+		if o == nil {
+			return c.unresolved(w.Incarnation)
+		}
+		if l.exchange == nil && o != c.trees.self && w.Seq > 0 {
+			c.withheld.add(o, w)
 		}
 	}
 	// Count the frame only here, so that a frame whose processing returned early above is treated as lost.

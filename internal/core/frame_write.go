@@ -16,6 +16,9 @@ type writer struct {
 	sync       *antiEntropy
 	departure  *departure
 	duplicates *duplicates
+	withheld   *withheld
+
+	slowUntil int64 // monotonic time until which all links use the smallest fragments; see linkLost
 
 	scratch []byte        // reusable buffer for the frame being built
 	adverts []wire.Advert // reusable buffer for that frame's announcements
@@ -27,23 +30,24 @@ type writer struct {
 // bigger frame.
 func (w *writer) frameLimit(l *link) int {
 	most := w.cfg.Limits.Frame
-	if l.hs.maxFrame > 0 {
-		most = min(most, max(l.hs.maxFrame, FrameOverhead))
+	if l.hs.limits.Frame > 0 {
+		most = min(most, max(l.hs.limits.Frame, FrameOverhead))
 	}
 	return min(60<<10, most/2)
 }
 
 // frameBuilder holds one outgoing frame while it is being encoded.
 type frameBuilder struct {
-	w        *writer
-	l        *link
-	limit    int // size in bytes at which the frame is full
-	b        []byte
-	entries  int             // number of entries and superseded-write markers written
-	full     bool            // more data is waiting, so the next frame follows without delay
-	numbered bool            // the frame belongs to a multi-frame range and needs a sequence number
-	reserved int             // bytes set aside for keys that were written again later; see frameBuilder.reserve
-	keys     map[string]bool // keys already in the frame, tracked so that another origin's range does not repeat them
+	w           *writer
+	l           *link
+	limit       int // size in bytes at which the frame is full
+	b           []byte
+	entries     int             // number of entries and superseded-write markers written
+	full        bool            // more data is waiting, so the next frame follows without delay
+	numbered    bool            // the frame belongs to a multi-frame range and needs a sequence number
+	mayFragment bool            // the frame may be sent in fragments
+	reserved    int             // bytes set aside for keys that were written again later; see frameBuilder.reserve
+	keys        map[string]bool // keys already in the frame, tracked so that another origin's range does not repeat them
 	// named lists the origins that the frame refers to by node ID alone, among nodes with several incarnations. See
 	// frameBuilder.ref.
 	named []*origin
@@ -138,12 +142,15 @@ func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
 
 // fits reports whether the record of k fits in the frame. The first entry always fits.
 func (f *frameBuilder) fits(k *store.Key) bool {
-	return f.entries == 0 || f.size()+f.reserved+entrySize(k) <= f.limit
+	return f.entries == 0 || f.size()+f.reserved+f.entrySize(k) <= f.limit
 }
 
 // entrySize returns an upper bound on the bytes that frameBuilder.entry writes for k.
-func entrySize(k *store.Key) int {
+func (f *frameBuilder) entrySize(k *store.Key) int {
 	const superseded = 64 // size of a superseded-write marker, excluding its key
+	if f.mustWithhold(k.Record) {
+		return len(k.Name()) + 2*superseded
+	}
 	return wire.InfoSize(&k.Record.Body) + len(k.Name()) + superseded
 }
 
@@ -158,7 +165,11 @@ func (w *writer) pace() int64 {
 
 // paceAllowsAt returns when the rate limit allows the next frame on l. It implements the generic cell rate
 // algorithm (GCRA) of ITU-T I.371.
-func (w *writer) paceAllowsAt(l *link) int64 { return l.out.tat - (burst-1)*w.pace() }
+//
+// The limit never delays a frame past the link's ping interval, which the peer may have shortened.
+func (w *writer) paceAllowsAt(l *link) int64 {
+	return min(l.out.tat-(burst-1)*w.pace(), l.out.lastSent+w.pingInterval(l))
+}
 
 // burst is the number of frames that an idle link may send back to back. After that it sends one per pace interval,
 // so that a busy link batches its writes.
@@ -193,7 +204,12 @@ func (w *writer) flush(l *link) {
 	case !l.Up && l.out.bye == nil:
 		return
 	case !l.Up:
+		l.out.fragments.frame = nil
 		f.bye()
+	case f.express():
+	case l.out.fragments.pending():
+		w.sendFragment(l)
+		return
 	default:
 		f.fill()
 	}
@@ -203,6 +219,7 @@ func (w *writer) flush(l *link) {
 // fill appends as much of the link's queued data as fits in the frame.
 func (f *frameBuilder) fill() {
 	l := f.l
+	f.mayFragment = l.hs.caps.Has(wire.CapFragments)
 	if l.out.reintroduce {
 		l.out.reintroduce = false
 		f.hello(&wire.Hello{}) // tells the peer about a new ID, incarnation or cluster ID
@@ -235,6 +252,7 @@ func (f *frameBuilder) fill() {
 	if l.out.bye != nil && !f.full {
 		f.bye()
 	}
+	l.out.congestion.frameBuilt(f.w.now.Mono, f.full || f.mayFragment && f.size() > f.w.fragmentSize(l))
 }
 
 // bye appends the queued Bye, and gives the peer one ping interval to close the link.
@@ -257,16 +275,26 @@ func (f *frameBuilder) send() {
 	if len(f.b) == 0 && !l.out.keepalive {
 		return
 	}
-	l.out.busy, l.out.keepalive = true, false
-	l.out.lastSent = w.now.Mono
 	if !f.full {
 		l.out.tat = max(l.out.tat, w.now.Mono) + w.pace()
 	}
+	if f.mayFragment && len(f.b) > w.fragmentSize(l) {
+		l.out.fragments.start(f.b)
+		w.sendFragment(l)
+		return
+	}
+	w.transmit(l, f.b)
+}
+
+// transmit hands a copy of the encoded frame b to the driver.
+func (w *writer) transmit(l *link, b []byte) {
+	l.out.busy, l.out.keepalive, l.out.lastSent = true, false, w.now.Mono
+	l.out.fragments.count(w.now.Mono, w.pingInterval(l), len(b))
 	var memory []byte
 	if w.cfg.Memory != nil {
-		memory = w.cfg.Memory(len(f.b))[:0]
+		memory = w.cfg.Memory(len(b))[:0]
 	}
-	w.out.Sends = append(w.out.Sends, Send{l.id, append(memory, f.b...)})
+	w.out.Sends = append(w.out.Sends, Send{l.id, append(memory, b...)})
 }
 
 // hello fills in the fields of h that describe this node, and appends h to the frame.
@@ -275,6 +303,7 @@ func (f *frameBuilder) hello(h *wire.Hello) {
 	h.MinVersion, h.MaxVersion, h.ClusterID = minVersion, maxVersion, w.cluster
 	h.Incarnation, h.Instance, h.Leaf = w.inc, w.cfg.Instance, w.node == 0
 	h.Digest, h.Wall, h.Rank, h.Name = w.store.Digest(), w.now.Wall/1e6, w.duplicates.rank(), w.cfg.Name
+	h.Caps, h.PingInterval = l.in.caps(), w.cfg.Timers.Ping
 	if own := &w.cfg.Limits; own.Value > 0 {
 		h.Limits = wire.Limits{Frame: own.Frame, Key: own.Key, Value: own.Value}
 	}
@@ -346,7 +375,10 @@ func (f *frameBuilder) prunes() {
 		if f.isFull() {
 			break
 		}
-		from, _ := o.MissingFrom()
+		from, ok := o.MissingFrom()
+		if o.fetchFrom != 0 && (!ok || o.fetchFrom <= from) {
+			from = o.fetchFrom - 1
+		}
 		g := wire.Graft{NodeID: o.ID.Node, Incarnation: f.ref(o), From: from, Mode: wire.Lazy}
 		f.b = wire.AppendGraft(f.b, g)
 		done++
@@ -381,7 +413,7 @@ func (f *frameBuilder) marks() {
 		if w.sendsMark(f.l, m.at) {
 			o := w.store.At(m.at)
 			mark := wire.Mark{NodeID: o.ID.Node, Incarnation: o.ID.Incarnation, Seq: o.Covered, Sponsor: o.Sponsor}
-			if f.l.Up && !w.store.HasMissing() {
+			if f.l.Up && w.withheld.isComplete() {
 				mark.Lasting = w.store.LongLivedHash(m.at) + 1
 			}
 			f.b = wire.AppendMark(f.b, mark)
@@ -412,7 +444,7 @@ func (f *frameBuilder) uncovered() {
 			break
 		}
 		done++
-		if o := k.OutOfOrder(); o != nil {
+		if o := k.OutOfOrder(); o != nil && !f.mustWithhold(k.Record) {
 			f.entries++
 			f.info(k.Record, w.trees.of(o), 0)
 		}

@@ -1,24 +1,31 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// deltas appends the queued writes, one origin at a time, until the frame is full. An origin that needs several
-// frames is finished before the next one starts.
+// deltas appends the queued writes, one origin at a time, until the frame is full.
 func (f *frameBuilder) deltas() {
 	l := f.l
 	l.out.repaired = nil
 	done := 0
 	for _, o := range l.out.pushes {
-		if f.isFull() || !f.delta(o) {
+		if f.isFull() {
 			break
 		}
-		l.partial = partialRange{}
-		l.of(o).set(inPushes, false)
+		entries := f.entries
+		if !f.delta(o) {
+			if f.entries > entries && l.hs.caps.Has(wire.CapInterleave) { // o has had its turn
+				l.out.pushes = append(l.out.pushes, o)
+				done++
+			}
+			break
+		}
+		l.cancelPush(o)
 		done++
 	}
 	l.out.pushes = slices.Delete(l.out.pushes, 0, done)
@@ -41,11 +48,10 @@ func (f *frameBuilder) delta(o *origin) bool {
 		p.set(asRepair, false)
 		return true
 	}
-	if l.partial.o != o {
-		l.partial = partialRange{o: o}
-	}
-	isShort := o.HasMissingAfter(p.known) // this node dropped some of the writes while full, so it cannot complete the range
-	sent := max(p.known, l.partial.seq)
+	part := l.partial[o]
+	// A node that dropped some of the writes while full, or cannot pass on a marker for one, cannot complete the range.
+	isShort := o.HasMissingAfter(p.known) || o.withheldTo > p.known && !l.hs.caps.Has(wire.CapWithheld)
+	sent := max(p.known, part.seq)
 	from, reserved := sent, f.reserve(o, sent)
 	defer func() { f.reserved = 0 }()
 	writes := o.After(from)
@@ -54,7 +60,8 @@ func (f *frameBuilder) delta(o *origin) bool {
 			continue
 		}
 		if !f.fits(w.Key) && isShort {
-			f.full, l.partial.seq = true, from
+			f.full = true
+			l.setPartial(o, from, part.first)
 			return false
 		}
 		if !f.fits(w.Key) {
@@ -62,7 +69,7 @@ func (f *frameBuilder) delta(o *origin) bool {
 			return false
 		}
 		claims := uint64(0)
-		if i == len(writes)-1 && w.Seq == o.Covered && l.partial.frames == 0 && !isShort {
+		if i == len(writes)-1 && w.Seq == o.Covered && part.first == 0 && !isShort {
 			// Encode the range as part of the last entry, where it takes only three bytes.
 			claims = o.Covered - p.known
 		}
@@ -92,7 +99,7 @@ func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 	f.full = true
 	switch to := min(seq, o.Covered); {
 	case !claims && seq > sent:
-		l.partial = partialRange{o, seq, l.partial.frames + 1}
+		l.setPartial(o, seq, cmp.Or(l.partial[o].first, l.out.partsSent+1))
 		f.numbered = true
 	case claims && to > l.of(o).known:
 		again, _ := o.Rewritten(seq)
@@ -102,7 +109,7 @@ func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 			}
 		}
 		f.claim(o, to)
-		l.partial = partialRange{}
+		delete(l.partial, o)
 	}
 }
 
@@ -116,7 +123,7 @@ func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 	size := 0
 	for _, w := range again {
 		if w.IsLast(o.Origin) {
-			size += entrySize(w.Key)
+			size += f.entrySize(w.Key)
 		}
 	}
 	// Every frame of the range repeats these keys, so limit them to a sixteenth of a frame.
@@ -132,8 +139,8 @@ func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 func (f *frameBuilder) claim(o *origin, to uint64) {
 	p := f.l.of(o)
 	r := wire.Range{NodeID: o.ID.Node, Incarnation: f.ref(o), From: p.known, To: to, Repair: p.is(asRepair)}
-	if before := f.l.partial.frames; before > 0 {
-		r.Parts = before + 1
+	if first := f.l.partial[o].first; first > 0 {
+		r.Parts = f.l.out.partsSent + 2 - first // includes this frame, and those of other origins in between
 		f.numbered = true
 	}
 	f.b = wire.AppendRange(f.b, r)
@@ -149,6 +156,13 @@ func (f *frameBuilder) claim(o *origin, to uint64) {
 func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
 	rec, by := w.Key.Record, o
+	if f.mustWithhold(rec) {
+		f.withhold(o, w)
+		return false
+	}
+	if len(rec.Value()) > f.limit {
+		f.l.out.congestion.announce(o)
+	}
 	if rec.Seq != w.Seq || !o.Wrote(w.Key) {
 		f.b = wire.AppendStandin(f.b, wire.Standin{
 			Key: rec.Key(), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq, Keep: w.Key.RejectsOlderFor(f.w.now.Mono),
@@ -162,11 +176,16 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 		return false
 	}
 	if by != o || w.Seq > o.Covered { // another range in this frame may include the same key
-		if f.keys == nil {
-			f.keys = map[string]bool{}
-		}
-		f.keys[rec.Key()] = true
+		f.addKey(rec.Key())
 	}
 	f.info(rec, by, claims)
 	return claims > 0
+}
+
+// addKey records that the frame has an entry for key. A peer rejects a frame that has two.
+func (f *frameBuilder) addKey(key string) {
+	if f.keys == nil {
+		f.keys = map[string]bool{}
+	}
+	f.keys[key] = true
 }

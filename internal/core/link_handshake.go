@@ -14,7 +14,9 @@ type handshakeState struct {
 	inc       uint64        // the peer's incarnation
 	cluster   string        // the peer's cluster ID, or "" if it has not learned one yet
 	rejection wire.Refusal  // the driver's reason to reject the sender of the latest frame, or 0
-	maxFrame  int           // the largest frame that the peer accepts, in bytes, or 0 if unknown
+	limits    Limits        // the peer's Frame, Key and Value limits; zero if it did not send them
+	caps      wire.Caps     // the optional features that the peer supports
+	interval  int64         // the peer's ping interval in nanoseconds, or 0 if it did not send one
 	ranked    bool          // the peer resolves duplicate IDs by duplicates.rank; library releases 1 and 2 do not
 	retains   bool          // the peer supports protocol version 2; see maxVersion
 }
@@ -27,7 +29,20 @@ func (l *link) introduce(f *wire.Frame) {
 	h := f.Hello
 	l.Node, l.hs.inc, l.Instance = f.NodeID, h.Incarnation, h.Instance
 	l.Addr, l.IsLeaf, l.hs.cluster, l.hs.ranked = f.Addr, l.isLeaf(f), h.ClusterID, h.Rank != 0
-	l.hs.deadline, l.hs.maxFrame, l.hs.retains = never, h.Limits.Frame, h.MaxVersion >= 2
+	l.hs.deadline, l.hs.retains, l.hs.caps, l.hs.interval = never, h.MaxVersion >= 2, h.Caps, h.PingInterval
+	l.hs.limits = Limits{Frame: h.Limits.Frame, Key: h.Limits.Key, Value: h.Limits.Value}
+}
+
+// minPingInterval is the shortest ping interval that a peer can impose on this node, in nanoseconds.
+const minPingInterval = 5e6
+
+// pingInterval returns how often this node must send a frame on l: the shorter of the two nodes' ping intervals.
+// Each end times the link out by its own interval, so Timers.Ping can be changed one node at a time.
+func (e *env) pingInterval(l *link) int64 {
+	if l.hs.interval <= 0 {
+		return e.cfg.Timers.Ping
+	}
+	return min(e.cfg.Timers.Ping, max(l.hs.interval, minPingInterval))
 }
 
 // isLeaf reports whether the Hello in f comes from a leaf, a client node without an ID. A peer that this node
@@ -241,7 +256,7 @@ func (c *Core) reintroduced(l *link, f *wire.Frame) {
 	}
 	was := l.IsLeaf
 	l.Node, l.hs.inc, l.Addr, l.IsLeaf = f.NodeID, h.Incarnation, f.Addr, l.isLeaf(f)
-	l.hs.cluster, l.hs.ranked = h.ClusterID, h.Rank != 0
+	l.hs.cluster, l.hs.ranked, l.hs.caps = h.ClusterID, h.Rank != 0, h.Caps
 	c.adoptCluster(l.hs.cluster)
 	c.suspicions.heardFrom(l.Node)
 	c.addPeerOrigin(l)

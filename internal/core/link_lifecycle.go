@@ -89,6 +89,9 @@ func (c *Core) down(id LinkID) {
 func (c *Core) detach(l *link, why DownReason) {
 	c.event(Event{Kind: LinkDown, Link: l.id, Node: l.Node, Addr: l.Addr, Down: why})
 	c.duplicates.linkClosed(l)
+	if why == Lost || why == Silent {
+		c.writer.linkLost(l)
+	}
 	c.catchUp.sawPeer()
 	c.pings.rescale()
 	c.departure.drained(l)

@@ -80,9 +80,9 @@ func (p *pings) heartbeat(l *link) {
 // latency needs measuring is pinged every interval even if it is busy.
 func (p *pings) heartbeatAt(l *link) int64 {
 	if !p.needsMeasuring(l) {
-		return l.out.lastSent + p.cfg.Timers.Ping
+		return l.out.lastSent + p.pingInterval(l)
 	}
-	return min(l.out.lastSent, max(l.UpAt, l.ping.askAt)) + p.cfg.Timers.Ping
+	return min(l.out.lastSent+p.pingInterval(l), max(l.UpAt, l.ping.askAt)+p.cfg.Timers.Ping)
 }
 
 // remeasurePings is the number of ping intervals after which a distant peer is measured again, in case it was only

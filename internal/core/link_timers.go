@@ -135,6 +135,8 @@ func (w *writer) sendsAt(l *link) int64 {
 		return l.exchange.until // writer.flush responds before this deadline if an entry changes
 	case !l.Up: // handshake and Bye frames are not rate limited; flush writes them immediately
 		return never
+	case l.out.fragments.pending():
+		return l.out.lastSent // the rate limit counts whole frames
 	case l.out.pending():
 		return w.paceAllowsAt(l)
 	case l.out.advertAt != 0:

@@ -60,6 +60,10 @@ func (c *Core) Links() []LinkInfo {
 // Grafts returns the number of grafts that the node has sent.
 func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 
+// Withheld returns the number of entries that the node is missing because they exceed its size limits, or those of
+// the peers through which they would have arrived.
+func (c *Core) Withheld() int { return len(c.withheld.markers) }
+
 // CaughtUp reports whether the node has all entries that the cluster had when the node joined. Once true, it stays
 // true.
 func (c *Core) CaughtUp() bool { return c.catchUp.done }

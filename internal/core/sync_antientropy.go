@@ -16,8 +16,9 @@ import (
 // vector: the high-water mark of every origin.
 type antiEntropy struct {
 	*env
-	trees *trees
-	pings *pings
+	trees    *trees
+	pings    *pings
+	withheld *withheld
 }
 
 // A link first compares digests after minSyncPings ping intervals. The interval doubles, up to maxSyncPings, each
@@ -395,7 +396,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 // hasDiverged reports whether the hash in the peer's mark m shows that the two nodes hold different long-lived
 // entries of the origin with the given Index.
 func (s *antiEntropy) hasDiverged(index int32, m wire.Mark) bool {
-	return m.Lasting != 0 && !s.store.HasMissing() &&
+	return m.Lasting != 0 && s.withheld.isComplete() &&
 		(m.Lasting != s.store.LongLivedHash(index)+1 || !s.store.Holds(index))
 }
 

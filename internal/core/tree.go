@@ -19,6 +19,7 @@ import (
 // trees only queues messages in the outboxes of the links. The writer sends them.
 type trees struct {
 	*env
+	backlog       *backlog
 	self          *origin           // this node's current origin, or nil while it has no ID
 	origins       []*origin         // indexed by store.Origin.Slot, and filled in on first use
 	grafts        due.List[*origin] // origins ordered by their graftAt deadline
@@ -152,6 +153,10 @@ type origin struct {
 	pushed   int64 // when a push last delivered a write that had already been announced
 	resentAt int64 // when one of its old tombstones was last sent; see Core.defendDeletion
 	unused   bool  // the previous garbage collection pass found it unused
+
+	withheldTo uint64 // the highest sequence number for which this node has only a marker; see withheld
+	fetchFrom  uint64 // the first withheld write that this node is trying to fetch, or 0
+	fetchLink  LinkID // the link on which it was last requested
 
 	// parent is the link over which the origin's writes are pushed. alt and alt2 are backup parents, which are no
 	// farther from the origin than this node.

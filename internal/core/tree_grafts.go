@@ -69,6 +69,7 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 		o.wantSince, o.adverts = t.now.Mono, o.adverts[:0]
 	}
 	o.want = max(o.want, to)
+	t.backlog.missing(o, to)
 	if o.Covered > 0 && !t.links.isUp(o.parent) {
 		delay = 0 // without a parent there is no push to wait for
 	} else if delay > 0 {
@@ -152,7 +153,11 @@ func (t *trees) graftDue() {
 		if least > o.Covered+1 {
 			wait *= 4 // grafting during a burst would duplicate everything in flight
 		}
-		if at := o.progress + wait; at > t.now.Mono && t.links.isUp(o.parent) {
+		at = t.busyUntil(o, wait)
+		if t.links.isUp(o.parent) {
+			at = max(at, o.progress+wait)
+		}
+		if at > t.now.Mono {
 			o.graftAt = at // postpone the graft, because the parent is still delivering writes
 			t.grafts.Push(at, o)
 			continue
@@ -171,6 +176,28 @@ func (t *trees) graftDue() {
 			t.pruneLater(old, o)
 		}
 	}
+}
+
+// maxBlindPings is how many ping intervals a node waits for a busy parent that has not said whether it has the
+// missing writes.
+const maxBlindPings = 5
+
+// busyUntil returns until when the writes of o are presumed to be queued behind other data on a slow link. Grafting
+// another peer before then would transfer them twice. The link is that of the parent or, while a joining node has
+// no parent, that of its contact. wait is the normal graft delay.
+func (t *trees) busyUntil(o *origin, wait int64) (until int64) {
+	isJoining := o.parent == 0 && o.Covered == 0
+	for _, l := range t.links.all {
+		if !l.Up || l.id != o.parent && !(isJoining && l.Joined && l.IsDialed) {
+			continue
+		}
+		at := l.in.busyUntil(t.cfg.Timers.Ping, wait)
+		if l.of(o).known <= o.Covered {
+			at = min(at, o.wantSince+maxBlindPings*t.cfg.Timers.Ping)
+		}
+		until = max(until, at)
+	}
+	return until
 }
 
 // graftQueued returns 1 if a graft of o is still queued on the established link id, and otherwise 0, for use as a

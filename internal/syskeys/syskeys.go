@@ -106,6 +106,6 @@ func DecodeDescriptor(value []byte) *gossippb.NodeDescriptor {
 	if d.UnmarshalVT(value) != nil {
 		return nil
 	}
-	d.Forgets = false
+	d.Forgets, d.Capabilities = false, 0
 	return d
 }

@@ -38,6 +38,8 @@ func AppendHello(b []byte, nodeID uint64, addr Addr, h *Hello, response bool) []
 	b = appendUint(b, helloMaxFrame, uint64(h.Limits.Frame))
 	b = appendUint(b, helloMaxKey, uint64(h.Limits.Key))
 	b = appendUint(b, helloMaxValue, uint64(h.Limits.Value))
+	b = appendUint(b, helloCapabilities, uint64(h.Caps))
+	b = appendUint(b, helloPingInterval, uint64(h.PingInterval))
 	return end(b, at)
 }
 
@@ -172,6 +174,21 @@ func AppendStandin(b []byte, s Standin) []byte {
 	b = appendUint(b, standinSeq, s.Seq)
 	b = appendUint(b, standinIncarnation, s.Incarnation)
 	b = appendUint(b, standinKeep, uint64(s.Keep))
+	return end(b, at)
+}
+
+// AppendWithheld appends the marker for a write that is too large for the receiver.
+func AppendWithheld(b []byte, w Withheld) []byte {
+	b, at := begin(b, frameWithheld)
+	b = appendString(b, withheldKey, w.Key)
+	b = appendUint(b, withheldNodeID, w.NodeID)
+	b = appendUint(b, withheldSeq, w.Seq)
+	b = appendUint(b, withheldIncarnation, w.Incarnation)
+	b = appendUint(b, withheldKeySize, uint64(w.KeySize))
+	b = appendUint(b, withheldValueSize, uint64(w.ValueSize))
+	b = appendUint(b, withheldWall, uint64(w.Stamp.Wall))
+	b = appendUint(b, withheldLogical, uint64(w.Stamp.Logical))
+	b = appendUint(b, withheldTTL, uint64(w.TTL))
 	return end(b, at)
 }
 

@@ -67,10 +67,7 @@ func (f *Frame) Clear() {
 }
 
 // The type counts holds the number of occurrences of each field in a frame, indexed by field number.
-//
-// Enlarge the array before adding a field numbered 32 or higher to the frame. The function count skips such a
-// field, so Limits.Items would not apply to it, and makeSlice would index out of range.
-type counts [32]int
+type counts [frameLast>>3 + 1]int
 
 // unpacked is a special index in the counts array. It counts the integers of the origins and adverts fields that
 // were sent one by one instead of as a packed list. Index 0 is free for this because no protobuf field has the
@@ -109,7 +106,7 @@ func count(b []byte, lim Limits) (counts, error) {
 			if n[number] > lim.Items {
 				return n, tooLarge(fmt.Sprintf("length of field %d", number), n[number], lim.Items)
 			}
-		case frameRange, frameStandin, framePrune, frameGraft, frameMark:
+		case frameRange, frameStandin, framePrune, frameGraft, frameMark, frameWithheld:
 			if n[number] > lim.Items {
 				return n, tooLarge(fmt.Sprintf("length of field %d", number), n[number], lim.Items)
 			}
@@ -158,6 +155,7 @@ func (n *counts) allocate(f *Frame) {
 		Prunes:   makeSlice[Prune](n, framePrune),
 		Grafts:   makeSlice[Graft](n, frameGraft),
 		Marks:    makeSlice[Mark](n, frameMark),
+		Withheld: makeSlice[Withheld](n, frameWithheld),
 	}
 }
 
@@ -190,6 +188,14 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 		f.Part = r.v
 	case frameStandin:
 		return decodeStandin(r.bytes(), add(&f.Standins), lim.Key)
+	case frameWithheld:
+		return decodeWithheld(r.bytes(), add(&f.Withheld), lim.Key)
+	case frameFragment:
+		if r.from != 0 || r.at != len(r.b) {
+			return malformed("a fragment shares its frame with other fields")
+		}
+		f.Fragment = new(Fragment)
+		return decodeFragment(r.bytes(), f.Fragment, lim.Frame)
 	case frameAdverts:
 		return decodeAdverts(&f.Adverts, r.bytes())
 	case framePrune:

@@ -116,6 +116,10 @@ func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
 			h.Limits.Key = size(r.v)
 		case helloMaxValue:
 			h.Limits.Value = size(r.v)
+		case helloCapabilities:
+			h.Caps = Caps(r.v)
+		case helloPingInterval:
+			h.PingInterval = int64(r.v)
 		}
 	}
 	if err := cmp.Or(err, r.err); err != nil {
@@ -175,6 +179,41 @@ func decodeStandin(p []byte, s *Standin, maxKey int) error {
 	}
 	s.Key = string(key)
 	return cmp.Or(needNode(s.NodeID), checkSeq(s.Seq))
+}
+
+func decodeWithheld(p []byte, w *Withheld, maxKey int) error {
+	const maxSize = 1 << 29 // so that sums of sizes do not overflow an int of 32 bits
+	r := reader{b: p}
+	var key []byte
+	for r.next() {
+		switch r.tag {
+		case withheldKey:
+			key = r.bytes()
+		case withheldNodeID:
+			w.NodeID = r.v
+		case withheldSeq:
+			w.Seq = r.v
+		case withheldIncarnation:
+			w.Incarnation = r.v
+		case withheldKeySize:
+			w.KeySize = int(min(r.v, maxSize))
+		case withheldValueSize:
+			w.ValueSize = int(min(r.v, maxSize))
+		case withheldWall:
+			w.Stamp.Wall = int64(r.v)
+		case withheldLogical:
+			w.Stamp.Logical = int32(r.v)
+		case withheldTTL:
+			w.TTL = int64(r.v)
+		}
+	}
+	if err := cmp.Or(r.err, checkKey(key, maxKey)); err != nil {
+		return err
+	}
+	if w.Key = string(key); w.TTL < 0 {
+		return malformed("negative TTL %d", w.TTL)
+	}
+	return cmp.Or(needNode(w.NodeID), checkSeq(w.Seq))
 }
 
 func checkKey(p []byte, limit int) error {

@@ -11,9 +11,6 @@ const (
 
 // A tag is the field number and wire type that precede an encoded field. These are the tags of the fields in
 // gossip.proto, named after the message and the field.
-//
-// All frame field numbers from 16 to 31 are in use. Before adding field 32, enlarge the type counts in decode.go,
-// which is an array of 32 elements indexed by field number.
 const (
 	frameNodeID      = 1<<3 | typeVarint
 	frameAddr        = 2<<3 | typeBytes
@@ -36,6 +33,9 @@ const (
 	frameIncarnation = 29<<3 | typeVarint // only in a Request
 	framePart        = 30<<3 | typeVarint
 	framePacked      = 31<<3 | typeBytes
+	frameFragment    = 32<<3 | typeBytes
+	frameWithheld    = 33<<3 | typeBytes
+	frameLast        = frameWithheld // the highest field of a frame, which sizes the type counts
 
 	unpackedOrigins = 17<<3 | typeVarint // a single integer of origins, from an encoder that does not pack them
 	unpackedAdverts = 19<<3 | typeVarint
@@ -90,6 +90,22 @@ const (
 	helloMaxFrame         = 18<<3 | typeVarint
 	helloMaxKey           = 19<<3 | typeVarint
 	helloMaxValue         = 20<<3 | typeVarint
+	helloCapabilities     = 21<<3 | typeVarint
+	helloPingInterval     = 22<<3 | typeVarint
+
+	fragmentSize   = 1<<3 | typeVarint
+	fragmentOffset = 2<<3 | typeVarint
+	fragmentData   = 3<<3 | typeBytes
+
+	withheldKey         = 1<<3 | typeBytes
+	withheldNodeID      = 2<<3 | typeVarint
+	withheldSeq         = 3<<3 | typeVarint
+	withheldIncarnation = 4<<3 | typeVarint
+	withheldKeySize     = 5<<3 | typeVarint
+	withheldValueSize   = 6<<3 | typeVarint
+	withheldWall        = 7<<3 | typeVarint
+	withheldLogical     = 8<<3 | typeVarint
+	withheldTTL         = 9<<3 | typeVarint
 
 	standinKey         = 1<<3 | typeBytes
 	standinNodeID      = 2<<3 | typeVarint

@@ -72,6 +72,29 @@ const (
 	Mute
 )
 
+// Caps is a set of optional protocol features. A node lists the ones that it supports in its Hello and in its
+// descriptor, and uses a feature on a link only if the peer lists it. Unknown bits are ignored.
+type Caps uint64
+
+// The capabilities. The values are those of the enum Capability in gossip.proto.
+const (
+	// CapFragments means that the node reassembles frames that are sent as a series of [Fragment] sections.
+	CapFragments Caps = 1 << iota
+
+	// CapInterleave means that the node keeps waiting for a parent whose link is busy with other origins, so the
+	// parent may let origins take turns and send urgent entries out of order.
+	CapInterleave
+
+	// CapWithheld means that the node accepts a [Withheld] marker in place of a write.
+	CapWithheld
+
+	// AllCaps is the set that this release supports.
+	AllCaps = CapFragments | CapInterleave | CapWithheld
+)
+
+// Has reports whether c includes every capability in want.
+func (c Caps) Has(want Caps) bool { return c&want == want }
+
 // Addr is a network address, as a node advertises it.
 type Addr struct{ Network, Address string }
 
@@ -133,32 +156,34 @@ func (i *Info) Claim() (r Range, ok bool) {
 // To add a field, give it a number in gossip.proto and tags.go, run .ci/generate, encode the field in append.go,
 // and decode it in parts.go or decode.go. Keep in mind:
 //
-//   - The decoder counts the top-level fields of a frame in a fixed array of 32 elements (the type counts), and the
-//     numbers 16 to 31 are taken. Enlarge the array before adding a top-level field. Fields of nested messages are
-//     not affected.
+//   - A new top-level field must become frameLast in tags.go.
 //   - Package core fills in a [Hello] in frameBuilder.hello (frame_write.go), and reads it in two places, both in
 //     link_handshake.go: link.introduce reads the first Hello on a link, and Core.reintroduced reads later ones,
 //     which announce a change of identity. Package gossip also reads some fields of a Hello before the core sees
 //     the frame.
-//   - Earlier releases do not send the new field, and silently skip it.
+//   - Earlier releases do not send the new field, and silently skip it. If the sender has to know whether the
+//     receiver understands the field, add a capability to [Caps].
 type Frame struct {
-	NodeID   uint64
-	Addr     Addr
-	Hello    *Hello
-	Exchange *Exchange // nil unless the frame belongs to a request/response exchange
-	Origins  []Origin
-	Infos    []Info // in the order in which they were encoded
-	Ranges   []Range
-	Part     uint64 // the frame's number if it belongs to a range that spans several frames, or 0
-	Standins []Standin
-	Adverts  []Advert
-	Prunes   []Prune
-	Grafts   []Graft
-	Marks    []Mark
-	MarksEnd bool
-	Ping     *Ping
-	Bye      *Bye
-	Size     int // size of the encoded frame, in bytes
+	NodeID      uint64
+	Addr        Addr
+	Hello       *Hello
+	Exchange    *Exchange // nil unless the frame belongs to a request/response exchange
+	Origins     []Origin
+	Infos       []Info // in the order in which they were encoded
+	Ranges      []Range
+	Part        uint64 // the frame's number if it belongs to a range that spans several frames, or 0
+	Standins    []Standin
+	Withheld    []Withheld
+	Adverts     []Advert
+	Prunes      []Prune
+	Grafts      []Graft
+	Marks       []Mark
+	MarksEnd    bool
+	Ping        *Ping
+	Bye         *Bye
+	Fragment    *Fragment // if not nil, the frame has no other section; see [Assembler]
+	Reassembled bool      // the frame arrived in fragments
+	Size        int       // size of the encoded frame, in bytes
 }
 
 // These are the sections of a frame. The messages with the same names in package gossippb document the fields.
@@ -178,6 +203,8 @@ type (
 		Leaf                   bool
 		Name                   string // human-readable name of the sender
 		Limits                 Limits // the sender's limits, except Items; a zero field was not sent
+		Caps                   Caps
+		PingInterval           int64 // the sender's Timers.Ping in nanoseconds, or 0 if it was not sent
 	}
 	Member struct {
 		NodeID uint64
@@ -209,6 +236,13 @@ type (
 		Key                      string
 		NodeID, Incarnation, Seq uint64
 		Keep                     int64 // in nanoseconds
+	}
+	Withheld struct {
+		Key                      string
+		NodeID, Incarnation, Seq uint64
+		KeySize, ValueSize       int // in bytes
+		Stamp                    Stamp
+		TTL                      int64 // the remaining nanoseconds, or 0 if the entry does not expire
 	}
 	Mark struct {
 		NodeID, Incarnation, Seq, Sponsor uint64

@@ -44,6 +44,7 @@ func Rules() []Rule {
 		// Acceptance tests. These packages contain only test files.
 		{Package: "internal/acceptance/durabilitytest"},
 		{Package: "internal/acceptance/modeltest"},
+		{Package: "internal/acceptance/networktest"},
 
 		// The plugin interfaces. They do not depend on package gossip.
 		{Package: "transport", Module: []string{"internal/platform/system"}},

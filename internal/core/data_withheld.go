@@ -1,0 +1,226 @@
+package core
+
+import (
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/grapevine-go/grapevine/internal/core/overlay"
+	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// withheld keeps track of the entries that this node is missing because they are too large for it, or for a node on
+// the way to it. That happens while Limits is being changed one node at a time.
+//
+// Sending such an entry would close the link, and again after every reconnect. The sender replaces it with a marker
+// instead, which lets the receiver advance its high-water mark and receive the origin's later writes. The store holds
+// the marker as a relayed record, so it is passed on in the entry's place. A node whose limits allow the entry
+// fetches it from a peer that can hold it, or else from its writer.
+//
+// Readers keep the previous value of the key, if there is one. A marker goes away when the entry or a newer one
+// arrives, or when the entry's TTL has elapsed.
+type withheld struct {
+	*env
+	trees   *trees
+	markers map[string]*marker // by key, or by the alias of a key that is too long
+	at      int64              // monotonic time of the next check, while there are markers
+	backoff int64              // nanoseconds between checks
+}
+
+// marker describes an entry that the node does not have.
+type marker struct {
+	rec                *Record // the relayed record, which has no value
+	keySize, valueSize int
+}
+
+// maxFetchPings limits the backoff between attempts to fetch withheld entries, in ping intervals.
+const maxFetchPings = 32
+
+// keyAlias returns the name under which a marker refers to a key that is too long for its receiver.
+func keyAlias(key string) string {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(key)) // never fails
+	return "#" + strconv.FormatUint(h.Sum64(), 16)
+}
+
+// isComplete reports whether the node holds every write below its high-water marks. Otherwise the hashes of its
+// entries differ from those of its peers for a known reason, and must not be compared.
+func (w *withheld) isComplete() bool { return len(w.markers) == 0 && !w.store.HasMissing() }
+
+// markerOf returns the marker that rec stands for, or nil if rec is a real record.
+func (w *withheld) markerOf(rec *Record) *marker {
+	if m := w.markers[rec.Key()]; m != nil && m.rec == rec {
+		return m
+	}
+	return nil
+}
+
+// add records the marker x for a write of o.
+func (w *withheld) add(o *origin, x wire.Withheld) {
+	if k := w.store.Key(x.Key); k != nil && store.CompareStamp(k.Record.Stamp, x.Stamp) >= 0 && !k.Record.IsStored() {
+		w.store.PutStandin(k, o.Origin, x.Seq) // this node has the entry, or a newer one
+		return
+	}
+	if len(w.markers) >= w.cfg.Limits.capacity() && w.markers[x.Key] == nil {
+		w.store.AddMissing(o.Origin, x.Seq)
+		return
+	}
+	body := wire.Body{Node: o.ID.Node, Seq: x.Seq, Stamp: x.Stamp, TTL: min(x.TTL, store.MaxDuration)}
+	rec := &Record{Body: body.With(x.Key, ""), Incarnation: o.ID.Incarnation, Born: w.now.Mono, Taken: w.now.Mono}
+	o.withheldTo = max(o.withheldTo, x.Seq)
+	if k, _ := w.store.PutRelayed(rec, o.Origin); k.Record != rec {
+		return // a marker for this write or a newer one is here already
+	}
+	if len(w.markers) == 0 {
+		w.markers, w.at = map[string]*marker{}, never
+	}
+	w.markers[x.Key] = &marker{rec, x.KeySize, x.ValueSize}
+	if w.cfg.Limits.allowSizes(x.KeySize, x.ValueSize) {
+		w.backoff = 0
+		w.at = min(w.at, w.now.Mono+w.cfg.Timers.Graft)
+		return
+	}
+	w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping)
+	w.event(Event{Kind: EntryWithheld, Node: o.ID.Node, Text: x.Key, Count: x.KeySize + x.ValueSize})
+}
+
+// supersede removes the marker for the key of rec, unless the withheld entry is newer than rec. It reports whether
+// a marker remains under that key.
+func (w *withheld) supersede(rec *Record) (remains bool) {
+	if len(w.markers) == 0 {
+		return false
+	}
+	for _, key := range []string{rec.Key(), keyAlias(rec.Key())} {
+		if m := w.markers[key]; m != nil && store.CompareStamp(rec.Stamp, m.rec.Stamp) >= 0 {
+			if w.drop(key); len(w.markers) == 0 {
+				w.recount()
+			}
+			w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping)
+		}
+	}
+	return w.markers[rec.Key()] != nil
+}
+
+// drop removes the marker under key. The store then counts the write as missing, so relay asks a peer what has
+// become of it, unless the range that is arriving says so.
+func (w *withheld) drop(key string) {
+	if k := w.store.Relayed(key); k != nil && k.Record == w.markers[key].rec {
+		w.store.DropRelayed(k)
+	}
+	delete(w.markers, key)
+}
+
+// recount recomputes origin.withheldTo from the markers, and clears origin.fetchFrom.
+func (w *withheld) recount() {
+	for o := range w.trees.allOrigins() {
+		o.withheldTo, o.fetchFrom = 0, 0
+	}
+	for key := range w.markers { // order: irrelevant, because only maxima are computed
+		if k := w.store.Relayed(key); k != nil {
+			for index, seq := range k.Writers() {
+				o := w.trees.copied(index)
+				o.withheldTo = max(o.withheldTo, seq)
+			}
+		}
+	}
+}
+
+// next returns the deadline for due.
+func (w *withheld) next() int64 {
+	if len(w.markers) == 0 {
+		return never
+	}
+	return w.at
+}
+
+// due drops the markers that have expired, and requests the withheld entries that this node can hold.
+func (w *withheld) due() {
+	if w.now.Mono < w.next() {
+		return
+	}
+	w.backoff = min(max(2*w.backoff, w.cfg.Timers.Ping), maxFetchPings*w.cfg.Timers.Ping)
+	w.at = w.now.Mono + w.backoff
+	first := map[*origin]*marker{} // the earliest write of each origin that can be fetched
+	for _, key := range slices.Sorted(maps.Keys(w.markers)) {
+		m, k := w.markers[key], w.store.Relayed(key)
+		o := w.trees.lookup(m.rec.Node, m.rec.Incarnation)
+		switch {
+		case k == nil || k.Record != m.rec || m.rec.Expires() <= w.now.Mono:
+			w.drop(key)
+		case w.cfg.Limits.allowSizes(m.keySize, m.valueSize) && (first[o] == nil || m.rec.Seq < first[o].rec.Seq):
+			first[o] = m
+		}
+	}
+	w.recount()
+	for o := range w.trees.allOrigins() {
+		if m := first[o]; m != nil {
+			w.fetch(o, m)
+		}
+	}
+}
+
+// fetch requests the writes of o from the withheld write m on. It asks the writer if that is a peer, and otherwise a
+// random peer that can hold the entry. It also dials the writer if earlier attempts have failed, because every peer
+// may have only the marker. While an earlier response may still be arriving over a slow link, fetch does nothing.
+func (w *withheld) fetch(o *origin, m *marker) {
+	var peers []*link
+	for _, l := range w.links.all {
+		if l.phase != linked || !l.hs.limits.allowSizes(m.keySize, m.valueSize) {
+			continue
+		}
+		if l.in.busyUntil(w.cfg.Timers.Ping, 0) > w.now.Mono && l.id == o.fetchLink {
+			return
+		}
+		peers = append(peers, l)
+	}
+	if len(peers) > 0 {
+		i := slices.IndexFunc(peers, func(l *link) bool { return l.Node == o.ID.Node })
+		if i < 0 {
+			i = w.rng.IntN(len(peers))
+		}
+		o.fetchFrom, o.fetchLink = m.rec.Seq, peers[i].id
+		peers[i].queueRequest(o)
+		w.links.wake(peers[i])
+	}
+	writer, ok := w.overlay.Member(o.ID.Node)
+	if ok && !writer.IsLost && (len(peers) == 0 || w.backoff > 2*w.cfg.Timers.Ping) && w.state == running &&
+		w.overlay.Linked(writer.Node) == nil && !w.overlay.IsDialing(writer.Addr) {
+		w.overlay.Dial(overlay.Dial{Addr: writer.Addr, Node: writer.Node, Incarnation: writer.Incarnation, Reason: wire.Chord})
+		w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping/2+w.backoff/8)
+	}
+}
+
+// mustWithhold reports whether rec cannot be sent to the peer, because it is only a marker or is too large. A peer
+// that does not understand markers is sent an oversized record anyway. It closes the link, which at least tells its
+// operator what is wrong.
+func (f *frameBuilder) mustWithhold(rec *Record) bool {
+	return len(f.w.withheld.markers) > 0 && f.w.withheld.markerOf(rec) != nil ||
+		f.l.hs.caps.Has(wire.CapWithheld) && !f.l.hs.limits.allow(&rec.Body)
+}
+
+// withhold appends a marker for w, a write of o.
+func (f *frameBuilder) withhold(o *origin, w store.Write) {
+	if !f.l.hs.caps.Has(wire.CapWithheld) {
+		return // delta does not complete the range
+	}
+	rec := w.Key.Record
+	x := wire.Withheld{
+		Key: rec.Key(), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq,
+		KeySize: len(rec.Key()), ValueSize: len(rec.Value()), Stamp: rec.Stamp,
+	}
+	if m := f.w.withheld.markerOf(rec); m != nil {
+		x.KeySize, x.ValueSize = m.keySize, m.valueSize
+	}
+	switch {
+	case rec.State != wire.Live:
+		x.TTL = f.w.cfg.Timers.TombstoneTTL
+	case rec.Expires() != never:
+		x.TTL = max(rec.Expires()-f.w.now.Mono, 1)
+	}
+	if limit := f.l.hs.limits.Key; limit > 0 && len(x.Key) > limit {
+		x.Key = keyAlias(x.Key)
+	}
+	f.b = wire.AppendWithheld(f.b, x)
+}

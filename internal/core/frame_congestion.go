@@ -1,0 +1,211 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// An origin's writes are sent in order, so on a congested link a heartbeat entry or a descriptor could wait behind
+// megabytes of bulk data until it expires. Once a link has been congested for a while, the writer therefore sends an
+// express frame between any two bulk frames or fragments. It carries copies of the urgent records in the backlog.
+// They complete no range, so the receiver stores them out of order, and they are sent again in their turn.
+
+const (
+	// congestedAfter divides the ping interval to give the time after which a backlog counts as congestion. A fast
+	// link drains most backlogs sooner, and so sends nothing twice.
+	congestedAfter = 8
+
+	// smallBacklog is the size, in bytes, up to which an origin's queued writes move to the front of a congested
+	// link's queue. It is also the maximum size of a refreshed entry that counts as urgent.
+	smallBacklog = 1 << 10
+
+	// refreshBytes limits the refreshed entries that are collected per bulk frame, so that a writer of many
+	// short-lived entries cannot take over the link.
+	refreshBytes = 4 << 10
+
+	// maxUrgent limits the urgent records and announcements that wait on one link.
+	maxUrgent = 1 << 10
+)
+
+// congestion is the state of a link that cannot keep up with its queue. It is part of the outbox.
+type congestion struct {
+	since   int64              // monotonic time since which the link has had a backlog, or 0
+	bulkDue bool               // the last frame was an express frame, so bulk data is next
+	urgent  []*Record          // records for the next express frame
+	adverts []wire.Advert      // announcements for the next express frame
+	scanned map[*origin]uint64 // for each queued origin, the sequence number up to which it was searched for urgent records
+}
+
+// frameBuilt updates the state after a regular frame. backlog reports whether data remains to be sent after it.
+func (g *congestion) frameBuilt(now int64, backlog bool) {
+	if !backlog {
+		g.since, g.adverts = 0, nil
+	} else if g.since == 0 {
+		g.since = max(now, 1)
+	}
+}
+
+// announce tells the peer in the next express frame that the writes of o are on their way. The peer then waits for
+// them however long they take, and knows how far behind it is. It reports false if the queue is full.
+func (g *congestion) announce(o *origin) bool {
+	if len(g.adverts) >= maxUrgent || o.Covered == 0 {
+		return false
+	}
+	g.adverts = append(g.adverts, wire.Advert{NodeID: o.ID.Node, Incarnation: o.ID.Incarnation, To: o.Covered, Hops: o.hops})
+	return true
+}
+
+// queueUrgent queues rec for the next express frame, unless the queue is full.
+func (g *congestion) queueUrgent(rec *Record) {
+	if len(g.urgent) < maxUrgent {
+		g.urgent = append(g.urgent, rec)
+	}
+}
+
+// isRefresh reports whether b renews a small entry that has a TTL, as an application's heartbeat does.
+func isRefresh(b *wire.Body) bool {
+	return b.State == wire.Live && b.Again && b.TTL != 0 && len(b.Key())+len(b.Value()) <= smallBacklog
+}
+
+// isMembership reports whether b is a live entry of the protocol itself, such as a descriptor or a suspicion.
+func isMembership(b *wire.Body) bool {
+	return b.State == wire.Live && len(b.Value()) <= normalFragment && syskeys.IsReserved(b.Key())
+}
+
+// express builds an express frame if one is due, and reports whether it did.
+//
+// The frame may overtake a fragmented one that declares origins, so it spells out every incarnation.
+func (f *frameBuilder) express() bool {
+	l, g := f.l, &f.l.out.congestion
+	inFrame := l.out.fragments.pending()
+	if !inFrame && !l.out.hasBacklog() {
+		g.since = 0
+	}
+	if g.since == 0 && len(g.urgent) == 0 || g.since != 0 && g.bulkDue || !l.hs.caps.Has(wire.CapInterleave) {
+		g.bulkDue = false
+		return false
+	}
+	if g.since != 0 && f.w.now.Mono-g.since >= f.w.pingInterval(l)/congestedAfter {
+		f.prioritize(inFrame)
+	}
+	done := 0
+	for _, rec := range g.urgent {
+		if len(f.b) > 0 && len(f.b)+wire.InfoSize(&rec.Body) > min(f.limit, f.w.fragmentSize(l))/2 {
+			break
+		}
+		done++
+		if f.w.liveInfo(rec.Key()) == rec && !f.keys[rec.Key()] && !f.mustWithhold(rec) {
+			f.addKey(rec.Key())
+			f.b = wire.AppendClaimingInfo(f.b, &rec.Body, rec.Incarnation, rec.Hops+1, max(0, f.w.now.Mono-rec.Born), 0, false)
+		}
+	}
+	g.urgent = slices.Delete(g.urgent, 0, done)
+	n := min(len(g.adverts), smallFragment/advertSize)
+	f.b = wire.AppendAdverts(f.b, g.adverts[:n]...)
+	g.adverts = g.adverts[n:]
+	// A response to a ping may overtake a long frame, or the peer's requests would pile up. A request must not,
+	// because its response confirms everything sent before it.
+	if i := slices.IndexFunc(l.out.pings, func(p wire.Ping) bool { return !p.Ask }); i >= 0 && inFrame {
+		f.b = wire.AppendPing(f.b, l.out.pings[i])
+		l.out.pings = slices.Delete(l.out.pings, i, i+1)
+	}
+	if len(f.b) == 0 {
+		return false
+	}
+	// Queued membership entries all go first, but other records alternate with bulk data.
+	g.bulkDue = len(g.urgent) == 0 || !isMembership(&g.urgent[0].Body)
+	f.full = true // an express frame does not count against the rate limit
+	return true
+}
+
+// prioritize moves the origins with a small backlog to the front of the queue, and collects the urgent records of
+// the others. inFrame reports that a fragmented frame is in progress. If that frame holds one large entry, it stalls
+// the queue for long, so small backlogs need express copies too.
+func (f *frameBuilder) prioritize(inFrame bool) {
+	l, g := f.l, &f.l.out.congestion
+	isStalled := inFrame && len(l.out.fragments.frame) > f.limit+normalFragment
+	if inFrame && !isStalled {
+		return // once per frame is enough
+	}
+	var large []*origin
+	small := l.out.pushes[:0]
+	for _, o := range l.out.pushes {
+		if f.isSmall(o) {
+			small = append(small, o)
+		} else {
+			large = append(large, o)
+		}
+	}
+	l.out.pushes = append(small, large...)
+	if isStalled {
+		large = l.out.pushes
+	}
+	if len(g.urgent) == 0 {
+		for _, o := range large {
+			f.collectUrgent(o, refreshBytes/len(large))
+		}
+	}
+}
+
+// isSmall reports whether the writes of o that the peer is missing take at most smallBacklog bytes.
+func (f *frameBuilder) isSmall(o *origin) bool {
+	size := 0
+	for _, w := range o.After(f.l.of(o).known) {
+		if w.IsLast(o.Origin) {
+			if size += wire.InfoSize(&w.Key.Record.Body); size > smallBacklog {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// collectUrgent queues the membership entries in the backlog of o, and refreshed entries until they exceed budget
+// bytes. It continues where the previous call stopped, so each write is examined once.
+func (f *frameBuilder) collectUrgent(o *origin, budget int) {
+	l, g := f.l, &f.l.out.congestion
+	p := l.of(o)
+	if p.advertised() < o.Covered && g.announce(o) {
+		p.setAdvertised(o.Covered)
+	}
+	seq := max(g.scanned[o], p.known, l.partial[o].seq)
+	for _, w := range o.After(seq) {
+		if budget < 0 || len(g.urgent) >= maxUrgent {
+			break
+		}
+		seq = w.Seq
+		if rec := w.Key.Record; w.IsLast(o.Origin) && rec.Seq == w.Seq && o.Wrote(w.Key) {
+			if isMembership(&rec.Body) {
+				g.queueUrgent(rec)
+			} else if isRefresh(&rec.Body) {
+				g.queueUrgent(rec)
+				budget -= wire.InfoSize(&rec.Body)
+			}
+		}
+	}
+	if g.scanned == nil {
+		g.scanned = map[*origin]uint64{}
+	}
+	g.scanned[o] = seq
+}
+
+// forwardUrgent passes an urgent entry that has just arrived out of order on to this node's children in the tree of
+// o. They would otherwise get it only after this node has received all earlier writes of o. from is the link over
+// which the entry arrived.
+func (t *trees) forwardUrgent(from *link, o *origin, in *wire.Info) {
+	if !isRefresh(&in.Body) && !isMembership(&in.Body) {
+		return
+	}
+	k := t.store.KeyOf(&in.Body)
+	if k == nil || !o.Wrote(k) || k.Record.Seq != in.Seq || k.Record.From != from.id || k.Record.Taken != t.now.Mono {
+		return // the entry is not new
+	}
+	for _, l := range t.links.all {
+		if l != from && l.Up && l.hs.caps.Has(wire.CapInterleave) && l.of(o).mode() == wire.Eager {
+			l.out.congestion.queueUrgent(k.Record)
+			t.links.wake(l)
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// A transport delivers only whole frames, and a link times out if none arrives for three ping intervals. On a slow
+// link, a large frame takes longer than that, so the link would close before the frame arrives, again after every
+// reconnect. The writer therefore splits such frames into fragments, each of which counts as a heartbeat. The driver
+// reassembles them with a wire.Assembler.
+
+const (
+	// normalFragment is the fragment size, in bytes, of a link whose speed is unknown. It keeps a link alive down to
+	// about 22 kbit/s with the default ping interval, and smaller frames, which are the majority, are sent whole.
+	normalFragment = 8 << 10
+
+	// smallFragment is the size of a frame's first fragment, which tells the peer that data is on its way before
+	// the peer grafts another node. It is also the size of all fragments after a link was lost during a transfer.
+	smallFragment = 1 << 10
+
+	// fragmentsPerPing is the number of fragments that a link should be able to send in one ping interval. It is
+	// high because socket buffers make a link look faster than it is at first.
+	fragmentsPerPing = 64
+
+	// slowPings is the number of ping intervals for which a node uses small fragments after losing a link.
+	slowPings = 600
+
+	// bulkFrame is the size, in bytes, from which a received frame suggests that its sender has a backlog.
+	bulkFrame = 30 << 10
+)
+
+// fragmenter is the state of sending a frame in fragments. It is part of the outbox.
+type fragmenter struct {
+	frame  []byte // the frame being sent, or nil
+	offset int    // number of bytes of frame that have been sent
+	usedAt int64  // monotonic time at which the last fragment was sent, or 0
+
+	windowAt int64 // monotonic time at which the current measurement of throughput began
+	window   int   // bytes sent since then
+	previous int   // bytes sent in the ping interval before that
+}
+
+// pending reports whether fragments remain to be sent.
+func (g *fragmenter) pending() bool { return g.frame != nil }
+
+// start begins to send a copy of frame.
+func (g *fragmenter) start(frame []byte) { g.frame, g.offset = slices.Clone(frame), 0 }
+
+// count adds n sent bytes to the measurement of throughput per interval.
+func (g *fragmenter) count(now, interval int64, n int) {
+	if elapsed := now - g.windowAt; elapsed >= interval {
+		if g.windowAt, g.previous, g.window = now, g.window, 0; elapsed >= 2*interval {
+			g.previous = 0
+		}
+	}
+	g.window = min(g.window+n, 1<<30)
+}
+
+// fragmentSize returns the size, in bytes, above which a frame for l is split. It grows with the measured
+// throughput, so that a fast link sends full frames whole.
+func (w *writer) fragmentSize(l *link) int {
+	g, least := &l.out.fragments, normalFragment
+	if w.now.Mono < w.slowUntil {
+		least = smallFragment
+	}
+	if w.now.Mono-g.windowAt >= 2*w.pingInterval(l) {
+		return least // the measurement is out of date
+	}
+	return max(least, max(g.window, g.previous)/fragmentsPerPing)
+}
+
+// sendFragment hands the next fragment of the pending frame to the driver.
+func (w *writer) sendFragment(l *link) {
+	g := &l.out.fragments
+	size := min(w.fragmentSize(l), w.frameLimit(l))
+	if g.offset == 0 {
+		size = smallFragment
+	}
+	to := min(g.offset+size, len(g.frame))
+	b := wire.AppendFragment(w.scratch[:0], g.frame, g.offset, to)
+	if g.offset, g.usedAt = to, w.now.Mono; to == len(g.frame) {
+		g.frame = nil
+	}
+	w.transmit(l, b)
+	w.scratch = b[:0]
+}
+
+// linkLost is called when l has failed. If it was sending fragments, they may have been too large for the line, so
+// all links of this node use the smallest size for a while. Otherwise the next link would fail in the same way.
+func (w *writer) linkLost(l *link) {
+	if at := l.out.fragments.usedAt; at != 0 && w.now.Mono-at < busyPings*w.cfg.Timers.Ping {
+		w.slowUntil = w.now.Mono + slowPings*w.cfg.Timers.Ping
+	}
+}
+
+// transfer tracks whether a link is busy delivering bulk data. It is part of inbound. All times are monotonic.
+type transfer struct {
+	startedAt int64 // when the first fragment of the incomplete frame arrived, or 0 if no frame is incomplete
+	bulkAt    int64 // when the last fragment or large frame arrived, or 0
+	took      int64 // how many nanoseconds the last large frame took to arrive
+	lossy     bool  // the transport has lost a fragment
+}
+
+// noteArrival records a received frame or fragment. It reports whether the transport has lost a fragment.
+func (t *transfer) noteArrival(now int64, f *wire.Frame) (lost bool) {
+	switch p := f.Fragment; {
+	case p != nil:
+		if t.bulkAt = now; p.Offset == 0 {
+			t.startedAt = now
+		}
+		t.lossy = t.lossy || p.Lost
+		return p.Lost
+	case f.Reassembled && t.startedAt != 0:
+		t.bulkAt, t.took, t.startedAt = now, now-t.startedAt, 0
+	case f.Size >= bulkFrame:
+		t.bulkAt, t.took = now, 0
+	}
+	return false
+}
+
+// busyUntil returns until when more bulk data can be expected, or 0 if the link has not carried any. ping is the
+// ping interval, and slack the delay that is normal on an idle link.
+func (t *transfer) busyUntil(ping, slack int64) int64 {
+	switch {
+	case t.bulkAt == 0:
+		return 0
+	case t.startedAt != 0 && !t.lossy:
+		return t.bulkAt + silentPings*ping
+	}
+	return t.bulkAt + min(2*t.took, ping) + slack
+}
+
+// caps returns the capabilities to list in a Hello on this link. A transport that loses frames rarely delivers all
+// fragments of a large one, so the node asks for whole frames once it has seen a loss.
+func (t *transfer) caps() wire.Caps {
+	if t.lossy {
+		return wire.AllCaps &^ wire.CapFragments
+	}
+	return wire.AllCaps
+}

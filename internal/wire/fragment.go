@@ -1,0 +1,85 @@
+package wire
+
+import "bytes"
+
+// Fragment is one piece of a frame that is sent in several. On a slow link, each piece shows the receiver that the
+// sender is alive, even if the transport delivers only whole frames.
+type Fragment struct {
+	Size   int    // size of the whole frame, in bytes
+	Offset int    // position of Data in the whole frame
+	Data   []byte // never empty
+
+	// Lost is set by an [Assembler] if an earlier fragment did not arrive. It is not encoded.
+	Lost bool
+}
+
+// AppendFragment appends a frame that consists of the fragment whole[from:to].
+func AppendFragment(b, whole []byte, from, to int) []byte {
+	b, at := begin(b, frameFragment)
+	b = appendUint(b, fragmentSize, uint64(len(whole)))
+	b = appendUint(b, fragmentOffset, uint64(from))
+	b, data := begin(b, fragmentData)
+	return end(end(append(b, whole[from:to]...), data), at)
+}
+
+func decodeFragment(p []byte, f *Fragment, maxFrame int) error {
+	r := reader{b: p}
+	for r.next() {
+		switch r.tag {
+		case fragmentSize:
+			f.Size = size(r.v)
+		case fragmentOffset:
+			f.Offset = size(r.v)
+		case fragmentData:
+			f.Data = r.bytes()
+		}
+	}
+	switch {
+	case r.err != nil:
+		return r.err
+	case f.Size > maxFrame:
+		return tooLarge("size of the fragmented frame", f.Size, maxFrame)
+	case len(f.Data) == 0 || f.Offset > f.Size-len(f.Data):
+		return malformed("fragment of %d bytes at offset %d in a frame of %d", len(f.Data), f.Offset, f.Size)
+	}
+	f.Data = bytes.Clone(f.Data)
+	return nil
+}
+
+// An Assembler decodes the frames that arrive in one direction of a link, and reassembles fragmented ones. The zero
+// value is ready to use. It holds at most one incomplete frame, and only the bytes of it that have arrived.
+type Assembler struct {
+	size  int    // size of the incomplete frame, or 0
+	parts []byte // its bytes so far
+}
+
+// Decode is like [Frame.Decode]. If b is the last fragment of a frame, f receives the whole frame. For any other
+// fragment, f.Fragment is set. Unfragmented frames may arrive between two fragments.
+//
+// If a fragment is missing, the frame is discarded, as if the transport had lost it whole.
+func (a *Assembler) Decode(f *Frame, b []byte, lim Limits) error {
+	if err := f.Decode(b, lim); err != nil || f.Fragment == nil {
+		return err
+	}
+	p := f.Fragment
+	switch {
+	case p.Offset == 0:
+		p.Lost, a.size, a.parts = a.size != 0, p.Size, nil
+	case p.Size != a.size || p.Offset != len(a.parts):
+		p.Lost, *a = true, Assembler{}
+		return nil
+	}
+	if a.parts = append(a.parts, p.Data...); len(a.parts) < a.size {
+		return nil
+	}
+	whole := a.parts
+	*a = Assembler{}
+	f.Clear()
+	if err := f.Decode(whole, lim); err != nil {
+		return err
+	}
+	if f.Reassembled = true; f.Fragment != nil {
+		return malformed("fragment nested in a fragmented frame")
+	}
+	return nil
+}
