@@ -87,6 +87,7 @@ type framed interface {
 	GetHello() *Hello
 	GetBye() *Bye
 	GetStandins() []*Standin
+	GetWithheld() []*Withheld
 	GetClusterId() string
 }
 
@@ -96,6 +97,9 @@ func checkText(f framed) error {
 	texts := []string{f.GetClusterId(), f.GetHello().GetClusterId(), f.GetHello().GetName()}
 	for _, s := range f.GetStandins() {
 		texts = append(texts, s.GetKey())
+	}
+	for _, w := range f.GetWithheld() {
+		texts = append(texts, w.GetKey())
 	}
 	addrs := []*UnresolvedAddr{f.GetAddr()}
 	switch f := f.(type) {

@@ -79,7 +79,7 @@ func (d *copier) copy(v reflect.Value) reflect.Value {
 		}
 		to := reflect.MakeMapWithSize(v.Type(), v.Len())
 		for it := v.MapRange(); it.Next(); {
-			to.SetMapIndex(it.Key(), d.copy(it.Value()))
+			to.SetMapIndex(d.copy(it.Key()), d.copy(it.Value()))
 		}
 		return to
 	case reflect.Interface:
@@ -267,8 +267,11 @@ func (p *hasher) entries(v reflect.Value) {
 	}
 	var entries []entry
 	for it := v.MapRange(); it.Next(); {
-		k := hasher{}
-		k.add(it.Key())
+		k, key := hasher{}, it.Key()
+		if key.Type() == reflect.TypeFor[*origin]() {
+			key = key.Elem().FieldByName("ID") // identifies the origin without following its pointers
+		}
+		k.add(key)
 		entries = append(entries, entry{k.sum, it.Value()})
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.key, b.key) })

@@ -165,7 +165,7 @@ func (p *peer) recv() *wire.Frame {
 	if b == nil {
 		return nil
 	}
-	f, err := decode(b)
+	f, err := p.w.conns[p.k].ends[1-p.side].assemble(b)
 	if err != nil {
 		p.t.Fatal(err)
 	}

@@ -99,6 +99,8 @@ type end struct {
 	out  [][]byte // frames in flight from this end
 	fin  bool     // whether this end has closed; the other end finds out after receiving out
 	hold bool     // if set, run and settle do not deliver the frames in out
+
+	assembler wire.Assembler // reassembles the fragments in out as they are delivered
 }
 
 type task struct {
@@ -309,8 +311,15 @@ func (w *world) sent(i int, s core.Send) {
 }
 
 // decode decodes a frame with the library's default limits.
-func decode(b []byte) (*wire.Frame, error) {
-	return wire.Decode(b, wire.Limits{Frame: 2 << 20, Key: 1 << 10, Value: 1 << 20, Items: 1 << 16})
+func decode(b []byte) (*wire.Frame, error) { return wire.Decode(b, defaultLimits) }
+
+var defaultLimits = wire.Limits{Frame: 2 << 20, Key: 1 << 10, Value: 1 << 20, Items: 1 << 16}
+
+// assemble decodes b, the next frame to arrive from e, as a driver does: the last fragment of a frame yields the
+// whole frame.
+func (e *end) assemble(b []byte) (*wire.Frame, error) {
+	f := new(wire.Frame)
+	return f, e.assembler.Decode(f, b, defaultLimits)
 }
 
 // connect completes node i's dial d. The dial succeeds if a node is running at the address, and fails otherwise.
@@ -472,6 +481,9 @@ func (w *world) deliver(k, side int) bool {
 	fromNode, fromID, slow := from.node, from.id, w.slowSends && from.up
 	if to.up {
 		f, err := w.decode(frame)
+		if err == nil && f.Fragment != nil {
+			f, err = from.assemble(frame)
+		}
 		if err != nil {
 			w.violations = append(w.violations, err)
 			return true

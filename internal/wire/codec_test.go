@@ -90,8 +90,9 @@ func TestSamplesHaveEveryField(t *testing.T) {
 		}
 		note(reflect.ValueOf(f))
 	}
-	delete(seen, "Limits.Items") // these two fields are not sent on the wire
-	delete(seen, "Limits.Twice")
+	for _, name := range []string{"Limits.Items", "Limits.Twice", "Frame.Reassembled", "Fragment.Lost"} {
+		delete(seen, name) // not sent on the wire
+	}
 	for name, is := range seen { // order: every missing field is reported
 		if !is {
 			t.Errorf("no sample has %s after Decode", name)

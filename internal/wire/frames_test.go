@@ -17,7 +17,8 @@ type sample struct {
 
 // samples returns frames that together set every field of every section.
 func samples() []sample {
-	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample()}
+	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample(),
+		capsSample(), withheldSample(), fragmentSample()}
 }
 
 func helloSample() sample {
@@ -264,5 +265,41 @@ func version2Sample() sample {
 			Ping: &gossippb.Ping{Ask: true, Holds: &gossippb.Mark{NodeId: 1, Incarnation: 4, Seq: 2}},
 		},
 		frame: wire.Frame{Infos: []wire.Info{{Body: body, Incarnation: 4, Hops: 1}}, Ping: &ping},
+	}
+}
+
+func capsSample() sample {
+	hello := &wire.Hello{Instance: 1, Caps: wire.CapFragments | wire.CapWithheld | 1<<63, PingInterval: 250e6}
+	return sample{
+		name:    "hello with capabilities, one of them unknown",
+		bytes:   wire.AppendHello(nil, 7, wire.Addr{}, hello, false),
+		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, Capabilities: 1 | 4 | 1<<63, PingInterval: 250e6}},
+		frame:   wire.Frame{NodeID: 7, Hello: hello},
+	}
+}
+
+func withheldSample() sample {
+	frame := wire.Frame{Withheld: []wire.Withheld{
+		{Key: "k", NodeID: 1, Incarnation: 2, Seq: 3, KeySize: 1, ValueSize: 1 << 20, Stamp: stamp, TTL: 60e9},
+		{Key: "#af63dc4c8601ec8c", NodeID: 4, Seq: 5, KeySize: 2000},
+	}}
+	return sample{
+		name:  "markers for withheld writes",
+		bytes: encode(&frame),
+		message: &gossippb.Response{Withheld: []*gossippb.Withheld{
+			{Key: "k", NodeId: 1, Incarnation: 2, Seq: 3, KeySize: 1, ValueSize: 1 << 20, Wall: stamp.Wall, Logical: stamp.Logical, Ttl: 60e9},
+			{Key: "#af63dc4c8601ec8c", NodeId: 4, Seq: 5, KeySize: 2000},
+		}},
+		frame: frame,
+	}
+}
+
+func fragmentSample() sample {
+	frame := wire.Frame{Fragment: &wire.Fragment{Size: 10, Offset: 2, Data: []byte("234")}}
+	return sample{
+		name:    "fragment",
+		bytes:   encode(&frame),
+		message: &gossippb.Request{Fragment: &gossippb.Fragment{Size: 10, Offset: 2, Data: []byte("234")}},
+		frame:   frame,
 	}
 }

@@ -73,12 +73,18 @@ func FuzzDecode(f *testing.F) {
 func memory(f *wire.Frame) int {
 	n := int(unsafe.Sizeof(*f)) + len(f.Addr.Network) + len(f.Addr.Address)
 	n += slice(f.Origins) + slice(f.Infos) + slice(f.Ranges) + slice(f.Standins) + slice(f.Adverts) + slice(f.Prunes) +
-		slice(f.Grafts) + slice(f.Marks)
+		slice(f.Grafts) + slice(f.Marks) + slice(f.Withheld)
 	for _, in := range f.Infos {
 		n += wire.InfoSize(&in.Body)
 	}
 	for _, s := range f.Standins {
 		n += len(s.Key)
+	}
+	for _, w := range f.Withheld {
+		n += len(w.Key)
+	}
+	if f.Fragment != nil {
+		n += int(unsafe.Sizeof(*f.Fragment)) + cap(f.Fragment.Data)
 	}
 	if f.Hello != nil {
 		n += int(unsafe.Sizeof(*f.Hello)) + len(f.Hello.ClusterID) + slice(f.Hello.Alternates)

@@ -35,6 +35,11 @@ func encode(f *wire.Frame) []byte { return encodeInto(nil, f) }
 
 // encodeInto is like encode, but appends to b.
 func encodeInto(b []byte, f *wire.Frame) []byte {
+	if p := f.Fragment; p != nil {
+		whole := make([]byte, p.Size)
+		copy(whole[p.Offset:], p.Data)
+		return wire.AppendFragment(b, whole, p.Offset, p.Offset+len(p.Data))
+	}
 	if f.Hello != nil {
 		b = wire.AppendHello(b, f.NodeID, f.Addr, f.Hello, false)
 	}
@@ -56,6 +61,9 @@ func encodeInto(b []byte, f *wire.Frame) []byte {
 	b = wire.AppendPart(b, f.Part)
 	for _, s := range f.Standins {
 		b = wire.AppendStandin(b, s)
+	}
+	for _, w := range f.Withheld {
+		b = wire.AppendWithheld(b, w)
 	}
 	b = wire.AppendAdverts(b, f.Adverts...)
 	for _, p := range f.Prunes {
