@@ -170,7 +170,7 @@ func (w *withheld) fetch(o *origin, m *marker) {
 		if l.phase != linked || !l.hs.limits.allowSizes(m.keySize, m.valueSize) {
 			continue
 		}
-		if l.in.busyUntil(w.cfg.Timers.Ping, 0) > w.now.Mono && l.id == o.fetchLink {
+		if l.id == o.fetchLink && w.isReceiving(l) {
 			return
 		}
 		peers = append(peers, l)

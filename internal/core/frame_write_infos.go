@@ -161,6 +161,7 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 		return false
 	}
 	if len(rec.Value()) > f.limit {
+		f.l.out.repaired = o // so that a graft does not restart the transfer
 		f.l.out.congestion.announce(o)
 	}
 	if rec.Seq != w.Seq || !o.Wrote(w.Key) {

@@ -50,10 +50,16 @@ func (s *antiEntropy) disagree(l *link) {
 	s.postponeComparison(l)
 	// Do not compare while data is still queued, because the digests are then bound to differ, or if a comparison
 	// is already scheduled.
-	if !l.out.hasBacklog() && len(l.out.uncovered) == 0 && l.sync.compareAt == never {
+	if !l.out.hasBacklog() && len(l.out.uncovered) == 0 && l.sync.compareAt == never && !s.isReceiving(l) {
 		l.sync.compares = 0
 		s.compare(l)
 	}
+}
+
+// isReceiving reports whether bulk data is arriving over l. The node sends no high-water marks meanwhile, because the
+// peer would take the writes in flight for lost and send them again.
+func (e *env) isReceiving(l *link) bool {
+	return l.in.busyUntil(e.cfg.Timers.Ping, e.cfg.Timers.Graft) > e.now.Mono
 }
 
 // exchanged records that a full set of high-water marks was sent or received on l, and lengthens the interval
@@ -129,6 +135,7 @@ func (s *antiEntropy) answered(l *link, same bool) {
 	switch {
 	case same:
 		s.equalSince(l, since)
+	case s.isReceiving(l): // postponeComparison has scheduled the next attempt
 	case l.sync.compares < maxCompares && s.now.Mono-s.trees.lastLearned < 4*s.cfg.Timers.Graft:
 		s.compareSoon(l)
 	default:
@@ -145,7 +152,7 @@ func (s *antiEntropy) compareIdle(l *link, p *wire.Ping, same bool) {
 		s.postponeComparison(l)
 		l.sync.idleBackoff = 0
 	}
-	if same || !l.IsDialed {
+	if same || !l.IsDialed || s.isReceiving(l) {
 		l.sync.lastPeerDigest = 0
 		return
 	}
@@ -475,6 +482,9 @@ func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	p := l.of(o)
 	if o.HasMissingAfter(seq) && p.known >= o.Covered {
 		return // this node is full and has already sent everything that it holds
+	}
+	if l.out.congestion.since != 0 && (p.known > seq || p.is(inPushes)) {
+		return // the writes are queued or in flight on a congested link
 	}
 	l.resetKnown(o, min(p.known, seq))
 	p.setAdvertised(min(p.advertised(), seq))

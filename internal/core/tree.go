@@ -154,6 +154,7 @@ type origin struct {
 	resentAt int64 // when one of its old tombstones was last sent; see Core.defendDeletion
 	unused   bool  // the previous garbage collection pass found it unused
 
+	hasGap     bool   // the parent has skipped writes, which were lost on the way, and has not been asked for them yet
 	withheldTo uint64 // the highest sequence number for which this node has only a marker; see withheld
 	fetchFrom  uint64 // the first withheld write that this node is trying to fetch, or 0
 	fetchLink  LinkID // the link on which it was last requested

@@ -53,6 +53,7 @@ func (t *trees) awaitAnswer(o *origin) {
 // have been queued for a while.
 func (t *trees) graftSent(l *link, o *origin) {
 	t.graftsSent++
+	o.hasGap = false
 	if i := slices.IndexFunc(o.adverts, func(a advert) bool { return a.link == l.id }); i >= 0 {
 		o.adverts[i].grafts++
 	}
@@ -186,6 +187,9 @@ const maxBlindPings = 5
 // another peer before then would transfer them twice. The link is that of the parent or, while a joining node has
 // no parent, that of its contact. wait is the normal graft delay.
 func (t *trees) busyUntil(o *origin, wait int64) (until int64) {
+	if o.hasGap {
+		return 0
+	}
 	isJoining := o.parent == 0 && o.Covered == 0
 	for _, l := range t.links.all {
 		if !l.Up || l.id != o.parent && !(isJoining && l.Joined && l.IsDialed) {
