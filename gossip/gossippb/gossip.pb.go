@@ -1304,6 +1304,7 @@ type Fragment struct {
 	Size          uint64                 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`     // size of the whole frame, in bytes
 	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // position of data in the whole frame
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`      // never empty
+	Id            uint64                 `protobuf:"varint,4,opt,name=id,proto3" json:"id,omitempty"`         // numbers the fragmented frames of a link, so that pieces of two frames are never joined
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,6 +1358,13 @@ func (x *Fragment) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *Fragment) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
 }
 
 // Withheld takes the place of a write that exceeds the receiver's size limits, or that the sender does not have
@@ -2696,11 +2704,12 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\amax_key\x18\x13 \x01(\x04R\x06maxKey\x12\x1b\n" +
 	"\tmax_value\x18\x14 \x01(\x04R\bmaxValue\x12\"\n" +
 	"\fcapabilities\x18\x15 \x01(\x04R\fcapabilities\x12#\n" +
-	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\"J\n" +
+	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\"Z\n" +
 	"\bFragment\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"\xe3\x01\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\x04R\x02id\"\xe3\x01\n" +
 	"\bWithheld\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x10\n" +

@@ -31,6 +31,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	if k != nil && o.Wrote(k) && in.Seq == k.Record.Seq && in.Horizon <= k.Record.Horizon {
 		c.clock.follow(in.Stamp)
 		c.noteShorterPath(k, in, l)
+		c.withheld.supersede(in.Key())
 		return
 	}
 	rec := &Record{
@@ -47,16 +48,16 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp) > 0) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
-	isWithheld := c.withheld.supersede(rec)
 	switch passes := c.store.Relayed(in.Key()); {
 	case k == nil && rec.State == wire.Live && c.isFull(in.Key()):
 		c.relayInfo(in, rec, o, l)
 	default:
-		if passes != nil && !isWithheld {
+		if passes != nil && c.withheld.markers[in.Key()] == nil {
 			c.store.DropRelayed(passes) // the key was being relayed, but now fits in the store
 		}
 		c.put(k, rec, o)
-		if k == nil && in.Seq <= o.Covered && !o.HasMissingAfter(in.Seq-1) && l.exchange == nil {
+		wasWithheld := c.withheld.supersede(in.Key())
+		if k == nil && !wasWithheld && in.Seq <= o.Covered && !o.HasMissingAfter(in.Seq-1) && l.exchange == nil {
 			c.forwardResurrected(rec, o, l)
 		}
 		if k != nil && k.Record.Amended {

@@ -3,6 +3,7 @@ package core
 import (
 	"hash/fnv"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 
@@ -59,16 +60,18 @@ func (w *withheld) markerOf(rec *Record) *marker {
 
 // add records the marker x for a write of o.
 func (w *withheld) add(o *origin, x wire.Withheld) {
-	if k := w.store.Key(x.Key); k != nil && store.CompareStamp(k.Record.Stamp, x.Stamp) >= 0 && !k.Record.IsStored() {
+	body := wire.Body{Node: o.ID.Node, Seq: x.Seq, Stamp: x.Stamp, TTL: min(x.TTL, store.MaxDuration)}
+	rec := &Record{Body: body.With(x.Key, ""), Incarnation: o.ID.Incarnation, Born: w.now.Mono, Taken: w.now.Mono}
+	switch k := w.store.Key(x.Key); {
+	case x.Seq <= o.Covered && !o.HasMissingAfter(x.Seq-1):
+		return // the node has accounted for this write already
+	case k != nil && !k.Record.IsStored() && store.Compare(k.Record, rec) >= 0:
 		w.store.PutStandin(k, o.Origin, x.Seq) // this node has the entry, or a newer one
 		return
-	}
-	if len(w.markers) >= w.cfg.Limits.capacity() && w.markers[x.Key] == nil {
+	case len(w.markers) >= w.cfg.Limits.capacity() && w.markers[x.Key] == nil:
 		w.store.AddMissing(o.Origin, x.Seq)
 		return
 	}
-	body := wire.Body{Node: o.ID.Node, Seq: x.Seq, Stamp: x.Stamp, TTL: min(x.TTL, store.MaxDuration)}
-	rec := &Record{Body: body.With(x.Key, ""), Incarnation: o.ID.Incarnation, Born: w.now.Mono, Taken: w.now.Mono}
 	o.withheldTo = max(o.withheldTo, x.Seq)
 	if k, _ := w.store.PutRelayed(rec, o.Origin); k.Record != rec {
 		return // a marker for this write or a newer one is here already
@@ -86,36 +89,53 @@ func (w *withheld) add(o *origin, x wire.Withheld) {
 	w.event(Event{Kind: EntryWithheld, Node: o.ID.Node, Text: x.Key, Count: x.KeySize + x.ValueSize})
 }
 
-// supersede removes the marker for the key of rec, unless the withheld entry is newer than rec. It reports whether
-// a marker remains under that key.
-func (w *withheld) supersede(rec *Record) (remains bool) {
+// addStandin records that a write of o was superseded by a withheld entry. It reports false if the node has no marker
+// for the key of s.
+func (w *withheld) addStandin(o *origin, s wire.Standin) bool {
+	if w.markers[s.Key] == nil {
+		return false
+	}
+	// The timestamp is the lowest possible, so that the store notes the write but keeps the marker.
+	body := wire.Body{Node: o.ID.Node, Seq: s.Seq, Stamp: wire.Stamp{Wall: math.MinInt64, Logical: math.MinInt32}}
+	w.store.PutRelayed(&Record{Body: body.With(s.Key, "")}, o.Origin)
+	o.withheldTo = max(o.withheldTo, s.Seq)
+	return true
+}
+
+// supersede removes the marker for key if the store now has the withheld entry or a newer one, and reports whether it
+// did.
+func (w *withheld) supersede(key string) (removed bool) {
 	if len(w.markers) == 0 {
 		return false
 	}
-	for _, key := range []string{rec.Key(), keyAlias(rec.Key())} {
-		if m := w.markers[key]; m != nil && store.CompareStamp(rec.Stamp, m.rec.Stamp) >= 0 {
-			if w.drop(key); len(w.markers) == 0 {
+	k := w.store.Key(key)
+	if k == nil || k.Record.IsStored() {
+		return false
+	}
+	for _, name := range []string{key, keyAlias(key)} {
+		if m := w.markers[name]; m != nil && store.Compare(k.Record, m.rec) >= 0 {
+			removed, w.at = true, min(w.at, w.now.Mono+w.cfg.Timers.Ping)
+			if w.drop(name, k); len(w.markers) == 0 {
 				w.recount()
 			}
-			w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping)
 		}
 	}
-	return w.markers[rec.Key()] != nil
+	return removed
 }
 
-// drop removes the marker under key. The store then counts the write as missing, so relay asks a peer what has
-// become of it, unless the range that is arriving says so.
-func (w *withheld) drop(key string) {
-	if k := w.store.Relayed(key); k != nil && k.Record == w.markers[key].rec {
-		w.store.DropRelayed(k)
+// drop removes the marker under key. into is the stored key that supersedes it. If into is nil, the store counts the
+// write as missing, so that relay asks a peer what has become of it.
+func (w *withheld) drop(key string, into *store.Key) {
+	if k := w.store.Relayed(key); k != nil {
+		w.store.MergeRelayed(k, into)
 	}
 	delete(w.markers, key)
 }
 
-// recount recomputes origin.withheldTo from the markers, and clears origin.fetchFrom.
+// recount recomputes origin.withheldTo from the markers.
 func (w *withheld) recount() {
 	for o := range w.trees.allOrigins() {
-		o.withheldTo, o.fetchFrom = 0, 0
+		o.withheldTo = 0
 	}
 	for key := range w.markers { // order: irrelevant, because only maxima are computed
 		if k := w.store.Relayed(key); k != nil {
@@ -148,7 +168,7 @@ func (w *withheld) due() {
 		o := w.trees.lookup(m.rec.Node, m.rec.Incarnation)
 		switch {
 		case k == nil || k.Record != m.rec || m.rec.Expires() <= w.now.Mono:
-			w.drop(key)
+			w.drop(key, nil)
 		case w.cfg.Limits.allowSizes(m.keySize, m.valueSize) && (first[o] == nil || m.rec.Seq < first[o].rec.Seq):
 			first[o] = m
 		}
@@ -200,14 +220,13 @@ func (f *frameBuilder) mustWithhold(rec *Record) bool {
 		f.l.hs.caps.Has(wire.CapWithheld) && !f.l.hs.limits.allow(&rec.Body)
 }
 
-// withhold appends a marker for w, a write of o.
-func (f *frameBuilder) withhold(o *origin, w store.Write) {
+// withhold appends a marker in place of rec, a write of o.
+func (f *frameBuilder) withhold(rec *Record, o *origin) {
 	if !f.l.hs.caps.Has(wire.CapWithheld) {
 		return // delta does not complete the range
 	}
-	rec := w.Key.Record
 	x := wire.Withheld{
-		Key: rec.Key(), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq,
+		Key: f.keyFor(rec), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: rec.Seq,
 		KeySize: len(rec.Key()), ValueSize: len(rec.Value()), Stamp: rec.Stamp,
 	}
 	if m := f.w.withheld.markerOf(rec); m != nil {
@@ -219,8 +238,13 @@ func (f *frameBuilder) withhold(o *origin, w store.Write) {
 	case rec.Expires() != never:
 		x.TTL = max(rec.Expires()-f.w.now.Mono, 1)
 	}
-	if limit := f.l.hs.limits.Key; limit > 0 && len(x.Key) > limit {
-		x.Key = keyAlias(x.Key)
-	}
 	f.b = wire.AppendWithheld(f.b, x)
+}
+
+// keyFor returns the key of rec, or its alias if the key is too long for the peer to decode.
+func (f *frameBuilder) keyFor(rec *Record) string {
+	if limit := f.l.hs.limits.Key; limit > 0 && len(rec.Key()) > max(limit, wire.MaxAlias) && f.l.hs.caps.Has(wire.CapWithheld) {
+		return keyAlias(rec.Key())
+	}
+	return rec.Key()
 }

@@ -93,8 +93,8 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 	if cmd.Restored {
 		rec.From = FromBase
 	}
-	c.withheld.supersede(rec)
 	c.put(k, rec, o)
+	c.withheld.supersede(cmd.Key)
 	c.trees.claim(o, o.Covered, seq)
 	c.store.Flush()
 	c.trees.published(o)

@@ -80,7 +80,7 @@ func isMembership(b *wire.Body) bool {
 func (f *frameBuilder) express() bool {
 	l, g := f.l, &f.l.out.congestion
 	inFrame := l.out.fragments.pending()
-	if !inFrame && !l.out.hasBacklog() {
+	if !l.out.hasBacklog() {
 		g.since = 0
 	}
 	if g.since == 0 && len(g.urgent) == 0 || g.since != 0 && g.bulkDue || !l.hs.caps.Has(wire.CapInterleave) {

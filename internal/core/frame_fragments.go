@@ -24,8 +24,11 @@ const (
 	// high because socket buffers make a link look faster than it is at first.
 	fragmentsPerPing = 64
 
-	// slowPings is the number of ping intervals for which a node uses small fragments after losing a link.
+	// slowPings is the number of ping intervals for which small fragments are used after a link was lost.
 	slowPings = 600
+
+	// maxSlowPeers is the number of nodes with such links that a node remembers before it starts over.
+	maxSlowPeers = 256
 
 	// bulkFrame is the size, in bytes, from which a received frame suggests that its sender has a backlog.
 	bulkFrame = 30 << 10
@@ -33,6 +36,7 @@ const (
 
 // fragmenter is the state of sending a frame in fragments. It is part of the outbox.
 type fragmenter struct {
+	id     uint64 // number of fragmented frames so far
 	frame  []byte // the frame being sent, or nil
 	offset int    // number of bytes of frame that have been sent
 	usedAt int64  // monotonic time at which the last fragment was sent, or 0
@@ -46,7 +50,7 @@ type fragmenter struct {
 func (g *fragmenter) pending() bool { return g.frame != nil }
 
 // start begins to send a copy of frame.
-func (g *fragmenter) start(frame []byte) { g.frame, g.offset = slices.Clone(frame), 0 }
+func (g *fragmenter) start(frame []byte) { g.id, g.frame, g.offset = g.id+1, slices.Clone(frame), 0 }
 
 // count adds n sent bytes to the measurement of throughput per interval.
 func (g *fragmenter) count(now, interval int64, n int) {
@@ -62,7 +66,7 @@ func (g *fragmenter) count(now, interval int64, n int) {
 // throughput, so that a fast link sends full frames whole.
 func (w *writer) fragmentSize(l *link) int {
 	g, least := &l.out.fragments, normalFragment
-	if w.now.Mono < w.slowUntil {
+	if w.now.Mono < w.slowUntil[l.Node] {
 		least = smallFragment
 	}
 	if w.now.Mono-g.windowAt >= 2*w.pingInterval(l) {
@@ -79,7 +83,7 @@ func (w *writer) sendFragment(l *link) {
 		size = smallFragment
 	}
 	to := min(g.offset+size, len(g.frame))
-	b := wire.AppendFragment(w.scratch[:0], g.frame, g.offset, to)
+	b := wire.AppendFragment(w.scratch[:0], g.frame, g.id, g.offset, to)
 	if g.offset, g.usedAt = to, w.now.Mono; to == len(g.frame) {
 		g.frame = nil
 	}
@@ -88,10 +92,13 @@ func (w *writer) sendFragment(l *link) {
 }
 
 // linkLost is called when l has failed. If it was sending fragments, they may have been too large for the line, so
-// all links of this node use the smallest size for a while. Otherwise the next link would fail in the same way.
+// links to the same node use the smallest size for a while. Otherwise the next link would fail in the same way.
 func (w *writer) linkLost(l *link) {
 	if at := l.out.fragments.usedAt; at != 0 && w.now.Mono-at < busyPings*w.cfg.Timers.Ping {
-		w.slowUntil = w.now.Mono + slowPings*w.cfg.Timers.Ping
+		if w.slowUntil == nil || len(w.slowUntil) >= maxSlowPeers {
+			w.slowUntil = map[uint64]int64{}
+		}
+		w.slowUntil[l.Node] = w.now.Mono + slowPings*w.cfg.Timers.Ping
 	}
 }
 

@@ -68,6 +68,7 @@ type marksOut struct {
 type partialRange struct {
 	seq   uint64 // sequence number of the last write sent
 	first uint64 // number of the first frame, as counted by outbox.partsSent, or 0
+	short bool   // the frames may have skipped writes; see link.isShort
 }
 
 // queueHello queues the Hello of the handshake. The writer fills in the fields that describe this node.
@@ -157,7 +158,7 @@ func (l *link) queueRequest(o *origin) {
 func (b *outbox) sent() { b.busy = false }
 
 // hasBacklog reports whether writes are waiting to be pushed.
-func (b *outbox) hasBacklog() bool { return len(b.pushes) > 0 }
+func (b *outbox) hasBacklog() bool { return len(b.pushes) > 0 || b.fragments.pending() }
 
 // countFrame records that a frame with entries, ranges or announcements was sent (n is 1) or received (n is -1).
 func (b *outbox) countFrame(n int32) { b.ahead += n }
@@ -222,16 +223,17 @@ func (l *link) dropCanceled() {
 // skipped.
 func (l *link) rewindPartial(o *origin) {
 	if r, ok := l.partial[o]; ok {
-		l.setPartial(o, min(r.seq, o.Covered), r.first)
+		r.seq = min(r.seq, o.Covered)
+		l.partial[o] = r
 	}
 }
 
 // setPartial records the progress of a range of o that is being sent in several frames.
-func (l *link) setPartial(o *origin, seq, first uint64) {
+func (l *link) setPartial(o *origin, r partialRange) {
 	if l.partial == nil {
 		l.partial = map[*origin]partialRange{}
 	}
-	l.partial[o] = partialRange{seq, first}
+	l.partial[o] = r
 }
 
 // dropQueued removes all queued work and per-origin state for o, which is being garbage-collected.

@@ -125,6 +125,15 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 			c.trees.forwardUrgent(l, o, in)
 		}
 	}
+	for _, w := range f.Withheld {
+		o := c.resolve(l, w.NodeID, w.Incarnation)
+		if o == nil {
+			return c.unresolved(w.Incarnation)
+		}
+		if l.exchange == nil && o != c.trees.self && w.Seq > 0 {
+			c.withheld.add(o, w)
+		}
+	}
 	for _, s := range f.Standins {
 		o := c.resolve(l, s.NodeID, s.Incarnation)
 		if o == nil {
@@ -132,6 +141,9 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 		}
 		if s.Seq == 0 {
 			continue // sequence numbers start at 1
+		}
+		if c.withheld.supersede(s.Key); o != c.trees.self && c.withheld.addStandin(o, s) {
+			continue
 		}
 		k := c.defendStored(c.store.Key(s.Key), nil)
 		if k == nil {
@@ -145,15 +157,6 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 		}
 		if o != c.trees.self {
 			c.store.PutStandin(k, o.Origin, s.Seq)
-		}
-	}
-	for _, w := range f.Withheld {
-		o := c.resolve(l, w.NodeID, w.Incarnation)
-		if o == nil {
-			return c.unresolved(w.Incarnation)
-		}
-		if l.exchange == nil && o != c.trees.self && w.Seq > 0 {
-			c.withheld.add(o, w)
 		}
 	}
 	// Count the frame only here, so that a frame whose processing returned early above is treated as lost.
@@ -238,7 +241,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		if o.pushedBy(l.id) {
 			// The parent believes that this node already has the missing writes and will not send them, so do not
 			// wait for the parent.
-			o.progress = 0
+			o.progress, o.hasGap = 0, true
 		}
 		c.trees.missing(l, o, r.To, unknownHops, c.trees.graftDelay(o, r.To), never)
 	case o != c.trees.self && !c.links.isUp(o.parent):
@@ -317,9 +320,9 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 			return said
 		}
 		p := l.of(o)
-		// Resend the requested writes, unless this node dropped some of them while its store was full and has
+		// Resend the requested writes, unless this node does not have some of them and has
 		// already sent the peer the rest.
-		if !o.HasMissingAfter(g.From) || p.known <= g.From {
+		if !l.isShort(o, g.From) || p.known <= g.From {
 			c.resend(l, o, g.From)
 		}
 		if g.Mode == wire.Eager {

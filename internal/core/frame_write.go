@@ -18,7 +18,9 @@ type writer struct {
 	duplicates *duplicates
 	withheld   *withheld
 
-	slowUntil int64 // monotonic time until which all links use the smallest fragments; see linkLost
+	// slowUntil holds, by node ID, the monotonic time until which links to that node use the smallest fragments. See
+	// writer.linkLost.
+	slowUntil map[uint64]int64
 
 	scratch []byte        // reusable buffer for the frame being built
 	adverts []wire.Advert // reusable buffer for that frame's announcements
@@ -249,10 +251,12 @@ func (f *frameBuilder) fill() {
 		f.b = wire.AppendPing(f.b, l.out.pings[0])
 		l.out.pings = slices.Delete(l.out.pings, 0, 1)
 	}
-	if l.out.bye != nil && !f.full {
+	// The peer gets only one ping interval to read a Bye, so a Bye does not join a frame that may take longer.
+	isLong := f.mayFragment && f.size() > f.w.fragmentSize(l)
+	if l.out.bye != nil && !f.full && !isLong {
 		f.bye()
 	}
-	l.out.congestion.frameBuilt(f.w.now.Mono, f.full || f.mayFragment && f.size() > f.w.fragmentSize(l))
+	l.out.congestion.frameBuilt(f.w.now.Mono, f.full || isLong)
 }
 
 // bye appends the queued Bye, and gives the peer one ping interval to close the link.
@@ -379,6 +383,7 @@ func (f *frameBuilder) prunes() {
 		if o.fetchFrom != 0 && (!ok || o.fetchFrom <= from) {
 			from = o.fetchFrom - 1
 		}
+		o.fetchFrom = 0
 		g := wire.Graft{NodeID: o.ID.Node, Incarnation: f.ref(o), From: from, Mode: wire.Lazy}
 		f.b = wire.AppendGraft(f.b, g)
 		done++

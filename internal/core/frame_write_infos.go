@@ -32,6 +32,12 @@ func (f *frameBuilder) deltas() {
 	f.w.departure.askDrained(l)
 }
 
+// isShort reports whether this node cannot complete a range of o that starts after seq on l. It has dropped some of
+// the writes while it was full, or it has only markers for some and the peer does not understand markers.
+func (l *link) isShort(o *origin, seq uint64) bool {
+	return o.HasMissingAfter(seq) || o.withheldTo > seq && !l.hs.caps.Has(wire.CapWithheld)
+}
+
 // delta appends the writes of o that the peer is missing, followed by the range that they complete. It reports
 // whether everything fit.
 //
@@ -49,8 +55,11 @@ func (f *frameBuilder) delta(o *origin) bool {
 		return true
 	}
 	part := l.partial[o]
-	// A node that dropped some of the writes while full, or cannot pass on a marker for one, cannot complete the range.
-	isShort := o.HasMissingAfter(p.known) || o.withheldTo > p.known && !l.hs.caps.Has(wire.CapWithheld)
+	isShort := l.isShort(o, p.known)
+	if part.short && !isShort { // the frames sent so far skipped writes that have arrived since, so start over
+		delete(l.partial, o)
+		part = partialRange{}
+	}
 	sent := max(p.known, part.seq)
 	from, reserved := sent, f.reserve(o, sent)
 	defer func() { f.reserved = 0 }()
@@ -61,7 +70,7 @@ func (f *frameBuilder) delta(o *origin) bool {
 		}
 		if !f.fits(w.Key) && isShort {
 			f.full = true
-			l.setPartial(o, from, part.first)
+			l.setPartial(o, partialRange{from, part.first, true})
 			return false
 		}
 		if !f.fits(w.Key) {
@@ -99,7 +108,7 @@ func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
 	f.full = true
 	switch to := min(seq, o.Covered); {
 	case !claims && seq > sent:
-		l.setPartial(o, seq, cmp.Or(l.partial[o].first, l.out.partsSent+1))
+		l.setPartial(o, partialRange{seq: seq, first: cmp.Or(l.partial[o].first, l.out.partsSent+1)})
 		f.numbered = true
 	case claims && to > l.of(o).known:
 		again, _ := o.Rewritten(seq)
@@ -156,28 +165,28 @@ func (f *frameBuilder) claim(o *origin, to uint64) {
 func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
 	rec, by := w.Key.Record, o
-	if f.mustWithhold(rec) {
-		f.withhold(o, w)
-		return false
-	}
-	if len(rec.Value()) > f.limit {
-		f.l.out.repaired = o // so that a graft does not restart the transfer
-		f.l.out.congestion.announce(o)
-	}
 	if rec.Seq != w.Seq || !o.Wrote(w.Key) {
 		f.b = wire.AppendStandin(f.b, wire.Standin{
-			Key: rec.Key(), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq, Keep: w.Key.RejectsOlderFor(f.w.now.Mono),
+			Key: f.keyFor(rec), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq, Keep: w.Key.RejectsOlderFor(f.w.now.Mono),
 		})
 		if by = f.w.trees.origin(rec.Node, rec.Incarnation); f.l.of(by).known >= rec.Seq {
 			return false
 		}
 		claims = 0
 	}
+	if f.mustWithhold(rec) {
+		f.withhold(rec, by)
+		return false
+	}
 	if f.keys[rec.Key()] {
 		return false
 	}
 	if by != o || w.Seq > o.Covered { // another range in this frame may include the same key
 		f.addKey(rec.Key())
+	}
+	if len(rec.Value()) > f.limit {
+		f.l.out.repaired = o // so that a graft does not restart the transfer
+		f.l.out.congestion.announce(o)
 	}
 	f.info(rec, by, claims)
 	return claims > 0

@@ -256,7 +256,8 @@ func (c *Core) reintroduced(l *link, f *wire.Frame) {
 	}
 	was := l.IsLeaf
 	l.Node, l.hs.inc, l.Addr, l.IsLeaf = f.NodeID, h.Incarnation, f.Addr, l.isLeaf(f)
-	l.hs.cluster, l.hs.ranked, l.hs.caps = h.ClusterID, h.Rank != 0, h.Caps
+	l.hs.cluster, l.hs.ranked = h.ClusterID, h.Rank != 0
+	l.hs.caps &^= wire.CapFragments &^ h.Caps // the only capability that a peer can withdraw; see transfer.caps
 	c.adoptCluster(l.hs.cluster)
 	c.suspicions.heardFrom(l.Node)
 	c.addPeerOrigin(l)

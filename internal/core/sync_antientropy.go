@@ -480,8 +480,8 @@ func (s *antiEntropy) mayCompareMarks(l *link) bool {
 // offer pushes or announces the writes of o after seq again, depending on the link's mode.
 func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	p := l.of(o)
-	if o.HasMissingAfter(seq) && p.known >= o.Covered {
-		return // this node is full and has already sent everything that it holds
+	if l.isShort(o, seq) && p.known >= o.Covered {
+		return // this node is missing some of the writes, and has already sent everything that it holds
 	}
 	if l.out.congestion.since != 0 && (p.known > seq || p.is(inPushes)) {
 		return // the writes are queued or in flight on a congested link

@@ -187,9 +187,9 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 	case framePart:
 		f.Part = r.v
 	case frameStandin:
-		return decodeStandin(r.bytes(), add(&f.Standins), lim.Key)
+		return decodeStandin(r.bytes(), add(&f.Standins), max(lim.Key, MaxAlias))
 	case frameWithheld:
-		return decodeWithheld(r.bytes(), add(&f.Withheld), lim.Key)
+		return decodeWithheld(r.bytes(), add(&f.Withheld), max(lim.Key, MaxAlias))
 	case frameFragment:
 		if r.from != 0 || r.at != len(r.b) {
 			return malformed("a fragment shares its frame with other fields")

@@ -5,6 +5,7 @@ import "bytes"
 // Fragment is one piece of a frame that is sent in several. On a slow link, each piece shows the receiver that the
 // sender is alive, even if the transport delivers only whole frames.
 type Fragment struct {
+	ID     uint64 // differs between consecutive fragmented frames of a link
 	Size   int    // size of the whole frame, in bytes
 	Offset int    // position of Data in the whole frame
 	Data   []byte // never empty
@@ -13,11 +14,12 @@ type Fragment struct {
 	Lost bool
 }
 
-// AppendFragment appends a frame that consists of the fragment whole[from:to].
-func AppendFragment(b, whole []byte, from, to int) []byte {
+// AppendFragment appends a frame that consists of the fragment whole[from:to]. id identifies whole.
+func AppendFragment(b, whole []byte, id uint64, from, to int) []byte {
 	b, at := begin(b, frameFragment)
 	b = appendUint(b, fragmentSize, uint64(len(whole)))
 	b = appendUint(b, fragmentOffset, uint64(from))
+	b = appendUint(b, fragmentID, id)
 	b, data := begin(b, fragmentData)
 	return end(end(append(b, whole[from:to]...), data), at)
 }
@@ -30,6 +32,8 @@ func decodeFragment(p []byte, f *Fragment, maxFrame int) error {
 			f.Size = size(r.v)
 		case fragmentOffset:
 			f.Offset = size(r.v)
+		case fragmentID:
+			f.ID = r.v
 		case fragmentData:
 			f.Data = r.bytes()
 		}
@@ -49,7 +53,8 @@ func decodeFragment(p []byte, f *Fragment, maxFrame int) error {
 // An Assembler decodes the frames that arrive in one direction of a link, and reassembles fragmented ones. The zero
 // value is ready to use. It holds at most one incomplete frame, and only the bytes of it that have arrived.
 type Assembler struct {
-	size  int    // size of the incomplete frame, or 0
+	id    uint64 // ID of the incomplete frame
+	size  int    // its size, or 0 if no frame is incomplete
 	parts []byte // its bytes so far
 }
 
@@ -64,8 +69,8 @@ func (a *Assembler) Decode(f *Frame, b []byte, lim Limits) error {
 	p := f.Fragment
 	switch {
 	case p.Offset == 0:
-		p.Lost, a.size, a.parts = a.size != 0, p.Size, nil
-	case p.Size != a.size || p.Offset != len(a.parts):
+		p.Lost, *a = a.size != 0, Assembler{id: p.ID, size: p.Size}
+	case p.ID != a.id || p.Size != a.size || p.Offset != len(a.parts):
 		p.Lost, *a = true, Assembler{}
 		return nil
 	}

@@ -95,6 +95,7 @@ const (
 
 	fragmentSize   = 1<<3 | typeVarint
 	fragmentOffset = 2<<3 | typeVarint
+	fragmentID     = 4<<3 | typeVarint
 	fragmentData   = 3<<3 | typeBytes
 
 	withheldKey         = 1<<3 | typeBytes

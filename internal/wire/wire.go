@@ -108,6 +108,10 @@ const (
 	// MaxText is the maximum length of a cluster ID, node name, network name or address, in bytes.
 	MaxText = 1 << 10
 
+	// MaxAlias is the maximum length, in bytes, of the alias that replaces a key which is too long for the receiver.
+	// A [Withheld] or [Standin] may have a key of this length whatever Limits.Key says.
+	MaxAlias = 17
+
 	// MaxSeq is the highest sequence number. It allows one write per microsecond for nine years.
 	MaxSeq = 1 << 48
 

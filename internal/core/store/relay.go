@@ -37,14 +37,22 @@ func (s *Store) PutRelayed(rec *Record, o *Origin) (k *Key, isNew bool) {
 func (s *Store) Relayed(name string) *Key { return s.relayed[name] }
 
 // DropRelayed discards a key that was being relayed, and records its writes as missing.
-func (s *Store) DropRelayed(k *Key) {
+func (s *Store) DropRelayed(k *Key) { s.MergeRelayed(k, nil) }
+
+// MergeRelayed discards the relayed key k, whose writes have been superseded by the record of the stored key into.
+// If into is nil, it records the writes as missing instead.
+func (s *Store) MergeRelayed(k, into *Key) {
 	delete(s.relayed, k.Name())
 	s.RelayedBytes -= k.size()
 	k.collectAt = -1
 	for index, seq := range k.Writers() {
 		o := s.Copied(index)
 		o.stale++
-		s.AddMissing(o, seq)
+		if into == nil {
+			s.AddMissing(o, seq)
+		} else {
+			s.PutStandin(into, o, seq)
+		}
 		o.compact()
 	}
 }
