@@ -435,6 +435,7 @@ func TestExpiredEntryIsHiddenBeforeItIsProcessed(t *testing.T) {
 		}
 	}
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
+	w.hiddenCaps = wire.CapFragments // each fragment takes a step, in which the node would process more expiries
 	w.start(2)
 	w.settle()
 	if pending == 0 {

@@ -21,7 +21,7 @@ func bigInfo(o core.Origin, seq uint64, key string) part {
 }
 
 // loseFrames numbers node 1's frames of at least 30 KB, starting at 1, and drops those listed in lost. It calls
-// each with every number, and returns counters that include the dropped frames.
+// each with every number, and returns counters that include the dropped frames. The nodes must not use fragments.
 func loseFrames(w *world, each func(n int), lost ...int) *traffic {
 	sent := new(traffic)
 	w.watch = func(i int, _ core.Input, out *core.Outputs) {
@@ -237,9 +237,12 @@ func TestRangeGrowsWhileFirstFrameIsSent(t *testing.T) {
 	other.send(frame(bigInfo(o, 4, "a"), superseded(x, 1, "a"), claim(x, 0, 1))) // x has written the same keys, and its tree is faster
 	other.send(frame(bigInfo(o, 5, "b"), superseded(x, 2, "b"), claim(x, 1, 2)))
 	w.run(100 * ms)
-	w.slowSends = true
+	w.slowSends, w.hiddenCaps = true, wire.CapFragments // the first frame is recognized by its size
 	w.start(2)
-	for first := false; !first; {
+	for first, end := false, w.now+second; !first; {
+		if w.now > end {
+			t.Fatal("node 1 sends no large frame")
+		}
 		w.run(ms)
 		out := w.wire(1, 2).out
 		first = len(out) > 0 && len(out[0]) > 40_000
@@ -277,6 +280,7 @@ func TestLongRangeLosesFrame(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(2, nil)
+			w.hiddenCaps = wire.CapFragments
 			w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 			w.start(1, 2)
 			w.describe(1)
@@ -346,6 +350,7 @@ func TestOnlyLongRangesNumberFrames(t *testing.T) {
 // high-water mark must not advance until the loss is repaired.
 func TestOutOfOrderRecordsLoseFrame(t *testing.T) {
 	w := newWorld(2, nil)
+	w.hiddenCaps = wire.CapFragments
 	w.nodes[2].seeds = []wire.Addr{addrOf(1)}
 	w.start(1, 2)
 	from := w.admitted(t, 10, 1, wire.Chord)

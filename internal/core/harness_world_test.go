@@ -52,6 +52,7 @@ type world struct {
 	copyBase      bool       // make nodes copy their whole base at startup instead of on demand
 	isEarly       bool       // set while stepEarly is running
 	batches       *rand.Rand // if not nil, randomly sets More on inputs; run ends the open batches
+	hiddenCaps    wire.Caps  // capabilities to remove from every Hello that one node delivers to another
 	watch         func(node int, in core.Input, out *core.Outputs)
 }
 
@@ -487,6 +488,9 @@ func (w *world) deliver(k, side int) bool {
 		if err != nil {
 			w.violations = append(w.violations, err)
 			return true
+		}
+		if f.Hello != nil {
+			f.Hello.Caps &^= w.hiddenCaps
 		}
 		w.do(to.node, core.Input{Kind: core.InFrame, Link: to.id, Frame: f})
 	}
