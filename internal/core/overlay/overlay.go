@@ -136,6 +136,9 @@ type Dial struct {
 	Incarnation uint64 // expected incarnation of that node, or 0 if unknown
 	Reason      wire.Reason
 	At          int64
+	// Timeout, if not 0, is the time in nanoseconds after which the driver should give up on the dial, even if its
+	// own timeout is longer.
+	Timeout int64
 	// IsSame is true if the node that responded had the same digest (hash of its entries) as this node.
 	IsSame bool
 
