@@ -2,6 +2,7 @@ package gossiptest
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -147,7 +148,7 @@ func (s *Sim) deliveries(host int, until time.Duration) (before, after []string,
 		for i := len(kept) - 1; i >= 0 && kept[i].At > until; i-- {
 			n--
 		}
-		news, left := s.history.notable(kept)
+		news, left := s.history.notable(s.history.reassemble(kept))
 		aside = left
 		for _, p := range news {
 			line := strings.TrimRight(s.history.describe(p), " ")
@@ -194,17 +195,20 @@ func (h *frameHistory) isGossip(p simhost.FrameEvent) bool {
 	return ok && !h.nonGossip && !p.Stream
 }
 
-// isRoutine reports whether p is a delivered gossip frame with nothing of interest in it: no handshake, and no
-// entries except the two that are rewritten periodically, gossip.KeySentinel and gossip.KeyClusterID.
+// isRoutine reports whether p is a delivered gossip frame with nothing of interest in it: no handshake, no
+// fragment, and no entries except the two that are rewritten periodically, gossip.KeySentinel and
+// gossip.KeyClusterID.
 func isRoutine(p simhost.FrameEvent) bool {
 	f, _ := decodeGossip(p.Frame)
-	return p.Fate == "recv" && f.Hello == nil && !slices.ContainsFunc(f.Infos,
+	return p.Fate == "recv" && f.Hello == nil && f.Fragment == nil && !slices.ContainsFunc(f.Infos,
 		func(in wire.Info) bool { return in.Key() != gossip.KeySentinel && in.Key() != gossip.KeyClusterID })
 }
 
 // decodeGossip decodes raw and reports whether it is a valid gossip frame.
 func decodeGossip(raw []byte) (*wire.Frame, bool) {
-	f, err := wire.Decode(raw, wire.LimitsOf(raw))
+	limits := wire.LimitsOf(raw)
+	limits.Frame = math.MaxInt32 // a fragment may belong to a frame of any size
+	f, err := wire.Decode(raw, limits)
 	return f, err == nil && len(raw) > 0
 }
 
@@ -261,6 +265,9 @@ func formatStart(format, s string) string {
 }
 
 func gossipContent(f *wire.Frame, size int) string {
+	if f.Fragment != nil {
+		return describeFragment(f.Fragment)
+	}
 	const shown = 3
 	var keys []string
 	for i := range f.Infos[:min(shown, len(f.Infos))] {

@@ -61,6 +61,31 @@ var networkFaults = []struct {
 		},
 	},
 	{
+		Fault: fault.Fault{Kind: fault.HostRate, Nodes: []int{0}, Amount: 40_000},
+		seen: func(out, in, other flow) bool { // two links share the line, so a frame of 100 bytes takes 5 ms
+			return out.delayedBy(5*time.Millisecond) && in.delayedBy(5*time.Millisecond) && other.clean()
+		},
+	},
+	{
+		Fault: fault.Fault{Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1}, Amount: 40_000},
+		seen: func(out, in, other flow) bool {
+			return out.delayedBy(2500*time.Microsecond) && in.delayedBy(2500*time.Microsecond) && other.clean()
+		},
+	},
+	{
+		Fault: fault.Fault{Kind: fault.MTU, Nodes: []int{0}, Amount: 99},
+		seen: func(out, in, other flow) bool { // nothing is lost, but nothing arrives until the fault ends
+			stalled := func(t flow) bool { return t.got == t.sent && t.first > faultEnd && t.behind+t.twice+t.down == 0 }
+			return stalled(out) && stalled(in) && other.clean()
+		},
+	},
+	{
+		Fault: fault.Fault{Kind: fault.Firewall, Nodes: []int{0}},
+		seen: func(out, in, other flow) bool { // open links stay up; TestFirewallBlocksDials covers new ones
+			return out.clean() && in.clean() && other.clean()
+		},
+	},
+	{
 		Fault: fault.Fault{Kind: fault.Pause, Nodes: []int{0}},
 		seen: func(out, in, other flow) bool { // timers and incoming frames wait until the pause ends
 			return out.took >= faultFor-2*streamTick && in.got == in.sent && in.first == faultEnd && in.last < faultEnd+streamLatency && other.clean()
@@ -96,6 +121,11 @@ var networkFaults = []struct {
 			return some(out) && some(in) && some(other)
 		},
 	},
+}
+
+// delayedBy reports whether all frames arrived in order, and the slowest took d longer than the latency.
+func (t flow) delayedBy(d time.Duration) bool {
+	return t.got == t.sent && t.behind+t.twice+t.down == 0 && (slices.Max(t.delays)-streamLatency).Round(time.Microsecond) == d
 }
 
 // resent reports whether all frames arrived in order, but some late, as on a stream with losses.
@@ -166,6 +196,26 @@ func TestNodesOnBusyHosts(t *testing.T) {
 		s.RunFor(5 * time.Second)
 		for key := range c.App(0).Infos("suspect") {
 			s.Errorf("%s", key)
+		}
+	})
+}
+
+// TestFirewallBlocksDials checks that nodes behind firewalls cannot reach each other until the fault ends.
+func TestFirewallBlocksDials(t *testing.T) {
+	attempts(t, 1, func(s *Sim) {
+		c := NewCluster(s, 3, newMember)
+		s.Faults(fault.Fault{Kind: fault.Firewall, For: 5 * time.Second, Nodes: []int{0, 1, 2}})
+		s.RunFor(4 * time.Second)
+		if err := c.App(0).AddInfo("k", []byte("v"), 0); err != nil {
+			s.Fatal(err)
+		}
+		s.RunFor(time.Second)
+		if _, err := c.App(1).GetInfo("k"); err == nil {
+			s.Error("n1 has an entry of n0 although no host accepts connections")
+		}
+		s.RunFor(20 * time.Second)
+		if _, err := c.App(1).GetInfo("k"); err != nil {
+			s.Errorf("20s after the fault: %v", err)
 		}
 	})
 }

@@ -157,6 +157,14 @@ func describeFault(f fault.Fault) string {
 			who, are, f.Every, f.Every, until)
 	case fault.Slow:
 		return fmt.Sprintf("frames to and from %s take %v times as long%s", who, f.Amount, until)
+	case fault.HostRate:
+		return fmt.Sprintf("%s send%s and receive%s at most %.0f bytes per second%s", who, s, s, f.Amount, until)
+	case fault.LinkRate:
+		return fmt.Sprintf("links between %s and %s carry at most %.0f bytes per second%s", who, farEnds(f), f.Amount, until)
+	case fault.MTU:
+		return fmt.Sprintf("links between %s and %s stall at a frame of more than %.0f bytes%s", who, farEnds(f), f.Amount, until)
+	case fault.Firewall:
+		return fmt.Sprintf("%s accept%s no connections%s", who, s, until)
 	case fault.Crash:
 		return fmt.Sprintf("%s crash%s and restart%s at %v", who, es, s, f.End())
 	case fault.Wipe:
@@ -172,6 +180,14 @@ func describeFault(f fault.Fault) string {
 			who, are, time.Duration(f.Amount*float64(time.Second)), until)
 	}
 	return f.String()
+}
+
+// farEnds names the hosts at the other end of the paths that a LinkRate or MTU fault affects.
+func farEnds(f fault.Fault) string {
+	if len(f.To) == 0 {
+		return "the other hosts"
+	}
+	return hostList(f.To)
 }
 
 func hostList(hosts []int) string {

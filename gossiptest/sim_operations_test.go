@@ -180,6 +180,10 @@ func TestDescribeFault(t *testing.T) {
 		{fault.Fault{Kind: fault.Wipe, Nodes: []int{0}}, "n0 crashes and restarts at 3s with an empty store"},
 		{fault.Fault{Kind: fault.Silence, Nodes: []int{0}}, "n0 crashes silently and restarts at 3s"},
 		{fault.Fault{Kind: fault.Pause, Nodes: []int{0}}, "n0 freezes until 3s, except for timers of package time"},
+		{fault.Fault{Kind: fault.HostRate, Nodes: []int{0}, Amount: 1e6}, "n0 sends and receives at most 1000000 bytes per second until 3s"},
+		{fault.Fault{Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1}, Amount: 500}, "links between n0 and n1 carry at most 500 bytes per second until 3s"},
+		{fault.Fault{Kind: fault.MTU, Nodes: []int{0}, Amount: 900}, "links between n0 and the other hosts stall at a frame of more than 900 bytes until 3s"},
+		{fault.Fault{Kind: fault.Firewall, Nodes: []int{0}}, "n0 accepts no connections until 3s"},
 		{fault.Fault{Kind: fault.Overload, Nodes: []int{0}, Amount: 0.002}, "n0 is overloaded: each event takes 2ms until 3s"},
 		{fault.Fault{Kind: fault.Loss, Amount: 0.1}, "loss at 1s for 2s amount 0.1"},
 	} {

@@ -184,6 +184,28 @@ func TestWrapFaults(t *testing.T) {
 			send(t, s.near, "b")
 			send(t, s.far, "c")
 		}, near: []string{"c at 1s"}, far: []string{"a at 500ms", "b at 1s"}},
+		{name: "rate of a host", do: func(t *testing.T, s *faultyLink) {
+			s.w.Begin(fault.Fault{Kind: fault.HostRate, Nodes: []int{0}, Amount: 2})
+			send(t, s.near, "a")
+			send(t, s.near, "b")
+			send(t, s.far, "c")
+		}, near: []string{"c at 500ms"}, far: []string{"a at 500ms", "b at 1s"}},
+		{name: "the lowest of two rates of a link applies", do: func(t *testing.T, s *faultyLink) {
+			s.w.Begin(fault.Fault{Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1}, Amount: 2})
+			end := s.w.Begin(fault.Fault{Kind: fault.LinkRate, Nodes: []int{1}, Amount: 1})
+			send(t, s.near, "a")
+			send(t, s.near, "b")
+			time.Sleep(time.Second)
+			end()
+		}, far: []string{"a at 1s", "b at 1.5s"}},
+		{name: "MTU", do: func(t *testing.T, s *faultyLink) {
+			end := s.w.Begin(fault.Fault{Kind: fault.MTU, Nodes: []int{0}, Amount: 1})
+			send(t, s.near, "a")
+			send(t, s.near, "large")
+			send(t, s.far, "b")
+			time.Sleep(time.Second)
+			end()
+		}, near: []string{"b at 0s"}, far: []string{"a at 0s", "large at 1.000000001s"}},
 		{name: "a partition does not flap", do: func(t *testing.T, s *faultyLink) {
 			end := s.w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}, Every: time.Second})
 			time.Sleep(1500 * time.Millisecond)

@@ -120,8 +120,10 @@ func (g generator) fault(k Kind) Fault {
 		f.Nodes, f.Amount = g.fewNodes(), float64(2+g.IntN(9))
 	case Loss, Burst, Datagrams, Duplicate, Reorder:
 		f.Amount = float64(1+g.IntN(20)) / 100
-	case Bandwidth:
+	case Bandwidth, HostRate, LinkRate:
 		f.Nodes, f.Amount = g.fewNodes(), float64(int(10_000)<<g.IntN(8))
+	case MTU:
+		f.Nodes, f.Amount = g.fewNodes(), float64(500+100*g.IntN(10))
 	case Overload:
 		f.Nodes, f.Amount = g.fewNodes(), float64(1+g.IntN(20))/1000
 	case Clock:

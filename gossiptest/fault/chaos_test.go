@@ -10,7 +10,7 @@ import (
 )
 
 func TestChaos(t *testing.T) {
-	c := fault.Chaos{Count: 30, From: time.Second, Within: 10 * time.Second, Kinds: fault.Kinds()}
+	c := fault.Chaos{Count: 40, From: time.Second, Within: 10 * time.Second, Kinds: fault.Kinds()}
 	for seed := range uint64(100) {
 		for _, nodes := range []int{2, 3, 20} {
 			s := c.Schedule(nodes, seed)

@@ -21,7 +21,7 @@ type Fault struct {
 	At     time.Duration // start time, relative to the start of the simulation
 	For    time.Duration // how long the fault lasts
 	Nodes  []int         // the affected nodes
-	To     []int         // the receiving nodes of a OneWay fault
+	To     []int         // the receiving nodes of a OneWay fault, or the far ends of a LinkRate or MTU fault
 	Every  time.Duration // how long a flapping fault stays in each state
 	Amount float64       // severity of the fault; the unit depends on Kind
 }
@@ -118,8 +118,11 @@ func (f Fault) GoString() string {
 
 // ident returns the Go identifier of the constant k, such as "StoreSlow".
 func (k Kind) ident() string {
-	if k == OneWay {
+	switch k {
+	case OneWay:
 		return "OneWay"
+	case MTU:
+		return "MTU"
 	}
 	var b strings.Builder
 	for part := range strings.SplitSeq(k.String(), "-") {

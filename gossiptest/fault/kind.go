@@ -20,7 +20,7 @@ const (
 	// Burst is like Loss, but the losses come in bursts of 50ms during which every frame is lost. Amount is the
 	// fraction of the time spent in bursts.
 	Burst
-	Bandwidth // Nodes send at most Amount bytes per second, one frame at a time
+	Bandwidth // Nodes send at most Amount bytes per second, one frame at a time; see also HostRate
 
 	// Node faults.
 	Crash   // Nodes crash, and restart when the fault ends
@@ -61,6 +61,21 @@ const (
 	// from package time are not delayed.
 	Overload
 
+	// HostRate puts each of Nodes behind a line that carries Amount bytes per second in each direction. The links of
+	// a node share its line equally, and a link that needs less leaves the rest to the others. As with TCP, a send
+	// blocks while more than a socket buffer of 16 KiB remains to be sent on its link.
+	HostRate
+	// LinkRate is like HostRate, but gives each pair of a node in Nodes and a node in To its own line. An empty To
+	// means all nodes.
+	LinkRate
+	// MTU makes the paths between Nodes and the nodes in To drop packets of more than Amount bytes, in both
+	// directions. An empty To means all nodes. Dials succeed and small frames arrive, but as with TCP, a direction of
+	// a link stalls at its first larger frame. It resumes when the fault ends.
+	MTU
+	// Firewall makes Nodes accept no connections: dials to them time out. Their own dials and their open links are
+	// not affected.
+	Firewall
+
 	// Add new kinds here, regardless of their group, so that existing kinds keep their numeric values.
 )
 
@@ -84,7 +99,7 @@ const day = 24 * 60 * 60
 //   - If it changes the behavior of a store or resolver call, implement it in internal/sim/simhost/store.go. If it
 //     needs an action when the fault begins or ends, add the action to internal/sim/simhost/faults.go.
 //   - If it is a network fault, implement it in internal/sim/activefaults, which gossiptest.Weather and sim/search
-//     also use.
+//     also use. Add it to Kind.OfNetwork, and to the kinds that sim/search allows.
 //   - Add it to the tests that list every kind. They fail until you do.
 var specs = [...]spec{
 	Partition:     {name: "partition", nodes: true},
@@ -114,6 +129,10 @@ var specs = [...]spec{
 	StoreSlow:     {name: "store-slow", max: day},
 	StoreTorn:     {name: "store-torn"},
 	StoreLost:     {name: "store-lost"},
+	HostRate:      {name: "host-rate", nodes: true, min: 1, max: 1 << 40},
+	LinkRate:      {name: "link-rate", nodes: true, min: 1, max: 1 << 40},
+	MTU:           {name: "mtu", nodes: true, min: 1, max: 1 << 30},
+	Firewall:      {name: "firewall", nodes: true},
 }
 
 // Kinds returns all kinds in numeric order.
@@ -137,7 +156,7 @@ func (k Kind) String() string {
 
 // OfNetwork reports whether k is a network or link fault, as opposed to a node, resolver or store fault.
 func (k Kind) OfNetwork() bool {
-	return k >= Partition && k <= Bandwidth || k >= Datagrams && k <= Reorder
+	return k >= Partition && k <= Bandwidth || k >= Datagrams && k <= Reorder || k >= HostRate && k <= Firewall
 }
 
 // MarshalText returns the name of k. It fails if k is not a valid kind.

@@ -1,8 +1,11 @@
 package gossipmock
 
 import (
+	"bytes"
 	"fmt"
+	"math"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/golang/mock/gomock"
@@ -16,20 +19,67 @@ import (
 //
 // A node does not guarantee how it groups entries into frames or how often it sends each entry. Use Frame with
 // AnyTimes, or to pick out one frame from the others.
-func Frame(facts ...gomock.Matcher) gomock.Matcher { return frameMatcher{facts: facts} }
+//
+// If the peer supports it, a node sends a frame of more than 8 KiB as several fragments. Frame with no matchers
+// matches each of them. Otherwise it matches only the last one, and only if it has been offered the earlier ones, so
+// record its expectation before the one that accepts all other frames.
+func Frame(facts ...gomock.Matcher) gomock.Matcher {
+	return frameMatcher{facts: facts, fragments: new(fragments)}
+}
 
 // Handshake matches the encoded gossip frame that opens a link. That frame identifies the sender, and either
 // requests admission or responds to such a request.
 func Handshake() gomock.Matcher { return frameMatcher{hello: true} }
 
 type frameMatcher struct {
-	hello bool
-	facts []gomock.Matcher
+	hello     bool
+	facts     []gomock.Matcher
+	fragments *fragments // nil if hello is true
+}
+
+// fragments reassembles the fragmented frames that a matcher is offered. It differs from a wire.Assembler because
+// gomock may offer a fragment more than once, and does not say to which link it belongs.
+type fragments struct {
+	mu     sync.Mutex
+	bySize map[int][]byte // the bytes so far of the latest frame of each size
+}
+
+// add records p. If p is the last fragment of a frame whose other fragments were recorded, add returns that frame.
+// Otherwise it returns nil.
+func (s *fragments) add(p *wire.Fragment) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	data := s.bySize[p.Size]
+	if p.Offset > len(data) {
+		return nil
+	}
+	if !bytes.HasPrefix(data[p.Offset:], p.Data) {
+		data = append(data[:p.Offset], p.Data...)
+	}
+	if s.bySize == nil {
+		s.bySize = map[int][]byte{}
+	}
+	if s.bySize[p.Size] = data; p.Offset+len(p.Data) < p.Size {
+		return nil
+	}
+	return bytes.Clone(data)
+}
+
+// decode decodes x, and reports whether it is a gossip frame. If x completes a fragmented frame and m looks at
+// entries, decode returns the whole frame.
+func (m frameMatcher) decode(x any) (*wire.Frame, bool) {
+	f, ok := decode(x)
+	if ok && f.Fragment != nil && len(m.facts) > 0 {
+		if whole := m.fragments.add(f.Fragment); whole != nil {
+			return decode(whole)
+		}
+	}
+	return f, ok
 }
 
 // Matches reports whether x is an encoded frame that satisfies m.
 func (m frameMatcher) Matches(x any) bool {
-	f, ok := decode(x)
+	f, ok := m.decode(x)
 	if !ok || m.hello && f.Hello == nil {
 		return false
 	}
@@ -57,9 +107,12 @@ func (m frameMatcher) String() string {
 
 // Got describes the actual argument.
 func (m frameMatcher) Got(x any) string {
-	f, ok := decode(x)
+	f, ok := m.decode(x)
 	if !ok {
 		return describeArg(x)
+	}
+	if p := f.Fragment; p != nil {
+		return fmt.Sprintf("a fragment of a gossip frame: bytes %d to %d of %d", p.Offset, p.Offset+len(p.Data), p.Size)
 	}
 	var parts []string
 	for _, i := range infosIn(f) {
@@ -77,7 +130,9 @@ func decode(x any) (*wire.Frame, bool) {
 	if !ok || len(raw) == 0 {
 		return nil, false
 	}
-	f, err := wire.Decode(raw, wire.LimitsOf(raw))
+	limits := wire.LimitsOf(raw)
+	limits.Frame = math.MaxInt32 // a fragment may belong to a frame of any size
+	f, err := wire.Decode(raw, limits)
 	return f, err == nil
 }
 

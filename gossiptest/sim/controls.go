@@ -123,11 +123,43 @@ func (s *Swarm) Slow(node int, factor float64) {
 // SetBandwidth limits the node to sending rate bytes per second, one frame at a time. A rate of 0 removes the
 // limit. SetBandwidth panics if rate is negative or NaN.
 func (s *Swarm) SetBandwidth(node int, rate float64) {
-	if !(rate >= 0) {
-		panic(fmt.Sprintf("sim: SetBandwidth: rate of n%d is %v, want 0 or more", node, rate))
-	}
+	checkRate("SetBandwidth", node, rate)
 	s.net.SetBandwidth(node, rate)
 }
+
+// SetHostRate puts the node behind a line that carries rate bytes per second in each direction. The node's links
+// share the line equally, and a link that needs less leaves the rest to the others. A send completes once at most a
+// socket buffer of 16 KiB remains to be sent on its link. A rate of 0 removes the limit. SetHostRate panics if rate
+// is negative or NaN.
+func (s *Swarm) SetHostRate(node int, rate float64) {
+	checkRate("SetHostRate", node, rate)
+	s.net.SetHostRate(node, rate)
+}
+
+// SetLinkRate is like [Swarm.SetHostRate], but limits only the traffic between nodes a and b.
+func (s *Swarm) SetLinkRate(a, b int, rate float64) {
+	checkRate("SetLinkRate", a, rate)
+	s.net.SetLinkRate(a, b, rate)
+}
+
+func checkRate(caller string, node int, rate float64) {
+	if !(rate >= 0) {
+		panic(fmt.Sprintf("sim: %s: rate of n%d is %v, want 0 or more", caller, node, rate))
+	}
+}
+
+// SetMTU makes the path between nodes a and b drop packets of more than size bytes. As with TCP, a direction of a
+// link stalls at its first larger frame, and resumes when the limit is lifted. A size of 0 removes the limit. SetMTU
+// panics if size is negative.
+func (s *Swarm) SetMTU(a, b, size int) {
+	if size < 0 {
+		panic(fmt.Sprintf("sim: SetMTU: size between n%d and n%d is %d, want 0 or more", a, b, size))
+	}
+	s.net.SetMTU(a, b, size)
+}
+
+// SetFirewall sets whether dials to the node time out. The node's own dials and its open links are not affected.
+func (s *Swarm) SetFirewall(node int, on bool) { s.net.SetFirewall(node, on) }
 
 // Busy simulates CPU load. From now on, each step of the node occupies its processor for cost. A step handles a
 // received frame, a completed send, a timer or a completed dial. Opening a link or abandoning a dial costs twelve

@@ -44,7 +44,8 @@
 // # Faults
 //
 // [Swarm.Crash], [Swarm.Silence], [Swarm.Restart], [Swarm.Wipe] and [Swarm.Churn] stop and start nodes.
-// [Swarm.Partition], [Swarm.OneWay], [Swarm.SetLoss], [Swarm.Slow] and [Swarm.SetBandwidth] degrade links, and
+// [Swarm.Partition], [Swarm.OneWay], [Swarm.SetLoss], [Swarm.Slow], [Swarm.SetMTU] and [Swarm.SetFirewall] degrade
+// links. [Swarm.SetHostRate], [Swarm.SetLinkRate] and [Swarm.SetBandwidth] limit their throughput, and
 // [Swarm.SetClock] skews clocks. Nodes process inputs in zero time unless [Swarm.Busy] sets a cost. Use
 // [Swarm.After] to schedule any of these calls.
 //

@@ -20,7 +20,8 @@ const (
 	LinkDown                   // Link to Peer, reported earlier by LinkUp, has closed while the node is running
 	FrameSent                  // the node has sent a frame of size Bytes to Peer over Link
 	// FrameReceived reports a frame from Peer over Link, and sets Bytes, Control, Parts and Writes. Text is "ping"
-	// if the frame contains only a ping.
+	// if the frame contains only a ping. Each fragment of a large frame is an event of its own, and the last one
+	// reports the contents of the whole frame.
 	FrameReceived
 	FrameLost   // a frame of size Bytes to Peer over Link was permanently lost
 	InfoWritten // a local write; sets Write, Key and Bytes; Text is "delete" for a deletion
@@ -82,7 +83,7 @@ func (s *Swarm) logFrame(k EventKind, w simnet.Direction, bytes int) {
 	}
 }
 
-func (s *Swarm) logArrival(f *wire.Frame, host int, l simnet.ID, bytes int) {
+func (s *Swarm) logArrival(f *wire.Frame, host int, l simnet.ID, bytes, control int) {
 	if s.opts.OnEvent == nil {
 		return
 	}
@@ -97,7 +98,7 @@ func (s *Swarm) logArrival(f *wire.Frame, host int, l simnet.ID, bytes int) {
 	w, _ := s.net.Direction(host, l)
 	e := Event{
 		Kind: FrameReceived, Node: host, Peer: w.To, Link: w.Link,
-		Bytes: bytes, Control: controlBytes(f, bytes), Parts: partsOf(f), Writes: s.eventWrites,
+		Bytes: bytes, Control: control, Parts: partsOf(f), Writes: s.eventWrites,
 	}
 	if isPing(f) {
 		e.Text = "ping"
@@ -170,6 +171,7 @@ var remarks = [...]string{
 	core.PeerRedirected: "redirected", core.RedirectedUs: "was redirected", core.ClusterAdopted: "cluster adopted",
 	core.InfoRefused: "info refused", core.IncarnationRaised: "incarnation raised", core.DuplicateID: "duplicate ID", core.ClockAhead: "clock ahead",
 	core.ClockCorrected: "clock corrected", core.NoSeeds: "no seeds", core.LimitHit: "limit hit", core.Suspecting: "suspecting", core.Refuting: "refuting",
+	core.EntryWithheld: "entry withheld",
 }
 
 // ChangeKind is the kind of a [Change].

@@ -111,7 +111,7 @@ func (s *Swarm) halt(n *node) {
 	if s.opts.KeepInfos && n.inspected != nil {
 		n.save(s.net.Mono(int(n.id)))
 	}
-	n.core, n.inspected, n.reported = nil, nil, nil
+	n.core, n.inspected, n.reported, n.fragments = nil, nil, nil, nil
 	n.placed, n.placedChanges, n.live, n.liveCount, n.liveSum = nil, nil, nil, 0, 0
 }
 
@@ -227,9 +227,10 @@ func (d driver) Frame(host int, l simnet.ID, frame []byte) {
 		return
 	}
 	d.writeLog.shareBodies(f)
-	d.stats.frame(f, len(frame))
+	control := controlBytes(f, frame)
+	d.stats.frame(f, len(frame), control)
 	d.writeLog.countCopies(f)
-	d.logArrival(f, host, l, len(frame))
+	d.logArrival(f, host, l, len(frame), control)
 	d.stepRaw(d.node(host), core.Input{Kind: core.InFrame, Link: core.LinkID(l), Frame: f}, frame)
 }
 

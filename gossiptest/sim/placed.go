@@ -118,7 +118,7 @@ func (s *Swarm) establishLink(node int, l simnet.ID, other int, verdict wire.Ver
 	hello := wire.Hello{
 		MinVersion: 1, MaxVersion: 1, ClusterID: cfg.ClusterID, Incarnation: peer.stored, Instance: cfg.Instance, Rank: peer.stored,
 		Reason: reason, Verdict: verdict, Digest: base.Digest(),
-		Wall: s.clock(peer).Wall / int64(time.Millisecond),
+		Wall: s.clock(peer).Wall / int64(time.Millisecond), Caps: wire.AllCaps, PingInterval: cfg.Timers.Ping,
 	}
 	raw := wire.AppendHello(nil, cfg.Node, cfg.Addr, &hello, verdict != wire.Asked)
 	f, err := wire.Decode(raw, limits())

@@ -8,7 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Stats holds totals since the start of a Swarm. Frames and their contents are counted on arrival.
+// Stats holds totals since the start of a Swarm. Frames and their contents are counted on arrival. A large frame
+// may travel in fragments. Each fragment counts as a frame, and the contents are counted with the last one.
 type Stats struct {
 	Steps  int // inputs processed by all nodes
 	Dials  int // dial attempts
@@ -30,26 +31,35 @@ const (
 	infoCost  = 24 // bytes of metadata per entry that count as payload rather than overhead
 )
 
-// frame counts a received frame of the given size.
-func (t *Stats) frame(f *wire.Frame, size int) {
+// frame counts a received frame of the given size and protocol overhead, both in bytes.
+func (t *Stats) frame(f *wire.Frame, size, control int) {
 	t.Frames++
 	t.Bytes += size
 	t.Infos += len(f.Infos)
-	t.Control += controlBytes(f, size)
+	t.Control += control
 	if isPing(f) {
 		t.Pings++
-		t.Quiet += controlBytes(f, size)
+		t.Quiet += control
 	}
 }
 
 func isPing(f *wire.Frame) bool {
 	return f.Ping != nil && f.Hello == nil && f.Exchange == nil && f.Bye == nil && !f.MarksEnd &&
-		len(f.Origins)+len(f.Infos)+len(f.Ranges)+len(f.Standins)+len(f.Adverts)+len(f.Prunes)+len(f.Grafts)+len(f.Marks) == 0
+		len(f.Origins)+len(f.Infos)+len(f.Ranges)+len(f.Standins)+len(f.Withheld)+len(f.Adverts)+len(f.Prunes)+len(f.Grafts)+len(f.Marks) == 0
 }
 
-// controlBytes returns the protocol overhead of frame f, whose encoded size is given. See [Stats.Control].
-func controlBytes(f *wire.Frame, size int) int {
-	size += frameCost
+// controlBytes returns the protocol overhead of the received bytes raw, which were decoded as f. See
+// [Stats.Control]. The data in a fragment is not counted until the frame is complete, because only then is it known
+// how much of it is payload.
+func controlBytes(f *wire.Frame, raw []byte) int {
+	size := len(raw) + frameCost
+	switch {
+	case f.Fragment != nil:
+		return size - len(f.Fragment.Data)
+	case f.Reassembled:
+		last, _ := wire.Decode(raw, limits()) // cannot fail, because f was assembled from raw
+		size += last.Fragment.Offset
+	}
 	for i := range f.Infos {
 		size -= infoCost + len(f.Infos[i].Key()) + len(f.Infos[i].Value())
 	}
@@ -119,17 +129,18 @@ type Parts uint16
 
 // The message types that a frame can contain.
 const (
-	Hello   Parts = 1 << iota // the handshake, or the decision to admit or refuse the peer
-	Infos                     // entries, or markers that account for writes that the sender omits
-	Adverts                   // announcements of entries that the peer may request
-	Grafts                    // requests to send a writer's missing and future entries
-	Prunes                    // requests to stop sending a writer's entries, and at most announce them
-	Marks                     // the sender's high-water mark for each writer; see [Origin.Covered]
-	Ping                      // a heartbeat with a digest of the high-water marks, or the response to one
-	Bye                       // the reason for closing the link
+	Hello    Parts = 1 << iota // the handshake, or the decision to admit or refuse the peer
+	Infos                      // entries, or markers that account for writes that the sender omits
+	Adverts                    // announcements of entries that the peer may request
+	Grafts                     // requests to send a writer's missing and future entries
+	Prunes                     // requests to stop sending a writer's entries, and at most announce them
+	Marks                      // the sender's high-water mark for each writer; see [Origin.Covered]
+	Ping                       // a heartbeat with a digest of the high-water marks, or the response to one
+	Bye                        // the reason for closing the link
+	Fragment                   // a piece of a large frame; the last piece also has the parts of the whole frame
 )
 
-var parts = [...]string{"hello", "infos", "adverts", "grafts", "prunes", "marks", "ping", "bye"}
+var parts = [...]string{"hello", "infos", "adverts", "grafts", "prunes", "marks", "ping", "bye", "fragment"}
 
 // String returns the names of the parts in lower case, separated by spaces.
 func (p Parts) String() string {
@@ -144,8 +155,8 @@ func (p Parts) String() string {
 
 func partsOf(f *wire.Frame) (p Parts) {
 	for i, there := range [...]bool{
-		f.Hello != nil, len(f.Infos)+len(f.Ranges)+len(f.Standins) > 0, len(f.Adverts) > 0, len(f.Grafts) > 0, len(f.Prunes) > 0,
-		len(f.Marks) > 0 || f.MarksEnd, f.Ping != nil, f.Bye != nil,
+		f.Hello != nil, len(f.Infos)+len(f.Ranges)+len(f.Standins)+len(f.Withheld) > 0, len(f.Adverts) > 0, len(f.Grafts) > 0, len(f.Prunes) > 0,
+		len(f.Marks) > 0 || f.MarksEnd, f.Ping != nil, f.Bye != nil, f.Fragment != nil || f.Reassembled,
 	} {
 		if there {
 			p |= 1 << i

@@ -25,6 +25,9 @@ type Checker struct {
 	missing        map[missingEntry]missingSince
 	parentsAtWrite map[string][]int // by key, each node's number of parents when the key was last written
 	rewrites       bool             // some node has restored entries from disk and may republish them
+	congested      bool             // see Congested
+	congestedAt    time.Duration    // time of the last call of Congested
+	congestedFor   time.Duration    // total duration of the congestion before that call
 	err            error
 }
 
@@ -33,6 +36,27 @@ type Checker struct {
 // High-water marks (see [sim.Origin.Covered]) for a writer's past incarnations are not checked at all, because a
 // node can overstate them if it missed the frame that introduced the next incarnation.
 func (c *Checker) Datagrams() { c.datagrams = true }
+
+// Congested tells the checker whether the network currently holds frames back, for example because of a limited
+// rate. The time that the network spends in this state is added to [Slack], and does not count toward [Grace] or
+// [Lag]. All other rules apply as usual. Call [Flood.Spread] first.
+func (c *Checker) Congested(on bool) {
+	c.congestedFor, c.congestedAt, c.congested = c.congestion(), c.s.Now(), on
+}
+
+// congestion returns for how long the network has been congested in total.
+func (c *Checker) congestion() time.Duration {
+	if c.congested {
+		return c.congestedFor + c.s.Now() - c.congestedAt
+	}
+	return c.congestedFor
+}
+
+// slack returns how long an entry may outlive its TTL. It may have been in transit throughout the congestion.
+func (c *Checker) slack() time.Duration { return Slack + c.congestion() }
+
+// uncongested returns the time for which the network has not been congested. Deadlines for delivery use this clock.
+func (c *Checker) uncongested() time.Duration { return c.s.Now() - c.congestion() }
 
 // node is the last checked state of a node's current incarnation.
 type node struct {
@@ -134,7 +158,7 @@ func (c *Checker) checkEntry(i int, n *node, e *sim.Entry) {
 	n.latest[w.key] = e.Version
 	if ttl := w.entry.TTL; ttl != 0 && !w.entry.Deleted {
 		switch age := c.s.Now() - w.at; {
-		case e.Live && age > ttl+Slack:
+		case e.Live && age > ttl+c.slack():
 			c.fail(Lifetime, "n%d received %s %v after the write, with a TTL of %v", i, show(e), age, ttl)
 		case !e.Live && age < ttl:
 			c.fail(Lifetime, "%s expired at n%d %v after the write, with a TTL of %v", show(&w.entry), i, age, ttl)

@@ -22,7 +22,7 @@ type Flood struct {
 	exposed       map[string]exposure
 	holderCrashed map[string]bool // keys held by a node that crashed after their entry in exposed was last reset
 	lost          map[string][]loss
-	at            time.Duration // virtual time of the last call to Spread
+	at            time.Duration // value of Checker.uncongested at the last call to Spread
 }
 
 // exposure records how long a version could have propagated: the time during which a node that had it was linked to
@@ -77,8 +77,8 @@ func (f *Flood) restore(node int, e *sim.Entry) {
 // second and before every change in reachability.
 func (f *Flood) Spread() {
 	s, met := f.c.s, make([]bool, len(f.nodes))
-	since := s.Now() - f.at
-	f.at = s.Now()
+	since := f.c.uncongested() - f.at
+	f.at += since
 	for i := range f.nodes {
 		if met[i] || f.nodes[i] == nil {
 			continue
@@ -217,7 +217,7 @@ func (f *Flood) compare(i int, key string, want sim.Version) {
 	case f.c.rewrites && !live && !e.Live && !w.entry.Deleted: // allowed: entries that expire on disk are not republished
 	case f.c.compare(e.Version, want) < 0:
 		f.c.fail(Survival, "n%d has %s instead of %s, written at %v", i, show(&e), show(&w.entry), w.at)
-	case e.Version == want && e.Live != live && (w.entry.TTL == 0 || now < end || now > end+Slack):
+	case e.Version == want && e.Live != live && (w.entry.TTL == 0 || now < end || now > end+f.c.slack()):
 		f.c.fail(Survival, "n%d has %s, written at %v with a TTL of %v", i, show(&e), w.at, w.entry.TTL)
 	}
 }

@@ -20,7 +20,7 @@ type missingEntry struct {
 // missingSince records a missing version and when it was first seen to be missing.
 type missingSince struct {
 	version sim.Version
-	since   time.Duration
+	since   time.Duration // a value of Checker.uncongested
 }
 
 // Linked checks that replication makes progress even under continuous writes: if two linked nodes can reach each
@@ -64,10 +64,10 @@ func (c *Checker) compareLinked(was map[missingEntry]missingSince, l missingEntr
 	}
 	x, ok := was[l]
 	if !ok || own.Version.Compare(x.version) >= 0 {
-		x = missingSince{has.Version, c.s.Now()}
+		x = missingSince{has.Version, c.uncongested()}
 	}
 	c.missing[l] = x
-	if d := c.s.Now() - x.since; d > Lag {
+	if d := c.uncongested() - x.since; d > Lag {
 		c.fail(Current, "n%d is still missing an entry that its peer n%d has: %s, after %v", l.node, l.peer, show(&has), d)
 	}
 }

@@ -82,7 +82,7 @@ func (c *Checker) checkExpired(i int) {
 		w := c.log.find(e.Version)
 		if w == nil {
 			c.fail(Merge, "n%d has %s, which no node wrote", i, show(&e))
-		} else if e.TTL != 0 && c.s.Now() > w.at+e.TTL+Slack {
+		} else if e.TTL != 0 && c.s.Now() > w.at+e.TTL+c.slack() {
 			c.fail(Lifetime, "n%d has %s, %v after it was written with a TTL of %v", i, show(&e), c.s.Now()-w.at, e.TTL)
 		}
 	}

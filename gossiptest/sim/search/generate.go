@@ -162,9 +162,9 @@ func number(key string) (n int) {
 	return n
 }
 
-// Draw returns the schedule that [Seeds] runs for a seed. On average, 14 of 16 seeds yield a schedule from
-// [Generate]. One in 16 yields such a schedule with all nodes also writing continuously, and one in 16 yields a
-// schedule from [Handover].
+// Draw returns the schedule that [Seeds] runs for a seed. On average, 11 of 16 seeds yield a schedule from
+// [Generate]. One in 16 yields such a schedule with all nodes also writing continuously, one in 16 yields a
+// schedule from [Handover], and three in 16 yield one from [Congestion].
 func Draw(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x64726177)), nodes}
 	switch g.IntN(16) {
@@ -174,6 +174,8 @@ func Draw(seed uint64) Schedule {
 		s := Generate(seed)
 		s.Busy = g.between(500*time.Millisecond, 2*time.Second)
 		return s
+	case 2, 3, 4:
+		return Congestion(seed)
 	}
 	return Generate(seed)
 }

@@ -237,6 +237,7 @@ func (r *run) applyFaults(k fault.Kind) {
 	default:
 		r.active.Cut(network{r.s}, r.Nodes)
 		r.active.Disturb(network{r.s}, r.Nodes, r.stream, r.datagram)
+		r.checker.Congested(r.congested())
 	}
 }
 

@@ -34,7 +34,7 @@ var kinds = []fault.Kind{
 }
 
 // allowed lists the kinds of fault that a schedule may contain.
-var allowed = append(slices.Clone(kinds), fault.Bandwidth, fault.Overload)
+var allowed = slices.Concat(kinds, congesting, []fault.Kind{fault.Firewall, fault.Bandwidth, fault.Overload})
 
 // Write is a scheduled write or deletion. It is skipped if the node is down at that time.
 type Write struct {

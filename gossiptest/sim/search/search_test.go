@@ -8,8 +8,8 @@ import (
 )
 
 var (
-	base  = flag.Uint64("base", 1, "first `seed` of TestSeeds and TestOutages")
-	seeds = flag.Int("seeds", defaultSeeds, "`number` of seeds of TestSeeds and TestOutages; with -v and 1, they print the schedule")
+	base  = flag.Uint64("base", 1, "first `seed` of TestSeeds, TestOutages and TestCongestion")
+	seeds = flag.Int("seeds", defaultSeeds, "`number` of seeds of TestSeeds, TestOutages and TestCongestion; with -v and 1, they print the schedule")
 )
 
 // trySeeds runs draw's schedules for the seeds that the flags select, and checks that none violates a rule.
@@ -38,3 +38,6 @@ func TestSeeds(t *testing.T) {
 
 // TestOutages runs random schedules in which nodes persist their entries and restart together.
 func TestOutages(t *testing.T) { trySeeds(t, search.Outage) }
+
+// TestCongestion runs random schedules on slow networks, with large values and bursts of writes.
+func TestCongestion(t *testing.T) { trySeeds(t, search.Congestion) }

@@ -138,6 +138,10 @@ type Network interface {
 	SetLoss(stream, datagram float64)
 	Slow(node int, factor float64)
 	SetBandwidth(node int, rate float64) // in bytes per second, or 0 for no limit
+	SetHostRate(node int, rate float64)  // in bytes per second, or 0 for no limit
+	SetLinkRate(a, b int, rate float64)  // in bytes per second, or 0 for no limit
+	SetMTU(a, b, size int)               // in bytes, or 0 for no limit
+	SetFirewall(node int, on bool)
 }
 
 // Cut replaces the partition and one-way blocks of n with those of the active faults.
@@ -148,12 +152,51 @@ func (l *Set) Cut(n Network, nodes int) {
 	l.Each(fault.OneWay, -1, func(f *fault.Fault) { n.OneWay(f.Nodes, f.To) })
 }
 
-// Disturb sets the loss rates, latency factors and bandwidths of n according to the active faults. stream and
-// datagram are the loss rates that the network has when no fault is active.
+// Disturb sets the loss rates, latency factors, bandwidths, MTUs and firewalls of n according to the active faults.
+// stream and datagram are the loss rates that the network has when no fault is active.
 func (l *Set) Disturb(n Network, nodes int, stream, datagram float64) {
 	n.SetLoss(max(stream, l.Most(fault.Loss, -1)), max(datagram, l.Most(fault.Datagrams, -1)))
 	for i := range nodes {
 		n.Slow(i, max(l.Most(fault.Slow, i), 1))
 		n.SetBandwidth(i, l.Least(fault.Bandwidth, i))
+		n.SetHostRate(i, l.Least(fault.HostRate, i))
+		n.SetFirewall(i, l.Has(fault.Firewall, i))
 	}
+	l.eachPair(fault.LinkRate, nodes, n.SetLinkRate)
+	l.eachPair(fault.MTU, nodes, func(a, b int, size float64) { n.SetMTU(a, b, int(size)) })
+}
+
+// eachPair calls set for each pair of nodes that a fault of kind k joins, with the smallest Amount among the active
+// faults of that pair. It includes the pairs of inactive faults, with an amount of 0, so that their limits are
+// removed.
+func (l *Set) eachPair(k fault.Kind, nodes int, set func(a, b int, amount float64)) {
+	for i := range l.faults {
+		f := &l.faults[i]
+		if f.Kind != k {
+			continue
+		}
+		for _, a := range f.Nodes {
+			for b := range nodes {
+				if a != b && joins(f, a, b) {
+					set(a, b, l.leastBetween(k, a, b))
+				}
+			}
+		}
+	}
+}
+
+// leastBetween returns the smallest Amount among the active faults of kind k that join a and b in either order, or
+// 0 if no such fault is active.
+func (l *Set) leastBetween(k fault.Kind, a, b int) (amount float64) {
+	l.Each(k, -1, func(f *fault.Fault) {
+		if (joins(f, a, b) || joins(f, b, a)) && (amount == 0 || f.Amount < amount) {
+			amount = f.Amount
+		}
+	})
+	return amount
+}
+
+// joins reports whether a is in f.Nodes and b is in f.To. An empty f.To stands for all nodes.
+func joins(f *fault.Fault, a, b int) bool {
+	return f.Concerns(a) && (len(f.To) == 0 || slices.Contains(f.To, b))
 }

@@ -19,6 +19,7 @@ type host struct {
 	slow     float64 // latency factor for frames to and from this host; 0 is treated as 1
 	up       bool
 	silent   bool // the host is a black hole, which neither sends nor receives
+	firewall bool // dials to the host time out
 	refs     []ref
 	lastID   ID // most recently assigned link ID
 

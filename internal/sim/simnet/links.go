@@ -77,6 +77,9 @@ func (n *Net) release(i int32) {
 func (n *Net) setDown(i int32, side uint8) {
 	if e := &n.links[i].ends[side]; e.state != down {
 		e.state = down
+		if n.links[i].ends[1-side].state == down {
+			n.discardFlows(i)
+		}
 		n.release(i)
 	}
 }
@@ -147,7 +150,7 @@ func (n *Net) onDialed(h *host, v payload) {
 		n.opts.Driver.DialFailed(int(h.id), v.num)
 		return
 	}
-	if !n.reaches(h, to) || !n.reaches(to, h) {
+	if !n.reaches(h, to) || !n.reaches(to, h) || to.firewall {
 		wait := int64(n.opts.DialTimeout) - n.dialTime(h.id, to.id)
 		n.task(n.now+wait, evDialFailed, h, 0, uint64(v.nth), v)
 		return
@@ -202,8 +205,9 @@ func (n *Net) onOpen(h *host, v payload) {
 }
 
 // Send sends a frame on a link. It retains the slice, so the caller must not modify it. The frame leaves the host
-// immediately, or as soon as the limit of SetBandwidth allows, and then Driver.Sent is called. Sending another
-// frame on the link before that is an error, reported by Err, unless the link carries a byte stream.
+// immediately, or as soon as the limit of SetBandwidth allows, and then Driver.Sent is called. If a rate or an MTU
+// holds the frame back, Driver.Sent is called once the unsent data fits in the [SocketBuffer]. Sending another frame
+// on the link before that call is an error, reported by Err, unless the link carries a byte stream.
 func (n *Net) Send(host int, id ID, frame []byte) { n.SendLate(host, id, frame, 0, false) }
 
 // SendLate is like Send, but adds the duration "late" to the frame's latency, which also holds up later frames. If
@@ -223,29 +227,38 @@ func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost b
 	}
 	e.busy = true
 	e.sent++
-	left := n.departure(h, len(frame))
-	n.scheduleAtEnd(left, evSent, r.link, r.side, e.sent, nil)
+	o := outgoing{frame: frame, number: e.sent, leftAt: n.departure(h, len(frame)), late: late, lost: lost}
 	if w := n.opts.Watcher; w != nil {
 		w.FrameSent(l.direction(r.side), frame)
 	}
-	if !n.linkReaches(l, r.side) {
-		n.endDirection(l, r.side)
-		n.dropFrame(l, r.side, frame, Cut)
+	if !n.buffer(r.link, r.side, o) {
+		n.scheduleAtEnd(o.leftAt, evSent, r.link, r.side, e.sent, nil)
+		n.transmit(r.link, r.side, o)
+	}
+}
+
+// transmit schedules the arrival of a frame from one side of link i, unless a fault drops the frame.
+func (n *Net) transmit(i int32, side uint8, o outgoing) {
+	l, frame, late, lost := &n.links[i], o.frame, o.late, o.lost
+	e := &l.ends[side]
+	if !n.linkReaches(l, side) {
+		n.endDirection(l, side)
+		n.dropFrame(l, side, frame, Cut)
 		return
 	}
-	p, k := l.path(r.side), e.sent-1
+	p, k := l.path(side), o.number-1
 	if lost && l.stream { // a stream retransmits the frame
 		late, lost = late+time.Duration(resendTime*e.latency), false
 	}
 	if lost {
-		n.dropFrame(l, r.side, frame, DroppedByRule)
+		n.dropFrame(l, side, frame, DroppedByRule)
 		return
 	}
 	if n.opts.DatagramLoss > 0 && !l.stream && n.dropped(p, k) {
-		n.dropFrame(l, r.side, frame, RandomLoss)
+		n.dropFrame(l, side, frame, RandomLoss)
 		return
 	}
-	delay := int64(late) + left - n.now
+	delay := int64(late) + max(o.leftAt-n.now, 0)
 	if n.opts.Loss > 0 || n.opts.bursts > 0 {
 		times := n.resent(p, k)
 		if n.bursting() {
@@ -257,16 +270,16 @@ func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost b
 	before := e.lastArrival
 	// The first frame uses the same latency draw as the connection request, so the two arrive together if they are
 	// sent at the same instant.
-	at := n.arrival(l, r.side, k, delay)
+	at := n.arrival(l, side, k, delay)
 	if s := n.opts.disorder; s != (Disorder{}) && !l.stream {
 		if chance(Hash(n.opts.Seed, saltDuplicate, p.pair, p.dial, uint64(k)), s.Duplicate) {
-			n.scheduleAtEnd(at+e.latency, evFrame, r.link, 1-r.side, e.sent|duplicateBit, frame)
+			n.scheduleAtEnd(at+e.latency, evFrame, i, 1-side, o.number|duplicateBit, frame)
 		}
 		if chance(Hash(n.opts.Seed, saltReorder, p.pair, p.dial, uint64(k)), s.Reorder) {
 			at, e.lastArrival = at+e.latency, before
 		}
 	}
-	n.scheduleAtEnd(at, evFrame, r.link, 1-r.side, e.sent, frame)
+	n.scheduleAtEnd(at, evFrame, i, 1-side, o.number, frame)
 }
 
 // Stream marks the link as a byte stream: lost data is retransmitted, and nothing is duplicated or reordered.
@@ -332,7 +345,8 @@ func (n *Net) onFrame(h *host, v payload) {
 }
 
 // Close closes a link once the frame that is being sent, if any, has left the host. Driver.Down is called at that
-// instant. Closing a link that is not open is an error, reported by Err.
+// instant. Close does not wait for frames that a rate or an MTU holds back; they reach the peer before the close
+// notification does. Closing a link that is not open is an error, reported by Err.
 func (n *Net) Close(host int, id ID) {
 	h := &n.hosts[host]
 	r, ok := h.ref(id)
@@ -342,6 +356,7 @@ func (n *Net) Close(host int, id ID) {
 	}
 	if e := &n.links[r.link].ends[r.side]; e.busy {
 		e.closing = true
+		n.unblock(n.shaper.flowOf(r.link, r.side)) // a stalled link would otherwise never close
 		return
 	}
 	n.closeEnd(r.link, r.side)
@@ -369,6 +384,17 @@ func (n *Net) sendEnd(i int32, side uint8, broken bool) {
 		return
 	}
 	e.endSent, e.broken = true, broken
+	if f := n.shaper.flowOf(i, side); f != nil {
+		f.queue = append(f.queue, outgoing{}) // the notification must not overtake buffered frames
+		return
+	}
+	n.transmitEnd(i, side)
+}
+
+// transmitEnd schedules the arrival of the close notification from one side of link i.
+func (n *Net) transmitEnd(i int32, side uint8) {
+	l := &n.links[i]
+	e := &l.ends[side]
 	n.scheduleAtEnd(n.arrival(l, side, e.sent, 0), evEnd, i, 1-side, e.sent+1, nil)
 }
 

@@ -120,6 +120,7 @@ type Net struct {
 	linksMade uint32            // number of links created so far
 	dials     map[uint64]uint32 // number of dials that reached their target, for each ordered pair of hosts
 	cuts      int               // number of active one-way cuts
+	shaper    shaper
 
 	waited int64 // nanoseconds that the current event spent waiting for its host's processor
 	counts Counts
