@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"hash/fnv"
 	"maps"
 	"math"
@@ -26,6 +27,7 @@ type withheld struct {
 	*env
 	trees   *trees
 	markers map[string]*marker // by key, or by the alias of a key that is too long
+	names   map[string]string  // for each marker that is held under a long key, the key by its alias
 	at      int64              // monotonic time of the next check, while there are markers
 	backoff int64              // nanoseconds between checks
 }
@@ -58,11 +60,25 @@ func (w *withheld) markerOf(rec *Record) *marker {
 	return nil
 }
 
+// nameOf returns the name under which the marker for key is held, or key if there is no marker. A long key arrives
+// as itself from some peers and as its alias from others, and must not get two markers.
+func (w *withheld) nameOf(key string) string {
+	if len(w.markers) == 0 {
+		return key
+	}
+	if alias := keyAlias(key); w.markers[alias] != nil {
+		return alias
+	}
+	return cmp.Or(w.names[key], key)
+}
+
 // add records the marker x for a write of o.
 func (w *withheld) add(o *origin, x wire.Withheld) {
 	body := wire.Body{Node: o.ID.Node, Seq: x.Seq, Stamp: x.Stamp, TTL: min(x.TTL, store.MaxDuration)}
+	k := w.store.Key(x.Key)
+	x.Key = w.nameOf(x.Key)
 	rec := &Record{Body: body.With(x.Key, ""), Incarnation: o.ID.Incarnation, Born: w.now.Mono, Taken: w.now.Mono}
-	switch k := w.store.Key(x.Key); {
+	switch {
 	case x.Seq <= o.Covered && !o.HasMissingAfter(x.Seq-1):
 		return // the node has accounted for this write already
 	case k != nil && !k.Record.IsStored() && store.Compare(k.Record, rec) >= 0:
@@ -77,7 +93,10 @@ func (w *withheld) add(o *origin, x wire.Withheld) {
 		return // a marker for this write or a newer one is here already
 	}
 	if len(w.markers) == 0 {
-		w.markers, w.at = map[string]*marker{}, never
+		w.markers, w.names, w.at = map[string]*marker{}, map[string]string{}, never
+	}
+	if len(x.Key) > wire.MaxAlias {
+		w.names[keyAlias(x.Key)] = x.Key
 	}
 	w.markers[x.Key] = &marker{rec, x.KeySize, x.ValueSize}
 	if w.cfg.Limits.allowSizes(x.KeySize, x.ValueSize) {
@@ -92,7 +111,7 @@ func (w *withheld) add(o *origin, x wire.Withheld) {
 // addStandin records that a write of o was superseded by a withheld entry. It reports false if the node has no marker
 // for the key of s.
 func (w *withheld) addStandin(o *origin, s wire.Standin) bool {
-	if w.markers[s.Key] == nil {
+	if s.Key = w.nameOf(s.Key); w.markers[s.Key] == nil {
 		return false
 	}
 	// The timestamp is the lowest possible, so that the store notes the write but keeps the marker.
@@ -130,6 +149,7 @@ func (w *withheld) drop(key string, into *store.Key) {
 		w.store.MergeRelayed(k, into)
 	}
 	delete(w.markers, key)
+	delete(w.names, keyAlias(key))
 }
 
 // recount recomputes origin.withheldTo from the markers.
@@ -207,7 +227,8 @@ func (w *withheld) fetch(o *origin, m *marker) {
 	writer, ok := w.overlay.Member(o.ID.Node)
 	if ok && !writer.IsLost && (len(peers) == 0 || w.backoff > 2*w.cfg.Timers.Ping) && w.state == running &&
 		w.overlay.Linked(writer.Node) == nil && !w.overlay.IsDialing(writer.Addr) {
-		w.overlay.Dial(overlay.Dial{Addr: writer.Addr, Node: writer.Node, Incarnation: writer.Incarnation, Reason: wire.Chord})
+		// A writer with enough links would refuse an ordinary one, but it frees a slot for a link that heals.
+		w.overlay.Dial(overlay.Dial{Addr: writer.Addr, Node: writer.Node, Incarnation: writer.Incarnation, Reason: wire.Heal})
 		w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping/2+w.backoff/8)
 	}
 }

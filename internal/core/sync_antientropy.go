@@ -540,6 +540,11 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 		if !o.HasOutOfOrder() {
 			continue
 		}
+		// While the parent is still delivering a long range, its records are out of order only because the range is
+		// incomplete. The peers will get them through the tree, so sending them now would transfer them twice.
+		if parent := s.links.find(s.trees.of(o).parent); parent != nil && parent.Up && s.isReceiving(parent) {
+			continue
+		}
 		for _, w := range o.After(o.Covered) {
 			k := w.Key
 			if !w.IsLast(o) || k.OutOfOrder() != o || k.Record.From == l.id {

@@ -1,6 +1,9 @@
 package wire
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+)
 
 // Fragment is one piece of a frame that is sent in several. On a slow link, each piece shows the receiver that the
 // sender is alive, even if the transport delivers only whole frames.
@@ -51,7 +54,7 @@ func decodeFragment(p []byte, f *Fragment, maxFrame int) error {
 }
 
 // An Assembler decodes the frames that arrive in one direction of a link, and reassembles fragmented ones. The zero
-// value is ready to use. It holds at most one incomplete frame, and only the bytes of it that have arrived.
+// value is ready to use. It holds at most one incomplete frame.
 type Assembler struct {
 	id    uint64 // ID of the incomplete frame
 	size  int    // its size, or 0 if no frame is incomplete
@@ -73,6 +76,10 @@ func (a *Assembler) Decode(f *Frame, b []byte, lim Limits) error {
 	case p.ID != a.id || p.Size != a.size || p.Offset != len(a.parts):
 		p.Lost, *a = true, Assembler{}
 		return nil
+	}
+	if len(a.parts)+len(p.Data) > cap(a.parts) {
+		// Allocate an ordinary frame in one step. Beyond that, grow only in proportion to the bytes that have arrived.
+		a.parts = slices.Grow(a.parts, min(a.size-len(a.parts), max(len(a.parts), 64<<10)))
 	}
 	if a.parts = append(a.parts, p.Data...); len(a.parts) < a.size {
 		return nil

@@ -2,6 +2,7 @@ package networktest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,31 +10,89 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// consul#1682, consul#3358: the limit of a value is raised; one server was forgotten, and somebody uses the new size.
-// Expected: that server lacks the one value, says so, and gets all other writes.
-func TestValueLimitIsRaisedOnAllButOne(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
-		s.configure = func(id int, c *gossip.Config) {
-			if c.Limits.Value = 40_000; id == 5 {
-				c.Limits.Value = 10_000
-			}
-		}
-		all := s.grow(1, 5)
-		s.countAlarms(nil)
-		all[0].put(t, "state", strings.Repeat("x", 20_000))
-		time.Sleep(time.Minute)
-		for _, p := range all[:4] {
-			p.put(t, fmt.Sprint("flag:", p.id), "on")
-		}
-		time.Sleep(5 * time.Minute)
-		for _, p := range all[:4] {
-			if err := have(fmt.Sprint("flag:", p.id), "on", all...); err != nil {
-				t.Error(err)
-			}
-		}
-		st := all[4].Status()
-		t.Logf("server 5: ready %v, caught up %v, %d links", st.Ready, st.CaughtUp, len(st.Links))
-		s.noAlarms()
-		all[4].show(t)
-	})
+// TestLimitIsRaisedNodeByNode writes an entry that only some servers' limits allow. Those servers must get it. The
+// others must log a warning, keep their links, receive all later writes, stay quiet, and get the entry once they have
+// been restarted with the higher limit.
+func TestLimitIsRaisedNodeByNode(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		servers    int
+		large      []int // the servers with the higher limits; the first one writes
+		key, value string
+	}{
+		{name: "one server is forgotten", servers: 5, large: []int{1, 2, 3, 4}, key: "state", value: strings.Repeat("x", 20_000)},
+		{name: "only two are raised", servers: 12, large: []int{11, 12}, key: "state", value: strings.Repeat("x", 20_000)},
+		{name: "long key", servers: 5, large: []int{2, 5}, key: strings.Repeat("k", 200), value: "v"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *site) {
+				raised := slices.Clone(tt.large)
+				s.configure = func(id int, c *gossip.Config) {
+					if c.Limits.Key, c.Limits.Value = 100, 10_000; slices.Contains(raised, id) {
+						c.Limits.Key, c.Limits.Value = 400, 40_000
+					}
+				}
+				all := s.grow(1, tt.servers)
+				idleBytes := func() uint64 {
+					before := s.bytes()
+					time.Sleep(time.Minute)
+					return s.bytes() - before
+				}
+				idle, logged, writer := idleBytes(), logLengths(all), s.all[tt.large[0]]
+				s.countAlarms(nil)
+				writer.put(t, tt.key, tt.value)
+				writer.put(t, "flag", "on")
+				within(t, time.Second, "the next write is everywhere", func() error { return have("flag", "on", all...) })
+				var small *server
+				for _, p := range all {
+					if slices.Contains(tt.large, p.id) {
+						within(t, 30*time.Second, "a server with the higher limit has the entry", func() error { return have(tt.key, tt.value, p) })
+					} else if small = p; strings.Count(p.log.String(), "exceeds this node's size limits") != 1 {
+						t.Errorf("server %d did not warn exactly once:\n%s", p.id, p.log.String()[logged[p]:])
+					}
+				}
+				time.Sleep(time.Minute)
+				// Links whose ends have different digests send full pings instead of empty heartbeats.
+				if now := idleBytes(); now > 4*idle {
+					t.Errorf("the idle cluster sends %d bytes a minute, and sent %d before", now, idle)
+				} else {
+					t.Logf("the idle cluster sends %d bytes a minute, and sent %d before", now, idle)
+				}
+				s.noAlarms()
+				noLinkLost(t, logged)
+
+				raised = append(raised, small.id)
+				if !s.restart(small.id) {
+					t.Fatal("the restarted server did not catch up")
+				}
+				within(t, 30*time.Second, "the restarted server has the entry", func() error { return have(tt.key, tt.value, s.all[small.id]) })
+			})
+		})
+	}
+}
+
+// TestPingIntervalIsChangedNodeByNode runs servers whose ping intervals differ by far more than the link timeout
+// allows. No link may close.
+func TestPingIntervalIsChangedNodeByNode(t *testing.T) {
+	for _, interval := range []time.Duration{10 * time.Second, 100 * time.Millisecond} {
+		t.Run(fmt.Sprint(interval), func(t *testing.T) {
+			play(t, func(t *testing.T, s *site) {
+				s.configure = func(id int, c *gossip.Config) {
+					if id%2 == 0 {
+						c.Timers.Ping = interval
+					}
+				}
+				all := s.grow(1, 4)
+				time.Sleep(30 * time.Second)
+				dials := s.dials()
+				time.Sleep(45 * time.Second)
+				noLinkLost(t, map[*server]int{all[0]: 0, all[1]: 0, all[2]: 0, all[3]: 0})
+				if n := s.dials() - dials; n > 4 {
+					t.Errorf("%d dials in an idle cluster", n)
+				}
+				must(t, living(all...))
+				s.noAlarms()
+			})
+		})
+	}
 }

@@ -3,89 +3,206 @@ package networktest
 import (
 	"cmp"
 	"fmt"
-	"maps"
+	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// nats-server#7615: a site on a mobile line is dropped as stale under load, again and again.
-// Expected: a value of a permitted size crosses a line of 2 Mbit/s (it takes 4 s), and so do later writes.
-func TestLargeValueOverAThinLine(t *testing.T) {
-	for _, size := range []int{100_000, 400_000, 1_000_000} {
-		for _, writer := range []int{1, 5} {
-			t.Run(fmt.Sprintf("%d bytes by server %d", size, writer), func(t *testing.T) {
-				play(t, func(t *testing.T, s *site) {
-					s.grow(1, 4)
-					s.rate = 2 * mbit
-					thin := s.grow(5, 5)[0]
-					all := s.running()
-					s.countAlarms(nil)
-					large := strings.Repeat("x", size)
-					s.all[writer].put(t, "routes", large)
-					time.Sleep(time.Second)
-					s.all[writer].put(t, "flag", "on")
-					within(t, 2*time.Minute, "the large value is everywhere", func() error { return have("routes", large, all...) })
-					within(t, 10*time.Second, "the next write is everywhere", func() error { return have("flag", "on", all...) })
-					st := thin.Status()
-					t.Logf("server 5: %d dials, ready %v, caught up %v; the lists: %v", thin.Stats().Dials, st.Ready, st.CaughtUp, living(all...))
-					s.noAlarms()
-					thin.show(t)
-				})
-			})
+// scaled divides a line rate or an amount of data by eight, unless GRAPEVINE_FULL is set. Scaling both leaves all
+// durations unchanged, and makes a test correspondingly cheaper.
+func scaled(n int) int {
+	if os.Getenv("GRAPEVINE_FULL") != "" {
+		return n
+	}
+	return n / 8
+}
+
+// noLinkLost fails the test if any server has logged a closed link since its log had the given length.
+func noLinkLost(t *testing.T, logged map[*server]int) {
+	t.Helper()
+	for p, n := range logged {
+		for line := range strings.Lines(p.log.String()[n:]) {
+			if strings.Contains(line, "link down") && strings.Contains(line, "level=WARN") || strings.Contains(line, "link refused") {
+				t.Errorf("server %d: %s", p.id, line)
+			}
 		}
 	}
 }
 
-// elasticsearch#19646, valkey#546: a burst of data fills the network cards, pings wait, and members are dropped.
-// Expected: 60 MB on lines of 100 Mbit/s take some seconds, and nobody fails.
-func TestBurstFillsTheLines(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
-		s.rate = 100 * mbit
-		all := s.grow(1, 8)
-		s.countAlarms(nil)
-		before := s.bytes()
-		must(t, all[3].fill("blob:", 6000, 10_000, 0))
-		all[3].put(t, "done", "yes")
-		within(t, 2*time.Minute, "all have all", func() error { return have("done", "yes", all...) })
-		time.Sleep(30 * time.Second)
-		t.Logf("%.1f copies for each server", float64(s.bytes()-before)/60e6/7)
-		s.noAlarms()
-	})
+// logLengths returns the current length of each server's log, for noLinkLost.
+func logLengths(all []*server) map[*server]int {
+	logged := map[*server]int{}
+	for _, p := range all {
+		logged[p] = len(p.log.String())
+	}
+	return logged
 }
 
-// Fly.io, "Corrosion" (2025-10-22): a change of the schema had the whole fleet rewrite its rows, and routing updates
-// waited behind that. Expected: while each of 8 servers writes 5 MB on lines of 20 Mbit/s, heartbeats of 10 s go on.
-func TestBackfillAndHeartbeats(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
-		s.rate = 20 * mbit
-		all := s.grow(1, 8)
-		stop := s.heartbeats(10*time.Second, all...)
-		s.countAlarms(nil)
-		lacking := map[int]int{}
-		stopLooking := every(time.Second, func() {
-			for _, p := range all {
-				if len(maps.Collect(p.Infos("beat:"))) < len(all) {
-					lacking[p.id]++
+// TestLargeValueOverThinLine sends one large value to or from a server on a slow line. The value and the writer's next
+// write must arrive, although one frame takes far longer than the link timeout. A writer on the slow line sends up to
+// four copies, one to each peer.
+func TestLargeValueOverThinLine(t *testing.T) {
+	for _, tt := range []struct {
+		rate, size, writer int
+		limit              time.Duration
+	}{
+		{rate: 2 * mbit, size: 1_000_000, writer: 1, limit: 6 * time.Second},
+		{rate: 2 * mbit, size: 1_000_000, writer: 5, limit: 20 * time.Second},
+		{rate: 2 * mbit, size: 400_000, writer: 5, limit: 8 * time.Second},
+		{rate: mbit / 8, size: 200_000, writer: 1, limit: 20 * time.Second},
+		{rate: mbit / 8, size: 50_000, writer: 5, limit: 20 * time.Second},
+	} {
+		t.Run(fmt.Sprintf("%d bytes from server %d at %d kbit", tt.size, tt.writer, tt.rate*8/1000), func(t *testing.T) {
+			play(t, func(t *testing.T, s *site) {
+				s.grow(1, 4)
+				s.rate = tt.rate
+				s.grow(5, 5)
+				all := s.running()
+				s.countAlarms(nil)
+				logged, large := logLengths(all), strings.Repeat("x", tt.size)
+				s.all[tt.writer].put(t, "routes", large)
+				next := time.AfterFunc(time.Second, func() { _ = s.all[tt.writer].AddInfo("flag", []byte("on"), 0) })
+				defer next.Stop()
+				within(t, tt.limit, "the large value is everywhere", func() error { return have("routes", large, all...) })
+				within(t, 2*time.Second, "the next write is everywhere", func() error { return have("flag", "on", all...) })
+				time.Sleep(10 * time.Second)
+				s.noAlarms()
+				noLinkLost(t, logged)
+			})
+		})
+	}
+}
+
+// TestBackfillKeepsHeartbeats has servers on slow lines write far more than the lines carry in ten seconds, while each
+// also refreshes a key with a TTL of ten seconds. No such key may expire anywhere, no server may be reported as failed,
+// and the data must not be transferred much more than once.
+func TestBackfillKeepsHeartbeats(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		writers   int
+		rows      int // per writer, in ten batches
+		overwrite bool
+		pause     time.Duration // between batches, so that heartbeats lie between the rows
+	}{
+		{name: "new keys", writers: 8, rows: 480},
+		{name: "overwrites", writers: 8, rows: 480, overwrite: true},
+		{name: "one importer", writers: 1, rows: 4000},
+		{name: "paced overwrites", writers: 8, rows: 960, overwrite: true, pause: time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			if testing.Short() && tt.name != "overwrites" {
+				t.Skip("each case takes most of a second")
+			}
+			play(t, func(t *testing.T, s *site) {
+				s.rate = scaled(20 * mbit)
+				all := s.grow(1, 8)
+				writers, batch := all[8-tt.writers:], scaled(tt.rows)/10
+				write := func(size int, pause time.Duration) {
+					for i := range 10 {
+						for _, p := range writers {
+							must(t, p.fill(fmt.Sprint("row:", p.id, ":", i, ":"), batch, size, 0))
+						}
+						time.Sleep(pause)
+					}
 				}
-			}
+				if tt.overwrite {
+					write(10, 0)
+				}
+				stop := s.heartbeats(10*time.Second, all...)
+				s.countAlarms(nil)
+				before := s.bytes()
+				write(10_000, tt.pause)
+				for _, p := range writers {
+					p.put(t, fmt.Sprint("done:", p.id), "yes")
+				}
+				within(t, 3*time.Minute, "all rows are everywhere", func() (err error) {
+					for _, p := range writers {
+						err = cmp.Or(err, have(fmt.Sprint("done:", p.id), "yes", all...))
+					}
+					return err
+				})
+				copies := float64(s.bytes()-before) / float64(tt.writers*10*batch*10_000) / 7
+				if t.Logf("%.2f copies for each server", copies); copies > 1.3 {
+					t.Errorf("each server received %.2f copies, want at most 1.3", copies)
+				}
+				if lapses := stop(); len(lapses) > 0 {
+					t.Errorf("heartbeats of running servers expired; counts by writer: %v", lapses)
+				}
+				s.noAlarms()
+			})
 		})
-		before := s.bytes()
-		for _, p := range all {
-			must(t, p.fill(fmt.Sprint("row:", p.id, ":"), 500, 10_000, 0))
-			p.put(t, fmt.Sprint("done:", p.id), "yes")
-		}
-		within(t, 10*time.Minute, "all rows are everywhere", func() (err error) {
-			for _, p := range all {
-				err = cmp.Or(err, have(fmt.Sprint("done:", p.id), "yes", all...))
+	}
+}
+
+// TestJoinOverThinLine has a server join a cluster that holds 50 MB, over a line of 20 Mbit/s. It must learn the
+// members first, fetch the data about once, and catch up in little more than the time that the line needs.
+func TestJoinOverThinLine(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		writers   int
+		overwrite bool
+	}{
+		{name: "one writer", writers: 1},
+		{name: "all write", writers: 5},
+		{name: "overwritten keys", writers: 5, overwrite: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			if testing.Short() && tt.name != "all write" {
+				t.Skip("each case takes a third of a second")
 			}
-			return err
+			play(t, func(t *testing.T, s *site) {
+				old := s.grow(1, 5)
+				rows := scaled(5000) / tt.writers
+				for _, p := range old[:tt.writers] {
+					if tt.overwrite {
+						must(t, p.fill(fmt.Sprint("row:", p.id, ":"), rows, 10, 0))
+					}
+					must(t, p.fill(fmt.Sprint("row:", p.id, ":"), rows, 10_000, 0))
+					// A descriptor that is written after the data is the last write of its origin.
+					must(t, p.SetNodeDescriptor(&gossip.NodeDescriptor{Build: "new"}))
+				}
+				time.Sleep(10 * time.Second)
+				s.rate = scaled(20 * mbit)
+				size := rows * tt.writers * 10_000
+				lineTime := time.Duration(size) * time.Second / time.Duration(s.rate)
+				began, joiner := time.Now(), s.start(6)
+				within(t, time.Second, "the joiner knows all members", func() error { return living(s.running()...) })
+				must(t, joiner.WaitCaughtUp(t.Context()))
+				took := time.Since(began)
+				time.Sleep(10 * time.Second)
+				copies := float64(joiner.Stats().BytesReceived) / float64(size)
+				t.Logf("caught up in %.2f times the line time, with %.2f copies", float64(took)/float64(lineTime), copies)
+				if took > lineTime*5/4 || copies > 1.2 {
+					t.Errorf("took %v and %.2f copies, want at most %v and 1.2", took, copies, lineTime*5/4)
+				}
+				n := 0
+				for range joiner.Infos("row:") {
+					n++
+				}
+				if n != rows*tt.writers {
+					t.Errorf("the joiner has %d rows, want %d", n, rows*tt.writers)
+				}
+			})
 		})
-		stopLooking()
-		t.Logf("%.1f copies for each server", float64(s.bytes()-before)/40e6/7)
-		if lapses := stop(); len(lapses) > 0 {
-			t.Errorf("heartbeats of %d servers that run expired; seconds by reader: %v", len(lapses), lacking)
-		}
+	}
+}
+
+// TestBurstFillsLines writes enough to fill every line for several seconds. No server may be reported as failed.
+func TestBurstFillsLines(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes most of a second")
+	}
+	play(t, func(t *testing.T, s *site) {
+		s.rate = scaled(100 * mbit)
+		all := s.grow(1, 8)
+		s.countAlarms(nil)
+		must(t, all[3].fill("blob:", scaled(6000), 10_000, 0))
+		all[3].put(t, "done", "yes")
+		within(t, time.Minute, "all have all", func() error { return have("done", "yes", all...) })
+		time.Sleep(10 * time.Second)
 		s.noAlarms()
 	})
 }
