@@ -162,6 +162,7 @@ func TestInspectPlaced(t *testing.T) {
 
 func TestBacklog(t *testing.T) {
 	s := assembled(t, sim.Options{Nodes: 4, Seed: 1, Timers: sim.Timers{Pace: second}})
+	s.RunFor(10 * second) // let the writes of the start drain from the paced links
 	for i := range 20 {
 		add(t, s, 0, "k", string(rune('a'+i)))
 		s.RunFor(time.Millisecond)

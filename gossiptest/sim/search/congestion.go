@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -28,6 +29,9 @@ func Congestion(seed uint64) Schedule {
 	for range 1 + g.IntN(3) {
 		f := g.slowFault([]fault.Kind{fault.HostRate, fault.LinkRate}[g.IntN(2)])
 		f.Amount = float64(int(10_000) << g.IntN(6))
+		if g.IntN(3) == 0 {
+			f.For = running + time.Second // the nodes must converge despite the limit; see Run
+		}
 		s.Faults = append(s.Faults, f)
 		s.Writes = append(s.Writes, g.bulk(f.At)...)
 	}
@@ -85,4 +89,36 @@ func (g generator) bulk(from time.Duration) (all []Write) {
 // congested reports whether an active fault holds frames back.
 func (r *run) congested() bool {
 	return slices.ContainsFunc(congesting, func(k fault.Kind) bool { return r.active.Has(k, -1) })
+}
+
+// outlasts reports whether f is a rate limit that stays in effect until the nodes have converged.
+func (r *run) outlasts(f *fault.Fault) bool {
+	return (f.Kind == fault.HostRate || f.Kind == fault.LinkRate) && f.At < r.For && f.End() > r.For
+}
+
+// drain waits for the nodes to converge under the remaining rate limits, and then lifts the limits. Without this
+// check, a protocol that makes no progress on a slow line would pass, because it recovers once the line is fast.
+func (r *run) drain() error {
+	rate := 0.0
+	for i := range r.Faults {
+		if f := &r.Faults[i]; r.outlasts(f) {
+			rate = min(cmp.Or(rate, f.Amount), f.Amount)
+		}
+	}
+	if rate == 0 {
+		return nil
+	}
+	const overhead = 100 // bytes per write besides its key and padding
+	bytes := 0.0
+	for i := range r.Writes {
+		bytes += float64(len(r.Writes[i].Key) + r.Writes[i].Size + overhead)
+	}
+	seconds := min(bytes*float64(r.Nodes)/rate, maxFor.Seconds())
+	if err := r.s.RunUntil(r.agreed, Limit+time.Duration(seconds*float64(time.Second))); err != nil {
+		return cmp.Or(r.err(), fmt.Errorf("search: seed %d: no convergence at %.0f bytes per second: %w", r.Seed, rate, err))
+	}
+	for i := range r.Faults {
+		r.endFault(i)
+	}
+	return r.err()
 }

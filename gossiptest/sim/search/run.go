@@ -44,6 +44,10 @@ type Result struct {
 
 // Run simulates a schedule. It returns an error if the schedule is invalid. Otherwise it returns the first failure,
 // if any, such as a [check.Violation] or the result of [sim.Swarm.Err].
+//
+// A [fault.HostRate] or [fault.LinkRate] that lasts beyond [Schedule.For] stays in effect until the nodes have
+// converged. They must do so within [Limit] plus the time that the slowest line needs to carry every write once for
+// each node.
 func Run(s Schedule) (Result, error) {
 	if err := s.check(); err != nil {
 		return Result{}, fmt.Errorf("search: %w", err)
@@ -93,7 +97,9 @@ func (r *run) run() error {
 			continue
 		}
 		r.s.After(f.At, func() { r.beginFault(i) })
-		r.s.After(min(f.End(), r.For), func() { r.endFault(i) })
+		if !r.outlasts(f) {
+			r.s.After(min(f.End(), r.For), func() { r.endFault(i) })
+		}
 	}
 	end := r.For
 	if r.Busy > 0 {
@@ -111,6 +117,9 @@ func (r *run) run() error {
 		if err := r.err(); err != nil {
 			return err
 		}
+	}
+	if err := r.drain(); err != nil {
+		return err
 	}
 	if err := r.settle(); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 type Schedule struct {
 	Seed      uint64         // seed for the simulation's random choices
 	Nodes     int            // number of nodes; all start within one network latency of time 0
-	For       time.Duration  // time at which any remaining faults end
+	For       time.Duration  // time at which any remaining faults end; but see [Run] for rate limits
 	Sentinel  time.Duration  // as in [sim.Options]
 	MaxTTL    time.Duration  // used as [sim.Timers.TombstoneTTL]
 	KeepInfos bool           // as in [sim.Options]

@@ -41,3 +41,17 @@ func TestOutages(t *testing.T) { trySeeds(t, search.Outage) }
 
 // TestCongestion runs random schedules on slow networks, with large values and bursts of writes.
 func TestCongestion(t *testing.T) { trySeeds(t, search.Congestion) }
+
+// TestLastingRateLimit checks that Run requires convergence under a rate limit that outlasts the schedule. The line
+// is too slow for a handshake, so the nodes cannot converge.
+func TestLastingRateLimit(t *testing.T) {
+	for text, want := range map[string]bool{"for 5s": false, "for 6s": true} {
+		s, err := search.Parse("nodes 2\nfor 5s\nhost-rate at 0s nodes 0 amount 1 " + text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := search.Run(s); (err != nil) != want {
+			t.Errorf("with a limit %s, Run returns %v, want an error: %v", text, err, want)
+		}
+	}
+}
