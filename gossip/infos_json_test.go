@@ -94,6 +94,8 @@ func TestInfosAsJSONShowMessages(t *testing.T) {
 			"node_id": "7",
 			"address": map[string]any{"network": "tcp", "address": "10.0.0.1:7946"},
 			"build":   "v1",
+
+			"capabilities": "7",
 		},
 		"node:8": nil,
 		gossip.KeySystemConfig: map[string]any{"values": []any{

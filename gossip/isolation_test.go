@@ -101,7 +101,9 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 // value. The isolation warning must give that reason, whichever node dialed.
 func TestIsolationWarningNamesLastRefusal(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g := start(t, config(net, 1))
+		sender := config(net, 1)
+		sender.Transport = withoutCaps{sender.Transport}
+		g := start(t, sender)
 		cfg := config(net, 2)
 		cfg.Limits.Value = 100
 		log := recordLog(&cfg)

@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestRefusedPeersBackOff connects two nodes with different limits, so that every link is refused. Each node must
-// back off to eight seconds between attempts, whichever of them dials.
+// TestRefusedPeersBackOff connects two nodes with different limits that do not use markers, so that every link is
+// refused. Each node must back off to eight seconds between attempts, whichever of them dials.
 func TestRefusedPeersBackOff(t *testing.T) {
 	tests := []struct {
 		name    string
@@ -34,6 +34,8 @@ func TestRefusedPeersBackOff(t *testing.T) {
 						cfg := config(net, id)
 						if id == strict {
 							cfg.Limits = tt.limits
+						} else {
+							cfg.Transport = withoutCaps{cfg.Transport}
 						}
 						nodes[id] = start(t, cfg)
 					}

@@ -295,11 +295,11 @@ func withheldSample() sample {
 }
 
 func fragmentSample() sample {
-	frame := wire.Frame{Fragment: &wire.Fragment{Size: 10, Offset: 2, Data: []byte("234")}}
+	frame := wire.Frame{Fragment: &wire.Fragment{ID: 7, Size: 10, Offset: 2, Data: []byte("234")}}
 	return sample{
 		name:    "fragment",
 		bytes:   encode(&frame),
-		message: &gossippb.Request{Fragment: &gossippb.Fragment{Size: 10, Offset: 2, Data: []byte("234")}},
+		message: &gossippb.Request{Fragment: &gossippb.Fragment{Id: 7, Size: 10, Offset: 2, Data: []byte("234")}},
 		frame:   frame,
 	}
 }

@@ -38,7 +38,7 @@ func encodeInto(b []byte, f *wire.Frame) []byte {
 	if p := f.Fragment; p != nil {
 		whole := make([]byte, p.Size)
 		copy(whole[p.Offset:], p.Data)
-		return wire.AppendFragment(b, whole, p.Offset, p.Offset+len(p.Data))
+		return wire.AppendFragment(b, whole, p.ID, p.Offset, p.Offset+len(p.Data))
 	}
 	if f.Hello != nil {
 		b = wire.AppendHello(b, f.NodeID, f.Addr, f.Hello, false)
