@@ -1,0 +1,209 @@
+package core_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+var mixedSeeds = flag.Int("mixed-seeds", 0, "number of seeds for TestMixedLimitsOnSlowLinks, instead of the default")
+
+// setSizes sets the size limits of a node, in bytes.
+func setSizes(c *core.Config, key, value int) {
+	c.Limits.Key, c.Limits.Value, c.Limits.Frame = key, value, key+value+core.FrameOverhead
+}
+
+// Several nodes write, overwrite and delete entries of all sizes over slow links that lose frames and break, while
+// other nodes crash. The nodes have different size limits. In the end, each node must hold the last write of every
+// key that its limits allow, and the cluster must be quiet. No node may ever be sent a frame that it would reject.
+//
+// The oracle is a map. Writes are made at distinct times and writers do not crash, so the last write must win.
+func TestMixedLimitsOnSlowLinks(t *testing.T) {
+	seeds := workload(24, 3)
+	if *mixedSeeds > 0 {
+		seeds = *mixedSeeds
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+			m := newMixedCluster(uint64(seed))
+			for range 120 {
+				m.act(t)
+			}
+			m.loss = 0
+			if !m.runUntil(300*second, func() bool { return m.mismatch() == "" }) {
+				t.Error(m.mismatch())
+			}
+			for _, err := range m.violations[:min(3, len(m.violations))] {
+				t.Errorf("%.300v", err)
+			}
+			if !t.Failed() {
+				m.wantQuiet(t)
+			}
+		})
+	}
+}
+
+// mixedCluster is the state of one run of TestMixedLimitsOnSlowLinks.
+type mixedCluster struct {
+	*lines
+	last map[string]string // the last value written to each key, or "" if the key was deleted
+}
+
+const mixedNodes, mixedWriters = 6, 3
+
+func newMixedCluster(seed uint64) *mixedCluster {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	pick := func(of ...int) int { return of[rng.IntN(len(of))] }
+	peers := pick(2, 3, 10)
+	w := newWorld(mixedNodes, func(c *core.Config) {
+		c.Seed, c.MaxPeers = seed, peers
+		setSizes(c, pick(40, 100, 1000, 1000), pick(500, 20_000, 200_000, 200_000))
+		if c.Node == 1 || seed%4 == 0 { // a quarter of the runs have equal limits
+			setSizes(c, 1000, 200_000)
+		}
+		c.Limits.Frame += pick(0, 1<<20)
+	})
+	w.assemble(mixedNodes, 0)
+	m := &mixedCluster{lines: withLines(w, 0), last: map[string]string{}}
+	var rates [mixedNodes + 1]int
+	for i := range rates {
+		rates[i] = pick(100_000, 300_000, 10_000_000)
+	}
+	m.rate = func(from, to int) int { return min(rates[from], rates[to]) }
+	m.rng, m.loss = rng, float64(pick(0, 0, 1, 5))/100
+	return m
+}
+
+// act injects a random fault or makes a random write, and then lets some time pass.
+func (m *mixedCluster) act(t *testing.T) {
+	rng := m.rng
+	defer m.run(tick * int64(1+rng.IntN(2)*rng.IntN(10)))
+	switch rng.IntN(40) {
+	case 0:
+		i := mixedWriters + 1 + rng.IntN(mixedNodes-mixedWriters)
+		m.crash(i)
+		m.start(i)
+		m.describe(i)
+		return
+	case 1:
+		m.sever(1+rng.IntN(mixedNodes), 1+rng.IntN(mixedNodes))
+		return
+	}
+	i := 1 + rng.IntN(mixedWriters)
+	key := fmt.Sprint("k", rng.IntN(10), strings.Repeat("-", []int{0, 0, 60, 300}[rng.IntN(4)]))
+	value := fmt.Sprint(m.now, strings.Repeat("v", []int{0, 0, 400, 5000, 15_000, 15_000, 70_000}[rng.IntN(7)]))
+	cmd := core.Command{Op: core.OpAdd, Key: key, Value: value, TTL: int64(rng.IntN(2)) * hour}
+	if rng.IntN(10) == 0 {
+		cmd = core.Command{Op: core.OpDelete, Key: key, Unseen: true}
+	}
+	if !m.allows(i, key, cmd.Value) {
+		return
+	}
+	if err := m.command(i, cmd); err != core.OK {
+		t.Fatalf("node %d cannot write %.4s: %v", i, key, err)
+	}
+	m.last[key] = cmd.Value
+}
+
+func (m *mixedCluster) allows(i int, key, value string) bool {
+	return len(key) <= m.nodes[i].cfg.Limits.Key && len(value) <= m.nodes[i].cfg.Limits.Value
+}
+
+// mismatch describes the first difference between a node and the oracle, or returns "" if there is none.
+func (m *mixedCluster) mismatch() string {
+	keys := slices.Sorted(maps.Keys(m.last))
+	for i := 1; i <= mixedNodes; i++ {
+		tooLarge, lim := 0, m.nodes[i].cfg.Limits
+		for _, key := range keys {
+			if got, want := m.valueAt(i, key), m.last[key]; !m.allows(i, key, want) {
+				tooLarge++
+			} else if got != want {
+				return fmt.Sprintf("node %d (limits %d and %d) has %.14q (%d bytes) for %.4s (%d bytes), want %.14q (%d bytes)",
+					i, lim.Key, lim.Value, got, len(got), key, len(key), want, len(want))
+			}
+		}
+		if got := m.nodes[i].core.Withheld(); got != tooLarge {
+			return fmt.Sprintf("node %d (limits %d and %d) counts %d withheld entries, want %d", i, lim.Key, lim.Value, got, tooLarge)
+		}
+	}
+	return ""
+}
+
+// wantQuiet fails the test unless the nodes soon stop sending entries and markers, and still match the oracle.
+func (m *mixedCluster) wantQuiet(t *testing.T) {
+	last := m.now
+	m.tap = func(_, _ int, f *wire.Frame) {
+		if f.Fragment != nil || len(f.Withheld) > 0 || slices.ContainsFunc(f.Infos, func(in wire.Info) bool { return in.Key()[0] == 'k' }) {
+			last = m.now
+		}
+	}
+	if !m.runUntil(300*second, func() bool { return m.now-last > 40*second }) {
+		t.Error("the idle cluster keeps sending entries or markers")
+	}
+	if d := m.mismatch(); d != "" {
+		t.Error("after converging, " + d)
+	}
+}
+
+// A node that has only a marker for a write must not count as a replica of it.
+func TestMarkerIsNoReplica(t *testing.T) {
+	for size, want := range map[int]core.Problem{100: core.OK, 101: core.TooFewPeers} { // order: independent cases
+		w := linkedPair(func(c *core.Config) { setSizes(c, 100, 100+1000*int(c.Node%2)) })
+		w.add(1, "k", strings.Repeat("v", size), 0)
+		w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{N: 1, Op: core.OpReplicate, Key: "k", Replicas: 1}})
+		w.run(10 * second)
+		w.command(1, core.Command{Op: core.OpCancel, Cancels: 1})
+		replies := w.nodes[1].replies
+		if i := slices.IndexFunc(replies, func(r core.Reply) bool { return r.N == 1 }); i < 0 || replies[i].Err != want {
+			t.Errorf("replicating %d bytes to a node with a limit of 100: replies %+v, want error %d", size, replies, want)
+		}
+	}
+}
+
+// Two writes of a key have the same timestamp, so the higher node ID wins. Whichever of the loser and the winner's
+// marker arrives first, the node must keep the marker.
+func TestMarkerWinsTieWithStoredEntry(t *testing.T) {
+	loser, winner := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 30, Incarnation: 100}
+	entry := frame(info(loser, 1, "k", "v", 1, 0), claim(loser, 0, 1))
+	marker := frame(withheld(winner, 1, "k", 5000, 1), claim(winner, 0, 1))
+	for i, frames := range [][][]byte{{entry, marker}, {marker, entry}} {
+		w, p := nodeWithPeer(t, nil)
+		p.send(frames[0])
+		p.send(frames[1])
+		if got := w.nodes[1].core.Withheld(); got != 1 {
+			t.Errorf("order %d: %d withheld entries, want 1", i, got)
+		}
+	}
+}
+
+// A peer of an earlier release cannot be sent a marker, so its range cannot be completed. It keeps asking, and must
+// not be sent the other writes again each time.
+func TestPeerWithoutMarkersIsNotSentRangeTwice(t *testing.T) {
+	w, p := nodeWithPeer(t, func(c *core.Config) { setSizes(c, 100, 100) })
+	o := core.Origin{Node: 20, Incarnation: 100}
+	p.send(frame(withheld(o, 1, "big", 5000, 1), info(o, 2, "small", "v", 2, 0), claim(o, 0, 2)))
+	q := w.admitted(t, 11, 1, wire.Chord)
+	for range 5 {
+		q.send(frame(graft(o, 0)))
+		w.run(300 * ms)
+	}
+	if got := q.recvAll(); !slices.Equal(got.infos, []string{"small=v"}) || len(got.ranges) > 0 {
+		t.Errorf("the peer receives %v, want the small entry once, and no complete range", got)
+	}
+}
+
+// withheld builds a marker for a value of the given size. Its timestamp is stamp nanoseconds after epoch.
+func withheld(o core.Origin, seq uint64, key string, size int, stamp int64) part {
+	return func(b []byte) []byte {
+		return wire.AppendWithheld(b, wire.Withheld{
+			Key: key, NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq, KeySize: len(key), ValueSize: size, Stamp: wire.Stamp{Wall: epoch + stamp},
+		})
+	}
+}
