@@ -11,7 +11,8 @@ import (
 const maxSample = 200
 
 // Answered records that the peer p has responded to the dial d. It remembers the peer's ID and latency for the
-// address, clears the address's backoff, and updates the average round-trip time.
+// address, clears the address's backoff, and updates the average round-trip time. It may dial again if a load
+// balancer has sent d to the wrong partition.
 func (o *Overlay) Answered(d *Dial, p *Peer, isRefused bool) {
 	h := o.historyOf(d.Addr)
 	h.latency = p.Latency
@@ -24,6 +25,7 @@ func (o *Overlay) Answered(d *Dial, p *Peer, isRefused bool) {
 		o.roundTrip = sample
 	}
 	o.roundTrip += (sample - o.roundTrip) / 4
+	o.redialSeed(d, p)
 }
 
 // Failed records that the dial d got no response. It backs off from the address and schedules an attempt to find

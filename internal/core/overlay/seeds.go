@@ -13,9 +13,9 @@ import (
 // A probe is a handshake that only asks which node is at an address. It is always refused, so it takes no
 // connection slot. If the node that responds is not a live member and has a different digest, it belongs to another
 // partition, and a link to it merges the two. Behind a load balancer, each dial of an address may reach a different
-// node, so probing never stops completely.
+// node, so probing never stops completely, and its intervals are random: see isProbeDue.
 //
-// The durations below are in nanoseconds.
+// The durations below are in nanoseconds, and the intervals between probes are averages.
 
 const (
 	// maxLookupInterval (one minute) is the longest interval between two queries to the resolvers, before a jitter
@@ -42,6 +42,10 @@ const (
 	// member. The value is high enough to put the seed at maximum backoff, so probeSeeds rechecks the seed only
 	// after about a minute, or when that member changes.
 	settledProbes = 20
+
+	// recentFailure (one minute) is how long a failed dial counts as evidence that a node's advertised address is
+	// unusable. An older failure may date from a partition that has healed since.
+	recentFailure = 60e9
 )
 
 // HasSeeds reports whether the resolvers have returned any address other than this node's own.
@@ -168,10 +172,7 @@ func (o *Overlay) advertised() map[wire.Addr]bool {
 // probeSeeds probes up to maxProbesPerTick of the seeds that no live member advertises and whose backoff has
 // elapsed.
 func (o *Overlay) probeSeeds() {
-	isDue := func(h *history, pause int64) bool {
-		return h.probedAt == 0 || o.now-h.probedAt >= doubled(o.cfg.Resolve, h.probes, pause)
-	}
-	if !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return isDue(o.historyOf(a), deadSeedInterval*minDeadSeeds) }) {
+	if !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return o.isProbeDue(o.historyOf(a), deadSeedInterval*minDeadSeeds) }) {
 		return
 	}
 	advertised := o.advertised()
@@ -191,7 +192,7 @@ func (o *Overlay) probeSeeds() {
 	probe := func(seeds []wire.Addr, pause int64) {
 		for i := range seeds {
 			a := seeds[(i+int(o.lastDial))%len(seeds)]
-			if h := o.historyOf(a); sent < maxProbesPerTick && isDue(h, pause) && o.mayJoin(a) && !o.IsDialing(a) &&
+			if h := o.historyOf(a); sent < maxProbesPerTick && o.isProbeDue(h, pause) && o.mayJoin(a) && !o.IsDialing(a) &&
 				o.Dial(Dial{Addr: a, Reason: wire.Probe}) {
 				sent++
 				h.probedAt = max(o.now, 1)
@@ -201,6 +202,20 @@ func (o *Overlay) probeSeeds() {
 	}
 	probe(missing, deadSeedInterval*int64(max(len(missing), minDeadSeeds)))
 	probe(aliases, min(aliasInterval*int64(o.Size()), maxAliasInterval)*int64(len(aliases)))
+}
+
+// isProbeDue reports whether the backoff since the last probe of a seed has elapsed. The backoff doubles with each
+// probe up to longest nanoseconds, and has a jitter of 75% either way.
+//
+// With fixed intervals, the nodes would probe in the same order in every round. A round-robin load balancer in front
+// of those nodes would then send each of them to the same node every time, possibly always one of its own partition.
+// The jitter is large so that the order changes from one round to the next.
+func (o *Overlay) isProbeDue(h *history, longest int64) bool {
+	pause := doubled(o.cfg.Resolve, h.probes, longest)
+	// A hash gives the same jitter on every call until the next probe. If each call drew a new number, the first low
+	// one would end the pause.
+	jitter := int64(wire.Hash(o.self, uint64(h.probedAt)) % uint64(pause*3/2+1))
+	return h.probedAt == 0 || o.now-h.probedAt >= pause/4+jitter
 }
 
 // leadsToMember reports whether the last dial of addr reached this node, a linked peer or a live member.
@@ -213,16 +228,21 @@ func (o *Overlay) leadsToMember(addr wire.Addr) bool {
 	return h.node == o.self || m != nil && !m.IsLost || o.Linked(h.node) != nil
 }
 
+// isInPartition reports whether p is this node, a live member or a linked peer.
+func (o *Overlay) isInPartition(p *Peer) bool {
+	m := o.members.member(p.Node)
+	return p.Node != 0 && p.Node == o.self || m != nil && !m.IsLost ||
+		slices.ContainsFunc(o.peers, func(x *Peer) bool { return x.Up && x.IsSame(p) })
+}
+
 // seedAnswered handles the response of the peer p to the probe of a seed. If p belongs to another partition,
-// seedAnswered dials p to merge the two partitions. p counts as part of this partition if it is linked, is a live
-// member, or has the same digest (hash of its entries). The last test recognizes this cluster's leaf nodes, which
-// are not members.
+// seedAnswered dials p to merge the two partitions. A peer with the same digest (hash of its entries) counts as part
+// of this partition. That recognizes this cluster's leaf nodes, which are not members.
 //
 // The dial goes to the address that p advertises, because the seed may lead to a different node next time. It goes
-// to the seed only if the advertised address is unusable.
+// to the seed only if the advertised address is unusable or has failed recently.
 func (o *Overlay) seedAnswered(d *Dial, p *Peer) {
-	if m := o.members.member(p.Node); p.Node != 0 && p.Node == o.self || m != nil && !m.IsLost || d.IsSame ||
-		slices.ContainsFunc(o.peers, func(x *Peer) bool { return x.Up && x.IsSame(p) }) {
+	if d.IsSame || o.isInPartition(p) {
 		return
 	}
 	o.historyOf(d.Addr).probes = 0
@@ -230,11 +250,21 @@ func (o *Overlay) seedAnswered(d *Dial, p *Peer) {
 	if o.self == 0 {
 		why = wire.Join // a leaf node may only dial to join
 	}
-	if h := o.history[p.Addr]; !o.mayJoin(p.Addr) || h != nil && h.fails > 0 {
+	// A failed dial sets backoffUntil a few seconds ahead at most, so that time also dates the failure.
+	if h := o.history[p.Addr]; !o.mayJoin(p.Addr) || h != nil && h.fails > 0 && o.now-h.backoffUntil < recentFailure {
 		o.Dial(Dial{Addr: d.Addr, Reason: why})
 		return
 	}
 	if !o.IsDialing(p.Addr) {
 		o.Dial(Dial{Addr: p.Addr, Node: p.Node, Reason: why})
+	}
+}
+
+// redialSeed repeats the dial d once if it was meant to reach another partition through a seed, but has reached p in
+// this partition. A round-robin load balancer may alternate between the two partitions. The dial that follows a
+// successful probe then always misses, and only the next one succeeds.
+func (o *Overlay) redialSeed(d *Dial, p *Peer) {
+	if d.Reason == wire.Heal && d.Node == 0 && len(d.via) == 0 && o.isInPartition(p) {
+		o.Dial(Dial{Addr: d.Addr, Reason: wire.Heal, via: []wire.Addr{d.Addr}})
 	}
 }
