@@ -13,6 +13,7 @@ import (
 // other frames. Fragments of an incomplete frame are kept. The events must all have the same receiver.
 func (h *frameHistory) reassemble(events []simhost.FrameEvent) []simhost.FrameEvent {
 	type series struct {
+		id    uint64 // see wire.Fragment
 		size  int    // size of the whole frame, in bytes
 		data  []byte // its bytes so far
 		parts []int  // indexes of the fragments in events
@@ -29,9 +30,9 @@ func (h *frameHistory) reassemble(events []simhost.FrameEvent) []simhost.FrameEv
 		}
 		s := byLink[p.Link]
 		if f.Fragment.Offset == 0 {
-			s = series{size: f.Fragment.Size}
+			s = series{id: f.Fragment.ID, size: f.Fragment.Size}
 		}
-		if f.Fragment.Size != s.size || f.Fragment.Offset != len(s.data) {
+		if f.Fragment.ID != s.id || f.Fragment.Size != s.size || f.Fragment.Offset != len(s.data) {
 			delete(byLink, p.Link)
 			continue
 		}

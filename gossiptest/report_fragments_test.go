@@ -16,7 +16,7 @@ func TestReportReassemblesFragments(t *testing.T) {
 	body := wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: 1}}.With("large", strings.Repeat("x", 500_000))
 	whole := wire.AppendInfo(nil, &body, 1, 1, 0)
 	fragment := func(link, from, to int) simhost.FrameEvent {
-		return simhost.FrameEvent{Link: link, Fate: "recv", Frame: wire.AppendFragment(nil, whole, from, to)}
+		return simhost.FrameEvent{Link: link, Fate: "recv", Frame: wire.AppendFragment(nil, whole, 1, from, to)}
 	}
 	var h frameHistory
 	events, _ := h.notable(h.reassemble([]simhost.FrameEvent{fragment(1, 0, 100), fragment(2, 0, 50), fragment(1, 100, len(whole))}))
