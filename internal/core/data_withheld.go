@@ -182,28 +182,35 @@ func (w *withheld) due() {
 	}
 	w.backoff = min(max(2*w.backoff, w.cfg.Timers.Ping), maxFetchPings*w.cfg.Timers.Ping)
 	w.at = w.now.Mono + w.backoff
-	first := map[*origin]*marker{} // the earliest write of each origin that can be fetched
+	fetchable := map[*origin][]*marker{}
 	for _, key := range slices.Sorted(maps.Keys(w.markers)) {
 		m, k := w.markers[key], w.store.Relayed(key)
 		o := w.trees.lookup(m.rec.Node, m.rec.Incarnation)
 		switch {
 		case k == nil || k.Record != m.rec || m.rec.Expires() <= w.now.Mono:
 			w.drop(key, nil)
-		case w.cfg.Limits.allowSizes(m.keySize, m.valueSize) && (first[o] == nil || m.rec.Seq < first[o].rec.Seq):
-			first[o] = m
+		case w.cfg.Limits.allowSizes(m.keySize, m.valueSize):
+			fetchable[o] = append(fetchable[o], m)
 		}
 	}
 	w.recount()
 	for o := range w.trees.allOrigins() {
-		if m := first[o]; m != nil {
-			w.fetch(o, m)
+		switch all := fetchable[o]; {
+		case len(all) == 0:
+		case w.isRetrying(): // one entry that no peer has must not hold up the others
+			w.fetch(o, all[w.rng.IntN(len(all))])
+		default:
+			w.fetch(o, slices.MinFunc(all, func(a, b *marker) int { return cmp.Compare(a.rec.Seq, b.rec.Seq) }))
 		}
 	}
 }
 
+// isRetrying reports whether the first attempts to fetch the withheld entries have failed.
+func (w *withheld) isRetrying() bool { return w.backoff > 2*w.cfg.Timers.Ping }
+
 // fetch requests the writes of o from the withheld write m on. It asks the writer if that is a peer, and otherwise a
-// random peer that can hold the entry. It also dials the writer if earlier attempts have failed, because every peer
-// may have only the marker. While an earlier response may still be arriving over a slow link, fetch does nothing.
+// random peer that can hold the entry. It also dials another node if earlier attempts have failed, because every
+// peer may have only the marker. While an earlier response may still be arriving over a slow link, fetch does nothing.
 func (w *withheld) fetch(o *origin, m *marker) {
 	var peers []*link
 	for _, l := range w.links.all {
@@ -224,12 +231,23 @@ func (w *withheld) fetch(o *origin, m *marker) {
 		peers[i].queueRequest(o)
 		w.links.wake(peers[i])
 	}
-	writer, ok := w.overlay.Member(o.ID.Node)
-	if ok && !writer.IsLost && (len(peers) == 0 || w.backoff > 2*w.cfg.Timers.Ping) && w.state == running &&
-		w.overlay.Linked(writer.Node) == nil && !w.overlay.IsDialing(writer.Addr) {
-		// A writer with enough links would refuse an ordinary one, but it frees a slot for a link that heals.
-		w.overlay.Dial(overlay.Dial{Addr: writer.Addr, Node: writer.Node, Incarnation: writer.Incarnation, Reason: wire.Heal})
-		w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping/2+w.backoff/8)
+	if w.state == running && (len(peers) == 0 || w.isRetrying()) {
+		w.dialHolder(o.ID.Node)
+	}
+}
+
+// dialHolder dials a node that may hold an entry of the given writer. That is the writer itself, unless it is lost.
+// At the longest backoff every second attempt goes to a random node, in case the writer cannot be reached.
+func (w *withheld) dialHolder(writer uint64) {
+	m, ok := w.overlay.Member(writer)
+	if !ok || m.IsLost || w.backoff == maxFetchPings*w.cfg.Timers.Ping && w.rng.IntN(2) == 0 {
+		origins := w.store.Origins()
+		m, ok = w.overlay.Member(origins[w.rng.IntN(len(origins))].ID.Node)
+	}
+	if ok && !m.IsLost && w.overlay.Linked(m.Node) == nil && !w.overlay.IsDialing(m.Addr) {
+		// A node with enough links would refuse an ordinary one, but it frees a slot for a link that heals.
+		w.overlay.Dial(overlay.Dial{Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: wire.Heal})
+		w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping/2+w.backoff/2)
 	}
 }
 

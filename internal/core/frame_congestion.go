@@ -21,7 +21,7 @@ const (
 	// link's queue. It is also the maximum size of a refreshed entry that counts as urgent.
 	smallBacklog = 1 << 10
 
-	// refreshBytes limits the refreshed entries that are collected per bulk frame, so that a writer of many
+	// refreshBytes limits the refreshed entries that are collected in one search of the queue, so that a writer of many
 	// short-lived entries cannot take over the link.
 	refreshBytes = 4 << 10
 
@@ -31,11 +31,13 @@ const (
 
 // congestion is the state of a link that cannot keep up with its queue. It is part of the outbox.
 type congestion struct {
-	since   int64              // monotonic time since which the link has had a backlog, or 0
-	bulkDue bool               // the last frame was an express frame, so bulk data is next
-	urgent  []*Record          // records for the next express frame
-	adverts []wire.Advert      // announcements for the next express frame
-	scanned map[*origin]uint64 // for each queued origin, the sequence number up to which it was searched for urgent records
+	since     int64              // monotonic time since which the link has had a backlog, or 0
+	sortedAt  int64              // monotonic time at which the queue was last searched for urgent records
+	bulkDue   bool               // the last frame was an express frame, so bulk data is next
+	writesDue bool               // the last regular frame had only control messages, so writes are next
+	urgent    []*Record          // records for the next express frame
+	adverts   []wire.Advert      // announcements for the next express frame
+	scanned   map[*origin]uint64 // for each queued origin, the sequence number up to which it was searched for urgent records
 }
 
 // frameBuilt updates the state after a regular frame. backlog reports whether data remains to be sent after it.
@@ -45,6 +47,16 @@ func (g *congestion) frameBuilt(now int64, backlog bool) {
 	} else if g.since == 0 {
 		g.since = max(now, 1)
 	}
+}
+
+// takeControlTurn reports whether the next regular frame is reserved for control messages, such as grafts. They
+// normally fill the space that the writes leave, but on a link with a backlog the writes leave none. A graft could
+// then wait for the whole backlog, while the node has already pruned its former parent.
+func (b *outbox) takeControlTurn(now int64) bool {
+	g := &b.congestion
+	isWaiting := len(b.prunes)+len(b.grafts)+len(b.requests) > 0 || b.advertAt != 0 && now >= b.advertAt || b.marks.pending
+	g.writesDue = !g.writesDue && g.since != 0 && b.hasBacklog() && isWaiting
+	return g.writesDue
 }
 
 // announce tells the peer in the next express frame that the writes of o are on their way. The peer then waits for
@@ -121,14 +133,14 @@ func (f *frameBuilder) express() bool {
 }
 
 // prioritize moves the origins with a small backlog to the front of the queue, and collects the urgent records of
-// the others. inFrame reports that a fragmented frame is in progress. If that frame holds one large entry, it stalls
-// the queue for long, so small backlogs need express copies too.
+// the others. inFrame reports that a fragmented frame is in progress. If that frame takes long, it holds up the whole
+// queue, so small backlogs need express copies too.
 func (f *frameBuilder) prioritize(inFrame bool) {
 	l, g := f.l, &f.l.out.congestion
-	isStalled := inFrame && len(l.out.fragments.frame) > f.limit+normalFragment
-	if inFrame && !isStalled {
-		return // once per frame is enough
+	if inFrame && f.w.now.Mono-g.sortedAt < f.w.pingInterval(l)/congestedAfter {
+		return
 	}
+	g.sortedAt = f.w.now.Mono
 	var large []*origin
 	small := l.out.pushes[:0]
 	for _, o := range l.out.pushes {
@@ -139,7 +151,7 @@ func (f *frameBuilder) prioritize(inFrame bool) {
 		}
 	}
 	l.out.pushes = append(small, large...)
-	if isStalled {
+	if inFrame {
 		large = l.out.pushes
 	}
 	if len(g.urgent) == 0 {

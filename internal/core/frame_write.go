@@ -227,7 +227,8 @@ func (f *frameBuilder) fill() {
 		f.hello(&wire.Hello{}) // tells the peer about a new ID, incarnation or cluster ID
 	}
 	was := len(f.b)
-	if !l.out.uncoveredNext {
+	isControl := l.out.takeControlTurn(f.w.now.Mono)
+	if !l.out.uncoveredNext && !isControl {
 		f.deltas()
 	}
 	news := len(f.b) > was
@@ -246,6 +247,7 @@ func (f *frameBuilder) fill() {
 	if news || f.entries > 0 {
 		l.out.countFrame(1)
 	}
+	f.full = f.full || isControl // the queued writes follow
 	if len(l.out.pings) > 0 {
 		f.w.pings.sent(l, &l.out.pings[0])
 		f.b = wire.AppendPing(f.b, l.out.pings[0])

@@ -1,6 +1,7 @@
 package networktest
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -17,6 +18,7 @@ type wires struct {
 	mu       sync.Mutex
 	machines map[string]*machine
 	streams  map[*stream]bool
+	buffer   int // size of a connection's send buffer in bytes; 0 means sendBuffer
 
 	// All of these may be nil. They are called with mu held, and set by change.
 	delay   func(from, to *machine) time.Duration // nil: half a millisecond
@@ -237,7 +239,7 @@ func (c *conn) Write(b []byte) (int, error) {
 		if s.unread { // the peer has closed: the reader learns of that
 			return len(b), nil
 		}
-		n := min(len(b)-done, sendBuffer-len(s.unsent))
+		n := min(len(b)-done, cmp.Or(s.buffer, sendBuffer)-len(s.unsent))
 		s.unsent = append(s.unsent, b[done:done+n]...)
 		if n > 0 {
 			s.moved.Broadcast()

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// scaled divides a line rate or an amount of data by eight, unless GRAPEVINE_FULL is set. Scaling both leaves all
+// scaled divides a line rate, a buffer or an amount of data by eight, unless GRAPEVINE_FULL is set. That leaves most
 // durations unchanged, and makes a test correspondingly cheaper.
 func scaled(n int) int {
 	if os.Getenv("GRAPEVINE_FULL") != "" {
@@ -97,7 +97,7 @@ func TestBackfillKeepsHeartbeats(t *testing.T) {
 				t.Skip("each case takes most of a second")
 			}
 			play(t, func(t *testing.T, s *site) {
-				s.rate = scaled(20 * mbit)
+				s.rate, s.buffer = scaled(20*mbit), scaled(sendBuffer)
 				all := s.grow(1, 8)
 				writers, batch := all[8-tt.writers:], scaled(tt.rows)/10
 				write := func(size int, pause time.Duration) {
@@ -196,7 +196,7 @@ func TestBurstFillsLines(t *testing.T) {
 		t.Skip("takes most of a second")
 	}
 	play(t, func(t *testing.T, s *site) {
-		s.rate = scaled(100 * mbit)
+		s.rate, s.buffer = scaled(100*mbit), scaled(sendBuffer)
 		all := s.grow(1, 8)
 		s.countAlarms(nil)
 		must(t, all[3].fill("blob:", scaled(6000), 10_000, 0))
