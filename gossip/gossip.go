@@ -46,6 +46,7 @@ type Gossip struct {
 	joinedAt   atomic.Int64                // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
 	tombstones atomic.Int64                // number of deleted entries that the core still tracks; included in the field deletions
+	withheld   atomic.Int64                // number of entries that are missing because of size limits
 	system     atomic.Pointer[core.Record] // the latest valid system config, or nil
 	missing    []*gossippb.NodeDescriptor  // members from the previous run that have not rejoined
 
@@ -82,6 +83,7 @@ type snapshot struct {
 	hasOthers   bool // whether the resolvers have returned other nodes, or may still do so
 	sentinel    bool // whether the node has ever seen an entry under KeySentinel
 	caughtUp    bool
+	lag         Lag
 	clockOffset time.Duration // correction applied to this node's timestamps
 	links       []core.LinkInfo
 	traffic     []*traffic // byte counters for each element of links; nil for a polling client

@@ -148,8 +148,19 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 	if errors.Is(err, transport.ErrFrameTooLarge) {
 		level = slog.LevelWarn
 	}
-	l.report(logEvent{level: level, text: "link down", peer: peer, err: err,
+	l.report(logEvent{level: level, text: "link down", peer: peer, err: err, args: l.timeoutHint(k, e.Down),
 		observe: func(o *Observer) { callIfSet(o.LinkDown, peer) }})
+}
+
+// timeoutHint returns log attributes with advice if the link k, which may be nil, may have timed out because its two
+// ends have different ping intervals. That can happen only with a peer of an earlier release. If the peer's timeout
+// expired, this node merely sees the link close, so a closed link gets the hint too if Timers.Ping was raised.
+func (l *loop) timeoutHint(k *link, why core.DownReason) []any {
+	mayBeTimeout := why == core.Silent || why == core.Lost && l.g.cfg.Timers.Ping > time.Second
+	if k == nil || !k.hidesPing || !mayBeTimeout {
+		return nil
+	}
+	return []any{"hint", "the peer runs an earlier release, so Timers.Ping must be the same on both nodes"}
 }
 
 // linkRefused reports that a link was refused or closed with an explicit reason. byPeer is true if the peer refused

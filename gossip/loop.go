@@ -7,7 +7,7 @@
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
 //   - exchange.go: request/response gossip for callers that have no link.
-//   - status.go, stats.go, observer.go, infos_json.go: monitoring.
+//   - status.go, status_lag.go, stats.go, observer.go, infos_json.go: monitoring.
 //
 // The event loop. One goroutine drives the protocol core (internal/core) and performs its outputs:
 //   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
@@ -73,6 +73,7 @@ type loop struct {
 	suspects      suspects
 	reachability  reachability
 	warnings      warnings
+	lag           lagReporter
 
 	batchTakenAt int64 // monotonic time when the current batch was taken from the inbox
 	batchSince   int64 // earliest monotonic time at which a message in that batch may have been queued
@@ -107,6 +108,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.suspects = suspects{loop: l, all: make(map[NodeID]suspect)}
 	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
 	l.warnings = warnings{loop: l}
+	l.lag = lagReporter{loop: l}
 	return l
 }
 
@@ -118,6 +120,7 @@ func (l *loop) handle(m message) {
 		f := m.body.(*wire.Frame)
 		if f.Hello != nil {
 			m.link.name, m.link.limits = sanitizeName(f.Hello.Name), f.Hello.Limits
+			m.link.hidesPing = f.Hello.PingInterval == 0
 			l.identity.noteHello(m.link, f)
 		}
 		m.link.isCaller = f.Exchange != nil
@@ -194,6 +197,7 @@ func (l *loop) step(in core.Input) {
 	l.g.stamps.publish(&l.g.commands, l.core, out.Changes, now.Wall)
 	storeIfChanged(&l.g.deletions, int64(l.core.Deletions()))
 	storeIfChanged(&l.g.tombstones, int64(l.core.Tombstones()))
+	storeIfChanged(&l.g.withheld, int64(l.core.Withheld()))
 	if out.Persist != 0 {
 		l.incarnation.persist(out.Persist)
 	}
@@ -225,6 +229,7 @@ func (l *loop) step(in core.Input) {
 	for _, e := range out.Events {
 		l.handleEvent(e)
 	}
+	l.lag.update(now.Mono)
 	if n := l.core.Grafts(); n != l.g.stats.grafts.Load() {
 		l.g.stats.grafts.Store(n)
 	}

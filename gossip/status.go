@@ -24,6 +24,14 @@ type Status struct {
 	// [Gossip.WaitCaughtUp]). Once true, it stays true until the node stops.
 	CaughtUp bool
 
+	// Lag reports whether the node is behind its peers now, and by how much. It is zero unless the node is running.
+	Lag Lag
+
+	// Withheld is the number of entries that this node is missing because they exceed its size limits, or those of
+	// the peers through which they would arrive (see [Limits]). Readers see the previous value of such a key, if
+	// there is one. These entries do not count as Lag.
+	Withheld int
+
 	NodeID    NodeID // the node's ID, or 0 if it does not have one yet
 	ClusterID string // the cluster ID, or "" if it is not known yet
 
@@ -102,7 +110,7 @@ func (g *Gossip) Status() Status {
 		status.Links = append(status.Links, link)
 	}
 	if s.running {
-		status.CaughtUp = s.caughtUp
+		status.CaughtUp, status.Lag, status.Withheld = s.caughtUp, s.lag, int(g.withheld.Load())
 		expired := s.sentinel && !readindex.IsLive(g.records.Get(KeySentinel), g.now().Mono)
 		status.Partitioned = expired || !s.hasLink() && s.hasOthers
 		status.Ready = s.incarnation != 0 && !status.Partitioned && !g.commands.left.Load()

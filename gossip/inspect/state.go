@@ -49,6 +49,13 @@ type node struct {
 	InfosLimit  int     `json:"infos_limit"`           // the configured Limits.Infos
 	StoreError  string  `json:"store_error,omitempty"` // the error of the last Store write, if it failed
 	Certificate string  `json:"certificate,omitempty"` // the problem found by transport.CheckTLS, if any
+
+	// The remaining fields correspond to Status.Lag and Status.Withheld.
+	LagSince  time.Time `json:"lag_since,omitzero"`
+	LagWrites uint64    `json:"lag_writes"`
+	LagPeer   string    `json:"lag_peer,omitempty"`
+	Stalled   bool      `json:"stalled"`
+	Withheld  int       `json:"withheld"`
 }
 
 // A link is a row in the page's link table. It describes either a connection to a peer or, if Caller is set, a
@@ -107,8 +114,12 @@ func (h *handler) state() state {
 			Ready: status.Ready, Partitioned: status.Partitioned, CaughtUp: status.CaughtUp,
 			Stopped: stopped(h.g), Incarnation: status.Incarnation, ClockOffset: status.ClockOffset.Seconds(),
 			Started: status.Started, Program: h.program, Infos: status.Infos, InfosLimit: status.InfosLimit,
+			LagSince: status.Lag.Since, LagWrites: status.Lag.Writes, Stalled: status.Lag.Stalled, Withheld: status.Withheld,
 		},
 		Links: []link{}, Attempts: []attempt{}, Unreachable: []attempt{}, Callbacks: []callback{}, Stats: h.g.Stats(),
+	}
+	if id := status.Lag.Peer; id != 0 {
+		s.Node.LagPeer = label(id, h.g.NodeName(id))
 	}
 	if status.StoreError != nil {
 		s.Node.StoreError = status.StoreError.Error()

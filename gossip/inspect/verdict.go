@@ -58,6 +58,10 @@ func assess(s *state) verdict {
 	case s.Node.Left:
 		say(levelWarning, "This node has left the cluster.", "The page still shows the node's replica.")
 		return v
+	// A stall comes before a partition, because it closes links and lets the sentinel expire, and so is the cause.
+	case s.Node.Stalled:
+		say(levelError, "This node is behind its peers and is not advancing.", s.lagSummary()+
+			" Check whether the network drops large packets, as a tunnel or VPN with the wrong MTU does.")
 	case s.Node.Partitioned && linked == 0:
 		say(levelError, "This node is isolated: it has no links to other nodes.", "")
 		if len(s.Attempts) > 0 {
@@ -83,6 +87,15 @@ func assess(s *state) verdict {
 		}
 		say(level, text, fmt.Sprintf("It holds %s entries, and Limits.Infos is %s. Raise the limit on all nodes, "+
 			"or write fewer keys. The log shows which node writes the most.", count(n.Infos), count(n.InfosLimit)))
+	}
+	if n := s.Node.Withheld; n > 0 {
+		say(levelWarning, fmt.Sprintf("This node is missing %s because of size limits.", plural(n, "entry", "entries")),
+			"Raise Limits.Key, Limits.Value or Limits.Frame on the nodes that log \"entry exceeds this node's size limits\". "+
+				"Until then, readers on this node see the previous values.")
+	}
+	if n := s.Node; n.CaughtUp && !n.LagSince.IsZero() && !n.Stalled {
+		say(levelWarning, "This node is behind its peers and is catching up.", s.lagSummary()+
+			" If their number does not fall, write less, or give the node more bandwidth or CPU.")
 	}
 	if s.Node.Certificate != "" {
 		say(levelWarning, "This node's certificate needs attention: "+s.Node.Certificate+".",
@@ -139,6 +152,10 @@ func assess(s *state) verdict {
 	if !s.Node.CaughtUp && linked > 0 {
 		say(levelWarning, "This node is still catching up with the cluster.",
 			"In a rolling restart, wait for it to finish before restarting the next node.")
+		if n := s.Node; n.LagWrites > 0 && !n.Stalled {
+			v.Details = append(v.Details, fmt.Sprintf("Entries so far: %s. Writes still to arrive: at least %s.",
+				count(n.Infos), count(n.LagWrites)))
+		}
 	}
 	switch {
 	case v.Text != "":
@@ -157,6 +174,19 @@ func assess(s *state) verdict {
 		v.Details = append(v.Details, "Problems since this node was created: "+problems+". See the tables at the bottom of the page for advice.")
 	}
 	return v
+}
+
+// lagSummary says for how long and by how much the node is behind. These figures stay out of the verdict's Text,
+// because screen readers announce each change of it.
+func (s *state) lagSummary() string {
+	writes := "unknown"
+	if s.Node.LagWrites > 0 {
+		writes = "at least " + count(s.Node.LagWrites)
+	}
+	if s.Node.LagPeer != "" {
+		writes += ", some of which are on " + s.Node.LagPeer
+	}
+	return fmt.Sprintf("It has been behind for %s. Missing writes: %s.", ago(s.Since(s.Node.LagSince)), writes)
 }
 
 // problemSummary describes the refused links and the counters that need attention. Their cause may be on another

@@ -50,6 +50,39 @@ groups:
             Pause any rolling restart. Then check that the node's limits are as high as those of its peers,
             and that its links are stable.
 
+      - alert: GrapevineStalled
+        expr: grapevine_lag_stalled == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} is behind its peers and is not advancing"
+          description: >-
+            The node reaches its peers, but their writes do not arrive, so it serves stale data. Check whether
+            the network path drops large packets (the MTU of a tunnel or VPN). If many nodes are stalled, search
+            their logs for "not advancing": the faulty path leads to the peer that most of them name.
+
+      - alert: GrapevineLagging
+        expr: grapevine_lag_seconds > 300 unless min_over_time(grapevine_lag_stalled[1m]) == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has been behind its peers for {{ $value | humanizeDuration }}"
+          description: >-
+            Writes arrive more slowly than they are made. If grapevine_lag_writes is falling, wait. Otherwise,
+            write less, or give the node more bandwidth or CPU.
+
+      - alert: GrapevineInfosWithheld
+        expr: grapevine_infos_withheld > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is missing {{ $value }} entries because of size limits"
+          description: >-
+            Search the logs for "entry exceeds this node's size limits" to find the keys. Raise the limit on
+            the nodes that log it (for gossipd, --max-value), or write smaller values under those keys.
+
       - alert: GrapevineMembersDiffer
         expr: >- # one node consistently sees fewer members than another, or at most half of them (an even split)
           min by (job) (max_over_time(grapevine_members{state="alive"}[5m]) and ignoring (state) grapevine_ready == 1)

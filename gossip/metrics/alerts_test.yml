@@ -79,6 +79,39 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineNotCaughtUp", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineStalled
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_lag_stalled{job="j",instance="bad"}', values: '0x10 1x20 0x20'}
+      - {series: 'grapevine_lag_seconds{job="j",instance="bad"}', values: '0x10 10+30x20 0x20'}
+      - {series: 'grapevine_lag_stalled{job="j",instance="good"}', values: '0x10 1x1 0x20'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineStalled", job="j", instance="bad"}', value: 1}]
+
+  - name: GrapevineLagging
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_lag_seconds{job="j",instance="bad"}', values: '0x10 10+30x10 0x20'}
+      - {series: 'grapevine_lag_stalled{job="j",instance="bad"}', values: '0x40'}
+      - {series: 'grapevine_lag_seconds{job="j",instance="good"}', values: '0x10 10+30x9 0x20'}
+      - {series: 'grapevine_lag_stalled{job="j",instance="good"}', values: '0x40'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineLagging", job="j", instance="bad"}', value: 1}]
+
+  - name: GrapevineInfosWithheld
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_infos_withheld{job="j",instance="bad"}', values: '0x10 2x11 0x20'}
+      - {series: 'grapevine_infos_withheld{job="j",instance="good"}', values: '0x10 2x8 0x20'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineInfosWithheld", job="j", instance="bad"}', value: 1}]
+
   - name: GrapevineMembersDiffer
     interval: 30s
     input_series:

@@ -70,7 +70,7 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 // Describe implements [prometheus.Collector].
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(counterDescs, gaugeDescs, []*prometheus.Desc{
-		propagation, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay,
+		propagation, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
 	}) {
 		ch <- d
 	}
@@ -94,6 +94,11 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	if delay, ok := c.sentinelDelay(status); ok {
 		ch <- gauge(sentinelDelay, delay.Seconds())
 	}
+	behind := time.Duration(0)
+	if since := status.Lag.Since; !since.IsZero() {
+		behind = c.g.Clock().Now().Sub(since)
+	}
+	ch <- gauge(lag, behind.Seconds())
 	delay := time.Duration(0)
 	for _, s := range c.g.Callbacks() {
 		delay = max(delay, s.Behind)
@@ -205,6 +210,11 @@ func gauges(s gossip.Status) []single[float64] {
 			"or if the sentinel has expired, else 0.", truth(s.Partitioned)},
 		{"caught_up", "1 if the node is running and has the entries that the cluster had when it joined, else 0.",
 			truth(s.CaughtUp)},
+		{"lag_writes", "Writes that peers are known to have and the node does not, while it is behind or joining. " +
+			"0 if the number is unknown.", float64(s.Lag.Writes)},
+		{"lag_stalled", "1 if the node is behind its peers and is receiving none of the missing data, else 0.",
+			truth(s.Lag.Stalled)},
+		{"infos_withheld", "Entries that the node is missing because they exceed size limits.", float64(s.Withheld)},
 		{"clock_offset_seconds", "Correction that the node adds to its clock. 0 unless most peers disagree with the clock.",
 			s.ClockOffset.Seconds()},
 		{"infos", "Entries in the node's replica.", float64(s.Infos)},
@@ -245,6 +255,8 @@ var (
 		"Time that the latest sentinel spent in other nodes before it arrived, excluding network latency. Absent on the node that writes the sentinel.")
 	callbackDelay = describe("callback_delay_seconds",
 		"Age of the oldest change that is waiting for a callback or watch, or 0 if no change is waiting.")
+	lag = describe("lag_seconds",
+		"Time for which the node has been behind its peers, or 0 if it is keeping up. Lag below about five seconds is not reported.")
 	roundTrip = describe("round_trip_seconds",
 		"Minimum measured round-trip time to the most distant linked peer. Absent if no round trip has been measured.")
 	certificate = describe("certificate_needs_care",

@@ -103,6 +103,9 @@ func (p *pings) needsMeasuring(l *link) bool {
 // ping's digest equals this node's. If the ping responds to our latest request, heard returns the monotonic time at
 // which the request was sent. Otherwise it returns 0.
 func (p *pings) heard(l *link, ping *wire.Ping, same bool) (asked int64) {
+	if same || ping.Same {
+		l.ping.agreedAt = p.now.Mono
+	}
 	if !same {
 		l.ping.heartbeats = 0 // the digests differ, so send full pings again
 	}
@@ -141,6 +144,7 @@ type pingState struct {
 	askAt      int64  // monotonic time at which that ping was sent
 	toldFar    bool   // the peer was told that this node considers it distant
 	digest     uint64 // this node's digest at the last heartbeat
+	agreedAt   int64  // monotonic time at which a Hello or ping last showed equal digests, or 0
 	heartbeats int    // number of heartbeats since the digest last changed
 }
 

@@ -64,6 +64,9 @@ func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 // the peers through which they would have arrived.
 func (c *Core) Withheld() int { return len(c.withheld.markers) }
 
+// Lag returns how far the node is behind its peers. The result changes at most once per second.
+func (c *Core) Lag() Lag { return c.backlog.report }
+
 // CaughtUp reports whether the node has all entries that the cluster had when the node joined. Once true, it stays
 // true.
 func (c *Core) CaughtUp() bool { return c.catchUp.done }

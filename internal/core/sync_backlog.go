@@ -1,10 +1,265 @@
 package core
 
-// backlog tracks how far this node is behind its peers.
-type backlog struct{ *env }
+import (
+	"slices"
 
-// missing is called when a peer turns out to have the writes of o up to to, and this node does not.
-func (b *backlog) missing(o *origin, to uint64) {}
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// Lag describes how far a node is behind its peers. The zero value means that the node is keeping up.
+type Lag struct {
+	// Writes is the number of writes that peers are known to have and this node does not. It is 0 unless Since is
+	// set or the node has not caught up. It is also 0 if differing digests are the only evidence of lag.
+	Writes uint64
+	// Since is the monotonic time at which the node fell behind, or 0 if it has not been behind for lagChecks.
+	Since int64
+	// Peer is the ID of a peer that has some of the oldest missing writes. It is 0 if Since is 0 or none is known.
+	Peer uint64
+	// Stalled reports that Since is set and that none of the missing data has arrived for lagChecks.
+	Stalled bool
+}
+
+// backlog determines whether this node is behind its peers. It only observes, and never affects the protocol.
+//
+// There are two kinds of evidence. Usually a peer names the missing writes, in an announcement or a high-water mark.
+// The trees forget that when the link closes, but the backlog does not, because links that keep timing out are a
+// common cause of lag. If even the marks are too large to get through, only failedSyncs remains.
+//
+// Under steady writes, some write is always in flight, so the backlog measures in rounds. A round waits for the writes
+// that were missing when it began. The node is behind from the first slow round until a fast one.
+type backlog struct {
+	*env
+	gaps   map[*origin]gap // the origins with missing writes; at most Limits.Origins
+	failed failedSyncs
+	sender LinkID // the link whose frame is being processed
+	report Lag    // the result of the last check
+
+	// The remaining fields are monotonic times.
+	checkAt    int64 // when the next check is due
+	roundAt    int64 // when the current round began
+	slowSince  int64 // when the first of the consecutive slow rounds began, or 0
+	bulkAt     int64 // when bulk data last arrived from any peer, or 0
+	advancedAt int64 // when a check last found that a write of the current round had arrived, or 0
+}
+
+// gap describes the writes of one origin that a peer has and this node does not.
+type gap struct {
+	to        uint64 // the highest sequence number that a peer is known to have
+	goal      uint64 // the sequence number that the current round waits for, or 0 if the gap is newer than the round
+	covered   uint64 // the origin's high-water mark at the last check
+	node, inc uint64 // the node ID and incarnation of the peer that last reported the field "to"
+	heardAt   int64  // monotonic time of that report
+}
+
+// These durations are multiples of backlog.interval.
+const (
+	// lagChecks is how long writes must be missing before the node counts as behind. It is longer than a link's
+	// timeout, so that the failure of a parent is not reported as lag.
+	lagChecks = 5
+
+	// provenChecks is how long a link must keep receiving frames to count as working.
+	provenChecks = 12
+
+	// forgetChecks is how long evidence from a peer is kept while no link to that peer can confirm or refute it.
+	// It is longer than the backoff between dials.
+	forgetChecks = 60
+)
+
+// interval returns the time between checks, in nanoseconds. A ping interval below one second does not shorten it,
+// because a delay of milliseconds is nothing that an operator should be warned of.
+func (b *backlog) interval() int64 { return max(b.cfg.Timers.Ping, 1e9) }
+
+// frameIn must be called before the frame f, which arrived on l, is processed.
+func (b *backlog) frameIn(l *link, f *wire.Frame) {
+	b.sender = l.id
+	if f.Hello != nil && f.Hello.Digest == b.store.Digest() {
+		l.ping.agreedAt = b.now.Mono
+	}
+	// The first fragments of a frame are not progress: they are small enough to cross a path that drops the rest.
+	if f.Reassembled || f.Size >= bulkFrame || f.Fragment != nil && f.Fragment.Offset > 2*smallFragment {
+		b.bulkAt = b.now.Mono
+	}
+}
+
+// missing is called when the sender of the current frame turns out to have the writes of o up to the sequence number
+// "to", and this node does not.
+func (b *backlog) missing(o *origin, to uint64) {
+	g, ok := b.gaps[o]
+	l := b.links.find(b.sender)
+	if l == nil || to < g.to {
+		return
+	}
+	if !ok {
+		g.covered = o.Covered
+	}
+	if b.gaps == nil {
+		b.gaps = map[*origin]gap{}
+	}
+	g.to, g.node, g.inc, g.heardAt = to, l.Node, l.hs.inc, b.now.Mono
+	b.gaps[o] = g
+}
 
 // dropOrigin forgets o, which is being garbage-collected.
-func (b *backlog) dropOrigin(o *origin) {}
+func (b *backlog) dropOrigin(o *origin) { delete(b.gaps, o) }
+
+// next returns the deadline for due. There is one only while lag is being reported. Until then, the steps that
+// heartbeats cause are frequent enough, so a node that keeps up is never woken for a check.
+func (b *backlog) next() int64 {
+	if b.report == (Lag{}) {
+		return never
+	}
+	return b.checkAt
+}
+
+// due updates b.report if a check is due. A node that has not caught up reports its missing writes without waiting
+// for lagChecks, to show its progress.
+func (b *backlog) due(isCaughtUp bool) {
+	now := b.now.Mono
+	if now < b.checkAt || len(b.gaps) == 0 && b.failed.since == 0 && b.report == (Lag{}) {
+		return
+	}
+	b.checkAt = now + b.interval()
+	writes, peer := b.checkGaps()
+	since := b.slowSince
+	if at := b.checkFailed(); at != 0 && (since == 0 || at < since) {
+		since = at
+	}
+	switch {
+	case since != 0:
+		if b.report.Since != 0 {
+			since = b.report.Since // the node has been behind all along, even if the evidence has changed
+		}
+		isStalled := now-max(since, b.advancedAt, b.bulkAt) >= lagChecks*b.interval()
+		b.report = Lag{Writes: writes, Since: since, Peer: peer, Stalled: isStalled}
+	case isCaughtUp:
+		b.report = Lag{}
+	default:
+		b.report = Lag{Writes: writes}
+	}
+}
+
+// maxLagWrites caps Lag.Writes, so that no announcements can make the sum overflow.
+const maxLagWrites = 1 << 53
+
+// checkGaps drops the gaps that are filled or no longer credible, and starts a new round if the current one is
+// complete. It returns the values for Lag.Writes and Lag.Peer.
+func (b *backlog) checkGaps() (writes, peer uint64) {
+	now, limit := b.now.Mono, lagChecks*b.interval()
+	confirmedAt := int64(0)    // the latest evidence that a write of this round exists, or 0 if the round is complete
+	for o, g := range b.gaps { // order: irrelevant, because only a sum and maxima are computed
+		if g.covered < min(o.Covered, g.goal) {
+			b.advancedAt = now
+		}
+		if o.Covered >= g.to || !b.isCredible(g) {
+			delete(b.gaps, o)
+			continue
+		}
+		g.covered = o.Covered
+		b.gaps[o] = g
+		writes = min(writes+min(g.to-o.Covered, maxLagWrites), maxLagWrites)
+		if o.Covered < g.goal {
+			confirmedAt, peer = max(confirmedAt, g.heardAt, b.bulkAt), max(peer, g.node)
+		}
+	}
+	if confirmedAt != 0 {
+		// Elapsed time alone does not make a round slow, or one announcement by a peer that then crashed would.
+		if b.slowSince == 0 && confirmedAt-b.roundAt >= limit {
+			b.slowSince = b.roundAt
+		}
+		return writes, peer
+	}
+	if len(b.gaps) == 0 {
+		b.gaps = nil // releases the memory
+	}
+	if len(b.gaps) == 0 || now-b.roundAt < limit {
+		b.slowSince = 0
+	}
+	b.roundAt = now
+	for o, g := range b.gaps { // order: irrelevant, because every element is visited
+		g.goal, peer = g.to, max(peer, g.node)
+		b.gaps[o] = g
+	}
+	return writes, peer
+}
+
+// isCredible reports whether a reachable peer probably still has the writes of g. While bulk data is arriving, the
+// writes are presumed to be queued behind it, because peers do not repeat their announcements.
+func (b *backlog) isCredible(g gap) bool {
+	heardAt := max(g.heardAt, b.bulkAt)
+	for _, l := range b.links.all {
+		switch {
+		case !l.Up || l.Node != g.node:
+		case l.hs.inc != g.inc:
+			return false // the peer has restarted
+		case l.ping.agreedAt > g.heardAt+b.interval(): // the margin allows for a ping that was queued earlier
+			return false
+		default:
+			// A peer that has the writes delivers them on request, unless the link fails.
+			return l.lastRecv-max(heardAt, l.UpAt) < lagChecks*b.interval()
+		}
+	}
+	if m, ok := b.overlay.Member(g.node); ok && m.IsLost {
+		return false
+	}
+	return b.now.Mono-heardAt < forgetChecks*b.interval()
+}
+
+// failedSyncs records the links that began with differing digests and soon failed, without the digests ever agreeing.
+// That is what happens on a path that drops large packets: the handshake gets through, and the repair does not.
+type failedSyncs struct {
+	peers     []uint64 // the node IDs of the links' peers; at most maxFailedSyncs
+	since     int64    // monotonic time at which the first of the links was established, or 0 if there is none
+	firstAt   int64    // monotonic time at which that link failed
+	lastAt    int64    // monotonic time at which the latest link failed
+	recurring bool     // a link that was established after firstAt has failed too, so this is not a mere outage
+}
+
+// maxFailedSyncs bounds failedSyncs.peers. It is well above the number of links that a node has by default.
+const maxFailedSyncs = 128
+
+// linkClosed must be called before l is removed. l may be nil.
+func (b *backlog) linkClosed(l *link) {
+	now := b.now.Mono
+	// A link that closes sooner than a timeout could close it was a duplicate, or was refused.
+	if l == nil || l.UpAt == 0 || l.shed || b.isWorking(l) || now-l.UpAt < (silentPings-1)*b.pingInterval(l) {
+		return
+	}
+	f := &b.failed
+	if f.since == 0 {
+		f.since, f.firstAt = l.UpAt, now
+	}
+	f.lastAt, f.recurring = now, f.recurring || l.UpAt >= f.firstAt
+	if len(f.peers) < maxFailedSyncs && !slices.Contains(f.peers, l.Node) {
+		f.peers = append(f.peers, l.Node)
+	}
+}
+
+// isWorking reports whether l has shown that it can keep two nodes in sync. The digests of a busy link may never
+// agree, so lasting long enough counts too.
+func (b *backlog) isWorking(l *link) bool {
+	return l.ping.agreedAt != 0 || l.lastRecv-l.UpAt >= provenChecks*b.interval()
+}
+
+// checkFailed returns the monotonic time since which failing links have kept this node out of sync, or 0 if they have
+// not. Digests do not show which end of a link is behind, and both ends see it fail. A node therefore concludes that
+// it is the one behind only if it has failed with more peers than it has working links to.
+func (b *backlog) checkFailed() (since int64) {
+	f := &b.failed
+	if f.since == 0 {
+		return 0
+	}
+	working, isOver := 0, b.now.Mono-f.lastAt >= forgetChecks*b.interval()
+	for _, l := range b.links.all {
+		if l.Up && b.isWorking(l) {
+			working++
+			isOver = isOver || l.UpAt >= f.firstAt
+		}
+	}
+	if isOver {
+		*f = failedSyncs{}
+	}
+	if !f.recurring || len(f.peers) <= working || b.now.Mono-f.since < lagChecks*b.interval() {
+		return 0
+	}
+	return f.since
+}

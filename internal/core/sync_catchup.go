@@ -17,9 +17,8 @@ import (
 // node can tell that no reachable node has caught up, has seeds left to try, or has entries on disk left to
 // publish. The nodes then only need to agree with their peers.
 //
-// The node cannot tell how much data it is still missing. High-water marks count writes rather than entries, and no
-// frame says how many entries a peer holds. Package gossip reports readiness to the application only after the
-// entries from disk have been republished as well.
+// For how many writes the node is still missing, see backlog. Package gossip reports readiness to the application
+// only after the entries from disk have been republished as well.
 type catchUp struct {
 	*env
 	pings *pings

@@ -135,6 +135,39 @@ type Status struct {
 	Links       []string `json:"links"`
 	Failures    []string `json:"failures"`              // failed attempts to connect to other nodes
 	StoreError  string   `json:"store_error,omitempty"` // why the node cannot write to its --store directory
+
+	// Lag is nil if the daemon is too old to measure lag.
+	Lag *Lag `json:"lag,omitempty"`
+	// Withheld is the number of keys that the node is missing because their values exceed --max-value.
+	Withheld int `json:"withheld,omitempty"`
+}
+
+// Lag describes how far a node is behind its peers. The zero value means that the node is keeping up.
+type Lag struct {
+	Seconds float64 `json:"seconds"`        // how long the node has been behind; 0 for lag below about five seconds
+	Writes  uint64  `json:"writes"`         // writes known to be missing while the node is behind or joining; 0 if unknown
+	Peer    string  `json:"peer,omitempty"` // name or ID of a peer that has some of the missing writes
+	Stalled bool    `json:"stalled"`        // whether none of the missing data is arriving
+}
+
+// String describes the lag of a node that is behind or joining.
+func (l Lag) String() string {
+	text := "an unknown number of writes"
+	if l.Writes == 1 {
+		text = "at least 1 write"
+	} else if l.Writes > 1 {
+		text = fmt.Sprintf("at least %d writes", l.Writes)
+	}
+	if l.Seconds > 0 {
+		text += fmt.Sprintf(" for %v", time.Duration(l.Seconds*float64(time.Second)).Round(time.Second))
+	}
+	if l.Peer != "" {
+		text += " (peer " + Printable(l.Peer) + ")"
+	}
+	if l.Stalled {
+		return text + ", not advancing: check whether the network drops large packets (MTU)"
+	}
+	return text + ", catching up"
 }
 
 var longUnits = regexp.MustCompile(`([0-9.]+)([dw])`)

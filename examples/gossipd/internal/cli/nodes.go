@@ -79,32 +79,48 @@ func membersCommand(c *client) *cobra.Command {
 }
 
 func checkCommand(c *client) *cobra.Command {
-	var wait time.Duration
+	var wait, maxLag time.Duration
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check whether this node is ready, for probes and rolling restarts",
 		Long: `Check whether this node is ready, which means that it has caught up with the data that the cluster held
-when it joined. If it is not, print the reason and exit with status 1.`,
+when it joined. If it is not, print the reason and exit with status 1.
+
+A node stays ready if it falls behind later. With --max-lag, the check also fails if the node has been behind
+its peers for longer than that. Lag below about five seconds is never reported. Use --max-lag for monitoring
+rather than for a load balancer, because a burst of writes can put all nodes behind at once.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if maxLag < 0 {
+				return errors.New("--max-lag must not be negative")
+			}
 			s, err := c.ready(cmd.Context(), wait)
 			if err != nil {
 				return err
 			}
-			if err := output(cmd, c, s, func(w io.Writer, s api.Status) {
-				if s.Ready {
+			var problem error
+			switch {
+			case !s.Ready:
+				problem = errors.New("not ready: " + s.Reason)
+			case !cmd.Flags().Changed("max-lag"):
+			case s.Lag == nil:
+				problem = errors.New("the daemon is too old to report lag: upgrade it, or omit --max-lag")
+			case s.Lag.Seconds > maxLag.Seconds():
+				problem = fmt.Errorf("behind by %v", s.Lag)
+			}
+			if err := output(cmd, c, s, func(w io.Writer, _ api.Status) {
+				if problem == nil {
 					fmt.Fprintln(w, "ready")
 				}
 			}); err != nil {
 				return err
 			}
-			if !s.Ready {
-				return errors.New("not ready: " + s.Reason)
-			}
-			return nil
+			return problem
 		},
 	}
 	cmd.Flags().Var((*config.Duration)(&wait), "wait", "how long to wait for the node to become ready, such as 30s")
+	cmd.Flags().Var((*config.Duration)(&maxLag), "max-lag",
+		"also fail if the node has been behind its peers for longer than this, such as 1m; --wait does not apply")
 	return cmd
 }
 

@@ -77,6 +77,12 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.Partitioned {
 		rows = append(rows, []string{"partitioned", "yes: this node cannot reach the rest of the cluster"})
 	}
+	if s.Lag != nil && *s.Lag != (api.Lag{}) {
+		rows = append(rows, []string{"behind by", s.Lag.String()})
+	}
+	if s.Withheld > 0 {
+		rows = append(rows, []string{"missing keys", fmt.Sprintf("%d with too large a value: raise --max-value", s.Withheld)})
+	}
 	if s.StoreError != "" {
 		rows = append(rows, []string{"not stored", s.StoreError + ": check the disk"})
 	}

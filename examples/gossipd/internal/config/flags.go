@@ -49,7 +49,7 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var(&s.maxKeys, "max-keys",
 		"maximum `number` of keys; use the same on all nodes (0 means 1048576)")
 	f.Var(&s.maxValue, "max-value",
-		"maximum `size` of a value, such as 4MiB; use the same on all nodes (0 means 1MiB)")
+		"maximum `size` of a value, such as 4MiB; this node misses larger values that others write (0 means 1MiB)")
 	f.Var((*Duration)(&s.tombstoneTTL), "tombstone-ttl",
 		"import and put --default cannot restore a deleted key for this `duration`. "+
 			"Nodes remember the deletion 30 times as long (0 means 1d)")

@@ -117,6 +117,13 @@ func (s *Server) status(r *http.Request) (any, error) {
 		NodeID: uint64(st.NodeID), NodeIDStr: uint64(st.NodeID), Name: s.Node.NodeName(st.NodeID),
 		Cluster: st.ClusterID, Version: s.Version,
 		Ready: st.CaughtUp, Partitioned: st.Partitioned, Links: []string{}, Failures: []string{},
+		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld,
+	}
+	if id := st.Lag.Peer; id != 0 {
+		shown.Lag.Peer = cmp.Or(s.Node.NodeName(id), strconv.FormatUint(uint64(id), 10))
+	}
+	if !st.Lag.Since.IsZero() {
+		shown.Lag.Seconds = s.Node.Clock().Now().Sub(st.Lag.Since).Seconds()
 	}
 	for _, l := range st.Links {
 		shown.Links = append(shown.Links, l.Peer.String())

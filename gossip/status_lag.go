@@ -1,0 +1,96 @@
+package gossip
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// Lag describes how far a node is behind the peers that it can reach. The zero value means that the node is keeping
+// up. A node updates its Lag once per second, or once per [Timers.Ping] if that is longer, and the durations below
+// grow in the same proportion.
+//
+// Lag does not affect [Status.Ready] or [Status.CaughtUp]. A burst of writes can put all nodes behind at once, and
+// must not take them all out of a load balancer.
+type Lag struct {
+	// Since is when the node fell behind, on the node's clock. It is the zero time unless writes that a peer has
+	// have been missing here for about five seconds. It is reset when writes arrive promptly again, or when no
+	// reachable peer has the missing ones any more.
+	Since time.Time
+
+	// Writes is the number of writes that peers are known to have and this node does not. It includes writes that
+	// have since been overwritten, so fewer entries may arrive. A node that has not caught up yet reports Writes
+	// even while Since is zero, to show its progress.
+	//
+	// If Writes is 0 although Since is set, the number is unknown: the node's replica differs from those of its
+	// peers, and its links fail before it can find out how.
+	Writes uint64
+
+	// Peer is the ID of a peer that has some of the missing writes, or 0 if Since is zero or no such peer is known.
+	// If many nodes name the same Peer, the problem is on the network path to that peer.
+	Peer NodeID
+
+	// Stalled reports that the node is behind and has received none of the missing data for five seconds. The
+	// usual cause is a network path that drops large packets. A node that is behind but not stalled is receiving
+	// data more slowly than the data was written.
+	Stalled bool
+}
+
+// lagReporter publishes and logs the lag that the core measures. It is owned by the loop.
+type lagReporter struct {
+	*loop
+	last    core.Lag      // the lag that was last published
+	warnAt  int64         // monotonic time at which to repeat the warning
+	backoff time.Duration // the time between the last warning and warnAt
+}
+
+// update is called after each step of the core, with the monotonic time of that step.
+func (r *lagReporter) update(now int64) {
+	lag, was := r.core.Lag(), r.last
+	if lag != was {
+		r.last = lag
+		r.state.lag.Writes, r.state.lag.Peer, r.state.lag.Stalled = lag.Writes, NodeID(lag.Peer), lag.Stalled
+		if lag.Since == 0 {
+			r.state.lag.Since = time.Time{}
+		} else if lag.Since != was.Since {
+			r.state.lag.Since = r.g.cfg.Clock.Now().Add(time.Duration(lag.Since - now))
+		}
+		r.publishStatus()
+	}
+	switch {
+	case lag.Since == 0 && was.Since != 0:
+		r.report(logEvent{level: slog.LevelInfo, text: "node is no longer behind its peers",
+			args: []any{"behind", time.Duration(now - was.Since).Round(time.Second)}})
+	case lag.Since == 0:
+	case was.Since == 0, lag.Stalled && !was.Stalled:
+		r.backoff = 0
+		r.warn(now)
+	case now >= r.warnAt:
+		r.warn(now)
+	}
+}
+
+// warn logs the current lag, and schedules the next warning.
+func (r *lagReporter) warn(now int64) {
+	r.backoff = min(max(2*r.backoff, minLogBackoff), maxLogBackoff)
+	r.warnAt = now + int64(r.backoff)
+	e := logEvent{level: slog.LevelWarn, text: "node is behind its peers and is catching up",
+		args: []any{"behind", time.Duration(now - r.last.Since).Round(time.Second)}}
+	if r.last.Writes > 0 {
+		e.args = append(e.args, "writes", r.last.Writes)
+	}
+	if id := NodeID(r.last.Peer); id != 0 {
+		e.peer = Peer{NodeID: id, Name: r.g.NodeName(id)}
+		if addr, err := r.g.GetNodeIDAddress(id); err == nil { // the peer's descriptor may be among the missing writes
+			e.peer.Addr = transport.MakeAddr(addr.Network(), addr.String())
+		}
+	}
+	if r.last.Stalled {
+		e.text = "node is behind its peers and is not advancing; check whether the network drops large packets (MTU)"
+	} else if !r.core.CaughtUp() {
+		e.level = slog.LevelInfo // a joining node is expected to be behind
+	}
+	r.report(e)
+}

@@ -1,0 +1,193 @@
+package networktest
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/inspect"
+)
+
+// dropLargePackets drops packets above mtu bytes between the nodes with an ID of at least first and the others.
+func (s *site) dropLargePackets(first, mtu int) {
+	s.change(func() {
+		s.mtu = func(from, to *machine) int {
+			if (from.id >= first) != (to.id >= first) {
+				return mtu
+			}
+			return 0
+		}
+	})
+}
+
+// keepingUp returns an error if any of the nodes reports lag.
+func keepingUp(all ...*server) error {
+	for _, p := range all {
+		if lag := p.Status().Lag; lag != (gossip.Lag{}) {
+			return fmt.Errorf("node %d reports lag %+v", p.id, lag)
+		}
+	}
+	return nil
+}
+
+// neverBehind fails the test if any of the nodes has ever logged lag.
+func neverBehind(t *testing.T, all ...*server) {
+	t.Helper()
+	for _, p := range all {
+		if strings.Contains(p.log.String(), "behind its peers") {
+			t.Errorf("node %d logged lag:\n%s", p.id, p.log.String())
+		}
+	}
+}
+
+// wantVerdict checks that the verdict of the live page, with its details, contains each of the texts.
+func (p *server) wantVerdict(t *testing.T, texts ...string) {
+	t.Helper()
+	w := httptest.NewRecorder()
+	inspect.Handler(p.Gossip, nil).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/state.json", nil))
+	var state struct{ Verdict json.RawMessage }
+	must(t, json.Unmarshal(w.Body.Bytes(), &state))
+	for _, text := range texts {
+		if !strings.Contains(string(state.Verdict), text) {
+			t.Errorf("the verdict of node %d is %s, want %q in it", p.id, state.Verdict, text)
+		}
+	}
+}
+
+// TestLagOnAPathThatDropsLargePackets checks that a node whose handshakes succeed, but which receives no data, reports
+// that without interruption. Its peers may miss its writes too.
+func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		origins, behind int
+	}{
+		{"few origins", 0, 1},
+		{"version vector larger than a packet", 40, 1},
+		{"two nodes behind the path", 40, 2},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if testing.Short() && c.origins > 0 {
+				t.Skip("takes too long for -short")
+			}
+			play(t, func(t *testing.T, s *site) {
+				s.grow(1, 4)
+				for i := range c.origins { // each restart adds an origin
+					s.restart(4)
+					s.all[4].put(t, fmt.Sprint("run:", i), "yes")
+				}
+				behind := s.grow(5, 4+c.behind)
+				all, p := s.running(), behind[0]
+				s.dropLargePackets(5, 500)
+				began, value := time.Now(), strings.Repeat("x", 5000)
+				all[0].put(t, "routes", value)
+				within(t, time.Minute, "the stall is reported", func() error {
+					if lag := p.Status().Lag; !lag.Stalled {
+						return fmt.Errorf("lag is %+v", lag)
+					}
+					return nil
+				})
+				since := p.Status().Lag.Since
+				if since.Before(began) {
+					t.Errorf("Since is %v before the write", began.Sub(since))
+				}
+				for range 70 {
+					time.Sleep(time.Second)
+					if st := p.Status(); !st.Lag.Stalled || st.Lag.Since != since || !st.CaughtUp {
+						t.Fatalf("after %v: Lag = %+v, CaughtUp = %v, want a stall since %v, and true", time.Since(began), st.Lag, st.CaughtUp, since)
+					}
+					for _, other := range all[:4] {
+						if lag := other.Status().Lag; !lag.Since.IsZero() && lag.Writes == 0 {
+							t.Fatalf("node %d reports lag %+v, but is not known to be missing anything", other.id, lag)
+						}
+					}
+				}
+				if lag := p.Status().Lag; c.origins == 0 && lag.Writes == 0 {
+					t.Errorf("Lag = %+v, want the number of writes", lag)
+				}
+				p.wantVerdict(t, "is not advancing", "behind for 1 min")
+				if n := strings.Count(p.log.String(), "is not advancing"); n != 2 {
+					t.Errorf("got %d warnings, want 2: at once, and after a minute", n)
+				}
+
+				s.dropLargePackets(5, 0)
+				within(t, 2*time.Minute, "the value arrives", func() error { return have("routes", value, all...) })
+				within(t, 20*time.Second, "the lag ends", func() error { return keepingUp(all...) })
+				time.Sleep(time.Second)
+				if n := strings.Count(p.log.String(), "no longer behind"); n != 1 {
+					t.Errorf("the recovery was logged %d times, want once", n)
+				}
+			})
+		})
+	}
+}
+
+func TestNoLagUnderSteadyWritesOrAShortBurst(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.rate = 20 * mbit
+		s.delay = func(_, _ *machine) time.Duration { return 40 * time.Millisecond }
+		all, n := s.grow(1, 4), 0
+		stop := every(30*time.Millisecond, func() {
+			n++
+			_ = all[n%len(all)].AddInfo(fmt.Sprint("load:", n%50), []byte(fmt.Sprint(n)), 0)
+		})
+		time.Sleep(10 * time.Second)
+		must(t, all[0].fill("burst:", 100, 10_000, 0))
+		time.Sleep(10 * time.Second)
+		stop()
+		neverBehind(t, all...)
+	})
+}
+
+// TestLagOnASlowLine follows a node that joins over a slow line, and later falls behind a writer that then crashes.
+func TestLagOnASlowLine(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		writer := s.grow(1, 1)[0]
+		must(t, writer.fill("row:", 400, 10_000, 0)) // takes 16 s on the line
+		s.rate = 2 * mbit
+		p := s.start(2)
+		for left := uint64(500); left > 150; {
+			time.Sleep(3 * time.Second)
+			st := p.Status()
+			if st.CaughtUp || st.Lag.Stalled || st.Lag.Writes == 0 || st.Lag.Writes >= left {
+				t.Fatalf("CaughtUp = %v, Lag = %+v, want a joining node with fewer than %d writes to go", st.CaughtUp, st.Lag, left)
+			}
+			left = st.Lag.Writes
+			p.wantVerdict(t, "still catching up", "Writes still to arrive")
+		}
+		time.Sleep(20 * time.Second)
+		must(t, keepingUp(p, writer))
+
+		must(t, writer.fill("more:", 1000, 10_000, 0))
+		time.Sleep(10 * time.Second)
+		if st := p.Status(); !st.Ready || !st.CaughtUp || st.Lag.Since.IsZero() || st.Lag.Stalled || st.Lag.Peer != 1 {
+			t.Errorf("Ready = %v, CaughtUp = %v, Lag = %+v, want a ready node that is behind and advancing", st.Ready, st.CaughtUp, st.Lag)
+		}
+		p.wantVerdict(t, "is behind its peers and is catching up", "Missing writes: at least")
+		neverBehind(t, writer)
+		s.kill(writer)
+		within(t, 30*time.Second, "the lag ends with the only node that had the writes", func() error { return keepingUp(p) })
+	})
+}
+
+func TestWithheldEntriesAreReported(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(id int, c *gossip.Config) { c.Limits.Value = 40_000 / id }
+		all := s.grow(1, 2)
+		for _, c := range []struct{ size, want int }{{30_000, 1}, {10, 0}} {
+			all[0].put(t, "state", strings.Repeat("x", c.size))
+			time.Sleep(30 * time.Second)
+			if got := all[1].Status().Withheld; got != c.want {
+				t.Errorf("after a write of %d bytes, Withheld = %d, want %d", c.size, got, c.want)
+			}
+			if c.want > 0 {
+				all[1].wantVerdict(t, "missing 1 entry because of size limits")
+			}
+		}
+		neverBehind(t, all...)
+	})
+}

@@ -1,0 +1,97 @@
+package core_test
+
+import (
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// TestLagFromAnnouncements checks that lag lasts only while a peer keeps announcing the missing writes, even if their
+// origin keeps advancing.
+func TestLagFromAnnouncements(t *testing.T) {
+	w, p := nodeWithPeer(t, nil)
+	c, o, seq := w.nodes[1].core, core.Origin{Node: 20, Incarnation: 1}, uint64(0)
+	write := func() {
+		seq++
+		p.send(update(o, seq, 1))
+		w.idle(p, second)
+	}
+	p.send(frame(advert(o, wire.MaxSeq)))
+	for range 10 {
+		if write(); c.Lag() != (core.Lag{}) {
+			t.Fatalf("after one false announcement, Lag = %+v, want none", c.Lag())
+		}
+	}
+	began := w.now
+	for range 7 {
+		p.send(frame(advert(o, seq+30)))
+		w.idle(p, second)
+	}
+	if got, want := c.Lag(), (core.Lag{Writes: 30, Since: began, Peer: p.id, Stalled: true}); got != want {
+		t.Errorf("after repeated announcements, Lag = %+v, want %+v", got, want)
+	}
+	write()
+	if got := c.Lag(); got.Writes != 29 || got.Since != began || got.Stalled {
+		t.Errorf("after a write arrived, Lag = %+v, want 29 writes since %d, and advancing", got, began)
+	}
+	for range 6 {
+		write()
+	}
+	if got := c.Lag(); got != (core.Lag{}) {
+		t.Errorf("after the announcements ended, Lag = %+v, want none", got)
+	}
+}
+
+// TestLagFromDigestsAlone lets links time out right after a handshake with differing digests.
+func TestLagFromDigestsAlone(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		links, working int
+		want           bool
+	}{
+		{"one outage", 1, 0, false},
+		{"every link fails", 3, 0, true},
+		{"most links fail", 3, 1, true},
+		{"half of the links fail", 2, 2, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(1, nil)
+			w.start(1)
+			var working []*peer
+			for i := range c.working {
+				working = append(working, w.admitted(t, uint64(30+i), 1, wire.Chord))
+			}
+			pass := func(seconds int) {
+				for range seconds {
+					w.run(second)
+					for _, p := range working {
+						p.ping()
+						p.drop()
+					}
+				}
+			}
+			pass(15)
+			began := w.now
+			for i := range c.links {
+				p := w.admitted(t, uint64(10+i), 1, wire.Chord)
+				pass(2)
+				w.run(second / 2)
+				p.close()
+				pass(2)
+			}
+			pass(3)
+			want := core.Lag{}
+			if c.want {
+				want = core.Lag{Since: began, Stalled: true}
+			}
+			if got := w.nodes[1].core.Lag(); got != want {
+				t.Errorf("Lag = %+v, want %+v", got, want)
+			}
+			pass(61)
+			if got := w.nodes[1].core.Lag(); got != (core.Lag{}) {
+				t.Errorf("a minute after the last failure, Lag = %+v, want none", got)
+			}
+		})
+	}
+}
