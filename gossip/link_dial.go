@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -41,9 +42,13 @@ func (d *dials) dial(to core.Dial) {
 	}
 	d.open++
 	ctx, cancel := context.WithCancel(d.ctx)
-	timeout := d.after(g.cfg.Timers.Dial, func() {
+	limit := g.cfg.Timers.Dial
+	if to.Timeout > 0 {
+		limit = min(limit, time.Duration(to.Timeout))
+	}
+	timeout := d.after(limit, func() {
 		cancel()
-		d.failed(k, fmt.Errorf("timed out after %v", g.cfg.Timers.Dial))
+		d.failed(k, fmt.Errorf("timed out after %v", limit))
 	})
 	k.release = func() {
 		d.open--

@@ -167,6 +167,9 @@ type Send struct {
 type Dial struct {
 	ID   DialID
 	Addr wire.Addr
+	// Timeout, if not 0, is the time in nanoseconds after which the driver should report the dial as failed, even if
+	// its own timeout is longer.
+	Timeout int64
 }
 
 // Close asks the driver to close a link.
