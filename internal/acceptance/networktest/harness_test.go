@@ -1,3 +1,4 @@
+// Package networktest tests real nodes on slow, filtered and failing networks, in virtual time. It has only tests.
 package networktest
 
 import (
@@ -21,19 +22,20 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-const mbit = 125_000 // bytes a second
+const mbit = 125_000 // one megabit per second, in bytes per second
 
-// site is a set of servers on wires, with the defaults of the library. Servers 1 to 3 are the seeds.
+// site is a set of servers on a simulated network, with the library's default settings. Servers 1 to 3 are the
+// seeds.
 type site struct {
 	*wires
 	t         *testing.T
 	began     time.Time
-	rate      int                            // of servers that start from now on
-	configure func(id int, c *gossip.Config) // likewise; may be nil
+	rate      int                            // line rate of the servers that start from now on
+	configure func(id int, c *gossip.Config) // adjusts the configuration of those servers; may be nil
 
 	lock   sync.Mutex
 	all    map[int]*server
-	alarms map[int]int // how often a server that runs was reported as failed, by its ID
+	alarms map[int]int // for each server ID, how often it was reported as failed while running
 	blamed func(by, of int) bool
 }
 
@@ -46,7 +48,8 @@ type server struct {
 	gone bool
 }
 
-// play runs f in virtual time. The seeds of the nodes are random, so each run differs.
+// play runs f in virtual time, and then stops all servers. The nodes' random seeds are fixed, but the Go scheduler
+// orders simultaneous events, so runs differ slightly.
 func play(t *testing.T, f func(t *testing.T, s *site)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -74,7 +77,7 @@ func seeds(ids ...int) []resolver.Resolver {
 
 func (s *site) start(id int) *server { return s.startAt(id, id) }
 
-// startAt starts a server at the address that belongs to another number.
+// startAt starts the server id at the address that would normally belong to the server at.
 func (s *site) startAt(id, at int) *server {
 	s.t.Helper()
 	p := &server{machine: s.plug(id, address(at).String(), s.rate)}
@@ -86,6 +89,7 @@ func (s *site) startAt(id, at int) *server {
 	})
 	must(s.t, err)
 	cfg := gossip.Config{ClusterID: "prod", NodeID: gossip.NodeID(id), Transport: tr, Resolvers: seeds(1, 2, 3),
+		Seed:   uint64(id),
 		Logger: slog.New(slog.NewTextHandler(&p.log, nil))}
 	if s.configure != nil {
 		s.configure(id, &cfg)
@@ -116,7 +120,7 @@ func (s *site) startAt(id, at int) *server {
 	return p
 }
 
-// grow starts the servers from first to last, and waits until the network is at rest.
+// grow starts the servers with IDs from first to last, and waits until the cluster is stable.
 func (s *site) grow(first, last int) (started []*server) {
 	for id := first; id <= last; id++ {
 		started = append(started, s.start(id))
@@ -126,7 +130,7 @@ func (s *site) grow(first, last int) (started []*server) {
 	return started
 }
 
-// kill switches machines off: they say nothing more, not even that their connections end.
+// kill powers machines off. They send nothing more, so their peers do not learn that the connections are closed.
 func (s *site) kill(all ...*server) {
 	s.change(func() {
 		for _, p := range all {
@@ -136,7 +140,7 @@ func (s *site) kill(all ...*server) {
 	s.end(all...)
 }
 
-// end stops processes whose machines go on.
+// end stops the processes, while their machines stay up.
 func (s *site) end(all ...*server) {
 	s.lock.Lock()
 	for _, p := range all {
@@ -150,7 +154,7 @@ func (s *site) end(all ...*server) {
 	wg.Wait()
 }
 
-// restart is one step of a rolling restart, as the guide has it. It reports whether the server caught up.
+// restart performs one step of a rolling restart. It reports whether the server caught up.
 func (s *site) restart(id int) bool {
 	s.end(s.all[id])
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -169,7 +173,8 @@ func (s *site) running() (all []*server) {
 	return all
 }
 
-// countAlarms begins to count anew how often servers that run are reported as failed. only may be nil.
+// countAlarms resets the counts of running servers that are reported as failed. If only is not nil, it selects
+// which reports count.
 func (s *site) countAlarms(only func(by, of int) bool) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
@@ -181,11 +186,11 @@ func (s *site) noAlarms() {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if len(s.alarms) > 0 {
-		s.t.Errorf("%d servers that run were reported as failed; reports by ID: %v", len(s.alarms), s.alarms)
+		s.t.Errorf("%d running servers were reported as failed; reports by ID: %v", len(s.alarms), s.alarms)
 	}
 }
 
-// dials returns how often all servers have dialled.
+// dials returns the total number of dials by all running servers.
 func (s *site) dials() (n uint64) {
 	for _, p := range s.running() {
 		n += p.Stats().Dials
@@ -200,7 +205,7 @@ func (s *site) bytes() (n uint64) {
 	return n
 }
 
-// logs returns what all servers have logged.
+// logs returns the logs of all running servers.
 func (s *site) logs() (all string) {
 	for _, p := range s.running() {
 		all += p.log.String()
@@ -208,9 +213,9 @@ func (s *site) logs() (all string) {
 	return all
 }
 
-// show prints the end of a log, if REPORTS_LOG is set.
+// show prints the end of the server's log if GRAPEVINE_LOG is set.
 func (p *server) show(t *testing.T) {
-	if os.Getenv("REPORTS_LOG") != "" {
+	if os.Getenv("GRAPEVINE_LOG") != "" {
 		all := strings.Split(p.log.String(), "\n")
 		t.Logf("log of %d:\n%s", p.id, strings.Join(all[max(0, len(all)-25):], "\n"))
 	}
@@ -221,7 +226,7 @@ func (p *server) put(t *testing.T, key, value string) {
 	must(t, p.AddInfo(key, []byte(value), 0))
 }
 
-// fill writes n keys with values of a size.
+// fill writes n keys with values of size bytes.
 func (p *server) fill(prefix string, n, size int, ttl time.Duration) error {
 	value := make([]byte, size)
 	return p.AddInfos(context.Background(), func(yield func(string, gossip.Info) bool) {
@@ -230,7 +235,7 @@ func (p *server) fill(prefix string, n, size int, ttl time.Duration) error {
 	})
 }
 
-// every calls f now and after each period, until the result is called.
+// every calls f immediately and then once per period, until stop is called.
 func every(period time.Duration, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -242,8 +247,8 @@ func every(period time.Duration, f func()) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// heartbeats has each server refresh a key as the guide says, three times in its lifetime. The result ends
-// that, and returns how often the key of a server that runs has expired on another one, by the writer.
+// heartbeats makes each server refresh a key three times per TTL, as the guide recommends. The returned function
+// stops that, and returns for each writer how often its key expired on another running server.
 func (s *site) heartbeats(ttl time.Duration, all ...*server) (stop func() map[int]int) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -275,7 +280,7 @@ func (s *site) heartbeats(ttl time.Duration, all ...*server) (stop func() map[in
 	}
 }
 
-// have returns an error unless all have this value.
+// have returns an error unless every server in all has the given value.
 func have(key, value string, all ...*server) error {
 	var lack []int
 	for _, p := range all {
@@ -284,12 +289,12 @@ func have(key, value string, all ...*server) error {
 		}
 	}
 	if len(lack) > 0 {
-		return fmt.Errorf("%d of %d servers lack %s: %v", len(lack), len(all), key, lack)
+		return fmt.Errorf("%d of %d servers are missing %s: %v", len(lack), len(all), key, lack)
 	}
 	return nil
 }
 
-// living returns an error unless each of the servers lists precisely these as living.
+// living returns an error unless each server in all lists exactly those servers as living.
 func living(all ...*server) error {
 	want := map[gossip.NodeID]bool{}
 	for _, p := range all {
@@ -315,7 +320,7 @@ func living(all ...*server) error {
 	return nil
 }
 
-// within fails the test if f still returns an error after a time. It reports whether it does not.
+// within fails the test unless f returns nil within limit. It reports whether f did.
 func within(t *testing.T, limit time.Duration, what string, f func() error) bool {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(max(limit/600, 10*time.Millisecond)) {
@@ -338,7 +343,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// lines is a log.
+// lines is a log buffer that is safe for concurrent use.
 type lines struct {
 	mu sync.Mutex
 	b  []byte

@@ -11,29 +11,29 @@ import (
 	"time"
 )
 
-// wires is a network of byte streams in virtual time, for the real streamtransport. It has what the network of
-// gossiptest lacks: a rate for each machine, firewalls for new connections, packets too large for a path, and
-// damaged bytes. Like TCP, it loses nothing: what cannot pass waits.
+// wires is a network of byte streams in virtual time, for the real streamtransport. Unlike the networks of
+// gossiptest, it works below the transport's framing and shares no code with the simulators. Like TCP, it loses
+// nothing: bytes that cannot pass wait.
 type wires struct {
 	mu       sync.Mutex
 	machines map[string]*machine
 	streams  map[*stream]bool
 	buffer   int // size of a connection's send buffer in bytes; 0 means sendBuffer
 
-	// All of these may be nil. They are called with mu held, and set by change.
-	delay   func(from, to *machine) time.Duration // nil: half a millisecond
+	// The following hooks may be nil. They are called with mu held, and must be set inside change.
+	delay   func(from, to *machine) time.Duration // one-way latency; the default is half a millisecond
 	cut     func(from, to *machine) bool          // no packet passes in this direction
 	noDials func(from, to *machine) bool          // a firewall drops new connections
-	mtu     func(from, to *machine) int           // larger packets never arrive; 0: all do
-	tap     func(from, to *machine, b []byte)     // sees, and may change, what passes
+	mtu     func(from, to *machine) int           // larger packets never arrive; 0 means no limit
+	tap     func(from, to *machine, b []byte)     // observes, and may modify, the bytes that pass
 }
 
 type machine struct {
 	id               int
 	addr             string
-	rate             int // bytes a second, each way; 0: no limit
+	rate             int // bytes per second in each direction; 0 means no limit
 	off              bool
-	sendsAt, takesAt time.Time // when its line is free again
+	sendsAt, takesAt time.Time // when the line is next free in each direction
 	backlog          chan net.Conn
 	closed           chan struct{}
 }
@@ -43,7 +43,7 @@ const (
 	packet     = 1400
 )
 
-// change changes the network.
+// change runs f, which modifies the network, and wakes all streams.
 func (w *wires) change(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -70,7 +70,7 @@ func (w *wires) plug(id int, addr string, rate int) *machine {
 	return m
 }
 
-// A machine is its own listener.
+// Accept implements net.Listener.
 func (m *machine) Accept() (net.Conn, error) {
 	select {
 	case c := <-m.backlog:
@@ -93,7 +93,7 @@ func (m *machine) Close() error {
 }
 
 func (m *machine) Addr() net.Addr {
-	a, _ := net.ResolveTCPAddr("tcp", m.addr) // an IP address: nothing is looked up
+	a, _ := net.ResolveTCPAddr("tcp", m.addr) // the address is numeric, so no DNS lookup happens
 	return a
 }
 
@@ -108,7 +108,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// dial asks again each second while nobody answers.
+// dial connects to addr, retrying every second while there is no response.
 func (w *wires) dial(ctx context.Context, from *machine, addr string) (net.Conn, error) {
 	for {
 		w.mu.Lock()
@@ -143,13 +143,13 @@ type stream struct {
 	moved        *sync.Cond
 	unsent       []byte
 	onTheWay     []parcel
-	stuck        bool // for good: a packet was too large, or a firewall has forgotten the connection
-	shut, unread bool // by the end that writes, by the end that reads
+	stuck        bool // a packet was too large, so the stream is blocked permanently
+	shut, unread bool // the writing end, or the reading end, has closed the stream
 }
 
 type parcel struct {
 	at time.Time
-	b  []byte // nil: the end
+	b  []byte // nil marks the end of the stream
 }
 
 func (w *wires) open(from, to *machine) *stream {
@@ -174,7 +174,7 @@ func (s *stream) pump() {
 			s.moved.Wait()
 			continue
 		}
-		if s.shut { // what is unsent at the end is not worth the line
+		if s.shut { // after Close, send at most one more packet
 			s.unsent = s.unsent[:min(len(s.unsent), packet)]
 		}
 		n := len(s.unsent)
@@ -210,7 +210,7 @@ func (s *stream) pump() {
 	}
 }
 
-// take books n bytes on a line, and returns how long they take from now on.
+// take reserves a line for n bytes, and returns how long from now their transmission ends.
 func take(free *time.Time, rate, n int) time.Duration {
 	if rate == 0 {
 		return 0
@@ -236,7 +236,7 @@ func (c *conn) Write(b []byte) (int, error) {
 		if s.shut {
 			return done, net.ErrClosed
 		}
-		if s.unread { // the peer has closed: the reader learns of that
+		if s.unread { // the peer has closed the connection, which the reader will notice
 			return len(b), nil
 		}
 		n := min(len(b)-done, cmp.Or(s.buffer, sendBuffer)-len(s.unsent))
@@ -295,7 +295,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// SetDeadline limits reads, which is all that a greeting waits for.
+// SetDeadline applies only to reads, because the transport's greeting waits for nothing else.
 func (c *conn) SetDeadline(t time.Time) error {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
