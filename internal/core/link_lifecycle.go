@@ -96,7 +96,23 @@ func (c *Core) detach(l *link, why DownReason) {
 	c.pings.rescale()
 	c.departure.drained(l)
 	c.trees.parentLost(l)
+	c.noteProgress(l, why)
 	c.overlay.Lost(l.Peer, l.shed)
+}
+
+// noteProgress tells the overlay whether l, which has just gone down, made progress or stalled.
+//
+// A link has made progress if its ends were in sync at some time, if bulk data kept arriving, or if the peer was
+// heard for two link timeouts. One timeout is not enough: if only this node's frames are blocked, it hears the peer
+// until the peer times out and closes the link.
+func (c *Core) noteProgress(l *link, why DownReason) {
+	ping := c.cfg.Timers.Ping
+	switch {
+	case l.sync.commonDigest != 0 || l.in.bulkAt >= l.UpAt+ping || (l.lastRecv-l.UpAt)/(2*silentPings) >= max(ping, l.hs.interval):
+		c.overlay.Progressed(l.Peer)
+	case why == Silent || why == Lost && c.now.Mono >= l.UpAt+ping: // Overlay.Cut handles shorter links
+		c.overlay.Stalled(l.Peer)
+	}
 }
 
 // unanswered handles a dialed link that closed before the peer responded to our Hello.
@@ -112,6 +128,9 @@ func (c *Core) unanswered(l *link) {
 // noAnswer records that no node answered the dial d, which may lead to a suspicion of the member at that address.
 func (c *Core) noAnswer(d *overlay.Dial) {
 	c.overlay.End(d)
+	if d.IsSweep {
+		return // the probe that suspicions.probeSwept started decides whether to suspect the member
+	}
 	c.overlay.Failed(d)
 	if c.moves.unanswered(d.Node, d.Addr) {
 		c.suspicions.postpone(d.Node)
@@ -150,6 +169,7 @@ func (c *Core) dialFailed(id DialID, why wire.Refusal) {
 		return
 	}
 	c.event(Event{Kind: DialFailed, Node: d.Node, Addr: d.Addr})
+	c.overlay.ForgetStalls(d.Addr) // the peer is down or partitioned, which must not delay a link once it is back
 	switch why {
 	case wire.Unauthorized:
 		c.catchUp.sawPeer()
@@ -183,6 +203,9 @@ func (c *Core) overlayDue() {
 	}
 	resolve, spare := c.overlay.Due()
 	c.out.Resolve = c.out.Resolve || resolve
+	for _, node := range c.overlay.Swept() {
+		c.suspicions.probeSwept(node)
+	}
 	idle := spare[:0]
 	for _, p := range spare {
 		if l := c.linkTo(p); !l.out.busy && !l.out.hasBacklog() {

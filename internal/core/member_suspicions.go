@@ -12,7 +12,7 @@ import (
 // RefutePings is the number of ping intervals that a suspected node has to refute the suspicion before it is declared
 // failed. It exceeds the link timeout, so that broadcast trees broken by the same fault are repaired in time to
 // carry the refutation. Each suspicion states the timeout in its value.
-const RefutePings = 5
+const RefutePings = overlay.RefutePings
 
 // suspicions is the failure detector. When a link is lost, it dials the peer again. If that fails, it publishes a
 // suspicion, which the peer can refute by publishing a newer descriptor, as in SWIM.
@@ -30,6 +30,7 @@ type pendingProbe struct {
 	tries      int   // attempts that failed because this node could not start a dial
 	dialed     bool  // the member was dialed, and will be suspected unless it responds by the time "at"
 	lagRetries int   // retries granted because this node was lagging and may have missed the response
+	isSweep    bool  // the overlay dialed the member in a sweep, so it is suspected only if it is still in doubt
 }
 
 // maxBusyTries is the maximum number of attempts at a probe when this node cannot start a dial. After that, probing
@@ -56,6 +57,17 @@ func (s *suspicions) probeLater(l *link) {
 		return
 	}
 	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp.Wall, at: s.probeTime()})
+}
+
+// probeSwept starts waiting for the response of a member that the overlay has dialed in a sweep.
+func (s *suspicions) probeSwept(node uint64) {
+	rec := s.descriptorRecord(node)
+	if s.trees.self == nil || rec == nil || slices.ContainsFunc(s.probes, func(d pendingProbe) bool { return d.node == node }) {
+		return
+	}
+	s.probes = append(s.probes, pendingProbe{
+		node: node, stamp: rec.Stamp.Wall, at: s.now.Mono + s.overlay.Patience(), dialed: true, isSweep: true,
+	})
 }
 
 // probeTime returns a random monotonic time within the next half ping interval. All neighbors of a failed node lose
@@ -92,6 +104,8 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	switch {
 	case s.state.hasLeft() || rec == nil || rec.Stamp.Wall != d.stamp || s.suspected(rec):
 		return false, OwnInfo{}
+	case d.isSweep && (!d.dialed || s.lagging() || !s.overlay.IsInDoubt(d.node)):
+		return false, OwnInfo{} // the sweep dials the member again if necessary
 	case d.dialed && s.lagging() && (isDialing || d.lagRetries < busyPings):
 		if !isDialing {
 			d.lagRetries++
@@ -107,9 +121,13 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 		d.at = at
 		return true, OwnInfo{}
 	}
-	d.at = s.now.Mono + max(s.cfg.Timers.Ping, 8*s.overlay.Latency()) // allow at least four round trips (Latency is one-way)
+	why := wire.Chord
+	if s.overlay.IsStalled(m.Addr) {
+		why = wire.Probe // find out whether the member is alive without opening another link that would stall
+	}
+	d.at = s.now.Mono + s.overlay.Patience()
 	d.dialed = isDialing || s.overlay.Dial(overlay.Dial{
-		Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: wire.Chord,
+		Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: why,
 	})
 	// Count the failed attempt, unless this node is lagging. A lagging node dials only one member at a time, so
 	// having to wait is normal.
@@ -144,7 +162,8 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 // link to the member, because all of the member's neighbors may have failed with it.
 //
 // The member is not suspected in these cases:
-//   - It was suspected before in this incarnation, so it may simply be unreachable for incoming connections.
+//   - It was suspected before in this incarnation, so it may simply be unreachable for incoming connections. This
+//     does not apply if its peers may have failed since; see [overlay.Overlay.IsInDoubt].
 //   - This node has no links, so it is more likely to be partitioned itself.
 //   - The dial was aimed at an earlier incarnation or address of the member.
 //   - The dial was slow while this node was lagging. The member is dialed again instead.
@@ -167,7 +186,7 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 	}
 	rec := s.descriptorRecord(x.Node)
 	if s.trees.self == nil || s.state.hasLeft() || s.overlay.Degree() == 0 ||
-		!is || m.IsSuspected || rec == nil || s.overlay.Linked(x.Node) != nil {
+		!is || rec == nil || s.overlay.Linked(x.Node) != nil || m.IsSuspected && !s.overlay.IsInDoubt(x.Node) {
 		return
 	}
 	s.probes = append(s.probes, pendingProbe{
@@ -188,6 +207,7 @@ func (s *suspicions) postpone(node uint64) {
 
 // heardFrom cancels the probe of a node that has shown itself to be alive.
 func (s *suspicions) heardFrom(node uint64) {
+	s.overlay.Heard(node)
 	s.probes = slices.DeleteFunc(s.probes, func(d pendingProbe) bool { return d.node == node })
 }
 

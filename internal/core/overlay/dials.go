@@ -65,7 +65,54 @@ func (o *Overlay) Cut(p *Peer) {
 	}
 }
 
+// Stalled records that the link to p timed out, at either end, before it made any progress. That happens on a path
+// that drops large packets: every handshake succeeds, and the first large frame blocks the link. From the second such
+// link in a row, Stalled backs off from the peer's address. It does so whichever node dialed, because otherwise the
+// two would take turns.
+func (o *Overlay) Stalled(p *Peer) {
+	for _, addr := range o.addressesOf(p) {
+		h := o.historyOf(addr)
+		if h.stalls++; h.stalls > 1 {
+			o.backOff(&h.stalledUntil, o.cfg.Resolve, maxStallBackoff, h.stalls-2)
+		}
+	}
+}
+
+// Progressed records that the link to p made progress before it closed, which resets the backoff of Stalled.
+func (o *Overlay) Progressed(p *Peer) {
+	for _, addr := range o.addressesOf(p) {
+		o.ForgetStalls(addr)
+	}
+}
+
+// ForgetStalls resets the backoff that Stalled has set for addr.
+func (o *Overlay) ForgetStalls(addr wire.Addr) {
+	if h := o.history[addr]; h != nil {
+		h.stalls, h.stalledUntil = 0, 0
+	}
+}
+
+// IsStalled reports whether addr is in the backoff that Stalled sets.
+func (o *Overlay) IsStalled(addr wire.Addr) bool {
+	h := o.history[addr]
+	return h != nil && h.stalledUntil > o.now
+}
+
+// addressesOf returns the addresses at which this node would dial p again. It does not rely on the address in the
+// peer's Hello, with which a misconfigured peer could cause a backoff from another node.
+func (o *Overlay) addressesOf(p *Peer) (addrs []wire.Addr) {
+	if p.IsDialed {
+		addrs = append(addrs, p.To)
+	}
+	if m := o.members.member(p.Node); m != nil && m.Addr != p.To {
+		addrs = append(addrs, m.Addr)
+	}
+	return addrs
+}
+
 const (
+	// maxStallBackoff is the longest backoff after links that made no progress, before jitter, in nanoseconds.
+	maxStallBackoff = 16e9
 	// maxBackoff is the longest backoff after a failed dial, before jitter, in nanoseconds.
 	maxBackoff = 8e9
 	// blockTime is how long Block keeps an address from being dialed, in nanoseconds.
@@ -100,7 +147,7 @@ func (o *Overlay) mayDial(addr wire.Addr) bool {
 // mayJoin reports whether addr may be dialed now in order to join the cluster.
 func (o *Overlay) mayJoin(addr wire.Addr) bool {
 	h := o.history[addr]
-	return addr.Address != "" && addr != o.cfg.Addr && (h == nil || h.backoffUntil <= o.now)
+	return addr.Address != "" && addr != o.cfg.Addr && (h == nil || max(h.backoffUntil, h.stalledUntil) <= o.now)
 }
 
 // mayDialChord reports whether m may be dialed now for a random link.
@@ -134,11 +181,16 @@ func (o *Overlay) Dial(d Dial) bool {
 	if o.stopped || !o.mayDialMore(d.Reason) {
 		return false
 	}
+	o.start(d)
+	return true
+}
+
+// start starts the dial d regardless of any limit.
+func (o *Overlay) start(d Dial) {
 	o.lastDial++
 	d.ID, d.At = o.lastDial, o.now
 	o.dials = append(o.dials, &d)
 	o.newDials = append(o.newDials, &d)
-	return true
 }
 
 func (m *member) dial(why wire.Reason) Dial {
@@ -203,14 +255,15 @@ func (o *Overlay) IsDialing(addr wire.Addr) bool {
 // IsCrossing reports whether an incoming link from the given node should be refused because this node is dialing
 // that node at the same time. When two dials cross, the one from the lower node ID wins.
 //
-// IsCrossing ignores a dial that is meant for an incarnation of the peer older than inc. It also ignores a dial
-// that has had no response for one ping interval, because the peer may be unable to accept connections at all.
+// IsCrossing ignores a probe, which never becomes a link, and a dial that is meant for an incarnation of the peer
+// older than inc. It also ignores a dial that has had no response for one ping interval, because the peer may be
+// unable to accept connections at all.
 func (o *Overlay) IsCrossing(node, inc uint64) bool {
 	if node == 0 || o.self == 0 || o.self > node {
 		return false
 	}
 	return slices.ContainsFunc(o.dials, func(d *Dial) bool {
-		return d.Node == node && d.Incarnation >= inc && o.now-d.At < o.cfg.Ping
+		return d.Node == node && d.Reason != wire.Probe && d.Incarnation >= inc && o.now-d.At < o.cfg.Ping
 	})
 }
 
@@ -221,12 +274,15 @@ func (o *Overlay) isPending(why wire.Reason) bool {
 
 // countDials returns the number of pending dials, and how many of them are likely to become links. The second count
 // excludes probes, which never become links, and dials to suspected members (wire.Heal), which rarely get a
-// response.
+// response. Neither count includes the dials of a sweep.
 func (o *Overlay) countDials() (all, hopeful int) {
 	for _, d := range o.dials {
+		if !d.IsSweep {
+			all++
+		}
 		if d.Reason != wire.Heal && d.Reason != wire.Probe {
 			hopeful++
 		}
 	}
-	return len(o.dials), hopeful
+	return all, hopeful
 }

@@ -45,9 +45,9 @@ func (o *Overlay) Due() (resolve bool, spare []*Peer) {
 	return resolve, spare
 }
 
-// maintain is the overlay's periodic maintenance. It dials the ring successor, probes seeds and suspected members,
-// and dials random links up to the target degree. If the node has surplus links, it returns candidates for
-// eviction.
+// maintain is the overlay's periodic maintenance. It dials the ring successor and the members in doubt, probes seeds
+// and suspected members, and dials random links up to the target degree. If the node has surplus links, it returns
+// candidates for eviction.
 func (o *Overlay) maintain() (spare []*Peer) {
 	latency, has := o.Latency(), o.Degree()
 	if has == 0 && o.joinAt == 0 {
@@ -66,6 +66,7 @@ func (o *Overlay) maintain() (spare []*Peer) {
 	}
 	o.firstNew = o.now
 	o.dialSuccessor()
+	o.sweep()
 	o.probeSeeds()
 	o.dialLost()
 	o.dialChords(has)
@@ -199,7 +200,12 @@ func (o *Overlay) Lost(p *Peer, isSpare bool) {
 	if o.stopped {
 		return
 	}
+	if m := o.members.member(p.Node); m != nil && !isSpare {
+		m = o.members.edit(m)
+		m.wasPeer, m.sweptAt = true, max(o.now, 1) // the core makes a liveness dial, so a sweep need not
+	}
 	if o.Degree() == 0 {
+		o.isolatedAt = o.now
 		o.LookUpSoon()
 	}
 	if o.Degree() == 0 || o.bootstrapping && p.Node == o.contact && !isSpare {

@@ -18,6 +18,10 @@ type member struct {
 	pos           uint64 // position on the ring
 	since         int64  // time at which this incarnation became known
 	lostChangedAt int64  // time at which IsLost last changed, or 0 if it never has
+	sweptAt       int64  // time at which a sweep or a lost link last caused a dial to the member, or 0
+	heardAt       int64  // time of the latest handshake with the member; recorded only once sweptAt is set
+	refutations   int    // number of suspicions that the member has refuted in this incarnation
+	wasPeer       bool   // this node has lost a link to the member
 	// shared is true if the member belongs to a Base, which simulated nodes share. ring.edit must then copy the
 	// member before it is modified.
 	shared bool

@@ -20,6 +20,7 @@
 //   - admission.go: admitting, redirecting or refusing an incoming link
 //   - eviction.go: the target degree, and which links may be closed
 //   - maintain.go: periodic maintenance of the ring link and the random links
+//   - sweep.go: finding members that have failed together with all of their peers
 //   - round_trips.go: finding near members to replace far peers
 //
 // # Changing how peers are chosen
@@ -113,6 +114,10 @@ type Overlay struct {
 	changedAt     int64 // time of the latest change in membership
 	bootstrapping bool  // whether the cluster appears to be still forming
 
+	swept      []uint64 // members in doubt that a sweep has dialed, and that Swept has not returned yet
+	isolatedAt int64    // time at which the node last lost its only link
+	peerLeftAt int64    // time at which a current or former peer in or at the end of the gap was last removed
+
 	roundTrip int64 // moving average of the time from starting a dial to the handshake response
 	scale     scale
 	probeAt   int64 // earliest time for the next latency probe
@@ -141,8 +146,12 @@ type Dial struct {
 	Timeout int64
 	// IsSame is true if the node that responded had the same digest (hash of its entries) as this node.
 	IsSame bool
+	// IsSweep is true if the dial only checks whether a member is alive, as part of a sweep. Such dials have a limit
+	// of their own, and their failure causes no backoff.
+	IsSweep bool
 
-	via []wire.Addr // addresses that have redirected this join attempt so far
+	endsSweep bool        // the dial is for a link to a member that has responded to a sweep
+	via       []wire.Addr // addresses that have redirected this join attempt so far
 }
 
 // history records the outcomes of earlier dials to one address.
@@ -153,9 +162,11 @@ type history struct {
 	fails      int // number of consecutive dials without a response
 	busy       int // number of consecutive dials that were refused as busy
 	shortLinks int // number of consecutive links that closed within one ping interval
+	stalls     int // number of consecutive links that timed out without making progress
 
 	// Backoff deadlines.
 	backoffUntil int64 // no dial of any kind before this time
+	stalledUntil int64 // likewise, but a response from the address does not clear it
 	fullUntil    int64 // no dial before this time, except to join
 	noChordUntil int64 // no dial for a random link before this time
 

@@ -286,7 +286,7 @@ func TestSeedInOtherPartitionIsDialed(t *testing.T) {
 }
 
 // Linked peers have taken over the addresses of two members, one suspected and one live. The node must not dial
-// those addresses, because each dial would only replace the existing link to the same process.
+// those addresses for a link, because that would only replace the existing link to the same process.
 func TestAddressOfLinkedPeerIsNotDialed(t *testing.T) {
 	ring := successors(2, 3, 4, 5, 6)
 	live, lost := ring[0], ring[1]
@@ -298,8 +298,40 @@ func TestAddressOfLinkedPeerIsNotDialed(t *testing.T) {
 		n.Answered(&overlay.Dial{Addr: addr(id), Reason: wire.Join, At: int64(n.now)}, p, false)
 	}
 	for _, d := range n.run(20 * time.Second) {
-		if d.Addr == addr(live) || d.Addr == addr(lost) {
+		if !d.IsSweep && (d.Addr == addr(live) || d.Addr == addr(lost)) {
 			t.Errorf("the node dials the old address of node %d", d.Node)
 		}
+	}
+}
+
+// The ring successor accepts no connections, and refutes every suspicion. It must be in doubt only after a failure,
+// and less and less often if members that are far away on the ring keep failing.
+func TestUnreachableSuccessorIsRarelyInDoubt(t *testing.T) {
+	var ids []uint64
+	for id := range uint64(100) {
+		ids = append(ids, id+2)
+	}
+	ring := successors(ids...)
+	n := newNode(ids...)
+	n.link(ring[1], wire.Ring, true)
+	refute := func() {
+		n.SetSuspected(ring[0], true, true)
+		n.SetSuspected(ring[0], true, false)
+	}
+	refute()
+	if n.at(n.now + time.Hour); n.IsInDoubt(ring[0]) {
+		t.Error("the successor is in doubt although no member has failed")
+	}
+	doubts := 0
+	for _, id := range ring[2:] {
+		n.SetSuspected(id, true, true)
+		if n.at(n.now + 10*time.Second); n.IsInDoubt(ring[0]) {
+			doubts++
+			refute()
+			n.at(n.now + time.Second)
+		}
+	}
+	if doubts < 5 || doubts > 10 {
+		t.Errorf("98 failures put the successor in doubt %d times, want 5 to 10", doubts)
 	}
 }

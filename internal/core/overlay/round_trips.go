@@ -32,11 +32,15 @@ func (o *Overlay) probeDistance() {
 }
 
 // distanceProbed handles the response to a latency probe. If the member turned out to be near, it dials a link to
-// it.
+// it. Responses to the probes of a sweep also arrive here, and are passed on to sweepAnswered.
 func (o *Overlay) distanceProbed(d *Dial, node uint64) {
+	if d.IsSweep {
+		o.sweepAnswered(d, node)
+		return
+	}
 	latency, s := o.historyOf(d.Addr).latency, &o.scale
 	isNear := s.multiZone && !isMuchFarther(latency, s.near) || !s.multiZone && isMuchFarther(s.minLatency, latency)
-	if isNear && node == d.Node {
+	if isNear && node == d.Node && !o.IsStalled(d.Addr) {
 		o.Dial(Dial{Addr: d.Addr, Node: d.Node, Incarnation: d.Incarnation, Reason: wire.Near})
 	}
 }

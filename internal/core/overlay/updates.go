@@ -35,7 +35,7 @@ func (o *Overlay) SetMember(x Member) {
 			m = o.members.edit(m)
 			o.recheckSeeds(m)
 			x.IsSuspected = x.IsLost
-			m.Member, m.since = x, o.now
+			m.Member, m.since, m.refutations = x, o.now, 0
 			if h := o.history[x.Addr]; h != nil {
 				*h = history{isSeed: h.isSeed} // the member has restarted, so reset the backoff
 			}
@@ -70,6 +70,9 @@ func (o *Overlay) Remove(node uint64) {
 	if m.IsLost {
 		o.lost--
 	}
+	if (m.wasPeer || o.Linked(node) != nil) && o.isNearby(node) {
+		o.peerLeftAt = o.now
+	}
 	o.changedAt = o.now
 	o.recheckSeeds(m)
 	o.members.remove(m)
@@ -90,6 +93,7 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 		o.recheckSeeds(m)
 	} else {
 		o.lost--
+		m.refutations++
 	}
 	o.maintainIn(o.quietPeriod())
 }
