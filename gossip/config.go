@@ -127,8 +127,10 @@ type Config struct {
 }
 
 // Limits bounds the data that a node accepts and holds. A zero field selects the default, and a negative field is
-// an error. Each node checks incoming data against its own limits, so all nodes in a cluster should use the same
-// values.
+// an error. All nodes should use the same values, but Key, Value and Frame can be changed one node at a time. A
+// node misses an entry that exceeds them, logs a warning, and counts the entry in [Status.Withheld]. Its readers keep
+// the previous value until the limit is raised. With a peer of release 3 or earlier, such an entry closes the link
+// instead.
 //
 // A Transport may have a lower frame size limit than Frame (see [transport.FrameLimiter]). The node then sends
 // smaller frames, and a write that does not fit in one returns [ErrTooLarge] even if it is within Key and Value.
@@ -184,8 +186,9 @@ type Limits struct {
 // expired entry blocks older versions for TombstoneTTL as well. All nodes should use the same TombstoneTTL; to
 // raise it, do a rolling restart.
 type Timers struct {
-	// Ping is the interval between heartbeats on an idle link. The link is closed after three intervals without a
-	// response. The default is 1 s.
+	// Ping is the interval between heartbeats on an idle link. The link is closed if nothing arrives for three
+	// intervals. Two nodes with different values send at the shorter one, so Ping can be changed one node at a time,
+	// unless a peer runs release 3 or earlier. The default is 1 s.
 	Ping time.Duration
 
 	// Advert is how long a small announcement of new entries may be delayed, so that it can share a frame with
