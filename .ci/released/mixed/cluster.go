@@ -76,6 +76,7 @@ func (c *cluster) start(id int, program string) error {
 	c.nodes[id] = n
 	go func() {
 		lines := bufio.NewScanner(out)
+		lines.Buffer(nil, 2*largeValue) // a line holds a whole value
 		for lines.Scan() {
 			c.events <- event{n: n, line: lines.Text()}
 		}
@@ -151,6 +152,12 @@ func (c *cluster) write(id int, round string, n int) error {
 // agree waits until each node holds exactly the expected infos.
 func (c *cluster) agree() error {
 	return c.until(func() bool {
+		// This runs after each line of output, so compare the values, which may be megabytes, only once all counts match.
+		for _, n := range c.nodes {
+			if len(n.has) != len(c.want) {
+				return false
+			}
+		}
 		for _, n := range c.nodes {
 			if !maps.Equal(n.has, c.want) {
 				return false

@@ -7,8 +7,9 @@
 // the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
 // from the store of the last node that ran an earlier release.
 //
-// For each earlier release, mixed also checks that the current build can read the whole store of that release, and
-// that an idle cluster of both builds stays quiet after its tombstones have aged.
+// For each earlier release, mixed also checks that the current build can read the whole store of that release,
+// that an idle cluster of both builds stays quiet after its tombstones have aged, and that both builds exchange large
+// values and bursts of writes.
 //
 // A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -57,6 +58,9 @@ func run(builds []string) error {
 		}
 		scenarios[fmt.Sprint("idle with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.idle(released, current, step)
+		}
+		scenarios[fmt.Sprint("bulk with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.bulk(released, current, step)
 		}
 	}
 	results := make(chan error)
@@ -213,7 +217,7 @@ func (c *cluster) report() error {
 		var wrong []string
 		for _, k := range slices.Sorted(maps.Keys(c.want)) {
 			if n.has[k] != c.want[k] {
-				wrong = append(wrong, fmt.Sprintf("%s is %q, want %q", k, n.has[k], c.want[k]))
+				wrong = append(wrong, fmt.Sprintf("%s is %.40q, want %.40q", k, n.has[k], c.want[k]))
 			}
 		}
 		for _, k := range slices.Sorted(maps.Keys(n.has)) {

@@ -116,6 +116,7 @@ type versioned interface {
 //	stats              prints "stats <infos received> <bytes received>"
 func write(g *gossip.Gossip) error {
 	in := bufio.NewScanner(os.Stdin)
+	in.Buffer(nil, 2<<20) // a line holds a whole value, which may have 1 MiB
 	for in.Scan() {
 		var err error
 		switch f := strings.Fields(in.Text()); {
