@@ -205,7 +205,7 @@ func TestWrapFaults(t *testing.T) {
 			send(t, s.far, "b")
 			time.Sleep(time.Second)
 			end()
-		}, near: []string{"b at 0s"}, far: []string{"a at 0s", "large at 1.000000001s"}},
+		}, near: []string{"b at 0s"}, far: []string{"a at 0s", "large at 1s"}},
 		{name: "a partition does not flap", do: func(t *testing.T, s *faultyLink) {
 			end := s.w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}, Every: time.Second})
 			time.Sleep(1500 * time.Millisecond)
