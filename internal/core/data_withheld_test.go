@@ -21,8 +21,9 @@ func setSizes(c *core.Config, key, value int) {
 }
 
 // Several nodes write, overwrite and delete entries of all sizes over slow links that lose frames and break, while
-// other nodes crash. The nodes have different size limits. In the end, each node must hold the last write of every
-// key that its limits allow, and the cluster must be quiet. No node may ever be sent a frame that it would reject.
+// other nodes crash. The nodes have different size limits, which a restart may raise. In the end, each node must
+// hold the last write of every key that its limits allow, and the cluster must be quiet. No node may ever be sent a
+// frame that it would reject.
 //
 // The oracle is a map. Writes are made at distinct times and writers do not crash, so the last write must win.
 func TestMixedLimitsOnSlowLinks(t *testing.T) {
@@ -37,6 +38,7 @@ func TestMixedLimitsOnSlowLinks(t *testing.T) {
 				m.act(t)
 			}
 			m.loss = 0
+			m.run(2 * second) // lets the short TTLs elapse
 			if !m.runUntil(300*second, func() bool { return m.mismatch() == "" }) {
 				t.Error(m.mismatch())
 			}
@@ -53,7 +55,7 @@ func TestMixedLimitsOnSlowLinks(t *testing.T) {
 // mixedCluster is the state of one run of TestMixedLimitsOnSlowLinks.
 type mixedCluster struct {
 	*lines
-	last map[string]string // the last value written to each key, or "" if the key was deleted
+	last map[string]string // the last value written to each key, or "" if it was deleted or soon expires
 }
 
 const mixedNodes, mixedWriters = 6, 3
@@ -89,6 +91,9 @@ func (m *mixedCluster) act(t *testing.T) {
 	case 0:
 		i := mixedWriters + 1 + rng.IntN(mixedNodes-mixedWriters)
 		m.crash(i)
+		if rng.IntN(2) == 0 {
+			setSizes(&m.nodes[i].cfg, 1000, 200_000)
+		}
 		m.start(i)
 		m.describe(i)
 		return
@@ -99,7 +104,7 @@ func (m *mixedCluster) act(t *testing.T) {
 	i := 1 + rng.IntN(mixedWriters)
 	key := fmt.Sprint("k", rng.IntN(10), strings.Repeat("-", []int{0, 0, 60, 300}[rng.IntN(4)]))
 	value := fmt.Sprint(m.now, strings.Repeat("v", []int{0, 0, 400, 5000, 15_000, 15_000, 70_000}[rng.IntN(7)]))
-	cmd := core.Command{Op: core.OpAdd, Key: key, Value: value, TTL: int64(rng.IntN(2)) * hour}
+	cmd := core.Command{Op: core.OpAdd, Key: key, Value: value, TTL: []int64{0, 0, hour, hour, 2 * second}[rng.IntN(5)]}
 	if rng.IntN(10) == 0 {
 		cmd = core.Command{Op: core.OpDelete, Key: key, Unseen: true}
 	}
@@ -109,7 +114,9 @@ func (m *mixedCluster) act(t *testing.T) {
 	if err := m.command(i, cmd); err != core.OK {
 		t.Fatalf("node %d cannot write %.4s: %v", i, key, err)
 	}
-	m.last[key] = cmd.Value
+	if m.last[key] = cmd.Value; cmd.TTL == 2*second {
+		m.last[key] = ""
+	}
 }
 
 func (m *mixedCluster) allows(i int, key, value string) bool {
@@ -120,17 +127,20 @@ func (m *mixedCluster) allows(i int, key, value string) bool {
 func (m *mixedCluster) mismatch() string {
 	keys := slices.Sorted(maps.Keys(m.last))
 	for i := 1; i <= mixedNodes; i++ {
-		tooLarge, lim := 0, m.nodes[i].cfg.Limits
+		least, most, lim := 0, 0, m.nodes[i].cfg.Limits // bounds on the number of markers
 		for _, key := range keys {
 			if got, want := m.valueAt(i, key), m.last[key]; !m.allows(i, key, want) {
-				tooLarge++
+				if most++; want != "" { // a node need not keep the marker of an entry that is gone
+					least++
+				}
 			} else if got != want {
 				return fmt.Sprintf("node %d (limits %d and %d) has %.14q (%d bytes) for %.4s (%d bytes), want %.14q (%d bytes)",
 					i, lim.Key, lim.Value, got, len(got), key, len(key), want, len(want))
 			}
 		}
-		if got := m.nodes[i].core.Withheld(); got != tooLarge {
-			return fmt.Sprintf("node %d (limits %d and %d) counts %d withheld entries, want %d", i, lim.Key, lim.Value, got, tooLarge)
+		if got := m.nodes[i].core.Withheld(); got < least || got > most {
+			return fmt.Sprintf("node %d (limits %d and %d) counts %d withheld entries, want %d to %d",
+				i, lim.Key, lim.Value, got, least, most)
 		}
 	}
 	return ""

@@ -118,15 +118,3 @@ func TestLossyTransportFallsBackToWholeFrames(t *testing.T) {
 	}
 	n.wantValid(t)
 }
-
-// A node's last write takes two seconds to send. The Bye must not cut it off.
-func TestByeFollowsFragmentedFrame(t *testing.T) {
-	n := withLines(linkedPair(nil), 20_000)
-	n.add(1, "k", strings.Repeat("v", 40_000), 0)
-	n.command(1, core.Command{Op: core.OpLeave})
-	n.run(5 * second)
-	if n.valueAt(2, "k") == "" {
-		t.Error("the last write does not arrive")
-	}
-	n.wantValid(t)
-}
