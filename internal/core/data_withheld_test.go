@@ -63,7 +63,9 @@ const mixedNodes, mixedWriters = 6, 3
 func newMixedCluster(seed uint64) *mixedCluster {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	pick := func(of ...int) int { return of[rng.IntN(len(of))] }
-	peers := pick(2, 3, 10)
+	// With MaxPeers at 2, every node that holds an entry may be full of links that it cannot give up, so that a node
+	// whose peers have only the marker cannot fetch the entry.
+	peers := pick(3, 3, 10)
 	w := newWorld(mixedNodes, func(c *core.Config) {
 		c.Seed, c.MaxPeers = seed, peers
 		setSizes(c, pick(40, 100, 1000, 1000), pick(500, 20_000, 200_000, 200_000))
