@@ -21,7 +21,7 @@ func suspectedAt(s *sim.Swarm, node int) (suspected []int) {
 }
 
 // All but three nodes vanish, including the seeds, so the survivors probably have no link left. They must find each
-// other and suspect all the others within 25 s. The suspicions turn into failures 5 s later.
+// other and suspect all the others within 18 s. The suspicions turn into failures 5 s later.
 func TestSurvivorsFindAllFailedNodes(t *testing.T) {
 	for _, c := range []struct {
 		nodes  int
@@ -61,8 +61,8 @@ func TestSurvivorsFindAllFailedNodes(t *testing.T) {
 					t.Logf("all %d are suspected after %d s", dead, elapsed)
 					break
 				}
-				if elapsed == 25 {
-					t.Fatalf("after 25 s, %s; want exactly the %d that vanished", strings.Join(wrong, ", "), dead)
+				if elapsed == 18 {
+					t.Fatalf("after 18 s, %s; want exactly the %d that vanished", strings.Join(wrong, ", "), dead)
 				}
 			}
 			if err := s.Err(); err != nil {

@@ -74,8 +74,10 @@ func TestStalledLinksBackOff(t *testing.T) {
 func TestProgressResetsStallBackoff(t *testing.T) {
 	s, _ := newStallingPeer(t, 6)
 	s.w.idle(s.last, 7*second)
-	if got := s.nextLink(); got > second {
-		t.Errorf("after a link that lasted, the next one takes %d ms, want at most 1 s", got/ms)
+	for _, after := range []string{"a link that lasted", "one more timeout"} {
+		if got := s.nextLink(); got > second {
+			t.Errorf("after %s, the next link takes %d ms, want at most 1 s", after, got/ms)
+		}
 	}
 }
 
