@@ -20,6 +20,8 @@ type node struct {
 	id        int32
 
 	fragments map[simnet.ID]wire.Assembler // the links on which a fragmented frame is incomplete
+	timed     map[core.DialID]bool         // the pending dials that have a timeout of their own, and whether it has passed
+	late      map[simnet.ID]bool           // the closing links of dials that succeeded after their timeout; the core never sees them
 
 	commands uint64            // number of commands issued, used to match replies
 	stored   uint64            // persisted incarnation number; 0 means the store is empty and disk is ignored
@@ -111,7 +113,7 @@ func (s *Swarm) halt(n *node) {
 	if s.opts.KeepInfos && n.inspected != nil {
 		n.save(s.net.Mono(int(n.id)))
 	}
-	n.core, n.inspected, n.reported, n.fragments = nil, nil, nil, nil
+	n.core, n.inspected, n.reported, n.fragments, n.timed, n.late = nil, nil, nil, nil, nil, nil
 	n.placed, n.placedChanges, n.live, n.liveCount, n.liveSum = nil, nil, nil, 0, 0
 }
 
@@ -191,6 +193,27 @@ func (s *Swarm) clock(n *node) core.Now {
 func (s *Swarm) dial(n *node, d core.Dial) {
 	host, to := int(n.id), s.dialTarget(n, d)
 	s.net.Task(0, simnet.Out, host, simnet.NameKey("dial "+d.Addr.Address, 0), func() { s.net.Dial(host, uint64(d.ID), to) })
+	if d.Timeout == 0 {
+		return
+	}
+	if n.timed == nil {
+		n.timed, n.late = map[core.DialID]bool{}, map[simnet.ID]bool{}
+	}
+	n.timed[d.ID] = false
+	s.net.Task(s.net.When(host, s.net.Mono(host)+d.Timeout)-s.Now(), simnet.Timer, host, uint64(d.ID), func() {
+		if _, pending := n.timed[d.ID]; pending {
+			n.timed[d.ID] = true
+			s.step(n, core.Input{Kind: core.InDialFailed, Dial: d.ID})
+		}
+	})
+}
+
+// endDial records that the network has finished a dial. It reports whether the dial had already timed out, in which
+// case the core must not hear of it again.
+func (n *node) endDial(dial uint64) (timedOut bool) {
+	timedOut = n.timed[core.DialID(dial)]
+	delete(n.timed, core.DialID(dial))
+	return timedOut
 }
 
 // driver delivers events from the simulated network to the nodes of a Swarm.
@@ -208,10 +231,18 @@ func (d driver) Start(host int) { d.boot(d.node(host)) }
 func (d driver) Deadline(host int) { d.step(d.node(host), core.Input{Kind: core.InDeadline}) }
 
 func (d driver) Dialed(host int, dial uint64, l simnet.ID) {
+	if n := d.node(host); n.endDial(dial) {
+		n.late[l] = true
+		d.net.Close(host, l)
+		return
+	}
 	d.step(d.node(host), core.Input{Kind: core.InDialed, Dial: core.DialID(dial), Link: core.LinkID(l)})
 }
 
 func (d driver) DialFailed(host int, dial uint64) {
+	if d.node(host).endDial(dial) {
+		return
+	}
 	d.step(d.node(host), core.Input{Kind: core.InDialFailed, Dial: core.DialID(dial)})
 }
 
@@ -239,6 +270,10 @@ func (d driver) Sent(host int, l simnet.ID) {
 }
 
 func (d driver) Down(host int, l simnet.ID, _ bool) {
+	if n := d.node(host); n.late[l] {
+		delete(n.late, l)
+		return
+	}
 	delete(d.node(host).fragments, l)
 	d.step(d.node(host), core.Input{Kind: core.InDown, Link: core.LinkID(l)})
 }

@@ -38,9 +38,9 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 		opts Options
 		want uint64
 	}{
-		{"plain", Options{}, 0xf1a56562db339908},
-		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0xfad57e4ce58ec24b},
-		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x3ebf4d5b23901e63},
+		{"plain", Options{}, 0x260ff192822fb739},
+		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0xdcf10a5d5a3b2812},
+		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x27a5e45c58569637},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
