@@ -75,7 +75,7 @@ func produce(t *testing.T, s script) map[incarnationKey]*incarnation {
 		net := s.model()
 		net.Hosts = s.nodes
 		p.w = simhost.New(simhost.Options{
-			Net: net, MaxFrame: 4 << 20, MaxSteps: 1 << 30,
+			Net: net, MaxFrame: 4 << 20, MaxSteps: 1 << 30, OrderedTimers: true,
 			Seeds: func() []int { return []int{0, 1, 2} },
 			OnCore: func(host, run int, cfg core.Config) {
 				incarnations[incarnationKey{host, run}] = &incarnation{cfg: cfg}

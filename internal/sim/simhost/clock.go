@@ -144,7 +144,12 @@ func (t *timer) set(d time.Duration) {
 func (t *timer) schedule() {
 	t.scheduled++
 	turn, net := t.scheduled, t.r.w.net
-	t.r.task(net.When(t.r.host.id, t.at)-net.Now(), simnet.Timer, "timer", t.id<<32|turn&(1<<32-1), func() {
+	key := t.id<<32 | turn&(1<<32-1)
+	if !t.r.w.opts.OrderedTimers {
+		key = simnet.NameKey("timer", key)
+	}
+	net.Task(net.When(t.r.host.id, t.at)-net.Now(), simnet.Timer, t.r.host.id, key, func() {
+		t.r.w.log.nameStep("timer")
 		if t.armed && t.scheduled == turn {
 			t.clear()
 			go t.r.withLabels(t.f)

@@ -33,6 +33,10 @@ type Options struct {
 	MaxSteps int            // number of steps after which the simulation fails
 	Resets   bool           // whether links that lost data to a partition break when it heals
 
+	// OrderedTimers makes the timers of a host that are due at the same instant fire in the order of their creation,
+	// instead of in the order of a hash. A sim.Swarm uses the same order, so the two can be compared step by step.
+	OrderedTimers bool
+
 	// Rule, if not nil, decides for each frame that is sent whether to drop it and how long to delay it. It is
 	// called with the World locked.
 	Rule func(from, to int, frame []byte) (drop bool, late time.Duration)
