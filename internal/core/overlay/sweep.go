@@ -174,7 +174,8 @@ func (o *Overlay) sweep() {
 		}
 		if !o.IsDialing(m.Addr) {
 			d := m.dial(wire.Probe) // a probe takes no connection slot at either end
-			d.IsSweep, d.Timeout = true, o.Patience()
+			// Outlast TCP's first retransmission, which comes after one second, the default ping interval.
+			d.IsSweep, d.Timeout = true, o.Patience()*5/4
 			o.start(d)
 		}
 	}
