@@ -49,13 +49,19 @@ func (g *congestion) frameBuilt(now int64, backlog bool) {
 	}
 }
 
+// isCongested reports whether l has had a backlog for longer than a fast link would.
+func (e *env) isCongested(l *link) bool {
+	since := l.out.congestion.since
+	return since != 0 && e.now.Mono-since >= e.pingInterval(l)/congestedAfter
+}
+
 // takeControlTurn reports whether the next regular frame is reserved for control messages, such as grafts. They
 // normally fill the space that the writes leave, but on a link with a backlog the writes leave none. A graft could
 // then wait for the whole backlog, while the node has already pruned its former parent.
 func (b *outbox) takeControlTurn(now int64) bool {
 	g := &b.congestion
 	isWaiting := len(b.prunes)+len(b.grafts)+len(b.requests) > 0 || b.advertAt != 0 && now >= b.advertAt || b.marks.pending
-	g.writesDue = !g.writesDue && g.since != 0 && b.hasBacklog() && isWaiting
+	g.writesDue = !g.writesDue && b.hasBacklog() && isWaiting
 	return g.writesDue
 }
 
@@ -99,7 +105,7 @@ func (f *frameBuilder) express() bool {
 		g.bulkDue = false
 		return false
 	}
-	if g.since != 0 && f.w.now.Mono-g.since >= f.w.pingInterval(l)/congestedAfter {
+	if f.w.isCongested(l) {
 		f.prioritize(inFrame)
 	}
 	done := 0

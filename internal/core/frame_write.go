@@ -227,7 +227,7 @@ func (f *frameBuilder) fill() {
 		f.hello(&wire.Hello{}) // tells the peer about a new ID, incarnation or cluster ID
 	}
 	was := len(f.b)
-	isControl := l.out.takeControlTurn(f.w.now.Mono)
+	isControl := f.w.isCongested(l) && l.out.takeControlTurn(f.w.now.Mono)
 	if !l.out.uncoveredNext && !isControl {
 		f.deltas()
 	}

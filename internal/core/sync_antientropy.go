@@ -483,7 +483,7 @@ func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	if l.isShort(o, seq) && p.known >= o.Covered {
 		return // this node is missing some of the writes, and has already sent everything that it holds
 	}
-	if l.out.congestion.since != 0 && (p.known > seq || p.is(inPushes)) {
+	if s.isCongested(l) && (p.known > seq || p.is(inPushes)) {
 		return // the writes are queued or in flight on a congested link
 	}
 	l.resetKnown(o, min(p.known, seq))
