@@ -296,7 +296,7 @@ func closeAll[C io.Closer](all ...C) error {
 	var errs []error
 	for _, c := range all {
 		if err := c.Close(); err != nil {
-			errs = append(errs, fmt.Errorf("Transport.Close: %w", err))
+			errs = append(errs, fmt.Errorf("calling Close: %w", err))
 		}
 	}
 	return errors.Join(errs...)
