@@ -24,6 +24,12 @@ const (
 	// high because socket buffers make a link look faster than it is at first.
 	fragmentsPerPing = 64
 
+	// bufferedBytes is how much a connection usually accepts before the line slows the sender down. A link that has
+	// accepted well over that within a ping interval is fast enough for frames of wholeFrame bytes, which includes
+	// every full frame. Fragmenting those would cost a third more CPU time in a burst.
+	bufferedBytes = 160 << 10
+	wholeFrame    = 64 << 10
+
 	// slowPings is the number of ping intervals for which small fragments are used after a link was lost.
 	slowPings = 600
 
@@ -65,14 +71,14 @@ func (g *fragmenter) count(now, interval int64, n int) {
 // fragmentSize returns the size, in bytes, above which a frame for l is split. It grows with the measured
 // throughput, so that a fast link sends full frames whole.
 func (w *writer) fragmentSize(l *link) int {
-	g, least := &l.out.fragments, normalFragment
+	g, sent := &l.out.fragments, 0
+	if w.now.Mono-g.windowAt < 2*w.pingInterval(l) { // otherwise the measurement is out of date
+		sent = max(g.window, g.previous)
+	}
 	if w.now.Mono < w.slowUntil[l.Node] {
-		least = smallFragment
+		return max(smallFragment, sent/fragmentsPerPing)
 	}
-	if w.now.Mono-g.windowAt >= 2*w.pingInterval(l) {
-		return least // the measurement is out of date
-	}
-	return max(least, max(g.window, g.previous)/fragmentsPerPing)
+	return max(normalFragment, sent/fragmentsPerPing, min((sent-bufferedBytes)/2, wholeFrame))
 }
 
 // sendFragment hands the next fragment of the pending frame to the driver.
