@@ -12,7 +12,7 @@ import (
 // up. A node updates its Lag once per second, or once per [Timers.Ping] if that is longer, and the durations below
 // grow in the same proportion.
 //
-// Lag does not affect [Status.Ready] or [Status.CaughtUp]. A burst of writes can put all nodes behind at once, and
+// Lag does not affect [Status.Ready] or [Status.CaughtUp]. A burst of writes can put all nodes behind together, and
 // must not take them all out of a load balancer.
 type Lag struct {
 	// Since is when the node fell behind, on the node's clock. It is the zero time unless writes that a peer has

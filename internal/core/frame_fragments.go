@@ -117,7 +117,8 @@ type transfer struct {
 }
 
 // noteArrival records a received frame or fragment. It reports whether the transport has lost a fragment.
-func (t *transfer) noteArrival(now int64, f *wire.Frame) (lost bool) {
+// ping is the ping interval.
+func (t *transfer) noteArrival(now, ping int64, f *wire.Frame) (lost bool) {
 	switch p := f.Fragment; {
 	case p != nil:
 		if t.bulkAt = now; p.Offset == 0 {
@@ -128,7 +129,11 @@ func (t *transfer) noteArrival(now int64, f *wire.Frame) (lost bool) {
 	case f.Reassembled && t.startedAt != 0:
 		t.bulkAt, t.took, t.startedAt = now, now-t.startedAt, 0
 	case f.Size >= bulkFrame:
-		t.bulkAt, t.took = now, 0
+		// A whole frame does not show when it started to arrive. If it follows other bulk data closely, the gap does.
+		if t.took = now - t.bulkAt; t.bulkAt == 0 || t.took > ping {
+			t.took = 0
+		}
+		t.bulkAt = now
 	}
 	return false
 }
@@ -142,7 +147,7 @@ func (t *transfer) busyUntil(ping, slack int64) int64 {
 	case t.startedAt != 0 && !t.lossy:
 		return t.bulkAt + silentPings*ping
 	}
-	return t.bulkAt + min(2*t.took, ping) + slack
+	return t.bulkAt + min(3*t.took, silentPings*ping) + slack
 }
 
 // caps returns the capabilities to list in a Hello on this link. A transport that loses frames rarely delivers all

@@ -35,7 +35,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 		}
 		return
 	}
-	if l.in.noteArrival(c.now.Mono, f) {
+	if l.in.noteArrival(c.now.Mono, c.cfg.Timers.Ping, f) {
 		l.out.queueReintroduction() // withdraws wire.CapFragments
 	}
 	for _, d := range f.Origins {

@@ -37,7 +37,7 @@ func (c *cluster) bulk(released, current string, step func(string, ...any)) erro
 	}
 	step("each node has the large values and bursts of %d writers", len(writers))
 
-	// A node that joins receives the backlog of all writers at once, however fast the machine is.
+	// A node that joins receives the backlog of all writers concurrently, however fast the machine is.
 	if err := c.replace(released, 1); err != nil {
 		return fmt.Errorf("the earlier release fetches from the current build: %w", err)
 	}

@@ -7,9 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"os"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -203,22 +201,6 @@ func (s *site) bytes() (n uint64) {
 		n += p.Stats().BytesSent
 	}
 	return n
-}
-
-// logs returns the logs of all running servers.
-func (s *site) logs() (all string) {
-	for _, p := range s.running() {
-		all += p.log.String()
-	}
-	return all
-}
-
-// show prints the end of the server's log if GRAPEVINE_LOG is set.
-func (p *server) show(t *testing.T) {
-	if os.Getenv("GRAPEVINE_LOG") != "" {
-		all := strings.Split(p.log.String(), "\n")
-		t.Logf("log of %d:\n%s", p.id, strings.Join(all[max(0, len(all)-25):], "\n"))
-	}
 }
 
 func (p *server) put(t *testing.T, key, value string) {
