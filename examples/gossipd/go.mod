@@ -4,8 +4,8 @@ go 1.26.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261226042303-a0500d65b4ae
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226042309-00f6a8a85e46
+	github.com/grapevine-go/grapevine v0.0.0-20261226050144-68aa8f6bd49f
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226050146-ed9b704d9bf0
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
@@ -18,6 +18,7 @@ require (
 	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/google/go-cmp v0.7.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
