@@ -24,13 +24,13 @@ type suspicions struct {
 
 // pendingProbe is a member that must be dialed to find out whether it is alive.
 type pendingProbe struct {
-	node       uint64
-	stamp      int64 // wall time of the descriptor that would be suspected
-	at         int64 // monotonic time of the next action
-	tries      int   // attempts that failed because this node could not start a dial
-	dialed     bool  // the member was dialed, and will be suspected unless it responds by the time "at"
-	lagRetries int   // retries granted because this node was lagging and may have missed the response
-	isSweep    bool  // the overlay dialed the member in a sweep, so it is suspected only if it is still in doubt
+	node        uint64
+	stamp       int64 // wall time of the descriptor that would be suspected
+	at          int64 // monotonic time of the next action
+	tries       int   // attempts that failed because this node could not start a dial
+	dialed      bool  // the member was dialed, and will be suspected unless it responds by the time "at"
+	lateRetries int   // retries granted because this node was running late and may have missed the response
+	isSweep     bool  // the overlay dialed the member in a sweep, so it is suspected only if it is still in doubt
 }
 
 // maxBusyTries is the maximum number of attempts at a probe when this node cannot start a dial. After that, probing
@@ -104,11 +104,11 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	switch {
 	case s.state.hasLeft() || rec == nil || rec.Stamp.Wall != d.stamp || s.suspected(rec):
 		return false, OwnInfo{}
-	case d.isSweep && (!d.dialed || s.lagging() || !s.overlay.IsInDoubt(d.node)):
+	case d.isSweep && (!d.dialed || s.runningLate() || !s.overlay.IsInDoubt(d.node)):
 		return false, OwnInfo{} // the sweep dials the member again if necessary
-	case d.dialed && s.lagging() && (isDialing || d.lagRetries < busyPings):
+	case d.dialed && s.runningLate() && (isDialing || d.lateRetries < busyPings):
 		if !isDialing {
-			d.lagRetries++
+			d.lateRetries++
 		}
 		d.at = s.now.Mono + s.cfg.Timers.Ping // the response may be delayed, or waiting in the local queue
 		return true, OwnInfo{}
@@ -129,9 +129,9 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	d.dialed = isDialing || s.overlay.Dial(overlay.Dial{
 		Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: why,
 	})
-	// Count the failed attempt, unless this node is lagging. A lagging node dials only one member at a time, so
-	// having to wait is normal.
-	if !d.dialed && !s.lagging() {
+	// Count the failed attempt, unless this node is running late. A node that is running late dials only one member
+	// at a time, so having to wait is normal.
+	if !d.dialed && !s.runningLate() {
 		d.tries++
 	}
 	return d.tries < maxBusyTries, OwnInfo{}
@@ -166,7 +166,7 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 //     does not apply if its peers may have failed since; see [overlay.Overlay.IsInDoubt].
 //   - This node has no links, so it is more likely to be partitioned itself.
 //   - The dial was aimed at an earlier incarnation or address of the member.
-//   - The dial was slow while this node was lagging. The member is dialed again instead.
+//   - The dial was slow while this node was running late. The member is dialed again instead.
 func (s *suspicions) dialFailed(x *overlay.Dial) {
 	m, is := s.overlay.Member(x.Node)
 	if x.Addr != m.Addr || x.Incarnation != 0 && x.Incarnation != m.Incarnation {
@@ -178,8 +178,8 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 		if d.node != x.Node {
 			continue
 		}
-		if d.dialed, d.at = true, s.now.Mono; isLate && d.lagRetries < busyPings {
-			d.lagRetries++
+		if d.dialed, d.at = true, s.now.Mono; isLate && d.lateRetries < busyPings {
+			d.lateRetries++
 			d.dialed, d.at = false, s.now.Mono+s.cfg.Timers.Ping
 		}
 		return

@@ -21,7 +21,7 @@ func (t *trees) graftDelay(o *origin, to uint64) int64 {
 		// A large batch takes longer to transfer: add 1% of the base delay per write, for up to 10,000 writes.
 		g += int64(min(to-o.Covered, 1e4)) * (t.cfg.Timers.Graft / 100)
 	}
-	if t.lagging() { // wait longer: the push may already be in the local input queue
+	if t.runningLate() { // wait longer: the push may already be in the local input queue
 		g = max(g, 5*t.cfg.Timers.Ping)
 	}
 	return g

@@ -229,13 +229,13 @@ func (o *Overlay) End(d *Dial) {
 // because it never becomes a link. A ring link or a link that heals a partition is allowed if another link can be
 // closed once the dial succeeds (see [Overlay.TooManyDialed]).
 //
-// A lagging node also dials one address at a time. On an overloaded machine, concurrent dials compete for the CPU
-// until all of them time out and have to be repeated.
+// A node that is running late also dials one address at a time. On an overloaded machine, concurrent dials compete
+// for the CPU until all of them time out and have to be repeated.
 func (o *Overlay) mayDialMore(why wire.Reason) bool {
 	_, out := o.counts()
 	all, _ := o.countDials()
 	switch {
-	case o.lagging && all > 0 && why != wire.Join:
+	case o.runningLate && all > 0 && why != wire.Join:
 		return false
 	case out+all < o.cfg.MaxPeers:
 		return true

@@ -61,7 +61,7 @@ func (o *Overlay) evictable(may func(*Peer) bool) (spare []*Peer) {
 // concentrated on a single node.
 func (o *Overlay) tooMany() []*Peer {
 	d := degreeOf(o.Size())
-	if o.Degree() <= maxKeptDegree(d) || o.now-o.changedAt < shedAfter || o.lagging {
+	if o.Degree() <= maxKeptDegree(d) || o.now-o.changedAt < shedAfter || o.runningLate {
 		return nil
 	}
 	joins := d == minDegree && o.rng.IntN(o.Size()) < joinsShed

@@ -42,18 +42,18 @@ func (o *Overlay) join() {
 
 // seedTimeout is how long a joining node waits for a seed to respond before it dials another seed in parallel, in
 // nanoseconds. No timer is set for this, so the dial happens on the node's next step, which is at most one ping
-// interval away. A lagging node uses laggingSeedTimeout instead.
+// interval away. A node that is running late uses lateSeedTimeout instead.
 const (
-	seedTimeout        = 250e6
-	laggingSeedTimeout = 2e9
+	seedTimeout     = 250e6
+	lateSeedTimeout = 2e9
 )
 
 // waitsForSeed reports whether the node has waited so long for a seed to respond that it should dial another one in
 // parallel. It returns false once the node has joined. The timeout doubles with each additional pending dial.
 func (o *Overlay) waitsForSeed() bool {
 	last, wait := int64(0), int64(seedTimeout)
-	if o.lagging {
-		wait = laggingSeedTimeout
+	if o.runningLate {
+		wait = lateSeedTimeout
 	}
 	for _, d := range o.dials {
 		if d.Reason == wire.Join {

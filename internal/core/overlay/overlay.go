@@ -74,9 +74,9 @@ type Overlay struct {
 	rng *rand.Rand // shared with the rest of the core
 	now int64
 
-	// lagging is true if the node has recently missed deadlines, for example because the machine is overloaded. Its
+	// runningLate is true if the node has recently missed deadlines, for example because the machine is overloaded. Its
 	// dials are then likely to be slow. See mayDialMore.
-	lagging bool
+	runningLate bool
 
 	self      uint64 // this node's ID, or 0 if it has no ID yet
 	resolvers int    // number of configured resolvers
@@ -225,7 +225,7 @@ type Caller struct {
 
 // SetTime sets the current time, and whether the node has recently missed deadlines. It must be called at the start
 // of each step, before any other method.
-func (o *Overlay) SetTime(now int64, isLate bool) { o.now, o.lagging = now, isLate }
+func (o *Overlay) SetTime(now int64, isLate bool) { o.now, o.runningLate = now, isLate }
 
 // Size returns the number of members that are not suspected, including this node.
 func (o *Overlay) Size() int { return o.members.n - o.lost + 1 }

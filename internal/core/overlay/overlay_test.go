@@ -17,7 +17,7 @@ import (
 type node struct {
 	*overlay.Overlay
 	now   time.Duration
-	late  bool            // whether the node is lagging
+	late  bool            // whether the node is running late
 	spare []*overlay.Peer // the eviction candidates from the last call to Due
 }
 
@@ -118,14 +118,14 @@ func TestLinkedSuccessorIsNotDialed(t *testing.T) {
 	}
 }
 
-// A lagging node dials one address at a time, because concurrent dials would compete for the CPU.
+// A node that is running late dials one address at a time, because concurrent dials would compete for the CPU.
 func TestLaggingNodeDialsOneAtATime(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		n := newNode(2, 3, 4, 5, 6)
 		n.late = late
 		n.link(successors(2, 3, 4, 5, 6)[4], wire.Join, true)
 		if dials := n.run(10 * time.Second); late != (len(dials) == 1) {
-			t.Errorf("lagging %t: %d dials are pending", late, len(dials))
+			t.Errorf("running late %t: %d dials are pending", late, len(dials))
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestJoinDialsNextSeedAfterTimeout(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, tt.want) {
-			t.Errorf("lagging %t: seeds are dialed after %v, want %v", tt.late, got, tt.want)
+			t.Errorf("running late %t: seeds are dialed after %v, want %v", tt.late, got, tt.want)
 		}
 	}
 }

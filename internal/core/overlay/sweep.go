@@ -135,9 +135,9 @@ func (o *Overlay) IsInDoubt(node uint64) bool {
 func (o *Overlay) Patience() int64 { return max(o.cfg.Ping, 8*o.Latency()) }
 
 // sweep dials the members in doubt. A node without links instead dials every member once, to find other survivors,
-// and suspects none of them. A lagging node does not sweep, because its dials are likely to be slow.
+// and suspects none of them. A node that is running late does not sweep, because its dials are likely to be slow.
 func (o *Overlay) sweep() {
-	if o.lost == 0 || o.lagging || o.stopped {
+	if o.lost == 0 || o.runningLate || o.stopped {
 		return
 	}
 	lost := o.lostInGap()
