@@ -195,6 +195,13 @@ func unreachable(err error) bool {
 		errors.Is(err, syscall.EHOSTUNREACH) || timedOut(err)
 }
 
+// A timeoutError reports that the node gave up on a dial after the given time. The node cancels the dial's context
+// from its own clock, so the error that the Transport returns does not show the timeout.
+type timeoutError time.Duration
+
+func (e timeoutError) Error() string { return fmt.Sprint("timed out after ", time.Duration(e)) }
+func (e timeoutError) Timeout() bool { return true }
+
 // timedOut reports whether err is a timeout.
 func timedOut(err error) bool {
 	var timeout interface{ Timeout() bool }

@@ -28,8 +28,9 @@ type dialing struct {
 	reported bool   // whether the core has been told that the dial failed
 }
 
-// dial calls Transport.Dial on a new goroutine. Once the timeout Timers.Dial has elapsed, the dial is reported as
-// failed even if the call has not returned, so that a transport that ignores its context cannot stall the core.
+// dial calls Transport.Dial on a new goroutine. Once Timers.Dial or the shorter to.Timeout has elapsed, the dial is
+// reported as failed even if the call has not returned, so that a transport that ignores its context cannot stall
+// the core.
 func (d *dials) dial(to core.Dial) {
 	g := d.g
 	g.stats.dials.Add(1)
@@ -48,7 +49,7 @@ func (d *dials) dial(to core.Dial) {
 	}
 	timeout := d.after(limit, func() {
 		cancel()
-		d.failed(k, fmt.Errorf("timed out after %v", limit))
+		d.failed(k, timeoutError(limit))
 	})
 	k.release = func() {
 		d.open--

@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"cmp"
-	"fmt"
 	"log/slog"
 	"maps"
 	"math"
@@ -134,7 +133,7 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 			delete(r.checking, peer.NodeID)
 			return
 		case expired:
-			err = fmt.Errorf("timed out after %v", g.cfg.Timers.Dial)
+			err = timeoutError(g.cfg.Timers.Dial)
 		case wrongAddress(err):
 			text = "live member advertises an address that cannot be dialed"
 		}

@@ -79,6 +79,37 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 	})
 }
 
+// TestDialTimeoutIsReportedAsTimeout lets every dial hang, as a network that silently drops packets does. The log
+// must say that the member does not respond, and give the timeout as the reason.
+func TestDialTimeoutIsReportedAsTimeout(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		cfg := config(net, 1)
+		cfg.Timers.Dial = 200 * time.Millisecond // expires before the member is suspected
+		log := recordLog(&cfg)
+		cfg.Transport = &brokenTransport{Transport: cfg.Transport,
+			dial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}}
+		start(t, cfg)
+		_, stop := startStop(t, config(net, 2))
+		pass(time.Second)
+		mustStop(t, stop)
+		pass(10 * time.Second)
+		all := log.of("", slog.LevelWarn)
+		i := slices.IndexFunc(all, func(e entry) bool { return strings.HasPrefix(e.text, "member suspected") })
+		if i < 0 {
+			t.Fatalf("no member is suspected: %v", all)
+		}
+		if !strings.Contains(all[i].text, "does not respond") {
+			t.Errorf("the log says %q, want that the member does not respond", all[i].text)
+		}
+		if got, want := fmt.Sprint(all[i].attrs["err"]), "timed out after 200ms"; got != want {
+			t.Errorf("the log line has err %q, want %q", got, want)
+		}
+	})
+}
+
 // TestSuspicionNamesDialError checks that the log blames a suspected member for not responding only if the dial
 // error is not a local problem, such as an expired certificate.
 func TestSuspicionNamesDialError(t *testing.T) {
