@@ -211,6 +211,29 @@ func TestPeerWithoutMarkersIsNotSentRangeTwice(t *testing.T) {
 	}
 }
 
+// An alias is longer than the lowest key limits. A peer with such a limit must be sent a name of up to wire.MaxAlias
+// bytes unchanged. The name may be an alias already, and no node could match the alias of an alias to its key.
+func TestAliasIsNotAliasedAgain(t *testing.T) {
+	for _, name := range []string{"fourteen bytes", "#0123456789abcdef"} {
+		w, p := nodeWithPeer(t, func(c *core.Config) { setSizes(c, 100, 100) })
+		o := core.Origin{Node: 20, Incarnation: 100}
+		p.send(frame(withheld(o, 1, name, 5000, 1), claim(o, 0, 1)))
+		q := w.dialIn(t, 11, 1)
+		q.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord, Caps: wire.AllCaps, Limits: wire.Limits{Frame: 1 << 20, Key: 12, Value: 100}})
+		q.send(frame(graft(o, 0)))
+		w.run(500 * ms)
+		var got []string
+		for f := q.recv(); f != nil; f = q.recv() {
+			for _, x := range f.Withheld {
+				got = append(got, x.Key)
+			}
+		}
+		if !slices.Equal(got, []string{name}) {
+			t.Errorf("the marker for %q is forwarded as %q", name, got)
+		}
+	}
+}
+
 // withheld builds a marker for a value of the given size. Its timestamp is stamp nanoseconds after epoch.
 func withheld(o core.Origin, seq uint64, key string, size int, stamp int64) part {
 	return func(b []byte) []byte {

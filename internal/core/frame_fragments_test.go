@@ -118,3 +118,93 @@ func TestLossyTransportFallsBackToWholeFrames(t *testing.T) {
 	}
 	n.wantValid(t)
 }
+
+// A repeated Hello can withdraw CapFragments. It must not change the capabilities in any other way, because frames
+// that are in flight rely on those of the handshake.
+func TestRepeatedHelloWithdrawsOnlyFragments(t *testing.T) {
+	const others = wire.AllCaps &^ wire.CapFragments
+	for _, tt := range []struct {
+		name          string
+		first, second wire.Caps
+		wantFragments bool
+	}{
+		{name: "unchanged", first: wire.AllCaps, second: wire.AllCaps, wantFragments: true},
+		{name: "fragments withdrawn", first: wire.AllCaps, second: others},
+		{name: "all withdrawn", first: wire.AllCaps, second: 0},
+		{name: "fragments added", first: others, second: wire.AllCaps},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w, p := nodeWithPeer(t, nil)
+			o := core.Origin{Node: 20, Incarnation: 100}
+			p.send(frame(info(o, 1, "fits", strings.Repeat("v", 20_000), 1, 0), claim(o, 0, 1)))
+			p.send(frame(info(o, 2, "too large", strings.Repeat("v", 40_000), 2, 0), claim(o, 1, 2)))
+			q := w.dialIn(t, 11, 1)
+			for _, caps := range []wire.Caps{tt.first, tt.second} {
+				q.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord, Caps: caps, Limits: wire.Limits{Frame: 1 << 20, Key: 100, Value: 30_000}})
+			}
+			q.send(frame(graft(o, 0)))
+			w.run(500 * ms)
+
+			fragments, entries, markers := 0, 0, 0
+			for f := q.recv(); f != nil; f = q.recv() {
+				if f.Fragment != nil {
+					fragments++
+				}
+				entries, markers = entries+len(f.Infos), markers+len(f.Withheld)
+			}
+			if fragments > 0 != tt.wantFragments {
+				t.Errorf("the peer receives %d fragments, want fragments: %v", fragments, tt.wantFragments)
+			}
+			if entries != 1 || markers != 1 {
+				t.Errorf("the peer receives %d entries and %d markers, want one of each", entries, markers)
+			}
+			w.wantValid(t)
+		})
+	}
+}
+
+// A leaving node has a large entry to forward when the peer's confirmation allows it to say Bye. The link closes one
+// ping interval after the Bye, so the Bye must follow the entry's fragments, which take longer than that.
+func TestByeFollowsFragmentedFrame(t *testing.T) {
+	w, p := nodeWithPeer(t, nil)
+	w.describe(1)
+	o := core.Origin{Node: 20, Incarnation: 100}
+	p.send(update(o, 1, 1))
+	q := w.dialIn(t, 11, 1)
+	q.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord, Caps: wire.AllCaps})
+	q.send(frame(graft(o, 0)))
+	w.run(500 * ms)
+	q.drop()
+
+	w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{N: 1, Op: core.OpLeave}})
+	w.run(500 * ms)
+	pings := q.recvAll().pings
+	ask := slices.IndexFunc(pings, func(p wire.Ping) bool { return p.Ask })
+	if ask < 0 {
+		t.Fatal("the leaving node does not ask for confirmation")
+	}
+	w.slowSends = true
+	p.send(update(o, 2, 1)) // occupies the link, so that the large entry and the Bye are queued together
+	w.run(100 * ms)
+	p.send(frame(info(o, 3, "large", strings.Repeat("v", 40_000), 3, 0), claim(o, 2, 3)))
+	q.send(wire.AppendPing(nil, wire.Ping{ID: pings[ask].ID}))
+
+	var got []string
+	for range 20 {
+		w.run(300 * ms)
+		if q.up() {
+			q.ping()
+		}
+		switch f := q.recv(); {
+		case f == nil:
+		case f.Reassembled:
+			got = append(got, "large entry")
+		case f.Bye != nil:
+			got = append(got, "Bye")
+		}
+	}
+	if want := []string{"large entry", "Bye"}; !slices.Equal(got, want) {
+		t.Errorf("the peer receives %q, want %q", got, want)
+	}
+	w.wantValid(t)
+}

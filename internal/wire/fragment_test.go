@@ -162,3 +162,24 @@ func FuzzAssembler(f *testing.F) {
 		}
 	})
 }
+
+// A receiver whose key limit is shorter than an alias must still accept the alias, or the marker that replaces an
+// entry would close the link just as the entry would.
+func TestAliasExceedsKeyLimit(t *testing.T) {
+	lim := wire.Limits{Frame: 1 << 10, Key: 8, Value: 100, Items: 10}
+	for _, tt := range []struct {
+		size int
+		want error
+	}{
+		{size: wire.MaxAlias},
+		{size: wire.MaxAlias + 1, want: wire.ErrTooLarge},
+	} {
+		key := strings.Repeat("k", tt.size)
+		if err := new(wire.Frame).Decode(wire.AppendWithheld(nil, wire.Withheld{Key: key, NodeID: 1, Seq: 1}), lim); !errors.Is(err, tt.want) {
+			t.Errorf("marker with a key of %d bytes: got error %v, want %v", tt.size, err, tt.want)
+		}
+		if err := new(wire.Frame).Decode(wire.AppendStandin(nil, wire.Standin{Key: key, NodeID: 1, Seq: 1}), lim); !errors.Is(err, tt.want) {
+			t.Errorf("stand-in with a key of %d bytes: got error %v, want %v", tt.size, err, tt.want)
+		}
+	}
+}
