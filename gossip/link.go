@@ -42,8 +42,8 @@ type link struct {
 	name     string      // the peer's name, from its handshake
 	limits   wire.Limits // the peer's size limits, from its handshake
 	isCaller bool        // whether the peer sent a one-off request instead of a handshake
-	// hidesPing is true if the peer's handshake had no ping interval, which means that it runs an earlier release.
-	hidesPing bool
+	// omitsPing is true if the peer's handshake had no ping interval, which means that it runs an earlier release.
+	omitsPing bool
 	// sending is true from the time a frame is passed to the writer until the loop learns that it was sent.
 	sending   bool
 	closing   bool // whether the channel k.out has been closed

@@ -157,7 +157,7 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 // expired, this node merely sees the link close, so a closed link gets the hint too if Timers.Ping was raised.
 func (l *loop) timeoutHint(k *link, why core.DownReason) []any {
 	mayBeTimeout := why == core.Silent || why == core.Lost && l.g.cfg.Timers.Ping > time.Second
-	if k == nil || !k.hidesPing || !mayBeTimeout {
+	if k == nil || !k.omitsPing || !mayBeTimeout {
 		return nil
 	}
 	return []any{"hint", "the peer runs an earlier release, so Timers.Ping must be the same on both nodes"}

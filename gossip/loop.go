@@ -120,7 +120,7 @@ func (l *loop) handle(m message) {
 		f := m.body.(*wire.Frame)
 		if f.Hello != nil {
 			m.link.name, m.link.limits = sanitizeName(f.Hello.Name), f.Hello.Limits
-			m.link.hidesPing = f.Hello.PingInterval == 0
+			m.link.omitsPing = f.Hello.PingInterval == 0
 			l.identity.noteHello(m.link, f)
 		}
 		m.link.isCaller = f.Exchange != nil

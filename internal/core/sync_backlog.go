@@ -66,7 +66,7 @@ const (
 )
 
 // interval returns the time between checks, in nanoseconds. A ping interval below one second does not shorten it,
-// because a delay of milliseconds is nothing that an operator should be warned of.
+// because a delay of milliseconds does not warrant a warning.
 func (b *backlog) interval() int64 { return max(b.cfg.Timers.Ping, 1e9) }
 
 // frameIn must be called before the frame f, which arrived on l, is processed.

@@ -28,7 +28,7 @@ type Options struct {
 	Datagram bool          // lost frames are not retransmitted
 	Virtual  time.Duration // virtual duration of the scenario; zero means 30s for Churn and 10s for Rate
 
-	Cold bool // measure only the cold start, in which all nodes start at once and find each other
+	Cold bool // measure only the cold start, in which all nodes start simultaneously and find each other
 	// Kill is the number of nodes that crash simultaneously. The trial writes half of the updates, waits 1.5 times
 	// Latency, crashes the nodes, and writes the other half. If Cold is set, the nodes instead crash 6 times
 	// Latency after the start.

@@ -43,7 +43,7 @@ func (o *Overlay) Failed(d *Dial) {
 
 // Refused records that the peer p has refused the dial d. Depending on the peer's reason, it backs off from the
 // address and schedules another attempt. Refused also handles the result of a probe, which is a dial that only asks
-// who is at an address and is always refused.
+// which node is at an address and is always refused.
 func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 	switch why {
 	case wire.DuplicateLink:

@@ -7,14 +7,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Only its peers notice when a member fails, and they may fail with it. So each node is also responsible for its
-// gap: the members that follow it on the ring, up to the first one to which it has a link. The gap is normally
+// Only a member's peers notice when it fails, and they may fail with it. Each node is therefore also responsible for
+// its gap: the members that follow it on the ring, up to the first one to which it has a link. The gap is normally
 // empty, or holds members that this node cannot reach.
 //
 // A failed dial to such a member proves little, because the member may be behind a firewall. The member is in doubt
-// only if there is a reason to think that nobody else watches it any more: a member before it in the gap, or a former
-// peer anywhere in the gap, has gone since the member was last known to be alive. Failures elsewhere on the ring count
-// too, but less and less often; see mayHaveLostPeers.
+// only if there is a reason to think that no other node monitors it any more: a member before it in the gap, or a
+// former peer anywhere in the gap, has gone since the member was last known to be alive. Failures elsewhere on the
+// ring count too, but less and less often; see mayHaveLostPeers.
 //
 // A sweep dials the members in doubt in ring order, and the core suspects those that do not respond. It stops at the
 // first member that responds or refutes a suspicion, because that member is responsible for the ones after it.

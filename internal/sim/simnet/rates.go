@@ -51,8 +51,9 @@ type outgoing struct {
 	lost   bool          // see SendLate
 }
 
-// shaper holds frames back according to rates and MTUs. It treats bytes as a fluid: all flows advance at once, so a
-// small frame does not wait for a large frame of another link, and a change of rate applies to frames in progress.
+// shaper holds frames back according to rates and MTUs. It treats bytes as a fluid: all flows advance concurrently,
+// so a small frame does not wait for a large frame of another link, and a change of rate applies to frames in
+// progress.
 type shaper struct {
 	lines  map[route]*line
 	mtus   map[route]int

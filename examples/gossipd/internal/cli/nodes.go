@@ -88,7 +88,7 @@ when it joined. If it is not, print the reason and exit with status 1.
 
 A node stays ready if it falls behind later. With --max-lag, the check also fails if the node has been behind
 its peers for longer than that. Lag below about five seconds is never reported. Use --max-lag for monitoring
-rather than for a load balancer, because a burst of writes can put all nodes behind at once.`,
+rather than for a load balancer, because a burst of writes can put all nodes behind at the same time.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if maxLag < 0 {
