@@ -1,6 +1,10 @@
 package core
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
 
 // pings sends heartbeats and measures round-trip times. Each ping also carries this node's digest, wall time and
 // catch-up status.
@@ -43,7 +47,14 @@ func (p *pings) sent(l *link, ping *wire.Ping) {
 }
 
 // answer queues the response to a ping. The argument "same" reports whether the ping's digest equals this node's.
+//
+// A peer repeats a latency measurement every ping interval, and uses only the response to its latest request. That
+// response therefore replaces a queued one, because a congested link may send frames less often than the peer asks.
 func (p *pings) answer(l *link, request *wire.Ping, same bool) {
+	if request.Measure {
+		l.out.pings = slices.DeleteFunc(l.out.pings, func(q wire.Ping) bool { return !q.Ask && q.ID != 0 && q.ID == l.ping.measureID })
+		l.ping.measureID = request.ID
+	}
 	answer := p.ping(l)
 	answer.ID, answer.Same = request.ID, same
 	l.out.queuePing(answer)
@@ -142,6 +153,7 @@ func (p *pings) rescale() {
 type pingState struct {
 	askID      uint64 // ID of the sent ping whose response is outstanding, or 0
 	askAt      int64  // monotonic time at which that ping was sent
+	measureID  uint64 // ID of the peer's latest request for a latency measurement, or 0
 	toldFar    bool   // the peer was told that this node considers it distant
 	digest     uint64 // this node's digest at the last heartbeat
 	agreedAt   int64  // monotonic time at which a Hello or ping last showed equal digests, or 0
