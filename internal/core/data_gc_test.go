@@ -220,12 +220,11 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 	}
 }
 
-// A write must set Keep only if older writes have to be rejected for longer than both its own TTL and the default
-// retention of expired records.
+// A write must set Keep only if older writes have to be rejected for longer than its own TTL.
 func TestKeepFieldIsSetOnlyWhereNeeded(t *testing.T) {
 	const maxTTL = 24 * hour
 	for _, tt := range []struct{ before, ttl, want int64 }{
-		{maxTTL, second, 0}, {2 * maxTTL, 3 * maxTTL, 0}, {2 * maxTTL, 0, 0}, {0, 0, 0},
+		{maxTTL, second, maxTTL}, {second, second, 0}, {2 * maxTTL, 3 * maxTTL, 0}, {2 * maxTTL, 0, 0}, {0, 0, 0},
 		{2 * maxTTL, second, 2 * maxTTL}, {0, second, math.MaxInt64},
 	} {
 		w, _ := nodeWithPeer(t, nil)

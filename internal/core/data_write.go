@@ -72,8 +72,8 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 			ttl = 0
 		}
 	} else {
-		if ttl == 0 || keep <= max(ttl, c.cfg.Timers.TombstoneTTL) {
-			keep = 0 // not needed, because the new record is kept longer than the replaced value can survive
+		if ttl == 0 || keep <= ttl {
+			keep = 0 // not needed, because the new value lives at least as long as the replaced one
 		}
 		keep = max(keep, age) // tells receivers how old the entry was when it was published
 	}

@@ -214,7 +214,9 @@ func (f *Flood) compare(i int, key string, want sim.Version) {
 	case !ok && live:
 		f.c.fail(Survival, "n%d is missing %s, written at %v", i, show(&w.entry), w.at)
 	case !ok:
-	case f.c.rewrites && !live && !e.Live && !w.entry.Deleted: // allowed: entries that expire on disk are not republished
+	// An expired write need not reach a node on which the key is already absent. It does not if it expired on disk,
+	// or if it overtook a backlog on a congested link and its writer then stopped.
+	case (f.c.rewrites || f.c.congestion() > 0) && !live && !e.Live && !w.entry.Deleted:
 	case f.c.compare(e.Version, want) < 0:
 		f.c.fail(Survival, "n%d has %s instead of %s, written at %v", i, show(&e), show(&w.entry), w.at)
 	case e.Version == want && e.Live != live && (w.entry.TTL == 0 || now < end || now > end+f.c.slack()):

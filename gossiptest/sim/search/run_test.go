@@ -303,3 +303,40 @@ func overloaded(seed uint64) search.Schedule {
 	})
 	return s
 }
+
+// TestCongestionRegressions runs schedules from [search.Congestion] that once failed.
+func TestCongestionRegressions(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		910230:  "a peer measures the latency more often than a congested link can respond",
+		5000741: "a heartbeat overtakes a backlog, and expires after its writer has stopped",
+	} {
+		if _, err := search.Run(search.Congestion(seed)); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
+// TestShortTTLOvertakesBacklog checks that nodes agree about a key whose TTL was shortened by a write that overtook
+// a backlog. The writer stops before the backlog arrives, and the write expires on the only node that received it.
+// The other nodes still have the value with the long TTL.
+func TestShortTTLOvertakesBacklog(t *testing.T) {
+	var network *sim.Swarm
+	err := run(t, `
+nodes 4
+for 40s
+write at 3s node 0 key k ttl 1h0m0s
+partition at 5s for 20s nodes 0,1
+link-rate at 5s for 20s nodes 0 amount 20000
+write at 6s node 0 key large ttl 0s size 262144
+write at 7s node 0 key k ttl 5s
+wipe at 9s for 1s nodes 0
+`, func(s *sim.Swarm) { network = s })
+	if err != nil {
+		t.Error(err)
+	}
+	for n := range 4 {
+		if v, ok := network.Get(n, "k"); ok {
+			t.Errorf("n%d still has the value %q", n, v)
+		}
+	}
+}

@@ -80,9 +80,12 @@ func (s *Store) hashKey(k *Key) {
 	s.hash ^= was ^ k.digest
 }
 
-// isDigested reports whether r contributes to the digest while it is above its origin's high-water mark. Expired
-// records never contribute, and neither do tombstones older than tombstoneTTL.
-func (r *Record) isDigested() bool { return r.State != wire.Expired && r.Class != Aged }
+// isDigested reports whether r contributes to the digest while it is above its origin's high-water mark.
+// Tombstones older than tombstoneTTL do not. An expired record does only if it replaced a value with a longer
+// lifetime, because a peer that never received the record still has that value.
+func (r *Record) isDigested() bool {
+	return r.Class != Aged && (r.State != wire.Expired || r.Keep > r.TTL)
+}
 
 // outOfOrderHash returns the term that an out-of-order record contributes to the digest.
 func outOfOrderHash(rec *Record) uint64 { return wire.Hash(rec.Node, rec.Incarnation, rec.Seq, 1) }
