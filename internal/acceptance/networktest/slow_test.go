@@ -20,12 +20,14 @@ func scaled(n int) int {
 	return n / 8
 }
 
-// noLinkLost fails the test if any server has logged a closed link since its log had the given length.
+// noLinkLost fails the test if any server has logged a closed link since its log had the given length. It
+// ignores surplus links, which the overlay closes on purpose.
 func noLinkLost(t *testing.T, logged map[*server]int) {
 	t.Helper()
 	for p, n := range logged {
 		for line := range strings.Lines(p.log.String()[n:]) {
-			if strings.Contains(line, "link down") && strings.Contains(line, "level=WARN") || strings.Contains(line, "link refused") {
+			isLost := strings.Contains(line, "link down") && !strings.Contains(line, "surplus link")
+			if isLost || strings.Contains(line, "link refused") {
 				t.Errorf("server %d: %s", p.id, line)
 			}
 		}
