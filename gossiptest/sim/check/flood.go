@@ -147,7 +147,8 @@ func (f *Flood) Down(node int) {
 		return
 	}
 	f.Spread()
-	for key := range f.nodes[node] {
+	// The node may hold keys that the model has not given it, because the model ignores one-way reachability.
+	for key := range f.c.log.keys {
 		e, ok := f.c.s.Entry(node, key)
 		f.holderCrashed[key] = f.holderCrashed[key] || ok
 		left := f.newestElsewhere(node, key)

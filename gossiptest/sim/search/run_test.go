@@ -308,6 +308,7 @@ func overloaded(seed uint64) search.Schedule {
 func TestCongestionRegressions(t *testing.T) {
 	for seed, what := range map[uint64]string{
 		910230:  "a peer measures the latency more often than a congested link can respond",
+		5001252: "the last copy of a write is on a node that its writer reaches in one direction only",
 		5000741: "a heartbeat overtakes a backlog, and expires after its writer has stopped",
 	} {
 		if _, err := search.Run(search.Congestion(seed)); err != nil {
