@@ -1869,8 +1869,11 @@ type Ping struct {
 	Behind uint32 `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"`
 	// Confirms writes, in protocol version 2. With ask, it asks up to which sequence number the receiver has stored the
 	// writes of this origin. Without ask, it is the response, in seq. If this field is set, all fields other than ask
-	// are ignored.
-	Holds         *Mark `protobuf:"bytes,9,opt,name=holds,proto3" json:"holds,omitempty"`
+	// and holds_after are ignored.
+	Holds *Mark `protobuf:"bytes,9,opt,name=holds,proto3" json:"holds,omitempty"`
+	// In a response, limits the confirmation to the writes after this sequence number, because the sender has only a
+	// Withheld marker for that write. It is sent only to peers that support such markers.
+	HoldsAfter    uint64 `protobuf:"varint,10,opt,name=holds_after,json=holdsAfter,proto3" json:"holds_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1966,6 +1969,13 @@ func (x *Ping) GetHolds() *Mark {
 		return x.Holds
 	}
 	return nil
+}
+
+func (x *Ping) GetHoldsAfter() uint64 {
+	if x != nil {
+		return x.HoldsAfter
+	}
+	return 0
 }
 
 // Bye is the last frame on a link.
@@ -2748,7 +2758,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x10\n" +
 	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xdd\x01\n" +
+	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xfe\x01\n" +
 	"\x04Ping\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\x06R\x06digest\x12\x12\n" +
 	"\x04wall\x18\x02 \x01(\x03R\x04wall\x12\x10\n" +
@@ -2758,7 +2768,10 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\ameasure\x18\x06 \x01(\bR\ameasure\x12\x10\n" +
 	"\x03far\x18\a \x01(\bR\x03far\x12\x16\n" +
 	"\x06behind\x18\b \x01(\rR\x06behind\x12/\n" +
-	"\x05holds\x18\t \x01(\v2\x19.grapevine.gossip.v1.MarkR\x05holds\"x\n" +
+	"\x05holds\x18\t \x01(\v2\x19.grapevine.gossip.v1.MarkR\x05holds\x12\x1f\n" +
+	"\vholds_after\x18\n" +
+	" \x01(\x04R\n" +
+	"holdsAfter\"x\n" +
 	"\x03Bye\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.grapevine.gossip.v1.RefusalR\x06reason\x12;\n" +
 	"\n" +

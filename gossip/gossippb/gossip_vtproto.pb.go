@@ -1297,6 +1297,11 @@ func (m *Ping) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.HoldsAfter != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.HoldsAfter))
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.Holds != nil {
 		size, err := m.Holds.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2698,6 +2703,9 @@ func (m *Ping) SizeVT() (n int) {
 	if m.Holds != nil {
 		l = m.Holds.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.HoldsAfter != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.HoldsAfter))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6311,6 +6319,25 @@ func (m *Ping) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HoldsAfter", wireType)
+			}
+			m.HoldsAfter = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.HoldsAfter |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -75,7 +75,7 @@ func (r *replicas) advance(w *replication) bool {
 		h, t := l.acks.confirmed, w.target
 		switch {
 		case l.phase != linked || l.Node == 0 || !l.hs.retains || slices.Contains(w.holders, l.Node):
-		case t.NodeID != 0 && h.NodeID == t.NodeID && h.Incarnation == t.Incarnation && h.Seq >= t.Seq:
+		case t.NodeID != 0 && h.NodeID == t.NodeID && h.Incarnation == t.Incarnation && h.Seq >= t.Seq && t.Seq > l.acks.after:
 			w.holders = append(w.holders, l.Node)
 		default:
 			open = append(open, l)
@@ -114,28 +114,30 @@ func (r *replicas) ask(l *link, target wire.Mark) {
 }
 
 // pingIn handles a request for an acknowledgment, or the response to one. A node that has dropped entries because
-// it is full confirms nothing.
+// it is full confirms nothing. One that has only a marker for an oversized write confirms the writes after it.
 func (r *replicas) pingIn(l *link, p *wire.Ping) {
 	if !p.Ask {
 		l.acks.backoff = min(max(2*l.acks.backoff, r.cfg.Timers.Graft), r.cfg.Timers.Ping)
 		if p.Holds != l.acks.confirmed && p.Holds.Seq > 0 {
 			l.acks.backoff = 0
 		}
-		l.acks.confirmed, l.acks.asked, l.acks.askAt = p.Holds, false, r.now.Mono+l.acks.backoff
+		l.acks.confirmed, l.acks.after = p.Holds, p.HoldsAfter
+		l.acks.asked, l.acks.askAt = false, r.now.Mono+l.acks.backoff
 		return
 	}
-	answer := wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}
-	if o := r.store.Origin(answer.NodeID, answer.Incarnation); o != nil && !o.HasMissingAfter(0) &&
-		len(r.relay.infos) == 0 && r.trees.of(o).withheldTo == 0 {
-		answer.Seq = o.Covered
+	answer := wire.Ping{Holds: wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}}
+	if o := r.trees.lookup(p.Holds.NodeID, p.Holds.Incarnation); o != nil && !o.HasMissingAfter(0) &&
+		len(r.relay.infos) == 0 && (o.withheldTo == 0 || l.hs.caps.Has(wire.CapWithheld)) {
+		answer.Holds.Seq, answer.HoldsAfter = o.Covered, o.withheldTo
 	}
-	l.out.queuePing(wire.Ping{Holds: answer})
+	l.out.queuePing(answer)
 	r.links.wake(l)
 }
 
 // ackState tracks which writes a peer has acknowledged. It belongs to replicas.
 type ackState struct {
 	confirmed wire.Mark // the origin and sequence number in the peer's last response
+	after     uint64    // that response does not cover the writes up to this sequence number
 	asked     bool      // a request is outstanding
 	askAt     int64     // monotonic time before which no further request is sent
 	backoff   int64     // delay between a response and the next request; doubles while the peer makes no progress

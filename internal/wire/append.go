@@ -255,6 +255,7 @@ func AppendPing(b []byte, p Ping) []byte {
 	if m := p.Holds; m != (Mark{}) {
 		b = appendIntegers(b, pingHolds, m.NodeID, m.Incarnation, m.Seq, m.Sponsor, m.Lasting)
 	}
+	b = appendUint(b, pingHoldsAfter, p.HoldsAfter)
 	return end(b, at)
 }
 

@@ -282,14 +282,14 @@ func withheldSample() sample {
 	frame := wire.Frame{Withheld: []wire.Withheld{
 		{Key: "k", NodeID: 1, Incarnation: 2, Seq: 3, KeySize: 1, ValueSize: 1 << 20, Stamp: stamp, TTL: 60e9},
 		{Key: "#af63dc4c8601ec8c", NodeID: 4, Seq: 5, KeySize: 2000},
-	}}
+	}, Ping: &wire.Ping{Holds: wire.Mark{NodeID: 1, Incarnation: 2, Seq: 4}, HoldsAfter: 3}}
 	return sample{
 		name:  "markers for withheld writes",
 		bytes: encode(&frame),
 		message: &gossippb.Response{Withheld: []*gossippb.Withheld{
 			{Key: "k", NodeId: 1, Incarnation: 2, Seq: 3, KeySize: 1, ValueSize: 1 << 20, Wall: stamp.Wall, Logical: stamp.Logical, Ttl: 60e9},
 			{Key: "#af63dc4c8601ec8c", NodeId: 4, Seq: 5, KeySize: 2000},
-		}},
+		}, Ping: &gossippb.Ping{Holds: &gossippb.Mark{NodeId: 1, Incarnation: 2, Seq: 4}, HoldsAfter: 3}},
 		frame: frame,
 	}
 }

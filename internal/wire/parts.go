@@ -324,6 +324,8 @@ func decodePing(p []byte, v *Ping) error {
 			v.Far = r.v != 0
 		case pingBehind:
 			v.HopsBehind = r.v
+		case pingHoldsAfter:
+			v.HoldsAfter = r.v
 		case pingHolds:
 			if err := decodeMark(r.bytes(), &v.Holds); err != nil {
 				return err

@@ -114,15 +114,16 @@ const (
 	standinIncarnation = 4<<3 | typeVarint
 	standinKeep        = 5<<3 | typeVarint
 
-	pingDigest  = 1<<3 | typeFixed64
-	pingAsk     = 3<<3 | typeVarint
-	pingSame    = 4<<3 | typeVarint
-	pingID      = 5<<3 | typeVarint
-	pingMeasure = 6<<3 | typeVarint
-	pingFar     = 7<<3 | typeVarint
-	pingBehind  = 8<<3 | typeVarint
-	pingHolds   = 9<<3 | typeBytes
-	pingWall    = 2<<3 | typeVarint
+	pingDigest     = 1<<3 | typeFixed64
+	pingAsk        = 3<<3 | typeVarint
+	pingSame       = 4<<3 | typeVarint
+	pingID         = 5<<3 | typeVarint
+	pingMeasure    = 6<<3 | typeVarint
+	pingFar        = 7<<3 | typeVarint
+	pingBehind     = 8<<3 | typeVarint
+	pingHolds      = 9<<3 | typeBytes
+	pingHoldsAfter = 10<<3 | typeVarint
+	pingWall       = 2<<3 | typeVarint
 
 	cursorNodeID      = 1<<3 | typeVarint
 	cursorIncarnation = 2<<3 | typeVarint

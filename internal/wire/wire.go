@@ -265,6 +265,8 @@ type (
 		// Holds asks whether the receiver has a particular write, or confirms that the sender has it. It is zero in
 		// an ordinary ping.
 		Holds Mark
+		// HoldsAfter excludes the writes up to this sequence number from the confirmation in Holds.
+		HoldsAfter uint64
 	}
 	Exchange struct { // the top-level fields of a request/response exchange
 		MaxSeq      int64

@@ -1,6 +1,8 @@
 package networktest
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -69,6 +71,26 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestReplicasAfterOversizedWrite checks that a peer confirms the writes that it has, and only those, while it is
+// missing an entry that exceeds its limits.
+func TestReplicasAfterOversizedWrite(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(id int, c *gossip.Config) { c.Limits.Value = id * 10_000 }
+		writer := s.grow(1, 2)[1]
+		put := func(key string, size int) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			return writer.Put(ctx, key, make([]byte, size), &gossip.WriteOptions{Replicas: 1})
+		}
+		if err := put("large", 15_000); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Put of a value that the peer cannot hold returned %v, want a timeout", err)
+		}
+		if err := put("small", 1); err != nil {
+			t.Errorf("Put of a later value returned %v, want nil", err)
+		}
+	})
 }
 
 // TestPingIntervalIsChangedNodeByNode runs servers whose ping intervals differ by far more than the link timeout
