@@ -247,6 +247,8 @@ func lineError(err error) error {
 	switch {
 	case errors.As(err, new(*time.ParseError)):
 		return fmt.Errorf("%w: use a time such as 2026-01-31T13:45:00Z", err)
+	case strings.HasPrefix(err.Error(), "json: unknown field"): // encoding/json has no type for this error
+		return fmt.Errorf(`%w: the fields are "key", "text", "raw_bytes", "written" and "expires"`, err)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		err = errors.New("incomplete line")
 	case errors.As(err, &kind):
