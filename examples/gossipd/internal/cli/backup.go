@@ -24,7 +24,8 @@ The backup does not include reserved keys or bans.
 Each line is a JSON object with the fields "key", "text" (or "raw_bytes" in base64, if the value is large or not
 UTF-8), "written" and, if the key has a TTL, "expires". The last line is a trailer with the number of entries;
 if it is missing, the backup is truncated. If this node has not caught up with the cluster, export writes the
-keys that the node has and then fails.`,
+keys that the node has and then fails. If the node is missing keys because their values exceed --max-value,
+export prints a warning to standard error and still exits with status 0.`,
 		Example: `  gossipd export >backup.jsonl`,
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -34,6 +35,9 @@ keys that the node has and then fails.`,
 			}
 			if err := c.copy(cmd, "/v1/backup", url.Values{"prefix": args}); err != nil {
 				return err
+			}
+			if before.Withheld > 0 {
+				cmd.PrintErrln("The backup may be incomplete: " + describeWithheld(before.Withheld))
 			}
 			if !before.Ready {
 				return errors.New("keys may be missing because this node was not ready: " + before.Reason)
@@ -50,6 +54,16 @@ func importCommand(c *client) *cobra.Command {
 		Use:   "import [FILE]",
 		Short: "Restore a backup from a file or standard input",
 		Long: `Restore a backup made by "gossipd export" into a new or running cluster.
+
+Each line is a JSON object, such as {"key":"color","text":"blue"}, with these fields:
+
+  key        the key (required)
+  text       the value as text
+  raw_bytes  the value in base64; exactly one of "text" and "raw_bytes" is required
+  written    the write time, such as 2026-01-31T13:45:00Z; without it, the line is a new write
+  expires    the expiration time, in the same format; without it, the key does not expire
+
+The last line is a trailer with the number of entries, such as {"infos":1}.
 
 Each key keeps its original write time and expiration time. An import therefore does not replace newer values,
 and does not restore keys that were deleted after the backup, unless the deletion is older than the daemon's

@@ -186,7 +186,7 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	}
 	switch {
 	case resp.StatusCode == http.StatusNotFound && query.Has("key"):
-		return nil, fmt.Errorf("%w: %s: run \"gossipd list\" to see all keys", api.ErrNotFound, api.Printable(query.Get("key")))
+		return nil, c.notFound(ctx, query.Get("key"))
 	case resp.StatusCode == http.StatusNotFound, resp.StatusCode == http.StatusMethodNotAllowed:
 		return nil, errOldDaemon // the running daemon does not have this route
 	}
@@ -195,6 +195,16 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 		f.Error = strings.TrimSpace(string(text))
 	}
 	return nil, errors.New(f.Error)
+}
+
+// notFound returns the error for a key that the node does not have. If the node is missing keys because of size
+// limits, the error says so, because the key may exist on other nodes.
+func (c *client) notFound(ctx context.Context, key string) error {
+	advice := `run "gossipd list" to see all keys`
+	if s, err := c.ready(ctx, 0); err == nil && s.Withheld > 0 {
+		advice = "it may exist on other nodes: " + describeWithheld(s.Withheld)
+	}
+	return fmt.Errorf("%w: %s: %s", api.ErrNotFound, api.Printable(key), advice)
 }
 
 // ready returns the node's status as soon as the node is ready, or after the duration "wait" at the latest. It

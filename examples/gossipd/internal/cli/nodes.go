@@ -87,8 +87,10 @@ func checkCommand(c *client) *cobra.Command {
 when it joined. If it is not, print the reason and exit with status 1.
 
 A node stays ready if it falls behind later. With --max-lag, the check also fails if the node has been behind
-its peers for longer than that. Lag below about five seconds is never reported. Use --max-lag for monitoring
-rather than for a load balancer, because a burst of writes can put all nodes behind at the same time.`,
+its peers for longer than that, or is missing keys because their values exceed --max-value. A node reports lag
+after five to ten seconds, so shorter lag never fails the check. Only a node that has not caught up yet shows its
+missing writes at once, as progress in "gossipd status". Use --max-lag for monitoring rather than for a load
+balancer, because a burst of writes can put all nodes behind at the same time.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if maxLag < 0 {
@@ -107,6 +109,8 @@ rather than for a load balancer, because a burst of writes can put all nodes beh
 				problem = errors.New("the daemon is too old to report lag: upgrade it, or omit --max-lag")
 			case s.Lag.Seconds > maxLag.Seconds():
 				problem = fmt.Errorf("behind by %v", s.Lag)
+			case s.Withheld > 0:
+				problem = errors.New(describeWithheld(s.Withheld))
 			}
 			if err := output(cmd, c, s, func(w io.Writer, _ api.Status) {
 				if problem == nil {
@@ -120,7 +124,7 @@ rather than for a load balancer, because a burst of writes can put all nodes beh
 	}
 	cmd.Flags().Var((*config.Duration)(&wait), "wait", "how long to wait for the node to become ready, such as 30s")
 	cmd.Flags().Var((*config.Duration)(&maxLag), "max-lag",
-		"also fail if the node has been behind its peers for longer than this, such as 1m; --wait does not apply")
+		"also fail if the node has been behind for longer than this, such as 1m, or is missing oversized keys; --wait does not apply")
 	return cmd
 }
 

@@ -95,6 +95,15 @@ func printStatus(w io.Writer, s api.Status) {
 	printTable(w, rows)
 }
 
+// describeWithheld explains that the node is missing n keys because of size limits, and what to do about it.
+func describeWithheld(n int) string {
+	keys := "keys"
+	if n == 1 {
+		keys = "key"
+	}
+	return fmt.Sprintf("this node is missing %d %s because of size limits: see its log, and raise --max-value", n, keys)
+}
+
 // nodeLabel returns the node's name, or its ID if it has no name.
 func nodeLabel(id uint64, name string) string {
 	if name != "" {
