@@ -180,6 +180,31 @@ func TestNames(t *testing.T) {
 	})
 }
 
+func TestSlowLine(t *testing.T) {
+	gossiptest.Run(t, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
+			g, err := gossip.New(h.Config())
+			if err != nil {
+				s.Fatal(err)
+			}
+			return g
+		})
+		s.Faults(fault.Fault{Kind: fault.HostRate, For: time.Minute, Nodes: []int{1}, Amount: 10_000})
+		s.RunFor(10 * time.Second)
+		if err := c.App(0).AddInfo("big", make([]byte, 200_000), 0); err != nil { // takes 20 s on the line
+			s.Fatal(err)
+		}
+		s.RunFor(12 * time.Second)
+		if lag := c.App(1).Status().Lag; lag.Since.IsZero() {
+			s.Fatal("the node does not report lag")
+		}
+		s.Eventually(30*time.Second, "the value arrives", func() error {
+			_, err := c.App(1).GetInfo("big")
+			return err
+		})
+	})
+}
+
 func TestTwoNodes(t *testing.T) {
 	a := gossiptest.NewNode(t, nil)
 	b := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network})
