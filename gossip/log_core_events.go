@@ -86,8 +86,10 @@ func (l *loop) handleEvent(e core.Event) {
 		l.report(logEvent{level: slog.LevelWarn, text: "entry from peer refused", peer: peer, key: e.Text, err: err,
 			observe: refusedInfo(e.Text, err)})
 	case core.EntryWithheld:
+		peer.Addr = l.g.advertisedAddr(peer.NodeID) // the peer is the entry's writer, which may have no link to this node
 		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text, err: ErrTooLarge, args: []any{"bytes", e.Count},
-			text:    "entry exceeds this node's size limits and is missing here; raise Limits.Key, Limits.Value or Limits.Frame",
+			text: "entry exceeds this node's size limits and is missing here; " +
+				"raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value)",
 			observe: refusedInfo(e.Text, ErrTooLarge)})
 	case core.StoredTooLarge:
 		l.report(logEvent{level: slog.LevelWarn, key: e.Text, err: ErrTooLarge,
@@ -131,6 +133,16 @@ func (l *loop) handleEvent(e core.Event) {
 		l.report(logEvent{level: slog.LevelError, peer: peer, err: ErrLimit, args: []any{"what", e.Text},
 			text: "limit reached", aboutSelf: isSelf})
 	}
+}
+
+// advertisedAddr returns the address in the descriptor of the given node, or the zero address if this node does not
+// have that descriptor.
+func (g *Gossip) advertisedAddr(id NodeID) transport.Addr {
+	addr, err := g.GetNodeIDAddress(id)
+	if err != nil {
+		return transport.Addr{}
+	}
+	return transport.MakeAddr(addr.Network(), addr.String())
 }
 
 // linkDown reports that an admitted link has closed. As the cause, it prefers a refusal sent by either end, then

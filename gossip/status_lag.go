@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // Lag describes how far a node is behind the peers that it can reach. The zero value means that the node is keeping
@@ -16,7 +15,7 @@ import (
 // must not take them all out of a load balancer.
 type Lag struct {
 	// Since is when the node fell behind, on the node's clock. It is the zero time unless writes that a peer has
-	// have been missing here for about five seconds. It is reset when writes arrive promptly again, or when no
+	// have been missing here for five to ten seconds. It is reset when writes arrive promptly again, or when no
 	// reachable peer has the missing ones any more.
 	Since time.Time
 
@@ -61,7 +60,7 @@ func (r *lagReporter) update(now int64) {
 	}
 	switch {
 	case lag.Since == 0 && was.Since != 0:
-		r.report(logEvent{level: slog.LevelInfo, text: "node is no longer behind its peers",
+		r.report(logEvent{level: slog.LevelInfo, text: "this node is no longer behind its peers",
 			args: []any{"behind", time.Duration(now - was.Since).Round(time.Second)}})
 	case lag.Since == 0:
 	case was.Since == 0, lag.Stalled && !was.Stalled:
@@ -76,21 +75,21 @@ func (r *lagReporter) update(now int64) {
 func (r *lagReporter) warn(now int64) {
 	r.backoff = min(max(2*r.backoff, minLogBackoff), maxLogBackoff)
 	r.warnAt = now + int64(r.backoff)
-	e := logEvent{level: slog.LevelWarn, text: "node is behind its peers and is catching up",
+	e := logEvent{level: slog.LevelWarn, text: "this node is behind its peers and is catching up",
 		args: []any{"behind", time.Duration(now - r.last.Since).Round(time.Second)}}
 	if r.last.Writes > 0 {
 		e.args = append(e.args, "writes", r.last.Writes)
 	}
 	if id := NodeID(r.last.Peer); id != 0 {
-		e.peer = Peer{NodeID: id, Name: r.g.NodeName(id)}
-		if addr, err := r.g.GetNodeIDAddress(id); err == nil { // the peer's descriptor may be among the missing writes
-			e.peer.Addr = transport.MakeAddr(addr.Network(), addr.String())
-		}
+		e.peer = Peer{NodeID: id, Name: r.g.NodeName(id), Addr: r.g.advertisedAddr(id)}
 	}
 	if r.last.Stalled {
-		e.text = "node is behind its peers and is not advancing; check whether the network drops large packets (MTU)"
+		e.text = "this node is behind its peers and is not advancing; check whether the network drops large packets (MTU)"
 	} else if !r.core.CaughtUp() {
 		e.level = slog.LevelInfo // a joining node is expected to be behind
+	}
+	if r.last.Peer != 0 {
+		e.text += "; the named peer has some of the missing writes"
 	}
 	r.report(e)
 }

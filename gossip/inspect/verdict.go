@@ -90,8 +90,8 @@ func assess(s *state) verdict {
 	}
 	if n := s.Node.Withheld; n > 0 {
 		say(levelWarning, fmt.Sprintf("This node is missing %s because of size limits.", plural(n, "entry", "entries")),
-			"Raise Limits.Key, Limits.Value or Limits.Frame on the nodes that log \"entry exceeds this node's size limits\". "+
-				"Until then, readers on this node see the previous values.")
+			"Raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value) on the nodes that log "+
+				"\"entry exceeds this node's size limits\". Until then, readers on this node see the previous values.")
 	}
 	if n := s.Node; n.CaughtUp && !n.LagSince.IsZero() && !n.Stalled {
 		say(levelWarning, "This node is behind its peers and is catching up.", s.lagSummary()+

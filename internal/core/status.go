@@ -64,8 +64,14 @@ func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 // the peers through which they would have arrived.
 func (c *Core) Withheld() int { return len(c.withheld.markers) }
 
-// Lag returns how far the node is behind its peers. The result changes at most once per second.
-func (c *Core) Lag() Lag { return c.backlog.report }
+// Lag returns how far the node is behind its peers. The result changes at most once per second, and when the node
+// catches up.
+func (c *Core) Lag() Lag {
+	if c.catchUp.done && c.backlog.report.Since == 0 {
+		return Lag{} // the report may still show the progress of catching up, until the next check
+	}
+	return c.backlog.report
+}
 
 // CaughtUp reports whether the node has all entries that the cluster had when the node joined. Once true, it stays
 // true.

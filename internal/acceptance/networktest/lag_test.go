@@ -168,6 +168,9 @@ func TestLagOnASlowLine(t *testing.T) {
 			t.Errorf("Ready = %v, CaughtUp = %v, Lag = %+v, want a ready node that is behind and advancing", st.Ready, st.CaughtUp, st.Lag)
 		}
 		p.wantVerdict(t, "is behind its peers and is catching up", "Missing writes: at least")
+		if log := p.log.String(); !strings.Contains(log, "this node is behind its peers and is catching up; the named peer has") {
+			t.Errorf("the log does not say which node is behind:\n%s", log)
+		}
 		neverBehind(t, writer)
 		s.kill(writer)
 		within(t, 30*time.Second, "the lag ends with the only node that had the writes", func() error { return keepingUp(p) })
@@ -189,5 +192,23 @@ func TestWithheldEntriesAreReported(t *testing.T) {
 			}
 		}
 		neverBehind(t, all...)
+	})
+}
+
+// TestProgressEndsWithCatchingUp checks that a node stops showing its progress as soon as it has caught up, rather than
+// at its next check for lag.
+func TestProgressEndsWithCatchingUp(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		must(t, s.grow(1, 1)[0].fill("row:", 60, 10_000, 0)) // takes 2.4 s on the line
+		time.Sleep(10 * time.Second)                         // the first node catches up
+		s.rate = 2 * mbit
+		p := s.start(2)
+		within(t, 5*time.Second, "the node catches up", func() error {
+			if st := p.Status(); !st.CaughtUp {
+				return fmt.Errorf("lag is %+v", st.Lag)
+			}
+			return nil
+		})
+		must(t, keepingUp(p))
 	})
 }

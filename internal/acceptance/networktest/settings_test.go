@@ -51,6 +51,8 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 						within(t, 30*time.Second, "a server with the higher limit has the entry", func() error { return have(tt.key, tt.value, p) })
 					} else if small = p; strings.Count(p.log.String(), "exceeds this node's size limits") != 1 {
 						t.Errorf("server %d did not warn exactly once:\n%s", p.id, p.log.String()[logged[p]:])
+					} else if log := p.log.String()[logged[p]:]; strings.Contains(log, `addr=""`) {
+						t.Errorf("server %d did not log the writer's address:\n%s", p.id, log)
 					}
 				}
 				time.Sleep(time.Minute)
