@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/bits"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -167,6 +168,28 @@ type Limits struct {
 	// also retains additional tombstones while they are younger than [Timers.TombstoneTTL], but never more than
 	// 1.25 times Infos in total.
 	Tombstones int
+
+	// Bytes limits the total size of the live entries. An entry counts its key, its value and [EntryOverhead].
+	// Every node holds every entry, so the lowest Bytes of any live member applies to all writers: a write that
+	// would raise the total above it is refused with a [*LimitError]. Deletions, and writes that do not enlarge an
+	// entry, are never refused for their size.
+	//
+	// The node accepts up to 25% more from its peers, because they write concurrently. Tombstones and expired
+	// entries have a separate budget of another 25%. To size a process, see docs/guide/limits.md.
+	//
+	// The node logs a warning at 80% of the limit. If Bytes is zero, it warns from 512 MiB on, and the limit is
+	// 4 GiB, or 1 GiB on a 32-bit platform.
+	Bytes int64
+
+	// WriterBytes is this node's quota: the maximum size of the live entries that were last written under its node
+	// ID, counted as for Bytes. It keeps one writer from using up the room of all others. The node logs a warning
+	// at 80% of the quota. Zero means no quota.
+	WriterBytes int64
+
+	// WriteRate is the maximum number of writes per second that this node accepts from the application, with bursts
+	// of up to one second's worth. Beyond it, AddInfo returns a [*LimitError], and Put and AddInfos wait. Deletions
+	// do not count. Zero means no limit.
+	WriteRate int
 }
 
 // Timers holds a node's timeouts and intervals. A zero field selects the default, and a negative field is an error.
@@ -247,6 +270,9 @@ const (
 	defaultDial   = 5 * time.Second
 	day           = 24 * time.Hour
 	years         = 365 * day
+
+	defaultBytes     int64 = 1 << (28 + bits.UintSize/16) // 4 GiB, or 1 GiB on a 32-bit platform
+	defaultWarnBytes int64 = 512 << 20
 )
 
 // complete returns a copy of c with defaults filled in. If c is invalid, the error lists every problem.
@@ -297,6 +323,9 @@ func (c Config) complete() (Config, error) {
 	bad.fill("Limits.Tombstones", &l.Tombstones, 0)
 	bad.fill("Limits.Commands", &l.Commands, 1<<16)
 	bad.fill("Limits.CommandBytes", &l.CommandBytes, 64<<20)
+	bad.fill("Limits.WriteRate", &l.WriteRate, 0)
+	bad.fillBytes("Limits.Bytes", &l.Bytes, defaultBytes)
+	bad.fillBytes("Limits.WriterBytes", &l.WriterBytes, 0)
 	info := l.Key + l.Value
 	bad.addIf(l.Frame < info+frameOverhead, "Limits.Frame (%d bytes) is too small for the largest entry: "+
 		"Key %d and Value %d require %d", l.Frame, l.Key, l.Value, info+frameOverhead)
@@ -371,6 +400,12 @@ func (p *problems) fill(name string, field *int, value int) {
 	if *field == 0 {
 		*field = value
 	}
+}
+
+// fillBytes is like fill, for a number of bytes that may not fit in an int.
+func (p *problems) fillBytes(name string, field *int64, value int64) {
+	p.addIf(*field < 0, "negative %s: %v", name, *field)
+	*field = min(cmp.Or(*field, value), maxNumber) // math.MaxInt64 is a common way to ask for no limit
 }
 
 // frameLimits holds the size limits for incoming and outgoing frames.

@@ -57,7 +57,8 @@ var (
 	// ErrTooLarge means that a value exceeds Limits.Value, or that an entry is too large for the Transport.
 	ErrTooLarge = errors.New("gossip: too large")
 
-	// ErrLimit means that the node has reached a capacity limit, such as Limits.Infos or Limits.Commands.
+	// ErrLimit means that the node has reached a capacity limit, such as Limits.Infos or Limits.Commands. A
+	// write that is refused because of Limits.Bytes, WriterBytes or WriteRate returns a [*LimitError].
 	ErrLimit = errors.New("gossip: limit reached")
 
 	// ErrTooFewPeers means that the node has fewer linked peers than WriteOptions.Replicas requires.
@@ -90,6 +91,46 @@ var (
 	// ErrBarred is returned by Run if the node has been banned with [Gossip.Bar]. It wraps ErrUnauthorized.
 	ErrBarred = fmt.Errorf("%w: node is banned", ErrUnauthorized)
 )
+
+// A LimitError reports that a write was refused because of [Limits.Bytes], [Limits.WriterBytes] or
+// [Limits.WriteRate]. Nothing was written. It wraps [ErrLimit].
+type LimitError struct {
+	Limit string // the name of the limit: LimitBytes, LimitWriterBytes or LimitWriteRate
+	Max   int64  // its value, in bytes or in writes per second
+
+	// Used is the number of bytes in use, including queued writes, and Need is the number that the write would have
+	// added. Both are 0 for LimitWriteRate.
+	Used, Need int64
+
+	// NodeID and Name identify the node that has the limit. For LimitBytes, that is the live member with the lowest
+	// limit. Otherwise it is the writing node.
+	NodeID NodeID
+	Name   string
+
+	// RetryAfter is how long it takes until LimitWriteRate allows another write. It is 0 for the other limits,
+	// because waiting does not make room.
+	RetryAfter time.Duration
+}
+
+// The values of [LimitError.Limit].
+const (
+	LimitBytes       = "Limits.Bytes"
+	LimitWriterBytes = "Limits.WriterBytes"
+	LimitWriteRate   = "Limits.WriteRate"
+)
+
+// Error names the limit, its value and the usage.
+func (e *LimitError) Error() string {
+	node := Peer{NodeID: e.NodeID, Name: e.Name}
+	if e.Limit == LimitWriteRate {
+		return fmt.Sprintf("%v: %s of %v is %d writes per second; retry in %v", ErrLimit, e.Limit, node, e.Max, e.RetryAfter)
+	}
+	return fmt.Sprintf("%v: %s of %v is %d bytes, %d are in use, and the write needs %d more; "+
+		"delete entries or raise the limit", ErrLimit, e.Limit, node, e.Max, e.Used, e.Need)
+}
+
+// Unwrap returns [ErrLimit].
+func (e *LimitError) Unwrap() error { return ErrLimit }
 
 // refusalErrors maps each reason for refusing a link that needs an operator's attention to its error. The remaining
 // reasons are in routineRefusals.

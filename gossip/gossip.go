@@ -57,6 +57,8 @@ type Gossip struct {
 	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
 
+	usageCache usageCache
+
 	updating chan struct{} // semaphore that serializes the writes of View.Update
 
 	// deferredDescriptor holds a descriptor that was set before Run read the node's ID from the Store. It is nil if

@@ -54,6 +54,24 @@ type Status struct {
 	Tombstones      int // number of deleted entries among Deletions; these count toward Limits.Tombstones
 	TombstonesLimit int // number of tombstones that fit before any are evicted early; see Limits.Tombstones
 
+	// Bytes is the size of the live entries, as counted for [Limits.Bytes]. [Gossip.Usage] breaks it down.
+	Bytes int64
+
+	// BytesLimit is the size at which this node refuses writes: the lowest Limits.Bytes of this node and the live
+	// members. BytesLimitNode is the node that has that limit. BytesWarning is the size from which this node warns.
+	BytesLimit     int64
+	BytesLimitNode NodeID
+	BytesWarning   int64
+
+	WriterBytes      int64 // the part of Bytes that was written under this node's ID
+	WriterBytesLimit int64 // the configured Limits.WriterBytes, or 0 if there is no quota
+	DeletionBytes    int64 // size of the Deletions, which is not part of Bytes
+
+	// Incomplete reports that this node is missing entries because it had no room for them (see [Limits.Bytes] and
+	// [Limits.Infos]). Readers see the previous value of such a key, if there is one. The node fetches the entries
+	// when it has room again.
+	Incomplete bool
+
 	// StoreError is the error from the last write to the Store, or nil if that write succeeded.
 	StoreError error
 

@@ -266,6 +266,9 @@ func Retention(tombstoneTTL int64) int64 { return store.Retention(tombstoneTTL) 
 // disk.
 const FromBase = store.FromBase
 
+// EntryOverhead is the number of bytes that an entry counts in addition to its key and value.
+const EntryOverhead = store.EntryOverhead
+
 // Kinds of [Change].
 const (
 	Added     = store.Added

@@ -1,0 +1,132 @@
+package gossip
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// EntryOverhead is the number of bytes that an entry counts toward [Limits.Bytes] and [Limits.WriterBytes] in
+// addition to its key and value.
+const EntryOverhead = core.EntryOverhead
+
+// Usage says which writers and key prefixes account for the bytes that a node holds.
+type Usage struct {
+	Infos int   // number of live entries
+	Bytes int64 // their size, as counted for Limits.Bytes
+
+	Writers  []WriterUsage // the ten largest writers, largest first
+	Prefixes []PrefixUsage // the ten largest key prefixes, largest first
+}
+
+// WriterUsage describes the live entries that one node wrote, in any of its incarnations.
+type WriterUsage struct {
+	NodeID NodeID // 0 for entries that were loaded from the Store and have not been republished yet
+	Name   string // see Gossip.NodeName
+	Infos  int    // number of entries
+	Bytes  int64  // their size, as counted for Limits.Bytes
+}
+
+// PrefixUsage describes the live entries whose keys have a common prefix.
+type PrefixUsage struct {
+	// Prefix is the start of the keys, up to and including the first colon or slash. A key that has neither is its
+	// own prefix. The empty Prefix stands for all prefixes that were not counted separately because there were more
+	// than 4,096.
+	Prefix string
+
+	Infos int   // number of entries
+	Bytes int64 // their size, as counted for Limits.Bytes
+}
+
+const (
+	usageRows   = 10   // maximum length of the lists in a Usage
+	maxPrefixes = 4096 // maximum number of prefixes that a scan counts separately
+
+	// usageLifePerEntry is how long the result of a scan is reused, per entry scanned. Scanning an entry takes
+	// about a hundredth of this time, which bounds the share of a CPU that callers of Usage can consume.
+	usageLifePerEntry = 10 * time.Microsecond
+	// Scans of fewer than usageCacheFrom entries are cheap, and their results are not reused.
+	usageCacheFrom = 10_000
+)
+
+// usageCache holds the result of the latest scan.
+type usageCache struct {
+	mu    sync.Mutex // held during a scan, so that concurrent callers share it
+	usage Usage
+	until int64 // monotonic time until which usage is reused
+}
+
+// Usage returns the largest writers and key prefixes. The caller may modify the result.
+//
+// Usage scans all entries, without delaying the node. To bound that cost, a node with more than 10,000 entries
+// reuses the result for one second per 100,000 entries. [Gossip.Status] has the current totals.
+func (g *Gossip) Usage() Usage {
+	c := &g.usageCache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := g.now().Mono; now >= c.until {
+		c.usage = g.scanUsage()
+		if c.usage.Infos > usageCacheFrom {
+			c.until = now + int64(c.usage.Infos)*int64(usageLifePerEntry)
+		}
+	}
+	u := c.usage
+	u.Writers, u.Prefixes = slices.Clone(u.Writers), slices.Clone(u.Prefixes)
+	return u
+}
+
+func (g *Gossip) scanUsage() (u Usage) {
+	writers, prefixes := shares[NodeID]{}, shares[string]{}
+	g.records.Each(func(rec *core.Record) {
+		size, prefix := rec.LiveBytes(), rec.Key()
+		if i := strings.IndexAny(prefix, ":/"); i >= 0 {
+			prefix = prefix[:i+1]
+		}
+		if len(prefixes) >= maxPrefixes && prefixes[prefix] == nil {
+			prefix = ""
+		}
+		u.Infos++
+		u.Bytes += size
+		writers.add(NodeID(rec.Node), size)
+		prefixes.add(prefix, size)
+	})
+	for _, id := range writers.largest() {
+		u.Writers = append(u.Writers, WriterUsage{id, g.NodeName(id), writers[id].infos, writers[id].bytes})
+	}
+	for _, p := range prefixes.largest() {
+		// Copy the prefix, because it shares its memory with the entry's value.
+		u.Prefixes = append(u.Prefixes, PrefixUsage{strings.Clone(p), prefixes[p].infos, prefixes[p].bytes})
+	}
+	return u
+}
+
+// shares sums the entries of each writer or of each prefix.
+type shares[K cmp.Ordered] map[K]*share
+
+type share struct {
+	infos int
+	bytes int64
+}
+
+func (m shares[K]) add(k K, size int64) {
+	s := m[k]
+	if s == nil {
+		s = new(share)
+		m[k] = s
+	}
+	s.infos++
+	s.bytes += size
+}
+
+// largest returns up to usageRows keys of m, those with the most bytes first.
+func (m shares[K]) largest() []K {
+	ranked := slices.SortedFunc(maps.Keys(m), func(a, b K) int {
+		return cmp.Or(cmp.Compare(m[b].bytes, m[a].bytes), cmp.Compare(a, b))
+	})
+	return ranked[:min(len(ranked), usageRows)]
+}
