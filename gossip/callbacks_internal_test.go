@@ -13,7 +13,7 @@ import (
 // These tests drive a callback's queue directly, to reach states that are rare in a running node.
 
 func record(key string, wall int64) *core.Record {
-	return &core.Record{Body: wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}}.With(key, "")}
+	return core.NewRecord(wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}}.With(key, ""))
 }
 
 // callbackQueue returns the queue of a new callback whose initial replay consists of the given records.
@@ -27,7 +27,7 @@ func queuedKeys(w *watch) string {
 	var text string
 	var e Event
 	for n, ok := w.pop(&e); ok; n, ok = w.pop(&e) {
-		text += fmt.Sprintf("%s%d ", n.rec.Key(), n.rec.Stamp.Wall)
+		text += fmt.Sprintf("%s%d ", n.rec.Key(), n.rec.Stamp().Wall)
 	}
 	return text
 }
@@ -95,8 +95,8 @@ func TestQueuedRecordsCoveredByReplayAreDropped(t *testing.T) {
 
 func TestCompareOrdersRecords(t *testing.T) {
 	rec := func(wall int64, logical int32, node, inc, seq uint64) *core.Record {
-		return &core.Record{Body: wire.Body{Stamp: wire.Stamp{Wall: wall, Logical: logical},
-			Node: node, Seq: seq}, Incarnation: inc}
+		return (&core.Record{Incarnation: inc}).WithBody(wire.Body{Stamp: wire.Stamp{Wall: wall, Logical: logical},
+			Node: node, Seq: seq})
 	}
 	ordered := []*core.Record{rec(1, 1, 9, 9, 9), rec(1, 2, 1, 9, 9), rec(1, 2, 2, 1, 9),
 		rec(1, 2, 2, 2, 1), rec(1, 2, 2, 2, 2), rec(2, 0, 0, 0, 0)}

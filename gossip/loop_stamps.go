@@ -86,7 +86,7 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 		replaced = max(replaced, w.stamp.UnixNano())
 	}
 	if rec := recs.Get(key); rec != nil {
-		replaced = max(replaced, rec.Stamp.Wall)
+		replaced = max(replaced, rec.Stamp().Wall)
 	}
 	if replaced == math.MaxInt64 {
 		return 0
@@ -103,10 +103,10 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 	storeIfChanged(&s.newest, newest)
 	storeIfChanged(&s.correction, correction)
 	note := func(rec *core.Record) {
-		if rec.State != wire.Live && s.isAhead(rec.Stamp, wall) {
+		if rec.State != wire.Live && s.isAhead(rec.Stamp(), wall) {
 			q.mu.Lock()
 			defer q.mu.Unlock()
-			s.noteAhead(rec.Key(), rec.Stamp)
+			s.noteAhead(rec.Key(), rec.Stamp())
 		}
 	}
 	for _, ch := range changes {

@@ -29,7 +29,7 @@ func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, u
 	if !readindex.IsLive(rec, now.Mono) {
 		return 0, math.MaxInt64
 	}
-	at, isSuspected := g.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp.Wall))
+	at, isSuspected := g.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
 	switch {
 	case !isSuspected:
 		return rec.Incarnation, math.MaxInt64

@@ -172,8 +172,8 @@ func (w *pendingWrite) info() Info {
 func (g *Gossip) makeInfo(r *core.Record, now core.Now) Info {
 	info := Info{
 		Value:  []byte(r.Value()),
-		Stamp:  time.Unix(0, r.Stamp.Wall),
-		TTL:    time.Duration(r.TTL),
+		Stamp:  time.Unix(0, r.Stamp().Wall),
+		TTL:    time.Duration(r.TTL()),
 		Hops:   int(r.Hops),
 		NodeID: g.writerOf(r),
 		Age:    max(0, time.Duration(now.Mono-r.Born)),
@@ -222,8 +222,8 @@ func isOwn(rec *core.Record) bool { return rec.From == 0 }
 // which the writer sets to at least that age. If Keep exceeds the record's total age, the writer extended Keep to
 // outlast a replaced entry, so the age at the write is unknown and ageAtWrite returns 0.
 func ageAtWrite(rec *core.Record) int64 {
-	if rec.Keep > rec.Taken-rec.Born {
+	if rec.Keep() > rec.Taken-rec.Born {
 		return 0
 	}
-	return rec.Keep
+	return rec.Keep()
 }

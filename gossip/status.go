@@ -197,7 +197,7 @@ func (g *Gossip) Explain(key string) (Explanation, error) {
 		Name:        g.NodeName(g.writerOf(rec)),
 		Incarnation: rec.Incarnation,
 		Seq:         rec.Seq,
-		Logical:     rec.Stamp.Logical,
+		Logical:     rec.Stamp().Logical,
 		Peer:        g.linkPeer(rec.From),
 		Taken:       time.Unix(0, now.Wall).Add(time.Duration(rec.Taken - now.Mono)),
 		Delay:       time.Duration(rec.Taken - rec.Born - ageAtWrite(rec)),

@@ -110,13 +110,13 @@ func (s *storedInfos) note(c core.Change) {
 	}
 	if c.Kind != core.Added {
 		if old := s.g.records.Get(rec.Key()); old != nil {
-			s.liveBytes -= wire.InfoSize(&old.Body)
+			s.liveBytes -= old.Size()
 		}
 	}
 	if rec.State == wire.Live {
-		s.liveBytes += wire.InfoSize(&rec.Body)
+		s.liveBytes += rec.Size()
 	} else {
-		s.deadBytes += wire.InfoSize(&rec.Body)
+		s.deadBytes += rec.Size()
 	}
 	missed := s.missing[rec.Key()]
 	delete(s.missing, rec.Key())
@@ -193,7 +193,7 @@ func (s *storedInfos) deadRecords() (recs []*core.Record) {
 	for rec := range s.core.DeadRecords() {
 		if s.persists(rec.Key()) && !s.g.barsSelf(rec.Key()) {
 			recs = append(recs, rec)
-			s.deadBytes += wire.InfoSize(&rec.Body)
+			s.deadBytes += rec.Size()
 		}
 	}
 	s.deadBytesCounted = s.deadBytes
@@ -210,7 +210,7 @@ func (s *storedInfos) isBloated() bool {
 	}
 	needed := s.liveBytes + s.deadBytes
 	for _, rec := range s.missing {
-		needed += wire.InfoSize(&rec.Body)
+		needed += rec.Size()
 	}
 	spare := needed
 	if s.checkpointDue {

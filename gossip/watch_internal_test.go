@@ -28,7 +28,7 @@ func takeAll(w *watch) string {
 		if n.replay {
 			told += "replay "
 		}
-		told += fmt.Sprintf("%v %s%d ", n.kind, n.rec.Key(), n.rec.Stamp.Wall)
+		told += fmt.Sprintf("%v %s%d ", n.kind, n.rec.Key(), n.rec.Stamp().Wall)
 	}
 	return told
 }
@@ -366,8 +366,8 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 				if !ok {
 					return
 				}
-				if old := known[n.rec.Key()]; old != nil && old.Stamp.Wall >= n.rec.Stamp.Wall {
-					t.Fatalf("seed %d: %q %d comes after %d", seed, n.rec.Key(), n.rec.Stamp.Wall, old.Stamp.Wall)
+				if old := known[n.rec.Key()]; old != nil && old.Stamp().Wall >= n.rec.Stamp().Wall {
+					t.Fatalf("seed %d: %q %d comes after %d", seed, n.rec.Key(), n.rec.Stamp().Wall, old.Stamp().Wall)
 				}
 				if known[n.rec.Key()] = n.rec; n.kind.gone() {
 					delete(known, n.rec.Key())

@@ -162,10 +162,11 @@ func TestBrokenRestore(t *testing.T) {
 			core: func(b *broken) {
 				b.out = func(out *core.Outputs) {
 					for i := range out.Changes {
-						r := *out.Changes[i].Record
+						r := out.Changes[i].Record
 						if r.Key() == "a" && r.Value() == "n5 at 30s" && r.Node == b.node {
-							r.Body = wire.Body{Node: r.Node, Seq: r.Seq, Stamp: older, TTL: r.TTL, Keep: r.Keep, State: r.State, Again: r.Again, Tag: r.Tag}.With(r.Key(), r.Value())
-							out.Changes[i].Record = &r
+							body := r.Body()
+							body.Stamp = older
+							out.Changes[i].Record = r.WithBody(body)
 						}
 					}
 				}

@@ -45,13 +45,14 @@ func (d disk) original(r *core.Record) *core.Record {
 func (d disk) read(instance uint64, down int64) []*core.Record {
 	var all []*core.Record
 	for _, r := range d { // order: the records are sorted below, so map order does not matter
-		body := r.Body
+		body := r.Body()
 		body.Node, body.Seq, body.Again = 0, 0, false // a restored record does not say which node wrote it
-		born := r.Born
+		restored := core.NewRecord(body)
+		restored.Born, restored.From = r.Born, core.FromBase
 		if r.State != wire.Live {
-			born += down
+			restored.Born += down
 		}
-		all = append(all, &core.Record{Body: body, Born: born, From: core.FromBase})
+		all = append(all, restored)
 	}
 	place := func(r *core.Record) uint64 {
 		return wire.Hash(uint64(crc32.ChecksumIEEE([]byte(r.Key())))) - instance

@@ -217,6 +217,6 @@ func (s *Swarm) reportChange(n *node, c *core.Change) {
 	r := c.Record
 	s.changes = append(s.changes, Change{
 		Node: int(n.id), Kind: coreKinds[c.Kind], Key: r.Key(), Value: r.Value(), From: n.disk.original(r).Node,
-		Stamp: time.Unix(0, r.Stamp.Wall), At: s.Now(),
+		Stamp: time.Unix(0, r.Stamp().Wall), At: s.Now(),
 	})
 }

@@ -151,7 +151,7 @@ func (s *Swarm) notifyObservers(st Step) {
 // entry converts a record to an Entry. A record that was restored from disk keeps the Version of its original
 // write.
 func (d disk) entry(r *core.Record) Entry {
-	e := Entry{Key: r.Key(), Version: version(d.original(r)), TTL: time.Duration(r.TTL),
+	e := Entry{Key: r.Key(), Version: version(d.original(r)), TTL: time.Duration(r.TTL()),
 		Live: r.State == wire.Live, Deleted: r.State == wire.Tombstone}
 	if e.Live {
 		e.Value = r.Value()
@@ -161,7 +161,7 @@ func (d disk) entry(r *core.Record) Entry {
 }
 
 func version(r *core.Record) Version {
-	return Version{Wall: r.Stamp.Wall, Logical: r.Stamp.Logical, Node: int(r.Node) - 1, Incarnation: r.Incarnation, Seq: r.Seq}
+	return Version{Wall: r.Stamp().Wall, Logical: r.Stamp().Logical, Node: int(r.Node) - 1, Incarnation: r.Incarnation, Seq: r.Seq}
 }
 
 // Entry returns the node's entry for key, which may be a tombstone. It returns false if there is no entry or the

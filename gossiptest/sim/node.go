@@ -257,7 +257,7 @@ func (d driver) Frame(host int, l simnet.ID, frame []byte) {
 		d.fail(fmt.Errorf("n%d received %d bytes from n%d: %w", host, len(frame), w.To, err))
 		return
 	}
-	d.writeLog.shareBodies(f)
+	d.writeLog.shareValues(f)
 	control := controlBytes(f, frame)
 	d.stats.frame(f, len(frame), control)
 	d.writeLog.countCopies(f)

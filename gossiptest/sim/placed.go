@@ -82,16 +82,15 @@ func (s *Swarm) placedIncarnation() uint64 {
 // "ahead" is the offset of the node's wall clock from the Swarm's time.
 func (s *Swarm) placedBase(ahead time.Duration) *core.Base {
 	now := core.Now{Mono: int64(s.Now()), Wall: epoch + int64(s.Now())}
-	records := make([]core.Record, len(s.nodes))
+	records := make([]*core.Record, len(s.nodes))
 	for i := range records {
 		ttl := int64(s.opts.DescriptorTTL)
 		// Give the descriptors random ages so that they are not all refreshed at the same time.
 		age := simnet.Below(simnet.Hash(s.opts.Seed, saltPlace, uint64(i)), ttl/4)
-		records[i] = core.Record{
-			Body:        wire.Body{Node: uint64(i) + 1, Seq: 1, Stamp: wire.Stamp{Wall: now.Wall - age}, TTL: ttl}.With(descriptorKey(i), s.descriptor(i)),
-			Incarnation: s.placedIncarnation(), Hops: 1,
-			Born: now.Mono - age, Taken: now.Mono,
-		}
+		body := wire.Body{Node: uint64(i) + 1, Seq: 1, Stamp: wire.Stamp{Wall: now.Wall - age}, TTL: ttl}
+		r := core.NewRecord(body.With(descriptorKey(i), s.descriptor(i)))
+		r.Incarnation, r.Hops, r.Born, r.Taken = s.placedIncarnation(), 1, now.Mono-age, now.Mono
+		records[i] = r
 	}
 	now.Wall += int64(ahead)
 	return core.NewBase(now, records)

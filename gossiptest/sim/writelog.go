@@ -20,7 +20,7 @@ type writeLog struct {
 	latest []*Update // latest write, by key index
 	count  int       // number of writes
 
-	bodies  []*wire.Body  // body of the latest write, by key index
+	values  []string      // value of the latest write, by key index
 	writers [][]runWrites // writes by node, grouped by incarnation
 }
 
@@ -71,7 +71,7 @@ func (k *writeLog) key(name string) int32 {
 		i = int32(len(k.names))
 		k.keys[name] = i
 		k.names, k.latest = append(k.names, name), append(k.latest, nil)
-		k.bodies = append(k.bodies, nil)
+		k.values = append(k.values, "")
 	}
 	return i
 }
@@ -99,17 +99,17 @@ func (k *writeLog) countCopies(f *wire.Frame) {
 	}
 }
 
-// shareBodies saves memory by replacing each entry in a received frame with the writer's own identical copy, so
-// that all nodes share one key and value. It does so only for the latest write to each key.
-func (k *writeLog) shareBodies(f *wire.Frame) {
+// shareValues saves memory by replacing each value in a received frame with the writer's own identical copy, so
+// that all nodes share a large value. It does so only for the latest write to each key.
+func (k *writeLog) shareValues(f *wire.Frame) {
 	if len(f.Infos) == 0 {
 		return
 	}
 	for i := range f.Infos {
 		body := &f.Infos[i].Body
 		if w := k.find(body); w != nil {
-			if b := k.bodies[w.key]; b != nil && *b == *body {
-				*body = *b
+			if value := k.values[w.key]; value == body.Value() {
+				body.Set(body.Key(), value, body.Checksum())
 			}
 		}
 	}
@@ -120,7 +120,8 @@ func (s *Swarm) recordChange(n *node, c *core.Change) {
 		return // the entry was not live when added; only Swarm.observe reports such a change
 	}
 	r := c.Record
-	w := s.writeLog.find(&n.disk.original(r).Body)
+	body := n.disk.original(r).Body()
+	w := s.writeLog.find(&body)
 	if w == nil && n.isWriter(r) {
 		w = s.recordWrite(n, r)
 	}
@@ -170,14 +171,14 @@ func (s *Swarm) recordWrite(n *node, r *core.Record) *written {
 		At: s.Now(), Last: s.Now(), Deleted: r.State == wire.Tombstone}
 	k.latest[key] = u
 	s.logInfo(InfoWritten, n, u, r)
-	k.bodies[key] = &r.Body
+	k.values[key] = r.Value()
 	runs := k.writers[n.id]
 	last := len(runs) - 1
 	if last < 0 || runs[last][len(runs[last])-1].Seq >= r.Seq {
 		runs = append(runs, nil)
 		last++
 	}
-	runs[last] = append(runs[last], written{stamp: r.Stamp, key: key, Update: u})
+	runs[last] = append(runs[last], written{stamp: r.Stamp(), key: key, Update: u})
 	k.writers[n.id] = runs
 	return &runs[last][len(runs[last])-1]
 }
@@ -347,5 +348,5 @@ func describe(r *core.Record) string {
 		v = fmt.Sprintf("%d bytes", len(r.Value()))
 	}
 	return fmt.Sprintf("%s (write %d of n%d in the incarnation started at %v, at %v)",
-		v, r.Seq, int64(r.Node)-1, time.Duration(int64(r.Incarnation)-epoch), time.Duration(r.Stamp.Wall-epoch))
+		v, r.Seq, int64(r.Node)-1, time.Duration(int64(r.Incarnation)-epoch), time.Duration(r.Stamp().Wall-epoch))
 }

@@ -286,3 +286,6 @@ const (
 type Now struct{ Mono, Wall int64 }
 
 const never = due.Never
+
+// NewRecord returns a record for b. The caller sets the fields that b does not have before it shares the record.
+func NewRecord(b wire.Body) *Record { return store.NewRecord(b) }

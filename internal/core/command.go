@@ -55,7 +55,7 @@ func (c *Core) writeCommand(cmd *Command) Problem {
 		return LimitReached
 	case cmd.Key == syskeys.ClusterID && cmd.Op == OpAdd && !c.sameCluster(cmd.Value):
 		return OtherCluster
-	case ks != nil && ks.Record.Stamp == lastStamp: // only a faulty or malicious peer writes this timestamp
+	case ks != nil && ks.Record.Stamp() == lastStamp: // only a faulty or malicious peer writes this timestamp
 		return LimitReached
 	case isVersion && cmd.Op == OpAdd:
 		c.writeVersion(ks, cmd, wire.Live)

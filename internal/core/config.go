@@ -80,8 +80,8 @@ func (l *Limits) Retained() int { return l.budget().Retained }
 // FrameOverhead is the number of bytes that a frame with one large entry may need in addition to the key and value.
 const FrameOverhead = 2 * wire.MaxExtra
 
-// allow reports whether a peer with these limits would accept the entry b.
-func (l *Limits) allow(b *wire.Body) bool { return l.allowSizes(len(b.Key()), len(b.Value())) }
+// allow reports whether a peer with these limits would accept the entry rec.
+func (l *Limits) allow(rec *Record) bool { return l.allowSizes(len(rec.Key()), len(rec.Value())) }
 
 // allowSizes is like allow, for an entry whose key and value have the given sizes in bytes.
 func (l *Limits) allowSizes(key, value int) bool {

@@ -27,25 +27,24 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.OtherCluster, Text: in.Key()})
 		return
 	}
-	k := c.current(c.store.KeyOf(&in.Body))
-	if k != nil && o.Wrote(k) && in.Seq == k.Record.Seq && in.Horizon <= k.Record.Horizon {
+	k := c.current(c.store.Key(in.Key()))
+	if k != nil && o.Wrote(k) && in.Seq == k.Record.Seq && in.Horizon <= k.Record.Horizon() {
 		c.clock.follow(in.Stamp)
 		c.noteShorterPath(k, in, l)
 		c.withheld.supersede(in.Key())
 		return
 	}
-	rec := &Record{
-		Body: in.Body, Incarnation: o.ID.Incarnation, Hops: in.Hops, From: l.id,
-		Born: now - min(in.Age, store.MaxDuration), Taken: now,
-	}
+	rec := NewRecord(in.Body)
+	rec.Incarnation, rec.Hops, rec.From = o.ID.Incarnation, in.Hops, l.id
+	rec.Born, rec.Taken = now-min(in.Age, store.MaxDuration), now
 	if k == nil {
 		c.warnIfResurrected(rec, o)
 	} else if rec.State == wire.Live && k.Record.State != wire.Live && !store.Wins(rec, k.Record) {
-		c.defendDeletion(k, rec, o, l)
-		k = c.store.KeyOf(&in.Body) // writing the tombstone may have evicted the key
+		rec = c.defendDeletion(k, rec, o, l)
+		k = c.store.Key(in.Key()) // writing the tombstone may have evicted the key
 	}
 	k = c.defendStored(k, rec)
-	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp) > 0) {
+	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp()) > 0) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
 	switch passes := c.store.Relayed(in.Key()); {
@@ -77,7 +76,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 // tombstone that deleted it; see antiEntropy.exchangeAll. The other peers' marks are also past the entry, so it
 // would never be sent to them in the normal way.
 func (c *Core) forwardResurrected(rec *Record, o *origin, from *link) {
-	if rec.State != wire.Live {
+	if rec.State != wire.Live || rec.Expires() <= c.now.Mono {
 		return
 	}
 	for _, l := range c.links.all {

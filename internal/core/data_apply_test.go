@@ -46,7 +46,7 @@ func contents(c *core.Core, withHold bool) []string {
 	var all []string
 	for _, k := range c.Keys() {
 		r := c.Record(k)
-		all = append(all, fmt.Sprint(show(r), " of life ", r.Incarnation, ", logical ", r.Stamp.Logical, ", until ", r.Expires()))
+		all = append(all, fmt.Sprint(show(r), " of life ", r.Incarnation, ", logical ", r.Stamp().Logical, ", until ", r.Expires()))
 		if withHold {
 			all = append(all, fmt.Sprint("held until ", c.RejectOlderUntil(k)))
 		}
@@ -94,13 +94,10 @@ func TestMergeIgnoresOrder(t *testing.T) {
 func TestD01OrderIsTotal(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	some := func() *core.Record {
-		return &core.Record{
-			Body: wire.Body{
-				Stamp: wire.Stamp{Wall: rng.Int64N(2), Logical: rng.Int32N(2)}, Node: rng.Uint64N(2), Seq: rng.Uint64N(2),
-				TTL: rng.Int64N(3), State: wire.State(rng.IntN(3)),
-			},
-			Incarnation: rng.Uint64N(2), Hops: rng.Uint32N(3), Born: rng.Int64N(3),
-		}
+		return (&core.Record{Incarnation: rng.Uint64N(2), Hops: rng.Uint32N(3), Born: rng.Int64N(3)}).WithBody(wire.Body{
+			Stamp: wire.Stamp{Wall: rng.Int64N(2), Logical: rng.Int32N(2)}, Node: rng.Uint64N(2), Seq: rng.Uint64N(2),
+			TTL: rng.Int64N(3), State: wire.State(rng.IntN(3)),
+		})
 	}
 	for range 10_000 {
 		a, b := some(), some()

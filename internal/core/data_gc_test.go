@@ -112,8 +112,8 @@ func TestTTLDoesNotGrowAlongHops(t *testing.T) {
 		if got := r.Expires() - r.Taken; got > left || got < left-200*ms {
 			t.Errorf("at its arrival at node %d the entry has %d ms left, want about as much as at the node before, %d", i, got/ms, left/ms)
 		}
-		if r.TTL != ttl || int(r.Hops) != i-1 {
-			t.Errorf("at node %d the entry has ttl %d and %d hops, want %d and %d", i, r.TTL, r.Hops, int64(ttl), i-1)
+		if r.TTL() != ttl || int(r.Hops) != i-1 {
+			t.Errorf("at node %d the entry has ttl %d and %d hops, want %d and %d", i, r.TTL(), r.Hops, int64(ttl), i-1)
 		}
 		left = r.Expires() - w.now
 	}
@@ -230,7 +230,7 @@ func TestKeepFieldIsSetOnlyWhereNeeded(t *testing.T) {
 		w, _ := nodeWithPeer(t, nil)
 		w.add(1, "k", "v", tt.before)
 		w.add(1, "k", "w", tt.ttl)
-		if got := w.nodes[1].core.Record("k").Keep; got != tt.want {
+		if got := w.nodes[1].core.Record("k").Keep(); got != tt.want {
 			t.Errorf("a write with ttl %d over one with ttl %d has keep %d, want %d", tt.ttl, tt.before, got, tt.want)
 		}
 	}
@@ -541,7 +541,7 @@ func TestOriginIsCollectedWhileItsEntryIsRelayed(t *testing.T) {
 func TestRestoredTombstoneKeepsItsAge(t *testing.T) {
 	w := newWorld(1, nil)
 	body := wire.Body{Stamp: wire.Stamp{Wall: epoch - 23*hour}, TTL: 24 * hour, State: wire.Tombstone}.With("k", "")
-	w.nodes[1].cfg.Stored = []*core.Record{{Body: body, Born: w.now - (30*24-1)*hour, From: core.FromBase}}
+	w.nodes[1].cfg.Stored = []*core.Record{(&core.Record{Born: w.now - (30*24-1)*hour, From: core.FromBase}).WithBody(body)}
 	w.start(1)
 	w.run(hour / 2)
 	if w.nodes[1].core.Record("k") == nil {

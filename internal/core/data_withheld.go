@@ -77,7 +77,8 @@ func (w *withheld) add(o *origin, x wire.Withheld) {
 	body := wire.Body{Node: o.ID.Node, Seq: x.Seq, Stamp: x.Stamp, TTL: min(x.TTL, store.MaxDuration)}
 	k := w.store.Key(x.Key)
 	x.Key = w.nameOf(x.Key)
-	rec := &Record{Body: body.With(x.Key, ""), Incarnation: o.ID.Incarnation, Born: w.now.Mono, Taken: w.now.Mono}
+	rec := NewRecord(body.With(x.Key, ""))
+	rec.Incarnation, rec.Born, rec.Taken = o.ID.Incarnation, w.now.Mono, w.now.Mono
 	switch {
 	case x.Seq <= o.Covered && !o.HasMissingAfter(x.Seq-1):
 		return // the node has accounted for this write already
@@ -116,7 +117,7 @@ func (w *withheld) addStandin(o *origin, s wire.Standin) bool {
 	}
 	// The timestamp is the lowest possible, so that the store notes the write but keeps the marker.
 	body := wire.Body{Node: o.ID.Node, Seq: s.Seq, Stamp: wire.Stamp{Wall: math.MinInt64, Logical: math.MinInt32}}
-	w.store.PutRelayed(&Record{Body: body.With(s.Key, "")}, o.Origin)
+	w.store.PutRelayed(NewRecord(body.With(s.Key, "")), o.Origin)
 	o.withheldTo = max(o.withheldTo, s.Seq)
 	return true
 }
@@ -256,7 +257,7 @@ func (w *withheld) dialHolder(writer uint64) {
 // operator what is wrong.
 func (f *frameBuilder) mustWithhold(rec *Record) bool {
 	return len(f.w.withheld.markers) > 0 && f.w.withheld.markerOf(rec) != nil ||
-		f.l.hs.caps.Has(wire.CapWithheld) && !f.l.hs.limits.allow(&rec.Body)
+		f.l.hs.caps.Has(wire.CapWithheld) && !f.l.hs.limits.allow(rec)
 }
 
 // withhold appends a marker in place of rec, a write of o.
@@ -266,7 +267,7 @@ func (f *frameBuilder) withhold(rec *Record, o *origin) {
 	}
 	x := wire.Withheld{
 		Key: f.keyFor(rec), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: rec.Seq,
-		KeySize: len(rec.Key()), ValueSize: len(rec.Value()), Stamp: rec.Stamp,
+		KeySize: len(rec.Key()), ValueSize: len(rec.Value()), Stamp: rec.Stamp(),
 	}
 	if m := f.w.withheld.markerOf(rec); m != nil {
 		x.KeySize, x.ValueSize = m.keySize, m.valueSize

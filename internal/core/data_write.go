@@ -24,11 +24,11 @@ func (c *Core) write(cmd *Command, state wire.State) {
 	switch at := (wire.Stamp{Wall: cmd.At}); {
 	case cmd.At == 0:
 		stamped.Stamp = c.clock.stamp(old)
-	case old == nil || store.CompareStamp(at, old.Stamp) > 0:
+	case old == nil || store.CompareStamp(at, old.Stamp()) > 0:
 		stamped.Stamp = at
 		c.clock.follow(at)
 	case old.From != 0 && old.From != FromBase && !syskeys.IsReserved(cmd.Key) &&
-		(old.State == wire.Live || old.Stamp.Wall <= c.clock.newest.Wall):
+		(old.State == wire.Live || old.Stamp().Wall <= c.clock.newest.Wall):
 		return // drop this write: a newer one arrived from a peer after the application made its call
 	// The existing record was written before the application's call, but the driver had not seen it when it chose
 	// cmd.At. Choose a new timestamp that replaces the record.
@@ -79,17 +79,16 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 	}
 	horizon := cmd.horizon
 	if state == wire.Tombstone && k != nil && k.Record.State != wire.Tombstone &&
-		k.Record.Horizon >= cmp.Or(horizon, cmd.Stamp.Wall) {
+		k.Record.Horizon() >= cmp.Or(horizon, cmd.Stamp.Wall) {
 		// A deletion has no effect on a value whose Horizon is at or after the time of the deletion. Date this
 		// deletion just after the Horizon, so that it removes the value even if clocks disagree.
-		horizon = store.After(k.Record.Horizon, 1)
+		horizon = store.After(k.Record.Horizon(), 1)
 	}
 	seq := o.Covered + 1
 	again := k != nil && k.LastWrite(o.Origin) > 0
-	rec := &Record{
-		Body:        wire.Body{Node: o.ID.Node, Seq: seq, Stamp: cmd.Stamp, TTL: ttl, Keep: keep, Horizon: horizon, State: state, Again: again}.With(cmd.Key, cmd.Value),
-		Incarnation: c.inc, Born: born, Taken: c.now.Mono,
-	}
+	body := wire.Body{Node: o.ID.Node, Seq: seq, Stamp: cmd.Stamp, TTL: ttl, Keep: keep, Horizon: horizon, State: state, Again: again}
+	rec := NewRecord(body.With(cmd.Key, cmd.Value))
+	rec.Incarnation, rec.Born, rec.Taken = c.inc, born, c.now.Mono
 	if cmd.Restored {
 		rec.From = FromBase
 	}
@@ -118,7 +117,7 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 	}
 	if k != nil {
 		r := k.Record
-		order := store.CompareStamp(cmd.Stamp, r.Stamp)
+		order := store.CompareStamp(cmd.Stamp, r.Stamp())
 		isSame := r.State != wire.Live || state == wire.Live && r.Value() == cmd.Value
 		switch {
 		case order <= 0 && state == wire.Live && c.isOldDeletion(r):
@@ -132,8 +131,9 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 			// repeats r, then r must now override an old deletion that arrives later, as the write would have. If
 			// the write is a deletion, the key must stay deleted after r expires.
 			if r.State != wire.Tombstone && (order == 0 || state == wire.Tombstone) {
-				body := wire.Body{Stamp: cmd.Stamp, TTL: cmd.TTL, State: state, Horizon: versioned.horizon}
-				c.changed(c.store.Absorb(k, c.now.Mono, &Record{Body: body, Born: c.now.Mono - age}))
+				loser := NewRecord(wire.Body{Stamp: cmd.Stamp, TTL: cmd.TTL, State: state, Horizon: versioned.horizon})
+				loser.Born = c.now.Mono - age
+				c.changed(c.store.Absorb(k, c.now.Mono, loser))
 			}
 			return
 		}
@@ -158,13 +158,13 @@ func (c *Core) isOldDeletion(rec *Record) bool {
 
 // rewriteCommand returns a command that republishes rec unchanged, as a write of this node.
 func rewriteCommand(rec *Record) *Command {
-	return &Command{Key: rec.Key(), Value: rec.Value(), TTL: rec.TTL, Stamp: rec.Stamp, horizon: rec.Horizon, Restored: true}
+	return &Command{Key: rec.Key(), Value: rec.Value(), TTL: rec.TTL(), Stamp: rec.Stamp(), horizon: rec.Horizon(), Restored: true}
 }
 
 // defendDeletion is called when a live entry rec of origin o arrives over l and loses against the tombstone or
 // expired record of k. If the peer has garbage-collected that tombstone, defendDeletion republishes it, so that the
-// peer drops the stale value and the replicas converge.
-func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
+// peer drops the stale value and the replicas converge. It returns the record to apply, which is usually rec.
+func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) *Record {
 	dead := k.Record
 	switch {
 	case l.exchange != nil || syskeys.IsReserved(k.Name()):
@@ -172,30 +172,32 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) {
 		// The peer runs an earlier release, which does not set Horizon, the time up to which deletions do not apply
 		// to a write. The application may have made this write with an old timestamp and been told that it
 		// succeeded. Set Horizon so that the write overrides the old deletion.
-		rec.Horizon = dead.EndedAt()
-		rec.Body = rec.Body.Encoded()
-	case dead.IsStored() || c.trees.self == nil || c.state.hasLeft() || dead.Stamp.Logical == math.MaxInt32:
-	case store.CompareStamp(rec.Stamp, dead.Stamp) == 0: // nothing to do: rec is the same entry, which merely expired here first
+		body := rec.Body()
+		body.Horizon = dead.EndedAt()
+		return rec.WithBody(body)
+	case dead.IsStored() || c.trees.self == nil || c.state.hasLeft() || dead.Stamp().Logical == math.MaxInt32:
+	case store.CompareStamp(rec.Stamp(), dead.Stamp()) == 0: // nothing to do: rec is the same entry, which merely expired here first
 	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // do nothing yet: the deletion may still be on its way to the peer
 	default:
 		by := c.trees.origin(dead.Node, dead.Incarnation)
 		if l.of(by).known < dead.Seq || c.isRecent(by.resentAt) {
-			return // the peer will get the tombstone anyway: it is yet to be sent, or is in flight
+			break // the peer will get the tombstone anyway: it is yet to be sent, or is in flight
 		}
 		// The peer's high-water mark is past the tombstone, so the peer has garbage-collected it. The replacement
 		// gets age zero, so that a peer short of capacity does not evict it before forwarding it, and a higher
 		// timestamp, so that it replaces the old tombstone everywhere.
-		cmd := &Command{Key: dead.Key(), Stamp: dead.Stamp, horizon: dead.EndedAt(), Restored: true}
+		cmd := &Command{Key: dead.Key(), Stamp: dead.Stamp(), horizon: dead.EndedAt(), Restored: true}
 		cmd.Stamp.Logical++
 		c.writeAs(k, cmd, wire.Tombstone, 0)
 	}
+	return rec
 }
 
 // defendValue republishes the value of k if that value has just won against the newer deletion rec. This happens
 // when this node has raised the value's Horizon, the time up to which deletions do not apply to it. The sender of
 // rec had a copy with a lower Horizon and deleted it, and anti-entropy would not send it the value again.
 func (c *Core) defendValue(k *store.Key, rec *Record) {
-	if k.Record.State == wire.Live && store.CompareStamp(rec.Stamp, k.Record.Stamp) > 0 && c.trees.self != nil && !c.state.hasLeft() {
+	if k.Record.State == wire.Live && store.CompareStamp(rec.Stamp(), k.Record.Stamp()) > 0 && c.trees.self != nil && !c.state.hasLeft() {
 		c.store.Disown(k)
 		c.writeAsOwn(k, k.Record)
 	}
@@ -206,10 +208,10 @@ func (c *Core) defendValue(k *store.Key, rec *Record) {
 // key may have been deleted in the meantime.
 func (c *Core) warnIfResurrected(rec *Record, o *origin) {
 	t, collected := &c.cfg.Timers, c.store.Collected
-	if rec.Stamp.Wall >= collected || rec.State != wire.Live || c.now.Mono < c.warnAt || syskeys.IsReserved(rec.Key()) {
+	if rec.Stamp().Wall >= collected || rec.State != wire.Live || c.now.Mono < c.warnAt || syskeys.IsReserved(rec.Key()) {
 		return
 	}
-	isImport := rec.Horizon > collected-t.TombstoneTTL
+	isImport := rec.Horizon() > collected-t.TombstoneTTL
 	isJoining := !c.catchUp.done || c.now.Mono-c.catchUp.began < bootstrapTimeout || o.HasMissingAfter(0)
 	if !isImport && !isJoining && c.now.Mono-rec.Born > t.TombstoneTTL {
 		c.warnAt = c.now.Mono + t.TombstoneTTL/24
@@ -226,7 +228,7 @@ func (c *Core) defendStored(k *store.Key, rec *Record) *store.Key {
 	switch {
 	case k == nil || !k.Record.IsStored() || rec != nil && store.Wins(rec, k.Record):
 		return k
-	case c.trees.self == nil, !c.cfg.Limits.allow(&k.Record.Body):
+	case c.trees.self == nil, !c.cfg.Limits.allow(k.Record):
 		c.store.DropStored(k)
 		return nil
 	}

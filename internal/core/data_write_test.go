@@ -40,7 +40,7 @@ func TestClockFollowsTimestampsWithinMaxSkew(t *testing.T) {
 			w.add(1, "other", "mine", 0)
 			c := w.nodes[1].core
 			for key, want := range map[string]wire.Stamp{"k": tt.want, "other": tt.other} {
-				got := c.Record(key).Stamp
+				got := c.Record(key).Stamp()
 				got.Wall -= wall
 				if got != want {
 					t.Errorf("%s is timestamped %+v ahead of now, want %+v", key, got, want)
@@ -64,7 +64,7 @@ func TestTimestampsIncreaseWhenClockIsSetBack(t *testing.T) {
 			w.nodes[1].skew = -hour
 		}
 		w.add(1, "k", "v", 0)
-		s := w.nodes[1].core.Record("k").Stamp
+		s := w.nodes[1].core.Record("k").Stamp()
 		if s.Wall < last.Wall || s.Wall == last.Wall && s.Logical <= last.Logical {
 			t.Errorf("write %d is timestamped %+v, after %+v", i, s, last)
 		}
@@ -146,7 +146,7 @@ func TestExplicitTimestampReplacesOnlyOlder(t *testing.T) {
 			if wrote := c.Marks()[w.origin(1)] > before; wrote != tt.wins {
 				t.Errorf("written: %t, want %t", wrote, tt.wins)
 			}
-			if r := c.Record("k"); (r.Stamp == tt.write.Stamp && r.Node == 1) != tt.wins {
+			if r := c.Record("k"); (r.Stamp() == tt.write.Stamp && r.Node == 1) != tt.wins {
 				t.Errorf("the node holds %s; want the write to win: %t", show(r), tt.wins)
 			}
 			again := c.Marks()[w.origin(1)]

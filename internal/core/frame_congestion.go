@@ -82,14 +82,14 @@ func (g *congestion) queueUrgent(rec *Record) {
 	}
 }
 
-// isRefresh reports whether b renews a small entry that has a TTL, as an application's heartbeat does.
-func isRefresh(b *wire.Body) bool {
-	return b.State == wire.Live && b.Again && b.TTL != 0 && len(b.Key())+len(b.Value()) <= smallBacklog
+// isRefresh reports whether rec renews a small entry that has a TTL, as an application's heartbeat does.
+func isRefresh(rec *Record) bool {
+	return rec.State == wire.Live && rec.Again && rec.TTL() != 0 && len(rec.Key())+len(rec.Value()) <= smallBacklog
 }
 
-// isMembership reports whether b is a live entry of the protocol itself, such as a descriptor or a suspicion.
-func isMembership(b *wire.Body) bool {
-	return b.State == wire.Live && len(b.Value()) <= normalFragment && syskeys.IsReserved(b.Key())
+// isMembership reports whether rec is a live entry of the protocol itself, such as a descriptor or a suspicion.
+func isMembership(rec *Record) bool {
+	return rec.State == wire.Live && len(rec.Value()) <= normalFragment && syskeys.IsReserved(rec.Key())
 }
 
 // express builds an express frame if one is due, and reports whether it did.
@@ -110,13 +110,14 @@ func (f *frameBuilder) express() bool {
 	}
 	done := 0
 	for _, rec := range g.urgent {
-		if len(f.b) > 0 && len(f.b)+wire.InfoSize(&rec.Body) > min(f.limit, f.w.fragmentSize(l))/2 {
+		if len(f.b) > 0 && len(f.b)+rec.Size() > min(f.limit, f.w.fragmentSize(l))/2 {
 			break
 		}
 		done++
 		if f.w.liveInfo(rec.Key()) == rec && !f.keys[rec.Key()] && !f.mustWithhold(rec) {
 			f.addKey(rec.Key())
-			f.b = wire.AppendClaimingInfo(f.b, &rec.Body, rec.Incarnation, rec.Hops+1, max(0, f.w.now.Mono-rec.Born), 0, false)
+			body := rec.Body()
+			f.b = wire.AppendClaimingInfo(f.b, &body, rec.Incarnation, rec.Hops+1, max(0, f.w.now.Mono-rec.Born), 0, false)
 		}
 	}
 	g.urgent = slices.Delete(g.urgent, 0, done)
@@ -133,7 +134,7 @@ func (f *frameBuilder) express() bool {
 		return false
 	}
 	// Queued membership entries all go first, but other records alternate with bulk data.
-	g.bulkDue = len(g.urgent) == 0 || !isMembership(&g.urgent[0].Body)
+	g.bulkDue = len(g.urgent) == 0 || !isMembership(g.urgent[0])
 	f.full = true // an express frame does not count against the rate limit
 	return true
 }
@@ -172,7 +173,7 @@ func (f *frameBuilder) isSmall(o *origin) bool {
 	size := 0
 	for _, w := range o.After(f.l.of(o).known) {
 		if w.IsLast(o.Origin) {
-			if size += wire.InfoSize(&w.Key.Record.Body); size > smallBacklog {
+			if size += w.Key.Record.Size(); size > smallBacklog {
 				return false
 			}
 		}
@@ -195,11 +196,11 @@ func (f *frameBuilder) collectUrgent(o *origin, budget int) {
 		}
 		seq = w.Seq
 		if rec := w.Key.Record; w.IsLast(o.Origin) && rec.Seq == w.Seq && o.Wrote(w.Key) {
-			if isMembership(&rec.Body) {
+			if isMembership(rec) {
 				g.queueUrgent(rec)
-			} else if isRefresh(&rec.Body) {
+			} else if isRefresh(rec) {
 				g.queueUrgent(rec)
-				budget -= wire.InfoSize(&rec.Body)
+				budget -= rec.Size()
 			}
 		}
 	}
@@ -213,12 +214,15 @@ func (f *frameBuilder) collectUrgent(o *origin, budget int) {
 // o. They would otherwise get it only after this node has received all earlier writes of o. from is the link over
 // which the entry arrived.
 func (t *trees) forwardUrgent(from *link, o *origin, in *wire.Info) {
-	if !isRefresh(&in.Body) && !isMembership(&in.Body) {
-		return
+	if in.TTL == 0 && !syskeys.IsReserved(in.Key()) {
+		return // saves a lookup for bulk data
 	}
-	k := t.store.KeyOf(&in.Body)
+	k := t.store.Key(in.Key())
 	if k == nil || !o.Wrote(k) || k.Record.Seq != in.Seq || k.Record.From != from.id || k.Record.Taken != t.now.Mono {
 		return // the entry is not new
+	}
+	if !isRefresh(k.Record) && !isMembership(k.Record) {
+		return
 	}
 	for _, l := range t.links.all {
 		if l != from && l.Up && l.hs.caps.Has(wire.CapInterleave) && l.of(o).mode() == wire.Eager {

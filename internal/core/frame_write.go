@@ -138,8 +138,8 @@ func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
 	if rec.State != wire.Live && !f.w.isRecent(rec.Taken) {
 		by.resentAt = f.w.now.Mono
 	}
-	age := max(0, f.w.now.Mono-rec.Born)
-	f.b = wire.AppendClaimingInfo(f.b, f.w.bodyOf(rec), inc, rec.Hops+1, age, claims, f.l.of(by).is(asRepair))
+	body, age := f.w.bodyOf(rec), max(0, f.w.now.Mono-rec.Born)
+	f.b = wire.AppendClaimingInfo(f.b, &body, inc, rec.Hops+1, age, claims, f.l.of(by).is(asRepair))
 }
 
 // fits reports whether the record of k fits in the frame. The first entry always fits.
@@ -153,7 +153,7 @@ func (f *frameBuilder) entrySize(k *store.Key) int {
 	if f.mustWithhold(k.Record) {
 		return len(k.Name()) + 2*superseded
 	}
-	return wire.InfoSize(&k.Record.Body) + len(k.Name()) + superseded
+	return k.Record.Size() + len(k.Name()) + superseded
 }
 
 // pace returns the minimum interval between frames on a busy link. It is longer while the cluster is bootstrapping,
@@ -179,12 +179,12 @@ const burst = 2
 
 // bodyOf returns the form in which rec is sent. If its TTL has elapsed but Core.expire has not processed it yet,
 // the value is omitted.
-func (e *env) bodyOf(rec *Record) *wire.Body {
-	if rec.State != wire.Live || e.now.Mono < rec.Expires() {
-		return &rec.Body
+func (e *env) bodyOf(rec *Record) wire.Body {
+	b := rec.Body()
+	if rec.State == wire.Live && e.now.Mono >= rec.Expires() {
+		return b.Expired()
 	}
-	b := rec.Body.Expired()
-	return &b
+	return b
 }
 
 // flush builds and sends one frame for l, if the link has something to send, is not busy and is within its rate

@@ -216,7 +216,9 @@ func (p *hasher) add(v reflect.Value) {
 			return
 		}
 		p.seen[v.UnsafePointer()] = uint64(len(p.seen)) + 11
-		p.add(v.Elem())
+		if p.add(v.Elem()); v.Type() == reflect.TypeFor[*Record]() { // most of a record lies beyond its struct
+			p.add(reflect.ValueOf((*Record)(v.UnsafePointer()).Body()))
+		}
 	case reflect.Slice, reflect.Array:
 		p.mix(uint64(v.Len()))
 		for i := range v.Len() {

@@ -44,7 +44,8 @@ func (s *stage) origin(node, inc uint64) string {
 
 // record formats a record's key, value, origin and sequence number.
 func (s *stage) record(r *core.Record) string {
-	return fmt.Sprintf("%s %s#%d", content(&r.Body), s.origin(r.Node, r.Incarnation), r.Seq)
+	body := r.Body()
+	return fmt.Sprintf("%s %s#%d", content(&body), s.origin(r.Node, r.Incarnation), r.Seq)
 }
 
 // content formats a key and its value. It omits the values of system entries, and the timestamp in the key of a

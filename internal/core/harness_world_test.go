@@ -386,7 +386,7 @@ func (w *world) crash(i int) {
 // compare is an independent implementation of the protocol's last-writer-wins order.
 func compare(a, b *core.Record) int {
 	return cmp.Or(
-		cmp.Compare(a.Stamp.Wall, b.Stamp.Wall), cmp.Compare(a.Stamp.Logical, b.Stamp.Logical), cmp.Compare(a.Node, b.Node),
+		cmp.Compare(a.Stamp().Wall, b.Stamp().Wall), cmp.Compare(a.Stamp().Logical, b.Stamp().Logical), cmp.Compare(a.Node, b.Node),
 		cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Seq, b.Seq))
 }
 
@@ -395,7 +395,7 @@ func show(r *core.Record) string {
 		return "nothing"
 	}
 	state := []string{"", "tombstone ", "expired record "}[r.State]
-	return fmt.Sprintf("%s%s=%.20q (%d of node %d at %d)", state, r.Key(), r.Value(), r.Seq, r.Node, r.Stamp.Wall-epoch)
+	return fmt.Sprintf("%s%s=%.20q (%d of node %d at %d)", state, r.Key(), r.Value(), r.Seq, r.Node, r.Stamp().Wall-epoch)
 }
 
 // descriptor returns the encoded descriptor of node id.

@@ -439,7 +439,7 @@ func TestLaterProcessTakesAnotherID(t *testing.T) {
 							t.Errorf("seed %d: node %d has %s, want a descriptor with the address of process %d", seed, i, show(r), at)
 						}
 					}
-					if r := w.nodes[i].core.Record("b"); live(r) == nil || r.Node != 99 || r.TTL != hour || r.Born < w.now-11*second {
+					if r := w.nodes[i].core.Record("b"); live(r) == nil || r.Node != 99 || r.TTL() != hour || r.Born < w.now-11*second {
 						t.Errorf("seed %d: node %d has %s, want an entry of node 99", seed, i, show(r))
 					}
 					if r := w.nodes[i].core.Record("c"); live(r) != nil {

@@ -56,7 +56,7 @@ func (s *suspicions) probeLater(l *link) {
 	if rec == nil || rec.Incarnation > l.hs.inc {
 		return
 	}
-	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp.Wall, at: s.probeTime()})
+	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp().Wall, at: s.probeTime()})
 }
 
 // probeSwept starts waiting for the response of a member that the overlay has dialed in a sweep.
@@ -66,7 +66,7 @@ func (s *suspicions) probeSwept(node uint64) {
 		return
 	}
 	s.probes = append(s.probes, pendingProbe{
-		node: node, stamp: rec.Stamp.Wall, at: s.now.Mono + s.overlay.Patience(), dialed: true, isSweep: true,
+		node: node, stamp: rec.Stamp().Wall, at: s.now.Mono + s.overlay.Patience(), dialed: true, isSweep: true,
 	})
 }
 
@@ -102,7 +102,7 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	m, _ := s.overlay.Member(d.node)
 	isDialing := s.overlay.IsDialing(m.Addr)
 	switch {
-	case s.state.hasLeft() || rec == nil || rec.Stamp.Wall != d.stamp || s.suspected(rec):
+	case s.state.hasLeft() || rec == nil || rec.Stamp().Wall != d.stamp || s.suspected(rec):
 		return false, OwnInfo{}
 	case d.isSweep && (!d.dialed || s.runningLate() || !s.overlay.IsInDoubt(d.node)):
 		return false, OwnInfo{} // the sweep dials the member again if necessary
@@ -139,13 +139,13 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 
 // suspected reports whether any node has published a suspicion of the descriptor rec.
 func (s *suspicions) suspected(rec *Record) bool {
-	return s.liveInfo(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) != nil
+	return s.liveInfo(syskeys.Suspicion(rec.Node, rec.Stamp().Wall)) != nil
 }
 
 // suspect returns the entry that suspects the descriptor rec. The entry expires shortly after the descriptor does.
 // If the store is full, suspect returns the zero OwnInfo.
 func (s *suspicions) suspect(rec *Record) OwnInfo {
-	if !s.mayWriteNewKey(syskeys.Suspicion(rec.Node, rec.Stamp.Wall)) {
+	if !s.mayWriteNewKey(syskeys.Suspicion(rec.Node, rec.Stamp().Wall)) {
 		s.event(Event{Kind: LimitHit, Node: rec.Node, Text: "infos"})
 		return OwnInfo{}
 	}
@@ -155,7 +155,7 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 	}
 	m, _ := s.overlay.Member(rec.Node)
 	s.event(Event{Kind: Suspecting, Node: rec.Node, Addr: m.Addr})
-	return OwnInfo{Key: syskeys.Suspicion(rec.Node, rec.Stamp.Wall), Value: strconv.FormatInt(time, 10), TTL: ttl}
+	return OwnInfo{Key: syskeys.Suspicion(rec.Node, rec.Stamp().Wall), Value: strconv.FormatInt(time, 10), TTL: ttl}
 }
 
 // dialFailed schedules a suspicion of a member that did not answer the dial x. It does so even if this node had no
@@ -190,7 +190,7 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 		return
 	}
 	s.probes = append(s.probes, pendingProbe{
-		node: x.Node, stamp: rec.Stamp.Wall, at: s.probeTime(), dialed: !isLate,
+		node: x.Node, stamp: rec.Stamp().Wall, at: s.probeTime(), dialed: !isLate,
 	})
 }
 
@@ -223,7 +223,7 @@ func (s *suspicions) changed(rec *Record) (refute bool) {
 		s.overlay.SetSuspected(node, rec.State == wire.Live, about != nil && s.suspected(about))
 		return false
 	}
-	return node == s.node && about != nil && rec.State == wire.Live && rec.Key() == syskeys.Suspicion(about.Node, about.Stamp.Wall)
+	return node == s.node && about != nil && rec.State == wire.Live && rec.Key() == syskeys.Suspicion(about.Node, about.Stamp().Wall)
 }
 
 // next returns the monotonic time at which suspicions.due must run next.

@@ -25,7 +25,7 @@ func TestCrashedNeighborIsSuspected(t *testing.T) {
 	rec := w.nodes[1].core.Record("node:3")
 	w.crash(3)
 	w.run(second)
-	want := fmt.Sprint("suspect:3:", rec.Stamp.Wall)
+	want := fmt.Sprint("suspect:3:", rec.Stamp().Wall)
 	for i := 1; i <= 2; i++ {
 		got := suspicions(w, i, 3)
 		if len(got) != 1 || got[0] != want {
@@ -79,8 +79,8 @@ func TestSuspicionOfDescriptorWithMaxTTL(t *testing.T) {
 	if len(keys) != 1 {
 		t.Fatalf("suspicions %q, want one", keys)
 	}
-	if r := w.nodes[1].core.Record(keys[0]); r.TTL != 0 {
-		t.Errorf("the suspicion has a TTL of %d ns, want 0 (no expiry)", r.TTL)
+	if r := w.nodes[1].core.Record(keys[0]); r.TTL() != 0 {
+		t.Errorf("the suspicion has a TTL of %d ns, want 0 (no expiry)", r.TTL())
 	}
 }
 
@@ -205,7 +205,7 @@ func TestNodeRefutesSuspicionOfItsDescriptor(t *testing.T) {
 				before = w.nodes[1].core.Record("node:1")
 			}
 			w.now += 10 * ms
-			key := fmt.Sprint("suspect:", tt.node, ":", before.Stamp.Wall+tt.stamp)
+			key := fmt.Sprint("suspect:", tt.node, ":", before.Stamp().Wall+tt.stamp)
 			if tt.text != "" {
 				key = tt.text
 			}
@@ -215,8 +215,8 @@ func TestNodeRefutesSuspicionOfItsDescriptor(t *testing.T) {
 			if answered := compare(rec, before) > 0; answered != tt.answer {
 				t.Errorf("a newer descriptor is written: %t, want %t", answered, tt.answer)
 			}
-			if tt.answer && (rec.Value() != before.Value() || rec.Stamp.Wall <= before.Stamp.Wall+tt.stamp) {
-				t.Errorf("%s is written, want the same, timestamped later than %d", show(rec), before.Stamp.Wall+tt.stamp-epoch)
+			if tt.answer && (rec.Value() != before.Value() || rec.Stamp().Wall <= before.Stamp().Wall+tt.stamp) {
+				t.Errorf("%s is written, want the same, timestamped later than %d", show(rec), before.Stamp().Wall+tt.stamp-epoch)
 			}
 			if got := countEventsOf(w, 1, core.Refuting, 7) == 1; got != tt.answer {
 				t.Errorf("a Refuting event is reported: %t, want %t", got, tt.answer)

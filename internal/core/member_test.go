@@ -47,7 +47,7 @@ func TestOwnDescriptorReplacesOthers(t *testing.T) {
 			for seq := range uint64(3) {
 				w.idle(p, 2*second)
 				stamp := write(seq + 1)
-				if r := own(); r.Node != 1 || r.Incarnation != w.nodes[1].core.Incarnation() || r.State != wire.Live || r.Stamp.Wall <= stamp {
+				if r := own(); r.Node != 1 || r.Incarnation != w.nodes[1].core.Incarnation() || r.State != wire.Live || r.Stamp().Wall <= stamp {
 					t.Fatalf("the node holds %s of incarnation %d, want its own, timestamped later", show(r), r.Incarnation)
 				}
 			}
@@ -98,8 +98,8 @@ func TestD20DescriptorIsRefreshed(t *testing.T) {
 	w.describe(1)
 	for i := range uint64(3) {
 		r := w.nodes[1].core.Record("node:1")
-		if r.Born != w.now || r.TTL != 2*hour {
-			t.Errorf("after %d h the node holds %s with ttl %d s, want a new write with a TTL of 2 h", i, show(r), r.TTL/second)
+		if r.Born != w.now || r.TTL() != 2*hour {
+			t.Errorf("after %d h the node holds %s with ttl %d s, want a new write with a TTL of 2 h", i, show(r), r.TTL()/second)
 		}
 		w.now += hour
 		w.do(1, core.Input{Kind: core.InDeadline})

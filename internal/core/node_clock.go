@@ -175,11 +175,11 @@ func (k *wallClock) follow(s wire.Stamp) (ahead bool) {
 func (k *wallClock) stamp(old *Record) wire.Stamp {
 	k.newest = wire.Stamp{Wall: max(k.wall(), k.newest.Wall+1)}
 	s := k.newest
-	if old != nil && store.CompareStamp(s, old.Stamp) <= 0 {
+	if old != nil && store.CompareStamp(s, old.Stamp()) <= 0 {
 		// Increment the wall time rather than the logical counter, because a suspicion identifies a descriptor by
 		// its wall time alone.
-		if s = (wire.Stamp{Wall: old.Stamp.Wall + 1}); old.Stamp.Wall == math.MaxInt64 {
-			s = wire.Stamp{Wall: old.Stamp.Wall, Logical: old.Stamp.Logical + 1}
+		if s = (wire.Stamp{Wall: old.Stamp().Wall + 1}); old.Stamp().Wall == math.MaxInt64 {
+			s = wire.Stamp{Wall: old.Stamp().Wall, Logical: old.Stamp().Logical + 1}
 		}
 	}
 	return s

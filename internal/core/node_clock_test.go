@@ -52,7 +52,7 @@ func wantClock(t *testing.T, w *world, ahead int64) {
 	t.Helper()
 	key := fmt.Sprint("clock", w.now) // use a new key, because the timestamps of one key never decrease
 	w.add(1, key, "v", 0)
-	got := w.nodes[1].core.Record(key).Stamp.Wall - epoch - w.now
+	got := w.nodes[1].core.Record(key).Stamp().Wall - epoch - w.now
 	if diff := got - ahead; diff < -5*ms || diff > 5*ms {
 		t.Errorf("timestamps are %v ms ahead of true time, want %v", got/ms, ahead/ms)
 	}

@@ -50,8 +50,8 @@ const (
 func (c *Core) restore() {
 	c.restorer.records, c.cfg.Stored = c.cfg.Stored, nil
 	skipped := 0
-	for _, rec := range c.restorer.records {
-		if c.store.KeyOf(&rec.Body) != nil {
+	for i, rec := range c.restorer.records {
+		if c.store.Key(rec.Key()) != nil {
 			continue // the key is in Config.Base, or appears twice
 		}
 		// Skip entries that do not fit. The capacity includes Limits.Spare, because entries from peers may have
@@ -64,9 +64,11 @@ func (c *Core) restore() {
 		if rec.State == wire.Live && rec.Expires() < c.now.Mono {
 			// The entry expired while the node was down. Treat it as expiring now, so that its record is kept long
 			// enough to override older values that other nodes load from disk.
-			rec.Born = c.now.Mono - rec.TTL
+			rec.Born = c.now.Mono - rec.TTL()
 		}
-		c.changed(c.store.PutStored(c.now.Mono, rec), nil)
+		ch := c.store.PutStored(c.now.Mono, rec)
+		c.restorer.records[i] = ch.Record // differs from rec if the entry has expired
+		c.changed(ch, nil)
 		c.restorer.phase = restoreWaits
 	}
 	if skipped > 0 {
@@ -90,7 +92,8 @@ func (c *Core) restoreDue() {
 	}
 	for written := 0; len(r.records) > 0 && written < restoreBatch; r.records = r.records[1:] {
 		rec := r.records[0]
-		k := c.current(c.store.KeyOf(&rec.Body))
+		r.records[0] = nil // or the node would hold every entry twice until the last one is republished
+		k := c.current(c.store.Key(rec.Key()))
 		switch {
 		case k == nil: // the record has been garbage-collected
 			continue
@@ -103,7 +106,7 @@ func (c *Core) restoreDue() {
 		case c.trees.self == nil: // a node without an ID cannot write
 			continue
 		// The entry exceeds the current size limits, so it is not published and only local readers see it.
-		case !c.cfg.Limits.allow(&rec.Body):
+		case !c.cfg.Limits.allow(rec):
 			c.event(Event{Kind: StoredTooLarge, Node: c.node, Text: rec.Key()})
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 
 // storedInfo returns an entry as if loaded from disk. Its timestamp is stamp nanoseconds after epoch.
 func storedInfo(key, value string, stamp int64) *core.Record {
-	return &core.Record{Body: wire.Body{Stamp: wire.Stamp{Wall: epoch + stamp}}.With(key, value), From: core.FromBase, Born: 1}
+	return (&core.Record{From: core.FromBase, Born: 1}).WithBody(wire.Body{Stamp: wire.Stamp{Wall: epoch + stamp}}.With(key, value))
 }
 
 // A node starts with entries on disk and an unreachable seed. The entries must be readable locally after the first
@@ -219,7 +219,7 @@ func TestStoredTombstonesIgnoreEntryLimit(t *testing.T) {
 	for i := range 9 {
 		w.nodes[1].cfg.Stored = append(w.nodes[1].cfg.Stored, storedInfo(fmt.Sprint("k", i), "v", 5))
 	}
-	gone := &core.Record{Body: wire.Body{Stamp: wire.Stamp{Wall: epoch}, State: wire.Tombstone, TTL: 24 * hour}.With("gone", ""), From: core.FromBase, Born: 1}
+	gone := (&core.Record{From: core.FromBase, Born: 1}).WithBody(wire.Body{Stamp: wire.Stamp{Wall: epoch}, State: wire.Tombstone, TTL: 24 * hour}.With("gone", ""))
 	w.nodes[1].cfg.Stored = append(w.nodes[1].cfg.Stored, gone)
 	w.start(1)
 	if rec := w.nodes[1].core.Record("gone"); rec == nil || rec.State != wire.Tombstone {

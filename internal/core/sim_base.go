@@ -21,11 +21,11 @@ type Base struct {
 // NewBase returns a base that contains the given live records, whose keys must be distinct. For each origin, the
 // records must include every write up to the highest sequence number. The argument "at" is the time of the
 // snapshot, on the same clock as the times in the records.
-func NewBase(at Now, records []Record) *Base {
+func NewBase(at Now, records []*Record) *Base {
 	b := &Base{Base: store.NewBase(records), at: at}
 	for _, rec := range records {
-		if store.CompareStamp(rec.Stamp, b.clock) > 0 {
-			b.clock = rec.Stamp
+		if store.CompareStamp(rec.Stamp(), b.clock) > 0 {
+			b.clock = rec.Stamp()
 		}
 	}
 	b.addMembers()
@@ -37,7 +37,7 @@ func (b *Base) addMembers() {
 	var members []overlay.Member
 	for _, rec := range b.Live() {
 		if d := descriptorOf(rec); d != nil {
-			said := b.Record(syskeys.Suspicion(rec.Node, rec.Stamp.Wall))
+			said := b.Record(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
 			members = append(members, memberOf(rec, d, said != nil && said.State == wire.Live))
 		}
 	}
@@ -102,8 +102,8 @@ func (c *Core) resume(inc uint64) {
 	key, own := syskeys.Descriptor(c.node), &c.ownInfos.descriptor
 	if rec := c.store.Record(key); rec != nil && rec.State == wire.Live && rec.Node == c.node && rec.Incarnation == inc {
 		*own = ownInfo{OwnInfo: OwnInfo{Key: key, Value: rec.Value()}, at: c.now.Mono + descriptorPeriod(c.overlay.Size()), wrote: rec.Born}
-		if rec.TTL != 0 {
-			own.at = rec.Born + rec.TTL/2
+		if rec.TTL() != 0 {
+			own.at = rec.Born + rec.TTL()/2
 		}
 	}
 	c.overlay.Resume()

@@ -15,13 +15,10 @@ import (
 
 // baseOfDescriptors returns a base with the descriptors of n nodes, all of incarnation 100.
 func baseOfDescriptors(at core.Now, n int) *core.Base {
-	records := make([]core.Record, n)
+	records := make([]*core.Record, n)
 	for i := range records {
 		id := uint64(i) + 1
-		records[i] = core.Record{
-			Body:        wire.Body{Node: id, Seq: 1, Stamp: wire.Stamp{Wall: at.Wall}, TTL: 2 * hour}.With(fmt.Sprint("node:", id), descriptor(id)),
-			Incarnation: 100, Born: at.Mono, Taken: at.Mono,
-		}
+		records[i] = (&core.Record{Incarnation: 100, Born: at.Mono, Taken: at.Mono}).WithBody(wire.Body{Node: id, Seq: 1, Stamp: wire.Stamp{Wall: at.Wall}, TTL: 2 * hour}.With(fmt.Sprint("node:", id), descriptor(id)))
 	}
 	return core.NewBase(at, records)
 }
@@ -86,14 +83,14 @@ func TestBaseMatchesFullSync(t *testing.T) {
 	}
 	for range 2 { // before and after copying the base
 		for _, key := range told.Keys() {
-			got, want := *c.Record(key), *told.Record(key)
+			got, want := c.Record(key).Clone(), told.Record(key).Clone()
 			if got.From != core.FromBase || want.From != 1 {
 				t.Errorf("%q has From %d after a full sync and %d from the base, want 1 and FromBase", key, want.From, got.From)
 			}
 			got.From, got.Taken, want.From, want.Taken = 0, 0, 0, 0 // a base dates from the last step before it was taken
 			got.Class, want.Class = 0, 0                            // Class depends on TombstoneTTL, which clusterWithHistory shortens
-			if got != want {
-				t.Errorf("%q is %q, want %q", key, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want))
+			if got, want := fmt.Sprintf("%+v %+v", got, got.Body()), fmt.Sprintf("%+v %+v", want, want.Body()); got != want {
+				t.Errorf("%q is %q, want %q", key, got, want)
 			}
 		}
 		c.CopyBase()
@@ -128,13 +125,10 @@ func TestBaseMatchesFullSync(t *testing.T) {
 // must have aged by the elapsed wall time.
 func TestBaseAgesWithWallClock(t *testing.T) {
 	at := core.Now{Mono: 500 * second, Wall: epoch}
-	record := func(key string, seq uint64, ttl int64) core.Record {
-		return core.Record{
-			Body:        wire.Body{Node: 2, Seq: seq, Stamp: wire.Stamp{Wall: epoch}, TTL: ttl}.With(key, "v"),
-			Incarnation: 100, Born: at.Mono - second, Taken: at.Mono,
-		}
+	record := func(key string, seq uint64, ttl int64) *core.Record {
+		return (&core.Record{Incarnation: 100, Born: at.Mono - second, Taken: at.Mono}).WithBody(wire.Body{Node: 2, Seq: seq, Stamp: wire.Stamp{Wall: epoch}, TTL: ttl}.With(key, "v"))
 	}
-	base := core.NewBase(at, []core.Record{record("over", 1, 5*second), record("soon", 2, 20*second), record("never", 3, 0)})
+	base := core.NewBase(at, []*core.Record{record("over", 1, 5*second), record("soon", 2, 20*second), record("never", 3, 0)})
 	for name, touch := range map[string]bool{"untouched": false, "touched": true} {
 		t.Run(name, func(t *testing.T) {
 			cfg := config(1)

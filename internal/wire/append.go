@@ -105,12 +105,11 @@ const maxHop = 1 + 5 + 2 + 10 + 2 + 10 + 2 + 10
 // InfoSize returns an upper bound on the number of bytes that [AppendInfo] appends for body.
 func InfoSize(body *Body) int {
 	const framing = 1 + 5 + 1 + 5 // tags and lengths of the map entry and of the Info inside it
-	return framing + len(body.bytes) + maxHop
+	return framing + sizeBytes(len(body.key)) + body.sizes().info + maxHop
 }
 
-// AppendInfo appends an entry to the frame's delta. It copies the encoded body unchanged and adds the fields that
-// differ at each hop. incarnation is 0 if it has already been declared on the link. A key may appear only once in a
-// frame.
+// AppendInfo appends an entry to the frame's delta. It encodes the body, followed by the fields that differ at
+// each hop. incarnation is 0 if it has already been declared on the link. A key may appear only once in a frame.
 func AppendInfo(b []byte, body *Body, incarnation uint64, hops uint32, age int64) []byte {
 	return appendInfo(b, body, incarnation, hops, age, 0, 0)
 }
@@ -142,15 +141,12 @@ func appendInfo(b []byte, body *Body, incarnation uint64, hops uint32, age, ttlS
 	h = appendUint(h, infoIncarnation, incarnation)
 	h = appendUint(h, infoAge, uint64(age))
 	h = appendUint(h, infoClaims, claims)
-	key, stable := body.bytes[:body.split], body.bytes[body.split:]
-	size := uint64(len(stable) + len(h))
-	b = append(b, frameDelta)
-	b = protowire.AppendVarint(b, uint64(len(key)+1+protowire.SizeVarint(size))+size)
-	b = append(b, key...)
-	b = append(b, entryInfo)
-	b = protowire.AppendVarint(b, size)
-	b = append(b, stable...)
-	return append(b, h...)
+	sizes := body.sizes()
+	size := sizes.info + len(h)
+	b = protowire.AppendVarint(append(b, frameDelta), uint64(1+protowire.SizeBytes(len(body.key))+sizeBytes(size)))
+	b = protowire.AppendString(append(b, entryKey), body.key)
+	b = protowire.AppendVarint(append(b, entryInfo), uint64(size))
+	return append(body.appendTo(b, sizes), h...)
 }
 
 // AppendRange appends a declaration that the receiver has been sent all of one origin's writes in the range r.

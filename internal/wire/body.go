@@ -8,15 +8,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Body is the part of an entry that is the same on every node. It is immutable, so the store, readers and outgoing
-// frames can share it.
+// Body is the part of an entry that is the same on every node. It is the form in which entries are encoded and
+// decoded. A node holds them in the more compact form of store.Record.
 //
 // Nodes forward fields that they do not know, but drop them if they republish the entry. Adding a field involves
 // these places:
 //
-//   - Encoding: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.cut, Body.encode and
-//     Body.Expired.
-//   - Persistence: the same bytes are written to disk, provided that Body.Encoded preserves the field.
+//   - Encoding: Info in gossip.proto, and in this package tags.go, parsedInfo.parse, Body.sizes and Body.appendTo.
+//     The same bytes are written to disk.
+//   - Holding: store.NewRecord and Record.Body.
 //   - Writing: gossip.Info, which only AddInfos and Key.SetAll accept from callers. Package gossip turns it into a
 //     core.Command and must limit the field's size (see [MaxExtra]). The core copies between Command and Body, both
 //     for a new write and when it republishes an entry.
@@ -26,14 +26,8 @@ import (
 //   - Reading: package gossip builds an Info from a record or from a pending write.
 //   - Exporting: the JSON form in package gossip, package gossip/inspect, and the API and backups of gossipd.
 type Body struct {
-	bytes string // the encoded key field, followed by the Info fields that do not change per hop
+	key, value string
 
-	// The key and the value are stored as offsets into bytes. Two strings would make each Body 24 bytes larger, and
-	// give the garbage collector three pointers to follow instead of one.
-	key, split      uint32 // the key is bytes[key:split], and the Info's fields start at split
-	value, valueEnd uint32
-
-	hash  uint64 // HashKey of the key
 	Node  uint64
 	Seq   uint64
 	Stamp Stamp
@@ -44,90 +38,119 @@ type Body struct {
 	// deletions made at or before that time. In a tombstone, it is the time of the deletion. See gossippb.Info.
 	Horizon int64
 
-	State State
-	Again bool  // whether the origin had written the key before
-	Tag   int32 // forwarded unchanged; nodes neither set nor expose it
+	Unknown  *Unknown // nil unless the entry has fields of a later version
+	checksum uint32   // of the key and the value
+	Tag      int32    // forwarded unchanged; nodes neither set nor expose it
+	State    State
+	Again    bool // whether the origin had written the key before
 }
 
-// Key returns the key. The string shares memory with b.
-func (b *Body) Key() string { return b.bytes[b.key:b.split] }
+// Unknown holds the encoded fields of an entry that this version does not know, by the message that contains them.
+// It is immutable.
+type Unknown struct{ info, value, timestamp string }
 
-// KeyHash returns the cached result of [HashKey] for the key.
-func (b *Body) KeyHash() uint64 { return b.hash }
+// Key returns the key.
+func (b *Body) Key() string { return b.key }
 
-// Value returns the value. The string shares memory with b.
-func (b *Body) Value() string { return b.bytes[b.value:b.valueEnd] }
+// Value returns the value.
+func (b *Body) Value() string { return b.value }
 
-// With returns a copy of b that is encoded with the given key and value. The value is dropped unless b.State is
-// [Live].
+// Checksum returns the CRC-32 of the key followed by the value.
+func (b *Body) Checksum() uint32 { return b.checksum }
+
+// With returns a copy of b with the given key and value. The value is dropped unless b.State is [Live].
 //
 // [Decode] accepts the result only if the key is non-empty UTF-8, Node and Seq are nonzero, and TTL and Keep are
 // not negative.
 func (b Body) With(key, value string) Body {
-	b.encode(key, value)
-	return b
-}
-
-func (b *Body) encode(key, value string) {
 	if b.State != Live {
 		value = ""
 	}
-	var headRoom [32]byte // large enough for head, which therefore stays on the stack
-	var restRoom [128]byte
-
-	// rest is everything after the value: the remaining fields of the Value message, then those of the Info.
-	rest := append(restRoom[:0], valueChecksum, 0, 0, 0, 0)
-	if b.Stamp != (Stamp{}) {
-		rest = append(rest, valueTimestamp, 0)
-		at := len(rest)
-		rest = appendUint(rest, timestampWall, uint64(b.Stamp.Wall))
-		rest = appendUint(rest, timestampLogical, uint64(b.Stamp.Logical))
-		rest[at-1] = byte(len(rest) - at)
-	}
-	rest = appendUint(rest, valueTag, uint64(b.Tag))
-	valueSize := len(rest)
-	rest = appendUint(rest, infoNodeID, b.Node)
-	rest = appendUint(rest, infoSeq, b.Seq)
-	rest = appendUint(rest, infoTTL, uint64(b.TTL))
-	rest = appendUint(rest, infoKeep, uint64(b.Keep))
-	rest = appendUint(rest, infoState, uint64(b.State))
-	rest = appendBool(rest, infoAgain, b.Again)
-	rest = appendUint(rest, infoHorizon, uint64(b.Horizon))
-
-	// head is everything before the key, followed by everything between the key and the value.
-	head := protowire.AppendVarint(append(headRoom[:0], entryKey), uint64(len(key)))
-	keyAt := len(head)
-	if value != "" {
-		valueSize += 1 + protowire.SizeBytes(len(value))
-	}
-	head = protowire.AppendVarint(append(head, infoValue), uint64(valueSize))
-	if value != "" {
-		head = protowire.AppendVarint(append(head, valueRawBytes), uint64(len(value)))
-	}
-
-	all := make([]byte, 0, len(head)+len(key)+len(value)+len(rest))
-	all = append(append(all, head[:keyAt]...), key...)
-	split := len(all)
-	all = append(append(all, head[keyAt:]...), value...)
-	valueEnd := len(all)
-	all = append(all, rest...)
-	sum := crc32.Update(crc32.ChecksumIEEE(all[keyAt:split]), crc32.IEEETable, all[valueEnd-len(value):valueEnd])
-	binary.LittleEndian.PutUint32(all[valueEnd+1:], sum)
-
-	b.bytes = unsafe.String(unsafe.SliceData(all), len(all)) // safe because the slice is never modified again
-	b.key, b.split = uint32(keyAt), uint32(split)
-	b.value, b.valueEnd = uint32(valueEnd-len(value)), uint32(valueEnd)
-	b.hash = HashKey(key)
+	b.Set(key, value, crc32.Update(crc32.ChecksumIEEE(readOnly(key)), crc32.IEEETable, readOnly(value)))
+	return b
 }
 
-// Encoded returns a re-encoded copy of b. Call it after changing a field. Unknown fields are dropped.
-func (b Body) Encoded() Body { return b.With(b.Key(), b.Value()) }
+// readOnly returns the bytes of s without copying them. The caller must not modify them.
+func readOnly(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
+// Set sets the key and the value, for a caller that already has their [Body.Checksum].
+func (b *Body) Set(key, value string, checksum uint32) {
+	b.key, b.value, b.checksum = key, value, checksum
+}
 
 // Expired returns the expired record for b, which keeps the key and the timestamp but has no value. Unknown fields
 // are dropped too, because they may describe the value.
 func (b *Body) Expired() Body {
 	expired := *b
-	expired.State = Expired
-	expired.encode(b.Key(), "")
-	return expired
+	expired.State, expired.Unknown = Expired, nil
+	return expired.With(b.key, "")
+}
+
+// bodySizes holds the encoded sizes of the nested messages of a Body, in bytes.
+type bodySizes struct {
+	timestamp int
+	value     int
+	info      int // without the fields that change at each hop
+}
+
+// sizes computes the lengths that are written in front of each message.
+func (b *Body) sizes() (n bodySizes) {
+	if u := b.Unknown; u != nil {
+		n = bodySizes{len(u.timestamp), len(u.value), len(u.info)}
+	}
+	n.timestamp += sizeUint(timestampWall, uint64(b.Stamp.Wall)) + sizeUint(timestampLogical, uint64(b.Stamp.Logical))
+	const checksumSize = 1 + 4
+	n.value += sizeBytes(len(b.value)) + checksumSize + sizeBytes(n.timestamp) + sizeUint(valueTag, uint64(b.Tag))
+	n.info += sizeBytes(n.value) + sizeUint(infoNodeID, b.Node) + sizeUint(infoSeq, b.Seq) + sizeUint(infoTTL, uint64(b.TTL)) +
+		sizeUint(infoKeep, uint64(b.Keep)) + sizeUint(infoState, uint64(b.State)) + sizeUint(infoHorizon, uint64(b.Horizon))
+	if b.Again {
+		n.info += sizeUint(infoAgain, 1)
+	}
+	return n
+}
+
+// sizeUint returns the number of bytes that appendUint appends.
+func sizeUint(tag, v uint64) int {
+	if v == 0 {
+		return 0
+	}
+	return protowire.SizeVarint(tag) + protowire.SizeVarint(v)
+}
+
+// sizeBytes returns the size of a length-delimited field with a one-byte tag and n bytes of content. An empty field
+// is omitted.
+func sizeBytes(n int) int {
+	if n == 0 {
+		return 0
+	}
+	return 1 + protowire.SizeBytes(n)
+}
+
+// appendTo appends the fields of the Info message that are the same at each hop. n is the result of b.sizes.
+func (b *Body) appendTo(p []byte, n bodySizes) []byte {
+	var unknown Unknown
+	if b.Unknown != nil {
+		unknown = *b.Unknown
+	}
+	p = protowire.AppendVarint(append(p, infoValue), uint64(n.value))
+	if b.value != "" {
+		p = protowire.AppendString(append(p, valueRawBytes), b.value)
+	}
+	p = binary.LittleEndian.AppendUint32(append(p, valueChecksum), b.checksum)
+	if n.timestamp > 0 {
+		p = protowire.AppendVarint(append(p, valueTimestamp), uint64(n.timestamp))
+		p = appendUint(p, timestampWall, uint64(b.Stamp.Wall))
+		p = appendUint(p, timestampLogical, uint64(b.Stamp.Logical))
+		p = append(p, unknown.timestamp...)
+	}
+	p = appendUint(p, valueTag, uint64(b.Tag))
+	p = append(p, unknown.value...)
+	p = appendUint(p, infoNodeID, b.Node)
+	p = appendUint(p, infoSeq, b.Seq)
+	p = appendUint(p, infoTTL, uint64(b.TTL))
+	p = appendUint(p, infoKeep, uint64(b.Keep))
+	p = appendUint(p, infoState, uint64(b.State))
+	p = appendBool(p, infoAgain, b.Again)
+	p = appendUint(p, infoHorizon, uint64(b.Horizon))
+	return append(p, unknown.info...)
 }

@@ -93,6 +93,7 @@ func TestSamplesHaveEveryField(t *testing.T) {
 	for _, name := range []string{"Limits.Items", "Limits.Twice", "Frame.Reassembled", "Fragment.Lost"} {
 		delete(seen, name) // not sent on the wire
 	}
+	delete(seen, "Body.Unknown") // see TestUnknownFields
 	for name, is := range seen { // order: every missing field is reported
 		if !is {
 			t.Errorf("no sample has %s after Decode", name)

@@ -5,25 +5,21 @@ import (
 	"hash/crc32"
 	"math/bits"
 	"strings"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // minEntry is the minimum encoded size of an entry in a frame, in bytes. An entry needs at least a key, a node ID
 // and a sequence number.
 const minEntry = 3 + 2 + 2 + 3
 
-// parsedInfo holds the intermediate results of parsing an Info message. Its stable fields are those that are the
-// same on every node, as opposed to the per-hop fields.
+// parsedInfo holds the intermediate results of parsing an Info message.
 type parsedInfo struct {
-	value    []byte // the encoded Value message, or nil if it is absent
-	valueAt  int    // offset of the Value message in the Info, not counting per-hop fields
-	stable   int    // offset at which the last stable field ends
-	hops     int    // total size of the per-hop fields before that offset
+	hasValue bool   // whether the Value message is present
 	raw      []byte // the raw_bytes field of the Value
-	rawAt    int    // offset of the raw_bytes content in the Value message
 	checksum uint32
 	summed   bool // whether the checksum field is present
+
+	// The unknown fields of the Info, Value and Timestamp messages.
+	unknownInfo, unknownValue, unknownTimestamp []byte
 }
 
 // decodeInfo decodes one entry of the delta map and appends it to infos, which must have spare capacity.
@@ -52,17 +48,19 @@ func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet) error {
 	if err == nil {
 		err = f.verify(key, info)
 	}
+	if err == nil {
+		err = f.fill(&info.Body, key)
+	}
 	if err != nil {
 		return fmt.Errorf("entry %q: %w", key, err)
 	}
-	info.cut(key, message, &f)
 	if !lim.Twice && !keys.add(*infos) {
 		return malformed("key %q occurs twice", key)
 	}
 	return nil
 }
 
-// parse decodes the Info message into info, except for the fields that [Body.cut] sets.
+// parse decodes the Info message into info, except for the fields that [parsedInfo.fill] sets.
 func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 	hops := 0 // total size of the per-hop fields so far
 	r := reader{b: message}
@@ -79,12 +77,11 @@ func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 			info.Claims = r.v >> 1
 			info.Repair = r.v&1 != 0 && info.Claims > 0
 		case infoValue:
-			if f.value != nil {
+			if f.hasValue {
 				return malformed("two values")
 			}
-			f.value = r.bytes()
-			f.valueAt = r.content() - hops
-			if err := f.parseValue(&info.Body); err != nil {
+			f.hasValue = true
+			if err := f.parseValue(r.bytes(), &info.Body); err != nil {
 				return err
 			}
 		case infoNodeID:
@@ -105,11 +102,10 @@ func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 			if n := r.tag >> 3; n <= infoNodeID>>3 || n >= infoIncarnation>>3 && n <= infoLast>>3 {
 				return wrongType(r.tag)
 			}
+			f.unknownInfo = append(f.unknownInfo, message[r.from:r.at]...)
 		}
 		if changesPerHop(r.tag) {
 			hops += r.at - r.from
-		} else {
-			f.stable, f.hops = r.at, hops
 		}
 	}
 	if r.err != nil {
@@ -121,20 +117,20 @@ func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 	if len(f.raw) > maxValue {
 		return tooLarge("value size", len(f.raw), maxValue)
 	}
-	if n := f.stable - f.hops - len(f.raw); n > MaxExtra {
+	if n := len(message) - hops - len(f.raw); n > MaxExtra {
 		return tooLarge("entry metadata size", n, MaxExtra)
 	}
 	return nil
 }
 
-// parseValue decodes the Value message in f.value.
-func (f *parsedInfo) parseValue(body *Body) error {
+// parseValue decodes a Value message.
+func (f *parsedInfo) parseValue(message []byte, body *Body) error {
 	var timed bool
-	r := reader{b: f.value}
+	r := reader{b: message}
 	for r.next() {
 		switch r.tag {
 		case valueRawBytes:
-			f.raw, f.rawAt = r.bytes(), r.content()
+			f.raw = r.bytes()
 		case valueChecksum:
 			f.checksum, f.summed = uint32(r.v), true
 		case valueTimestamp:
@@ -142,7 +138,7 @@ func (f *parsedInfo) parseValue(body *Body) error {
 				return malformed("two timestamps")
 			}
 			timed = true
-			if err := parseTimestamp(r.bytes(), &body.Stamp); err != nil {
+			if err := f.parseTimestamp(r.bytes(), &body.Stamp); err != nil {
 				return err
 			}
 		case valueTag:
@@ -151,12 +147,13 @@ func (f *parsedInfo) parseValue(body *Body) error {
 			if n := r.tag >> 3; n == valueRawBytes>>3 || n >= valueChecksum>>3 && n <= valueTag>>3 {
 				return wrongType(r.tag)
 			}
+			f.unknownValue = append(f.unknownValue, message[r.from:r.at]...)
 		}
 	}
 	return r.err
 }
 
-func parseTimestamp(p []byte, s *Stamp) error {
+func (f *parsedInfo) parseTimestamp(p []byte, s *Stamp) error {
 	r := reader{b: p}
 	for r.next() {
 		switch r.tag {
@@ -168,6 +165,7 @@ func parseTimestamp(p []byte, s *Stamp) error {
 			if r.tag>>3 <= timestampLogical>>3 {
 				return wrongType(r.tag)
 			}
+			f.unknownTimestamp = append(f.unknownTimestamp, p[r.from:r.at]...)
 		}
 	}
 	return r.err
@@ -200,49 +198,34 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 	case info.State == Live && !f.summed:
 		return fmt.Errorf("%w: checksum is missing", ErrChecksum)
 	}
-	if f.summed {
-		sum := crc32.Update(crc32.ChecksumIEEE(key), crc32.IEEETable, f.raw)
-		if sum != f.checksum {
-			return fmt.Errorf("%w: got %08x, want %08x", ErrChecksum, f.checksum, sum)
-		}
+	sum := crc32.Update(crc32.ChecksumIEEE(key), crc32.IEEETable, f.raw)
+	if f.summed && sum != f.checksum {
+		return fmt.Errorf("%w: got %08x, want %08x", ErrChecksum, f.checksum, sum)
 	}
+	f.checksum = sum
 	if err := checkSeq(info.Seq); err != nil {
 		return err
 	}
 	return inRange("state", info.State, Expired)
 }
 
-// cut copies the key into b.bytes, followed by the fields of message that do not change from hop to hop. It also
-// records the offsets of the key and the value.
-func (b *Body) cut(key, message []byte, f *parsedInfo) {
-	var head [16]byte
-	h := protowire.AppendVarint(append(head[:0], entryKey), uint64(len(key)))
-	split := len(h) + len(key)
-	var s strings.Builder
-	s.Grow(split + f.stable - f.hops)
-	s.Write(h)
+// fill copies the key, the value and the unknown fields out of the frame into b.
+func (f *parsedInfo) fill(b *Body, key []byte) error {
+	var s strings.Builder // one allocation for both
+	s.Grow(len(key) + len(f.raw))
 	s.Write(key)
-	if f.hops == 0 {
-		s.Write(message[:f.stable])
-	} else {
-		writeStable(&s, message[:f.stable])
+	s.Write(f.raw)
+	both := s.String()
+	b.Set(both[:len(key)], both[len(key):], f.checksum)
+	if f.unknownInfo == nil && f.unknownValue == nil && f.unknownTimestamp == nil {
+		return nil
 	}
-	b.bytes = s.String()
-	value := split + f.valueAt + f.rawAt
-	b.key, b.split = uint32(len(h)), uint32(split)
-	b.value, b.valueEnd = uint32(value), uint32(value+len(f.raw))
-	b.hash = HashKey(b.Key())
-}
-
-// writeStable writes the stable fields of an Info message to s, skipping the per-hop fields. This package puts the
-// per-hop fields last, but other encoders order fields by number, which interleaves the two kinds.
-func writeStable(s *strings.Builder, message []byte) {
-	r := reader{b: message}
-	for r.next() {
-		if !changesPerHop(r.tag) {
-			s.Write(message[r.from:r.at])
-		}
+	b.Unknown = &Unknown{string(f.unknownInfo), string(f.unknownValue), string(f.unknownTimestamp)}
+	// This node's encoding may be a few bytes longer than the sender's, and the next node must accept it too.
+	if n := b.sizes().info - len(b.value); n > MaxExtra {
+		return tooLarge("entry metadata size", n, MaxExtra)
 	}
+	return nil
 }
 
 // changesPerHop reports whether the Info field with the given tag is rewritten by each node that forwards the
@@ -283,7 +266,7 @@ func (s *keySet) add(infos []Info) bool {
 		}
 		return true
 	}
-	sum := infos[last].hash
+	sum := HashKey(key)
 	hash, mask := uint32(sum>>32), uint64(len(s.slots)-1)
 	for at := sum & mask; ; at = (at + 1) & mask {
 		switch slot := &s.slots[at]; {

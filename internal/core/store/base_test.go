@@ -83,10 +83,10 @@ func (n *node) expire(at int64) {
 // them.
 func TestNewBaseIsASnapshot(t *testing.T) {
 	n := newNode()
-	var records []store.Record
+	var records []*store.Record
 	for i, key := range []string{"b", "a", "c"} {
 		change, _ := n.put(write{node: uint64(2 + i/2), seq: uint64(1 + i), key: key, value: "v"})
-		records = append(records, *change.Record)
+		records = append(records, change.Record.Clone())
 	}
 	n.Claim(now, n.origin(2, 1), 0, 2)
 	n.Claim(now, n.origin(3, 1), 0, 3)

@@ -20,8 +20,8 @@ func Wins(a, b *Record) bool {
 // happens if r was restored from a backup and d was deleted or expired no later than r.Horizon, the time up to
 // which r ignores deletions.
 func (r *Record) overrides(d *Record) bool {
-	return r.Horizon != 0 && r.State != wire.Tombstone && d.State != wire.Live &&
-		CompareStamp(r.Stamp, d.Stamp) <= 0 && d.EndedAt() <= r.Horizon
+	return r.Horizon() != 0 && r.State != wire.Tombstone && d.State != wire.Live &&
+		CompareStamp(r.Stamp(), d.Stamp()) <= 0 && d.EndedAt() <= r.Horizon()
 }
 
 // inherit merges the loser of a conflict into the winner. It returns winner itself if nothing changes, and
@@ -31,33 +31,33 @@ func (r *Record) overrides(d *Record) bool {
 // loser would have defeated could later defeat winner, and replicas that received the three records in different
 // orders would diverge.
 func (s *Store) inherit(winner, loser *Record) *Record {
-	horizon, keep, born := winner.Horizon, winner.Keep, winner.Born
+	horizon, keep, born := winner.Horizon(), winner.Keep(), winner.Born
 	switch {
 	case winner.State != wire.Tombstone:
 		// Keep the loser's Horizon, the time up to which it ignores deletions. Otherwise an old deletion that the
 		// loser had overridden could remove the winner.
-		if loser.State != wire.Tombstone && loser.Horizon >= winner.Stamp.Wall {
-			horizon = max(horizon, loser.Horizon)
+		if loser.State != wire.Tombstone && loser.Horizon() >= winner.Stamp().Wall {
+			horizon = max(horizon, loser.Horizon())
 		}
 		// After the winner expires, it must go on rejecting older values for as long as the loser would have, so
 		// extend its Keep duration. This is unnecessary in legacy mode (see Store.KeepAll), where
 		// Key.RejectOlderUntil has the same effect.
-		if winner.TTL != 0 && !s.keepsAll && !s.outlasts(winner, keep) {
+		if winner.TTL() != 0 && !s.keepsAll && !s.outlasts(winner, keep) {
 			if need := s.protectionNeeded(loser, born); s.outlasts(winner, need) && s.Retains(winner.Key()) {
 				keep = need
 			}
 		}
-	case loser.State == wire.Tombstone && loser.Horizon > winner.EndedAt():
-		horizon, born = loser.Horizon, max(born, loser.Born) // keep the time of the more recent deletion
+	case loser.State == wire.Tombstone && loser.Horizon() > winner.EndedAt():
+		horizon, born = loser.Horizon(), max(born, loser.Born) // keep the time of the more recent deletion
 	}
-	if horizon == winner.Horizon && keep == winner.Keep {
+	if horizon == winner.Horizon() && keep == winner.Keep() {
 		return winner
 	}
-	rec := *winner
-	rec.Amended = rec.Amended || horizon != winner.Horizon
-	rec.Horizon, rec.Keep, rec.Born = horizon, keep, born
-	rec.Body = rec.Body.Encoded()
-	return &rec
+	body := winner.Body()
+	body.Horizon, body.Keep = horizon, keep
+	rec := winner.WithBody(body)
+	rec.Amended, rec.Born = rec.Amended || horizon != winner.Horizon(), born
+	return rec
 }
 
 // protectionNeeded returns how long the key of r must keep rejecting older writes. During that period, r or a value
@@ -77,13 +77,13 @@ func (s *Store) protectionNeeded(r *Record, from int64) int64 {
 // outlasts reports whether the duration keep is longer than r would normally stay in the store, which is its TTL
 // plus tombstoneTTL. It returns false if r has no TTL.
 func (s *Store) outlasts(r *Record, keep int64) bool {
-	return r.TTL != 0 && keep > After(r.TTL, s.tombstoneTTL)
+	return r.TTL() != 0 && keep > After(r.TTL(), s.tombstoneTTL)
 }
 
 // isRedundant reports whether rec is equivalent to old for the purpose of persistence, so that a node that has
 // written old to disk does not need to write rec. old may be nil.
 func (s *Store) isRedundant(old, rec *Record) bool {
-	if old == nil || old.Stamp != rec.Stamp || old.State != rec.State || old.Horizon != rec.Horizon {
+	if old == nil || old.Stamp() != rec.Stamp() || old.State != rec.State || old.Horizon() != rec.Horizon() {
 		return false
 	}
 	// If the copy from a peer is much older than the copy on disk, persist the corrected age. The ages can differ
@@ -91,5 +91,5 @@ func (s *Store) isRedundant(old, rec *Record) bool {
 	if rec.State != wire.Live {
 		return old.Born-rec.Born < s.tombstoneTTL/24 && (old.Class == Lapsed) == (rec.Class == Lapsed)
 	}
-	return old.TTL == rec.TTL && old.Value() == rec.Value() && s.outlasts(old, old.Keep) == s.outlasts(rec, rec.Keep)
+	return old.TTL() == rec.TTL() && old.Value() == rec.Value() && s.outlasts(old, old.Keep()) == s.outlasts(rec, rec.Keep())
 }

@@ -31,7 +31,7 @@ func TestHorizonInAnyOrder(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var nodes []*node
 			deliver := func(n *node, b wire.Body) {
-				n.Put(n.Key("k"), now, &store.Record{Body: b, Incarnation: 1, From: 1, Born: now}, n.origin(b.Node, 1))
+				n.Put(n.Key("k"), now, (&store.Record{Incarnation: 1, From: 1, Born: now}).WithBody(b), n.origin(b.Node, 1))
 			}
 			for first := range tt.bodies { // rotations and their reversals give every order of up to three records
 				order := slices.Concat(tt.bodies[first:], tt.bodies[:first])
@@ -47,7 +47,7 @@ func TestHorizonInAnyOrder(t *testing.T) {
 			for range 2 {
 				for _, from := range nodes {
 					for _, to := range nodes {
-						deliver(to, from.Record("k").Body)
+						deliver(to, from.Record("k").Body())
 					}
 				}
 			}

@@ -31,7 +31,7 @@ func (s *Store) classOf(r *Record) GCClass {
 	switch {
 	case r.State == wire.Live:
 		return NotDead
-	case r.State == wire.Tombstone, s.outlasts(r, r.Keep) && s.Retains(r.Key()):
+	case r.State == wire.Tombstone, s.outlasts(r, r.Keep()) && s.Retains(r.Key()):
 		return Recent
 	}
 	return Lapsed
@@ -79,15 +79,15 @@ func (s *Store) collect(now, at int64, k *Key) {
 	old := k.Record
 	until := old.RetainedUntil(now, Retention(s.tombstoneTTL))
 	if old.State == wire.Expired {
-		until = min(until, After(old.Born, old.Keep))
+		until = min(until, After(old.Born, old.Keep()))
 	}
 	switch {
 	case s.keepsAll && k.RejectOlderUntil > at && old.Class != Aged:
 		s.scheduleGC(k, min(k.RejectOlderUntil, After(at, s.tombstoneTTL)))
 	case old.Class == Recent && until > now && !s.keepsAll && s.Retains(k.Name()):
-		rec := *old
-		rec.Class, k.Record = Aged, &rec
-		s.replaced(old, &rec)
+		k.Record = old.Clone()
+		k.Record.Class = Aged
+		s.replaced(old, k.Record)
 		s.rehash = append(s.rehash, k)
 		s.scheduleGC(k, until)
 	default:
@@ -102,7 +102,7 @@ func (s *Store) collect(now, at int64, k *Key) {
 // release advances s.Collected to the time of that deletion.
 func (s *Store) release(k *Key) {
 	if r := k.Record; r.Class != Lapsed && s.Retains(r.Key()) {
-		s.Collected = max(s.Collected, min(r.Stamp.Wall, r.EndedAt()))
+		s.Collected = max(s.Collected, min(r.Stamp().Wall, r.EndedAt()))
 	}
 	s.remove(k)
 }
@@ -179,10 +179,10 @@ func (s *Store) DeadRecords() iter.Seq[*Record] {
 }
 
 // setRecord makes rec the current record of k and schedules its expiry or garbage collection. It modifies rec, so
-// rec must not have been shared yet.
+// rec must not have been shared yet. If the TTL of rec has elapsed, k gets the expired record instead.
 func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 	if rec.State == wire.Live && rec.Expires() <= now {
-		rec.Body = rec.Body.Expired()
+		rec = rec.AsExpired()
 	}
 	old := k.Record
 	rec.Class = s.classOf(rec)
@@ -280,9 +280,8 @@ func (s *Store) expireOrCollect(now, at int64, k *Key) (Change, *Record) {
 		s.collect(now, at, k)
 		return Change{Kind: Unchanged}, nil
 	}
-	old, rec := k.Record, *k.Record
-	rec.Body = rec.Body.Expired()
-	s.setRecord(now, k, &rec)
+	old := k.Record
+	s.setRecord(now, k, old.AsExpired())
 	s.rehash = append(s.rehash, k)
-	return Change{Kind: Expired, Record: &rec}, old
+	return Change{Kind: Expired, Record: k.Record}, old
 }

@@ -220,8 +220,8 @@ func rejectOlderUntil(rec *Record) int64 {
 	switch {
 	case rec.State == wire.Tombstone:
 		return rec.Expires()
-	case rec.Keep != 0:
-		return After(rec.Born, rec.Keep)
+	case rec.Keep() != 0:
+		return After(rec.Born, rec.Keep())
 	}
 	return 0
 }

@@ -69,10 +69,7 @@ func (n *node) put(w write) (store.Change, *store.Record) {
 	}
 	inc := max(w.inc, 1)
 	o := n.origin(w.node, inc)
-	change, old := n.Put(n.Key(w.key), now, &store.Record{
-		Body:        wire.Body{Node: w.node, Seq: w.seq, Stamp: wire.Stamp{Wall: w.wall}, TTL: w.ttl, State: state, Again: w.again}.With(w.key, w.value),
-		Incarnation: inc, Hops: 1, From: 1, Born: now, Taken: now,
-	}, o)
+	change, old := n.Put(n.Key(w.key), now, (&store.Record{Incarnation: inc, Hops: 1, From: 1, Born: now, Taken: now}).WithBody(wire.Body{Node: w.node, Seq: w.seq, Stamp: wire.Stamp{Wall: w.wall}, TTL: w.ttl, State: state, Again: w.again}.With(w.key, w.value)), o)
 	if w.claims {
 		n.Claim(now, o, w.seq-1, w.seq)
 	}

@@ -15,7 +15,7 @@ import (
 func TestCompareIsTotal(t *testing.T) {
 	record := func(wall int64, logical int32, node, inc, seq uint64) *store.Record {
 		body := wire.Body{Stamp: wire.Stamp{Wall: wall, Logical: logical}, Node: node, Seq: seq}
-		return &store.Record{Body: body, Incarnation: inc}
+		return (&store.Record{Incarnation: inc}).WithBody(body)
 	}
 	ascending := []*store.Record{
 		record(1, 0, 9, 9, 9),

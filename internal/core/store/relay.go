@@ -1,7 +1,5 @@
 package store
 
-import "github.com/grapevine-go/grapevine/internal/wire"
-
 // A node that is at capacity cannot store a new key, but its children in the broadcast tree still depend on it for
 // the entry. So it relays the entry: the store holds the entry just long enough for the links to forward it, and
 // then discards it.
@@ -62,7 +60,7 @@ func (k *Key) size() int {
 	if k.Record == nil {
 		return 0
 	}
-	return wire.InfoSize(&k.Record.Body)
+	return k.Record.Size()
 }
 
 // AddMissing records that write seq of origin o was not stored because the node was at capacity.

@@ -11,8 +11,9 @@ package store
 
 // PutStored adds a record that was restored from disk. Its key must not be in the store yet.
 func (s *Store) PutStored(now int64, rec *Record) Change {
-	s.setRecord(now, &Key{RejectOlderUntil: rejectOlderUntil(rec)}, rec)
-	return Change{Kind: kindOf(rec, nil), Record: rec, Redundant: true}
+	k := &Key{RejectOlderUntil: rejectOlderUntil(rec)}
+	s.setRecord(now, k, rec)
+	return Change{Kind: kindOf(k.Record, nil), Record: k.Record, Redundant: true}
 }
 
 // DropStored removes a key whose record was restored from disk.
@@ -21,8 +22,8 @@ func (s *Store) DropStored(k *Key) { s.remove(k) }
 // Disown clears the origin of k's record, as if the record had been restored from disk. This lets the caller
 // republish it as a local write with the same timestamp, which the caller must do immediately.
 func (s *Store) Disown(k *Key) {
-	old, rec := k.Record, *k.Record
+	old, rec := k.Record, k.Record.Clone()
 	rec.Node, rec.Seq, rec.Incarnation = 0, 0, 0
-	k.Record = &rec
-	s.replaced(old, &rec)
+	k.Record = rec
+	s.replaced(old, rec)
 }

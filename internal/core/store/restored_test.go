@@ -11,7 +11,7 @@ import (
 // and that they lose to a record with the same timestamp.
 func TestStoredRecords(t *testing.T) {
 	stored := func(key string, wall, ttl, born int64) *store.Record {
-		return &store.Record{Body: wire.Body{Stamp: wire.Stamp{Wall: wall}, TTL: ttl}.With(key, "v"), Born: born}
+		return (&store.Record{Born: born}).WithBody(wire.Body{Stamp: wire.Stamp{Wall: wall}, TTL: ttl}.With(key, "v"))
 	}
 	n := newNode()
 	empty := n.Digest()

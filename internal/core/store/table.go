@@ -30,7 +30,7 @@ func (t *table) find(hash uint64, name string) *Key {
 
 // add inserts k. The table must not already contain a key with the same name.
 func (t *table) add(k *Key) {
-	hash := k.Record.KeyHash()
+	hash := wire.HashKey(k.Name())
 	if t.byHash[hash] == nil {
 		t.byHash[hash] = k
 		return
@@ -43,7 +43,7 @@ func (t *table) add(k *Key) {
 
 // remove deletes k from the table.
 func (t *table) remove(k *Key) {
-	if hash := k.Record.KeyHash(); t.byHash[hash] == k {
+	if hash := wire.HashKey(k.Name()); t.byHash[hash] == k {
 		delete(t.byHash, hash)
 		return
 	}

@@ -11,7 +11,7 @@ import (
 // looks up and removes key b.
 func TestTableKeepsKeysWithSameHash(t *testing.T) {
 	key := func(name string) *Key {
-		return &Key{Record: &Record{Body: wire.Body{Node: 1, Seq: 1}.With(name, "")}}
+		return &Key{Record: NewRecord(wire.Body{Node: 1, Seq: 1}.With(name, ""))}
 	}
 	a, b := key("a"), key("b")
 	for _, aGoesFirst := range []bool{false, true} {

@@ -133,7 +133,9 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 		if info.State == wire.Live {
 			age = ageAt(now.Wall, at, age)
 		}
-		cm.add(&core.Record{Body: info.Body, Incarnation: info.Incarnation, Born: now.Mono - age}, from)
+		rec := core.NewRecord(info.Body)
+		rec.Incarnation, rec.Born = info.Incarnation, now.Mono-age
+		cm.add(rec, from)
 	}
 	return nil
 }
@@ -143,7 +145,7 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 // The lookup table is keyed by hash rather than by key, because a map with string keys would rehash every key as it
 // grows, and the garbage collector would have to scan it.
 func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
-	hash := rec.KeyHash()
+	hash := wire.HashKey(rec.Key())
 	n, found := cm.byHash[hash]
 	for found && cm.infos[n].Key() != rec.Key() {
 		hash++
@@ -172,7 +174,7 @@ func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (chunk []byte, n int) {
 	size := len(chunkHeader) + 20 + 48 // upper bound for the header, including the wall time and the chunkMeta
 	for ; n < len(recs); n++ {
-		if size += wire.InfoSize(&recs[n].Body); n > 0 && size > ChunkSize {
+		if size += recs[n].Size(); n > 0 && size > ChunkSize {
 			break
 		}
 	}
@@ -193,7 +195,7 @@ func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (c
 
 // toStore returns the body of rec in the form in which it is persisted.
 func toStore(rec *core.Record) wire.Body {
-	b := rec.Body
+	b := rec.Body()
 	_, isDescriptor := syskeys.ParseNode(b.Key(), syskeys.DescriptorPrefix)
 	switch {
 	case rec.IsStored():
@@ -204,8 +206,6 @@ func toStore(rec *core.Record) wire.Body {
 		// A node's descriptor is persisted only to detect missing members after a restart. Set its TTL to 1ns, so
 		// that earlier releases, which lack that feature, discard it as expired.
 		b.TTL, b.Keep = 1, 0
-	default:
-		return b
 	}
-	return b.Encoded()
+	return b
 }

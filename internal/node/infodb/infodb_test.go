@@ -39,7 +39,7 @@ func load(t *testing.T, store storage.Store) (*infodb.DB, map[string]string) {
 
 func write(t *testing.T, db *infodb.DB, key, value string, rewrite bool) {
 	t.Helper()
-	rec := &core.Record{Body: wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: now.Wall}}.With(key, value).Encoded()}
+	rec := core.NewRecord(wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: now.Wall}}.With(key, value))
 	if err := db.Write(t.Context(), now, owner.Cluster, 0, []*core.Record{rec}, rewrite); err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 // discarded rec by now.
 func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool {
 	switch {
-	case rec.State == wire.Expired && (rec.TTL == 0 || rec.Stamp.Logical > 0):
+	case rec.State == wire.Expired && (rec.TTL() == 0 || rec.Stamp().Logical > 0):
 		// The node that wrote the chunk dropped this entry because its peers did not have it. Discard the record,
 		// because it does not stand for a deletion.
 		return false
@@ -63,7 +63,7 @@ func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool
 		// There is no uptime counter, so the chunk comes from one of the first two releases. In those releases, a
 		// tombstone has a TTL that runs on the wall clock.
 		age := ageAt(now.Wall, from.at, now.Mono-rec.Born)
-		return rec.State != wire.Tombstone || rec.TTL == 0 || age < rec.TTL
+		return rec.State != wire.Tombstone || rec.TTL() == 0 || age < rec.TTL()
 	}
 	rec.Born -= c.runTime - from.uptime
 	return rec.RetainedUntil(now.Mono, c.tombstoneTTL) > now.Mono

@@ -87,7 +87,7 @@ func (t *table) slot(hash uint32, key string) (*slot, *core.Record) {
 
 // Set stores rec, replacing any record with the same key.
 func (x *Index) Set(rec *core.Record) {
-	s, hash := x.find(rec.KeyHash())
+	s, hash := x.find(wire.HashKey(rec.Key()))
 	t := s.table.Load()
 	if t == nil || 4*s.used >= 3*len(t.slots) {
 		t = s.grow()

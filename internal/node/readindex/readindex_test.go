@@ -64,11 +64,11 @@ func TestRecordsFindKeyWhileTableGrows(t *testing.T) {
 				default:
 				}
 				rec := r.Get("here")
-				if rec == nil || rec.Stamp.Wall < last {
+				if rec == nil || rec.Stamp().Wall < last {
 					t.Errorf("get = %v after %d", rec, last)
 					return
 				}
-				last = rec.Stamp.Wall
+				last = rec.Stamp().Wall
 				if rec := r.Get("never"); rec != nil {
 					t.Errorf("get of an unknown key = %v", rec)
 					return
@@ -88,5 +88,5 @@ func TestRecordsFindKeyWhileTableGrows(t *testing.T) {
 }
 
 func record(key string, wall int64) *core.Record {
-	return &core.Record{Body: wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}}.With(key, "")}
+	return core.NewRecord(wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}}.With(key, ""))
 }

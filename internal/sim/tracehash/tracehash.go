@@ -56,7 +56,7 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 	for _, c := range o.Changes {
 		r := c.Record
 		h = mix(h, pack(c.Kind, r.Class)|flags(c.Redundant, r.Amended, r.Again)<<16, Identity(r), pack(r.Hops, r.From),
-			uint64(r.Born), uint64(r.Taken), uint64(r.Keep), uint64(r.Horizon))
+			uint64(r.Born), uint64(r.Taken), uint64(r.Keep()), uint64(r.Horizon()))
 	}
 	for i := range o.Events {
 		e := &o.Events[i]
@@ -75,7 +75,7 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 // Identity returns a hash of the fields of a record that are the same on every node. It leaves out the fields
 // [core.Record.Keep] and [core.Record.Horizon], because a node may increase them when records conflict.
 func Identity(r *core.Record) uint64 {
-	h := mix(r.Node, r.Incarnation, r.Seq, uint64(r.Stamp.Wall), uint64(r.Stamp.Logical), pack(r.State, r.Tag), uint64(r.TTL))
+	h := mix(r.Node, r.Incarnation, r.Seq, uint64(r.Stamp().Wall), uint64(r.Stamp().Logical), pack(r.State, r.Body().Tag), uint64(r.TTL()))
 	return simnet.MixBytes(simnet.MixBytes(h, r.Key()), r.Value())
 }
 

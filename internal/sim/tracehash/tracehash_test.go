@@ -83,12 +83,15 @@ func TestEveryFieldIsHashed(t *testing.T) {
 		t.Errorf("%d of the ignored fields no longer exist", unused)
 	}
 
-	// The key and value of a record are not fields.
-	r := step.Out.Changes[0].Record
-	r.Body = wire.Body{}.With("k", "")
-	check("the key of a record")
-	r.Body = wire.Body{}.With("k", "v")
-	check("the value of a record")
+	// These parts of a record are not fields.
+	for name, body := range map[string]wire.Body{
+		"key": wire.Body{}.With("k", ""), "value": wire.Body{}.With("", "v"), "tag": {Tag: 1},
+		"wall time": {Stamp: wire.Stamp{Wall: 1}}, "logical time": {Stamp: wire.Stamp{Logical: 1}},
+		"TTL": {TTL: 1}, "Keep": {Keep: 1}, "Horizon": {Horizon: 1},
+	} {
+		step.Out.Changes[0].Record = core.NewRecord(body)
+		check("the " + name + " of a record")
+	}
 }
 
 func setNonzero(v reflect.Value) {

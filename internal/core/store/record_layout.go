@@ -1,0 +1,216 @@
+package store
+
+import (
+	"math"
+	"math/bits"
+	"strings"
+	"unsafe"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// This file is the only one that knows how a record is laid out in memory.
+//
+// A node holds one record per key, so records dominate its heap. A typical record is a single allocation without
+// pointers, which the garbage collector need not scan:
+//
+//	Record | TTL, Keep and Horizon, each only if it is not zero | key | value
+//
+// An entry that is large, or has a tag or unknown fields, is the head of an indirectRecord instead. That form shares
+// the value with the caller and with copies of the record.
+
+// Record is an entry, a tombstone or an expired record, together with what this node knows about how it arrived. A
+// Record is immutable once it has been stored.
+//
+// The struct is only the header of a larger allocation. Create a record with [NewRecord], and copy it with
+// [Record.Clone]. The zero value is a live entry with an empty key.
+type Record struct {
+	_ noCopy
+
+	Node        uint64 // the writer, or 0 for a record that was restored from disk
+	Incarnation uint64
+	Seq         uint64
+	// Born is the time at which the origin wrote the record, on this node's monotonic clock. It is computed from
+	// the age that the record had on arrival.
+	Born int64
+	// Taken is the monotonic time at which this node received the record.
+	Taken int64
+
+	wall     int64 // wall and logical are the timestamp; a wire.Stamp would add four bytes of padding
+	logical  int32
+	checksum uint32
+
+	Hops uint32
+	// From is the link on which the record arrived. It is 0 for a local write, and FromBase for a record that the
+	// node already had at startup.
+	From LinkID
+
+	valueLen uint16 // unused in an indirect record, as is keyLen
+	keyLen   uint8
+	layout   layout
+
+	State wire.State
+	Again bool // whether the origin had written the key before
+	// Class is the record's garbage-collection class. The store sets it.
+	Class GCClass
+	// Amended is true if this node has raised Horizon (the time up to which the record ignores deletions) while
+	// resolving a conflict. Peers may then hold the same write with a lower Horizon.
+	Amended bool
+}
+
+// noCopy makes go vet report code that copies a Record, which would separate the header from its contents.
+type noCopy struct{}
+
+func (*noCopy) Lock()   {}
+func (*noCopy) Unlock() {}
+
+// layout says what follows the header of a record.
+type layout uint8
+
+const (
+	hasTTL layout = 1 << iota
+	hasKeep
+	hasHorizon
+	isIndirect
+
+	hasTimes = hasTTL | hasKeep | hasHorizon
+)
+
+// indirectRecord is the allocation behind a Record whose layout has isIndirect set.
+type indirectRecord struct {
+	Record
+	times      [3]int64 // at the same offset as in an inline record that has all three
+	key, value string
+	unknown    *wire.Unknown
+	tag        int32
+}
+
+const (
+	headerSize = int(unsafe.Sizeof(Record{}))
+	wordSize   = 8
+
+	// maxInlineValue is the size, in bytes, up to which a value is copied into its record.
+	maxInlineValue = 1 << 10
+)
+
+// NewRecord returns a record for b. The caller sets the fields that b does not have before it shares the record.
+func NewRecord(b wire.Body) *Record {
+	var r *Record
+	key, value, times := b.Key(), b.Value(), [...]int64{b.TTL, b.Keep, b.Horizon}
+	if len(key) > math.MaxUint8 || len(value) > maxInlineValue || b.Tag != 0 || b.Unknown != nil {
+		// Copy the key, which may be part of a larger string, such as the value that an expired record has dropped.
+		x := &indirectRecord{times: times, key: strings.Clone(key), value: value, unknown: b.Unknown, tag: b.Tag}
+		r = &x.Record
+		r.layout = isIndirect | hasTimes
+	} else {
+		r = newInlineRecord(key, value, times)
+	}
+	r.Node, r.Seq, r.State, r.Again = b.Node, b.Seq, b.State, b.Again
+	r.wall, r.logical, r.checksum = b.Stamp.Wall, b.Stamp.Logical, b.Checksum()
+	return r
+}
+
+// newInlineRecord allocates a record that contains copies of its arguments.
+func newInlineRecord(key, value string, times [3]int64) *Record {
+	var has layout
+	for i, t := range times {
+		if t != 0 {
+			has |= 1 << i
+		}
+	}
+	keyAt := has.offset(isIndirect)
+	words := make([]int64, (keyAt+len(key)+len(value)+wordSize-1)/wordSize)
+	for i, t := range times {
+		if t != 0 {
+			words[has.offset(1<<i)/wordSize] = t
+		}
+	}
+	all := unsafe.Slice((*byte)(unsafe.Pointer(&words[0])), len(words)*wordSize)
+	copy(all[keyAt+copy(all[keyAt:], key):], value)
+	r := (*Record)(unsafe.Pointer(&words[0]))
+	r.layout, r.keyLen, r.valueLen = has, uint8(len(key)), uint16(len(value))
+	return r
+}
+
+// offset returns the position of one of the optional times in a record, in bytes. For isIndirect, it returns the
+// position after all of them.
+func (l layout) offset(field layout) int {
+	return headerSize + wordSize*bits.OnesCount8(uint8(l&(field-1)))
+}
+
+// time returns one of the optional times of r, or 0 if r does not have it.
+func (r *Record) time(field layout) int64 {
+	if r.layout&field == 0 {
+		return 0
+	}
+	return *(*int64)(unsafe.Add(unsafe.Pointer(r), r.layout.offset(field)))
+}
+
+// text returns n bytes of an inline record, starting at the given distance from the beginning of its key.
+func (r *Record) text(at, n int) string {
+	if n == 0 {
+		return "" // a pointer past the end of the allocation would be invalid
+	}
+	return unsafe.String((*byte)(unsafe.Add(unsafe.Pointer(r), r.layout.offset(isIndirect)+at)), n)
+}
+
+// indirect returns the allocation behind r, or nil if r is an inline record.
+func (r *Record) indirect() *indirectRecord {
+	if r.layout&isIndirect == 0 {
+		return nil
+	}
+	return (*indirectRecord)(unsafe.Pointer(r))
+}
+
+// Key returns the key. The string may keep the whole record in memory.
+func (r *Record) Key() string {
+	if x := r.indirect(); x != nil {
+		return x.key
+	}
+	return r.text(0, int(r.keyLen))
+}
+
+// Value returns the value, which is empty unless the record is live.
+func (r *Record) Value() string {
+	if x := r.indirect(); x != nil {
+		return x.value
+	}
+	return r.text(int(r.keyLen), int(r.valueLen))
+}
+
+// Stamp returns the timestamp of the write.
+func (r *Record) Stamp() wire.Stamp { return wire.Stamp{Wall: r.wall, Logical: r.logical} }
+
+// TTL returns the time to live in nanoseconds, or 0 if the entry never expires.
+func (r *Record) TTL() int64 { return r.time(hasTTL) }
+
+// Keep returns the nanoseconds for which older writes of the key must be rejected; see [wire.Body].
+func (r *Record) Keep() int64 { return r.time(hasKeep) }
+
+// Horizon returns the wall time up to which a value ignores deletions, or at which a tombstone was made; see
+// [wire.Body].
+func (r *Record) Horizon() int64 { return r.time(hasHorizon) }
+
+// Body returns the part of r that is sent to peers.
+func (r *Record) Body() wire.Body {
+	b := wire.Body{
+		Node: r.Node, Seq: r.Seq, Stamp: r.Stamp(), TTL: r.TTL(), Keep: r.Keep(), Horizon: r.Horizon(),
+		State: r.State, Again: r.Again,
+	}
+	if x := r.indirect(); x != nil {
+		b.Tag, b.Unknown = x.tag, x.unknown
+	}
+	b.Set(r.Key(), r.Value(), r.checksum)
+	return b
+}
+
+// WithBody returns a new record for b that takes its other fields from r.
+func (r *Record) WithBody(b wire.Body) *Record {
+	x := NewRecord(b)
+	x.Incarnation, x.Born, x.Taken, x.Hops, x.From = r.Incarnation, r.Born, r.Taken, r.Hops, r.From
+	x.Class, x.Amended = r.Class, r.Amended
+	return x
+}
+
+// Clone returns a copy of r, which the caller may modify until it shares the copy.
+func (r *Record) Clone() *Record { return r.WithBody(r.Body()) }
