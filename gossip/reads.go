@@ -83,6 +83,9 @@ func (g *Gossip) GetInfoProto(key string, msg proto.Message) error {
 
 // Infos returns an iterator over the live entries whose keys start with prefix, in key order. It yields a snapshot
 // taken when iteration begins.
+//
+// The first read of a prefix scans all entries. A prefix that is read repeatedly is indexed, and later reads take
+// time in proportion to their results.
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	return func(yield func(string, Info) bool) {
 		now := g.now()

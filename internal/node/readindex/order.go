@@ -6,66 +6,116 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-
-	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// order is a sorted list of all keys, which lets a read by prefix avoid scanning every record.
+// order keeps sorted lists of keys, called spans, which let a read by prefix avoid scanning every record.
 //
-// Readers do the sorting, so that the event loop never has to. The loop only appends added and removed keys to a
-// list of changes, and the next reader merges that list into the sorted keys. If too many changes accumulate
-// between two reads, the loop discards the sorted keys, and the next reader rebuilds them. A node that never reads
-// by prefix pays nothing.
+// Sorting all keys costs as much as several scans, and the result takes memory. The first read of a prefix therefore
+// scans, and only a prefix that is read again gets a span. If many different prefixes are read, one span of all keys
+// replaces the others.
+//
+// Readers do the sorting, so that the event loop never has to. The loop only appends added and removed keys to the
+// changes of their span, and the next reader merges them. If too many changes accumulate between two reads, the loop
+// discards the span. A node that never reads by prefix pays nothing.
 type order struct {
-	// maintained is true while the fields runs and changes together describe the current set of keys. A reader sets
-	// it, and the event loop clears it when it discards the sorted keys.
-	maintained atomic.Bool
-
-	mu      sync.Mutex // guards changes; the loop takes it, so it must only be held briefly
-	changes []string   // keys added or removed since the last read
-
-	sorting sync.Mutex // guards runs; the loop never blocks on it
-	runs    []run      // all keys in sorted order; each run is non-empty and immutable
+	// mu guards the fields below and span.changes. The loop takes it, so it must only be held briefly.
+	mu sync.Mutex
+	// spans points to an immutable slice, which the loop reads without mu. No key belongs to two spans.
+	spans   atomic.Pointer[[]*span]
+	scanned []string // the prefixes that were read by a scan
+	visited int64    // number of records that these scans visited
 }
 
-// note records that key was added or removed. live is the current number of keys. Once the pending changes exceed
-// about a quarter of the keys, note discards the order, because sorting from scratch is then cheaper than merging.
+const (
+	alwaysScanned = 128  // number of records up to which a scan is about as fast as a search
+	maxScans      = 8    // number of scans that cost about as much as sorting all keys
+	minPending    = 1000 // number of pending changes that a span always tolerates, even in a small index
+)
+
+// all returns the current spans. The caller must not modify the slice.
+func (o *order) all() []*span {
+	if p := o.spans.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// covering returns the span that holds all keys that begin with prefix, or nil.
+func (o *order) covering(prefix string) *span {
+	for _, s := range o.all() {
+		if strings.HasPrefix(prefix, s.prefix) {
+			return s
+		}
+	}
+	return nil
+}
+
+// without returns a copy of the current spans, except for the spans within prefix.
+func (o *order) without(prefix string) []*span {
+	return slices.DeleteFunc(slices.Clone(o.all()), func(s *span) bool { return strings.HasPrefix(s.prefix, prefix) })
+}
+
+// note records that key was added or removed. live is the current number of keys. Once the pending changes of a span
+// exceed about a quarter of all keys, note discards the span, because starting over is then cheaper than merging.
+//
+// The change must already be visible in the index. A span that note does not find yet is filled by a later scan,
+// which then sees the change.
 func (o *order) note(key string, live int64) {
-	if !o.maintained.Load() {
+	s := o.covering(key)
+	if s == nil {
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.changes = append(o.changes, strings.Clone(key)); int64(len(o.changes)) > live/4+minPending {
-		o.changes = nil
-		o.maintained.Store(false)
-		o.free()
+	if s.changes = append(s.changes, strings.Clone(key)); int64(len(s.changes)) > live/4+minPending {
+		// Leave s.changes intact for readers that have already found s.
+		spans := o.without(s.prefix)
+		o.spans.Store(&spans)
+		o.scanned, o.visited = nil, 0
 	}
 }
 
-// minPending is the number of pending changes that note always tolerates, even in a small index.
-const minPending = 1000
-
-// free releases the runs if the order has been discarded. If a reader currently holds o.sorting, free does nothing,
-// and that reader calls free again when it finishes. The caller must hold o.mu.
-func (o *order) free() {
-	if !o.maintained.Load() && o.sorting.TryLock() {
-		o.runs = nil
-		o.sorting.Unlock()
+// spanFor returns the span from which to read the keys that begin with prefix, or nil if the caller should scan.
+// live is the current number of keys.
+func (o *order) spanFor(prefix string, live int) *span {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if s := o.covering(prefix); s != nil || live <= alwaysScanned {
+		return s
 	}
+	// Counting records instead of scans discounts the scans that were cheap because the index was still small.
+	o.visited += int64(live)
+	switch prefix = strings.Clone(prefix); {
+	case o.visited > maxScans*int64(live):
+		prefix = ""
+	case !slices.Contains(o.scanned, prefix):
+		o.scanned = append(o.scanned, prefix)
+		return nil
+	}
+	s := &span{prefix: prefix}
+	spans := append(o.without(prefix), s)
+	o.spans.Store(&spans)
+	return s
+}
+
+// A span is the sorted list of all keys that begin with a prefix.
+type span struct {
+	prefix  string
+	changes []string // keys added or removed since the last read; guarded by order.mu
+
+	sorting sync.Mutex // guards the fields below; the loop never takes it
+	filled  bool       // whether a reader has collected the existing keys
+	runs    []*run     // the keys in sorted order
 }
 
 // read returns up to limit keys that begin with prefix, in sorted order. It skips keys that are <= after. Keys that
 // are added or removed concurrently may or may not be included.
-func (o *order) read(x *Index, prefix, after string, limit int) []string {
-	begin := max(prefix, after)
+func (s *span) read(x *Index, prefix, after string, limit int) []string {
+	begin := max(prefix, after+"\x00") // the lowest key that read may return
 	var found []string
-	for _, run := range o.runsFrom(x, begin, prefix, limit) {
-		j, exists := slices.BinarySearch(run, begin)
-		if exists && begin == after {
-			j++
-		}
-		for _, key := range run[j:] {
+	for _, r := range s.runsFrom(x, begin, prefix, limit) {
+		for i := r.search(begin); i < len(r.ends); i++ {
+			key := r.key(i)
 			if len(found) == limit || !strings.HasPrefix(key, prefix) {
 				return found
 			}
@@ -77,48 +127,45 @@ func (o *order) read(x *Index, prefix, after string, limit int) []string {
 
 // runsFrom applies the pending changes, and then returns the runs that read has to search. They contain the lowest
 // keys that have the given prefix and are >= begin, up to the given limit.
-func (o *order) runsFrom(x *Index, begin, prefix string, limit int) []run {
-	defer func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.free()
-	}()
-	o.sorting.Lock()
-	defer o.sorting.Unlock()
-	o.mu.Lock()
-	wasMaintained, changes := o.maintained.Swap(true), o.changes
-	o.changes = nil
-	o.mu.Unlock()
-	if wasMaintained {
-		o.merge(changes, x)
+func (s *span) runsFrom(x *Index, begin, prefix string, limit int) []*run {
+	s.sorting.Lock()
+	defer s.sorting.Unlock()
+	x.order.mu.Lock()
+	changes := s.changes
+	s.changes = nil
+	x.order.mu.Unlock()
+	if s.filled {
+		s.merge(changes, x)
 	} else {
-		var keys []string
-		x.Each(func(rec *core.Record) { keys = append(keys, rec.Key()) })
-		slices.Sort(keys)
-		o.runs = newRuns(slices.Compact(keys))
+		recs := x.scan(s.prefix, unlimited, nil)
+		keys := make([]string, len(recs))
+		for i, rec := range recs {
+			keys[i] = rec.Key()
+		}
+		s.runs, s.filled = newRuns(keys), true
 	}
-	if len(o.runs) == 0 {
+	if len(s.runs) == 0 {
 		return nil
 	}
-	first := o.runOf(begin)
-	others := o.runs[first+1:]
-	n := sort.Search(len(others), func(i int) bool { return !strings.HasPrefix(others[i][0], prefix) })
-	return slices.Clone(o.runs[first : first+1+min(n, limit)])
+	first := s.runOf(begin)
+	others := s.runs[first+1:]
+	n := sort.Search(len(others), func(i int) bool { return !strings.HasPrefix(others[i].first, prefix) })
+	return slices.Clone(s.runs[first : first+1+min(n, limit)])
 }
 
 // merge applies the pending changes to the runs: a changed key is inserted if x still holds it, and removed
 // otherwise. merge sorts changes in place.
-func (o *order) merge(changes []string, x *Index) {
+func (s *span) merge(changes []string, x *Index) {
 	slices.Sort(changes)
 	changes = slices.Compact(changes)
 	for len(changes) > 0 {
-		i, n := o.runOf(changes[0]), len(changes)
+		i, n := s.runOf(changes[0]), len(changes)
 		var old []string
-		if i < len(o.runs) {
-			old = o.runs[i]
+		if i < len(s.runs) {
+			old = s.runs[i].keys()
 		}
-		if i+1 < len(o.runs) { // keys from changes[n] on belong to later runs
-			n = sort.SearchStrings(changes, o.runs[i+1][0])
+		if i+1 < len(s.runs) { // keys from changes[n] on belong to later runs
+			n = sort.SearchStrings(changes, s.runs[i+1].first)
 		}
 		keys := make([]string, 0, len(old)+n)
 		for _, key := range changes[:n] {
@@ -132,36 +179,85 @@ func (o *order) merge(changes []string, x *Index) {
 				keys = append(keys, key)
 			}
 		}
-		o.runs = slices.Replace(o.runs, i, min(i+1, len(o.runs)), newRuns(append(keys, old...))...)
+		s.runs = slices.Replace(s.runs, i, min(i+1, len(s.runs)), newRuns(append(keys, old...))...)
 		changes = changes[n:]
 	}
 }
 
 // runOf returns the index of the run in which key belongs: the last run whose first key is not greater than key, or
 // 0 if key sorts before all runs.
-func (o *order) runOf(key string) int {
-	return max(1, sort.Search(len(o.runs), func(i int) bool { return o.runs[i][0] > key })) - 1
+func (s *span) runOf(key string) int {
+	return max(1, sort.Search(len(s.runs), func(i int) bool { return s.runs[i].first > key })) - 1
 }
 
-// A run is a sorted slice of consecutive keys.
-type run []string
+// A run is a non-empty, immutable sequence of consecutive keys. Consecutive keys tend to begin alike, so a run stores
+// their common prefix only once.
+type run struct {
+	first  string   // the lowest key
+	common int      // length of the prefix that all keys share
+	tails  string   // the remainder of each key, concatenated
+	ends   []uint32 // for each key, the offset in tails at which its remainder ends
+}
 
 // runSize is the maximum number of keys in a run.
 const runSize = 128
 
-// newRuns splits sorted keys into runs. It copies the keys of each run into one string, because a record's key
-// shares memory with its value and would keep a replaced value from being garbage-collected.
-func newRuns(keys []string) (runs []run) {
+// newRuns splits sorted keys into runs. It copies the keys, because a record's key shares memory with its value and
+// would keep a replaced value from being garbage-collected.
+func newRuns(keys []string) (runs []*run) {
 	size := runSize
 	if len(keys) > runSize {
 		size = runSize * 3 / 4 // leave space for later insertions
 	}
+	var tails []byte
 	for part := range slices.Chunk(keys, size) {
-		text, r := strings.Join(part, ""), make(run, len(part))
-		for i, key := range part {
-			r[i], text = text[:len(key)], text[len(key):]
+		r := &run{first: strings.Clone(part[0]), ends: make([]uint32, len(part))}
+		for last := part[len(part)-1]; r.common < len(r.first) && r.first[r.common] == last[r.common]; {
+			r.common++
 		}
+		tails = tails[:0]
+		for i, key := range part {
+			tails = append(tails, key[r.common:]...)
+			r.ends[i] = uint32(len(tails))
+		}
+		r.tails = string(tails)
 		runs = append(runs, r)
 	}
 	return runs
+}
+
+// tail returns key i without the common prefix.
+func (r *run) tail(i int) string {
+	if i == 0 {
+		return r.tails[:r.ends[0]]
+	}
+	return r.tails[r.ends[i-1]:r.ends[i]]
+}
+
+func (r *run) key(i int) string { return r.first[:r.common] + r.tail(i) }
+
+// keys returns all keys of r. The keys share one allocation.
+func (r *run) keys() []string {
+	var text strings.Builder
+	text.Grow(len(r.ends)*r.common + len(r.tails))
+	keys := make([]string, len(r.ends))
+	for i := range keys {
+		from := text.Len()
+		text.WriteString(r.first[:r.common])
+		text.WriteString(r.tail(i))
+		keys[i] = text.String()[from:]
+	}
+	return keys
+}
+
+// search returns the index of the first key that is >= key, or the number of keys if all are lower.
+func (r *run) search(key string) int {
+	if key <= r.first {
+		return 0
+	}
+	tail, ok := strings.CutPrefix(key, r.first[:r.common])
+	if !ok {
+		return len(r.ends)
+	}
+	return sort.Search(len(r.ends), func(i int) bool { return r.tail(i) >= tail })
 }

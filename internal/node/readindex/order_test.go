@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 )
 
@@ -64,32 +66,108 @@ func TestRecordsAreFoundByPrefix(t *testing.T) {
 					round, expr, len(got), got, len(want), want)
 			}
 		}
-		kept := 0
-		for _, run := range r.order.runs {
-			kept += len(run)
-		}
-		if kept != len(there) {
-			t.Fatalf("round %d: %d keys are in order, want %d", round, kept, len(there))
+		for _, s := range r.order.all() {
+			if len(s.changes) > 0 {
+				continue
+			}
+			kept := 0
+			for _, run := range s.runs {
+				kept += len(run.ends)
+			}
+			for key := range there {
+				if strings.HasPrefix(key, s.prefix) {
+					kept--
+				}
+			}
+			if kept != 0 {
+				t.Fatalf("round %d: the span of %q has %d keys too many", round, s.prefix, kept)
+			}
 		}
 	}
 }
 
-// TestOrderCostsNothingUnread checks that the loop keeps no order where far more keys change than are read.
-func TestOrderCostsNothingUnread(t *testing.T) {
+// filled returns an index with n keys for each prefix.
+func filled(n int, prefixes ...string) *Index {
 	r := new(Index)
-	r.Set(record("k", 1))
-	if got := keysOf(t, r, "^k"); len(got) != 1 {
-		t.Fatalf("%d keys, want 1", len(got))
+	for _, prefix := range prefixes {
+		for i := range n {
+			r.Set(record(fmt.Sprint(prefix, i), 1))
+		}
 	}
-	for i := range 10 * minPending {
+	return r
+}
+
+func wantSpans(t *testing.T, r *Index, when string, want ...string) {
+	t.Helper()
+	var got []string
+	for _, s := range r.order.all() {
+		got = append(got, s.prefix)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("%s: the sorted prefixes are %q, want %q", when, got, want)
+	}
+}
+
+// TestOnlyRepeatedReadsAreSorted checks which keys are kept in order, and that the number of scans is bounded.
+func TestOnlyRepeatedReadsAreSorted(t *testing.T) {
+	r := filled(1000, "a:", "b:")
+	keysOf(t, r, "^a:1")
+	wantSpans(t, r, "after one read")
+	keysOf(t, r, "^a:1")
+	wantSpans(t, r, "after two reads", "a:1")
+	_, last := r.Page(0, "a:", "")
+	wantSpans(t, r, "after one page", "a:1")
+	r.Page(0, "a:", last)
+	wantSpans(t, r, "after two pages", "a:")
+	for i := range maxScans {
+		keysOf(t, r, fmt.Sprint("^b:", i))
+	}
+	wantSpans(t, r, "after reads of many prefixes", "")
+	for i := range minPending {
 		r.Set(record(fmt.Sprint(i), 1))
 		r.Remove(fmt.Sprint(i))
 	}
-	if r.order.maintained.Load() || r.order.changes != nil || r.order.runs != nil {
-		t.Error("after many changes and no read, the records are still kept in order")
+	wantSpans(t, r, "after many changes without a read")
+	keysOf(t, r, "^a:1")
+	wantSpans(t, r, "after the next read")
+}
+
+// TestPagesOfAwkwardKeys reads keys that share long prefixes, are prefixes of each other, or differ only in trailing
+// zero bytes. The first read of each prefix scans, and the others use a span.
+func TestPagesOfAwkwardKeys(t *testing.T) {
+	rng := rand.New(rand.NewPCG(3, 4))
+	parts := []string{"\x00", "\x00\x00\x00\x00\x00\x00\x00", "a", "aaaaaaaaa", "\xff"}
+	r, there := new(Index), map[string]bool{}
+	for range 4000 {
+		var key string
+		for range 1 + rng.IntN(8) {
+			key += parts[rng.IntN(len(parts))]
+		}
+		r.Set(record(key, 1))
+		there[key] = true
 	}
-	if got := keysOf(t, r, "^k"); len(got) != 1 || !r.order.maintained.Load() {
-		t.Errorf("%d keys, want 1, and the order kept from now on", len(got))
+	sorted := slices.Sorted(maps.Keys(there))
+	for _, prefix := range append(parts, "", "b") {
+		for _, start := range []string{"", "a", "aa\x01", sorted[len(sorted)/4], "\xff\xff"} {
+			want := slices.DeleteFunc(slices.Clone(sorted), func(key string) bool {
+				return key <= start || !strings.HasPrefix(key, prefix)
+			})
+			r.order = order{}
+			for read := range 2 {
+				var got []string
+				for after, more := start, true; more; more = after != "" {
+					var recs []*core.Record
+					recs, after = r.Page(0, prefix, after)
+					for _, rec := range recs {
+						got = append(got, rec.Key())
+					}
+				}
+				if !slices.Equal(got, want) {
+					t.Fatalf("read %d of %q after %q: got %d keys %.20q, want %d %.20q",
+						read, prefix, start, len(got), got[:min(9, len(got))], len(want), want[:min(9, len(want))])
+				}
+			}
+		}
 	}
 }
 
@@ -146,13 +224,36 @@ func BenchmarkOrder(b *testing.B) {
 		for _, i := range perm {
 			recs.Set(record(fmt.Sprintf("order:%07d", i), 1))
 		}
-		b.Run(fmt.Sprint("first read of ", n), func(b *testing.B) {
-			for b.Loop() {
-				recs.order.maintained.Store(false)
-				recs.order.read(recs, "none", "", 1)
+		p, all := keymatch.Prefix("order:000512"), keymatch.Prefix("order:")
+		first := func(name string, read func()) {
+			b.Run(fmt.Sprint(name, " among ", n), func(b *testing.B) {
+				for b.Loop() {
+					recs.order = order{}
+					read()
+				}
+			})
+		}
+		first("first read of ten matches", func() { recs.Match(0, &p) })
+		first("first read of all", func() { recs.Match(0, &all) })
+		first("first page", func() { recs.Page(0, "order:", "") })
+		first("all pages", func() {
+			for _, last := recs.Page(0, "order:", ""); last != ""; {
+				_, last = recs.Page(0, "order:", last)
 			}
 		})
-		p := keymatch.Prefix("order:000512")
+		b.Run(fmt.Sprint("memory of ", n), func(b *testing.B) {
+			var with, without runtime.MemStats
+			for b.Loop() {
+				recs.order = order{}
+				runtime.GC()
+				runtime.ReadMemStats(&without)
+				recs.Match(0, &all)
+				recs.Match(0, &all)
+				runtime.GC()
+				runtime.ReadMemStats(&with)
+			}
+			b.ReportMetric((float64(with.HeapAlloc)-float64(without.HeapAlloc))/float64(n), "B/key")
+		})
 		b.Run(fmt.Sprint("ten matches among ", n), func(b *testing.B) {
 			for b.Loop() {
 				if len(recs.Match(0, &p)) != 10 {

@@ -6,7 +6,6 @@
 package readindex
 
 import (
-	"math"
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -179,7 +178,13 @@ func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	prefix, exact := wanted.LiteralPrefix()
 	keys := []string{prefix}
 	if !exact {
-		keys = x.order.read(x, prefix, "", math.MaxInt)
+		s := x.order.spanFor(prefix, x.Len())
+		if s == nil {
+			return x.scan(prefix, unlimited, func(rec *core.Record) bool {
+				return IsLive(rec, now) && wanted.Match(rec.Key())
+			})
+		}
+		keys = s.read(x, prefix, "", unlimited)
 	}
 	var recs []*core.Record
 	for _, key := range keys {
@@ -193,12 +198,20 @@ func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	return recs
 }
 
-// Page scans up to 256 keys that begin with prefix, skipping keys that are <= after, and returns their live records
-// sorted by key. To get the next page, call Page again with the result "last" as the argument "after". The result
+// Page returns up to 256 live records whose keys begin with prefix, sorted by key. It skips keys that are <= after.
+// To get the next page, call Page again with the result "last" as the argument "after". The result
 // "last" is empty when there are no more keys.
 func (x *Index) Page(now int64, prefix, after string) (recs []*core.Record, last string) {
 	const limit = 256
-	keys := x.order.read(x, prefix, after, limit)
+	s := x.order.spanFor(prefix, x.Len())
+	if s == nil {
+		recs = x.scan(prefix, limit, func(rec *core.Record) bool { return rec.Key() > after && IsLive(rec, now) })
+		if len(recs) == limit {
+			last = recs[limit-1].Key()
+		}
+		return recs, last
+	}
+	keys := s.read(x, prefix, after, limit)
 	for _, key := range keys {
 		if rec := x.Get(key); IsLive(rec, now) {
 			recs = append(recs, rec)
