@@ -6,9 +6,11 @@
 //	go run . -workload one -nodes 100   # the latency of one entry at a time
 //	go run . -workload idle -nodes 100  # the cost of an idle cluster
 //	go run . -workload join -infos 100000
+//	go run . -workload prefix -infos 1000000  # the first read by prefix on one node
 //
 // The systems run in turn in one process, repeated -rounds times, so that background load on the machine affects
-// them all equally. The program prints the median and range of each measurement as a Markdown table. Set
+// them all equally. The program logs the result of each run to standard error as soon as it has it. At the end, it
+// prints the median and range of each measurement to standard output, as a Markdown table. Set
 // GODEBUG=madvdontneed=0 to keep page faults out of the measurements: see the function touch.
 package main
 
@@ -21,6 +23,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
+	"time"
 )
 
 type flags struct {
@@ -31,18 +34,20 @@ type flags struct {
 	rounds   int
 	values   string
 	hold     string
+	wait     time.Duration
 }
 
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("compare: ")
 	var f flags
-	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle or join")
+	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join or prefix")
 	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+names())
 	flag.IntVar(&f.nodes, "nodes", 16, "number of nodes")
-	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst and join workloads")
+	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst, join and prefix workloads")
 	flag.IntVar(&f.rounds, "rounds", 3, "number of times to run each system")
 	flag.StringVar(&f.values, "values", "random", "contents of the 256-byte values: random, text or zeros")
+	flag.DurationVar(&f.wait, "wait", 0, "how long the burst and paced workloads wait for deliveries after the last write (default 50µs per delivery, and at least 10s)")
 	flag.StringVar(&f.hold, "hold", "", "internal to the join workload: run a populated cluster of this `system` until standard input is closed")
 	profile := flag.String("cpuprofile", "", "write a CPU profile to this `file`")
 	flag.Parse()
@@ -87,17 +92,22 @@ func run(f flags, out io.Writer) {
 	}
 	results := make(map[string]map[string][]float64) // Indexed by system name, then by figure name.
 	var figures []string
-	for range f.rounds {
+	for round := range f.rounds {
 		for _, s := range chosen {
 			log.SetPrefix("compare: " + s.name + ": ")
 			if results[s.name] == nil {
 				results[s.name] = make(map[string][]float64)
 			}
+			var line []string
 			for _, x := range work(f, s) {
+				line = append(line, fmt.Sprintf("%s: %.4g", x.name, x.value))
 				if !slices.Contains(figures, x.name) {
 					figures = append(figures, x.name)
 				}
 				results[s.name][x.name] = append(results[s.name][x.name], x.value)
+			}
+			if len(line) > 0 {
+				log.Printf("round %d of %d: %s", round+1, f.rounds, strings.Join(line, "; "))
 			}
 		}
 	}

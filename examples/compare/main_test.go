@@ -2,14 +2,20 @@ package main
 
 import (
 	"bytes"
+	"log"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // TestBurst checks that each system delivers a few values to two other nodes. It allows memberlist to lose some, as
 // it does on a busy machine.
 func TestBurst(t *testing.T) {
 	var out bytes.Buffer
+	var progress bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&progress)
 	run(flags{workload: "burst", nodes: 3, infos: 20, rounds: 1, values: "text"}, &out)
 	for _, s := range systems {
 		_, row, _ := strings.Cut(out.String(), "| "+s.name+" |")
@@ -18,4 +24,25 @@ func TestBurst(t *testing.T) {
 			t.Errorf("%s does not deliver everything:%s", s.name, row)
 		}
 	}
+	if got := strings.Count(progress.String(), "round 1 of 1: µs CPU per delivery: "); got != len(systems) {
+		t.Errorf("logged %d results, want %d:\n%s", got, len(systems), &progress)
+	}
+}
+
+// TestWaitEndsAtItsLimit checks that a system that keeps delivering slowly does not prolong the run.
+func TestWaitEndsAtItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c counter
+		go func() {
+			for range 60 {
+				time.Sleep(time.Second)
+				c.n.Add(1)
+			}
+		}()
+		c.wait(60, 2500*time.Millisecond)
+		if got := c.n.Load(); got != 2 {
+			t.Errorf("waited for %d deliveries, want 2", got)
+		}
+		time.Sleep(time.Minute)
+	})
 }

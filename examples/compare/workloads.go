@@ -2,10 +2,12 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -26,7 +28,7 @@ type figure struct {
 }
 
 var workloads = map[string]func(f flags, s system) []figure{
-	"burst": burst, "paced": paced, "one": one, "idle": idle, "join": join,
+	"burst": burst, "paced": paced, "one": one, "idle": idle, "join": join, "prefix": prefixRead,
 }
 
 // stallTimeout is how long a workload waits without receiving a value before it gives up.
@@ -75,9 +77,10 @@ func touch(infos int) {
 
 type counter struct{ n atomic.Int64 }
 
-// wait returns once the count reaches want, or has not changed for stallTimeout.
-func (c *counter) wait(want int64) {
-	for last, since := c.n.Load(), time.Now(); last < want && time.Since(since) < stallTimeout; {
+// wait returns once the count reaches want, the count has not changed for stallTimeout, or limit has elapsed.
+func (c *counter) wait(want int64, limit time.Duration) {
+	begin := time.Now()
+	for last, since := c.n.Load(), begin; last < want && time.Since(since) < stallTimeout && time.Since(begin) < limit; {
 		time.Sleep(time.Millisecond)
 		if n := c.n.Load(); n != last {
 			last, since = n, time.Now()
@@ -107,7 +110,8 @@ func spread(f flags, s system, infos int, pace time.Duration) []figure {
 		}
 	}
 	want := int64(infos * (f.nodes - 1))
-	c.wait(want)
+	// memberlist needs minutes for the default burst. Its figures then cover the deliveries that it has made so far.
+	c.wait(want, cmp.Or(f.wait, max(10*time.Second, time.Duration(want)*50*time.Microsecond)))
 	runtime.ReadMemStats(&after)
 	got := float64(c.n.Load())
 	return []figure{
@@ -115,12 +119,43 @@ func spread(f flags, s system, infos int, pace time.Duration) []figure {
 		{"copies", float64(w.copies()-copies) / got},
 		{"delivered, %", 100 * got / float64(want)},
 		{"allocations per delivery", float64(after.Mallocs-before.Mallocs) / got},
+		{"kB allocated per delivery", float64(after.TotalAlloc-before.TotalAlloc) / got / 1000},
 	}
 }
 
 func burst(f flags, s system) []figure { return spread(f, s, f.infos, 0) }
 
 func paced(f flags, s system) []figure { return spread(f, s, 5000, time.Millisecond) }
+
+// prefixRead fills a single node, and measures the first read by prefix: of ten entries, and then, on another node,
+// of all entries.
+func prefixRead(f flags, s system) []figure {
+	if !strings.Contains(s.name, "over streams") {
+		return nil // The other systems have no reads by prefix, and the transport plays no part.
+	}
+	first := func(start string, want int) float64 {
+		w := startGossip(1, func() {}, listenStream)
+		defer w.stop()
+		value := make([]byte, 20)
+		for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(f.infos) {
+			w.write(fmt.Sprintf("%011d", i), value)
+		}
+		must(w.nodes[0].Sync(context.Background()))
+		runtime.GC()
+		used, got := cpu(), 0
+		for range w.nodes[0].Infos(prefix + ":" + start) {
+			got++
+		}
+		if got != want {
+			log.Fatalf("read %d entries, want %d", got, want)
+		}
+		return float64((cpu() - used).Microseconds()) / 1000
+	}
+	return []figure{
+		{"ms CPU to read ten", first("0000000000", min(10, f.infos))},
+		{"ms CPU to read all", first("", f.infos)},
+	}
+}
 
 // one is the workload that writes a single entry at a time, and measures how long each takes to reach all nodes.
 func one(f flags, s system) []figure {
@@ -200,7 +235,7 @@ func hold(f flags) {
 		w.write(strconv.Itoa(i), value(i))
 	}
 	must(w.nodes[0].Sync(context.Background())) // Wait until the queued writes have been applied.
-	c.wait(int64(f.infos * (f.nodes - 1)))
+	c.wait(int64(f.infos*(f.nodes-1)), math.MaxInt64)
 	runtime.GC() // Collect now, so that the garbage from the writes does not slow down the join.
 	for _, a := range w.addrs {
 		fmt.Print(string(try(a.MarshalText())), " ")
