@@ -16,12 +16,22 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // BenchmarkBurstGRPC writes 10,000 entries of 256 random bytes on one of 16 nodes, as fast as AddInfo accepts them,
 // over gRPC on loopback. It waits until the callbacks on all nodes have seen every entry. The reported CPU time
 // covers the whole process: all nodes, both ends of every link, and system time.
-func BenchmarkBurstGRPC(b *testing.B) {
+func BenchmarkBurstGRPC(b *testing.B) { benchmarkBurst(b, listenGRPC) }
+
+// BenchmarkBurstStreams is like BenchmarkBurstGRPC, but uses streamtransport.
+func BenchmarkBurstStreams(b *testing.B) {
+	benchmarkBurst(b, func() (transport.Transport, error) { return streamtransport.Listen("127.0.0.1:0", nil) })
+}
+
+func listenGRPC() (transport.Transport, error) { return grpctransport.Listen("127.0.0.1:0", nil) }
+
+func benchmarkBurst(b *testing.B, listen func() (transport.Transport, error)) {
 	const nodes, infos = 16, 10_000
 	keys, vals := make([]string, infos), make([][]byte, infos)
 	random := rand.NewChaCha8([32]byte{})
@@ -30,10 +40,10 @@ func BenchmarkBurstGRPC(b *testing.B) {
 		_, _ = random.Read(vals[i]) // never fails
 	}
 	var cpu time.Duration
-	var copies, frames, allocs uint64
+	var copies, frames, allocs, allocated uint64
 	b.StopTimer()
 	for range b.N {
-		c := startCluster(b, nodes)
+		c := startClusterOn(b, nodes, listen)
 		done := c.waitForInfos(b, gossip.MakePrefixPattern("burst"), infos)
 		c.settle(500 * time.Millisecond)
 		runtime.GC()
@@ -54,16 +64,18 @@ func BenchmarkBurstGRPC(b *testing.B) {
 		copies += got.InfosReceived - sent.InfosReceived
 		frames += got.FramesReceived - sent.FramesReceived
 		allocs += after.Mallocs - before.Mallocs
+		allocated += after.TotalAlloc - before.TotalAlloc
 		c.stop(b)
 	}
 	deliveries := float64(b.N) * (nodes - 1) * infos
 	b.ReportMetric(float64(cpu.Microseconds())/deliveries, "cpu-us/delivery")
 	b.ReportMetric(float64(copies)/deliveries, "copies/delivery")
 	b.ReportMetric(float64(allocs)/deliveries, "allocs/delivery")
+	b.ReportMetric(float64(allocated)/deliveries, "B/delivery")
 	b.ReportMetric(float64(frames)/float64(b.N), "frames/op")
 }
 
-// cluster is a set of nodes in one process, linked over gRPC.
+// cluster is a set of nodes in one process, linked over the loopback interface.
 type cluster struct {
 	nodes []*gossip.Gossip
 	addrs []transport.Addr // addresses of the first three nodes, which are the seeds
@@ -74,9 +86,15 @@ type cluster struct {
 	refused atomic.Int64 // number of calls to Observer.Refused
 }
 
-// startCluster starts n nodes that know the addresses of the first three. It returns once each node
+// startCluster starts n nodes on gRPC that know the addresses of the first three. It returns once each node
 // knows all others.
 func startCluster(b testing.TB, n int) *cluster {
+	b.Helper()
+	return startClusterOn(b, n, listenGRPC)
+}
+
+// startClusterOn is like startCluster, but calls listen for the transport of each node.
+func startClusterOn(b testing.TB, n int, listen func() (transport.Transport, error)) *cluster {
 	b.Helper()
 	c := &cluster{links: make(chan struct{}, 1)}
 	changed := func(gossip.Peer) {
@@ -88,7 +106,7 @@ func startCluster(b testing.TB, n int) *cluster {
 	var transports []transport.Transport
 	var seeds []transport.Addr
 	for i := range n {
-		t, err := grpctransport.Listen("127.0.0.1:0", nil)
+		t, err := listen()
 		if err != nil {
 			b.Fatal(err)
 		}

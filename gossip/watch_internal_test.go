@@ -443,3 +443,37 @@ func TestRecordsFreeDeletedInfos(t *testing.T) {
 		}
 	}
 }
+
+// TestEventQueuesShareMemory fills and drains two queues in turn, so that each takes over memory that the other has
+// used. Neither may see an event of the other, or keep more than a small slice once it is empty.
+func TestEventQueuesShareMemory(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var queues [2]eventQueue
+	var want [2][]int64
+	rec, pushed := new(core.Record), int64(0)
+	for range 400 {
+		i := rng.IntN(2)
+		q := &queues[i]
+		for range rng.IntN(1 << rng.IntN(11)) {
+			pushed++
+			q.push(queuedEvent{rec: rec, at: pushed})
+			want[i] = append(want[i], pushed)
+		}
+		for range min(len(want[i]), rng.IntN(1<<rng.IntN(13))) {
+			e := q.first()
+			if e == nil || e.at != want[i][0] {
+				t.Fatalf("queue %d: the next event is %v, want number %d", i, e, want[i][0])
+			}
+			q.remove(e)
+			want[i] = want[i][1:]
+		}
+		if len(want[i]) == 0 && (q.first() != nil || cap(q.events) > maxReusedEvents) {
+			t.Fatalf("queue %d is drained, but has the event %v and a capacity of %d", i, q.first(), cap(q.events))
+		}
+		for _, e := range q.events[len(q.events):cap(q.events)] {
+			if e.rec != nil {
+				t.Fatalf("queue %d keeps a record alive in its spare capacity", i)
+			}
+		}
+	}
+}

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"math/bits"
 	"slices"
 	"sync"
 
@@ -106,9 +107,8 @@ func (w *watchQueue) await(s *syncCall) {
 	if !w.opts.Sync || w.isReleased || w.ready && !w.isPending() {
 		return
 	}
-	events := w.live.events
-	for i := len(events) - 1; i >= 0 && events[i].rec == nil; i-- {
-		if e := &events[i]; e.sync != nil && e.sync.c.abandoned.Load() {
+	for i := len(w.live.events) - 1; i >= 0 && w.live.size > 0 && w.live.events[i].rec == nil; i-- {
+		if e := &w.live.events[i]; e.sync != nil && e.sync.c.abandoned.Load() {
 			w.live.remove(e)
 		}
 	}
@@ -221,9 +221,8 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 	// The map "added" is needed only with WatchOptions.Every. It holds the keys that are not in the replay and
 	// whose first change has been turned into an Added event. Later changes of those keys are delivered unmodified.
 	added := map[string]bool{}
-	events := w.live.events
-	for i := range events {
-		n := &events[i]
+	for i := 0; i < len(w.live.events); i++ { // removing the last event empties the slice
+		n := &w.live.events[i]
 		if n.rec == nil || added[n.rec.Key()] {
 			continue
 		}
@@ -342,6 +341,46 @@ const (
 	maxReusedEvents = 64 // maximum capacity that an empty queue keeps for reuse
 )
 
+// eventBuffers pools the larger slices of all event queues. In a burst, a queue fills and empties once per frame, and
+// would otherwise allocate a slice each time. The garbage collector empties the pools after the burst.
+//
+// Pool i holds empty, zeroed slices with a capacity of maxReusedEvents<<(i+1).
+var eventBuffers [8]sync.Pool
+
+// eventPool returns the pool for slices of the given capacity, or nil if there is none.
+func eventPool(capacity int) *sync.Pool {
+	for i := range eventBuffers {
+		if capacity == maxReusedEvents<<(i+1) {
+			return &eventBuffers[i]
+		}
+	}
+	return nil
+}
+
+// recycleEvents puts a slice into its pool. The caller must not use the slice afterward.
+func recycleEvents(events []queuedEvent) {
+	if pool := eventPool(cap(events)); pool != nil {
+		clear(events)
+		empty := events[:0]
+		pool.Put(&empty)
+	}
+}
+
+// grow moves the events to a slice whose capacity is the next power of two.
+func (q *eventQueue) grow() {
+	old, capacity := q.events, 1<<bits.Len(uint(len(q.events)))
+	var pooled *[]queuedEvent
+	if pool := eventPool(capacity); pool != nil {
+		pooled, _ = pool.Get().(*[]queuedEvent)
+	}
+	if pooled != nil {
+		q.events = append(*pooled, old...)
+	} else {
+		q.events = append(make([]queuedEvent, 0, capacity), old...)
+	}
+	recycleEvents(old)
+}
+
 func (q *eventQueue) push(e queuedEvent) {
 	if len(q.events) >= 2*q.size+maxLinearSearch { // compact once more than half of the elements are removed
 		isGone := func(e queuedEvent) bool { return e.rec == nil && e.sync == nil }
@@ -349,6 +388,9 @@ func (q *eventQueue) push(e queuedEvent) {
 		n := copy(q.events, kept)
 		clear(q.events[n:])
 		*q = eventQueue{events: q.events[:n], size: q.size, barriers: q.barriers}
+	}
+	if len(q.events) == cap(q.events) {
+		q.grow()
 	}
 	q.events = append(q.events, e)
 	q.size++
@@ -414,7 +456,8 @@ func (q *eventQueue) update(e *queuedEvent, rec *core.Record) {
 	}
 }
 
-// remove removes e, which must point to an element of the queue.
+// remove removes e, which must point to an element of the queue. If the queue becomes empty, another queue may take
+// over its memory, so the caller must not use e or an earlier copy of q.events afterward.
 func (q *eventQueue) remove(e *queuedEvent) {
 	if e.sync != nil {
 		q.barriers--
@@ -426,6 +469,8 @@ func (q *eventQueue) remove(e *queuedEvent) {
 		events := q.events
 		if *q = (eventQueue{}); cap(events) <= maxReusedEvents {
 			q.events = events[:0]
+		} else {
+			recycleEvents(events)
 		}
 	}
 }

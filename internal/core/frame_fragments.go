@@ -1,10 +1,6 @@
 package core
 
-import (
-	"slices"
-
-	"github.com/grapevine-go/grapevine/internal/wire"
-)
+import "github.com/grapevine-go/grapevine/internal/wire"
 
 // A transport delivers only whole frames, and a link times out if none arrives for three ping intervals. On a slow
 // link, a large frame takes longer than that, so the link would close before the frame arrives, again after every
@@ -44,6 +40,7 @@ const (
 type fragmenter struct {
 	id     uint64 // number of fragmented frames so far
 	frame  []byte // the frame being sent, or nil
+	buffer []byte // memory of the last fragmented frame, kept for the next until a frame is sent whole
 	offset int    // number of bytes of frame that have been sent
 	usedAt int64  // monotonic time at which the last fragment was sent, or 0
 
@@ -56,7 +53,10 @@ type fragmenter struct {
 func (g *fragmenter) pending() bool { return g.frame != nil }
 
 // start begins to send a copy of frame.
-func (g *fragmenter) start(frame []byte) { g.id, g.frame, g.offset = g.id+1, slices.Clone(frame), 0 }
+func (g *fragmenter) start(frame []byte) {
+	g.id, g.frame, g.offset = g.id+1, append(g.buffer, frame...), 0
+	g.buffer = g.frame[:0]
+}
 
 // count adds n sent bytes to the measurement of throughput per interval.
 func (g *fragmenter) count(now, interval int64, n int) {

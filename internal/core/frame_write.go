@@ -289,6 +289,7 @@ func (f *frameBuilder) send() {
 		w.sendFragment(l)
 		return
 	}
+	l.out.fragments.buffer = nil
 	w.transmit(l, f.b)
 }
 

@@ -29,6 +29,15 @@ func Decode(b []byte, lim Limits) (*Frame, error) {
 // Decode is like the function [Decode], but decodes into f. f must be new or have been reset by [Frame.Clear], in
 // which case the memory of f.Infos is reused. After an error, the contents of f are undefined.
 func (f *Frame) Decode(b []byte, lim Limits) error {
+	err := f.decode(b, lim)
+	if f.Fragment != nil {
+		f.Fragment.Data = bytes.Clone(f.Fragment.Data)
+	}
+	return err
+}
+
+// decode is like Decode, but the data of a fragment shares memory with b.
+func (f *Frame) decode(b []byte, lim Limits) error {
 	if len(b) > lim.Frame {
 		return tooLarge("frame size", len(b), lim.Frame)
 	}

@@ -1,9 +1,6 @@
 package wire
 
-import (
-	"bytes"
-	"slices"
-)
+import "slices"
 
 // Fragment is one piece of a frame that is sent in several. On a slow link, each piece shows the receiver that the
 // sender is alive, even if the transport delivers only whole frames.
@@ -49,7 +46,6 @@ func decodeFragment(p []byte, f *Fragment, maxFrame int) error {
 	case len(f.Data) == 0 || f.Offset > f.Size-len(f.Data):
 		return malformed("fragment of %d bytes at offset %d in a frame of %d", len(f.Data), f.Offset, f.Size)
 	}
-	f.Data = bytes.Clone(f.Data)
 	return nil
 }
 
@@ -58,21 +54,25 @@ func decodeFragment(p []byte, f *Fragment, maxFrame int) error {
 type Assembler struct {
 	id    uint64 // ID of the incomplete frame
 	size  int    // its size, or 0 if no frame is incomplete
-	parts []byte // its bytes so far
+	parts []byte // its bytes so far; the memory is reused until an unfragmented frame follows a complete one
 }
 
 // Decode is like [Frame.Decode]. If b is the last fragment of a frame, f receives the whole frame. For any other
-// fragment, f.Fragment is set. Unfragmented frames may arrive between two fragments.
+// fragment, f.Fragment is set, and its Data shares memory with b. Unfragmented frames may arrive between two
+// fragments.
 //
 // If a fragment is missing, the frame is discarded, as if the transport had lost it whole.
 func (a *Assembler) Decode(f *Frame, b []byte, lim Limits) error {
-	if err := f.Decode(b, lim); err != nil || f.Fragment == nil {
+	if err := f.decode(b, lim); err != nil || f.Fragment == nil {
+		if a.size == 0 {
+			a.parts = nil
+		}
 		return err
 	}
 	p := f.Fragment
 	switch {
 	case p.Offset == 0:
-		p.Lost, *a = a.size != 0, Assembler{id: p.ID, size: p.Size}
+		p.Lost, *a = a.size != 0, Assembler{id: p.ID, size: p.Size, parts: a.parts[:0]}
 	case p.ID != a.id || p.Size != a.size || p.Offset != len(a.parts):
 		p.Lost, *a = true, Assembler{}
 		return nil
@@ -85,7 +85,7 @@ func (a *Assembler) Decode(f *Frame, b []byte, lim Limits) error {
 		return nil
 	}
 	whole := a.parts
-	*a = Assembler{}
+	*a = Assembler{parts: whole[:0]}
 	f.Clear()
 	if err := f.Decode(whole, lim); err != nil {
 		return err

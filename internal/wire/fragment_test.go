@@ -183,3 +183,25 @@ func TestAliasExceedsKeyLimit(t *testing.T) {
 		}
 	}
 }
+
+// An Assembler reuses its memory while fragmented frames follow each other, and releases it afterward.
+func TestAssemblerReusesMemory(t *testing.T) {
+	var a wire.Assembler
+	var f wire.Frame
+	allocs := func(frames ...[]byte) float64 {
+		return testing.AllocsPerRun(10, func() {
+			for _, b := range frames {
+				f.Clear()
+				if err := a.Decode(&f, b, wide); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+	fragments := split(frameOf("a"), 1, 3)
+	busy, interrupted := allocs(fragments...), allocs(append(fragments, nil)...) // an empty frame is a heartbeat
+	if interrupted <= busy {
+		t.Errorf("a frame takes %v allocations after a heartbeat and %v otherwise, want more after a heartbeat",
+			interrupted, busy)
+	}
+}

@@ -144,7 +144,7 @@ func serverName(to transport.Addr) string {
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// maxPooledBuffer is the capacity in bytes of the largest send buffer that is returned to the pool.
+// maxPooledBuffer is the capacity in bytes of the largest buffer that is returned to a pool.
 const maxPooledBuffer = 64 << 10
 
 // Send writes the length prefix and the frame with a single Write, so that a small frame travels in one packet.
@@ -246,21 +246,43 @@ func (r *reader) next(limit int) ([]byte, error) {
 	}
 }
 
+// readBuffers pools read buffers by size. A busy link alternates between large and small frames, and would otherwise
+// allocate each of these sizes every time.
+var readBuffers = map[int]*sync.Pool{
+	idleBufferSize: {}, 4 * idleBufferSize: {}, 16 * idleBufferSize: {}, maxPooledBuffer: {},
+}
+
+// resize moves the buffered data to a buffer of the given size in bytes.
+func (r *reader) resize(size int) {
+	old := r.buf
+	var pooled *[]byte
+	if pool := readBuffers[size]; pool != nil {
+		pooled, _ = pool.Get().(*[]byte)
+	}
+	if pooled != nil {
+		r.buf = *pooled
+	} else {
+		r.buf = make([]byte, size)
+	}
+	copy(r.buf, old[:r.to])
+	if pool := readBuffers[len(old)]; pool != nil {
+		pool.Put(&old)
+	}
+}
+
 // fill reads more data into the buffer, resizing the buffer if necessary. Its argument is the total size in bytes
 // of the frame being read, including the length prefix, or zero if that size is not known yet.
 func (r *reader) fill(size int) error {
 	switch {
 	case r.from == r.to && (r.buf == nil || len(r.buf) > idleBufferSize && r.last < idleBufferSize/2):
-		r.buf = make([]byte, idleBufferSize)
 		r.from, r.to = 0, 0
+		r.resize(idleBufferSize)
 	case r.from > 0:
 		r.to = copy(r.buf, r.buf[r.from:r.to])
 		r.from = 0
 	}
 	if r.to == len(r.buf) {
-		grown := make([]byte, min(max(size, idleBufferSize), 4*len(r.buf)))
-		copy(grown, r.buf)
-		r.buf = grown
+		r.resize(min(max(size, maxPooledBuffer), 4*len(r.buf)))
 	}
 	n, err := r.conn.Read(r.buf[r.to:])
 	r.to += n
