@@ -24,6 +24,10 @@ const (
 	// maxChanges is the number of pending changes above which superseded changes are dropped.
 	maxChanges = 1 << 16
 
+	// maxSupersededBytes is the total size of overwritten records above which superseded changes are dropped,
+	// however few they are.
+	maxSupersededBytes = 4 << 20
+
 	// checkpointsPerTTL is the number of checkpoints per Timers.TombstoneTTL. A checkpoint is a periodic write to
 	// the Store that happens even if no entry has changed; see storedInfos.checkpoint.
 	checkpointsPerTTL = 48
@@ -45,7 +49,10 @@ type storedInfos struct {
 	changed          []*core.Record // records that the next write will persist
 	coalesceAbove    int            // twice len(s.changed) after the last s.coalesce; the next one waits for this length
 	writing          []*core.Record // records of the write in flight; they are requeued if it fails
+	supersededBytes  int            // upper bound on the size of the overwritten records in s.changed
 	refusals         refusedWrites
+	deadStored       int        // upper bound on the number of tombstones and expired records in the Store
+	deadNeeded       int        // number of those that had to be persisted when they were last counted
 	deadBytes        int        // upper bound on the size of the persisted tombstones and expired records
 	deadBytesCounted int        // value of deadBytes when it was last counted exactly
 	checkpointDue    bool       // whether the next write must append a chunk even if nothing changed
@@ -110,6 +117,7 @@ func (s *storedInfos) note(c core.Change) {
 	}
 	if c.Kind != core.Added {
 		if old := s.g.records.Get(rec.Key()); old != nil {
+			s.supersededBytes += old.Size()
 			s.liveBytes -= old.Size()
 		}
 	}
@@ -117,6 +125,7 @@ func (s *storedInfos) note(c core.Change) {
 		s.liveBytes += rec.Size()
 	} else {
 		s.deadBytes += rec.Size()
+		s.deadStored++
 	}
 	missed := s.missing[rec.Key()]
 	delete(s.missing, rec.Key())
@@ -140,6 +149,11 @@ func (s *storedInfos) note(c core.Change) {
 // The Store may still hold the entry that a dropped tombstone deleted. To remove such entries, coalesce also makes
 // the next write replace the Store's entries instead of appending to them.
 func (s *storedInfos) coalesce() {
+	// The list keeps overwritten values in memory, outside Limits.Bytes. The threshold grows with the list, which keeps
+	// the cost of the scan proportional to the bytes written.
+	if s.supersededBytes > max(maxSupersededBytes, EntryOverhead*len(s.changed)) {
+		s.changed, s.supersededBytes = lastPerKey(s.changed), 0
+	}
 	if len(s.changed) <= max(s.coalesceAbove, maxChanges) {
 		return
 	}
@@ -196,7 +210,7 @@ func (s *storedInfos) deadRecords() (recs []*core.Record) {
 			s.deadBytes += rec.Size()
 		}
 	}
-	s.deadBytesCounted = s.deadBytes
+	s.deadBytesCounted, s.deadNeeded = s.deadBytes, len(recs)
 	return recs
 }
 
@@ -205,8 +219,11 @@ func (s *storedInfos) deadRecords() (recs []*core.Record) {
 // writes are rare, so compacting then costs little.
 func (s *storedInfos) isBloated() bool {
 	// The core does not report when it garbage-collects tombstones, so recount them from time to time.
-	if s.checkpointDue || s.deadBytes > 2*s.deadBytesCounted+infodb.ChunkSize {
+	if s.checkpointDue || s.deadBytes > 2*s.deadBytesCounted+infodb.ChunkSize || s.hasExcessDead() {
 		s.deadRecords()
+	}
+	if s.hasExcessDead() {
+		return true
 	}
 	needed := s.liveBytes + s.deadBytes
 	for _, rec := range s.missing {
@@ -219,6 +236,13 @@ func (s *storedInfos) isBloated() bool {
 	return s.store.Size() > needed+spare+slackBytes
 }
 
+// hasExcessDead reports whether the Store has so many garbage-collected tombstones that loading them at the next start
+// would take much more memory than the node uses now. A tombstone is several times larger in memory than in the Store,
+// so the size of the Store does not reveal this.
+func (s *storedInfos) hasExcessDead() bool {
+	return s.deadStored-2*s.deadNeeded > (s.liveBytes/2+infodb.ChunkSize)/EntryOverhead
+}
+
 // errStoreLost reports that the Store was emptied while the node was running. The node recovers with a rewrite.
 var errStoreLost = errors.New("the store was emptied while the node was running")
 
@@ -228,7 +252,7 @@ var errStoreLost = errors.New("the store was emptied while the node was running"
 func (s *storedInfos) write(final bool) func(context.Context) error {
 	s.waitingInFlight, s.waiting = append(s.waitingInFlight, s.waiting...), nil
 	g, rewrite, collected := s.g, s.rewrite, s.core.Collected()
-	s.writing, s.changed = s.changed, nil
+	s.writing, s.changed, s.supersededBytes = s.changed, nil, 0
 	s.rewrite, s.rewriting = false, rewrite
 	// Also rewrite to compact the Store, except at shutdown or after a failure. A rewrite takes more time and
 	// space, so it could fail where appending the changes would succeed.
@@ -247,6 +271,9 @@ func (s *storedInfos) write(final bool) func(context.Context) error {
 	}
 	if rewrite || final {
 		others = slices.AppendSeq(s.deadRecords(), maps.Values(s.missing))
+	}
+	if rewrite {
+		s.deadStored = s.deadNeeded
 	}
 	previous, _ := s.store.Previous()
 	// Keep the cluster ID that the Store was written for. If this node has joined a different cluster, the next

@@ -94,6 +94,8 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 		}
 		if readindex.IsLive(rec, now.Mono) {
 			live++
+		} else {
+			s.deadStored++
 		}
 	}
 	s.partial = r.Incomplete || live >= limits.Infos+limits.Spare
