@@ -4,6 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
+	github.com/KimMachineGun/automemlimit v1.0.2
 	github.com/grapevine-go/grapevine v0.0.0-20261226050144-68aa8f6bd49f
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226050146-ed9b704d9bf0
 	github.com/miekg/dns v1.1.73
@@ -11,6 +12,7 @@ require (
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.9
 	go.yaml.in/yaml/v4 v4.0.0
+	golang.org/x/sync v0.23.0
 	golang.org/x/text v0.42.0
 )
 
@@ -21,6 +23,7 @@ require (
 	github.com/google/go-cmp v0.7.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
+	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
 	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.72.0 // indirect

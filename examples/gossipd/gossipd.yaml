@@ -19,6 +19,11 @@ keep: ["config:"]         # prefixes of the keys to persist
 # tombstone-ttl: 1d
 # max-tombstones: 131072
 
+# The limit on data defaults to a fifth of the memory. The quotas apply to writes through this node.
+# max-bytes: 50MiB
+# max-writer-bytes: 10MiB
+# max-write-rate: 1000
+
 # Mutual TLS. Enable it on all nodes or on none.
 # tls-cert: /etc/gossipd/node.pem
 # tls-key: /etc/gossipd/node.key

@@ -37,7 +37,7 @@ spec:
             failureThreshold: 60
           resources:
             requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 256Mi}
+            limits: {memory: 256Mi} # the same as on the other nodes, because the lowest limit applies to all
           securityContext: &restricted
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

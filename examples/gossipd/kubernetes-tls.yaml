@@ -72,7 +72,7 @@ spec:
             timeoutSeconds: 5
           resources:
             requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 256Mi} # raise this for more than 100,000 short values
+            limits: {memory: 256Mi} # gossipd accepts a fifth of this as data: about 200,000 short values
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

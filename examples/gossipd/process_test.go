@@ -44,12 +44,8 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	os.Setenv("GOSSIPD_TEST_BINARY", filepath.Join(dir, "gossipd"))
-	var race bool
-	if tests, ok := debug.ReadBuildInfo(); ok {
-		race = slices.Contains(tests.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-	}
 	code := 1
-	build := exec.Command("go", "build", fmt.Sprintf("-race=%t", race), "-o", os.Getenv("GOSSIPD_TEST_BINARY"), ".")
+	build := exec.Command("go", "build", fmt.Sprintf("-race=%t", isRace()), "-o", os.Getenv("GOSSIPD_TEST_BINARY"), ".")
 	if text, err := build.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "%v: %v\n%s", build, err, text)
 	} else {
@@ -57,6 +53,12 @@ func TestMain(m *testing.M) {
 	}
 	os.RemoveAll(dir)
 	os.Exit(code)
+}
+
+// isRace reports whether the tests were built with the race detector.
+func isRace() bool {
+	tests, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(tests.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // skipIfShort skips a slow test in short mode.
@@ -178,9 +180,13 @@ func (p *process) follow(args ...string) (until func(prefix string) string) {
 }
 
 // command returns an unstarted gossipd command with the given arguments. The command is killed when the test ends,
-// or after two minutes, so that no test hangs.
+// or after two minutes (ten with GRAPEVINE_FULL=1), so that no test hangs.
 func command(t *testing.T, args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	timeout := 2 * time.Minute
+	if os.Getenv("GRAPEVINE_FULL") != "" {
+		timeout = 10 * time.Minute
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return exec.CommandContext(ctx, os.Getenv("GOSSIPD_TEST_BINARY"), args...)
 }

@@ -18,8 +18,6 @@ import (
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
-
-	"github.com/grapevine-go/grapevine/gossip"
 )
 
 const (
@@ -27,6 +25,8 @@ const (
 	Host = "gossipd"
 	// MaxValue is the upper bound for --max-value, in bytes.
 	MaxValue = 64 << 20
+	// DefaultMaxValue is the default of --max-value, in bytes.
+	DefaultMaxValue = 1 << 20
 )
 
 // DefaultTimeout is how long a write waits for acknowledgments if the request specifies no timeout.
@@ -138,8 +138,42 @@ type Status struct {
 
 	// Lag is nil if the daemon is too old to measure lag.
 	Lag *Lag `json:"lag,omitempty"`
-	// Withheld is the number of keys that the node is missing because their values exceed --max-value.
+	// Withheld is the number of keys that the node is missing because their values exceed the --max-value of
+	// this node, or of the peers through which they would arrive.
 	Withheld int `json:"withheld,omitempty"`
+	// Usage is nil if the daemon is too old to report it.
+	Usage *Usage `json:"usage,omitempty"`
+}
+
+// Usage describes how much data a node holds. Sizes count keys, values and a fixed overhead for each entry.
+type Usage struct {
+	Keys           int     `json:"keys"` // including reserved keys
+	Bytes          int64   `json:"bytes"`
+	MaxBytes       int64   `json:"max_bytes"`                  // the lowest --max-bytes among the live members
+	LimitedBy      string  `json:"limited_by,omitempty"`       // name or ID of the member with that limit, if it is another node
+	Incomplete     bool    `json:"incomplete,omitempty"`       // whether the node is missing keys for lack of room
+	WriterBytes    int64   `json:"writer_bytes"`               // size of the entries that this node wrote
+	MaxWriterBytes int64   `json:"max_writer_bytes,omitempty"` // --max-writer-bytes; 0 if there is no quota
+	Writers        []Share `json:"writers"`                    // the largest writers, in descending order
+	Prefixes       []Share `json:"prefixes"`                   // the largest key prefixes, in descending order
+}
+
+// A Share is the part of a node's data that belongs to one writer or key prefix.
+type Share struct {
+	Name  string `json:"name"` // the writer's name or ID, or the prefix; the empty prefix stands for all other keys
+	Keys  int    `json:"keys"`
+	Bytes int64  `json:"bytes"`
+}
+
+// Size is a number of bytes that prints in the syntax of gossipd's flags, such as 51.2MiB.
+type Size int64
+
+func (s Size) String() string {
+	n, units := float64(s), []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	for ; n >= 1024 && len(units) > 1; units = units[1:] {
+		n /= 1024
+	}
+	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', 1, 64), ".0") + units[0]
 }
 
 // Lag describes how far a node is behind its peers. The zero value means that the node is keeping up.
@@ -198,16 +232,6 @@ func DurationParam(q url.Values, name string) (time.Duration, error) {
 	return ParseDuration(q.Get(name))
 }
 
-// ReadValue reads a value from r until EOF. It returns an error that wraps [gossip.ErrTooLarge] if the value is
-// longer than [MaxValue].
-func ReadValue(r io.Reader) ([]byte, error) {
-	value, err := io.ReadAll(io.LimitReader(r, MaxValue+1))
-	if len(value) > MaxValue {
-		return nil, fmt.Errorf("%w: the maximum value size is %d bytes", gossip.ErrTooLarge, MaxValue)
-	}
-	return value, err
-}
-
 // WriteLine writes v as one line of JSON. It escapes all non-ASCII characters, so that the output survives editors
 // and shells that use another encoding.
 func WriteLine(w io.Writer, v any) error {
@@ -215,18 +239,29 @@ func WriteLine(w io.Writer, v any) error {
 	if err != nil {
 		return err
 	}
-	line := make([]byte, 0, len(text)+1)
+	_, err = ASCIIWriter{w}.Write(append(text, '\n'))
+	return err
+}
+
+// An ASCIIWriter passes JSON text on to W, with all non-ASCII characters escaped.
+type ASCIIWriter struct{ W io.Writer }
+
+// Write writes text, which must consist of whole UTF-8 characters.
+func (a ASCIIWriter) Write(text []byte) (int, error) {
+	escaped := make([]byte, 0, len(text))
 	for _, r := range string(text) {
 		if r < utf8.RuneSelf {
-			line = append(line, byte(r))
+			escaped = append(escaped, byte(r))
 			continue
 		}
 		for _, unit := range utf16.AppendRune(nil, r) {
-			line = fmt.Appendf(line, `\u%04x`, unit)
+			escaped = fmt.Appendf(escaped, `\u%04x`, unit)
 		}
 	}
-	_, err = w.Write(append(line, '\n'))
-	return err
+	if _, err := a.W.Write(escaped); err != nil {
+		return 0, err
+	}
+	return len(text), nil
 }
 
 // Printable returns s in a form that is safe to print in a terminal. It quotes s if s is empty or contains

@@ -201,6 +201,8 @@ func follow[T any](cmd *cobra.Command, c *client, path string, query url.Values,
 		return nil
 	case err == nil:
 		return errStopped
+	case errors.Is(err, errStopped): // the stream was cut off
+		return fmt.Errorf("%w, or it closed the watch because the output was not read in time: see its log", errStopped)
 	}
 	return err
 }

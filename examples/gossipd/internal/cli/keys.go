@@ -121,12 +121,17 @@ of this node. It fails immediately if too few peers are connected. A failure doe
 			if err != nil {
 				return err
 			}
+			defer value.Close()
+			body, err := bodyOf(value)
+			if err != nil {
+				return err
+			}
 			path := "/v1/info"
 			if isDefault {
 				path = "/v1/default"
 			}
 			query := url.Values{"key": args[:1], "ttl": {ttl.String()}}
-			_, err = c.write(cmd.Context(), http.MethodPut, path, query, bytes.NewReader(value), want)
+			_, err = c.write(cmd.Context(), http.MethodPut, path, query, body, want)
 			return err
 		},
 	}
@@ -138,13 +143,13 @@ of this node. It fails immediately if too few peers are connected. A failure doe
 
 // valueOf returns the value for the VALUE argument of put: standard input for "-", the contents of a file for
 // "@FILE", and otherwise the argument itself.
-func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
+func valueOf(cmd *cobra.Command, arg string) (io.ReadCloser, error) {
 	if arg == "-" {
-		return api.ReadValue(cmd.InOrStdin())
+		return io.NopCloser(cmd.InOrStdin()), nil
 	}
 	path, isFile := strings.CutPrefix(arg, "@")
 	if !isFile {
-		return api.ReadValue(strings.NewReader(arg))
+		return io.NopCloser(strings.NewReader(arg)), nil
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) && isPath(path) {
@@ -155,13 +160,22 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	// no such file, store the argument itself.
 	if errors.Is(err, fs.ErrNotExist) {
 		cmd.PrintErrf("File %s does not exist; storing the literal value %s\n", api.Printable(path), api.Printable(arg))
-		return api.ReadValue(strings.NewReader(arg))
+		return io.NopCloser(strings.NewReader(arg)), nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	return api.ReadValue(f)
+	return f, nil
+}
+
+// bodyOf returns the request body for a value. A value within the default limit is read first, so that a slow source
+// does not tie up the daemon's memory. The rest of a larger one is streamed, because the daemon may refuse it.
+func bodyOf(value io.Reader) (io.Reader, error) {
+	first, err := io.ReadAll(io.LimitReader(value, api.DefaultMaxValue+1))
+	if len(first) <= api.DefaultMaxValue {
+		return bytes.NewReader(first), err
+	}
+	return io.MultiReader(bytes.NewReader(first), value), err
 }
 
 // isPath reports whether text is almost certainly meant as a file path: it is absolute, starts with a dot, or has

@@ -81,10 +81,13 @@ func printStatus(w io.Writer, s api.Status) {
 		rows = append(rows, []string{"behind by", s.Lag.String()})
 	}
 	if s.Withheld > 0 {
-		rows = append(rows, []string{"missing keys", fmt.Sprintf("%d with too large a value: raise --max-value", s.Withheld)})
+		rows = append(rows, []string{"missing keys", fmt.Sprintf("%d with too large a value: raise --max-value here and on the peers", s.Withheld)})
 	}
 	if s.StoreError != "" {
 		rows = append(rows, []string{"not stored", s.StoreError + ": check the disk"})
+	}
+	if s.Usage != nil {
+		rows = append(rows, usageRows(*s.Usage)...)
 	}
 	for _, l := range s.Links {
 		rows = append(rows, []string{"link to", l})
@@ -95,13 +98,46 @@ func printStatus(w io.Writer, s api.Status) {
 	printTable(w, rows)
 }
 
+// shownShares is the number of writers and of prefixes that "gossipd status" lists without --json.
+const shownShares = 5
+
+// usageRows returns the rows of "gossipd status" that describe the node's data.
+func usageRows(u api.Usage) [][]string {
+	fraction := func(used, limit int64, flag string) string {
+		return fmt.Sprintf("%v of %v (%d%% of %s)", api.Size(used), api.Size(limit), 100*used/max(limit, 1), flag)
+	}
+	flag := "--max-bytes"
+	if u.LimitedBy != "" {
+		flag += " on " + api.Printable(u.LimitedBy)
+	}
+	rows := [][]string{{"data", fraction(u.Bytes, u.MaxBytes, flag) + " in " + countKeys(u.Keys)}}
+	if u.Incomplete {
+		rows = append(rows, []string{"missing keys", "no room: delete keys, or give this node more memory or a larger --max-bytes"})
+	}
+	if u.MaxWriterBytes > 0 {
+		rows = append(rows, []string{"quota", fraction(u.WriterBytes, u.MaxWriterBytes, "--max-writer-bytes")})
+	}
+	list := func(title string, shares []api.Share) {
+		for _, s := range shares[:min(len(shares), shownShares)] {
+			name := api.Printable(cmp.Or(s.Name, "(others)"))
+			rows = append(rows, []string{title, fmt.Sprintf("%s has %v in %s", name, api.Size(s.Bytes), countKeys(s.Keys))})
+		}
+	}
+	list("writer", u.Writers)
+	list("prefix", u.Prefixes)
+	return rows
+}
+
+func countKeys(n int) string {
+	if n == 1 {
+		return "1 key"
+	}
+	return fmt.Sprintf("%d keys", n)
+}
+
 // describeWithheld explains that the node is missing n keys because of size limits, and what to do about it.
 func describeWithheld(n int) string {
-	keys := "keys"
-	if n == 1 {
-		keys = "key"
-	}
-	return fmt.Sprintf("this node is missing %d %s because of size limits: see its log, and raise --max-value", n, keys)
+	return "this node is missing " + countKeys(n) + " because of size limits: see its log, and raise --max-value here and on its peers"
 }
 
 // nodeLabel returns the node's name, or its ID if it has no name.

@@ -31,8 +31,9 @@ GOSSIPD_TIME in its environment, and the value on standard input (with --json, t
 the command fails, watch reports the failure and continues. Changes are queued while the command runs, so it may
 see only the latest value of a key that changes often. On a signal, watch waits for the command to finish.
 
-If the daemon stops, watch exits with status 1. A new watch reports all keys as "added" again, and does not
-report keys that were deleted in between. With --exec, watch instead waits for the daemon to come back and then
+If the daemon stops, or closes the watch because its output is not being read (see --stall-timeout of "gossipd
+run"), watch exits with status 1. A new watch reports all keys as "added" again, and does not
+report keys that were deleted in between. With --exec, watch instead reconnects when the daemon is ready and then
 runs the command for whatever changed. Keys that expired in between are reported as deleted.`,
 		Example: `  gossipd watch --exec 'echo "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY" >>changes.log' config:
   gossipd watch --exec 'cat >motd' motd`,
@@ -129,7 +130,11 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 		case err != nil && !errors.Is(err, errStopped) && (first || !errors.Is(err, errNoResponse)):
 			return err
 		}
-		cmd.PrintErrln("gossipd: the daemon has stopped; the watch will resume when it is ready again")
+		if _, gone := c.ready(cmd.Context(), 0); err != nil && gone == nil {
+			cmd.PrintErrln("gossipd: the watch was interrupted, and will now resume")
+		} else {
+			cmd.PrintErrln("gossipd: the daemon has stopped; the watch will resume when it is ready again")
+		}
 		// Wait until the node has caught up. Before then, keys that it has not received would look deleted.
 		for s := (api.Status{}); !s.Ready; s, _ = c.ready(cmd.Context(), 0) {
 			select {

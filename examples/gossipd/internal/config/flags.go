@@ -56,6 +56,18 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var(&s.maxTombstones, "max-tombstones",
 		"maximum `number` of deletions to remember (0 means 131072, and more if they are newer than --tombstone-ttl)")
 
+	f = group("Memory")
+	f.Var(&s.memoryFlag, "memory",
+		"`size` of the memory that this daemon may use (0 means the limit of its container, process or machine)")
+	f.Var(&s.maxBytes, "max-bytes",
+		"maximum total `size` of all entries; the lowest among the nodes applies (0 means a fifth of the memory)")
+	f.Var(&s.maxWriterBytes, "max-writer-bytes", "maximum total `size` of the entries that this node writes (0 means no quota)")
+	f.Var(&s.maxWriteRate, "max-write-rate",
+		"maximum `number` of writes per second through this node; further writes wait (0 means no quota)")
+	f.Var(&s.maxWatches, "max-watches", "maximum `number` of open watches (0 means 1024, or fewer if memory is limited)")
+	f.Var((*Duration)(&s.stallTimeout), "stall-timeout",
+		"close a watch whose client reads nothing for this `duration` (0 means 30s)")
+
 	f = group("TLS")
 	f.StringVar(&s.cert, "tls-cert", "", "PEM `file` with this node's certificate")
 	f.StringVar(&s.key, "tls-key", "", "PEM `file` with this node's private key")

@@ -5,6 +5,7 @@
 package config
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,13 @@ type Settings struct {
 	maxValue          size
 	tombstoneTTL      time.Duration
 	maxTombstones     Count
+	memoryFlag        size
+	memory            memoryLimit // set by NodeConfig
+	maxBytes          size
+	maxWriterBytes    size
+	maxWriteRate      Count
+	maxWatches        Count
+	stallTimeout      time.Duration
 	cert, key, ca     string
 	sharedKeys        string
 	serverName        string
@@ -78,6 +86,10 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(len(s.keep) > 0 && s.Store == "", "--keep requires --store")
 	bad(s.KeepID && s.Store == "", "--keep-id requires --store")
 	bad(s.maxValue > api.MaxValue, "--max-value exceeds 64MiB: lower it and split large values across keys")
+	bad(s.memoryFlag > 0 && s.memoryFlag < minMemory, "--memory is less than 64MiB: raise it, and include the unit")
+	bad(s.maxWatches < 0, "--max-watches must not be negative")
+	bad(s.stallTimeout < 0, "--stall-timeout must not be negative")
+	s.memory = detectMemory(int64(s.memoryFlag))
 	if _, _, err := net.SplitHostPort(s.Advertise); s.Advertise != "" && err != nil {
 		errs = append(errs, fmt.Errorf("--advertise: %w: use HOST:PORT", err))
 	}
@@ -180,11 +192,21 @@ var FlagNames = strings.NewReplacer(
 	gossip.ErrConfig.Error()+": ", "", "ClusterID", "--cluster", "ID or name", "--name", "KeepNodeID", "--keep-id",
 	"Admission.Names", "--tls-names", "Limits.Infos", "--max-keys", "Name ", "--name ",
 	"Timers.TombstoneTTL", "--tombstone-ttl", "Limits.Tombstones", "--max-tombstones",
+	"Limits.Bytes", "--max-bytes", "Limits.WriterBytes", "--max-writer-bytes", "Limits.WriteRate", "--max-write-rate",
 )
 
-// limits returns the node's limits. It raises the frame and queue sizes if they are too small for --max-value.
+// limits returns the node's limits. It fits the entries and the command queue into the memory limit, and raises the
+// frame and queue sizes if they are too small for --max-value.
 func (s *Settings) limits() gossip.Limits {
-	l := gossip.Limits{Infos: int(s.maxKeys), Value: int(s.maxValue), Tombstones: int(s.maxTombstones)}
+	l := gossip.Limits{
+		Infos: int(s.maxKeys), Value: int(s.maxValue), Tombstones: int(s.maxTombstones),
+		Bytes: cmp.Or(int64(s.maxBytes), s.memory.entryBytes()), WriterBytes: int64(s.maxWriterBytes), WriteRate: int(s.maxWriteRate),
+		CommandBytes: 64 << 20,
+	}
+	if s.memory.heap > 0 {
+		// The queue has room for every value that the control API can hold, so concurrent writes wait instead of failing.
+		l.CommandBytes = max(8<<20, s.ClientLimits().Buffers)
+	}
 	if l.Infos > 0 {
 		// Limits.Origins caps the number of distinct writers, and a node counts as a new writer each time it
 		// restarts. Every key could have a different writer, so allow as many writers as keys, but no fewer than
@@ -192,7 +214,7 @@ func (s *Settings) limits() gossip.Limits {
 		l.Origins = max(1<<16, l.Infos)
 	}
 	if frame := l.Value + frameOverhead; frame > 2<<20 {
-		l.Frame, l.CommandBytes = frame, max(64<<20, 4*frame)
+		l.Frame, l.CommandBytes = frame, max(l.CommandBytes, 4*frame)
 	}
 	return l
 }

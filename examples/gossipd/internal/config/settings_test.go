@@ -37,7 +37,7 @@ func TestSize(t *testing.T) {
 			t.Errorf("Set(%q) makes %d, %v, want %d", text, s, err, want)
 		}
 	}
-	for _, text := range []string{"", "4x", "-1", "MiB", "9G", "NaN", "4MiBit"} {
+	for _, text := range []string{"", "4x", "-1", "MiB", "9000T", "NaN", "4MiBit"} {
 		if err := new(size).Set(text); err == nil || !strings.Contains(err.Error(), "use a value such as 512KiB or 4MiB") {
 			t.Errorf("Set(%q) = %v, want an error with examples", text, err)
 		}

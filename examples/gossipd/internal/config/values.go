@@ -3,7 +3,6 @@ package config
 import (
 	"encoding/csv"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -35,27 +34,27 @@ func (d *Duration) String() string {
 func (d *Duration) Type() string { return "duration" }
 
 // size is a [pflag.Value] for a number of bytes, such as 4MiB. All units are binary: MB and M also mean MiB.
-type size int
+type size int64
 
 var _ pflag.Value = (*size)(nil)
 
 func (s *size) Set(text string) error {
 	number := strings.TrimRight(strings.ToUpper(text), "IB ")
-	unit := 1
-	for i, letter := range "KMG" {
+	unit := int64(1)
+	for i, letter := range "KMGT" {
 		if rest, ok := strings.CutSuffix(number, string(letter)); ok {
 			number, unit = rest, 1<<(10*(i+1))
 		}
 	}
 	n, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-	if bytes := n * float64(unit); err == nil && bytes >= 0 && bytes <= math.MaxInt32 {
+	if bytes := n * float64(unit); err == nil && bytes >= 0 && bytes <= 1<<50 {
 		*s = size(bytes)
 		return nil
 	}
 	return fmt.Errorf("invalid size %q: use a value such as 512KiB or 4MiB", text)
 }
 
-func (s *size) String() string { return strconv.Itoa(int(*s)) }
+func (s *size) String() string { return strconv.FormatInt(int64(*s), 10) }
 
 func (s *size) Type() string { return "size" }
 

@@ -79,6 +79,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	}
 	defer control.Close()
 	warnOpen(d.log, control)
+	d.ApplyMemoryLimit(d.log)
 	t, err := d.transport(transport.Listen, security)
 	if err != nil {
 		return err
@@ -97,7 +98,9 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 		return config.Error{Err: errors.Join(err, t.Close())}
 	}
 	d.node.Store(g)
-	srv := &server.Server{Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version}
+	srv := &server.Server{
+		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),
+	}
 	if err := srv.Describe(t.Addr().String(), control.Addr().String()); err != nil {
 		return errors.Join(err, t.Close())
 	}

@@ -25,8 +25,7 @@ const (
 	// maxText is the size in bytes of the largest value that is exported as text. Larger values use base64, because
 	// JSON escaping can take six bytes per input byte.
 	maxText     = 1 << 20
-	maxLine     = 2 * api.MaxValue // maximum length of a backup line, in bytes
-	maxBadLines = 10               // an import stops after this many invalid lines
+	maxBadLines = 10 // an import stops after this many invalid lines
 )
 
 // export streams a backup of all non-reserved entries, one JSON object per line. A trailer line with the number of
@@ -37,7 +36,12 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		writeError(w, r, errReserved.Error(), http.StatusBadRequest)
 		return
 	}
+	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
+		writeError(w, r, err.Error(), statusCode(err))
+		return
+	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
+	out := api.ASCIIWriter{W: w}
 	n := 0
 	for key, i := range s.Node.Infos(prefix) {
 		if reserved(key) {
@@ -47,18 +51,35 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		if i.TTL > 0 {
 			line.Expires = i.Stamp.Add(i.TTL)
 		}
-		if len(i.Value) <= maxText && utf8.Valid(i.Value) {
-			text := string(i.Value)
-			line.Text = &text
-		} else {
-			line.RawBytes = i.Value
-		}
-		if api.WriteLine(w, line) != nil {
+		if writeBackupLine(out, line, i.Value) != nil {
 			return // the client disconnected
 		}
 		n++
 	}
 	api.WriteLine(w, backupLine{Infos: &n})
+}
+
+// writeBackupLine writes line, which must have a key and no value, with the given value.
+func writeBackupLine(w io.Writer, line backupLine, value []byte) error {
+	line.Text = new("")
+	text, err := json.Marshal(line)
+	if err != nil {
+		return err
+	}
+	// The separator cannot occur inside a JSON string, where its quotes would be escaped.
+	before, after, _ := bytes.Cut(text, []byte(`,"text":""`))
+	if _, err := w.Write(before); err != nil {
+		return err
+	}
+	if len(value) <= maxText && utf8.Valid(value) {
+		err = writeText(w, value)
+	} else {
+		err = writeRawBytes(w, value)
+	}
+	if err == nil {
+		_, err = w.Write(append(after, '\n'))
+	}
+	return err
 }
 
 // restore imports the backup in the request body, limited to the keys that match the prefix parameter. It skips
@@ -75,10 +96,10 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		}
 	}
 	// Accept UTF-16 and byte-order marks, which Windows tools often produce.
-	lines := bufio.NewReader(transform.NewReader(r.Body, unicode.BOMOverride(transform.Nop)))
+	lines := bufio.NewReaderSize(transform.NewReader(r.Body, unicode.BOMOverride(transform.Nop)), pieceSize)
 	var done api.Imported
 	isEmpty := true // whether the cluster has only reserved keys
-	for key := range s.Node.Infos("") {
+	for key := range s.Node.InfosAfter("", "") {
 		if isEmpty = reserved(key); !isEmpty {
 			break
 		}
@@ -91,12 +112,16 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	number, infos, truncated := 0, 0, true
 	for len(bad) < maxBadLines && readErr == nil {
 		var text []byte
-		text, readErr = readLine(lines)
+		var tooLong bool
+		text, tooLong, readErr = s.readLine(r, lines)
 		number++
-		if len(text) == 0 {
+		if len(text) == 0 && !tooLong {
 			continue
 		}
 		line, err := parseLine(text)
+		if tooLong {
+			err = withAdvice(fmt.Errorf("%w: the line is longer than %d bytes", gossip.ErrTooLarge, s.maxLine()))
+		}
 		// If this line is an entry, the backup counts as truncated until its trailer (the final line with the entry
 		// count) is read.
 		truncated = err == nil && line.Infos == nil
@@ -139,8 +164,6 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		bad = append(bad, errors.New("nothing to import: provide a file written by \"gossipd export\""))
 	}
 	done.NoEnd = truncated
-	// Drain the request, because the client does not read the response until it has sent the whole body.
-	io.Copy(io.Discard, r.Body)
 	if len(bad) > 0 {
 		return nil, fmt.Errorf("%w\nThe other lines were imported (%v). Fix the errors and import the whole file again",
 			errors.Join(bad...), done)
@@ -198,21 +221,6 @@ type backupLine struct {
 	Written  time.Time `json:"written,omitzero"`    // if omitted, an import uses the current time
 	Expires  time.Time `json:"expires,omitzero"`    // omitted if the entry never expires
 	Infos    *int      `json:"infos,omitempty"`     // number of entries that precede the trailer
-}
-
-// readLine returns the next line with surrounding whitespace removed. It returns the last line together with
-// io.EOF.
-func readLine(r *bufio.Reader) (line []byte, err error) {
-	for {
-		part, err := r.ReadSlice('\n')
-		line = append(line, part...)
-		switch {
-		case len(line) > maxLine:
-			return nil, fmt.Errorf("line is longer than %d bytes", maxLine)
-		case err != bufio.ErrBufferFull:
-			return bytes.TrimSpace(line), err
-		}
-	}
 }
 
 func parseLine(text []byte) (line backupLine, err error) {

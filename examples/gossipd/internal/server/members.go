@@ -34,7 +34,7 @@ func (s *Server) bar(r *http.Request) (any, error) {
 	if node == "" {
 		return nil, errNoNode
 	}
-	why, err := api.ReadValue(r.Body)
+	why, err := s.readValue(r)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +119,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 		Ready: st.CaughtUp, Partitioned: st.Partitioned, Links: []string{}, Failures: []string{},
 		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld,
 	}
+	shown.Usage = s.usage(st)
 	if id := st.Lag.Peer; id != 0 {
 		shown.Lag.Peer = cmp.Or(s.Node.NodeName(id), strconv.FormatUint(uint64(id), 10))
 	}
@@ -144,6 +145,26 @@ func (s *Server) status(r *http.Request) (any, error) {
 		shown.Reason = "the node is still catching up with the cluster"
 	}
 	return shown, nil
+}
+
+// usage reports how much of its limits the node uses.
+func (s *Server) usage(st gossip.Status) *api.Usage {
+	largest := s.Node.Usage()
+	u := &api.Usage{
+		Keys: largest.Infos, Bytes: st.Bytes, MaxBytes: st.BytesLimit, Incomplete: st.Incomplete,
+		WriterBytes: st.WriterBytes, MaxWriterBytes: st.WriterBytesLimit, Writers: []api.Share{}, Prefixes: []api.Share{},
+	}
+	label := func(id gossip.NodeID, name string) string { return cmp.Or(name, strconv.FormatUint(uint64(id), 10)) }
+	if id := st.BytesLimitNode; id != 0 && id != st.NodeID {
+		u.LimitedBy = label(id, s.Node.NodeName(id))
+	}
+	for _, w := range largest.Writers {
+		u.Writers = append(u.Writers, api.Share{Name: label(w.NodeID, w.Name), Keys: w.Infos, Bytes: w.Bytes})
+	}
+	for _, p := range largest.Prefixes {
+		u.Prefixes = append(u.Prefixes, api.Share{Name: p.Prefix, Keys: p.Infos, Bytes: p.Bytes})
+	}
+	return u
 }
 
 // leave makes the node leave the cluster and then shuts down the HTTP server, which causes [Server.Serve] to return

@@ -25,7 +25,7 @@ func (s *Server) ServeMetrics(l net.Listener) (stop func()) {
 	s.addMonitoring(mux)
 	server := &http.Server{
 		Handler: mux, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second,
-		IdleTimeout: 5 * time.Minute,
+		IdleTimeout: 5 * time.Minute, MaxHeaderBytes: maxRequest,
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { server.Serve(l) }) // returns when the server is closed

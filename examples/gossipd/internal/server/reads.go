@@ -1,9 +1,7 @@
 package server
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
 	"net/http"
@@ -15,12 +13,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
+// toInfo converts an entry for a response. It leaves Text empty for a large value, and writeJSON fills it in.
 func (s *Server) toInfo(key string, i gossip.Info) api.Info {
 	shown := api.Info{
 		Key: key, RawBytes: i.Value, Written: i.Stamp, Expires: i.Expires,
 		NodeID: uint64(i.NodeID), NodeIDStr: uint64(i.NodeID), Node: s.Node.NodeName(i.NodeID),
 	}
-	if utf8.Valid(i.Value) {
+	if len(i.Value) <= pieceSize && utf8.Valid(i.Value) {
 		shown.Text = string(i.Value)
 	}
 	return shown
@@ -45,7 +44,36 @@ func visible(prefix, key string) bool { return !reserved(key) || reserved(prefix
 
 var errReserved = errors.New("the key is reserved for internal use: choose another key")
 
+// These are the approximate numbers of bytes that a request holds for each entry of its snapshot.
+const (
+	listedKeyCost  = 32
+	watchedKeyCost = 128
+)
+
+// reserveValue waits until there is memory for a copy of the value of key.
+func (s *Server) reserveValue(r *http.Request, key string) error {
+	return clientOf(r).reserveFor(r.Context(), s.clients.values, func() int {
+		value, _ := s.Node.GetInfo(key) // a missing key needs no memory
+		return len(value)
+	})
+}
+
+// reserveSnapshot waits until there is memory to iterate over the entries that match the prefix parameter, at a cost
+// of perKey bytes each, and to copy one value at a time.
+func (s *Server) reserveSnapshot(r *http.Request, perKey int) error {
+	return clientOf(r).reserveFor(r.Context(), s.clients.snapshots, func() int {
+		size, largest := 0, 0
+		for _, i := range s.Node.InfosAfter(r.FormValue("prefix"), "") {
+			size, largest = size+perKey, max(largest, len(i.Value))
+		}
+		return size + largest
+	})
+}
+
 func (s *Server) get(r *http.Request) (any, error) {
+	if err := s.reserveValue(r, r.FormValue("key")); err != nil {
+		return nil, err
+	}
 	e, err := s.Node.Explain(r.FormValue("key"))
 	if err != nil {
 		return nil, err
@@ -53,9 +81,21 @@ func (s *Server) get(r *http.Request) (any, error) {
 	return s.toInfo(e.Key, e.Info), nil
 }
 
-// list responds with a JSON array of entries. It encodes one entry at a time, because the whole response may not
-// fit in memory.
 func (s *Server) list(w http.ResponseWriter, r *http.Request) {
+	s.writeArray(w, r, func(key string, i gossip.Info) any { return s.toInfo(key, i) })
+}
+
+func (s *Server) keys(w http.ResponseWriter, r *http.Request) {
+	s.writeArray(w, r, func(key string, _ gossip.Info) any { return key })
+}
+
+// writeArray responds with a JSON array that has an element for each entry that matches the prefix parameter. It
+// encodes one element at a time, because the whole response may not fit in memory.
+func (s *Server) writeArray(w http.ResponseWriter, r *http.Request, element func(string, gossip.Info) any) {
+	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
+		writeError(w, r, err.Error(), statusCode(err))
+		return
+	}
 	prefix := r.FormValue("prefix")
 	w.Header().Set("Content-Type", "application/json")
 	io.WriteString(w, "[")
@@ -64,47 +104,43 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 		if !visible(prefix, key) {
 			continue
 		}
-		text, err := json.Marshal(s.toInfo(key, i))
-		if err != nil {
+		io.WriteString(w, comma)
+		if writeJSON(w, element(key, i), "") != nil {
 			panic(http.ErrAbortHandler) // abort the connection, so that the client notices the truncated list
-		}
-		if _, err := fmt.Fprintf(w, "%s%s", comma, text); err != nil {
-			return
 		}
 		comma = ","
 	}
 	io.WriteString(w, "]\n")
 }
 
-func (s *Server) keys(r *http.Request) (any, error) {
-	prefix := r.FormValue("prefix")
-	keys := []string{}
-	for key := range s.Node.Infos(prefix) {
-		if visible(prefix, key) {
-			keys = append(keys, key)
-		}
-	}
-	return keys, nil
-}
-
 func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 	prefix := r.FormValue("prefix")
-	opts := &gossip.WatchOptions{Prefix: true, Mark: r.FormValue("mark") == "true"}
-	events, err := s.Node.Watch(r.Context(), prefix, opts)
+	if err := s.reserveSnapshot(r, watchedKeyCost); err != nil {
+		return nil, err
+	}
+	mark := r.FormValue("mark") == "true"
+	events, err := s.Node.Watch(r.Context(), prefix, &gossip.WatchOptions{Prefix: true, Mark: true})
 	if err != nil {
 		return nil, err
 	}
 	return filterMap(events, func(e gossip.Event) (api.Info, bool) {
 		i := s.toInfo(e.Key, e.Info)
 		i.Event, i.Time = e.Kind.String(), i.Written
-		if e.Kind == gossip.Expired {
+		switch e.Kind {
+		case gossip.Expired:
 			i.Time = time.Now()
+		case gossip.Replayed:
+			clientOf(r).release()
+			return i, mark
 		}
 		return i, visible(prefix, e.Key)
 	}), nil
 }
 
 func (s *Server) explain(r *http.Request) (any, error) {
+	if err := s.reserveValue(r, r.FormValue("key")); err != nil {
+		return nil, err
+	}
 	e, err := s.Node.Explain(r.FormValue("key"))
 	if err != nil {
 		return nil, err

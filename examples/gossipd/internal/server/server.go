@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -37,6 +38,9 @@ type Server struct {
 	TLS     *tls.Config      // Node's TLS configuration, for certificate monitoring; nil without TLS
 	Origins []string         // origins at which a reverse proxy serves the status page
 	Version string           // the gossipd version to report
+	Limits  ClientLimits     // limits on the clients of the control API
+
+	clients *clients // set by handler
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
@@ -52,9 +56,11 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watch requests
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       5 * time.Minute,
+		MaxHeaderBytes:    maxRequest,
 	}
 	var wg sync.WaitGroup
 	var apiErr, viewErr error
+	wg.Go(func() { s.clients.run(ctx) })
 	wg.Go(func() {
 		defer cancel()
 		if s.Node.WaitRestored(ctx) != nil {
@@ -93,6 +99,7 @@ func followMembers(ctx context.Context, view *members.View) error {
 
 // handler returns the HTTP handler for the control API, the monitoring endpoints and the status page.
 func (s *Server) handler() http.Handler {
+	s.clients = newClients(s.Limits)
 	mux := http.NewServeMux()
 	mux.Handle("GET /v1/info", jsonHandler(s.get))
 	mux.Handle("PUT /v1/info", s.write(s.put))
@@ -102,7 +109,7 @@ func (s *Server) handler() http.Handler {
 	mux.Handle("DELETE /v1/bar", jsonHandler(s.unbar))
 	mux.HandleFunc("GET /v1/infos", s.list)
 	mux.Handle("DELETE /v1/infos", jsonHandler(s.deleteAll))
-	mux.Handle("GET /v1/keys", jsonHandler(s.keys))
+	mux.HandleFunc("GET /v1/keys", s.keys)
 	mux.HandleFunc("GET /v1/backup", s.export)
 	mux.Handle("PUT /v1/backup", jsonHandler(s.restore))
 	mux.Handle("GET /v1/explain", jsonHandler(s.explain))
@@ -135,7 +142,7 @@ func (s *Server) handler() http.Handler {
 	// Send rejected cross-origin requests to the status page or to unknownRoute. Both also reject them, but with a
 	// message that explains why.
 	sites.SetDenyHandler(others)
-	return restrictHosts(requireValidQuery(sites.Handler(mux)), hosts)
+	return restrictHosts(requireValidQuery(sites.Handler(s.clients.track(mux))), hosts)
 }
 
 // requireValidQuery rejects requests with a malformed query string. net/http silently drops malformed parameters,
@@ -177,11 +184,15 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 			if status == http.StatusNotFound {
 				text = api.ErrNotFound.Error() + ": " + api.Printable(r.FormValue("key"))
 			}
-			writeError(w, r, text, status)
+			if r.Method == http.MethodPut && r.ContentLength != 0 {
+				rejectBody(w, r, text, status)
+			} else {
+				writeError(w, r, text, status)
+			}
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		json.NewEncoder(w).Encode(v) // fails only if the client disconnected
+		writeJSON(w, v, "\n") // fails only if the client disconnected
 	})
 }
 
@@ -189,7 +200,12 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 // until the sequence ends or the client disconnects.
 func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		seq, err := f(r)
+		c := clientOf(r)
+		var seq iter.Seq[T]
+		err := c.beginWatch()
+		if err == nil {
+			seq, err = f(r)
+		}
 		if err != nil {
 			writeError(w, r, err.Error(), statusCode(err))
 			return
@@ -200,9 +216,11 @@ func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handl
 			return
 		}
 		for v := range seq {
-			if json.NewEncoder(w).Encode(v) != nil || flush() != nil {
+			c.isSending.Store(true)
+			if writeJSON(w, v, "\n") != nil || flush() != nil {
 				return
 			}
+			c.isSending.Store(false)
 		}
 	})
 }
@@ -212,13 +230,18 @@ func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handl
 // Go's default User-Agent.
 func writeError(w http.ResponseWriter, r *http.Request, text string, status int) {
 	isOldClient := r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
-	if isOldClient || !strings.HasPrefix(r.URL.Path, "/v1/") {
-		http.Error(w, text, status)
-		return
+	body, kind := []byte(text), "text/plain; charset=utf-8"
+	if !isOldClient && strings.HasPrefix(r.URL.Path, "/v1/") {
+		body, _ = json.Marshal(api.Failure{Error: text}) // cannot fail for a string
+		kind = "application/json"
+	} else {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
 	}
-	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Type", kind)
+	// With a length, the client has the whole response even while rejectBody is still discarding the request.
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
 	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(api.Failure{Error: text})
+	w.Write(append(body, '\n'))
 }
 
 // unknownRoute responds to API requests that match no route, and to cross-origin API requests from browsers.
@@ -241,7 +264,7 @@ func statusCode(err error) int {
 	case errors.Is(err, errDeleted):
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady),
-		isUnconfirmed(err):
+		errors.Is(err, errTooManyWatches), errors.Is(err, errBusy), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusBadRequest

@@ -114,7 +114,7 @@ func (s *Server) put(r *http.Request, key string, want acks) error {
 	if err != nil {
 		return err
 	}
-	value, err := api.ReadValue(r.Body)
+	value, err := s.readValue(r)
 	if err != nil {
 		return err
 	}
@@ -133,12 +133,15 @@ func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 	// An existing value is kept, even if it is itself a default. If the client asked for acknowledgments, write the
 	// existing value again as the default. That leaves the value unchanged, but gives the request a write whose
 	// acknowledgments it can wait for.
+	if err := s.reserveValue(r, key); err != nil {
+		return err
+	}
 	value, err := s.Node.GetInfo(key)
 	if err == nil && want.timeout == 0 {
 		return nil
 	}
 	if err != nil {
-		if value, err = api.ReadValue(r.Body); err != nil {
+		if value, err = s.readValue(r); err != nil {
 			return err
 		}
 	}
@@ -159,9 +162,22 @@ func (s *Server) add(ctx context.Context, key string, i gossip.Info) error {
 	return withAdvice(cmp.Or(errors.Unwrap(err), err)) // unwrap to drop the batch summary from the message
 }
 
+// limitAdvice says what to do about each value of gossip.LimitError.Limit.
+var limitAdvice = map[string]string{
+	gossip.LimitBytes: "delete keys (\"gossipd status\" lists the largest prefixes), " +
+		"or start all nodes with more memory or a larger --max-bytes",
+	gossip.LimitWriterBytes: "delete keys that this node wrote, or start it with a larger --max-writer-bytes",
+	gossip.LimitWriteRate:   "write less often, or start this node with a larger --max-write-rate",
+}
+
 // withAdvice adds the name of the relevant flag to an error about an exceeded limit.
 func withAdvice(err error) error {
+	limit := new(gossip.LimitError)
 	switch {
+	case errors.As(err, &limit):
+		return fmt.Errorf("%w: %s", err, limitAdvice[limit.Limit])
+	case errors.Is(err, gossip.ErrLimit) && strings.Contains(err.Error(), "Limits.Command"): // there is no type for this error
+		return fmt.Errorf("%w: the node is busy: try again, with fewer concurrent writes", err)
 	case errors.Is(err, gossip.ErrLimit):
 		return fmt.Errorf("%w: delete keys, or start all nodes with a larger --max-keys", err)
 	case errors.Is(err, gossip.ErrTooLarge):
@@ -220,10 +236,13 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
+		return nil, err
+	}
 	var keys []string
 	for key := range s.Node.Infos(prefix) {
 		if !reserved(key) {
-			keys = append(keys, key)
+			keys = append(keys, strings.Clone(key)) // the original shares its memory with the value
 		}
 	}
 	var unconfirmed error

@@ -1,0 +1,171 @@
+package server
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// maxValue returns the size in bytes of the largest value that the node accepts.
+func (s *Server) maxValue() int { return cmp.Or(s.Config.Limits.Value, api.DefaultMaxValue) }
+
+// readValue reads the value in the body of r. It rejects an oversized body without reading it if the request has a
+// Content-Length, and otherwise as soon as the body passes the limit. The memory stays reserved until the request
+// ends.
+func (s *Server) readValue(r *http.Request) ([]byte, error) {
+	limit := s.maxValue()
+	tooLarge := func(size any) error {
+		return withAdvice(fmt.Errorf("%w: %v bytes exceed Limits.Value (%d)", gossip.ErrTooLarge, size, limit))
+	}
+	if r.ContentLength > int64(limit) {
+		return nil, tooLarge(r.ContentLength)
+	}
+	size := int(r.ContentLength)
+	if size < 0 {
+		size = limit
+	}
+	if size > smallBody {
+		// The node copies the value, so it is in memory twice.
+		if err := clientOf(r).reserve(r.Context(), s.clients.values, 2*size); err != nil {
+			return nil, err
+		}
+	}
+	if r.ContentLength >= 0 {
+		value := make([]byte, size)
+		_, err := io.ReadFull(r.Body, value)
+		return value, err
+	}
+	value, err := io.ReadAll(io.LimitReader(r.Body, int64(limit)+1))
+	if len(value) > limit {
+		return nil, tooLarge(fmt.Sprint("at least ", len(value)))
+	}
+	return value, err
+}
+
+// rejectBody sends an error response, and then discards whatever remains of the request body.
+// Many clients read the response only after they have sent the body, and would otherwise report a broken pipe.
+func rejectBody(w http.ResponseWriter, r *http.Request, text string, status int) {
+	c := clientOf(r)
+	c.release()
+	conn := http.NewResponseController(w)
+	conn.EnableFullDuplex() // if unsupported, the response is only delayed
+	writeError(w, r, text, status)
+	// A client that expects "100 Continue" does not send its body until the server has begun to read.
+	isWaiting := !c.hasRead && strings.EqualFold(r.Header.Get("Expect"), "100-continue")
+	if conn.Flush() == nil && !isWaiting {
+		io.Copy(io.Discard, r.Body)
+	}
+}
+
+// readLine returns the next line of an import, with surrounding whitespace removed. It returns the last line
+// together with io.EOF. A line that cannot hold an acceptable entry is skipped without being buffered in full, and is
+// reported by tooLong.
+func (s *Server) readLine(r *http.Request, lines *bufio.Reader) (line []byte, tooLong bool, err error) {
+	c, limit := clientOf(r), s.maxLine()
+	c.release()
+	line, err = lines.ReadSlice('\n')
+	if err != bufio.ErrBufferFull {
+		return bytes.TrimSpace(line), false, err
+	}
+	// Reading and decoding copy the line several times.
+	if err := c.reserve(r.Context(), s.clients.values, 4*limit); err != nil {
+		return nil, false, err
+	}
+	parts, size := [][]byte{bytes.Clone(line)}, len(line)
+	for err == bufio.ErrBufferFull {
+		line, err = lines.ReadSlice('\n')
+		if tooLong = tooLong || size+len(line) > limit; tooLong {
+			parts = nil
+			c.release()
+			continue
+		}
+		parts, size = append(parts, bytes.Clone(line)), size+len(line)
+	}
+	return bytes.TrimSpace(bytes.Join(parts, nil)), tooLong, err
+}
+
+// maxLine returns the maximum length of a backup line, in bytes. JSON escaping can take six bytes per byte of the
+// value, and maxRequest leaves room for the other fields.
+func (s *Server) maxLine() int { return min(6*s.maxValue(), 2*api.MaxValue) + maxRequest }
+
+// writeJSON writes v as JSON, followed by end.
+func writeJSON(w io.Writer, v any, end string) error {
+	// Take a large value out of the entry, and encode it separately.
+	var value []byte
+	var hasText bool
+	takeValue := func(i *api.Info) {
+		if len(i.RawBytes) > pieceSize {
+			value, hasText, i.RawBytes = i.RawBytes, utf8.Valid(i.RawBytes), []byte{}
+		}
+	}
+	switch entry := v.(type) {
+	case api.Info:
+		takeValue(&entry)
+		v = entry
+	case api.Explanation:
+		takeValue(&entry.Info)
+		v = entry
+	}
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	if value != nil {
+		// The separator cannot occur inside a JSON string, where its quotes would be escaped.
+		before, after, _ := bytes.Cut(text, []byte(`,"raw_bytes":""`))
+		if _, err := w.Write(before); err != nil {
+			return err
+		}
+		if hasText {
+			if err := writeText(w, value); err != nil {
+				return err
+			}
+		}
+		if err := writeRawBytes(w, value); err != nil {
+			return err
+		}
+		text = after
+	}
+	_, err = w.Write(append(text, end...))
+	return err
+}
+
+// writeText writes the JSON field "text" with a leading comma. It encodes value, which must be valid UTF-8, in
+// pieces, because package json would buffer up to six times its size.
+func writeText(w io.Writer, value []byte) error {
+	_, err := io.WriteString(w, `,"text":"`)
+	for len(value) > 0 && err == nil {
+		n := min(len(value), pieceSize)
+		for n < len(value) && !utf8.RuneStart(value[n]) {
+			n--
+		}
+		quoted, _ := json.Marshal(string(value[:n])) // cannot fail for a string
+		_, err = w.Write(quoted[1 : len(quoted)-1])
+		value = value[n:]
+	}
+	if err == nil {
+		_, err = io.WriteString(w, `"`)
+	}
+	return err
+}
+
+// writeRawBytes writes the JSON field "raw_bytes" with a leading comma.
+func writeRawBytes(w io.Writer, value []byte) error {
+	b := bufio.NewWriterSize(w, min(2*len(value), pieceSize)) // Flush returns the first error
+	b.WriteString(`,"raw_bytes":"`)
+	encoder := base64.NewEncoder(base64.StdEncoding, b)
+	encoder.Write(value)
+	encoder.Close()
+	b.WriteString(`"`)
+	return b.Flush()
+}
