@@ -229,11 +229,29 @@ func (p *hasher) add(v reflect.Value) {
 	case reflect.Interface:
 		p.add(v.Elem())
 	case reflect.Struct:
-		p.fields(v)
+		if v.Type() == keyTable.Type {
+			p.keys(v)
+		} else {
+			p.fields(v)
+		}
 	case reflect.Func: // Store.Retains, which captures no state
 	default:
 		panic(fmt.Sprintf("core: cannot hash a %v", v.Type()))
 	}
+}
+
+var keyTable, _ = reflect.TypeFor[store.Store]().FieldByName("keys")
+
+// keys hashes the store's table of keys in the order of their names, because their slots depend on its history.
+func (p *hasher) keys(table reflect.Value) {
+	var all []*store.Key
+	for _, k := range table.FieldByName("keys").Seq2() {
+		if !k.IsNil() {
+			all = append(all, (*store.Key)(k.UnsafePointer()))
+		}
+	}
+	slices.SortFunc(all, (*store.Key).Compare)
+	p.add(reflect.ValueOf(all))
 }
 
 func (p *hasher) text(s string) {

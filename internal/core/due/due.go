@@ -72,6 +72,14 @@ func (l *List[T]) Keep(ok func(Item[T]) bool) {
 	q := slices.DeleteFunc(*l, func(x Item[T]) bool { return !ok(x) })
 	slices.SortFunc(q, Item[T].Compare) // a sorted slice is a valid heap
 	*l = slices.Compact(q)
+	l.shrink()
+}
+
+// shrink frees the unused capacity of a large list, once that is most of it.
+func (l *List[T]) shrink() {
+	if cap(*l) > 4*len(*l)+64 {
+		*l = append(List[T](nil), *l...) // slices.Clone would keep the array of an empty list
+	}
 }
 
 // Pop removes and returns the item with the earliest deadline. If no deadline is at or before now, it removes
@@ -99,5 +107,6 @@ func (l *List[T]) Pop(now int64) (at int64, value T, ok bool) {
 		q[i], q[child] = q[child], q[i]
 		i = child
 	}
+	l.shrink()
 	return top.At, top.Value, true
 }

@@ -31,7 +31,7 @@ type Entry struct {
 // removed from the store.
 func (e *Entry) IsLast() bool {
 	if e.Key != nil {
-		return !e.Key.isRemoved() && e.Key.logged == e.Seq
+		return !e.Key.isRemoved() && e.Key.logged() == e.Seq
 	}
 	return e.Origin.logged == e.Seq
 }
@@ -64,13 +64,13 @@ func (s *Store) StartLog(first uint64) {
 func (l *Changelog) key(k *Key, via uint64) {
 	if l.On {
 		l.drop(k)
-		k.logged = l.add(Entry{Key: k, Via: via})
+		k.details().logged = l.add(Entry{Key: k, Via: via})
 	}
 }
 
 // drop counts the latest log entry of k as obsolete.
 func (l *Changelog) drop(k *Key) {
-	if k.logged != 0 {
+	if k.logged() != 0 {
 		l.stale++
 	}
 }
@@ -89,7 +89,7 @@ func (l *Changelog) origin(o *Origin) {
 // add appends e and returns its position. It first compacts the log if most entries are obsolete.
 func (l *Changelog) add(e Entry) uint64 {
 	if l.stale > len(l.entries)/2 && l.stale > 16 {
-		l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return !e.IsLast() })
+		l.entries = slices.Clone(slices.DeleteFunc(l.entries, func(e Entry) bool { return !e.IsLast() }))
 		l.stale = 0
 	}
 	l.Last++

@@ -19,6 +19,9 @@ func (s *Store) Digest() uint64 { return wire.Hash(s.hash, uint64(s.marks)) }
 // Marks returns the number of origins whose high-water marks are part of the digest. See [Store.Counts].
 func (s *Store) Marks() int { return s.marks }
 
+// maxIdleRehash is the largest capacity of Store.rehash that is kept for reuse. It suffices for a full frame.
+const maxIdleRehash = 1 << 13
+
 // Flush completes the work that Put and Claim defer: it sorts writes that arrived out of order and brings the digest
 // up to date. Calling it once per batch is cheaper than doing that work for every record.
 func (s *Store) Flush() {
@@ -35,7 +38,7 @@ func (s *Store) Flush() {
 			if !ok {
 				break
 			}
-			if k.outOfOrderIn == o {
+			if k.OutOfOrder() == o {
 				s.hashKey(k)
 			}
 		}
@@ -44,40 +47,45 @@ func (s *Store) Flush() {
 	for _, k := range s.rehash {
 		s.hashKey(k)
 	}
-	clear(s.rehash)
+	if clear(s.rehash); cap(s.rehash) > maxIdleRehash {
+		s.rehash = nil
+	}
 	s.rehash = s.rehash[:0]
 	s.recount()
 }
 
-// hashKey updates the term that k contributes to the digest, and the set of out-of-order records of its origin.
+// hashKey updates the term that k contributes to the digest, and the count of out-of-order records of its origin.
 func (s *Store) hashKey(k *Key) {
-	was, old := k.digest, k.outOfOrderIn
-	k.digest, k.outOfOrderIn = 0, nil
-	if !k.isRemoved() && k.Record.isDigested() {
-		// o is nil only in a simulation, for an origin that has not been copied from the shared Base. Such an
-		// origin has no records above its high-water mark.
-		o := s.Origin(k.Record.Node, k.Record.Incarnation)
-		if o != nil && k.Record.Seq > o.Covered {
-			k.digest, k.outOfOrderIn = outOfOrderHash(k.Record), o
+	var o *Origin // the origin, if the record is out of order
+	if rec := k.Record; !k.isRemoved() && rec.isDigested() {
+		// The origin is unknown only in a simulation, if it has not been copied from the shared Base. Such an origin
+		// has no records above its high-water mark.
+		if by := s.Origin(rec.Node, rec.Incarnation); by != nil && rec.Seq > by.Covered {
+			o = by
 		}
 	}
-	if o := k.outOfOrderIn; o != old {
-		if old != nil {
-			if delete(old.outOfOrder, k.Name()); len(old.outOfOrder) == 0 {
-				old.recheck = nil
-			}
-		}
-		if o != nil && o.outOfOrder == nil {
-			o.outOfOrder = map[string]*Key{}
-		}
-		if o != nil {
-			o.outOfOrder[k.Name()] = k
+	old := k.OutOfOrder()
+	if o == nil && old == nil {
+		return
+	}
+	if old != nil && old != o {
+		if old.outOfOrder--; old.outOfOrder == 0 {
+			old.recheck = nil
 		}
 	}
-	if k.digest != 0 && k.digest != was {
-		k.outOfOrderIn.recheckLater(k)
+	d := k.details()
+	was := d.digest
+	d.digest, d.outOfOrderIn = 0, o
+	if o != nil {
+		if o != old {
+			o.outOfOrder++
+		}
+		if d.digest = outOfOrderHash(k.Record); d.digest != was {
+			o.recheckLater(k)
+		}
 	}
-	s.hash ^= was ^ k.digest
+	s.hash ^= was ^ d.digest
+	k.trimDetails()
 }
 
 // isDigested reports whether r contributes to the digest while it is above its origin's high-water mark.
@@ -92,16 +100,16 @@ func outOfOrderHash(rec *Record) uint64 { return wire.Hash(rec.Node, rec.Incarna
 
 // recheckLater makes Flush rehash k once the high-water mark of o reaches the sequence number of k's record.
 func (o *Origin) recheckLater(k *Key) {
-	if len(o.recheck) > 2*len(o.outOfOrder)+64 {
+	if len(o.recheck) > 2*o.outOfOrder+64 {
 		o.recheck.Keep(func(x due.Item[*Key]) bool {
-			return x.Value.outOfOrderIn == o && int64(x.Value.Record.Seq) == x.At
+			return x.Value.OutOfOrder() == o && int64(x.Value.Record.Seq) == x.At
 		})
 	}
 	o.recheck.Push(int64(k.Record.Seq), k)
 }
 
 // HasOutOfOrder reports whether the store holds records of o that are above its high-water mark.
-func (o *Origin) HasOutOfOrder() bool { return len(o.outOfOrder) > 0 }
+func (o *Origin) HasOutOfOrder() bool { return o.outOfOrder > 0 }
 
 // recount updates the digest terms of the origins that recountLater has queued.
 func (s *Store) recount() {

@@ -40,14 +40,8 @@ func (s *Store) classOf(r *Record) GCClass {
 // scheduleGC schedules a call to collect for k, whose record is a tombstone or has expired. The parameter "at" is
 // the monotonic time of that call. If such records now exceed the budget, scheduleGC evicts the oldest.
 func (s *Store) scheduleGC(k *Key, at int64) {
-	k.collectAt = max(at, 1)
-	s.schedule(k)
 	class := k.Record.Class
-	q := &s.dead[class]
-	if len(*q) > 2*s.classCount[class]+64 {
-		q.Keep(func(x due.Item[*Key]) bool { return isCurrent(class, x) })
-	}
-	q.Push(k.collectAt, k)
+	s.schedule(k, max(at, 1))
 	if class == Lapsed {
 		for over(s.classCount[Lapsed], s.Budget.Lapsed) && s.evict(Lapsed, true) {
 		}
@@ -61,12 +55,6 @@ func (s *Store) scheduleGC(k *Key, at int64) {
 
 // over reports whether n exceeds limit. A limit of zero means no limit.
 func over(n, limit int) bool { return limit > 0 && n > limit }
-
-// isCurrent reports whether x, an item of Store.dead[class], is still valid. An item becomes stale when its key is
-// rewritten, rescheduled or removed.
-func isCurrent(class GCClass, x due.Item[*Key]) bool {
-	return x.Value.collectAt == x.At && x.Value.Record.Class == class
-}
 
 // collect handles a tombstone or expired record whose deadline (the parameter "at") has passed. Usually it removes
 // the key k from the store. There are two exceptions:
@@ -93,9 +81,6 @@ func (s *Store) collect(now, at int64, k *Key) {
 	default:
 		s.release(k)
 	}
-	for q := &s.dead[old.Class]; len(*q) > 0 && !isCurrent(old.Class, (*q)[0]); {
-		q.Pop(due.Never) // drop stale heap items, which would keep removed keys in memory
-	}
 }
 
 // release garbage-collects k, whose record is a tombstone or has expired. If the record was retained as a deletion,
@@ -115,16 +100,13 @@ func (s *Store) release(k *Key) {
 // records forever.
 func (s *Store) evict(class GCClass, spareLast bool) bool {
 	for !s.keepsAll {
-		at, k, ok := s.dead[class].Pop(due.Never)
+		at, k, ok := s.deadlines.pop(&s.deadlines.byClass[class], due.Never)
 		switch {
 		case !ok:
 			return false
 		case !isCurrent(class, due.Item[*Key]{At: at, Value: k}):
 		case spareLast && s.isOnlyRecord(k.Record):
-			if len(s.spared) > 2*s.Known()+64 {
-				s.spared.Keep(func(x due.Item[*Key]) bool { return isCurrent(Lapsed, x) })
-			}
-			s.spared.Push(at, k)
+			s.deadlines.push(&s.deadlines.spared, Lapsed, s.Known(), k)
 		default:
 			if class != Lapsed {
 				s.Evicted++
@@ -145,10 +127,10 @@ func (s *Store) isOnlyRecord(rec *Record) bool {
 // Evict garbage-collects up to n dead records ahead of their time, so that their origins can be dropped. It reports
 // whether it evicted any. It evicts tombstones only if there are no expired records left.
 func (s *Store) Evict(n int) bool {
-	for _, x := range s.spared {
-		s.dead[Lapsed].Push(x.At, x.Value)
+	for _, x := range s.deadlines.spared {
+		s.deadlines.byClass[Lapsed].Push(x.At, x.Value)
 	}
-	s.spared = nil
+	s.deadlines.spared = nil
 	for _, class := range [...]GCClass{Lapsed, Aged, Recent} {
 		evicted := 0
 		for evicted < n && s.evict(class, false) {
@@ -168,9 +150,10 @@ func (s *Store) Deletions() int { return s.classCount[Recent] + s.classCount[Age
 // omits the records that came from the shared [Base].
 func (s *Store) DeadRecords() iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
-		for _, q := range append(s.dead[:], s.spared) {
+		d := &s.deadlines
+		for _, q := range []due.List[*Key]{d.byClass[Lapsed], d.byClass[Recent], d.byClass[Aged], d.spared} {
 			for _, x := range q {
-				if x.Value.collectAt == x.At && !yield(x.Value.Record) {
+				if k := x.Value; k.dueAt == x.At && k.Record.Class != NotDead && !yield(k.Record) {
 					return
 				}
 			}
@@ -186,37 +169,36 @@ func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 	}
 	old := k.Record
 	rec.Class = s.classOf(rec)
-	k.Record, k.collectAt = rec, 0
+	k.Record = rec
+	if old != nil && old.Class != rec.Class {
+		k.dueAt = 0 // the key's item is in the heap of another class
+		s.deadlines.prune(old.Class, s.classCount[old.Class])
+	}
 	s.replaced(old, rec)
 	if old == nil {
 		s.keys.add(k)
 	}
-	if rec.State == wire.Live {
-		s.schedule(k)
-	} else {
+	// If a live key is already scheduled for an earlier time, leave that item in the heap. Expire reschedules the
+	// key when the item comes up, which saves a heap operation each time that an entry is refreshed.
+	if rec.State != wire.Live {
 		s.scheduleGC(k, rec.RetainedUntil(now, s.tombstoneTTL))
+	} else if at := rec.Expires(); at != due.Never && (k.dueAt == 0 || at < k.dueAt) {
+		s.schedule(k, at)
 	}
 }
 
-// schedule ensures that Expire visits k no later than its deadline. If k is already scheduled for an earlier time,
-// schedule leaves that item in the heap, and Expire reschedules k when the item comes up. This saves a heap
-// operation each time that an entry is refreshed.
-func (s *Store) schedule(k *Key) {
-	at := k.endsAt()
-	if at == due.Never || k.dueAt != 0 && k.dueAt <= at {
-		return
-	}
-	if len(s.expiry) > 2*s.keys.len()+64 { // most items are stale, so compact the heap
-		s.expiry.Keep(func(x due.Item[*Key]) bool { return !x.Value.isRemoved() && x.Value.dueAt == x.At })
-	}
+// schedule makes Expire visit k at the given monotonic time, in place of any earlier deadline.
+func (s *Store) schedule(k *Key, at int64) {
+	class := k.Record.Class
 	k.dueAt = at
-	s.expiry.Push(at, k)
+	s.deadlines.push(&s.deadlines.byClass[class], class, s.classCount[class], k)
 }
 
 // remove deletes k from the store.
 func (s *Store) remove(k *Key) {
-	k.collectAt = -1
+	k.dueAt = removed
 	s.replaced(k.Record, nil)
+	s.deadlines.prune(k.Record.Class, s.classCount[k.Record.Class])
 	s.Log.drop(k)
 	s.rehash = append(s.rehash, k)
 	for index := range k.Writers() {
@@ -231,7 +213,7 @@ func (s *Store) remove(k *Key) {
 
 // FirstExpiry returns the monotonic time at which Expire should next be called, or [due.Never].
 func (s *Store) FirstExpiry() int64 {
-	at := s.expiry.First()
+	at := s.deadlines.first
 	if x, ok := s.nextInBase(); ok {
 		at = min(at, x.At)
 	}
@@ -248,12 +230,13 @@ func (s *Store) Expire(now int64) (ch Change, old *Record, ok bool) {
 	if !ok {
 		return Change{}, nil, false
 	}
-	if k.isRemoved() || k.dueAt != at {
+	if k.dueAt != at {
 		return Change{Kind: Unchanged}, nil, true
 	}
-	k.dueAt = 0
-	if k.endsAt() > at {
-		s.schedule(k)
+	if end := k.endsAt(); end > at {
+		if k.dueAt = 0; end != due.Never {
+			s.schedule(k, end)
+		}
 		return Change{Kind: Unchanged}, nil, true
 	}
 	ch, old = s.expireOrCollect(now, at, k)

@@ -22,22 +22,59 @@ type Key struct {
 	// before then.
 	RejectOlderUntil int64
 
-	// collectAt is the monotonic time at which Store.collect next handles the key's tombstone or expired record. It
-	// is 0 while the record is live, and -1 once the key has been removed.
-	collectAt int64
-	// dueAt is the deadline of the key's current item in Store.expiry, or 0 if the key is not scheduled.
+	// dueAt is the deadline of the key's current item in Store.deadlines, or 0 if the key is not scheduled. For a
+	// tombstone or expired record, that is when Store.collect next handles it. A key that has left the store
+	// has the value of the constant "removed".
 	dueAt int64
+	first writer
+	more  *keyDetails // nil for the typical key, which has one writer and whose record arrived in order
+}
+
+// removed is the value of Key.dueAt for a key that is no longer in the store.
+const removed = -1
+
+// keyDetails holds the state that few keys need.
+type keyDetails struct {
+	others writers // the writers that are not in Key.first
 	// digest is the hash that the record contributes to the store's digest. It is 0 unless the record is out of
 	// order, meaning that its sequence number is above Origin.Covered.
 	digest uint64
-	// outOfOrderIn is the origin whose outOfOrder map lists this key, or nil if the record is not out of order.
+	// outOfOrderIn is the origin of the record if it is out of order, and nil otherwise.
 	outOfOrderIn *Origin
 	// logged is the position of the key's latest changelog entry, or 0 if it was never logged.
 	logged uint64
-	first  writer
-	// The field others lists the writers that are not in the field first. It is nil for the typical key, which has
-	// only one writer.
-	others *writers
+}
+
+// details returns k.more, which it allocates if necessary.
+func (k *Key) details() *keyDetails {
+	if k.more == nil {
+		k.more = new(keyDetails)
+	}
+	return k.more
+}
+
+// trimDetails frees k.more if it holds nothing.
+func (k *Key) trimDetails() {
+	if d := k.more; d != nil && len(d.others.list) == 0 && d.outOfOrderIn == nil && d.logged == 0 {
+		k.more = nil
+	}
+}
+
+// logged returns the position of the key's latest changelog entry, or 0 if it was never logged.
+func (k *Key) logged() uint64 {
+	if k.more == nil {
+		return 0
+	}
+	return k.more.logged
+}
+
+// cloneWriters returns the details for a copy of k in another store: a deep copy of the other writers, or nil.
+func (k *Key) cloneWriters() *keyDetails {
+	if k.more == nil || len(k.more.others.list) == 0 {
+		return nil
+	}
+	w := &k.more.others
+	return &keyDetails{others: writers{list: slices.Clone(w.list), positions: maps.Clone(w.positions)}}
 }
 
 // writer identifies an origin that has written a key. The zero value means no writer.
@@ -61,7 +98,7 @@ func (k *Key) Compare(x *Key) int { return strings.Compare(k.Name(), x.Name()) }
 
 // isRemoved reports whether k has been removed from the store. Heaps and write lists may still point to a removed
 // key.
-func (k *Key) isRemoved() bool { return k.collectAt < 0 }
+func (k *Key) isRemoved() bool { return k.dueAt == removed }
 
 // endsAt returns the key's next deadline. For a live entry, that is the time at which it expires. For a tombstone
 // or expired record, it is the time at which Store.collect should handle it.
@@ -69,20 +106,12 @@ func (k *Key) endsAt() int64 {
 	if k.Record.State == wire.Live {
 		return k.Record.Expires()
 	}
-	return k.collectAt
+	return k.dueAt
 }
 
 // manyWriters is the maximum number of writers of a key for which a linear search is used. A longer list is indexed
 // by a map.
 const manyWriters = 16
-
-// clone returns a deep copy of w, or nil if w is nil.
-func (w *writers) clone() *writers {
-	if w == nil {
-		return nil
-	}
-	return &writers{list: slices.Clone(w.list), positions: maps.Clone(w.positions)}
-}
 
 // find returns the writer whose Origin.Index is origin, or nil if it is not in the list.
 func (w *writers) find(origin int32) *writer {
@@ -142,7 +171,12 @@ func (k *Key) RejectsOlderFor(now int64) int64 {
 
 // OutOfOrder returns the origin of the key's record if the record is above that origin's high-water mark. Otherwise
 // it returns nil.
-func (k *Key) OutOfOrder() *Origin { return k.outOfOrderIn }
+func (k *Key) OutOfOrder() *Origin {
+	if k.more == nil {
+		return nil
+	}
+	return k.more.outOfOrderIn
+}
 
 // Writers iterates over the origins that have written the key. It yields the Index of each origin and the sequence
 // number of its latest write to the key.
@@ -151,10 +185,10 @@ func (k *Key) Writers() iter.Seq2[int32, uint64] {
 		if k.first.seq != 0 && !yield(k.first.origin, k.first.seq) {
 			return
 		}
-		if k.others == nil {
+		if k.more == nil {
 			return
 		}
-		for _, w := range k.others.list {
+		for _, w := range k.more.others.list {
 			if !yield(w.origin, w.seq) {
 				return
 			}
@@ -167,10 +201,10 @@ func (k *Key) writer(o *Origin) *writer {
 	if k.first.seq != 0 && k.first.origin == o.Index {
 		return &k.first
 	}
-	if k.others == nil {
+	if k.more == nil {
 		return nil
 	}
-	return k.others.find(o.Index)
+	return k.more.others.find(o.Index)
 }
 
 // addWriter records that o wrote the key with sequence number seq. It returns false, and changes nothing, if that
@@ -186,10 +220,7 @@ func (k *Key) addWriter(o *Origin, seq uint64) bool {
 	case k.first.seq == 0:
 		k.first = writer{o.Index, seq}
 	default:
-		if k.others == nil {
-			k.others = new(writers)
-		}
-		k.others.add(writer{o.Index, seq})
+		k.details().others.add(writer{o.Index, seq})
 	}
 	return true
 }
@@ -199,10 +230,9 @@ func (k *Key) removeWriter(o *Origin) {
 	switch {
 	case k.first.seq != 0 && k.first.origin == o.Index:
 		k.first = writer{}
-	case k.others != nil:
-		if k.others.remove(o.Index); len(k.others.list) == 0 {
-			k.others = nil
-		}
+	case k.more != nil:
+		k.more.others.remove(o.Index)
+		k.trimDetails()
 	}
 }
 

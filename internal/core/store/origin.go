@@ -42,9 +42,9 @@ type Origin struct {
 	stale  int     // number of obsolete elements in writes
 	rewritten
 
-	// outOfOrder holds, by name, the keys whose current record is a write of this origin above Covered.
-	outOfOrder map[string]*Key
-	// recheck orders the keys of outOfOrder by sequence number, so that Flush can find those that Covered has
+	// outOfOrder is the number of keys whose current record is a write of this origin above Covered.
+	outOfOrder int
+	// recheck orders those keys by sequence number, so that Flush can find those that Covered has
 	// reached.
 	recheck    due.List[*Key]
 	isAdvanced bool   // whether the origin is listed in Store.advanced
@@ -220,7 +220,7 @@ func (s *Store) Claim(now int64, o *Origin, from, to uint64) bool {
 	o.Covered, o.MovedAt = to, now
 	s.recountLater(o, &o.tally)
 	s.Log.origin(o)
-	if len(o.outOfOrder) > 0 && !o.isAdvanced {
+	if o.outOfOrder > 0 && !o.isAdvanced {
 		o.isAdvanced = true
 		s.advanced = append(s.advanced, o)
 	}

@@ -42,7 +42,7 @@ func (s *Store) DropRelayed(k *Key) { s.MergeRelayed(k, nil) }
 func (s *Store) MergeRelayed(k, into *Key) {
 	delete(s.relayed, k.Name())
 	s.RelayedBytes -= k.size()
-	k.collectAt = -1
+	k.dueAt = removed
 	for index, seq := range k.Writers() {
 		o := s.Copied(index)
 		o.stale++

@@ -6,60 +6,115 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// table maps key names to keys. It is indexed by [wire.HashKey] and not by the name itself, so that neither a
-// lookup nor the growth of the map has to read other names. In a large store, each such read would be a cache miss.
+// table maps key names to keys. It is a hash table with open addressing and linear probing, which takes about 16
+// bytes per key. A Go map would take half as much again, and never returns memory when keys are removed.
+//
+// The table stores the hash of each name, so that neither probing nor resizing has to read other names. In a large
+// store, each such read would be a cache miss.
 type table struct {
-	byHash map[uint64]*Key
-	others map[string]*Key // keys whose hash collides with that of a key in byHash
+	hashes []uint32 // 0 marks a free slot
+	keys   []*Key
+	n      int
 }
 
-func newTable() table { return table{byHash: map[uint64]*Key{}} }
+// The table is resized when its load, in percent, leaves the range from minLoad to maxLoad. Its size is not a power
+// of two, so that it can grow in small steps.
+const (
+	minLoad     = 25
+	resizedLoad = 65
+	maxLoad     = 85
+	minSlots    = 8
+)
 
-func (t *table) len() int { return len(t.byHash) + len(t.others) }
+// hashName returns the nonzero hash under which the table stores name.
+func hashName(name string) uint32 { return uint32(wire.HashKey(name)) | 1 }
+
+func (t *table) len() int { return t.n }
+
+// home returns the slot at which the search for a hash begins.
+func (t *table) home(hash uint32) int { return int(uint64(hash) * uint64(len(t.hashes)) >> 32) }
+
+// next returns the slot after slot i.
+func (t *table) next(i int) int {
+	if i++; i == len(t.hashes) {
+		return 0
+	}
+	return i
+}
 
 // get returns the named key, or nil if it is not in the table.
-func (t *table) get(name string) *Key { return t.find(wire.HashKey(name), name) }
-
-// find is like get for a caller that already has the hash of name.
-func (t *table) find(hash uint64, name string) *Key {
-	if k := t.byHash[hash]; k != nil && k.Name() == name {
-		return k
+func (t *table) get(name string) *Key {
+	if i := t.find(hashName(name), name); i >= 0 {
+		return t.keys[i]
 	}
-	return t.others[name]
+	return nil
+}
+
+// find returns the slot of the named key, or -1 if it is not in the table.
+func (t *table) find(hash uint32, name string) int {
+	if t.n == 0 {
+		return -1
+	}
+	for i := t.home(hash); t.hashes[i] != 0; i = t.next(i) {
+		if t.hashes[i] == hash && t.keys[i].Name() == name {
+			return i
+		}
+	}
+	return -1
 }
 
 // add inserts k. The table must not already contain a key with the same name.
 func (t *table) add(k *Key) {
-	hash := wire.HashKey(k.Name())
-	if t.byHash[hash] == nil {
-		t.byHash[hash] = k
-		return
+	if t.n++; 100*int64(t.n) > maxLoad*int64(len(t.hashes)) {
+		t.resize()
 	}
-	if t.others == nil {
-		t.others = map[string]*Key{}
-	}
-	t.others[k.Name()] = k
+	t.place(hashName(k.Name()), k)
 }
 
-// remove deletes k from the table.
+// place stores k in the first free slot for its hash.
+func (t *table) place(hash uint32, k *Key) {
+	i := t.home(hash)
+	for t.hashes[i] != 0 {
+		i = t.next(i)
+	}
+	t.hashes[i], t.keys[i] = hash, k
+}
+
+// resize moves the keys to new slots, whose number suits t.n.
+func (t *table) resize() {
+	old, size := *t, max(minSlots, 100*int64(t.n)/resizedLoad)
+	t.hashes, t.keys = make([]uint32, size), make([]*Key, size)
+	for i, hash := range old.hashes {
+		if hash != 0 {
+			t.place(hash, old.keys[i])
+		}
+	}
+}
+
+// remove deletes k from the table, if it is there.
 func (t *table) remove(k *Key) {
-	if hash := wire.HashKey(k.Name()); t.byHash[hash] == k {
-		delete(t.byHash, hash)
+	free := t.find(hashName(k.Name()), k.Name())
+	if free < 0 {
 		return
 	}
-	delete(t.others, k.Name())
+	// A search stops at the first free slot, so move up the following keys whose search passes this one.
+	distance := func(from, to int) int { return (to - from + len(t.hashes)) % len(t.hashes) }
+	for i := t.next(free); t.hashes[i] != 0; i = t.next(i) {
+		if distance(t.home(t.hashes[i]), i) >= distance(free, i) {
+			t.hashes[free], t.keys[free], free = t.hashes[i], t.keys[i], i
+		}
+	}
+	t.hashes[free], t.keys[free] = 0, nil
+	if t.n--; len(t.hashes) > minSlots && 100*int64(t.n) < minLoad*int64(len(t.hashes)) {
+		t.resize()
+	}
 }
 
-// all iterates over the keys, in unspecified order.
+// all iterates over the keys, in unspecified order. The caller must not add or remove keys meanwhile.
 func (t *table) all() iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
-		for _, k := range t.byHash { // order: unspecified, as documented
-			if !yield(k) {
-				return
-			}
-		}
-		for _, k := range t.others { // order: unspecified, as documented
-			if !yield(k) {
+		for _, k := range t.keys {
+			if k != nil && !yield(k) {
 				return
 			}
 		}

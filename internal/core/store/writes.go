@@ -37,10 +37,10 @@ func (s *Store) addWrite(o *Origin, w Write) {
 	}
 }
 
-// compact removes the obsolete writes and frees their memory, once they make up more than half of the list.
+// compact removes the obsolete writes and frees their memory, once they make up more than a quarter of the list.
 func (o *Origin) compact() {
-	if o.stale > len(o.writes)/2 && o.stale > 16 {
-		o.writes = slices.Clone(slices.DeleteFunc(o.writes, func(w Write) bool { return !w.IsLast(o) }))
+	if o.stale > len(o.writes)/4 && o.stale > 16 {
+		o.writes = append([]Write(nil), slices.DeleteFunc(o.writes, func(w Write) bool { return !w.IsLast(o) })...)
 		o.stale = 0
 	}
 }

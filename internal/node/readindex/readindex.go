@@ -30,26 +30,32 @@ type Index struct {
 const (
 	shards    = 1 << shardBits
 	shardBits = 4
-	minSlots  = 8 // size of the smallest table
 )
 
-// A shard is a hash table with open addressing and linear probing. It is at most three quarters full.
+// A shard's table is rebuilt when its load, in percent, leaves the range from minLoad to maxLoad. Its size is not a
+// power of two, so that it can grow in small steps.
+const (
+	minLoad     = 25
+	rebuiltLoad = 62
+	maxLoad     = 80
+	minSlots    = 8
+)
+
+// A shard is a hash table with open addressing and linear probing.
 type shard struct {
 	table atomic.Pointer[table]
 	live  int // number of records
 	used  int // number of occupied slots, including those that hold removedSlot
 }
 
-type table struct{ slots []slot }
-
-// A slot holds a record and the hash of its key. Storing the hash lets the writer probe and grow a table without
-// dereferencing other records, which would be a cache miss each in a large table.
+// A table holds a record and the hash of its key in each slot. Storing the hash lets the writer probe and rebuild a
+// table without dereferencing other records, which would be a cache miss each in a large table.
 //
-// The writer sets hash before it first stores rec, and never changes it. A reader that has loaded a non-nil rec can
-// therefore read hash without a race.
-type slot struct {
-	rec  atomic.Pointer[core.Record]
-	hash uint32
+// The writer sets a slot's hash before it first stores a record there, and never changes it. A reader that has loaded
+// a non-nil record can therefore read the hash without a race.
+type table struct {
+	recs   []atomic.Pointer[core.Record]
+	hashes []uint32
 }
 
 // removedSlot is the placeholder for a removed record. It keeps the probe sequence intact, so that lookups continue
@@ -74,12 +80,22 @@ func (x *Index) Get(key string) *core.Record {
 	return nil
 }
 
+// home returns the slot at which the search for a hash begins.
+func (t *table) home(hash uint32) int { return int(uint64(hash) * uint64(len(t.recs)) >> 32) }
+
+// next returns the slot after slot i.
+func (t *table) next(i int) int {
+	if i++; i == len(t.recs) {
+		return 0
+	}
+	return i
+}
+
 // slot returns the slot and the record for key. If key is absent, it returns a free slot and a nil record.
-func (t *table) slot(hash uint32, key string) (*slot, *core.Record) {
-	for i, mask := hash, uint32(len(t.slots)-1); ; i++ {
-		s := &t.slots[i&mask]
-		if rec := s.rec.Load(); rec == nil || s.hash == hash && rec.Key() == key {
-			return s, rec
+func (t *table) slot(hash uint32, key string) (int, *core.Record) {
+	for i := t.home(hash); ; i = t.next(i) {
+		if rec := t.recs[i].Load(); rec == nil || t.hashes[i] == hash && rec.Key() == key {
+			return i, rec
 		}
 	}
 }
@@ -88,14 +104,14 @@ func (t *table) slot(hash uint32, key string) (*slot, *core.Record) {
 func (x *Index) Set(rec *core.Record) {
 	s, hash := x.find(wire.HashKey(rec.Key()))
 	t := s.table.Load()
-	if t == nil || 4*s.used >= 3*len(t.slots) {
-		t = s.grow()
+	if t == nil || 100*s.used >= maxLoad*len(t.recs) {
+		t = s.rebuild()
 	}
-	p, old := t.slot(hash, rec.Key())
+	i, old := t.slot(hash, rec.Key())
 	if old == nil {
-		p.hash = hash
+		t.hashes[i] = hash
 	}
-	p.rec.Store(rec)
+	t.recs[i].Store(rec)
 	if old == nil {
 		s.live++
 		s.used++
@@ -103,27 +119,21 @@ func (x *Index) Set(rec *core.Record) {
 	}
 }
 
-// grow rehashes the shard into a new table that is at most half full, and drops the placeholders of removed
+// rebuild moves the records to a new table whose size suits their number, and drops the placeholders of removed
 // records. The old table is left unchanged for readers that are still using it.
-func (s *shard) grow() *table {
-	size := minSlots
-	for size <= 2*s.live {
-		size *= 2
-	}
-	t := &table{slots: make([]slot, size)}
+func (s *shard) rebuild() *table {
+	size := max(minSlots, 100*s.live/rebuiltLoad)
+	t := &table{make([]atomic.Pointer[core.Record], size), make([]uint32, size)}
 	if old := s.table.Load(); old != nil {
-		for i := range old.slots {
-			from := &old.slots[i]
-			rec := from.rec.Load()
-			if rec == nil || rec == removedSlot {
-				continue
+		for i := range old.recs {
+			if rec := old.recs[i].Load(); rec != nil && rec != removedSlot {
+				to := t.home(old.hashes[i])
+				for t.recs[to].Load() != nil {
+					to = t.next(to)
+				}
+				t.hashes[to] = old.hashes[i]
+				t.recs[to].Store(rec)
 			}
-			to := from.hash & uint32(size-1)
-			for t.slots[to].rec.Load() != nil {
-				to = (to + 1) & uint32(size-1)
-			}
-			t.slots[to].hash = from.hash
-			t.slots[to].rec.Store(rec)
 		}
 	}
 	s.used = s.live
@@ -138,12 +148,14 @@ func (x *Index) Remove(key string) {
 	if t == nil {
 		return
 	}
-	p, rec := t.slot(hash, key)
+	i, rec := t.slot(hash, key)
 	if rec == nil {
 		return
 	}
-	p.rec.Store(removedSlot)
-	s.live--
+	t.recs[i].Store(removedSlot)
+	if s.live--; len(t.recs) > minSlots && 100*s.live < minLoad*len(t.recs) {
+		s.rebuild()
+	}
 	x.order.note(key, x.live.Add(-1))
 }
 
@@ -155,8 +167,8 @@ func (x *Index) Each(f func(*core.Record)) {
 		if t == nil {
 			continue
 		}
-		for j := range t.slots {
-			if rec := t.slots[j].rec.Load(); rec != nil && rec != removedSlot {
+		for j := range t.recs {
+			if rec := t.recs[j].Load(); rec != nil && rec != removedSlot {
 				f(rec)
 			}
 		}

@@ -43,7 +43,7 @@ func TestRecordsBehaveLikeMap(t *testing.T) {
 	}
 	slots := 0
 	for i := range r.shards {
-		slots += len(r.shards[i].table.Load().slots)
+		slots += len(r.shards[i].table.Load().recs)
 	}
 	if slots > 8*len(want)+shards*minSlots {
 		t.Errorf("%d records take %d slots", len(want), slots)
