@@ -15,6 +15,7 @@ const minEntry = 3 + 2 + 2 + 3
 type parsedInfo struct {
 	hasValue bool   // whether the Value message is present
 	raw      []byte // the raw_bytes field of the Value
+	state    int32  // the state before it is narrowed to a State
 	checksum uint32
 	summed   bool // whether the checksum field is present
 
@@ -95,7 +96,7 @@ func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 		case infoHorizon:
 			info.Horizon = int64(r.v)
 		case infoState:
-			info.State = State(r.v)
+			f.state, info.State = int32(r.v), State(r.v)
 		case infoAgain:
 			info.Again = r.v != 0
 		default:
@@ -206,7 +207,7 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 	if err := checkSeq(info.Seq); err != nil {
 		return err
 	}
-	return inRange("state", info.State, Expired)
+	return inRange("state", f.state, int32(Expired))
 }
 
 // fill copies the key, the value and the unknown fields out of the frame into b.

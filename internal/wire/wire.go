@@ -14,7 +14,7 @@ type (
 	Reason  int32
 	Verdict int32
 	Refusal int32
-	State   int32
+	State   uint8 // one byte, because every stored record has one
 	Mode    int32
 )
 

@@ -89,7 +89,7 @@ func encodeInto(b []byte, f *wire.Frame) []byte {
 
 // TestEnums compares the enums with those of gossippb, by number and name.
 func TestEnums(t *testing.T) {
-	number := func(v any) int64 { return reflect.ValueOf(v).Int() }
+	number := func(v any) int64 { return reflect.ValueOf(v).Convert(reflect.TypeFor[int64]()).Int() }
 	tests := []struct {
 		enum protoreflect.EnumDescriptor
 		want map[string]any

@@ -43,6 +43,7 @@ func Rules() []Rule {
 
 		// Acceptance tests. These packages contain only test files.
 		{Package: "internal/acceptance/durabilitytest"},
+		{Package: "internal/acceptance/memorytest"},
 		{Package: "internal/acceptance/modeltest"},
 		{Package: "internal/acceptance/networktest"},
 

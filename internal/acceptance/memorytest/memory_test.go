@@ -1,0 +1,158 @@
+// Package memorytest measures the live heap of real nodes. It is a package of its own, and its tests do not run in
+// parallel, so that nothing else allocates meanwhile.
+package memorytest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+const keySize, valueSize = 20, 20
+
+// entries returns the number of entries to measure with.
+func entries() int {
+	if os.Getenv("GRAPEVINE_FULL") != "" {
+		return 200_000
+	}
+	return 20_000
+}
+
+// key returns the i-th key. Consecutive keys are far apart in sort order.
+func key(i int) string { return fmt.Sprintf("e:%018x", uint64(i+1)*0x9e3779b97f4a7c15) }
+
+func liveHeap() int {
+	runtime.GC()
+	runtime.GC() // a sync.Pool keeps its contents for one more cycle
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// pair is a node whose memory is measured, and the means to start writers that join it.
+type pair struct {
+	t        *testing.T
+	net      *memnet.Network
+	receiver *gossip.Gossip
+	seed     transport.Addr
+}
+
+// withPair runs f in virtual time.
+func withPair(t *testing.T, f func(*pair)) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pair{t: t, net: memnet.New(clock.System(), nil)}
+		var stop func() error
+		p.receiver, stop = p.start("receiver")
+		f(p)
+		must(t, stop())
+	})
+}
+
+func (p *pair) start(name string) (*gossip.Gossip, func() error) {
+	tr := p.net.Listen(name)
+	cfg := gossip.Config{ClusterID: "memory", Name: name, Transport: tr, Timers: gossip.Timers{TombstoneTTL: 10 * time.Minute}}
+	if p.receiver == nil {
+		p.seed = tr.Addr()
+	} else {
+		cfg.Resolvers = []resolver.Resolver{resolver.Static(p.seed)}
+	}
+	g, err := gossip.New(cfg)
+	must(p.t, err)
+	return g, g.Start(context.Background())
+}
+
+// writeAll calls write for each of n keys, and waits until the receiver has the result.
+func (p *pair) writeAll(g *gossip.Gossip, n int, write func(key string) error) {
+	must(p.t, g.WaitCaughtUp(p.t.Context()))
+	for i := range n {
+		if must(p.t, write(key(i))); i%4096 == 0 { // stay below Limits.Commands
+			must(p.t, g.Sync(p.t.Context()))
+		}
+	}
+	time.Sleep(5 * time.Second)
+}
+
+// TestBytesPerEntry measures what an entry costs a node that has received it, besides its key and value.
+func TestBytesPerEntry(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		ttl     time.Duration
+		deleted bool
+		most    int
+	}{
+		{name: "plain", most: 180},
+		{name: "with a TTL", ttl: time.Hour, most: 215},
+		{name: "tombstone", deleted: true, most: 200},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			withPair(t, func(p *pair) {
+				// The writer has stopped by the time of each measurement, so only the receiver's memory counts.
+				measure := func(n int) int {
+					g, stop := p.start("writer")
+					p.writeAll(g, n, func(key string) error { return g.AddInfo(key, make([]byte, valueSize), tt.ttl) })
+					if tt.deleted {
+						p.writeAll(g, n, g.DeleteInfo)
+					}
+					must(p.t, stop())
+					time.Sleep(5 * time.Second)
+					return liveHeap()
+				}
+				n, before := entries(), measure(0)
+				got := (measure(n)-before)/n - keySize
+				held := p.receiver.Status().Deletions
+				if !tt.deleted {
+					got, held = got-valueSize, p.receiver.Status().Infos
+				}
+				p.t.Logf("%d bytes per entry", got)
+				if got > tt.most || held < n {
+					p.t.Errorf("the node holds %d entries of %d bytes each, want %d of at most %d", held, got, n, tt.most)
+				}
+			})
+		})
+	}
+}
+
+// TestMemoryReturnsAfterPeak checks that a writer and a receiver free the values of entries when they expire, and
+// nearly all the rest when the expired records are garbage-collected.
+func TestMemoryReturnsAfterPeak(t *testing.T) {
+	const size = 500
+	withPair(t, func(p *pair) {
+		g, stop := p.start("writer")
+		time.Sleep(5 * time.Second)
+		n, before := entries(), liveHeap()
+		p.writeAll(g, n, func(key string) error { return g.AddInfo(key, make([]byte, size), time.Minute) })
+		for _, node := range []*gossip.Gossip{g, p.receiver} {
+			for range 3 { // repeated reads by prefix build an index
+				for range node.Infos("e:") {
+				}
+			}
+		}
+		peak := liveHeap() - before
+		time.Sleep(2 * time.Minute)
+		expired := liveHeap() - before
+		time.Sleep(20 * time.Minute)
+		rest := liveHeap() - before
+		p.t.Logf("%d kB at the peak, %d kB when expired, %d kB when garbage-collected", peak/1000, expired/1000, rest/1000)
+		if values := 2 * n * size; peak-expired < values || rest > peak/20 {
+			p.t.Errorf("want %d kB less when expired, and at most a twentieth of the peak in the end", values/1000)
+		}
+		must(p.t, stop())
+	})
+}
