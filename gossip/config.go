@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/bits"
+	"math"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -271,7 +271,7 @@ const (
 	day           = 24 * time.Hour
 	years         = 365 * day
 
-	defaultBytes     int64 = 1 << (28 + bits.UintSize/16) // 4 GiB, or 1 GiB on a 32-bit platform
+	defaultBytes     int64 = min(core.DefaultBytes, math.MaxInt/2+1) // 4 GiB, or 1 GiB on a 32-bit platform
 	defaultWarnBytes int64 = 512 << 20
 )
 

@@ -142,6 +142,7 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
 	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps)
+	desc.MaxBytes = uint64(g.cfg.Limits.Bytes)
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
 		if desc.GetAddress().GetAddress() == "" {
@@ -173,7 +174,7 @@ func (g *Gossip) GetNodeDescriptor(id NodeID) (*NodeDescriptor, error) {
 	if err := g.GetInfoProto(MakeNodeIDKey(id), desc); err != nil {
 		return nil, fmt.Errorf("descriptor of node %d: %w", id, err)
 	}
-	desc.Forgets = false // hide this protocol flag, so that the result equals what the application set
+	desc.Forgets, desc.MaxBytes = false, 0 // hide these protocol fields, so that the result equals what the application set
 	return desc, nil
 }
 

@@ -102,21 +102,22 @@ type LimitError struct {
 	// added. Both are 0 for LimitWriteRate.
 	Used, Need int64
 
-	// NodeID and Name identify the node that has the limit. For LimitBytes, that is the live member with the lowest
-	// limit. Otherwise it is the writing node.
+	// NodeID is the node that has the limit. For LimitBytes, that is the live member with the lowest limit.
+	// Otherwise it is the writing node.
 	NodeID NodeID
-	Name   string
+	Name   string // the name of that node; see Gossip.NodeName
 
-	// RetryAfter is how long it takes until LimitWriteRate allows another write. It is 0 for the other limits,
-	// because waiting does not make room.
+	// RetryAfter is how long to wait before trying again, or 0 if waiting does not help. It is set for
+	// LimitWriteRate. It is also set for LimitBytes if there is room, but this node has taken its share of it faster
+	// than its peers could confirm. Put and AddInfos wait instead of returning such an error.
 	RetryAfter time.Duration
 }
 
 // The values of [LimitError.Limit].
 const (
-	LimitBytes       = "Limits.Bytes"
-	LimitWriterBytes = "Limits.WriterBytes"
-	LimitWriteRate   = "Limits.WriteRate"
+	LimitBytes       = "Limits.Bytes"       // the size of all entries
+	LimitWriterBytes = "Limits.WriterBytes" // the size of one writer's entries
+	LimitWriteRate   = "Limits.WriteRate"   // the rate of one writer's writes
 )
 
 // Error names the limit, its value and the usage.
@@ -124,6 +125,10 @@ func (e *LimitError) Error() string {
 	node := Peer{NodeID: e.NodeID, Name: e.Name}
 	if e.Limit == LimitWriteRate {
 		return fmt.Sprintf("%v: %s of %v is %d writes per second; retry in %v", ErrLimit, e.Limit, node, e.Max, e.RetryAfter)
+	}
+	if e.RetryAfter > 0 {
+		return fmt.Sprintf("%v: %s of %v is %d bytes, %d are in use, and peers have yet to confirm the latest writes; "+
+			"retry in %v", ErrLimit, e.Limit, node, e.Max, e.Used, e.RetryAfter)
 	}
 	return fmt.Sprintf("%v: %s of %v is %d bytes, %d are in use, and the write needs %d more; "+
 		"delete entries or raise the limit", ErrLimit, e.Limit, node, e.Max, e.Used, e.Need)
@@ -156,7 +161,7 @@ var problemErrors = map[core.Problem]error{
 }
 
 var errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may reappear; "+
-	"raise Limits.Tombstones, or Limits.Origins if that is reached", ErrLimit)
+	"raise Limits.Tombstones, or Limits.Bytes or Limits.Origins if one of those is reached", ErrLimit)
 
 // An Attempt describes a failure to link to an address, or a failure of a Resolver.
 type Attempt struct {

@@ -24,6 +24,7 @@ type Gossip struct {
 	cfg        Config
 	addr       transport.Addr // the Transport's advertised address
 	limits     frameLimits
+	warnBytes  int64             // the size from which the node warns even if Limits.Bytes is not near
 	sched      simhook.Scheduler // the simulator's scheduler, or nil in production
 	times      simhook.Times     // the simulator's time source, or nil to use Config.Clock
 	tracer     simhook.Tracer    // records the core's inputs and outputs; nil in production
@@ -123,6 +124,10 @@ func New(cfg Config) (*Gossip, error) {
 		stopped:      make(chan struct{}),
 		done:         make(chan struct{}),
 	}
+	if g.warnBytes = math.MaxInt64; asked.Bytes == 0 {
+		g.warnBytes = defaultWarnBytes
+	}
+	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.
@@ -147,7 +152,7 @@ func (g *Gossip) Clock() clock.Clock { return g.cfg.Clock }
 func (g *Gossip) coreLimits() core.Limits {
 	l := &g.cfg.Limits
 	return core.Limits{Infos: l.Infos, Spare: l.Infos / 4, Origins: l.Origins, Tombstones: l.Tombstones,
-		Frame: g.limits.frame, Key: l.Key, Value: l.Value}
+		Frame: g.limits.frame, Key: l.Key, Value: l.Value, Bytes: l.Bytes, WriterBytes: l.WriterBytes}
 }
 
 // now returns the current monotonic and wall time. The monotonic time starts at 1, because the core treats 0 as

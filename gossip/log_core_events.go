@@ -83,6 +83,10 @@ func (l *loop) handleEvent(e core.Event) {
 			err = ErrLimit
 			stats.limitHits.Add(1)
 		}
+		if e.Count > 0 {
+			err = fmt.Errorf("%w: this node holds %d bytes, and %s is %d; the entry is missing here until "+
+				"entries are deleted or the limit is raised", ErrLimit, l.usage.Bytes, LimitBytes, l.g.cfg.Limits.Bytes)
+		}
 		l.report(logEvent{level: slog.LevelWarn, text: "entry from peer refused", peer: peer, key: e.Text, err: err,
 			observe: refusedInfo(e.Text, err)})
 	case core.EntryWithheld:
@@ -239,6 +243,8 @@ func (l *loop) commandRefused(cmd *command, err error) {
 type warnings struct {
 	*loop
 	isFull       bool                   // whether the capacity warning was logged and still applies
+	isLarge      bool                   // the same for the warning about Limits.Bytes
+	isNearQuota  bool                   // the same for the warning about Limits.WriterBytes
 	clockAt      int64                  // monotonic time of the last clock skew warning, or 0
 	limitedPeers map[NodeID]wire.Limits // for each peer whose limits are lower than ours, the limits last warned about
 }

@@ -4,6 +4,7 @@
 //   - gossip.go, config.go, run.go: the Gossip type, its configuration, and starting and stopping it.
 //   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
+//   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
 //   - exchange.go: request/response gossip for callers that have no link.
@@ -54,6 +55,7 @@ type loop struct {
 	eventLog            // also provides goroutines and timers, through the embedded jobs
 	core     *core.Core // the protocol state machine; nil until the Store has been loaded
 	state    snapshot   // the current status; publishStatus publishes a copy for other goroutines
+	usage    core.Usage // as of the latest step; publishUsage publishes a copy
 	calls    pendingCalls
 	fatal    error // the error that stops the node; the loop exits once it is set
 
@@ -198,6 +200,7 @@ func (l *loop) step(in core.Input) {
 	storeIfChanged(&l.g.deletions, int64(l.core.Deletions()))
 	storeIfChanged(&l.g.tombstones, int64(l.core.Tombstones()))
 	storeIfChanged(&l.g.withheld, int64(l.core.Withheld()))
+	l.publishUsage(in.Command)
 	if out.Persist != 0 {
 		l.incarnation.persist(out.Persist)
 	}
@@ -225,6 +228,7 @@ func (l *loop) step(in core.Input) {
 	}
 	if len(out.Changes) > 0 {
 		l.warnings.checkCapacity()
+		l.warnings.checkBytes()
 	}
 	for _, e := range out.Events {
 		l.handleEvent(e)
@@ -356,6 +360,10 @@ func (l *loop) complete(r core.Reply) {
 	delete(l.calls, r.N)
 	l.isDrained = l.isDrained || c.Op == core.OpDrain
 	err := problemErrors[r.Err]
+	if r.Err == core.BytesReached || r.Err == core.QuotaReached {
+		l.g.stats.writesLimited.Add(1)
+		err = l.g.nameNode(bytesError(r.Err, l.usage, r.Growth))
+	}
 	if err == nil && r.Err != core.OK {
 		err = errors.New(r.Err.Text())
 	}

@@ -23,6 +23,7 @@ type command struct {
 	resolvers []resolver.Resolver // for OpResolvers, the new resolvers
 	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
 	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
+	growth    core.Growth         // what the write has been charged to the allowance
 }
 
 // waitKind is the condition on which the loop replies to an OpSync or OpCatchUp command.
@@ -49,11 +50,14 @@ func (c *command) writes() bool {
 	return c.Op == core.OpAdd || c.Op == core.OpDelete || c.Op == core.OpDescriptor
 }
 
+// isAwaited reports whether the caller of c waits for its result.
+func (c *command) isAwaited() bool { return c.reply != nil || c.bulk != nil }
+
 // opNames names the operations for the scheduler of a simulation; see simhook.Scheduler.
 var opNames = map[core.Op]string{
 	core.OpAdd: "add", core.OpDescriptor: "add", core.OpDelete: "delete", core.OpResolvers: "resolvers",
 	core.OpLeave: "leave", core.OpSync: "sync", core.OpCatchUp: "catch up", core.OpReplicate: "replicate",
-	core.OpCancel: "cancel",
+	core.OpCancel: "cancel", core.OpConfirm: "confirm",
 }
 
 // A pendingWrite is a local write that the loop has not published yet. Local reads consult pending writes first, so
@@ -88,6 +92,7 @@ type commands struct {
 	closed    bool // whether the node is stopping and accepts no more commands
 	described bool // whether a descriptor has ever been queued
 	overlay   map[string]pendingWrite
+	allowance allowance
 }
 
 // dequeued releases the queue capacity of a command of the given size, when the loop starts to process it.
@@ -200,12 +205,18 @@ func (s *syncCall) finish() {
 // enqueue queues the command c for the event loop, and never blocks. If c is a write, local reads see it
 // immediately, unless the application supplied its timestamp, as with AddInfoAt.
 func (g *Gossip) enqueue(c *command) error {
-	wall := g.now().Wall
+	now := g.now()
+	wall := now.Wall
 	q := &g.commands
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err := g.checkCommand(c); err != nil {
 		return err
+	}
+	if c.Op == core.OpAdd || c.Op == core.OpDelete {
+		if err := g.admitWrite(c, now.Mono); err != nil {
+			return err
+		}
 	}
 	if c.Op == core.OpDescriptor {
 		if c.fallback && q.described {
@@ -261,7 +272,7 @@ func (g *Gossip) checkCommand(c *command) error {
 	case c.Op == core.OpDescriptor && id != 0 && id != NodeID(c.Node):
 		return fmt.Errorf("%w to %d", ErrNodeIDSet, id)
 	case c.fallback: // the default descriptor is exempt from the limits, because no caller could retry it
-	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel:
+	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel, c.Op == core.OpConfirm:
 		// These commands are exempt from the queue limits. Their callers block, so each caller has few of them
 		// queued.
 	case q.count >= limits.Commands:

@@ -26,7 +26,7 @@ type WriteOptions struct {
 	Stored bool
 
 	// Replicas delays the acknowledgment until this many directly linked peers have the write, or a newer write to
-	// the same key, in memory. A peer does not count if it has no node ID, has reached [Limits.Infos], or does not
+	// the same key, in memory. A peer does not count if it has no node ID, is missing entries for lack of room, or does not
 	// support protocol version 2. Keep Replicas small, because even in a large cluster a node may have as few as
 	// four links.
 	Replicas int
@@ -34,12 +34,12 @@ type WriteOptions struct {
 
 // Put writes a copy of val under key, as [Gossip.AddInfo] does, and waits for the acknowledgment that opts
 // requests. It is not an error if the write loses to a newer write of the same key. Put blocks until the node is
-// running and its command queue has space, but does not wait for callbacks.
+// running, its command queue has space and [Limits.WriteRate] allows the write, but does not wait for callbacks.
 //
 // Nothing was written if the error is one of the validation errors of AddInfo or AddInfoAt, wraps [ErrLimit]
-// because the node has reached [Limits.Infos], or wraps [ErrConfig] because opts is invalid. After any other error,
-// the write may still take effect. Such an error wraps [ErrTooFewPeers] if the node has too few peers,
-// context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has stopped.
+// because of [Limits.Infos] or a byte limit (see [LimitError]), or wraps [ErrConfig] because opts is invalid. After
+// any other error, the write may still take effect. Such an error wraps [ErrTooFewPeers] if the node has too few
+// peers, context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has stopped.
 func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOptions) error {
 	if opts == nil {
 		opts = new(WriteOptions)
@@ -80,12 +80,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		}
 		return g.submitVersion(c, opts.Version)
 	}
-	for err = submit(); errors.Is(err, ErrLimit); err = submit() { // wait and retry while the command queue is full
-		if err := g.awaitProcessed(ctx); err != nil {
-			return err
-		}
-	}
-	if err == nil {
+	if err = g.submitWaiting(ctx, submit); err == nil {
 		err = g.awaitReply(ctx, c).err
 	}
 	if err == nil && opts.Stored {

@@ -18,13 +18,16 @@ type Stats struct {
 	InfosRefused  uint64 // local or remote entries that this node rejected
 	InfosExpired  uint64 // entries that reached the end of their TTL on this node
 
+	// WritesLimited counts the local writes that failed with a [*LimitError].
+	WritesLimited uint64
+
 	// InfosOutdated is always 0.
 	//
 	// Deprecated: Nodes no longer drop entries that their peers are missing.
 	InfosOutdated uint64
 
-	// TombstonesEvicted counts the tombstones that this node garbage-collected early because of [Limits.Tombstones]
-	// or [Limits.Origins]. A node that missed one of those deletions can bring the key back.
+	// TombstonesEvicted counts the tombstones that this node garbage-collected early because of [Limits.Tombstones],
+	// [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions can bring the key back.
 	TombstonesEvicted uint64
 
 	// RetentionExceeded counts signs that some node was offline for longer than tombstones are retained, in which
@@ -66,7 +69,7 @@ type Stats struct {
 	CommandsDropped uint64 // calls such as AddInfo that were still queued when the node stopped
 	EventsDropped   uint64 // events dropped because the Logger or Observer was slow or panicked
 	ClocksAhead     uint64 // entries with a timestamp more than Timers.MaxSkew in the future
-	LimitHits       uint64 // times that a peer's data was rejected because of Limits.Infos or Limits.Origins
+	LimitHits       uint64 // times that a peer's data was rejected because of Limits.Infos, Bytes or Origins
 	ResolverErrors  uint64 // Resolver lookups that failed, timed out or panicked
 	StoreErrors     uint64 // failed writes to the Store
 }
@@ -116,7 +119,7 @@ type counters struct {
 	redirected, redirectedUs                              atomic.Uint64
 	refused, refusedUs                                    refusals
 	callbacks, callbacksCoalesced, callbackPanics         atomic.Uint64
-	watchDropped                                          atomic.Uint64
+	watchDropped, writesLimited                           atomic.Uint64
 	badSystemConfigs                                      atomic.Uint64
 	commandsDropped, eventsDropped                        atomic.Uint64
 	clocksAhead, limitHits, resolverErrors, storeErrors   atomic.Uint64
@@ -141,6 +144,7 @@ func (c *counters) load() Stats {
 		InfosReceived:      c.infosReceived.Load(),
 		InfosTaken:         c.infosTaken.Load(),
 		InfosRefused:       c.infosRefused.Load(),
+		WritesLimited:      c.writesLimited.Load(),
 		InfosExpired:       c.infosExpired.Load(),
 		TombstonesEvicted:  c.tombstonesEvicted.Load(),
 		RetentionExceeded:  c.retentionExceeded.Load(),

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -58,10 +59,10 @@ type Status struct {
 	Bytes int64
 
 	// BytesLimit is the size at which this node refuses writes: the lowest Limits.Bytes of this node and the live
-	// members. BytesLimitNode is the node that has that limit. BytesWarning is the size from which this node warns.
+	// members.
 	BytesLimit     int64
-	BytesLimitNode NodeID
-	BytesWarning   int64
+	BytesLimitNode NodeID // the node whose limit is BytesLimit
+	BytesWarning   int64  // the size from which this node warns
 
 	WriterBytes      int64 // the part of Bytes that was written under this node's ID
 	WriterBytesLimit int64 // the configured Limits.WriterBytes, or 0 if there is no quota
@@ -114,6 +115,11 @@ func (g *Gossip) Status() Status {
 		Infos: g.records.Len(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
 		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 	}
+	u := g.commands.currentUsage()
+	status.Bytes, status.DeletionBytes, status.Incomplete = u.Bytes, u.Dead, u.Incomplete
+	status.BytesLimit, status.BytesWarning = u.Limit, g.warningLevel(u.Limit)
+	status.BytesLimitNode = cmp.Or(NodeID(u.LimitNode), status.NodeID)
+	status.WriterBytes, status.WriterBytesLimit = u.Own, u.Quota
 	for i, k := range s.links {
 		link := LinkStatus{
 			Peer:        g.peer(&k),

@@ -83,9 +83,9 @@ func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 	return nil
 }
 
-// AddInfos writes any number of entries, for example everything that a program has loaded from a file. If the
-// command queue is full, it waits instead of returning [ErrLimit] as AddInfo does. When it returns, the entries are
-// visible to local reads and are being sent to peers.
+// AddInfos writes any number of entries, for example everything that a program has loaded from a file. It waits
+// where AddInfo would return a temporary [ErrLimit], as it does for a full command queue or [Limits.WriteRate]. When
+// AddInfos returns, the entries are visible to local reads and are being sent to peers.
 //
 // Only the Value, Stamp and TTL of each Info are used. An Info with a zero Stamp is written as by [Gossip.AddInfo]
 // and overwrites any existing value, so make sure that restored data includes its timestamps. An Info with a Stamp
@@ -108,16 +108,11 @@ func (g *Gossip) AddInfos(ctx context.Context, infos iter.Seq2[string, Info]) er
 	return g.finishBulk(ctx, b)
 }
 
-// addToBulk queues one write of the bulk operation b, waiting if the command queue is full. It records a rejected
+// addToBulk queues one write of the bulk operation b, waiting as submitWaiting does. It records a rejected
 // write in b, and returns an error only if the whole operation must stop.
 func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) error {
 	b.size++
-	err := g.addOne(b, key, info)
-	for errors.Is(err, ErrLimit) {
-		if err = g.awaitProcessed(ctx); err == nil {
-			err = g.addOne(b, key, info)
-		}
-	}
+	err := g.submitWaiting(ctx, func() error { return g.addOne(b, key, info) })
 	switch {
 	case err == nil || errors.Is(err, ErrExpired):
 		return nil
@@ -166,6 +161,7 @@ func (g *Gossip) awaitProcessed(ctx context.Context) error {
 //   - [ErrNoNodeID], [ErrBadKey] or [ErrTooLarge]
 //   - [ErrConfig], if ttl is negative
 //   - [ErrLimit], if the command queue has reached [Limits.Commands] or [Limits.CommandBytes]
+//   - a [*LimitError], which wraps ErrLimit, for [Limits.Bytes], [Limits.WriterBytes] or [Limits.WriteRate]
 //   - [ErrOtherCluster], if key is [KeyClusterID] and val is not this node's cluster ID
 //   - [ErrStopped], if the node has left the cluster or stopped
 //
@@ -226,7 +222,7 @@ func (g *Gossip) submit(c *command) error {
 	if c.Op == core.OpAdd && c.Key == KeyClusterID && id != "" && c.Value != id {
 		return fmt.Errorf("%w: this node is in cluster %q", ErrOtherCluster, id)
 	}
-	return g.enqueue(c)
+	return g.nameNode(g.enqueue(c))
 }
 
 func (g *Gossip) checkInfo(key string, value int) error {

@@ -846,18 +846,19 @@ func (x *Locality) GetTiers() []*Tier {
 	return nil
 }
 
-// NodeDescriptor describes a node, which publishes it under the key "node:<id>". The protocol uses node_id, address
-// and forgets, and nodes log the name. The other fields, including locality, are only for applications.
+// NodeDescriptor describes a node, which publishes it under the key "node:<id>". The protocol uses node_id, address,
+// forgets and max_bytes, and nodes log the name. The other fields, including locality, are only for applications.
 type NodeDescriptor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // never 0
-	Address       *UnresolvedAddr        `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`              // the address at which other nodes dial this node
-	Attrs         *Attributes            `protobuf:"bytes,3,opt,name=attrs,proto3" json:"attrs,omitempty"`                  // optional
-	Locality      *Locality              `protobuf:"bytes,16,opt,name=locality,proto3" json:"locality,omitempty"`           // optional
-	Build         string                 `protobuf:"bytes,17,opt,name=build,proto3" json:"build,omitempty"`                 // optional version of the program
-	Name          string                 `protobuf:"bytes,18,opt,name=name,proto3" json:"name,omitempty"`                   // optional human-readable name, which need not be unique
-	Forgets       bool                   `protobuf:"varint,19,opt,name=forgets,proto3" json:"forgets,omitempty"`            // set automatically by nodes that garbage-collect the origins of stopped nodes
-	Capabilities  uint64                 `protobuf:"varint,20,opt,name=capabilities,proto3" json:"capabilities,omitempty"`  // set automatically to the sum of the Capability values that the node supports
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`        // never 0
+	Address       *UnresolvedAddr        `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`                     // the address at which other nodes dial this node
+	Attrs         *Attributes            `protobuf:"bytes,3,opt,name=attrs,proto3" json:"attrs,omitempty"`                         // optional
+	Locality      *Locality              `protobuf:"bytes,16,opt,name=locality,proto3" json:"locality,omitempty"`                  // optional
+	Build         string                 `protobuf:"bytes,17,opt,name=build,proto3" json:"build,omitempty"`                        // optional version of the program
+	Name          string                 `protobuf:"bytes,18,opt,name=name,proto3" json:"name,omitempty"`                          // optional human-readable name, which need not be unique
+	Forgets       bool                   `protobuf:"varint,19,opt,name=forgets,proto3" json:"forgets,omitempty"`                   // set automatically by nodes that garbage-collect the origins of stopped nodes
+	Capabilities  uint64                 `protobuf:"varint,20,opt,name=capabilities,proto3" json:"capabilities,omitempty"`         // set automatically to the sum of the Capability values that the node supports
+	MaxBytes      uint64                 `protobuf:"varint,21,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // set automatically to the node's limit on the size of all entries; 0 means no limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -944,6 +945,13 @@ func (x *NodeDescriptor) GetForgets() bool {
 func (x *NodeDescriptor) GetCapabilities() uint64 {
 	if x != nil {
 		return x.Capabilities
+	}
+	return 0
+}
+
+func (x *NodeDescriptor) GetMaxBytes() uint64 {
+	if x != nil {
+		return x.MaxBytes
 	}
 	return 0
 }
@@ -2670,7 +2678,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\";\n" +
 	"\bLocality\x12/\n" +
-	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xc2\x02\n" +
+	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xdf\x02\n" +
 	"\x0eNodeDescriptor\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12=\n" +
 	"\aaddress\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\aaddress\x125\n" +
@@ -2679,7 +2687,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x05build\x18\x11 \x01(\tR\x05build\x12\x12\n" +
 	"\x04name\x18\x12 \x01(\tR\x04name\x12\x18\n" +
 	"\aforgets\x18\x13 \x01(\bR\aforgets\x12\"\n" +
-	"\fcapabilities\x18\x14 \x01(\x04R\fcapabilities\"N\n" +
+	"\fcapabilities\x18\x14 \x01(\x04R\fcapabilities\x12\x1b\n" +
+	"\tmax_bytes\x18\x15 \x01(\x04R\bmaxBytes\"N\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.grapevine.gossip.v1.ValueR\x05value\"E\n" +

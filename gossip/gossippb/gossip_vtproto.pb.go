@@ -460,6 +460,13 @@ func (m *NodeDescriptor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MaxBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxBytes))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.Capabilities != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Capabilities))
 		i--
@@ -2359,6 +2366,9 @@ func (m *NodeDescriptor) SizeVT() (n int) {
 	if m.Capabilities != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Capabilities))
 	}
+	if m.MaxBytes != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MaxBytes))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4231,6 +4241,25 @@ func (m *NodeDescriptor) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Capabilities |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxBytes", wireType)
+			}
+			m.MaxBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MaxBytes |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -19,7 +19,8 @@ type counter struct {
 func counters(s gossip.Stats) []counter {
 	return []counter{
 		{"InfosRefused", s.InfosRefused, "local or remote entries that this node rejected: see the log for the reason", true},
-		{"LimitHits", s.LimitHits, "times that data was rejected because of Limits.Infos or Limits.Origins: raise the limit, or find out which node writes the most", true},
+		{"LimitHits", s.LimitHits, "times that data was rejected because of Limits.Infos, Bytes or Origins: raise the limit, or find out which node writes the most", true},
+		{"WritesLimited", s.WritesLimited, "local writes refused because of Limits.Bytes, WriterBytes or WriteRate: delete entries, write less, or raise the limit", true},
 		{"TombstonesEvicted", s.TombstonesEvicted, "tombstones evicted early, so deleted keys may reappear: raise Limits.Tombstones, or Limits.Origins if that limit was reached", true},
 		{"RetentionExceeded", s.RetentionExceeded, "times that a node appears to have been offline for longer than tombstones are retained: check whether deleted keys have reappeared", true},
 		{"ClocksAhead", s.ClocksAhead, "entries from a node whose clock is ahead: check that node's time synchronization", true},

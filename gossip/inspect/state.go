@@ -27,6 +27,8 @@ type state struct {
 	// Callbacks lists the application's callbacks and watches, longest lag first.
 	Callbacks []callback `json:"callbacks"`
 
+	Usage usage `json:"usage"`
+
 	Stats gossip.Stats `json:"stats"`
 }
 
@@ -118,6 +120,7 @@ func (h *handler) state() state {
 		},
 		Links: []link{}, Attempts: []attempt{}, Unreachable: []attempt{}, Callbacks: []callback{}, Stats: h.g.Stats(),
 	}
+	s.Usage = h.usage(status)
 	if id := status.Lag.Peer; id != 0 {
 		s.Node.LagPeer = label(id, h.g.NodeName(id))
 	}

@@ -88,6 +88,18 @@ func assess(s *state) verdict {
 		say(level, text, fmt.Sprintf("It holds %s entries, and Limits.Infos is %s. Raise the limit on all nodes, "+
 			"or write fewer keys. The log shows which node writes the most.", count(n.Infos), count(n.InfosLimit)))
 	}
+	if u := s.Usage; u.Bytes >= u.Warning || u.Incomplete && s.Node.Infos < s.Node.InfosLimit {
+		level, text := levelWarning, "The entries are approaching the limit on bytes."
+		if u.Incomplete {
+			level, text = levelError, "This node is missing entries because it had no room for them."
+		}
+		say(level, text, fmt.Sprintf("It holds %s, and Limits.Bytes of node %s is %s. Delete entries, or raise the limit. "+
+			"The section Memory lists the largest writers and key prefixes.", size(u.Bytes), u.LimitNode, size(u.Limit)))
+	}
+	if u := s.Usage; u.Quota > 0 && u.Own >= u.Quota-u.Quota/5 {
+		say(levelWarning, "This node has nearly used up its quota.", fmt.Sprintf(
+			"Its entries take %s, and Limits.WriterBytes is %s. Delete some of them, or raise the quota.", size(u.Own), size(u.Quota)))
+	}
 	if n := s.Node.Withheld; n > 0 {
 		say(levelWarning, fmt.Sprintf("This node is missing %s because of size limits.", plural(n, "entry", "entries")),
 			"Raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value) on the nodes that log "+

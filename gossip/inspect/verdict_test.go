@@ -32,6 +32,25 @@ func wantVerdict(t *testing.T, g *gossip.Gossip, level, text string) {
 	}
 }
 
+func TestVerdictNearByteLimit(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: net.Listen("host"), Limits: gossip.Limits{Bytes: 100_000}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer g.Start(t.Context())()
+		if err := g.AddInfo("<dump>:1", make([]byte, 85_000), 0); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Second)
+		wantVerdict(t, g, "warning", "The entries are approaching the limit on bytes.")
+		_, table, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "Largest key prefixes")
+		if !strings.Contains(table, "<bdi>&lt;dump&gt;:</bdi>") {
+			t.Errorf("the page does not list the largest prefix:\n%s", table)
+		}
+	})
+}
+
 func TestVerdictOfHealthyNetwork(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := create(t, net, 1)

@@ -133,16 +133,17 @@ groups:
             limit on all nodes.
 
       - alert: GrapevineLimitReached
-        expr: >- # the second condition catches a node that was already full at the first scrape
+        expr: >- # the later conditions catch a node that was already full at the first scrape
           increase(grapevine_limit_hits_total[10m]) > 0
           or grapevine_infos >= floor(1.25 * grapevine_infos_limit)
+          or grapevine_incomplete == 1
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} is full and is rejecting entries from its peers"
           description: >-
-            Raise Limits.Infos or Limits.Origins on all nodes (for gossipd, --max-keys raises both), or
-            write fewer keys. Until then, the node's replica is incomplete. Search its log for
+            Raise Limits.Bytes, Limits.Infos or Limits.Origins on all nodes (for gossipd, --max-keys raises
+            the last two), or delete entries. Until then, the node's replica is incomplete. Search its log for
             "entry from peer refused" to find the missing keys.
 
       - alert: GrapevineNearlyFull
@@ -155,6 +156,37 @@ groups:
           description: >-
             Search the node's log for "entry count is approaching Limits.Infos" to see which node writes the
             most. Raise the limit on all nodes, or write fewer keys.
+
+      - alert: GrapevineBytesNearlyFull
+        expr: grapevine_infos_bytes >= grapevine_infos_warning_bytes
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The entries on {{ $labels.instance }} are approaching the limit on bytes"
+          description: >-
+            The live page lists the largest writers and key prefixes. Delete entries, or raise Limits.Bytes on
+            all nodes. A node that does not set Limits.Bytes warns from 512 MiB on.
+
+      - alert: GrapevineQuotaNearlyFull
+        expr: grapevine_writer_bytes >= 0.8 * (grapevine_writer_limit_bytes > 0)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has used 80% of its quota"
+          description: >-
+            Delete entries that this node wrote, or raise its Limits.WriterBytes.
+
+      - alert: GrapevineWritesLimited
+        expr: increase(grapevine_writes_limited_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is refusing the application's writes"
+          description: >-
+            The error that the application receives names the limit: Limits.Bytes, Limits.WriterBytes or
+            Limits.WriteRate. Delete entries, write less, or raise that limit.
 
       - alert: GrapevineTombstonesEvicted
         expr: >- # increase() alone misses events between a node's start and its first scrape
@@ -169,7 +201,7 @@ groups:
           description: >-
             A node that missed these deletions can restore the keys when it reconnects. Raise
             Limits.Tombstones (for gossipd, --max-tombstones) on all nodes, or delete fewer distinct keys.
-            If grapevine_tombstones is well below its limit, raise Limits.Origins instead.
+            If grapevine_tombstones is well below its limit, raise Limits.Bytes or Limits.Origins instead.
 
       - alert: GrapevineRetentionExceeded
         expr: >- # increase() alone misses events between a node's start and its first scrape

@@ -218,6 +218,42 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineNearlyFull", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineBytesNearlyFull
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_infos_bytes{job="j",instance="bad"}', values: '10x10 80x70'}
+      - {series: 'grapevine_infos_warning_bytes{job="j",instance="bad"}', values: '80x80'}
+      - {series: 'grapevine_infos_bytes{job="j",instance="good"}', values: '10x10 79x70'}
+      - {series: 'grapevine_infos_warning_bytes{job="j",instance="good"}', values: '80x80'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineBytesNearlyFull", job="j", instance="bad"}', value: 1}]
+
+  - name: GrapevineQuotaNearlyFull
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_writer_bytes{job="j",instance="bad"}', values: '10x10 81x70'}
+      - {series: 'grapevine_writer_limit_bytes{job="j",instance="bad"}', values: '100x80'}
+      - {series: 'grapevine_writer_bytes{job="j",instance="good"}', values: '10x10 79x70'}
+      - {series: 'grapevine_writer_limit_bytes{job="j",instance="good"}', values: '100x80'}
+      - {series: 'grapevine_writer_bytes{job="j",instance="good without a quota"}', values: '500x80'}
+      - {series: 'grapevine_writer_limit_bytes{job="j",instance="good without a quota"}', values: '0x80'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineQuotaNearlyFull", job="j", instance="bad"}', value: 1}]
+
+  - name: GrapevineWritesLimited
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_writes_limited_total{job="j",instance="bad"}', values: '0x70 1x10'}
+      - {series: 'grapevine_writes_limited_total{job="j",instance="good"}', values: '3x80'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineWritesLimited", job="j", instance="bad"}', value: 1}]
+
   - name: GrapevineTombstonesEvicted
     interval: 1m
     input_series:

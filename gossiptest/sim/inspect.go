@@ -69,6 +69,7 @@ type inspector interface {
 	Records(yield func(*core.Record) bool)
 	Incarnation() uint64
 	Digest() uint64
+	Usage() core.Usage
 	Backlog(id core.LinkID) int
 }
 
@@ -202,6 +203,13 @@ func (s *Swarm) Digest(node int) uint64 {
 		return n.inspected.Digest()
 	}
 	return 0
+}
+
+// Incomplete reports whether the node is missing entries because it had no room for them (see [Options.Bytes]). It
+// returns false if the node is not running.
+func (s *Swarm) Incomplete(node int) bool {
+	n := &s.nodes[node]
+	return n.inspected != nil && n.inspected.Usage().Incomplete
 }
 
 // Incarnation returns the node's current incarnation number, or zero if the node is not running.

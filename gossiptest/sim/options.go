@@ -59,6 +59,12 @@ type Options struct {
 	// the same node.
 	Parents func(node int) int
 
+	// Bytes returns a node's limit on the size of all live entries, like gossip.Limits.Bytes. If Bytes is nil or
+	// returns 0, the limit is 4 GiB. Bytes must always return the same value for the same node. A simulated write
+	// does not wait for peers to confirm earlier ones, so concurrent writers can exceed the limit by more than real
+	// nodes do.
+	Bytes func(node int) int64
+
 	// OnLearn is called when a node receives an entry that another node wrote. It is called once per node and
 	// write, unless a newer write to the key arrived first. It runs between events, on the goroutine that runs the
 	// Swarm, and may call any method except RunFor and RunUntil.
@@ -198,7 +204,7 @@ func (o *Options) config(i, boot int) core.Config {
 		MaxPeers:  o.MaxPeers,
 		Parents:   o.parents(i),
 		Resolvers: 1,
-		Limits:    core.Limits{Infos: maxInfos, Origins: maxInfos, Frame: maxFrame},
+		Limits:    core.Limits{Infos: maxInfos, Origins: maxInfos, Frame: maxFrame, Bytes: o.bytes(i)},
 		Timers: core.Timers{
 			Ping: int64(t.Ping), Advert: int64(t.Advert), Graft: int64(t.Graft), Pace: int64(t.Pace),
 			Resolve: int64(t.Resolve), TombstoneTTL: int64(t.TombstoneTTL), MaxSkew: int64(t.MaxSkew),
@@ -219,6 +225,18 @@ func (o *Options) parents(i int) int {
 		panic(fmt.Sprintf("sim: Options.Parents(%d) is %d, want 1 or 2", i, n))
 	}
 	return n
+}
+
+// bytes returns the limit on bytes of node i. It panics if Options.Bytes returns a negative number.
+func (o *Options) bytes(i int) int64 {
+	if o.Bytes == nil {
+		return core.DefaultBytes
+	}
+	n := o.Bytes(i)
+	if n < 0 {
+		panic(fmt.Sprintf("sim: Options.Bytes(%d) is %d, must not be negative", i, n))
+	}
+	return min(cmp.Or(n, core.DefaultBytes), 1<<60)
 }
 
 func limits() wire.Limits {

@@ -101,7 +101,7 @@ func (s *Swarm) descriptor(i int) string {
 	b, err := (&gossippb.NodeDescriptor{
 		NodeId:  uint64(i) + 1,
 		Address: &gossippb.UnresolvedAddr{Network: addr.Network, Address: addr.Address},
-		Forgets: true, Capabilities: uint64(wire.AllCaps),
+		Forgets: true, Capabilities: uint64(wire.AllCaps), MaxBytes: uint64(s.opts.bytes(i)),
 	}).MarshalVT()
 	if err != nil {
 		s.fail(fmt.Errorf("descriptor of n%d: %w", i, err))

@@ -69,6 +69,7 @@ const (
 	OpRename        // like OpDescriptor, but replace a node ID that another process owns, and rejoin
 	OpReplicate     // the reply waits until Replicas peers hold the record of Key
 	OpCancel        // cancel the OpReplicate command whose N equals Cancels
+	OpConfirm       // the reply waits for the peers to confirm earlier writes; see Usage.MustWait
 )
 
 // Command is a request from the application. The core responds with a [Reply] that has the same N.
@@ -83,6 +84,10 @@ type Command struct {
 	// Unseen makes OpDelete write a tombstone even if this node has no entry for Key, because an entry written
 	// elsewhere may still be on its way.
 	Unseen bool
+
+	// Promised reports that the driver has checked an OpAdd against the byte limits, and has told the application
+	// that it succeeded. The write may then use the margin above those limits, as the write of a peer may.
+	Promised bool
 
 	// Stamp is an optional version that the application assigns to an OpAdd or OpDelete. The write is dropped
 	// unless Stamp is newer than the timestamp of the current record. With the zero Stamp, the write always
@@ -116,6 +121,8 @@ type Reply struct {
 	// Peers is a number of peers. For OpLeave, it counts those that confirmed the departure. For OpReplicate, it
 	// counts those that hold the write or, if the command failed, those that could have held it.
 	Peers int
+	// Growth is the growth of a write that failed with BytesReached or QuotaReached.
+	Growth Growth
 }
 
 // Problem is the reason why a command failed. A new Problem needs a message in [Problem.Text] and a matching error
@@ -131,13 +138,16 @@ const (
 	OtherCluster         // the write would change the cluster ID
 	Left                 // the node has left the cluster
 	TooFewPeers          // too few peers confirmed an OpReplicate
+	BytesReached         // the write would exceed Limits.Bytes of this node or of another member
+	QuotaReached         // the write would exceed Limits.WriterBytes
 )
 
 // Text returns a human-readable description of p, or "" for OK.
 func (p Problem) Text() string {
 	return map[Problem]string{NoNodeID: "the node has no ID", NodeIDSet: "the node has another ID",
 		LimitReached: "the node has reached its limit on entries", OtherCluster: "the cluster has another ID",
-		Left: "the node has left", TooFewPeers: "too few peers"}[p]
+		Left: "the node has left", TooFewPeers: "too few peers",
+		BytesReached: "a member has reached its limit on bytes", QuotaReached: "the node has used up its quota"}[p]
 }
 
 // Outputs lists the effects of one step. The driver must perform them in the order of the fields. The contents are
@@ -192,7 +202,7 @@ const (
 	PeerRedirected           // this node had no free connection slot and redirected a peer
 	RedirectedUs
 	ClusterAdopted    // the node learned its cluster ID, which is in Text
-	InfoRefused       // a received entry was not stored; Text is its key
+	InfoRefused       // a received entry was not stored; Text is its key, and Count the bytes for which there was no room, if any
 	IncarnationRaised // a newer incarnation of this node ID exists, so the node took a higher one
 	ClockAhead        // an entry from Node has a timestamp more than MaxSkew in the future
 	ClockCorrected    // the local wall clock is wrong, so timestamps are now adjusted by Offset

@@ -11,7 +11,7 @@ func (c *Core) command(cmd *Command) {
 	reply := Reply{N: cmd.N}
 	switch cmd.Op {
 	case OpAdd, OpDelete:
-		reply.Err = c.writeCommand(cmd)
+		reply.Err = c.writeCommand(cmd, &reply)
 	case OpDescriptor:
 		reply.Err = c.setDescriptor(cmd)
 	case OpRename:
@@ -29,6 +29,9 @@ func (c *Core) command(cmd *Command) {
 	case OpReplicate:
 		c.replicas.await(cmd)
 		return
+	case OpConfirm:
+		c.bytes.waiting = append(c.bytes.waiting, cmd.N)
+		return
 	case OpCancel:
 		c.replicas.cancel(cmd.Cancels)
 	case OpSync:
@@ -43,8 +46,8 @@ func (c *Core) command(cmd *Command) {
 }
 
 // writeCommand validates and performs a write or deletion that the application requested. The writes that the
-// protocol itself makes use writeOwn instead.
-func (c *Core) writeCommand(cmd *Command) Problem {
+// protocol itself makes use writeOwn instead. If a byte limit refuses the write, writeCommand sets reply.Growth.
+func (c *Core) writeCommand(cmd *Command, reply *Reply) Problem {
 	ks, isVersion := c.current(c.store.Key(cmd.Key)), cmd.Stamp != wire.Stamp{}
 	switch {
 	case c.state.hasLeft():
@@ -57,6 +60,14 @@ func (c *Core) writeCommand(cmd *Command) Problem {
 		return OtherCluster
 	case ks != nil && ks.Record.Stamp() == lastStamp: // only a faulty or malicious peer writes this timestamp
 		return LimitReached
+	}
+	if cmd.Op == OpAdd {
+		if growth, problem := c.bytes.admit(ks, cmd); problem != OK {
+			reply.Growth = growth
+			return problem
+		}
+	}
+	switch {
 	case isVersion && cmd.Op == OpAdd:
 		c.writeVersion(ks, cmd, wire.Live)
 	case isVersion:

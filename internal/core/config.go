@@ -54,6 +54,10 @@ type Limits struct {
 
 	Tombstones int // the maximum number of tombstones; zero selects the defaults in budget
 
+	// Bytes is the size of the live entries above which the node refuses writes, and WriterBytes the same for the
+	// entries written under its own ID. Zero means no limit. See data_bytes.go.
+	Bytes, WriterBytes int64
+
 	// Key and Value are the maximum sizes of a key and of a value, in bytes. If Value is zero, sizes are unlimited
 	// and the node advertises no limits to its peers.
 	Key, Value int
@@ -71,11 +75,17 @@ func (l *Limits) budget() store.Budget {
 	if l.Tombstones > 0 {
 		b.Deletions, b.Retained = l.Tombstones, l.Tombstones
 	}
+	// Dead records get a quarter of Bytes. Most of it is for tombstones, because evicting one can bring a key back.
+	b.LapsedBytes, b.DeletionBytes = l.Bytes/16, l.Bytes/16*3
+	b.SharedBytes = l.Bytes + margin(l.Bytes) + b.DeletionBytes
 	return b
 }
 
 // Retained returns how many tombstones a node keeps for the whole retention period.
 func (l *Limits) Retained() int { return l.budget().Retained }
+
+// DefaultBytes is the default Limits.Bytes of simulated nodes, and of real nodes on 64-bit platforms.
+const DefaultBytes = 4 << 30
 
 // FrameOverhead is the number of bytes that a frame with one large entry may need in addition to the key and value.
 const FrameOverhead = 2 * wire.MaxExtra

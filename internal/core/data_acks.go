@@ -74,7 +74,7 @@ func (r *replicas) advance(w *replication) bool {
 	for _, l := range r.links.all {
 		h, t := l.acks.confirmed, w.target
 		switch {
-		case l.phase != linked || l.Node == 0 || !l.hs.retains || slices.Contains(w.holders, l.Node):
+		case !l.canConfirm() || slices.Contains(w.holders, l.Node):
 		case t.NodeID != 0 && h.NodeID == t.NodeID && h.Incarnation == t.Incarnation && h.Seq >= t.Seq && t.Seq > l.acks.after:
 			w.holders = append(w.holders, l.Node)
 		default:
@@ -89,12 +89,18 @@ func (r *replicas) advance(w *replication) bool {
 	default:
 		for _, l := range open {
 			r.ask(l, w.target)
+			if w.target.NodeID != 0 {
+				r.at = min(r.at, l.acks.askAt)
+			}
 		}
 		return false
 	}
 	r.out.Replies = append(r.out.Replies, reply)
 	return true
 }
+
+// canConfirm reports whether the peer of l answers requests for acknowledgments.
+func (l *link) canConfirm() bool { return l.phase == linked && l.Node != 0 && l.hs.retains }
 
 // ask asks the peer of l up to which sequence number it has stored the writes of the node incarnation in target. It
 // sends nothing before l.acks.askAt.
@@ -110,7 +116,6 @@ func (r *replicas) ask(l *link, target wire.Mark) {
 			r.links.wake(l)
 		}
 	}
-	r.at = min(r.at, l.acks.askAt)
 }
 
 // pingIn handles a request for an acknowledgment, or the response to one. A node that has dropped entries because

@@ -47,9 +47,9 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp()) > 0) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
-	switch passes := c.store.Relayed(in.Key()); {
-	case k == nil && rec.State == wire.Live && c.isFull(in.Key()):
-		c.relayInfo(in, rec, o, l)
+	switch passes, excess := c.store.Relayed(in.Key()), c.excess(k, rec); {
+	case excess > 0, k == nil && rec.State == wire.Live && c.isFull(in.Key()):
+		c.relayInfo(in, rec, o, l, excess)
 	default:
 		if passes != nil && c.withheld.markers[in.Key()] == nil {
 			c.store.DropRelayed(passes) // the key was being relayed, but now fits in the store
@@ -159,6 +159,7 @@ func (c *Core) changed(ch Change, old *Record) {
 		c.event(Event{Kind: Refuting, Node: rec.Node})
 		own.at = c.now.Mono // a fresh descriptor refutes the suspicion
 	}
+	c.bytes.changed(rec)
 	c.duplicates.idClaimed(rec)
 	switch rec.Key() {
 	case own.Key:

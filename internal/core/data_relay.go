@@ -13,9 +13,9 @@ const (
 	maxRefillPings = 32       // upper limit of the backoff between rounds of requests, in ping intervals
 )
 
-// relay keeps a node useful when it has reached Limits.Infos. A full node cannot store new keys, but it may be an
-// inner node of a broadcast tree. It therefore holds each new entry for one ping interval, long enough to forward
-// it, and then drops it.
+// relay keeps a node useful when it has no room under Limits.Infos or Limits.Bytes. A full node cannot store new
+// keys or larger values, but it may be an inner node of a broadcast tree. It therefore holds each such entry for one
+// ping interval, long enough to forward it, and then drops it. Readers keep the previous value of the key.
 //
 // While it is missing entries, the node tells its peers that it has not caught up; see catchUp.distances. When
 // capacity becomes available, it requests the missing entries from one peer after another.
@@ -26,6 +26,8 @@ type relay struct {
 
 	askedAt int64           // monotonic time of the last request for missing entries
 	relayed int             // number of keys relayed since that request
+	bytes   int64           // the growth that those keys would have caused, if it did not fit under Limits.Bytes
+	least   int64           // the smallest such growth of one key, or 0
 	backoff int64           // delay before the next round of requests, in ping intervals
 	asked   map[LinkID]bool // the links asked in the current round, or nil between rounds
 }
@@ -58,12 +60,15 @@ func (p *relay) due() {
 		return
 	}
 	room := p.cfg.Limits.capacity() - p.store.Filled()
-	if room <= 0 {
+	// A node that is within its own limit asks even if nothing that it dropped would fit, because those entries may
+	// have been deleted since. Otherwise one very large entry could leave it incomplete forever.
+	isOver := p.store.LiveBytes() > p.cfg.Limits.Bytes
+	if room <= 0 || isOver && p.room() < max(p.least, 1) {
 		p.asked = nil
 		return
 	}
 	pause := int64(refillPings)
-	if p.asked == nil && room < p.relayed { // most of the response would be dropped again, so back off
+	if p.asked == nil && (room < p.relayed || p.room() < p.bytes) { // most of the response would be dropped again, so back off
 		pause = max(pause, p.backoff)
 	}
 	if p.askedAt == 0 || p.now.Mono-p.askedAt >= pause*p.cfg.Timers.Ping {
@@ -103,20 +108,26 @@ func (p *relay) refill() {
 		p.asked = map[LinkID]bool{}
 		p.backoff = min(max(2*p.backoff, refillPings), maxRefillPings)
 	}
-	p.asked[to.id], p.askedAt, p.relayed = true, p.now.Mono, 0
+	p.asked[to.id], p.askedAt = true, p.now.Mono
+	p.relayed, p.bytes, p.least = 0, 0, 0
 	p.links.wake(to)
 }
 
-// relayInfo holds an entry that does not fit in the store until it has been forwarded.
-func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link) {
+// relayInfo holds an entry that does not fit in the store until it has been forwarded. excess is the result
+// of env.excess for the entry.
+func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link, excess int64) {
 	// Report each entry only once, and not again when a peer resends it in response to relay.refill.
 	if in.Seq > o.Covered {
-		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key()})
+		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key(), Count: int(excess)})
 	}
 	p := &c.relay
 	if k, isNew := c.store.PutRelayed(rec, o.Origin); isNew {
 		p.infos = append(p.infos, relayedKey{k, c.now.Mono})
 		p.relayed++
+		p.bytes += excess
+	}
+	if excess > 0 && (p.least == 0 || excess < p.least) {
+		p.least = excess
 	}
 }
 

@@ -150,7 +150,7 @@ func (f *frameBuilder) fits(k *store.Key) bool {
 // entrySize returns an upper bound on the bytes that frameBuilder.entry writes for k.
 func (f *frameBuilder) entrySize(k *store.Key) int {
 	const superseded = 64 // size of a superseded-write marker, excluding its key
-	if f.mustWithhold(k.Record) {
+	if k, _ = f.newest(k); f.mustWithhold(k.Record) {
 		return len(k.Name()) + 2*superseded
 	}
 	return k.Record.Size() + len(k.Name()) + superseded

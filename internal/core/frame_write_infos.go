@@ -164,8 +164,9 @@ func (f *frameBuilder) claim(o *origin, to uint64) {
 // writes that end with w. The result reports whether the entry says so.
 func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
-	rec, by := w.Key.Record, o
-	if rec.Seq != w.Seq || !o.Wrote(w.Key) {
+	k, isRelayed := f.newest(w.Key)
+	rec, by := k.Record, o
+	if rec.Seq != w.Seq || !o.Wrote(k) {
 		f.b = wire.AppendStandin(f.b, wire.Standin{
 			Key: f.keyFor(rec), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: w.Seq, Keep: w.Key.RejectsOlderFor(f.w.now.Mono),
 		})
@@ -181,7 +182,7 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 	if f.keys[rec.Key()] {
 		return false
 	}
-	if by != o || w.Seq > o.Covered { // another range in this frame may include the same key
+	if by != o || w.Seq > o.Covered || isRelayed { // another range in this frame may include the same key
 		f.addKey(rec.Key())
 	}
 	if len(rec.Value()) > f.limit {
@@ -190,6 +191,20 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 	}
 	f.info(rec, by, claims)
 	return claims > 0
+}
+
+// newest returns the key whose record is sent for k. That is k itself, unless the node stores one record of the key
+// and relays another, as it does when it has no room for a larger value. A frame can hold only one record of a key,
+// so the winner of the two stands for both. isRelayed reports whether a record of the key is being relayed.
+func (f *frameBuilder) newest(k *store.Key) (_ *store.Key, isRelayed bool) {
+	relayed := f.w.store.Relayed(k.Name())
+	if relayed == nil || f.w.withheld.markerOf(relayed.Record) != nil {
+		return k, false
+	}
+	if stored := f.w.store.Key(k.Name()); stored != nil && !stored.Record.IsStored() && !store.Wins(relayed.Record, stored.Record) {
+		return stored, true
+	}
+	return relayed, true
 }
 
 // addKey records that the frame has an entry for key. A peer rejects a frame that has two.

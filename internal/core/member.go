@@ -45,10 +45,12 @@ func (c *Core) memberChanged(rec, old *Record) {
 		if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok && old != nil && old.State == wire.Live {
 			c.overlay.Remove(id)
 			c.gc.described(id, nil)
+			c.bytes.described(id, memberLimit{})
 		}
 		return
 	}
 	c.gc.described(d.NodeId, d)
+	c.bytes.described(d.NodeId, limitOf(rec, d))
 	if d.NodeId != c.node {
 		c.overlay.SetMember(memberOf(rec, d, c.suspicions.suspected(rec)))
 	}

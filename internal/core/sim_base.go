@@ -1,6 +1,9 @@
 package core
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -16,6 +19,7 @@ type Base struct {
 	at      Now           // the time at which the snapshot was taken
 	clock   wire.Stamp    // the highest timestamp issued or seen at that time
 	members *overlay.Base // all members, including the nodes that start from this base
+	limits  []memberLimit // the members' limits on bytes, lowest first
 }
 
 // NewBase returns a base that contains the given live records, whose keys must be distinct. For each origin, the
@@ -39,8 +43,12 @@ func (b *Base) addMembers() {
 		if d := descriptorOf(rec); d != nil {
 			said := b.Record(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
 			members = append(members, memberOf(rec, d, said != nil && said.State == wire.Live))
+			if m := limitOf(rec, d); m.bytes > 0 {
+				b.limits = append(b.limits, m)
+			}
 		}
 	}
+	slices.SortStableFunc(b.limits, func(x, y memberLimit) int { return cmp.Compare(x.bytes, y.bytes) })
 	b.members = overlay.NewBase(members)
 }
 
@@ -75,6 +83,12 @@ func (c *Core) loadBase() {
 	c.store.Flush()
 	if c.overlay.Begin(b.members) {
 		c.trees.lastLearned = c.now.Mono
+	}
+	for _, m := range b.limits {
+		if m.bytes >= c.cfg.Limits.Bytes {
+			break
+		}
+		c.bytes.described(m.descriptor.Node, m)
 	}
 	if rec := c.store.Record(syskeys.ClusterID); rec != nil && rec.State == wire.Live {
 		c.adoptCluster(rec.Value())

@@ -32,6 +32,10 @@ const (
 	// descriptor cannot overwrite a current one.
 	suspicionPrefix = "suspect:"
 
+	// banPrefix starts the key "barred:<node>", which bans a node. It is not reserved, because the application
+	// writes it.
+	banPrefix = "barred:"
+
 	// uptime is a key that nodes running release 3 of this library (see the CHANGELOG) write. Nodes running later
 	// releases do not write it, but still forward it.
 	uptime = "network-uptime"
@@ -88,6 +92,13 @@ func IsReserved(key string) (reserved bool) {
 	return reserved || key == ClusterID || key == Sentinel || key == uptime
 }
 
+// IsMembership reports whether key is reserved or bans a node. The limits on bytes and on the write rate do not
+// apply to these keys, so that a full cluster can still manage its members.
+func IsMembership(key string) bool {
+	_, isBan := ParseNode(key, banPrefix)
+	return isBan || IsReserved(key)
+}
+
 // ParseNode returns the node ID that follows prefix in key. ok is false unless the rest of the key is exactly an
 // ID in canonical decimal form.
 func ParseNode(key, prefix string) (node uint64, ok bool) {
@@ -106,6 +117,6 @@ func DecodeDescriptor(value []byte) *gossippb.NodeDescriptor {
 	if d.UnmarshalVT(value) != nil {
 		return nil
 	}
-	d.Forgets, d.Capabilities = false, 0
+	d.Forgets, d.Capabilities, d.MaxBytes = false, 0, 0
 	return d
 }

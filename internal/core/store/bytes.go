@@ -18,3 +18,69 @@ func (r *Record) LiveBytes() int64 {
 	}
 	return EntryBytes(len(r.Key()), len(r.Value()))
 }
+
+// sizes holds the total size of a store's records.
+type sizes struct {
+	byClass [numClasses]int64
+	own     int64 // the live entries that were written under this node's ID, by any incarnation
+}
+
+// add adds the size of rec, which may be nil, multiplied by sign. self is this node's ID.
+func (z *sizes) add(rec *Record, sign int64, self uint64) {
+	if rec == nil {
+		return
+	}
+	n := sign * EntryBytes(len(rec.Key()), len(rec.Value()))
+	z.byClass[rec.Class] += n
+	if rec.Class == NotDead && rec.Node == self && self != 0 {
+		z.own += n
+	}
+}
+
+// deletions returns the size of the records that are retained as deletions.
+func (z *sizes) deletions() int64 { return z.byClass[Recent] + z.byClass[Aged] }
+
+// shared returns the size of the records that count toward Budget.SharedBytes.
+func (z *sizes) shared() int64 { return z.byClass[NotDead] + z.deletions() }
+
+// LiveBytes returns the size of the live entries.
+func (s *Store) LiveBytes() int64 { return s.sizes.byClass[NotDead] }
+
+// OwnBytes returns the size of the live entries that were written under this node's ID, by any incarnation.
+func (s *Store) OwnBytes() int64 { return s.sizes.own }
+
+// DeadBytes returns the size of the tombstones and expired records.
+func (s *Store) DeadBytes() int64 { return s.sizes.deletions() + s.sizes.byClass[Lapsed] }
+
+// recountOwn recomputes OwnBytes after the node's ID has changed.
+func (s *Store) recountOwn() {
+	var z sizes
+	for k := range s.Keys() {
+		z.add(k.Record, 1, s.self.Node)
+	}
+	s.sizes.own = z.own
+}
+
+// trimBytes evicts the oldest dead records while they exceed the byte limits of the Budget. The argument before is
+// the result of sizes.shared before the latest change.
+//
+// Tombstones are evicted only to make up for the growth that the change caused. Deleting an entry therefore never
+// evicts a tombstone, even in a store that is over its limit. Otherwise a burst of deletions could evict its own
+// tombstones before they have been sent, and the peers would keep the entries.
+func (s *Store) trimBytes(before int64) {
+	b, z := &s.Budget, &s.sizes
+	if b.SharedBytes == 0 {
+		return
+	}
+	for z.byClass[Lapsed] > b.LapsedBytes && s.evict(Lapsed, true) {
+	}
+	for z.shared() > max(b.SharedBytes, before) && z.deletions() > b.DeletionBytes &&
+		(s.evict(Aged, false) || s.evict(Recent, false)) {
+	}
+}
+
+// Outdates reports whether r, which may be nil, is a live entry that is newer than a write with the given version.
+// Such a write has no effect, and so needs no room. The zero version stands for a write that replaces any record.
+func (r *Record) Outdates(version wire.Stamp) bool {
+	return r != nil && r.State == wire.Live && version != wire.Stamp{} && CompareStamp(r.Stamp(), version) > 0
+}

@@ -23,6 +23,11 @@ type Budget struct {
 	Lapsed    int // limit on expired records
 	Deletions int // hard limit on tombstones of any age
 	Retained  int // soft limit on tombstones; only those older than tombstoneTTL are evicted for it
+
+	// SharedBytes limits the combined size of live entries and tombstones, so tombstones can use the room that live
+	// entries leave. They may use DeletionBytes in any case. LapsedBytes limits the size of the expired records. If
+	// SharedBytes is zero, none of the three applies.
+	SharedBytes, DeletionBytes, LapsedBytes int64
 }
 
 // classOf returns the garbage-collection class of a record that is about to be stored. An expired record that
@@ -167,7 +172,7 @@ func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 	if rec.State == wire.Live && rec.Expires() <= now {
 		rec = rec.AsExpired()
 	}
-	old := k.Record
+	old, before := k.Record, s.sizes.shared()
 	rec.Class = s.classOf(rec)
 	k.Record = rec
 	if old != nil && old.Class != rec.Class {
@@ -184,6 +189,9 @@ func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 		s.scheduleGC(k, rec.RetainedUntil(now, s.tombstoneTTL))
 	} else if at := rec.Expires(); at != due.Never && (k.dueAt == 0 || at < k.dueAt) {
 		s.schedule(k, at)
+	}
+	if !rec.IsStored() { // a store that is over its limit at startup is loaded whole
+		s.trimBytes(before)
 	}
 }
 

@@ -1,0 +1,295 @@
+package networktest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/storage/filestore"
+)
+
+// limitError returns the *gossip.LimitError in err, and fails the test unless it is a final refusal for that limit.
+func limitError(t *testing.T, err error, limit string) *gossip.LimitError {
+	t.Helper()
+	var e *gossip.LimitError
+	if !errors.As(err, &e) || !errors.Is(err, gossip.ErrLimit) || e.Limit != limit || e.RetryAfter != 0 ||
+		!strings.Contains(err.Error(), limit) || e.Used+e.Need <= e.Max {
+		t.Fatalf("error is %v, want a refusal because of %s", err, limit)
+	}
+	return e
+}
+
+// TestOneWriterUsesUpTheMemory checks that a node with the default settings warns before it holds more than 512 MiB,
+// names the writer, and still accepts the writes, as earlier releases do.
+func TestOneWriterUsesUpTheMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs a gigabyte of memory")
+	}
+	play(t, func(t *testing.T, s *site) {
+		p := s.grow(1, 1)[0]
+		must(t, p.fill("dump:", 511, 1<<20, 0))
+		time.Sleep(time.Second)
+		if log := p.log.String(); strings.Contains(log, "Limits.Bytes") {
+			t.Errorf("warning below 512 MiB:\n%s", log)
+		}
+		must(t, p.fill("more:", 2, 1<<20, 0))
+		time.Sleep(time.Second)
+		if log := p.log.String(); strings.Count(log, "approaching Limits.Bytes") != 1 || !strings.Contains(log, "dump:") {
+			t.Errorf("want one warning that names the prefix:\n%s", log)
+		}
+	})
+}
+
+// TestLowestLimitApplies fills a cluster in which one member has a lower limit than the writer.
+func TestLowestLimitApplies(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(id int, c *gossip.Config) {
+			if id == 4 {
+				c.Name, c.Limits.Bytes = "small", 1<<20
+			}
+		}
+		all := s.grow(1, 4)
+		p, value := all[0], make([]byte, 10_000)
+		stop := s.heartbeats(10*time.Second, all...)
+		defer stop()
+		s.countAlarms(nil)
+		e := limitError(t, p.fill("dump:", 200, len(value), 0), gossip.LimitBytes)
+		if e.NodeID != 4 || e.Name != "small" || e.Max != 1<<20 {
+			t.Errorf("error is %+v, want the limit of node 4", *e)
+		}
+		limitError(t, p.AddInfo("new", value, 0), gossip.LimitBytes)
+		limitError(t, p.AddInfoAt("new", value, time.Now(), 0), gossip.LimitBytes)
+		limitError(t, p.Put(t.Context(), "dump:0", make([]byte, 30_000), nil), gossip.LimitBytes)
+		if _, err := p.GetInfo("new"); !errors.Is(err, gossip.ErrNotFound) {
+			t.Errorf("GetInfo of a refused key returned %v, want ErrNotFound", err)
+		}
+		must(t, p.AddInfo("dump:0", value, 0))
+		must(t, p.AddInfoAt("dump:0", make([]byte, 30_000), time.Now().Add(-time.Hour), 0)) // loses, so needs no room
+		must(t, p.DeleteInfo("dump:1"))
+		must(t, p.AddInfo("new", value, 0)) // the deletion is still queued
+		time.Sleep(time.Minute)
+		must(t, have("new", string(value), all...))
+		for _, q := range all {
+			st, u := q.Status(), q.Usage()
+			if st.Bytes != p.Status().Bytes || st.Bytes != u.Bytes || st.BytesLimitNode != 4 || st.Incomplete {
+				t.Errorf("server %d has status %+v and usage %+v", q.id, st, u)
+			}
+			if u.Writers[0].NodeID != 1 || u.Prefixes[0].Prefix != "dump:" || u.Prefixes[0].Infos != 101 {
+				t.Errorf("server %d has usage %+v, want 101 keys under dump: by node 1 first", q.id, u)
+			}
+			if n := strings.Count(q.log.String(), "approaching Limits.Bytes"); n != 1 {
+				t.Errorf("server %d warned %d times, want once", q.id, n)
+			}
+		}
+		if lapses := stop(); len(lapses) > 0 {
+			t.Errorf("heartbeats expired: %v", lapses)
+		}
+		s.noAlarms()
+
+		s.kill(all[3])
+		within(t, 30*time.Second, "the limit of a failed member no longer applies", func() error {
+			return p.AddInfo("large", make([]byte, 100_000), 0)
+		})
+	})
+}
+
+// TestConcurrentWritersStayWithinTheMargin has every server write more than the limit at the same moment.
+func TestConcurrentWritersStayWithinTheMargin(t *testing.T) {
+	for name, write := range map[string]func(p *server, key string, value []byte) error{
+		"Put":     func(p *server, key string, value []byte) error { return p.Put(context.Background(), key, value, nil) },
+		"AddInfo": func(p *server, key string, value []byte) error { return p.AddInfo(key, value, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *site) {
+				s.configure = func(_ int, c *gossip.Config) { c.Limits.Bytes = 2 << 20 }
+				all, value := s.grow(1, 5), strings.Repeat("v", 2000)
+				accepted := make([][]string, len(all))
+				var wg sync.WaitGroup
+				for i, p := range all {
+					wg.Go(func() {
+						for n := range 1500 {
+							if key := fmt.Sprint(i, ":", n); write(p, key, []byte(value)) == nil {
+								accepted[i] = append(accepted[i], key)
+							}
+						}
+					})
+				}
+				wg.Wait()
+				time.Sleep(10 * time.Second)
+				keys := slices.Concat(accepted...)
+				if len(keys) < 900 {
+					t.Errorf("%d writes were accepted, want nearly enough to fill the limit", len(keys))
+				}
+				missing := slices.DeleteFunc(keys, func(key string) bool { return have(key, value, all...) == nil })
+				if len(missing) > 0 {
+					t.Errorf("%d accepted writes are missing on some server", len(missing))
+				}
+			})
+		})
+	}
+}
+
+// TestQuotaSurvivesRestart checks that a writer's quota leaves room for others, and counts its earlier incarnations.
+func TestQuotaSurvivesRestart(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(_ int, c *gossip.Config) { c.Limits.Bytes, c.Limits.WriterBytes = 1<<20, 100_000 }
+		all := s.grow(1, 3)
+		limitError(t, all[2].fill("junk:", 2000, 1000, 0), gossip.LimitWriterBytes)
+		must(t, all[0].fill("service:", 50, 1000, 0))
+		time.Sleep(time.Second)
+		if log := all[2].log.String(); !strings.Contains(log, "approaching Limits.WriterBytes") {
+			t.Errorf("no warning:\n%s", log)
+		}
+		if !s.restart(3) {
+			t.Fatal("server 3 did not catch up")
+		}
+		p := s.all[3]
+		limitError(t, p.AddInfo("junk:new", make([]byte, 2000), 0), gossip.LimitWriterBytes)
+		must(t, all[0].DeleteInfo("junk:0"))
+		must(t, all[0].AddInfo("junk:1", make([]byte, 1000), 0)) // the entry now counts for server 1
+		time.Sleep(time.Second)
+		must(t, p.AddInfo("junk:new", make([]byte, 2000), 0))
+	})
+}
+
+func TestWriteRate(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(_ int, c *gossip.Config) { c.Limits.WriteRate = 10 }
+		p := s.grow(1, 1)[0]
+		for range 10 {
+			must(t, p.AddInfo("k", nil, 0))
+		}
+		var e *gossip.LimitError
+		if err := p.AddInfo("k", nil, 0); !errors.As(err, &e) || e.Limit != gossip.LimitWriteRate || e.RetryAfter != 100*time.Millisecond {
+			t.Fatalf("write 11 returned %v, want a refusal for 100ms", err)
+		}
+		must(t, p.DeleteInfo("k"))
+		must(t, p.Bar(9, "test"))
+		began := time.Now()
+		must(t, p.fill("bulk:", 30, 1, 0))
+		if took, refused := time.Since(began), p.Stats().WritesLimited; took != 3*time.Second || refused != 1 {
+			t.Errorf("30 writes took %v and %d were refused in all, want 3s and 1", took, refused)
+		}
+	})
+}
+
+// TestStoreAboveTheLimit restarts a server with a limit far below what it has persisted.
+func TestStoreAboveTheLimit(t *testing.T) {
+	store, err := filestore.Open(t.TempDir())
+	must(t, err)
+	defer store.Close()
+	play(t, func(t *testing.T, s *site) {
+		limit := int64(0)
+		s.configure = func(id int, c *gossip.Config) {
+			if id == 1 {
+				c.Store, c.KeepInfos, c.Limits.Bytes = store, []string{"k:"}, limit
+			}
+		}
+		p := s.grow(1, 1)[0]
+		must(t, p.fill("k:", 2000, 10, 0))
+		must(t, p.WaitStored(t.Context()))
+		s.end(p)
+		limit = 100_000
+		all := s.grow(1, 2)
+		p = all[0]
+		must(t, living(all...))
+		limitError(t, p.AddInfo("new", nil, 0), gossip.LimitBytes)
+		for i := range 2000 {
+			must(t, have(fmt.Sprint("k:", i), string(make([]byte, 10)), all...))
+			must(t, p.DeleteInfo(fmt.Sprint("k:", i)))
+		}
+		time.Sleep(time.Second)
+		if n := p.Stats().TombstonesEvicted; n > 0 {
+			t.Errorf("the deletions evicted %d tombstones", n)
+		}
+		must(t, p.AddInfo("new", nil, 0))
+		time.Sleep(time.Second)
+		for _, q := range all {
+			if n := q.Status().Infos; n > 10 {
+				t.Errorf("server %d still has %d entries", q.id, n)
+			}
+		}
+	})
+}
+
+// TestDeadRecordsAreBounded writes long keys that are then deleted or expire, twenty times as many as the limit holds.
+func TestDeadRecordsAreBounded(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		const limit = 200_000
+		s.configure = func(_ int, c *gossip.Config) { c.Limits.Bytes = limit }
+		all := s.grow(1, 2)
+		for i := range 4000 {
+			key := fmt.Sprintf("%1000d", i)
+			must(t, all[0].Put(t.Context(), key, nil, &gossip.WriteOptions{TTL: 50 * time.Millisecond}))
+			if i%2 == 0 {
+				must(t, all[0].DeleteInfo(key))
+			}
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(time.Second)
+		for _, p := range all {
+			if st := p.Status(); st.Deletions*1200 > limit*3/2 || st.Tombstones < 100 || st.DeletionBytes != int64(st.Deletions)*1200 {
+				t.Errorf("server %d has %d dead records with %d bytes, of which %d are tombstones", p.id, st.Deletions, st.DeletionBytes, st.Tombstones)
+			}
+		}
+	})
+}
+
+// TestBytesTrackTheHeap checks the factor that docs/guide/limits.md states.
+func TestBytesTrackTheHeap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures the heap of large stores")
+	}
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // the second collection empties the pools
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	for _, tt := range []struct {
+		name    string
+		n, size int
+		ttl     time.Duration
+		deleted bool
+	}{
+		{name: "tiny", n: 12_000, size: 1},
+		{name: "tiny with a TTL", n: 12_000, size: 1, ttl: time.Hour},
+		{name: "medium", n: 3000, size: 4097},
+		{name: "just above a page boundary", n: 200, size: 32 << 10},
+		{name: "large", n: 20, size: 1 << 20},
+		{name: "tombstones", n: 12_000, size: 500, deleted: true},
+		{name: "expired", n: 12_000, size: 500, ttl: time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *site) {
+				all := s.grow(1, 2)
+				write := func(prefix string) (used, counted int64) {
+					must(t, all[0].fill(prefix, tt.n, tt.size, tt.ttl))
+					for i := 0; tt.deleted && i < tt.n; i++ {
+						must(t, all[0].DeleteInfo(fmt.Sprint(prefix, i)))
+					}
+					time.Sleep(time.Minute)
+					for _, p := range all {
+						counted += p.Status().Bytes + p.Status().DeletionBytes
+					}
+					return heap(), counted
+				}
+				used, counted := write("one:") // also grows the buffers of the links, which are not counted
+				moreUsed, moreCounted := write("two:")
+				ratio := float64(moreUsed-used) / float64(moreCounted-counted)
+				t.Logf("the heap grew by %.2f times the %d bytes counted", ratio, moreCounted-counted)
+				if ratio < 0.7 || ratio > 1.5 {
+					t.Error("want 0.7 to 1.5")
+				}
+			})
+		})
+	}
+}
