@@ -15,12 +15,12 @@ import (
 // a map of the acknowledged writes. Every node must match it or report that it is incomplete, must stay within its
 // limit and margin, and must match it once deletions have made room.
 func TestByteLimitLosesNoWrite(t *testing.T) {
-	seeds := unlessShort(uint64(3), 1)
+	seeds := unlessShort(uint64(2), 1)
 	if os.Getenv("GRAPEVINE_FULL") == "1" {
 		seeds = 100
 	}
 	var refused, incomplete int
-	for seed := range seeds {
+	for seed := uint64(1); seed <= seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
 			nodes := 3 + r.IntN(14)

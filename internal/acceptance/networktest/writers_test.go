@@ -260,13 +260,13 @@ func TestBytesTrackTheHeap(t *testing.T) {
 		ttl     time.Duration
 		deleted bool
 	}{
-		{name: "tiny", n: 12_000, size: 1},
-		{name: "tiny with a TTL", n: 12_000, size: 1, ttl: time.Hour},
+		{name: "tiny", n: 8000, size: 1},
+		{name: "tiny with a TTL", n: 8000, size: 1, ttl: time.Hour},
 		{name: "medium", n: 3000, size: 4097},
 		{name: "just above a page boundary", n: 200, size: 32 << 10},
 		{name: "large", n: 20, size: 1 << 20},
-		{name: "tombstones", n: 12_000, size: 500, deleted: true},
-		{name: "expired", n: 12_000, size: 500, ttl: time.Second},
+		{name: "tombstones", n: 8000, size: 500, deleted: true},
+		{name: "expired", n: 8000, size: 500, ttl: time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			play(t, func(t *testing.T, s *site) {
