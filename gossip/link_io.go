@@ -192,7 +192,7 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 }
 
 // frames pools the wire.Frame values into which received frames are decoded.
-var frames = sync.Pool{New: func() any { return new(wire.Frame) }}
+var frames = sync.Pool{New: func() any { return &wire.Frame{Scratch: new(wire.Scratch)} }}
 
 // maxReusedInfos is the maximum number of entries in a frame that is returned to the pool. Larger frames are left
 // to the garbage collector.

@@ -90,7 +90,7 @@ func TestSamplesHaveEveryField(t *testing.T) {
 		}
 		note(reflect.ValueOf(f))
 	}
-	for _, name := range []string{"Limits.Items", "Limits.Twice", "Frame.Reassembled", "Fragment.Lost"} {
+	for _, name := range []string{"Limits.Items", "Limits.Twice", "Frame.Reassembled", "Frame.Scratch", "Fragment.Lost"} {
 		delete(seen, name) // not sent on the wire
 	}
 	delete(seen, "Body.Unknown") // see TestUnknownFields

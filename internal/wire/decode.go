@@ -56,7 +56,8 @@ func (f *Frame) decode(b []byte, lim Limits) error {
 	}
 	counts.allocate(f)
 	f.Size = size
-	keys := makeKeySet(counts[numberOf(frameDelta)])
+	f.Scratch.reset(len(b))
+	keys := makeKeySet(counts[numberOf(frameDelta)], f.Scratch)
 	r := reader{b: b}
 	for r.next() {
 		if err := f.decodeField(&r, &lim, &keys); err != nil {
@@ -69,10 +70,10 @@ func (f *Frame) decode(b []byte, lim Limits) error {
 	return r.err
 }
 
-// Clear resets f, but keeps the memory of f.Infos for the next Decode.
+// Clear resets f, but keeps f.Scratch and the memory of f.Infos for the next Decode.
 func (f *Frame) Clear() {
 	clear(f.Infos)
-	*f = Frame{Infos: f.Infos[:0]}
+	*f = Frame{Infos: f.Infos[:0], Scratch: f.Scratch}
 }
 
 // The type counts holds the number of occurrences of each field in a frame, indexed by field number.
@@ -165,6 +166,7 @@ func (n *counts) allocate(f *Frame) {
 		Grafts:   makeSlice[Graft](n, frameGraft),
 		Marks:    makeSlice[Mark](n, frameMark),
 		Withheld: makeSlice[Withheld](n, frameWithheld),
+		Scratch:  f.Scratch,
 	}
 }
 
@@ -185,7 +187,7 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 	case frameAddr:
 		return decodeAddr(r.bytes(), &f.Addr)
 	case frameDelta:
-		return decodeInfo(r.bytes(), &f.Infos, lim, keys)
+		return decodeInfo(r.bytes(), &f.Infos, lim, keys, f.Scratch)
 	case frameHello:
 		f.Hello = new(Hello)
 		return decodeHello(r.bytes(), f.Hello, lim.Items)

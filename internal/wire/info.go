@@ -24,7 +24,7 @@ type parsedInfo struct {
 }
 
 // decodeInfo decodes one entry of the delta map and appends it to infos, which must have spare capacity.
-func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet) error {
+func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet, scratch *Scratch) error {
 	var key, message []byte
 	r := reader{b: entry}
 	for r.next() {
@@ -50,7 +50,7 @@ func decodeInfo(entry []byte, infos *[]Info, lim *Limits, keys *keySet) error {
 		err = f.verify(key, info)
 	}
 	if err == nil {
-		err = f.fill(&info.Body, key)
+		err = f.fill(&info.Body, key, scratch)
 	}
 	if err != nil {
 		return fmt.Errorf("entry %q: %w", key, err)
@@ -211,13 +211,17 @@ func (f *parsedInfo) verify(key []byte, info *Info) error {
 }
 
 // fill copies the key, the value and the unknown fields out of the frame into b.
-func (f *parsedInfo) fill(b *Body, key []byte) error {
-	var s strings.Builder // one allocation for both
-	s.Grow(len(key) + len(f.raw))
-	s.Write(key)
-	s.Write(f.raw)
-	both := s.String()
-	b.Set(both[:len(key)], both[len(key):], f.checksum)
+func (f *parsedInfo) fill(b *Body, key []byte, scratch *Scratch) error {
+	if value, ok := scratch.value(f.raw); ok {
+		b.Set(string(key), value, f.checksum)
+	} else {
+		var s strings.Builder // one allocation for both
+		s.Grow(len(key) + len(f.raw))
+		s.Write(key)
+		s.Write(f.raw)
+		both := s.String()
+		b.Set(both[:len(key)], both[len(key):], f.checksum)
+	}
 	if f.unknownInfo == nil && f.unknownValue == nil && f.unknownTimestamp == nil {
 		return nil
 	}
@@ -246,10 +250,10 @@ type keySet struct {
 
 type keySlot struct{ hash, index uint32 } // index is the entry's index plus 1, so 0 marks a free slot
 
-func makeKeySet(n int) (s keySet) {
+func makeKeySet(n int, scratch *Scratch) (s keySet) {
 	const few = 8
 	if n > few {
-		s.slots = make([]keySlot, 1<<bits.Len(uint(2*n-1)))
+		s.slots = scratch.keySlots(1 << bits.Len(uint(2*n-1)))
 	}
 	return s
 }

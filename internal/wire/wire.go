@@ -188,6 +188,10 @@ type Frame struct {
 	Fragment    *Fragment // if not nil, the frame has no other section; see [Assembler]
 	Reassembled bool      // the frame arrived in fragments
 	Size        int       // size of the encoded frame, in bytes
+
+	// If Scratch is not nil, Decode may put values of up to [MaxScratchValue] bytes there. The next Decode overwrites
+	// them, so whoever keeps such a value must copy it. Keys and larger values are never overwritten.
+	Scratch *Scratch
 }
 
 // These are the sections of a frame. The messages with the same names in package gossippb document the fields.

@@ -17,7 +17,7 @@ import (
 //	Record | TTL, Keep and Horizon, each only if it is not zero | key | value
 //
 // An entry that is large, or has a tag or unknown fields, is the head of an indirectRecord instead. That form shares
-// the value with the caller and with copies of the record.
+// a large value with the caller and with copies of the record.
 
 // Record is an entry, a tombstone or an expired record, together with what this node knows about how it arrived. A
 // Record is immutable once it has been stored.
@@ -89,8 +89,9 @@ const (
 	headerSize = int(unsafe.Sizeof(Record{}))
 	wordSize   = 8
 
-	// maxInlineValue is the size, in bytes, up to which a value is copied into its record.
-	maxInlineValue = 1 << 10
+	// maxInlineValue is the size, in bytes, up to which a value is copied into its record. It includes every value
+	// that the decoder may overwrite.
+	maxInlineValue = wire.MaxScratchValue
 )
 
 // NewRecord returns a record for b. The caller sets the fields that b does not have before it shares the record.
@@ -98,6 +99,9 @@ func NewRecord(b wire.Body) *Record {
 	var r *Record
 	key, value, times := b.Key(), b.Value(), [...]int64{b.TTL, b.Keep, b.Horizon}
 	if len(key) > math.MaxUint8 || len(value) > maxInlineValue || b.Tag != 0 || b.Unknown != nil {
+		if len(value) <= maxInlineValue {
+			value = strings.Clone(value)
+		}
 		// Copy the key, which may be part of a larger string, such as the value that an expired record has dropped.
 		x := &indirectRecord{times: times, key: strings.Clone(key), value: value, unknown: b.Unknown, tag: b.Tag}
 		r = &x.Record
