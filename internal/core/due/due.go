@@ -53,9 +53,20 @@ func (l List[T]) First() int64 {
 	return l[0].At
 }
 
+// Append is like the built-in append, but doubles the capacity until it is in the thousands. The built-in grows by
+// as little as a quarter, and so allocates up to five times the final size along the way. That is worthwhile only
+// where the spare capacity would be large.
+func Append[S ~[]E, E any](s S, e E) S {
+	const maxDoubled = 1 << 13
+	if n := len(s); n == cap(s) && n <= maxDoubled {
+		s = append(make(S, 0, max(1, 2*n)), s...)
+	}
+	return append(s, e)
+}
+
 // Push adds value to the list. The parameter at is the value's deadline.
 func (l *List[T]) Push(at int64, value T) {
-	*l = append(*l, Item[T]{at, value})
+	*l = Append(*l, Item[T]{at, value})
 	q := *l
 	for i := len(q) - 1; i > 0; {
 		up := (i - 1) / 2

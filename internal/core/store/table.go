@@ -80,9 +80,16 @@ func (t *table) place(hash uint32, k *Key) {
 	t.hashes[i], t.keys[i] = hash, k
 }
 
+// smallTable is the number of keys below which a growing table doubles. Its spare slots take little memory, and
+// smaller steps would move each key several times as often.
+const smallTable = 1 << 13
+
 // resize moves the keys to new slots, whose number suits t.n.
 func (t *table) resize() {
 	old, size := *t, max(minSlots, 100*int64(t.n)/resizedLoad)
+	if t.n < smallTable && size > int64(len(old.hashes)) {
+		size = max(size, 2*int64(len(old.hashes)))
+	}
 	t.hashes, t.keys = make([]uint32, size), make([]*Key, size)
 	for i, hash := range old.hashes {
 		if hash != 0 {

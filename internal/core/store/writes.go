@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"sort"
+
+	"github.com/grapevine-go/grapevine/internal/core/due"
 )
 
 // Write records that an origin wrote Key with the sequence number Seq.
@@ -29,7 +31,7 @@ func (o *Origin) After(seq uint64) []Write {
 func (s *Store) addWrite(o *Origin, w Write) {
 	o.compact()
 	if n := len(o.writes); n == 0 || o.writes[n-1].Seq < w.Seq {
-		o.writes = append(o.writes, w)
+		o.writes = due.Append(o.writes, w)
 		return
 	}
 	if o.late = append(o.late, w); len(o.late) == 1 {

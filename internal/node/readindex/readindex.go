@@ -119,10 +119,17 @@ func (x *Index) Set(rec *core.Record) {
 	}
 }
 
+// smallShard is the number of records below which a growing shard doubles. Its spare slots take little memory, and
+// smaller steps would move each record several times as often.
+const smallShard = 1 << 9
+
 // rebuild moves the records to a new table whose size suits their number, and drops the placeholders of removed
 // records. The old table is left unchanged for readers that are still using it.
 func (s *shard) rebuild() *table {
 	size := max(minSlots, 100*s.live/rebuiltLoad)
+	if old := s.table.Load(); old != nil && s.live < smallShard && size > len(old.recs) {
+		size = max(size, 2*len(old.recs))
+	}
 	t := &table{make([]atomic.Pointer[core.Record], size), make([]uint32, size)}
 	if old := s.table.Load(); old != nil {
 		for i := range old.recs {
