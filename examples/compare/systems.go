@@ -170,6 +170,10 @@ func (b broadcast) Invalidates(memberlist.Broadcast) bool { return false }
 func (b broadcast) Message() []byte                       { return b }
 func (b broadcast) Finished()                             {}
 
+// UniqueBroadcast tells memberlist that b replaces no other broadcast. Otherwise memberlist would search its whole
+// queue for each new one, which takes minutes in a burst.
+func (b broadcast) UniqueBroadcast() {}
+
 func (m *member) NodeMeta(int) []byte { return nil }
 
 func (m *member) NotifyMsg(b []byte) {
