@@ -149,6 +149,11 @@ func startMemberlist(n int, heard func()) network {
 			try(list.Join([]string{w.nodes[0].list.LocalNode().Address()}))
 		}
 	}
+	// A node that has missed the news of a later node would learn it only from the next periodic state exchange, many
+	// seconds later. Joining again fetches the complete member list immediately.
+	for _, m := range w.nodes[1:] {
+		try(m.list.Join([]string{w.nodes[0].list.LocalNode().Address()}))
+	}
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		whole := true
 		for _, m := range w.nodes {
