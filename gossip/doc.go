@@ -7,45 +7,61 @@
 // single point of failure. The store is meant for small data that every node needs, such as addresses, load figures
 // and configuration.
 //
-// An entry, called an info in the API, consists of a key, a value and an optional TTL. A node is a [Gossip]:
+// An entry, called an info in the API, consists of a key, a value and an optional TTL. A node is a [Gossip]. Most
+// programs get one from [github.com/grapevine-go/grapevine.Start], whose result embeds it:
 //
-//	t, err := grpctransport.Listen("10.0.0.1:7946", nil)
+//	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "production", Listen: ":7946", Seeds: seeds})
 //	if err != nil {
 //		return err
 //	}
-//	g, err := gossip.New(gossip.Config{
-//		ClusterID: "production",
-//		NodeID:    1,
-//		Transport: t,
-//		Resolvers: []resolver.Resolver{resolver.Static(seeds...)}, // addresses of existing nodes
-//	})
-//	if err != nil {
-//		return errors.Join(err, t.Close())
+//	defer node.Close()
+//	if err := node.Put(ctx, "flag:search", []byte("on"), nil); err != nil {
+//		return err
 //	}
-//	stop := g.Start(ctx)
-//	_, err = g.RegisterCallback(gossip.MakePrefixPattern("load"), func(key string, load []byte) {
-//		fmt.Printf("%s is %s\n", key, load)
-//	})
+//	events, err := node.Watch(ctx, "flag:", &gossip.WatchOptions{Prefix: true})
 //	if err != nil {
-//		return errors.Join(err, stop())
+//		return err
 //	}
-//	err = g.AddInfo(gossip.MakeKey("load", "1"), []byte("0.7"), time.Minute)
-//	...
-//	return stop()
+//	for e := range events {
+//		fmt.Printf("%s %v: %s\n", e.Key, e.Kind, e.Info.Value)
+//	}
 //
-// # API overview
+// # Recommended API
 //
-//   - To write, use [Gossip.AddInfo] and [Gossip.DeleteInfo], or [Gossip.Put] and [Gossip.Delete] to wait for an
-//     acknowledgment. [Gossip.AddInfos] writes in bulk, and [Gossip.AddInfoAt] writes data that carries its own
-//     version.
-//   - To read, use [Gossip.GetInfo] and [Gossip.Infos]. [Gossip.Explain] tells where an entry came from.
-//   - To be notified of changes, use [Gossip.Watch] or [Gossip.RegisterCallback].
-//   - To wait for a condition, use [Gossip.WaitJoined], [Gossip.WaitFor], [Gossip.Sync] or [Gossip.WaitStored].
-//   - For typed values, use [Key] and [View]. For a single cluster-wide configuration, there is [SystemConfig].
-//   - To make entries survive a restart of the whole cluster, set [Config.KeepInfos].
-//   - For membership, see package members, [Gossip.SetNodeDescriptor], [Gossip.NodeName] and [Gossip.Leave].
-//   - To monitor a node, use [Gossip.Status], [Gossip.Stats] and [Observer].
-//   - To serve clients that can make only unary RPCs, use [Gossip.Gossip].
+// There is one recommended way to do each of the following, for values that are bytes and for the typed values of
+// a [Key]:
+//
+//   - Write with [Gossip.Put] and [Gossip.Delete], or with [Key.Set] and [Key.Delete].
+//   - Read with [Gossip.GetInfo] and [Gossip.Infos], or with [Key.Value] and [Key.All].
+//   - Follow changes with [Gossip.Watch], or with [Key.Watch] and [Key.WatchFamily].
+//   - Wait for readiness with [Gossip.WaitJoined]. A node from grapevine.Start has already done so.
+//
+// # Advanced API
+//
+//   - [New], with [Gossip.Start] or [Gossip.Run], assembles a node from its parts. [Gossip.Leave] announces that it
+//     is leaving, and package members lists the other nodes.
+//   - [Gossip.AddInfos] writes in bulk. [Gossip.DeleteInfo], [Gossip.AddInfoAt] and [Gossip.DeleteInfoAt] write
+//     without blocking.
+//   - A [View] caches the decoded values under a typed key. [View.Changes] and [Gossip.WatchBatches] report changes
+//     in batches, and [Gossip.RegisterInfoCallback] reports writes to a callback.
+//   - [Gossip.WaitRestored] and [Gossip.WaitCaughtUp] wait for single stages of startup. [Gossip.WaitFor] waits for
+//     a value, and [Gossip.Sync] and [Gossip.WaitStored] wait for earlier writes.
+//   - [Config.KeepInfos] makes entries survive a restart of the whole cluster.
+//   - [Gossip.Status], [Gossip.Stats] and [Observer] monitor a node. [Gossip.Explain] tells where an entry came from.
+//
+// # CockroachDB compatibility
+//
+// The following calls match the gossip package of CockroachDB, so that code written for it is easy to port. They
+// are fully supported, but new code rarely needs them.
+//
+//   - [Gossip.AddInfo] and [Gossip.AddInfoProto] write without waiting for the node to accept the write.
+//     [Gossip.GetInfoProto] reads a protocol buffer.
+//   - [Gossip.RegisterCallback] reports new values, but not deletions or expirations.
+//   - [Gossip.GetSystemConfig] and [Gossip.RegisterSystemConfigCallback] read a cluster-wide [SystemConfig].
+//   - [Gossip.Connected] reports the first contact with a cluster, before its entries have arrived.
+//   - [Gossip.Gossip] serves clients that can make only unary RPCs.
+//
+// # Plugins and tests
 //
 // A node reaches the outside world through the interfaces in packages transport, resolver, clock and storage. Each
 // comes with several implementations, and you can write your own. Package gossiptest runs nodes in tests, with
@@ -87,7 +103,7 @@
 //     may be slightly stale but always includes the node's own writes.
 //   - Commands, such as [Gossip.AddInfo] and [Gossip.RegisterCallback], validate their arguments, queue the work
 //     for the node's event loop, and return.
-//   - Waits, such as [Gossip.Sync], [Gossip.WaitFor] and [Gossip.Leave], block and take a context. Calling one
+//   - Waits, such as [Gossip.Put], [Gossip.WaitFor] and [Gossip.Leave], block and take a context. Calling one
 //     while holding a lock that a callback needs causes a deadlock.
 //
 // Callbacks, the [Observer], the log handler and plugins are never called with a lock held or on the event loop's

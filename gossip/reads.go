@@ -70,6 +70,8 @@ func notFound(key string) error { return fmt.Errorf("get info %s: %w", quoted(ke
 
 // GetInfoProto unmarshals the value stored under key into msg. Like [Gossip.GetInfo], it returns an error wrapping
 // [ErrNotFound] if there is no value. If unmarshaling fails, the contents of msg are undefined.
+//
+// GetInfoProto exists for compatibility with CockroachDB. Prefer [Key.Value] on a key with the [Proto] codec.
 func (g *Gossip) GetInfoProto(key string, msg proto.Message) error {
 	val, err := g.GetInfo(key)
 	if err != nil {

@@ -14,6 +14,8 @@ import (
 type Status struct {
 	// Ready reports whether the node is running, has recorded its incarnation in the Store, is not Partitioned, and
 	// has not left the cluster.
+	//
+	// Ready is meant for health checks. To wait at startup, use [Gossip.WaitJoined].
 	Ready bool
 
 	// Partitioned reports whether the node appears to be cut off from the cluster. It is true if the node has seen
@@ -164,6 +166,9 @@ func (g *Gossip) linked(dialed bool) []NodeID {
 
 // Connected returns a channel that is closed when the node first sees an entry under [KeyClusterID]. The channel
 // stays closed even if the node later loses its links.
+//
+// Connected exists for compatibility with CockroachDB. Prefer [Gossip.WaitJoined], which also waits for the
+// cluster's entries.
 func (g *Gossip) Connected() <-chan struct{} { return g.connected }
 
 // An Explanation describes who wrote an entry and how it reached this node.

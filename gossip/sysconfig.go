@@ -17,6 +17,8 @@ type SystemConfig = gossippb.SystemConfig
 // GetSystemConfig keeps returning the last valid config. Values that cannot be decoded are logged and counted in
 // [Stats.BadSystemConfigs].
 //
+// GetSystemConfig exists for compatibility with CockroachDB. Prefer [Key.Value] on a key of your own.
+//
 // GetSystemConfig never blocks, and sees this node's own writes immediately.
 func (g *Gossip) GetSystemConfig() *SystemConfig {
 	if w, ok := g.commands.pendingUnder(KeySystemConfig); ok && !w.deleted {
@@ -41,6 +43,8 @@ func decodeSystemConfig(content []byte) (*SystemConfig, error) {
 
 // RegisterSystemConfigCallback arranges for f to be called with the current [SystemConfig], if there is one, and
 // then with each new valid config. The callback may retain or modify its argument.
+//
+// RegisterSystemConfigCallback exists for compatibility with CockroachDB. Prefer [Key.Watch] on a key of your own.
 //
 // The calls follow the rules of [Gossip.RegisterCallback]. They are made one at a time, on a dedicated goroutine.
 // If several configs arrive during a call, f receives only the latest, and f is not called when an identical config

@@ -231,6 +231,9 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, v
 // that were added, changed or removed since the previous batch. A batch may also list entries that have not
 // changed, or that the View omits.
 //
+// Changes is an advanced call for state that is derived from a whole View. To follow individual entries, use
+// [Key.WatchFamily].
+//
 // All changes that arrive while the consumer is busy go into one batch. A program that derives something from all
 // entries, such as a hash ring, therefore recomputes it once per batch instead of once per change:
 //

@@ -35,6 +35,9 @@ func (g *Gossip) Sync(ctx context.Context) error {
 // rolling restart, call it on each restarted node before stopping the next. Otherwise, stopping the next node may
 // destroy the last copy of an entry.
 //
+// WaitCaughtUp is an advanced call for a node that must not proceed without the cluster's data. Most programs use
+// [Gossip.WaitJoined], which also returns when the node is alone.
+//
 // If there is no peer to catch up from, the node counts as caught up as follows:
 //
 //   - A node without resolvers is caught up as soon as it starts.
@@ -88,6 +91,9 @@ func (g *Gossip) WaitJoined(ctx context.Context) (joined bool, err error) {
 // then on, reads return those entries and writes replace them. Until then, which can take as long as the Store
 // needs, the node has no peers and writes are queued. [Gossip.Start] calls WaitRestored automatically, with a
 // timeout of five seconds.
+//
+// WaitRestored is an advanced call for reading persisted entries before the node has joined. Most programs use
+// [Gossip.WaitJoined].
 //
 // WaitRestored also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
 // [ErrStopped] if the node stops or has stopped.

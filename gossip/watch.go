@@ -66,6 +66,8 @@ func (g *Gossip) Watch(ctx context.Context, pattern string, opts *WatchOptions) 
 // WatchBatches is like [Gossip.Watch], but yields all queued events as one slice. The first batch is the replay,
 // and is empty if no entries matched. Every later batch has at least one event. The caller owns each batch.
 // [WatchOptions.Mark] is ignored.
+//
+// WatchBatches is an advanced call for consumers with a high cost per update. Most programs use Watch.
 func (g *Gossip) WatchBatches(
 	ctx context.Context, pattern string, opts *WatchOptions,
 ) (iter.Seq[[]Event], error) {
@@ -221,6 +223,9 @@ type Callback func(key string, content []byte)
 // match any part of the key. Matching is fastest for a literal that is anchored at the start, like those from
 // [MakePrefixPattern], or at both ends.
 //
+// RegisterCallback exists for compatibility with CockroachDB. Prefer [Gossip.Watch], which also reports deletions
+// and expirations.
+//
 // Calls to the callback are made one at a time, on a goroutine dedicated to this registration, and only once Run
 // has been called. A slow or blocked callback does not delay the node or other callbacks. It may call any method of
 // g except Sync and WaitJoined, and must not call the stop function returned by Start, because all three wait for
@@ -257,6 +262,8 @@ func (g *Gossip) RegisterCallback(pattern string, method Callback) (unregister f
 //	}
 //
 // The callback may retain or modify info.Value.
+//
+// RegisterInfoCallback is an advanced call. Prefer [Gossip.Watch], which also reports deletions and expirations.
 func (g *Gossip) RegisterInfoCallback(
 	pattern string, method func(key string, info Info),
 ) (unregister func(), err error) {

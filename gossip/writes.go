@@ -19,6 +19,9 @@ import (
 // regardless of which node wrote them or the order in which they arrive. If two writes have the same version, the
 // higher node ID wins.
 //
+// AddInfoAt is an advanced call for code that must not block. Otherwise, use [Gossip.Put] with
+// [WriteOptions.Version].
+//
 // AddInfoAt sends nothing and returns nil if this node already has a newer entry, a newer tombstone, or the same
 // version with the same value. Any number of nodes can therefore load the same file and write its contents. A
 // tombstone that is older than [Timers.TombstoneTTL] at the time of the call is an exception: it does not block the
@@ -87,6 +90,8 @@ func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 // where AddInfo would return a temporary [ErrLimit], as it does for a full command queue or [Limits.WriteRate]. When
 // AddInfos returns, the entries are visible to local reads and are being sent to peers.
 //
+// AddInfos is an advanced call for bulk loads. To write one entry, use [Gossip.Put].
+//
 // Only the Value, Stamp and TTL of each Info are used. An Info with a zero Stamp is written as by [Gossip.AddInfo]
 // and overwrites any existing value, so make sure that restored data includes its timestamps. An Info with a Stamp
 // is written as by [Gossip.AddInfoAt]: it replaces only older entries, and is skipped if it has already expired.
@@ -148,6 +153,9 @@ func (g *Gossip) awaitProcessed(ctx context.Context) error {
 // regardless of which node wrote it. The entry expires on every node after ttl. A ttl of 0, or of more than 100
 // years, means that it never expires.
 //
+// AddInfo is the CockroachDB-compatible way to write. Prefer [Gossip.Put], which reports whether the node accepted
+// the write, unless the caller must not block.
+//
 // AddInfo validates its arguments, queues a copy of val and returns. It never blocks, so it is safe to call while
 // holding a lock. Local reads see the new value immediately, with its final timestamp. The one exception is a write
 // made before the node has read its Store: if it replaces a stored entry whose timestamp is in the future, its own
@@ -185,6 +193,8 @@ func (g *Gossip) add(c *command) error {
 }
 
 // AddInfoProto marshals msg and writes it with [Gossip.AddInfo].
+//
+// AddInfoProto exists for compatibility with CockroachDB. Prefer [Key.Set] on a key with the [Proto] codec.
 func (g *Gossip) AddInfoProto(key string, msg proto.Message, ttl time.Duration) error {
 	val, err := proto.MarshalOptions{Deterministic: true}.Marshal(msg)
 	if err != nil {
@@ -196,6 +206,8 @@ func (g *Gossip) AddInfoProto(key string, msg proto.Message, ttl time.Duration) 
 // DeleteInfo deletes key on every node by writing a tombstone. An older write cannot bring the key back for as long
 // as nodes retain the tombstone (see [Timers]). DeleteInfo writes a tombstone even if the key does not exist
 // locally, because a write to it may still be in flight.
+//
+// DeleteInfo is an advanced call for code that must not block. Otherwise, use [Gossip.Delete].
 //
 // Like [Gossip.AddInfo], DeleteInfo never blocks, is visible to local reads immediately, and returns the same
 // errors.
