@@ -53,7 +53,11 @@ const (
 	// shortStall is how long any request may wait for its client while it holds memory that is needed elsewhere.
 	shortStall = 2 * time.Second
 
-	sweepInterval = 200 * time.Millisecond
+	// During a burst of writes, the queue of every stalled watch grows. With manyWatches or more, they could fill the
+	// heap within one sweepInterval, so fastSweepInterval applies.
+	sweepInterval     = 200 * time.Millisecond
+	fastSweepInterval = 40 * time.Millisecond
+	manyWatches       = 8
 )
 
 var errTooManyWatches = errors.New("too many watches")
@@ -237,13 +241,17 @@ func (c *client) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
 // run sweeps periodically until ctx is canceled.
 func (cs *clients) run(ctx context.Context) {
-	ticker := time.NewTicker(sweepInterval)
-	defer ticker.Stop()
 	for {
+		interval := sweepInterval
+		cs.mu.Lock()
+		if cs.watches >= manyWatches {
+			interval = fastSweepInterval
+		}
+		cs.mu.Unlock()
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(interval):
 			for reason, paths := range cs.sweep(time.Now(), isHeapFull()) {
 				slog.Warn("closed control API requests", "why", reason, "count", len(paths), "path", paths[0])
 			}
