@@ -39,6 +39,9 @@ export prints a warning to standard error and still exits with status 0.`,
 			if before.Withheld > 0 {
 				cmd.PrintErrln("The backup may be incomplete: " + describeWithheld(before.Withheld))
 			}
+			if isIncomplete(before) {
+				cmd.PrintErrln("The backup may be incomplete: " + noRoom)
+			}
 			if !before.Ready {
 				return errors.New("keys may be missing because this node was not ready: " + before.Reason)
 			}

@@ -203,6 +203,8 @@ func (c *client) notFound(ctx context.Context, key string) error {
 	advice := `run "gossipd list" to see all keys`
 	if s, err := c.ready(ctx, 0); err == nil && s.Withheld > 0 {
 		advice = "it may exist on other nodes: " + describeWithheld(s.Withheld)
+	} else if err == nil && isIncomplete(s) {
+		advice = "it may exist on other nodes: " + noRoom
 	}
 	return fmt.Errorf("%w: %s: %s", api.ErrNotFound, api.Printable(key), advice)
 }

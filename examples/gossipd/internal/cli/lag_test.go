@@ -30,6 +30,7 @@ func TestLag(t *testing.T) {
 		{`{"lag":{"seconds":9}}`, "status", "an unknown number of writes for 9s", ""},
 		{`{"ready":true,"lag":{},"withheld":2}`, "check", "ready", ""},
 		{`{"ready":true,"lag":{},"withheld":2}`, "check --max-lag 1h", "", "missing 2 keys because of size limits"},
+		{`{"ready":true,"lag":{},"usage":{"incomplete":true}}`, "check --max-lag 1h", "", "no room for some keys"},
 		{`{"withheld":2}`, "status", "2 with too large a value", ""},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -87,7 +87,7 @@ func checkCommand(c *client) *cobra.Command {
 when it joined. If it is not, print the reason and exit with status 1.
 
 A node stays ready if it falls behind later. With --max-lag, the check also fails if the node has been behind
-its peers for longer than that, or is missing keys because their values exceed --max-value. A node reports lag
+its peers for longer than that, or is missing keys because their values exceed --max-value or --max-bytes. A node reports lag
 after five to ten seconds, so shorter lag never fails the check. Only a node that has not caught up yet shows its
 missing writes at once, as progress in "gossipd status". Use --max-lag for monitoring rather than for a load
 balancer, because a burst of writes can put all nodes behind at the same time.`,
@@ -111,6 +111,8 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 				problem = fmt.Errorf("behind by %v", s.Lag)
 			case s.Withheld > 0:
 				problem = errors.New(describeWithheld(s.Withheld))
+			case isIncomplete(s):
+				problem = errors.New(noRoom)
 			}
 			if err := output(cmd, c, s, func(w io.Writer, _ api.Status) {
 				if problem == nil {

@@ -112,7 +112,7 @@ func usageRows(u api.Usage) [][]string {
 	}
 	rows := [][]string{{"data", fraction(u.Bytes, u.MaxBytes, flag) + " in " + countKeys(u.Keys)}}
 	if u.Incomplete {
-		rows = append(rows, []string{"missing keys", "no room: delete keys, or give this node more memory or a larger --max-bytes"})
+		rows = append(rows, []string{"missing keys", noRoom})
 	}
 	if u.MaxWriterBytes > 0 {
 		rows = append(rows, []string{"quota", fraction(u.WriterBytes, u.MaxWriterBytes, "--max-writer-bytes")})
@@ -134,6 +134,11 @@ func countKeys(n int) string {
 	}
 	return fmt.Sprintf("%d keys", n)
 }
+
+const noRoom = "this node has no room for some keys: delete keys, or give it more memory or a larger --max-bytes"
+
+// isIncomplete reports whether the node is missing keys because it has reached --max-bytes.
+func isIncomplete(s api.Status) bool { return s.Usage != nil && s.Usage.Incomplete }
 
 // describeWithheld explains that the node is missing n keys because of size limits, and what to do about it.
 func describeWithheld(n int) string {
