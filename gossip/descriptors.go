@@ -22,6 +22,10 @@ import (
 // Name in another node's descriptor is not validated; call [CheckName] before displaying it.
 type NodeDescriptor = gossippb.NodeDescriptor
 
+// MaxMeta is the maximum size of the Meta field of a [NodeDescriptor], in bytes. The limit is small because every
+// node holds every descriptor, and a node resends its descriptor whenever it is suspected of having failed.
+const MaxMeta = 4096
+
 // descriptorAddr returns the address that d advertises.
 func descriptorAddr(d *NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}
@@ -39,14 +43,14 @@ func descriptorAddr(d *NodeDescriptor) wire.Addr {
 // A node that has no ID yet takes the ID in desc, which must then also have an address. With Config.KeepNodeID, a
 // descriptor without an ID is published once Run has loaded the ID from the Store.
 //
-// All strings in desc must be valid UTF-8. Encode binary data, for example in base64, or store it under a separate
-// key.
+// All strings in desc must be valid UTF-8. Put binary data in desc.Meta, or store it under a separate key.
 //
 // The error wraps:
 //
 //   - ErrConfig if desc is nil or contains invalid UTF-8, or if the node has no ID yet and desc is missing the ID
 //     or the address;
 //   - ErrConfig if desc.Name fails CheckName, or differs from a non-empty Config.Name;
+//   - ErrTooLarge if desc.Meta is longer than [MaxMeta];
 //   - ErrNodeIDSet if the node already has a different ID;
 //   - ErrTooLarge, ErrLimit or ErrStopped in the same cases as for [Gossip.AddInfo].
 func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
@@ -109,6 +113,9 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	if field, text := invalidUTF8Field(desc); field != "" {
 		return nil, fmt.Errorf("%w: %s %s is not UTF-8: encode it or store it under a separate key",
 			ErrConfig, field, quoted(text))
+	}
+	if size := len(desc.GetMeta()); size > MaxMeta {
+		return nil, fmt.Errorf("%w: Meta has %d bytes, but the limit is %d", ErrTooLarge, size, MaxMeta)
 	}
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(desc)
 	if err != nil {

@@ -859,6 +859,7 @@ type NodeDescriptor struct {
 	Forgets       bool                   `protobuf:"varint,19,opt,name=forgets,proto3" json:"forgets,omitempty"`                   // set automatically by nodes that garbage-collect the origins of stopped nodes
 	Capabilities  uint64                 `protobuf:"varint,20,opt,name=capabilities,proto3" json:"capabilities,omitempty"`         // set automatically to the sum of the Capability values that the node supports
 	MaxBytes      uint64                 `protobuf:"varint,21,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // set automatically to the node's limit on the size of all entries; 0 means no limit
+	Meta          []byte                 `protobuf:"bytes,22,opt,name=meta,proto3" json:"meta,omitempty"`                          // optional metadata of the application, in any encoding
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -954,6 +955,13 @@ func (x *NodeDescriptor) GetMaxBytes() uint64 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *NodeDescriptor) GetMeta() []byte {
+	if x != nil {
+		return x.Meta
+	}
+	return nil
 }
 
 // KeyValue is one element of a SystemConfig.
@@ -2678,7 +2686,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\";\n" +
 	"\bLocality\x12/\n" +
-	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xdf\x02\n" +
+	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xf3\x02\n" +
 	"\x0eNodeDescriptor\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12=\n" +
 	"\aaddress\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\aaddress\x125\n" +
@@ -2688,7 +2696,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x04name\x18\x12 \x01(\tR\x04name\x12\x18\n" +
 	"\aforgets\x18\x13 \x01(\bR\aforgets\x12\"\n" +
 	"\fcapabilities\x18\x14 \x01(\x04R\fcapabilities\x12\x1b\n" +
-	"\tmax_bytes\x18\x15 \x01(\x04R\bmaxBytes\"N\n" +
+	"\tmax_bytes\x18\x15 \x01(\x04R\bmaxBytes\x12\x12\n" +
+	"\x04meta\x18\x16 \x01(\fR\x04meta\"N\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.grapevine.gossip.v1.ValueR\x05value\"E\n" +

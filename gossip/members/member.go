@@ -54,6 +54,9 @@ func (m Member) Descriptor() *gossip.NodeDescriptor {
 	return syskeys.DecodeDescriptor([]byte(m.descriptor))
 }
 
+// Meta returns a copy of the metadata in the member's latest descriptor, or nil if there is none.
+func (m Member) Meta() []byte { return m.Descriptor().GetMeta() }
+
 // String formats m for logs, as "node 3 at 10.0.0.1:7946, suspect" or, if the member has a name, as `node 3 "web-1"
 // at 10.0.0.1:7946, suspect`.
 func (m Member) String() string {

@@ -19,21 +19,28 @@ type Options struct {
 	Forget time.Duration
 }
 
-// A View is the member list as seen by one node. [View.Run] keeps it up to date. A View is safe for concurrent use.
+// A View is the member list as seen by one node. [View.Start] keeps it up to date. Once
+// [gossip.Gossip.WaitJoined] has returned, the list is complete and includes the node itself. A View is safe for
+// concurrent use.
 type View struct {
 	g    *gossip.Gossip
 	ran  atomic.Bool
-	done chan struct{} // closed when Run returns
+	done chan struct{} // closed when the View stops following the node
 
 	mu      sync.Mutex // guards the fields below
 	reducer *reducer
 	watches map[*watch]bool
 	timer   interface{ Stop() bool }
 	ended   bool
+
+	replayed bool                     // the reducer has received the entries that existed when the View started
+	version  uint64                   // see Version
+	counted  map[gossip.NodeID]Member // the member list as of version
 }
 
-// New returns a View of the members known to g. The View is empty until [View.Run] is called. New returns an error
-// wrapping [gossip.ErrConfig] if g is nil or opts.Forget is negative.
+// New returns a View of the members known to g. Until the View is started, it reports no events, and each read
+// computes the list from the node's replica. New returns an error wrapping [gossip.ErrConfig] if g is nil or
+// opts.Forget is negative.
 func New(g *gossip.Gossip, opts *Options) (*View, error) {
 	forget := time.Hour
 	if opts != nil && opts.Forget != 0 {
@@ -43,23 +50,56 @@ func New(g *gossip.Gossip, opts *Options) (*View, error) {
 		return nil, fmt.Errorf("members: %w: node %p, Forget %v", gossip.ErrConfig, g, forget)
 	}
 	return &View{g: g, done: make(chan struct{}), reducer: newReducer(forget),
-		watches: map[*watch]bool{}}, nil
+		watches: map[*watch]bool{}, counted: map[gossip.NodeID]Member{}}, nil
 }
 
-// Run keeps the View up to date until ctx is done or the node stops, and then returns nil. The View keeps its last
-// member list. Run may be called before the node is started.
-//
-// Run can be called only once; later calls return an error wrapping [gossip.ErrAlreadyRun]. The error wraps
-// [gossip.ErrStopped] if the node had already stopped, or [gossip.ErrLimit] if the node's command queue is full.
-func (v *View) Run(ctx context.Context) error {
-	if v.ran.Swap(true) {
-		return fmt.Errorf("members: %w", gossip.ErrAlreadyRun)
-	}
-	defer v.end()
-	events, err := v.g.Watch(ctx, "^(?:node|suspect):", &gossip.WatchOptions{Redundant: true})
+// Start keeps the View up to date in the background, until ctx is done, the node stops or stop is called. The View
+// then keeps its last member list. The function stop waits for the View's goroutines, and may be called more than
+// once. Start may be called before the node is started, and returns the same errors as [View.Run].
+func (v *View) Start(ctx context.Context) (stop func(), err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	events, err := v.subscribe(ctx)
 	if err != nil {
-		return fmt.Errorf("members: %w", err)
+		cancel()
+		return nil, err
 	}
+	go v.follow(ctx, events)
+	return func() {
+		cancel()
+		<-v.done
+	}, nil
+}
+
+// Run is like [View.Start], but blocks until ctx is done or the node stops, and then returns nil.
+//
+// A View can be run or started only once; later calls return an error wrapping [gossip.ErrAlreadyRun]. The error
+// wraps [gossip.ErrStopped] if the node had already stopped, or [gossip.ErrLimit] if the node's command queue is
+// full.
+func (v *View) Run(ctx context.Context) error {
+	events, err := v.subscribe(ctx)
+	if err == nil {
+		v.follow(ctx, events)
+	}
+	return err
+}
+
+// subscribe starts the watch of descriptors and suspicions. The option Sync makes Gossip.Sync and Gossip.WaitJoined
+// wait until the View has applied the entries. That cannot deadlock, because the View calls no application code.
+func (v *View) subscribe(ctx context.Context) (iter.Seq[gossip.Event], error) {
+	if v.ran.Swap(true) {
+		return nil, fmt.Errorf("members: %w", gossip.ErrAlreadyRun)
+	}
+	events, err := v.g.Watch(ctx, "^(?:node|suspect):", &gossip.WatchOptions{Redundant: true, Mark: true, Sync: true})
+	if err != nil {
+		v.end()
+		return nil, fmt.Errorf("members: %w", err)
+	}
+	return events, nil
+}
+
+// follow applies events to the member list until there are no more, and then ends the View.
+func (v *View) follow(ctx context.Context, events iter.Seq[gossip.Event]) {
+	defer v.end()
 	ctx, cancel := context.WithCancel(ctx)
 	var missing sync.WaitGroup
 	missing.Go(func() {
@@ -74,11 +114,17 @@ func (v *View) Run(ctx context.Context) error {
 		})
 	})
 	for e := range events {
-		v.step(func(now time.Time) { v.notify(v.reducer.apply(now, e)) })
+		v.step(func(now time.Time) {
+			if e.Kind == gossip.Replayed {
+				v.replayed = true
+				v.version++
+				return
+			}
+			v.notify(v.reducer.apply(now, e))
+		})
 	}
 	cancel()
 	missing.Wait()
-	return nil
 }
 
 func (v *View) end() {
@@ -119,9 +165,51 @@ func (v *View) notify(id gossip.NodeID) {
 	if id == 0 {
 		return
 	}
+	switch m := v.reducer.member(id); {
+	case m != nil && *m != v.counted[id]:
+		v.counted[id] = *m
+		v.version++
+	case m == nil && v.counted[id].NodeID != 0:
+		delete(v.counted, id)
+		v.version++
+	}
 	for w := range v.watches {
 		w.enqueue(id, false)
 	}
+}
+
+// isLive reports whether reads are served from v.reducer. The caller must hold v.mu.
+func (v *View) isLive() bool { return v.replayed || v.ended }
+
+// current returns the reducer that reads use. Until v.reducer has received the existing entries, it is a temporary
+// one that is filled from the node's replica, so that a read never returns a partial list just because the View's
+// goroutine has not been scheduled yet. The caller must hold v.mu.
+func (v *View) current() *reducer {
+	if v.isLive() {
+		return v.reducer
+	}
+	r, now := newReducer(v.reducer.forget), v.g.Clock().Now()
+	for _, prefix := range []string{"node:", "suspect:"} {
+		for key, info := range v.g.Infos(prefix) {
+			r.apply(now, gossip.Event{Kind: gossip.Added, Key: key, Info: info})
+		}
+	}
+	return r
+}
+
+// Version returns a number that increases whenever the member list changes: a member is added or removed, or its
+// state or descriptor changes. It is never 0, takes constant time and does not allocate, so a program can call it
+// for each request to check whether something that it derived from the list, such as a hash ring, is out of date.
+// Call Version before reading the list, so that a change between the two calls is not missed.
+//
+// Until the View has started, every call returns a new number. Versions of different Views are not comparable.
+func (v *View) Version() uint64 {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !v.isLive() {
+		v.version++
+	}
+	return v.version + 1
 }
 
 // Members returns all members on the list, sorted by ID. The list includes failed members, and members that left
@@ -130,10 +218,11 @@ func (v *View) notify(id gossip.NodeID) {
 func (v *View) Members() []Member {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	ids := v.reducer.listed()
+	r := v.current()
+	ids := r.listed()
 	all := make([]Member, len(ids))
 	for i, id := range ids {
-		all[i] = *v.reducer.member(id)
+		all[i] = *r.member(id)
 	}
 	return all
 }
@@ -150,7 +239,7 @@ func (v *View) Living() []Member {
 func (v *View) Member(id gossip.NodeID) (Member, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if m := v.reducer.member(id); m != nil {
+	if m := v.current().member(id); m != nil {
 		return *m, true
 	}
 	return Member{}, false
