@@ -1,14 +1,24 @@
-// Package grapevine is the root of Grapevine, an eventually consistent, in-memory key-value store that
-// you embed in a Go server. Every node holds a full replica, updates spread by gossip, and the last
+// Package grapevine starts a node of Grapevine, an eventually consistent, in-memory key-value store with cluster
+// membership that you embed in a Go server. Every node holds a full replica, updates spread by gossip, and the last
 // writer wins.
 //
-// This package contains no code. Most programs import some of the following:
+//	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "demo", Seeds: []string{"10.0.0.1:7946"}})
+//	if err != nil {
+//		return err
+//	}
+//	defer node.Close()
 //
-//   - [github.com/grapevine-go/grapevine/gossip] implements the node that a server embeds.
-//   - [github.com/grapevine-go/grapevine/transport/grpctransport] connects nodes over gRPC.
-//   - [github.com/grapevine-go/grapevine/resolver] discovers other nodes through DNS, files or HTTP.
+// When [Start] returns, the node has the cluster's entries and members. Write with [gossip.Gossip.Put] and
+// [gossip.Gossip.Delete], read with [gossip.Gossip.GetInfo] and [gossip.Gossip.Infos], follow changes with
+// [gossip.Gossip.Watch], and list the cluster with [Node.Members].
+//
+// This package is a thin layer over the following ones, and does not link gRPC:
+//
+//   - [github.com/grapevine-go/grapevine/gossip] implements the node, and provides typed keys.
 //   - [github.com/grapevine-go/grapevine/gossip/members] reports which nodes are alive, suspect, failed or gone.
-//   - [github.com/grapevine-go/grapevine/gossiptest] tests programs that embed a node.
+//   - [github.com/grapevine-go/grapevine/transport/streamtransport] connects nodes over TCP or TLS.
+//   - [github.com/grapevine-go/grapevine/resolver] discovers other nodes through DNS, files or HTTP.
 //
-// See examples/embed for a minimal program, README.md for an overview, and docs/guide for the user guide.
+// To test a program under simulated faults, set [Config.Host] to a host of
+// [github.com/grapevine-go/grapevine/gossiptest]. See README.md for an overview, and docs/guide for the user guide.
 package grapevine

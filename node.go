@@ -1,0 +1,120 @@
+package grapevine
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/storage/filestore"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// A Node is a running member of a cluster. Create one with [Start]. It is safe for concurrent use.
+//
+// A Node has all the methods of [gossip.Gossip]. Write entries with Put and Delete, read them with GetInfo and
+// Infos, and follow changes with Watch. Pass the field Gossip to typed keys and to other packages.
+type Node struct {
+	*gossip.Gossip
+
+	// Start sets these fields in order. After an error, the remaining ones are nil.
+	store      *filestore.Store // nil unless the node has opened Config.Dir
+	transport  transport.Transport
+	view       *members.View
+	stopView   func()
+	stopGossip func() error
+
+	// A channel takes the place of a sync.Once, because a goroutine that waits for a mutex would stall the virtual
+	// time of a simulation.
+	closing  atomic.Bool
+	closed   chan struct{}
+	closeErr error // may be read once the channel closed is closed
+}
+
+// A Member is a snapshot of one node of the cluster, with its name, address, state and metadata.
+type Member = members.Member
+
+// Addr returns the address at which other nodes reach this node. For TCP, it is valid in their [Config.Seeds].
+func (n *Node) Addr() string { return n.transport.Addr().String() }
+
+// Members returns the living members of the cluster, including this node, sorted by ID. A member that is suspected
+// of having failed counts as living until the suspicion is confirmed. The caller may modify the returned slice.
+func (n *Node) Members() []Member { return n.view.Living() }
+
+// MembersVersion returns a number that increases whenever the result of [Node.Members] changes. It is cheap enough
+// to call for each request; see [members.View.Version].
+func (n *Node) MembersVersion() uint64 { return n.view.Version() }
+
+// WatchMembers returns an iterator that yields a [members.Joined] event for each known member, and then every
+// change, until ctx is done or the node stops. A change of metadata is a [members.Updated] event. See
+// [members.View.Watch] for details.
+func (n *Node) WatchMembers(ctx context.Context) iter.Seq[members.Event] { return n.view.Watch(ctx) }
+
+// SetMeta replaces this node's metadata with a copy of meta. It never blocks: the change appears in the member
+// lists shortly afterward, and in this node's own list at the latest when [gossip.Gossip.Sync] returns.
+//
+// The error wraps [gossip.ErrTooLarge] if meta is longer than [gossip.MaxMeta], or [gossip.ErrStopped] if the node
+// has stopped.
+func (n *Node) SetMeta(meta []byte) error {
+	desc, err := n.GetNodeDescriptor(n.GetNodeID())
+	if err != nil { // another node has deleted the descriptor, or this node has left
+		desc = new(gossip.NodeDescriptor)
+	}
+	desc.Meta = meta
+	return n.SetNodeDescriptor(desc)
+}
+
+// Run blocks until ctx is done or the node stops, and then returns the result of [Node.Close]. The node runs
+// whether or not Run is called. Run suits a program that has nothing else to wait for, and makes a Node a
+// gossiptest.App.
+func (n *Node) Run(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+	case <-n.Done():
+	}
+	return n.Close()
+}
+
+// leaveTimeout is how long Close waits for the peers to confirm that the node has left.
+const leaveTimeout = 2 * time.Second
+
+// Close leaves the cluster, stops the node, and releases its address and directory. It waits up to two seconds for
+// the peers to confirm the departure, and then up to [gossip.Timers.Shutdown] for the node to stop. A missing
+// confirmation is not an error: peers that were not told report the node as failed.
+//
+// If the node had already stopped by itself, which [gossip.Gossip.Done] signals, Close returns the reason. It also
+// returns an error if the last changes could not be persisted. Later calls return the same result. Close must not
+// be called from a callback or a plugin, because it waits for those to return.
+func (n *Node) Close() error {
+	if !n.closing.Swap(true) {
+		n.closeErr = n.close()
+		close(n.closed)
+	}
+	<-n.closed
+	return n.closeErr
+}
+
+func (n *Node) close() (err error) {
+	switch {
+	case n.stopGossip != nil:
+		// A node whose store is still loading has not announced itself, and Leave would only wait for the store.
+		if n.Status().Incarnation != 0 {
+			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+			_, _ = n.Leave(ctx) // best effort; if the node has failed, stopGossip returns the reason
+			cancel()
+		}
+		err = n.stopGossip() // also closes the transport
+	case n.transport != nil:
+		err = n.transport.Close()
+	}
+	if n.stopView != nil {
+		n.stopView()
+	}
+	if n.store != nil {
+		err = errors.Join(err, n.store.Close())
+	}
+	return err
+}

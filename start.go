@@ -1,0 +1,195 @@
+package grapevine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/storage/filestore"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+// Start starts a node, and returns once the node has joined the cluster and received its entries and members, or
+// has found that no other node is reachable. A node that is alone keeps looking for its seeds; see
+// [gossip.Gossip.WaitJoined]. The caller must call [Node.Close].
+//
+// The context limits only the start, and canceling it later does not stop the node. Give it a deadline if the start
+// must not wait indefinitely for a slow peer or disk. Start does not modify cfg.
+//
+// If Start returns an error, it has released everything that it acquired. The error wraps:
+//
+//   - [gossip.ErrConfig] if a field of cfg is invalid;
+//   - the cause if the address or the directory cannot be used, such as [filestore.ErrInUse];
+//   - [transport.ErrUnauthorized] or [gossip.ErrOtherCluster] if the seeds refuse the node;
+//   - context.Cause(ctx) if ctx is done first;
+//   - any error of [gossip.Gossip.Run], such as [gossip.ErrDuplicateNodeID].
+func Start(ctx context.Context, cfg Config) (*Node, error) {
+	n := &Node{transport: cfg.Transport, closed: make(chan struct{})}
+	if err := n.start(ctx, &cfg); err != nil {
+		closeErr := n.Close()
+		if closeErr != nil && errors.Is(err, gossip.ErrStopped) {
+			err, closeErr = closeErr, nil // the node stopped by itself, and Close has returned the reason
+		}
+		return nil, fmt.Errorf("grapevine: start: %w%s", errors.Join(err, closeErr), hint(err))
+	}
+	return n, nil
+}
+
+// hint names the field to check for an error that comes from a lower layer, or returns "".
+func hint(err error) string {
+	switch {
+	case errors.Is(err, transport.ErrUnauthorized):
+		return " (check Config.Keys and Config.TLS)"
+	case errors.Is(err, gossip.ErrOtherCluster):
+		return " (check Config.Cluster and Config.Seeds)"
+	case errors.Is(err, gossip.ErrDuplicateNodeID):
+		return " (each node needs its own Config.Name)"
+	case errors.Is(err, gossip.ErrOtherStore):
+		return " (Config.Dir or Config.Store was used with another Name or Cluster)"
+	}
+	return ""
+}
+
+// start records each resource in n as soon as it has acquired it, so that Close can clean up after any error.
+func (n *Node) start(ctx context.Context, c *Config) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	cfg, err := n.open(c)
+	if err != nil {
+		return err
+	}
+	if c.Configure != nil {
+		c.Configure(&cfg)
+	}
+	setIdentity(&cfg, n.transport.Addr())
+	if n.Gossip, err = gossip.New(cfg); err != nil {
+		return err
+	}
+	// Set the descriptor before the node runs, so that no peer ever sees the member without its metadata.
+	if err := n.SetNodeDescriptor(&gossip.NodeDescriptor{Meta: c.Meta}); err != nil {
+		return err
+	}
+	if n.view, err = members.New(n.Gossip, nil); err != nil {
+		return err
+	}
+	background := context.WithoutCancel(ctx)
+	if n.stopView, err = n.view.Start(background); err != nil {
+		return err
+	}
+	// Gossip.Start would wait for a slow store without regard to ctx, so call Run directly.
+	running, cancel := context.WithCancel(background)
+	result := make(chan error, 1)
+	go func() { result <- n.Gossip.Run(running) }()
+	n.stopGossip = func() error {
+		cancel()
+		return <-result
+	}
+	_, err = n.WaitJoined(ctx)
+	return err
+}
+
+// open validates c, opens the directory and the listener, and returns the configuration of the gossip node.
+func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
+	seeds, err := c.seeds()
+	if err := errors.Join(c.check(), err); err != nil {
+		return cfg, fmt.Errorf("%w: %w", gossip.ErrConfig, err)
+	}
+	if c.Host != nil {
+		cfg = c.Host.Config()
+		if c.Dir == "" && len(c.Persist) == 0 {
+			cfg.Store = nil
+		}
+		if c.Name != "" {
+			cfg.NodeID = 0 // derive the ID from the name, as in production
+		}
+	} else {
+		cfg.Resolvers, cfg.Logger = seeds, slog.New(warningsOnly{slog.Default().Handler()})
+		if c.Dir != "" {
+			if n.store, err = openDir(c.Dir); err != nil {
+				return cfg, fmt.Errorf("Config.Dir: %w", err)
+			}
+			cfg.Store = n.store
+		}
+		if c.Transport == nil {
+			if cfg.Transport, err = listen(c); err != nil {
+				return cfg, err
+			}
+		}
+	}
+	cfg.ClusterID, cfg.Name, cfg.KeepInfos = c.Cluster, c.Name, c.Persist
+	cfg.Resolvers = append(cfg.Resolvers, c.Resolvers...)
+	override(&cfg.Transport, c.Transport)
+	override(&cfg.Clock, c.Clock)
+	override(&cfg.Store, c.Store)
+	override(&cfg.Logger, c.Logger)
+	n.transport = cfg.Transport
+	return cfg, nil
+}
+
+// override sets *field to value unless value is nil.
+func override[T comparable](field *T, value T) {
+	var unset T
+	if value != unset {
+		*field = value
+	}
+}
+
+func openDir(dir string) (*filestore.Store, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	return filestore.Open(dir)
+}
+
+// listen returns the default transport.
+func listen(c *Config) (transport.Transport, error) {
+	opts := streamtransport.Options{TLS: c.TLS}
+	fields := []string{"Config.Listen"} // the fields that the transport may reject
+	if c.Advertise != "" {
+		opts.Advertise = transport.MakeAddr("tcp", c.Advertise)
+		if path, ok := strings.CutPrefix(c.Advertise, "unix:"); ok {
+			opts.Advertise = transport.MakeAddr("unix", path)
+		}
+		fields = append(fields, "Config.Advertise")
+	}
+	if c.TLS != nil {
+		fields = append(fields, "Config.TLS")
+	}
+	if c.Keys != nil {
+		keys, err := transport.NewKeyring(c.Keys...)
+		if err != nil {
+			return nil, fmt.Errorf("Config.Keys: %w", err)
+		}
+		opts.TLS = keys.TLS()
+	}
+	t, err := streamtransport.Listen(c.listenAddress(), &opts)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", strings.Join(fields, " or "), err)
+	}
+	return t, nil
+}
+
+// setIdentity gives a node without a name one that is based on its address. The host name would not do, because
+// nodes on one machine share it. Nor would a random ID, because every crash would leave a failed member behind.
+func setIdentity(cfg *gossip.Config, addr transport.Addr) {
+	if cfg.Name != "" {
+		return
+	}
+	if gossip.CheckName(addr.String()) == nil {
+		cfg.Name = addr.String()
+	}
+	switch {
+	case cfg.NodeID != 0:
+	case cfg.Store != nil:
+		cfg.KeepNodeID = true // the store belongs to one ID, and the address may differ at the next start
+	default:
+		cfg.NodeID = gossip.MakeNodeID(addr.String())
+	}
+}
