@@ -144,7 +144,11 @@ func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
 
 // fits reports whether the record of k fits in the frame. The first entry always fits.
 func (f *frameBuilder) fits(k *store.Key) bool {
-	return f.entries == 0 || f.size()+f.reserved+f.entrySize(k) <= f.limit
+	room := f.limit - f.size() - f.reserved
+	if k, _ := f.newest(k); 2*len(k.Name())+len(k.Record.Value())+FrameOverhead <= room {
+		return true // the usual case, which saves computing the encoded size
+	}
+	return f.entries == 0 || f.entrySize(k) <= room
 }
 
 // entrySize returns an upper bound on the bytes that frameBuilder.entry writes for k.
