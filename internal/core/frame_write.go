@@ -194,6 +194,7 @@ func (e *env) bodyOf(rec *Record) wire.Body {
 // flush builds and sends one frame for l, if the link has something to send, is not busy and is within its rate
 // limit.
 func (w *writer) flush(l *link) {
+	w.departure.askDrained(l) // the backlog may have ended with a fragment
 	if l.out.busy || l.phase == closing || !w.state.maySend() || l.Up && l.out.hello == nil && w.now.Mono < w.sendsAt(l) {
 		return
 	}

@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -160,4 +161,32 @@ func TestLeavingNodeForwardsOthersWrites(t *testing.T) {
 			t.Fatal("the peer gets the ping request before it gets the last entry of the other node")
 		}
 	}
+}
+
+// If the node is sending the fragments of its last frame when it begins to drain, it must ask for confirmation after
+// them, and not with its next heartbeat.
+func TestDrainBeginsDuringFragments(t *testing.T) {
+	w, p := nodeWithPeer(t, nil)
+	p.close()
+	q := w.dialIn(t, 11, 1)
+	q.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord, Caps: wire.AllCaps})
+	w.add(1, "first", "v", 0)
+	q.send(frame(graft(core.Origin{Node: 1, Incarnation: w.nodes[1].core.Incarnation()}, 0)))
+	w.run(500 * ms)
+	q.drop()
+	w.slowSends = true
+	w.add(1, "large", strings.Repeat("v", 20_000), 0)
+	w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{N: 77, Op: core.OpDrain}})
+	sent := false
+	for range 10 {
+		w.run(10 * ms)
+		switch f := q.recv(); {
+		case f == nil:
+		case f.Reassembled:
+			sent = true
+		case f.Ping != nil && f.Ping.Ask && sent:
+			return
+		}
+	}
+	t.Errorf("entry sent: %t; want it, followed by a request for confirmation", sent)
 }
