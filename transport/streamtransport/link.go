@@ -33,7 +33,7 @@ type link struct {
 	raw        net.Conn
 	conn       net.Conn // the TLS connection on top of l.raw, or l.raw itself without TLS
 	peer       transport.Peer
-	names      []string // the names in the peer's verified TLS certificate
+	names      []string // the peer's authenticated names
 	isAccepted bool
 	closed     atomic.Bool
 
@@ -73,12 +73,13 @@ func (l *link) handshake(ctx context.Context, to transport.Addr) error {
 	return l.readGreeting()
 }
 
-// readGreeting reads the peer's greeting. If the peer sends anything else, the error tries to identify its
-// protocol.
+// readGreeting reads the peer's greeting, and then records the peer's names. If the peer sends anything else, the
+// error tries to identify its protocol.
 func (l *link) readGreeting() error {
 	var line [len(greeting)]byte
 	n, err := io.ReadFull(l.conn, line[:])
 	if string(line[:n]) == greeting {
+		l.identify()
 		return nil
 	}
 	if n == 0 {
@@ -122,10 +123,6 @@ func (l *link) startTLS(ctx context.Context, to transport.Addr) error {
 			return fmt.Errorf("%w: %w", transport.ErrUnauthorized, err)
 		}
 		return err
-	}
-	state := conn.ConnectionState()
-	if l.names = endpoint.Identities(&state); len(l.names) > 0 {
-		l.peer.Identity = l.names[0]
 	}
 	return nil
 }
@@ -197,7 +194,7 @@ func (l *link) closedErr(operation string, cause error) error {
 // Peer describes the remote side of the link.
 func (l *link) Peer() transport.Peer { return l.peer }
 
-// Names returns the names in the peer's certificate.
+// Names returns the peer's authenticated names.
 func (l *link) Names() []string { return l.names }
 
 // Close closes the connection.

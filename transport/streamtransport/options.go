@@ -47,12 +47,12 @@ type Options struct {
 	Advertise transport.Addr
 
 	// Listener, if not nil, supplies incoming connections, and the address passed to Listen must be empty. The
-	// Transport takes ownership of the listener and closes it. The listener must return unencrypted connections; if
-	// TLS is set, the Transport adds it.
+	// Transport takes ownership of the listener and closes it. If TLS is set, the Transport adds it to
+	// the listener's connections. Connections that are already secure can implement [Authenticated] instead.
 	Listener net.Listener
 
-	// Dialer opens the connection for a dialed link. Its ctx is canceled when the dial attempt is over. It must
-	// return an unencrypted connection; if TLS is set, the Transport adds it.
+	// Dialer opens the connection for a dialed link. Its ctx is canceled when the dial attempt is over. If TLS is
+	// set, the Transport adds it to the connection. One that is already secure can implement [Authenticated] instead.
 	//
 	// If Dialer is nil, the default supports the networks "tcp" and "unix" and tries all addresses of a host name.
 	// Because ctx has no deadline, a net.Dialer moves on from an unresponsive address only if its Timeout is set,

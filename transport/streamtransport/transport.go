@@ -175,8 +175,11 @@ func comparableConn(conn net.Conn) net.Conn {
 	if reflect.ValueOf(conn).Comparable() {
 		return conn
 	}
-	return &struct{ net.Conn }{conn}
+	return &boxedConn{conn}
 }
+
+// A boxedConn is the wrapper that comparableConn returns.
+type boxedConn struct{ net.Conn }
 
 // hideContext flattens err to plain text if it wraps a context error. Such an error comes from a context inside the
 // Dialer, and the caller must not mistake it for the cancellation of its own context.

@@ -1,0 +1,46 @@
+package streamtransport
+
+import (
+	"crypto/tls"
+	"net"
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+)
+
+// Authenticated is an optional interface for the connections of [Options.Listener] and [Options.Dialer]. A
+// connection that is already secure, such as a QUIC stream or an SSH channel, implements it to report who the peer
+// is, so that gossip.Admission can check the peer. It is ignored if [Options.TLS] is set.
+type Authenticated interface {
+	net.Conn
+
+	// PeerNames returns the names that the connection has verified for the peer, or none if the peer is not
+	// authenticated. The node trusts the names, so never return a name that the peer has merely claimed.
+	//
+	// PeerNames is called once, after data has been read from the connection. It must not block. The transport
+	// copies the result.
+	PeerNames() []string
+}
+
+// CertificateNames returns the names in the peer's verified certificate, as the transport does for [Options.TLS]:
+// its URIs, or else its common name, or else its DNS names. It returns nil if crypto/tls did not verify the
+// certificate. Use it to implement [Authenticated] for a protocol that is based on TLS.
+func CertificateNames(state tls.ConnectionState) []string {
+	return slices.Clone(endpoint.Identities(&state))
+}
+
+// identify records the peer's authenticated names. The handshake must be complete.
+func (l *link) identify() {
+	conn := l.conn
+	if boxed, ok := conn.(*boxedConn); ok {
+		conn = boxed.Conn
+	}
+	if l.transport.opts.TLS != nil {
+		l.names = CertificateNames(conn.(*tls.Conn).ConnectionState())
+	} else if a, ok := conn.(Authenticated); ok {
+		l.names = slices.DeleteFunc(slices.Clone(a.PeerNames()), func(name string) bool { return name == "" })
+	}
+	if len(l.names) > 0 {
+		l.peer.Identity = l.names[0]
+	}
+}
