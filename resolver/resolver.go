@@ -56,6 +56,34 @@ type Resolver interface {
 	Resolve(ctx context.Context) ([]transport.Addr, error)
 }
 
+// Watcher is an optional interface for a [Resolver] that can tell when its source changes, as a client of
+// Kubernetes, Consul or etcd can. The node then learns of new seeds immediately instead of at its next periodic
+// lookup. The periodic lookups continue, so a missed change only causes a delay.
+type Watcher interface {
+	Resolver
+
+	// Watch watches the source until ctx is done, and must return then. It must call changed whenever the result
+	// of Resolve has changed, once Resolve returns the new result. If it may have missed a change while it was
+	// connecting to the source, it should call changed as well.
+	//
+	// The function changed never blocks, and may be called from any goroutine and at any rate. The node merges the
+	// calls into at most one extra lookup per gossip.Timers.Resolve.
+	//
+	// If Watch returns an error before ctx is done, the node logs the error and calls Watch again, with exponential
+	// backoff. If it returns nil, there is nothing to watch and the node does not call it again. Each node that
+	// uses the resolver calls Watch, concurrently with Resolve.
+	Watch(ctx context.Context, changed func()) error
+}
+
+// Watch calls r.Watch if r is a [Watcher], and otherwise returns nil immediately. A resolver that wraps another one
+// uses it to forward the optional method.
+func Watch(ctx context.Context, r Resolver, changed func()) error {
+	if w, ok := r.(Watcher); ok {
+		return w.Watch(ctx, changed)
+	}
+	return nil
+}
+
 // Func adapts an ordinary function to a [Resolver]. The function must satisfy the contract of Resolve, and in
 // particular must be safe for concurrent use.
 type Func func(ctx context.Context) ([]transport.Addr, error)

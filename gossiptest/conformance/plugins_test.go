@@ -2,6 +2,7 @@ package conformance_test
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"sync"
@@ -145,3 +146,33 @@ func TestSkewedClock(t *testing.T) {
 		},
 	})
 }
+
+// Stream is a connection of a protocol that is based on TLS, such as QUIC.
+type Stream struct {
+	net.Conn
+	State tls.ConnectionState
+}
+
+func (s Stream) PeerNames() []string { return streamtransport.CertificateNames(s.State) }
+
+// Watched adds change notifications to a resolver.
+type Watched struct {
+	resolver.Resolver
+	Events <-chan struct{} // receives a value after each change to the source
+}
+
+func (w Watched) Watch(ctx context.Context, changed func()) error {
+	for {
+		select {
+		case <-w.Events:
+			changed()
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+var (
+	_ streamtransport.Authenticated = Stream{}
+	_ resolver.Watcher              = Watched{}
+)

@@ -38,7 +38,8 @@ type ResolverHarness struct {
 
 	// Changing returns a resolver and a function that changes the resolver's source data and returns the new set of
 	// addresses. The function is called several times. If Changing is nil, the "of-the-moment" case, which checks
-	// that results are fresh, is omitted. That is appropriate for a resolver whose result never changes.
+	// that results are fresh, is omitted. That is appropriate for a resolver whose result never changes. For a
+	// [resolver.Watcher], the case runs Watch and waits for it to report each change.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
@@ -314,12 +315,41 @@ func (tr *resolverTrial) answers(ctx context.Context, want string, right func(ad
 	}
 }
 
+// tryFreshResults checks that Resolve reflects each change. A resolver.Watcher may take its time, but must report
+// the change, and must stop watching when its context is done. Otherwise the case hangs.
 func tryFreshResults(ctx context.Context, tr *resolverTrial) {
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	changed, ended := make(chan struct{}, 1), make(chan struct{})
+	var watchErr error // may be read once ended is closed
+	go func() {
+		defer close(ended)
+		watchErr = resolver.Watch(watching, tr.r, func() {
+			select {
+			case changed <- struct{}{}:
+			default:
+			}
+		})
+	}()
+	if _, ok := tr.r.(resolver.Watcher); ok {
+		tr.waitIdle(ctx) // let Watch subscribe before the first change
+	}
 	for n := range 4 {
 		var want []transport.Addr
 		tr.onTest(ctx, func() { want = tr.change() })
+		for reported := false; !reported; {
+			select {
+			case <-changed:
+				reported = wantAddrs(ctx, tr.r, want) == nil
+			case <-ended:
+				tr.mustAfter("watch", watchErr)
+				reported = true
+			}
+		}
 		for range 2 {
 			tr.mustAfter(fmt.Sprintf("after %d changes", n+1), wantAddrs(ctx, tr.r, want))
 		}
 	}
+	stop()
+	<-ended
 }

@@ -14,11 +14,13 @@ import (
 type Resolver struct {
 	ResolveFunc func(ctx context.Context) ([]transport.Addr, error) // implements Resolve
 
-	// Base, if not nil, handles Resolve when ResolveFunc is nil.
+	// Base, if not nil, handles the methods whose function is nil.
 	Base resolver.Resolver
+
+	WatchFunc func(ctx context.Context, changed func()) error // implements Watch
 }
 
-var _ resolver.Resolver = (*Resolver)(nil)
+var _ resolver.Watcher = (*Resolver)(nil)
 
 // Resolve calls ResolveFunc.
 func (r *Resolver) Resolve(ctx context.Context) ([]transport.Addr, error) {
@@ -29,6 +31,14 @@ func (r *Resolver) Resolve(ctx context.Context) ([]transport.Addr, error) {
 		return r.Base.Resolve(ctx)
 	}
 	return nil, nil
+}
+
+// Watch calls WatchFunc. By default it returns nil, which means that there is nothing to watch.
+func (r *Resolver) Watch(ctx context.Context, changed func()) error {
+	if r.WatchFunc != nil {
+		return r.WatchFunc(ctx, changed)
+	}
+	return resolver.Watch(ctx, r.Base, changed)
 }
 
 // Clock is a fake clock.Clock. By default, it behaves like clock.System.
