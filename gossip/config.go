@@ -26,7 +26,8 @@ const MaxPeers = 10
 // Config configures a node. Only Transport is required.
 type Config struct {
 	// ClusterID identifies the cluster. The node refuses peers that have a different cluster ID. If ClusterID is
-	// empty, the node adopts the ID of the first peer that has one.
+	// empty, the node adopts the ID of the first peer that has one. It also logs a warning, because a stale or
+	// mistyped address can then merge two unrelated clusters, with all their entries.
 	ClusterID string
 
 	// Transport dials and accepts links, the connections to other nodes. [Gossip.Run] closes it before returning.

@@ -51,7 +51,8 @@ var (
 	// newer release in a format that this release cannot read.
 	ErrOtherStore = infodb.ErrOtherStore
 
-	// ErrBadKey means that a key is empty, too long, or not valid UTF-8.
+	// ErrBadKey means that a key is empty, too long or not valid UTF-8, or that a write would replace a node's
+	// descriptor with other data (see [KeyNodeIDPrefix]).
 	ErrBadKey = errors.New("gossip: bad key")
 
 	// ErrTooLarge means that a value exceeds Limits.Value, or that an entry is too large for the Transport.

@@ -57,6 +57,7 @@ type Gossip struct {
 	unreachable  sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
 	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
+	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
 
 	usageCache usageCache
 
@@ -141,6 +142,9 @@ func New(cfg Config) (*Gossip, error) {
 		g.report(logEvent{level: slog.LevelWarn,
 			text: "the transport's frame limit is below the configured Limits; larger entries will be refused",
 			args: []any{"allowed", allowed, "carried", g.limits.info}})
+	}
+	for _, prefix := range cfg.KeepInfos {
+		g.warnIfPattern("Config.KeepInfos", prefix)
 	}
 	return g, nil
 }

@@ -127,12 +127,17 @@ func (s *isolation) warn() {
 	others := len(all) == 0 || slices.ContainsFunc(all, isOther)
 	if others || !s.selfOnlyLogged {
 		var texts []string
+		if err := s.incarnation.err; err != nil {
+			texts = append(texts, "the node cannot write to its Store: "+reasonText(err))
+		} else if s.state.incarnation == 0 {
+			texts = append(texts, "the node is waiting for a write to its Store")
+		}
 		for _, a := range all[:min(len(all), maxLoggedAttempts)] {
 			texts = append(texts, a.String())
 		}
 		e := logEvent{level: slog.LevelWarn, text: "no link to any peer", unlimited: true,
 			args: append(s.duration(), "why", strings.Join(texts, "; "))}
-		if more := len(all) - len(texts); more > 0 {
+		if more := len(all) - maxLoggedAttempts; more > 0 {
 			e.args = append(e.args, "more", more)
 		}
 		if others {
@@ -162,7 +167,7 @@ func (s *isolation) failures() (all []Attempt) {
 		switch {
 		case r.lastErr != nil:
 			add(Attempt{Resolver: r.name}, r.returnedAt, r.lastErr)
-		case !r.succeeded:
+		case !r.succeeded && s.state.incarnation != 0: // no resolver is called before the incarnation is persisted
 			add(Attempt{Resolver: r.name}, s.since, errNoResponseYet)
 		}
 	}

@@ -30,6 +30,8 @@ type resolverState struct {
 	round    uint64 // the round in which the resolver was last called
 	calledAt int64  // monotonic time when the last call started
 	cancel   func() // cancels the call in progress; nil if there is no such call
+
+	watch resolverWatch
 }
 
 func newResolverStates(resolvers []resolver.Resolver) (all []*resolverState) {
@@ -170,7 +172,10 @@ func (r *resolvers) callTimeout() time.Duration {
 	return resolveTimeout
 }
 
+// call calls s in the background, as part of the current round if one is in progress.
 func (r *resolvers) call(s *resolverState) {
+	r.startWatch(s)
+	s.watch.stale = false
 	ctx, cancel := r.g.withTimeout(r.ctx, r.callTimeout())
 	r.pending++
 	s.cancel, s.round, s.calledAt = cancel, r.round, r.g.lastInput.Load()
@@ -183,6 +188,7 @@ func (r *resolvers) call(s *resolverState) {
 		s.cancel = nil
 		if slices.Contains(r.all, s) { // ignore a resolver that SetResolvers has replaced
 			r.handleResult(s, addrs, err)
+			r.refresh(s)
 		}
 	})
 }
@@ -332,6 +338,9 @@ func (r *resolvers) replace(sources []resolver.Resolver) {
 	for _, s := range r.all {
 		if s.cancel != nil {
 			s.cancel()
+		}
+		if s.watch.stop != nil {
+			s.watch.stop()
 		}
 	}
 	r.all = newResolverStates(sources)

@@ -26,7 +26,8 @@ const (
 	// KeyStorePrefix is the first component of the keys under which an application describes its data stores.
 	KeyStorePrefix = "store"
 
-	// KeyNodeIDPrefix is the first component of the keys that hold node descriptors.
+	// KeyNodeIDPrefix is the first component of the keys that hold node descriptors, such as "node:7". Do not use it
+	// for other data. Such a write fails with [ErrBadKey] if the node is known, and logs a warning otherwise.
 	KeyNodeIDPrefix = "node"
 
 	// KeySuspectPrefix is the first component of the keys that hold suspicions, which report that a node may have
@@ -77,8 +78,10 @@ func MakeStoreKey(id StoreID) string {
 // MakePrefixPattern returns a regular expression, for use with [Gossip.RegisterCallback], that matches exactly the
 // keys that start with prefix and a colon. These are the keys that [MakeKey] builds from prefix and at least one
 // more component. The expression is anchored at both ends.
+//
+// The prefix may include the colon, as it does for [Gossip.Infos]: "load" and "load:" give the same expression.
 func MakePrefixPattern(prefix string) string {
-	return "^" + regexp.QuoteMeta(prefix+separator) + "(?s:.*)$"
+	return "^" + regexp.QuoteMeta(strings.TrimSuffix(prefix, separator)+separator) + "(?s:.*)$"
 }
 
 // quoted quotes key for use in an error message, truncating it if it is long.

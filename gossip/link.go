@@ -96,6 +96,35 @@ type links struct {
 	*loop
 	open   map[core.LinkID]*link
 	lastID core.LinkID
+	held   []*link // incoming links that wait for the first incarnation to be persisted; bounded by Gossip.accept
+}
+
+// accepted passes an incoming link to the core, if the node can respond on it.
+//
+// The core sends nothing until its incarnation is persisted. If it admitted a link before that, the link would time
+// out, and both logs would blame the peer for a fault of the Store. The link is therefore held while the first write
+// is in progress, and closed while writes fail.
+func (l *links) accepted(k *link) {
+	_, isCall := k.conn.(*call) // a call of Gossip.Gossip has no timeout of its own, so it can wait in the core
+	switch {
+	case !isCall && l.incarnation.err != nil:
+		l.serve(k) // the link's goroutines close the connection and release its slot
+		l.close(k.id)
+	case !isCall && l.state.incarnation == 0 && l.g.cfg.Store != nil:
+		l.held = append(l.held, k)
+	default:
+		l.serve(k)
+		l.step(core.Input{Kind: core.InAccepted, Link: k.id})
+	}
+}
+
+// releaseHeld reconsiders the held links after an attempt to persist the incarnation.
+func (l *links) releaseHeld() {
+	held := l.held
+	l.held = nil
+	for _, k := range held {
+		l.accepted(k)
+	}
 }
 
 // serve assigns an ID to k, and starts its reader and writer goroutines.
@@ -160,6 +189,9 @@ func (l *links) closed(k *link, err error) {
 }
 
 func (l *links) closeAll() {
+	for _, k := range l.held {
+		l.closeNow(k)
+	}
 	for _, id := range slices.Sorted(maps.Keys(l.open)) {
 		l.open[id].release()
 		l.closeNow(l.open[id])

@@ -4,6 +4,7 @@
 //   - gossip.go, config.go, run.go: the Gossip type, its configuration, and starting and stopping it.
 //   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
+//   - writes_bulk.go, misuse.go: the outcome of bulk writes, and errors and warnings for likely mistakes.
 //   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
@@ -14,7 +15,7 @@
 //   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
 //     to it, and loop_jobs.go runs its background work and timers.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
-//   - join.go, join_resolve.go: finding the cluster, and explaining why the node has no link.
+//   - join.go, join_resolve.go, join_watch.go: finding the cluster, and explaining why the node has no link.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
 //   - store.go, store_infos.go, store_peers.go, store_restore.go: what is persisted, and when.
 //   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
@@ -143,8 +144,7 @@ func (l *loop) handle(m message) {
 		if k, ok := m.body.(*dialing); ok {
 			l.dials.linked(k, m.link)
 		} else {
-			l.links.serve(m.link)
-			l.step(core.Input{Kind: core.InAccepted, Link: m.link.id})
+			l.links.accepted(m.link)
 		}
 	case inCommand:
 		l.handleCommand(m.body.(*command))
@@ -173,6 +173,9 @@ func (l *loop) handleCommand(c *command) {
 	}
 	if c.Op == core.OpLeave {
 		l.peers.leave(l.addresses.sorted())
+	}
+	if c.Op == core.OpAdd || c.Op == core.OpDelete {
+		l.warnIfReserved(c)
 	}
 	l.calls[c.N] = c
 	c.Unseen = c.Op == core.OpDelete
@@ -236,6 +239,9 @@ func (l *loop) step(in core.Input) {
 	l.lag.update(now.Mono)
 	if n := l.core.Grafts(); n != l.g.stats.grafts.Load() {
 		l.g.stats.grafts.Store(n)
+	}
+	if len(out.Sends) > 0 {
+		l.g.stats.infosSent.Store(l.core.InfosSent())
 	}
 	if out.Links {
 		l.state.links = l.core.Links()
@@ -384,7 +390,9 @@ func (l *loop) complete(r core.Reply) {
 		c.reply <- response{peers: r.Peers, err: err}
 	case err != nil && c.bulk != nil:
 		l.g.stats.infosRefused.Add(1)
-		c.bulk.refused(fmt.Errorf("add info %s: %w", quoted(c.Key), err))
+		c.bulk.refused(c.Key, fmt.Errorf("add info %s: %w", quoted(c.Key), err))
+	case c.bulk != nil:
+		c.bulk.processed(l.g, &c.Command)
 	case err != nil:
 		l.commandRefused(c, err)
 	}

@@ -151,26 +151,6 @@ func (q *commands) pendingMatching(wanted func(key string) bool) map[string]pend
 	return found
 }
 
-// bulk collects the outcome of one AddInfos or SetAll call. Both the caller and the loop can refuse entries, so the
-// results are atomic.
-type bulk struct {
-	size  int
-	bad   atomic.Int64          // number of refused entries
-	first atomic.Pointer[error] // error of the first refused entry
-}
-
-func (b *bulk) refused(err error) {
-	b.first.CompareAndSwap(nil, &err)
-	b.bad.Add(1)
-}
-
-func (b *bulk) err() error {
-	if bad := b.bad.Load(); bad > 0 {
-		return fmt.Errorf("%d of %d entries were refused; first error: %w", bad, b.size, *b.first.Load())
-	}
-	return nil
-}
-
 // pendingCalls holds the commands that the loop has started but not completed, indexed by Command.N.
 type pendingCalls map[uint64]*command
 

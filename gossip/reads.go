@@ -89,6 +89,7 @@ func (g *Gossip) GetInfoProto(key string, msg proto.Message) error {
 // The first read of a prefix scans all entries. A prefix that is read repeatedly is indexed, and later reads take
 // time in proportion to their results.
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
+	g.warnIfPattern("Infos", prefix)
 	return func(yield func(string, Info) bool) {
 		now := g.now()
 		for key, h := range g.lookupPrefix(prefix, now) {
@@ -203,15 +204,35 @@ func (g *Gossip) writerOf(r *core.Record) NodeID {
 	return NodeID(r.Node)
 }
 
-// MaxHops returns the largest [Info.Hops] of any live entry in the replica.
+// MaxHops returns the distance, in links, to the most distant member. A linked peer is at distance 1. For any other
+// member, the distance is the [Info.Hops] of its latest live entry, so a shorter path shows with the member's next
+// write. A caller of [Gossip.Gossip] counts as a member while it holds a connection slot.
+//
+// MaxHops scans all entries.
 func (g *Gossip) MaxHops() uint32 {
-	var hops uint32
+	latest := make(map[uint64]*core.Record) // by writer
 	now := g.now().Mono
 	g.records.Each(func(rec *core.Record) {
-		if readindex.IsLive(rec, now) {
-			hops = max(hops, rec.Hops)
+		old := latest[rec.Node]
+		isLater := old == nil || rec.Incarnation > old.Incarnation || rec.Incarnation == old.Incarnation && rec.Seq > old.Seq
+		if isLater && !rec.IsStored() && readindex.IsLive(rec, now) {
+			latest[rec.Node] = rec
 		}
 	})
+	var hops uint32
+	for _, k := range g.snapshot.Load().links {
+		if rec := latest[k.Node]; rec != nil && k.Caller {
+			hops = max(hops, rec.Hops)
+		} else if rec != nil && k.Admitted {
+			hops = max(hops, 1)
+			delete(latest, k.Node)
+		}
+	}
+	for node, rec := range latest {
+		if rec.Hops > hops && g.descriptorRecord(NodeID(node)) != nil {
+			hops = rec.Hops
+		}
+	}
 	return hops
 }
 

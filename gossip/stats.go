@@ -13,6 +13,7 @@ type Stats struct {
 	FramesSent, FramesReceived uint64 // frames on links and in calls to Gossip.Gossip
 	BytesSent, BytesReceived   uint64 // total size of those frames, excluding transport overhead
 
+	InfosSent     uint64 // entries sent to peers, counted once per peer
 	InfosReceived uint64 // entries received from peers, including duplicates
 	InfosTaken    uint64 // received entries that were new to this node, excluding deletions
 	InfosRefused  uint64 // local or remote entries that this node rejected
@@ -70,7 +71,7 @@ type Stats struct {
 	EventsDropped   uint64 // events dropped because the Logger or Observer was slow or panicked
 	ClocksAhead     uint64 // entries with a timestamp more than Timers.MaxSkew in the future
 	LimitHits       uint64 // times that a peer's data was rejected because of Limits.Infos, Bytes or Origins
-	ResolverErrors  uint64 // Resolver lookups that failed, timed out or panicked
+	ResolverErrors  uint64 // Resolver lookups and watches that failed, timed out or panicked
 	StoreErrors     uint64 // failed writes to the Store
 }
 
@@ -123,7 +124,7 @@ type counters struct {
 	badSystemConfigs                                      atomic.Uint64
 	commandsDropped, eventsDropped                        atomic.Uint64
 	clocksAhead, limitHits, resolverErrors, storeErrors   atomic.Uint64
-	grafts                                                atomic.Uint64
+	grafts, infosSent                                     atomic.Uint64
 	delays                                                [DelayBuckets]atomic.Uint64
 	delaySum                                              atomic.Int64
 }
@@ -141,6 +142,7 @@ func (c *counters) load() Stats {
 		FramesReceived:     c.framesReceived.Load(),
 		BytesSent:          c.bytesSent.Load(),
 		BytesReceived:      c.bytesReceived.Load(),
+		InfosSent:          c.infosSent.Load(),
 		InfosReceived:      c.infosReceived.Load(),
 		InfosTaken:         c.infosTaken.Load(),
 		InfosRefused:       c.infosRefused.Load(),

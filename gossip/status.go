@@ -35,6 +35,10 @@ type Status struct {
 	// there is one. These entries do not count as Lag.
 	Withheld int
 
+	// CallbacksPending is the number of changes that are queued for callbacks and watches, summed over all of them.
+	// [Gossip.Callbacks] identifies a slow one.
+	CallbacksPending int
+
 	NodeID    NodeID // the node's ID, or 0 if it does not have one yet
 	ClusterID string // the cluster ID, or "" if it is not known yet
 
@@ -137,6 +141,9 @@ func (g *Gossip) Status() Status {
 	}
 	if s.running {
 		status.CaughtUp, status.Lag, status.Withheld = s.caughtUp, s.lag, int(g.withheld.Load())
+		for w := range g.watches.Range {
+			status.CallbacksPending += w.(*watch).backlog()
+		}
 		expired := s.sentinel && !readindex.IsLive(g.records.Get(KeySentinel), g.now().Mono)
 		status.Partitioned = expired || !s.hasLink() && s.hasOthers
 		status.Ready = s.incarnation != 0 && !status.Partitioned && !g.commands.left.Load()

@@ -201,6 +201,7 @@ func (s *storedIncarnation) writeFinal() {
 }
 
 func (s *storedIncarnation) noteWritten(failed error) {
+	defer s.links.releaseHeld()
 	if failed != nil {
 		return
 	}

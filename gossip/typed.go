@@ -217,7 +217,7 @@ func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, 
 		}
 		if err != nil {
 			b.size++
-			b.refused(err)
+			b.refused(member.name, err)
 			continue
 		}
 		v.Info.Value = val

@@ -81,6 +81,9 @@ func (g *Gossip) WaitJoined(ctx context.Context) (joined bool, err error) {
 	if r.err == nil {
 		r.err = g.Sync(ctx)
 	}
+	if s := g.snapshot.Load(); r.err != nil && s.incarnation == 0 && s.storeError != nil {
+		r.err = fmt.Errorf("%w: the node cannot write to its Store: %v", r.err, s.storeError)
+	}
 	if r.err != nil {
 		return false, fmt.Errorf("wait until the node has joined: %w", r.err)
 	}

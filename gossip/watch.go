@@ -85,10 +85,10 @@ func (g *Gossip) watch(text string, options *WatchOptions) (*watch, error) {
 		return nil, err
 	}
 	p := keymatch.Prefix(text)
-	if !opts.Prefix {
-		if p, err = keymatch.Parse(text); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
-		}
+	if opts.Prefix {
+		g.warnIfPattern("WatchOptions.Prefix", text)
+	} else if p, err = keymatch.Parse(text); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	return g.watchPattern(p, text, opts)
 }

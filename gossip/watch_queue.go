@@ -308,6 +308,13 @@ func (w *watchQueue) waitingSince() int64 {
 	return 0
 }
 
+// backlog returns the number of events that the consumer has not taken yet.
+func (w *watchQueue) backlog() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.replay.size + w.live.size - w.live.barriers
+}
+
 // A queuedEvent is an element of an eventQueue: an event for the consumer, or a barrier for a Sync call. The zero
 // value marks a removed element.
 type queuedEvent struct {

@@ -29,7 +29,7 @@ import (
 //
 // The TTL is measured from the version, and reads report the version as [Info.Stamp]. Unlike with AddInfo, local
 // reads do not see the value until the node has processed the call, because only then is it known whether the write
-// wins. Use [Gossip.Sync] to wait for that.
+// wins. To read your own write, use [Gossip.Put] with [WriteOptions.Version], which returns once that is known.
 //
 // AddInfoAt returns the same errors as AddInfo. In addition, the error wraps [ErrExpired] if the TTL has already
 // elapsed, or [ErrConfig] if the version is not between the years 1970 and 2262. A version more than
@@ -92,19 +92,25 @@ func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 //
 // AddInfos is an advanced call for bulk loads. To write one entry, use [Gossip.Put].
 //
-// Only the Value, Stamp and TTL of each Info are used. An Info with a zero Stamp is written as by [Gossip.AddInfo]
-// and overwrites any existing value, so make sure that restored data includes its timestamps. An Info with a Stamp
-// is written as by [Gossip.AddInfoAt]: it replaces only older entries, and is skipped if it has already expired.
-// The output of [Gossip.Infos] can therefore be copied unchanged to another cluster.
+// An Info with a zero Stamp is written as by [Gossip.AddInfo] and overwrites any existing value, so make sure that
+// restored data includes its timestamps. An Info with a Stamp is written as by [Gossip.AddInfoAt]: it replaces only
+// older entries, and is skipped if it has already expired. The output of [Gossip.Infos] can therefore be copied
+// unchanged to another cluster. Skipping an entry is not an error; [Gossip.Import] lists the skipped entries.
 //
-// If an entry cannot be written, AddInfos continues with the rest. It then returns an error that gives the number
-// of failures and wraps the first of them, which is one of the errors of AddInfo, or ErrLimit if the node has
+// The TTL of an Info decides when it expires. If TTL is zero, Expires does, except in an Info that came from a read
+// (its NodeID is set), so that clearing the TTL of such an Info makes the entry permanent.
+//
+// If an entry cannot be written, AddInfos continues with the rest. It then returns a [*BulkError] that lists the
+// failures and wraps the first of them, which is one of the errors of AddInfo, or ErrLimit if the node has
 // reached [Limits.Infos]. AddInfos stops early only if ctx is done or the node stops, in which case the error wraps
 // context.Cause(ctx) or [ErrStopped].
 //
 // AddInfos blocks until the node is running and has processed the writes. It does not wait for callbacks.
 func (g *Gossip) AddInfos(ctx context.Context, infos iter.Seq2[string, Info]) error {
-	b := new(bulk)
+	return g.addAll(ctx, new(bulk), infos)
+}
+
+func (g *Gossip) addAll(ctx context.Context, b *bulk, infos iter.Seq2[string, Info]) error {
 	for key, info := range infos {
 		if err := g.addToBulk(ctx, b, key, info); err != nil {
 			return err
@@ -119,12 +125,15 @@ func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) 
 	b.size++
 	err := g.submitWaiting(ctx, func() error { return g.addOne(b, key, info) })
 	switch {
-	case err == nil || errors.Is(err, ErrExpired):
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrExpired):
+		b.expired(key)
 		return nil
 	case errors.Is(err, ErrStopped) || ctx.Err() != nil:
 		return fmt.Errorf("bulk write stopped at entry %d: %w", b.size, err)
 	}
-	b.refused(err)
+	b.refused(key, err)
 	return nil
 }
 
@@ -137,7 +146,11 @@ func (g *Gossip) finishBulk(ctx context.Context, b *bulk) error {
 }
 
 func (g *Gossip) addOne(b *bulk, key string, info Info) error {
-	c := newWrite(key, info.Value, info.TTL)
+	ttl, err := g.bulkTTL(key, info)
+	if err != nil {
+		return err
+	}
+	c := newWrite(key, info.Value, ttl)
 	c.bulk = b
 	if info.Stamp.IsZero() {
 		return g.add(c)
@@ -222,6 +235,9 @@ func (g *Gossip) DeleteInfo(key string) error {
 // after local readers have already seen it.
 func (g *Gossip) submit(c *command) error {
 	if err := g.checkInfo(c.Key, len(c.Value)); err != nil {
+		return err
+	}
+	if err := g.checkReserved(c); err != nil {
 		return err
 	}
 	if c.TTL < 0 {

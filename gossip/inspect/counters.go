@@ -37,6 +37,7 @@ func counters(s gossip.Stats) []counter {
 		{"Accepts", s.Accepts, "incoming links, including refused ones", false},
 		{"Redirected", s.Redirected, "peers redirected to other nodes because this node was at capacity", false},
 		{"RedirectedUs", s.RedirectedUs, "times that a peer redirected this node", false},
+		{"InfosSent", s.InfosSent, "entries sent, counted once per peer", false},
 		{"InfosReceived", s.InfosReceived, "entries received, including duplicates", false},
 		{"InfosTaken", s.InfosTaken, "received entries that were new to this node", false},
 		{"Grafts", s.Grafts, "times that this node requested an entry that was announced but did not arrive in time", false},

@@ -168,6 +168,7 @@ func counters(s gossip.Stats) []single[uint64] {
 		{"sent_bytes_total", "Bytes sent to peers, excluding transport overhead.", s.BytesSent},
 		{"received_bytes_total", "Bytes received from peers, excluding transport overhead.", s.BytesReceived},
 
+		{"infos_sent_total", "Entries sent to peers, counted once per peer.", s.InfosSent},
 		{"infos_received_total", "Entries received from peers, including duplicates.", s.InfosReceived},
 		{"infos_taken_total", "Received entries that were new to this node, excluding deletions.", s.InfosTaken},
 		{"infos_refused_total", "Local or remote entries that this node rejected.", s.InfosRefused},
@@ -215,6 +216,7 @@ func gauges(s gossip.Status) []single[float64] {
 			"0 if the number is unknown.", float64(s.Lag.Writes)},
 		{"lag_stalled", "1 if the node is behind its peers and is receiving none of the missing data, else 0.",
 			truth(s.Lag.Stalled)},
+		{"callbacks_pending", "Changes that are waiting for a callback or watch.", float64(s.CallbacksPending)},
 		{"infos_withheld", "Entries that the node is missing because they exceed size limits.", float64(s.Withheld)},
 		{"clock_offset_seconds", "Correction that the node adds to its clock. 0 unless most peers disagree with the clock.",
 			s.ClockOffset.Seconds()},

@@ -199,7 +199,8 @@ func TestLateCallback(t *testing.T) {
 		expect(t, metrics.New(g.Gossip, nil), map[string]float64{"grapevine_callback_delay_seconds": 60})
 		close(release)
 		synctest.Wait()
-		expect(t, metrics.New(g.Gossip, nil), map[string]float64{"grapevine_callback_delay_seconds": 0})
+		expect(t, metrics.New(g.Gossip, nil), map[string]float64{"grapevine_callback_delay_seconds": 0,
+			"grapevine_callbacks_pending": 0})
 	})
 }
 

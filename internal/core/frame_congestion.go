@@ -117,6 +117,7 @@ func (f *frameBuilder) express() bool {
 		if f.w.liveInfo(rec.Key()) == rec && !f.keys[rec.Key()] && !f.mustWithhold(rec) {
 			f.addKey(rec.Key())
 			body := rec.Body()
+			f.w.infosSent++
 			f.b = wire.AppendClaimingInfo(f.b, &body, rec.Incarnation, rec.Hops+1, max(0, f.w.now.Mono-rec.Born), 0, false)
 		}
 	}

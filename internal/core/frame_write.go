@@ -22,6 +22,8 @@ type writer struct {
 	// writer.linkLost.
 	slowUntil map[uint64]int64
 
+	infosSent uint64 // total number of entries put into frames
+
 	scratch []byte        // reusable buffer for the frame being built
 	adverts []wire.Advert // reusable buffer for that frame's announcements
 	origins []wire.Origin // reusable buffer for that frame's origin declarations
@@ -139,6 +141,7 @@ func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
 		by.resentAt = f.w.now.Mono
 	}
 	body, age := f.w.bodyOf(rec), max(0, f.w.now.Mono-rec.Born)
+	f.w.infosSent++
 	f.b = wire.AppendClaimingInfo(f.b, &body, inc, rec.Hops+1, age, claims, f.l.of(by).is(asRepair))
 }
 

@@ -171,7 +171,7 @@ var copied, _ = reflect.TypeFor[store.Store]().FieldByName("copied")
 
 // ignoredFields lists, by type, the fields that do not affect future behavior and are left out of fingerprints.
 var ignoredFields = map[reflect.Type][]string{
-	reflect.TypeFor[writer]():          {"scratch"},
+	reflect.TypeFor[writer]():          {"scratch", "infosSent"},
 	reflect.TypeFor[env]():             {"cfg", "now", "out"},
 	reflect.TypeFor[Record]():          {"Taken"},
 	reflect.TypeFor[overlay.Overlay](): {"cfg", "now"},

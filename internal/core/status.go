@@ -60,6 +60,9 @@ func (c *Core) Links() []LinkInfo {
 // Grafts returns the number of grafts that the node has sent.
 func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 
+// InfosSent returns the number of entries that the node has put into frames.
+func (c *Core) InfosSent() uint64 { return c.writer.infosSent }
+
 // Withheld returns the number of entries that the node is missing because they exceed its size limits, or those of
 // the peers through which they would have arrived.
 func (c *Core) Withheld() int { return len(c.withheld.markers) }

@@ -229,6 +229,7 @@ func (f *frameBuilder) unaryInfo(rec *Record) {
 	if body.State == wire.Live && rec.Expires() != never && left <= never-now.Wall {
 		expires = now.Wall + left // an expiry after the year 2262 would overflow, and is sent as no expiry
 	}
+	f.w.infosSent++
 	f.b = wire.AppendPublicInfo(f.b, &body, rec.Incarnation, rec.Hops+1, max(0, now.Mono-rec.Born), expires)
 }
 

@@ -1,0 +1,78 @@
+package gossip
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/resolver"
+)
+
+// maxWatchBackoff is the longest delay before a failed resolver.Watcher is restarted.
+const maxWatchBackoff = time.Minute
+
+// resolverWatch is the state of the watch on a resolver.Watcher. It is owned by the loop, except for queued.
+type resolverWatch struct {
+	ctx     context.Context    // done once the resolver is replaced or the node stops; nil until the watch starts
+	stop    context.CancelFunc // cancels ctx
+	backoff time.Duration      // the latest delay before a restart
+	stale   bool               // whether the source has changed since the latest call to Resolve started
+	resting bool               // whether a change triggered a lookup less than Timers.Resolve ago
+
+	// queued is set while a notification is in the inbox, so that a busy Watcher cannot flood the loop.
+	queued atomic.Bool
+}
+
+// startWatch starts to watch the source of s, unless s is not a Watcher or is already being watched.
+func (r *resolvers) startWatch(s *resolverState) {
+	if watcher, ok := s.resolver.(resolver.Watcher); ok && s.watch.ctx == nil {
+		s.watch.ctx, s.watch.stop = context.WithCancel(r.ctx)
+		r.runWatch(s, watcher)
+	}
+}
+
+// runWatch calls Watch in the background, and again with exponential backoff whenever it fails.
+func (r *resolvers) runWatch(s *resolverState, watcher resolver.Watcher) {
+	w, began := &s.watch, r.g.now().Mono
+	if w.ctx.Err() != nil {
+		return
+	}
+	changed := func() {
+		if !w.queued.Swap(true) {
+			r.g.inbox.call(func() {
+				w.queued.Store(false)
+				w.stale = true
+				r.refresh(s)
+			})
+		}
+	}
+	r.background("watch "+s.name, func() error { return watcher.Watch(w.ctx, changed) }, func(err error) {
+		if err == nil || w.ctx.Err() != nil {
+			return
+		}
+		if time.Duration(r.g.now().Mono-began) > maxWatchBackoff {
+			w.backoff = 0
+		}
+		w.backoff = min(max(2*w.backoff, time.Second), maxWatchBackoff)
+		r.g.stats.resolverErrors.Add(1)
+		r.report(logEvent{level: slog.LevelWarn, text: "resolver failed to watch its source", variant: s.name,
+			args: []any{"resolver", s.name, "retry", w.backoff}, err: err})
+		r.after(w.backoff, func() { r.runWatch(s, watcher) })
+	})
+}
+
+// refresh calls s if its source has changed. A call that is in progress may have read the source before the change,
+// so refresh runs again when that call returns, and when the rest period is over.
+func (r *resolvers) refresh(s *resolverState) {
+	w := &s.watch
+	if !w.stale || w.resting || s.cancel != nil || w.ctx.Err() != nil {
+		return
+	}
+	w.resting = true
+	r.after(r.g.cfg.Timers.Resolve, func() {
+		w.resting = false
+		r.refresh(s)
+	})
+	r.call(s)
+}

@@ -1,0 +1,136 @@
+package gossip
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// A BulkError reports the entries that [Gossip.AddInfos], [Gossip.Import] or [Key.SetAll] could not write.
+type BulkError struct {
+	Total   int            // number of entries in the call
+	Count   int            // number of entries that were refused
+	Refused []RefusedEntry // the first 1,000 of the refused entries
+}
+
+// A RefusedEntry is an entry that could not be written.
+type RefusedEntry struct {
+	Key string // the entry's key
+	Err error  // the reason, which is one of the errors of the call
+}
+
+// maxRefusedEntries bounds BulkError.Refused, because the input of a bulk write may be larger than memory.
+const maxRefusedEntries = 1000
+
+// Error gives the number of refused entries and the first error.
+func (e *BulkError) Error() string {
+	return fmt.Sprintf("%d of %d entries were refused; first error: %v", e.Count, e.Total, e.Unwrap())
+}
+
+// Unwrap returns the error of the first refused entry.
+func (e *BulkError) Unwrap() error {
+	if len(e.Refused) == 0 {
+		return nil
+	}
+	return e.Refused[0].Err
+}
+
+// An ImportResult says what became of the entries that [Gossip.Import] did not refuse.
+type ImportResult struct {
+	Written int      // number of entries that the node accepted, or already had with the same version and value
+	Lost    []string // keys of the entries that lost to a newer write or deletion on this node, in input order
+	Expired []string // keys of the entries that were skipped because they had already expired, in input order
+}
+
+// Import is [Gossip.AddInfos] for callers that need to know which entries were skipped, such as a program that
+// restores a backup. It returns the same errors. The result is complete if the error is nil or a [*BulkError], and
+// otherwise covers the entries that the node had processed. The caller owns the result.
+func (g *Gossip) Import(ctx context.Context, infos iter.Seq2[string, Info]) (ImportResult, error) {
+	b := &bulk{result: new(ImportResult)}
+	err := g.addAll(ctx, b, infos)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	result := *b.result
+	b.result = nil // the loop may still be processing writes if the call stopped early
+	return result, err
+}
+
+// bulk collects the outcome of one AddInfos, Import or SetAll call.
+type bulk struct {
+	size int // number of entries so far; used only by the caller
+
+	mu      sync.Mutex // guards the fields below, which both the caller and the loop update
+	refusal BulkError
+	result  *ImportResult // nil unless the caller wants the outcome of every entry
+}
+
+func (b *bulk) refused(key string, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.refusal.Count++; b.refusal.Count <= maxRefusedEntries {
+		b.refusal.Refused = append(b.refusal.Refused, RefusedEntry{key, err})
+	}
+}
+
+func (b *bulk) expired(key string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.result != nil {
+		b.result.Expired = append(b.result.Expired, key)
+	}
+}
+
+// processed records whether the write c took effect. It is called on the loop, right after the core has handled c.
+func (b *bulk) processed(g *Gossip, c *core.Command) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.result == nil {
+		return
+	}
+	rec := g.records.Get(c.Key)
+	if rec != nil && rec.Value() == c.Value && (c.Stamp == wire.Stamp{} || rec.Stamp().Wall == c.Stamp.Wall) {
+		b.result.Written++
+	} else {
+		b.result.Lost = append(b.result.Lost, c.Key)
+	}
+}
+
+// err returns the error of the call. The loop must have processed all of its writes.
+func (b *bulk) err() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.refusal.Count == 0 {
+		return nil
+	}
+	e := b.refusal
+	e.Total = b.size
+	return &e
+}
+
+// bulkTTL returns the TTL with which AddInfos writes info, or an error wrapping ErrExpired.
+func (g *Gossip) bulkTTL(key string, info Info) (time.Duration, error) {
+	switch {
+	case info.TTL != 0 || info.Expires.IsZero():
+		return info.TTL, nil
+	case info.NodeID != 0:
+		// The Info came from a read. Its Expires may be left over from a TTL that the caller cleared in order to
+		// make the entry permanent, in which case using Expires would lose the entry.
+		g.warnOnce("Info.Expires", logEvent{key: key,
+			text: "ignored Info.Expires of an entry that was read from a node; set Info.TTL, or clear Info.Expires"})
+		return 0, nil
+	}
+	now := g.cfg.Clock.Now()
+	from := info.Stamp
+	if from.IsZero() {
+		from = now
+	}
+	if !info.Expires.After(now) || !info.Expires.After(from) {
+		return 0, ErrExpired
+	}
+	return info.Expires.Sub(from), nil
+}
