@@ -60,6 +60,7 @@ type Gossip struct {
 	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
 
 	usageCache usageCache
+	owned      owned
 
 	updating chan struct{} // semaphore that serializes the writes of View.Update
 

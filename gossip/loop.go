@@ -6,6 +6,7 @@
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
 //   - writes_bulk.go, misuse.go: the outcome of bulk writes, and errors and warnings for likely mistakes.
 //   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
+//   - ephemeral.go, writes_unchanged.go, tally.go: writes that the node repeats, skips or batches.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
 //   - exchange.go: request/response gossip for callers that have no link.
@@ -77,6 +78,7 @@ type loop struct {
 	reachability  reachability
 	warnings      warnings
 	lag           lagReporter
+	upkeep        upkeep
 
 	batchTakenAt int64 // monotonic time when the current batch was taken from the inbox
 	batchSince   int64 // earliest monotonic time at which a message in that batch may have been queued
@@ -112,6 +114,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
 	l.warnings = warnings{loop: l}
 	l.lag = lagReporter{loop: l}
+	l.upkeep = upkeep{loop: l}
 	return l
 }
 
@@ -172,6 +175,7 @@ func (l *loop) handleCommand(c *command) {
 		l.identity.applyNodeID(&c.Command)
 	}
 	if c.Op == core.OpLeave {
+		l.upkeep.finish()
 		l.peers.leave(l.addresses.sorted())
 	}
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
@@ -274,6 +278,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 		rec := c.Record
 		missed := l.infos.missing[rec.Key()] != nil
 		l.infos.note(c)
+		l.upkeep.noteChange(rec)
 		switch c.Kind {
 		case core.AddedDead:
 			// The node received an entry that is already deleted or expired. Normally there is nothing to report.
@@ -373,10 +378,11 @@ func (l *loop) complete(r core.Reply) {
 	if err == nil && r.Err != core.OK {
 		err = errors.New(r.Err.Text())
 	}
-	l.g.commands.endWrite(c, c.Op == core.OpLeave && err == nil)
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
 		l.infos.noteResult(c, err)
+		l.upkeep.noteResult(c, err)
 	}
+	l.g.commands.endWrite(c, c.Op == core.OpLeave && err == nil)
 	// For WaitStored, reaching this point means that either everything is persisted or a write was refused. Report
 	// any refused writes.
 	if c.until == untilStored {

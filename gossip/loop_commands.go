@@ -24,6 +24,10 @@ type command struct {
 	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
 	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
 	growth    core.Growth         // what the write has been charged to the allowance
+	mode      writeMode
+	versioned bool // whether the application supplied the timestamp
+	skipped   bool // whether submit dropped the write because it changes nothing
+	byUpkeep  bool // whether the loop itself made the write
 }
 
 // waitKind is the condition on which the loop replies to an OpSync or OpCatchUp command.
@@ -70,11 +74,14 @@ type pendingWrite struct {
 	stamp   time.Time
 	ttl     time.Duration
 	node    NodeID
+
+	ephemeral bool
 }
 
 // pending returns c as a pendingWrite with the given timestamp and writer.
 func (c *command) pending(at time.Time, node NodeID) pendingWrite {
-	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at, ttl: time.Duration(c.TTL), node: node}
+	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at, ttl: time.Duration(c.TTL), node: node,
+		ephemeral: c.mode.ephemeral}
 }
 
 // commands tracks the API calls that are queued for the loop. It enforces the queue limits, and holds the pending

@@ -30,6 +30,24 @@ type WriteOptions struct {
 	// support protocol version 2. Keep Replicas small, because even in a large cluster a node may have as few as
 	// four links.
 	Replicas int
+
+	// Ephemeral ties the entry to this run of the node. The node refreshes the entry three times per TTL, and
+	// deletes it when it leaves or stops. If the node crashes or is cut off, the entry expires on the other nodes
+	// after the TTL, and returns when the node is reachable again. TTL defaults to 30 seconds and must be at least
+	// 100 ms, and Version must be zero.
+	//
+	// Only this node can end the entry, by deleting the key or writing it without Ephemeral. If another node deletes
+	// the entry, this node restores it within a second; if another node overwrites it, at the next refresh. Delete
+	// ignores Ephemeral.
+	Ephemeral bool
+
+	// SkipUnchanged skips the write if the node still holds the entry that this process last wrote, with the same
+	// value, TTL and Ephemeral setting, and less than a third of the TTL has elapsed. An entry that has expired, been
+	// deleted or been replaced is written again. A skipped write still waits for Stored and Replicas.
+	//
+	// Use it for keys with one writer: a skipped write gets no new timestamp, so it does not override another node's
+	// write that is still in flight. Delete and versioned writes ignore SkipUnchanged.
+	SkipUnchanged bool
 }
 
 // Put writes a copy of val under key, as [Gossip.AddInfo] does, and waits for the acknowledgment that opts
@@ -44,7 +62,9 @@ func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOpt
 	if opts == nil {
 		opts = new(WriteOptions)
 	}
-	if err := g.acknowledge(ctx, newWrite(key, val, opts.TTL), opts); err != nil {
+	c := newWrite(key, val, opts.TTL)
+	c.mode = writeMode{ephemeral: opts.Ephemeral, skipUnchanged: opts.SkipUnchanged}
+	if err := g.acknowledge(ctx, c, opts); err != nil {
 		return fmt.Errorf("put %s: %w", quoted(key), err)
 	}
 	return nil
@@ -80,7 +100,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		}
 		return g.submitVersion(c, opts.Version)
 	}
-	if err = g.submitWaiting(ctx, submit); err == nil {
+	if err = g.submitWaiting(ctx, submit); err == nil && !c.skipped {
 		err = g.awaitReply(ctx, c).err
 	}
 	if err == nil && opts.Stored {

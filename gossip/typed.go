@@ -21,6 +21,19 @@ type KeyOptions struct {
 
 	// MaxSize is the maximum size of an encoded value, in bytes. If it is zero, only [Limits.Value] applies.
 	MaxSize int
+
+	// Ephemeral makes the node refresh each value that it writes, and delete the value when it leaves or stops. If
+	// the node crashes, the value expires after the TTL, which then defaults to 30 seconds. Versioned writes, such as
+	// [Key.SetAt], are refused. See [WriteOptions.Ephemeral].
+	Ephemeral bool
+
+	// SkipUnchanged skips a write if this process has already written the same encoded value and no refresh is due.
+	// See [WriteOptions.SkipUnchanged].
+	SkipUnchanged bool
+}
+
+func (o KeyOptions) mode() writeMode {
+	return writeMode{ephemeral: o.Ephemeral, skipUnchanged: o.SkipUnchanged}
 }
 
 // A Key is a key whose values have type T. It is not tied to a node, and is usually declared once as a
@@ -100,13 +113,13 @@ func (k Key[T]) checkSize(size int) error {
 func (k Key[T]) Set(g *Gossip, v T) error { return k.SetWithTTL(g, v, k.opts.TTL) }
 
 // SetWithTTL is like [Key.Set], but uses the given TTL instead of k's. A ttl of 0 means that the value never
-// expires.
+// expires, unless k is ephemeral.
 func (k Key[T]) SetWithTTL(g *Gossip, v T, ttl time.Duration) error {
 	val, err := k.encode(g, v)
 	if err != nil {
 		return err
 	}
-	return g.AddInfo(k.name, val, ttl)
+	return g.add(k.newWrite(val, ttl))
 }
 
 // SetAt is like [Key.SetWithTTL], but for a value that carries its own version. As with [Gossip.AddInfoAt], the
@@ -116,7 +129,14 @@ func (k Key[T]) SetAt(g *Gossip, v T, at time.Time, ttl time.Duration) error {
 	if err != nil {
 		return err
 	}
-	return g.AddInfoAt(k.name, val, at, ttl)
+	return g.addVersion(k.newWrite(val, ttl), at)
+}
+
+// newWrite returns the command that writes val under k.
+func (k Key[T]) newWrite(val []byte, ttl time.Duration) *command {
+	c := newWrite(k.name, val, ttl)
+	c.mode = k.opts.mode()
+	return c
 }
 
 // encode validates k and encodes v. It returns the errors documented for Set.
@@ -200,7 +220,7 @@ func (k Key[T]) Delete(g *Gossip) error {
 
 // SetAll writes any number of values under keys derived from k, as [Gossip.AddInfos] does. For each suffix and
 // KeyInfo that the iterator yields, it writes k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's
-// own TTL, so a value with a zero TTL never expires.
+// own TTL, so a value with a zero TTL never expires, unless k is ephemeral.
 //
 // The output of [Key.All] is valid input. If you modify a value from Key.All, clear its Stamp, or the write may
 // lose to the existing entry.
@@ -208,7 +228,7 @@ func (k Key[T]) Delete(g *Gossip) error {
 // SetAll rejects any value whose Err is set. It returns the same errors as AddInfos, which in this case may wrap an
 // [*EncodeError] or the Err of the first rejected value.
 func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, KeyInfo[T]]) error {
-	b := new(bulk)
+	b := &bulk{mode: k.opts.mode()}
 	for suffix, v := range values {
 		member := k.For(suffix)
 		val, err := []byte(nil), v.Err

@@ -211,7 +211,7 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, v
 	if now, _ := v.g.lookup(key.name, v.g.now()); now != before {
 		return false, nil
 	}
-	if err := v.g.AddInfos(ctx, maps.All(map[string]Info{key.name: info})); err != nil {
+	if err := v.g.addAll(ctx, &bulk{mode: key.opts.mode()}, maps.All(map[string]Info{key.name: info})); err != nil {
 		return false, err
 	}
 	if info.Stamp.IsZero() {

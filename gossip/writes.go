@@ -75,7 +75,13 @@ func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	if c.Op == core.OpDelete {
 		c.Stamp.Logical = 1 // a deletion wins over a write of the same version
 	}
-	return g.submit(c)
+	c.versioned = true
+	g.owned.versionsQueued.Add(1)
+	err := g.submit(c)
+	if err != nil {
+		g.owned.versionsQueued.Add(-1)
+	}
+	return err
 }
 
 // checkAge returns an error wrapping ErrExpired if an entry with the given timestamp and TTL has already expired.
@@ -151,7 +157,7 @@ func (g *Gossip) addOne(b *bulk, key string, info Info) error {
 		return err
 	}
 	c := newWrite(key, info.Value, ttl)
-	c.bulk = b
+	c.bulk, c.mode = b, b.mode
 	if info.Stamp.IsZero() {
 		return g.add(c)
 	}
@@ -243,12 +249,19 @@ func (g *Gossip) submit(c *command) error {
 	if c.TTL < 0 {
 		return fmt.Errorf("%w: negative ttl %v", ErrConfig, time.Duration(c.TTL))
 	}
+	if err := c.applyMode(); err != nil {
+		return err
+	}
 	if c.TTL > int64(maxFiniteTTL) {
 		c.TTL = 0
 	}
 	id := g.cfg.ClusterID
 	if c.Op == core.OpAdd && c.Key == KeyClusterID && id != "" && c.Value != id {
 		return fmt.Errorf("%w: this node is in cluster %q", ErrOtherCluster, id)
+	}
+	if c.mode.skipUnchanged && g.isUnchanged(c) {
+		c.skipped = true
+		return nil
 	}
 	return g.nameNode(g.enqueue(c))
 }

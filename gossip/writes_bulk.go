@@ -62,6 +62,7 @@ func (g *Gossip) Import(ctx context.Context, infos iter.Seq2[string, Info]) (Imp
 
 // bulk collects the outcome of one AddInfos, Import or SetAll call.
 type bulk struct {
+	mode writeMode
 	size int // number of entries so far; used only by the caller
 
 	mu      sync.Mutex // guards the fields below, which both the caller and the loop update

@@ -1,0 +1,30 @@
+package counter_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/counter"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+)
+
+func Example() {
+	tr := memnet.New(clock.System(), nil).Listen("a")
+	g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: tr})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer g.Start(context.Background())()
+
+	hits, err := counter.New(g, "hits")
+	if err != nil {
+		log.Fatal(err)
+	}
+	hits.Add(1)
+	hits.Add(2)
+	fmt.Println(hits.Value())
+	// Output: 3
+}

@@ -1,0 +1,175 @@
+package gossip
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+const (
+	// defaultEphemeralTTL is the TTL of an ephemeral entry that is written without one.
+	defaultEphemeralTTL = 30 * time.Second
+
+	// minEphemeralTTL keeps a mistaken unit, as in TTL: 30, from flooding the cluster with refreshes.
+	minEphemeralTTL = 100 * time.Millisecond
+
+	// refreshesPerTTL is how often an entry is refreshed within its TTL. With three, one refresh can be lost.
+	refreshesPerTTL = 3
+
+	// restoreInterval is the minimum time between a write of an ephemeral entry and its restoration. Without it, a
+	// node that deletes the entry whenever it appears would race with the owner as fast as the network allows.
+	restoreInterval = time.Second
+)
+
+// A writeMode holds the options that WriteOptions and KeyOptions share.
+type writeMode struct{ ephemeral, skipUnchanged bool }
+
+// applyMode validates c.mode, and gives an ephemeral write a finite TTL.
+func (c *command) applyMode() error {
+	if !c.mode.ephemeral {
+		return nil
+	}
+	ttl := min(cmp.Or(time.Duration(c.TTL), defaultEphemeralTTL), maxFiniteTTL)
+	switch {
+	case c.versioned:
+		return fmt.Errorf("%w: an Ephemeral entry cannot have a version, because each refresh is a new write", ErrConfig)
+	case ttl < minEphemeralTTL:
+		return fmt.Errorf("%w: TTL of an Ephemeral entry is %v, want at least %v", ErrConfig, ttl, minEphemeralTTL)
+	}
+	c.TTL = int64(ttl)
+	return nil
+}
+
+// owned holds the entries that the node writes on the application's behalf. It is safe for concurrent use.
+type owned struct {
+	ephemerals sync.Map // maps a key to its *ephemeral; only the loop modifies the map or uses its values
+	tallies    sync.Map // maps a key to its *Tally
+
+	versionsQueued atomic.Int64 // number of versioned writes that the loop has not completed
+}
+
+// An ephemeral is an entry that the loop refreshes until the node leaves or stops.
+type ephemeral struct {
+	key, value string
+	ttl        time.Duration
+	wrote      int64 // monotonic time of the last attempt to write the entry
+	timer      clock.Timer
+}
+
+// upkeep refreshes the node's ephemeral entries, and makes the node's last writes when it leaves or stops. It is
+// owned by the loop.
+type upkeep struct {
+	*loop
+	count int // number of ephemeral entries, which spares most nodes a lookup for each write
+}
+
+// noteResult is called when the core has accepted or refused the write c. An accepted write by the application
+// decides whether its key is ephemeral from now on. A refused one leaves the previous entry in place.
+func (u *upkeep) noteResult(c *command, err error) {
+	if c.versioned {
+		u.g.owned.versionsQueued.Add(-1)
+	}
+	if err != nil || c.byUpkeep {
+		return
+	}
+	u.forget(c.Key)
+	if c.mode.ephemeral {
+		e := &ephemeral{key: c.Key, value: c.Value, ttl: time.Duration(c.TTL), wrote: u.g.now().Mono}
+		// Do not use jobs.after, which takes time proportional to the number of timers.
+		e.timer = u.g.cfg.Clock.AfterFunc(e.ttl/refreshesPerTTL, func() { u.g.inbox.call(func() { u.refresh(e) }) })
+		u.g.owned.ephemerals.Store(e.key, e)
+		u.count++
+	}
+}
+
+// forget stops refreshing key.
+func (u *upkeep) forget(key string) {
+	if e := u.find(key); e != nil {
+		e.timer.Stop()
+		u.g.owned.ephemerals.Delete(key)
+		u.count--
+	}
+}
+
+// find returns the ephemeral entry under key, or nil.
+func (u *upkeep) find(key string) *ephemeral {
+	if u.count == 0 {
+		return nil
+	}
+	v, _ := u.g.owned.ephemerals.Load(key)
+	e, _ := v.(*ephemeral)
+	return e
+}
+
+// refresh writes e again. A refresh that is refused for lack of room is logged, and tried again at the same interval.
+func (u *upkeep) refresh(e *ephemeral) {
+	if u.find(e.key) != e {
+		return // the timer fired just before it was stopped
+	}
+	e.wrote = u.g.now().Mono
+	e.timer.Reset(e.ttl / refreshesPerTTL)
+	u.write(core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl)})
+}
+
+// noteChange brings the next refresh forward if rec removes an ephemeral entry, or replaces it with a write from an
+// earlier run of this node. A live value from another node waits for the regular refresh, so that two nodes that
+// claim one key cause no more traffic than two keys.
+func (u *upkeep) noteChange(rec *core.Record) {
+	e := u.find(rec.Key())
+	if e == nil || rec.State == wire.Live && (isOwn(rec) || NodeID(rec.Node) != u.g.GetNodeID()) {
+		return
+	}
+	elapsed := time.Duration(u.g.now().Mono - e.wrote)
+	e.timer.Reset(max(0, min(restoreInterval, e.ttl/refreshesPerTTL)-elapsed))
+}
+
+// finish publishes the final count of each Tally and deletes the ephemeral entries. It is called before the node
+// asks its peers to confirm its last writes.
+func (u *upkeep) finish() {
+	if u.g.commands.left.Load() {
+		return
+	}
+	for _, key := range sortedKeys(&u.g.owned.tallies) {
+		t, _ := u.g.owned.tallies.Load(key)
+		value := formatCount(t.(*Tally).Count())
+		if rec := u.g.records.Get(key); value != "0" && (rec == nil || rec.Value() != value) {
+			u.write(core.Command{Op: core.OpAdd, Key: key, Value: value})
+		}
+	}
+	for _, key := range sortedKeys(&u.g.owned.ephemerals) {
+		u.forget(key)
+		// If another node has taken over the key, as a replacement instance does, leave its entry alone.
+		if rec := u.g.records.Get(key); rec == nil || NodeID(rec.Node) == u.g.GetNodeID() {
+			u.write(core.Command{Op: core.OpDelete, Key: key, Unseen: true})
+		}
+	}
+}
+
+// write passes a write straight to the core. It bypasses the command queue and Limits.WriteRate, so that a busy
+// application cannot starve its own refreshes. It must not be called during a step.
+func (u *upkeep) write(cmd core.Command) {
+	q := &u.g.commands
+	q.mu.Lock()
+	q.n++
+	cmd.N = q.n
+	q.mu.Unlock()
+	c := &command{Command: cmd, byUpkeep: true}
+	u.calls[c.N] = c
+	u.step(core.Input{Kind: core.InCommand, Command: &c.Command})
+}
+
+// sortedKeys returns the keys of m, which must be strings, in an order that keeps simulations reproducible.
+func sortedKeys(m *sync.Map) (keys []string) {
+	for key := range m.Range {
+		keys = append(keys, key.(string))
+	}
+	slices.Sort(keys)
+	return keys
+}
