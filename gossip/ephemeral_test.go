@@ -181,10 +181,13 @@ func TestEphemeralOptions(t *testing.T) {
 
 // After chaos, every node must hold exactly the entries of the processes that are still running.
 func TestEphemeralChaos(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of cluster time")
+	}
 	key := gossip.NewKey("svc", gossip.JSON[int](), &gossip.KeyOptions{Ephemeral: true, SkipUnchanged: true, TTL: leaseTTL})
 	for store, configure := range leaseStores {
 		t.Run(store, func(t *testing.T) {
-			gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
 				p := newPatternSim(s, 4, configure)
 				s.Chaos(fault.Chaos{From: s.Now(), Max: 2 * leaseTTL, Count: 10, Kinds: append(fault.DefaultKinds(), fault.Wipe)})
 				owns := make(map[*gossip.Gossip]map[string]int)

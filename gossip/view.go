@@ -35,6 +35,12 @@ type View[T any] struct {
 	decoded sync.Map     // cache that maps each key to its *decoded[T]
 	size    atomic.Int64 // number of keys in the cache
 	sweepAt atomic.Int64 // cache size above which sweep runs
+
+	// With KeepWhenCutOff, these are the latest monotonic times at which a reader found a failed writer while the
+	// node had no link, and while it had been linked for refutationGrace. Zero means never.
+	cutOffAt, linkedAt atomic.Int64
+
+	version viewVersion[T]
 }
 
 // decoded is the cached result of decoding one record.
@@ -53,7 +59,15 @@ type ViewOptions[T any] struct {
 
 	// SkipGone omits entries whose writer has left, failed or restarted since writing them. An entry's writer is
 	// the node that wrote it last. Entries written over RPC by clients that are not nodes are omitted too.
+	//
+	// To a node that has lost all its links, every other node appears to fail within about ten seconds. Set
+	// KeepWhenCutOff if the entries are still useful then, as the addresses of backends are.
 	SkipGone bool
+
+	// KeepWhenCutOff makes SkipGone ignore the failures that it finds while the node has no link, and for ten seconds
+	// afterward. The last survivor of a cluster therefore keeps the entries of the nodes that crashed last. Entries
+	// still expire.
+	KeepWhenCutOff bool
 }
 
 // View returns a [View] of k's family, the keys derived from k with [Key.For], on node g. The error wraps
@@ -106,8 +120,30 @@ func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
 	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() {
 		return true
 	}
-	incarnation, _ := v.g.liveIncarnation(NodeID(h.rec.Node), now)
+	incarnation, _ := v.liveIncarnation(NodeID(h.rec.Node), now)
 	return incarnation != 0 && incarnation <= h.rec.Incarnation
+}
+
+// refutationGrace is the time that other nodes get to refute their suspicions after this node was cut off.
+const refutationGrace = 10 * time.Second
+
+// liveIncarnation is like Gossip.liveIncarnation, but applies KeepWhenCutOff. For a failure that is being ignored, the
+// second result is the time at which to ask again, because no event reports that a link has opened.
+func (v *View[T]) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
+	incarnation, until = v.g.liveIncarnation(id, now)
+	if incarnation != 0 || !v.opts.KeepWhenCutOff {
+		return incarnation, until
+	}
+	if !v.g.snapshot.Load().hasLink() {
+		v.cutOffAt.Store(now.Mono)
+	} else if at := v.cutOffAt.Load(); at == 0 || now.Mono-at >= int64(refutationGrace) {
+		v.linkedAt.Store(now.Mono)
+		return 0, until
+	}
+	if incarnation, _ = v.g.liveIncarnation(id, core.Now{Mono: v.linkedAt.Load()}); incarnation != 0 {
+		until = now.Mono + int64(time.Second)
+	}
+	return incarnation, until
 }
 
 // decode returns the decoded value of h, the entry under key, using the cache if possible. It returns false if the
@@ -244,6 +280,15 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, v
 // Changes starts tracking when it is called, not when iteration begins. It stops under the same conditions as
 // [Gossip.Watch], and returns the same errors.
 func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
+	c, err := v.trackChanges()
+	if err != nil {
+		return nil, fmt.Errorf("watch changes of %s: %w", quoted(v.key.name), err)
+	}
+	return iterate(ctx, c.watch, c.next), nil
+}
+
+// trackChanges registers a watch for everything that can change the View.
+func (v *View[T]) trackChanges() (*viewChanges[T], error) {
 	prefixes := []string{v.key.name + separator}
 	if v.opts.SkipGone {
 		prefixes = append(prefixes, KeyNodeIDPrefix+separator, KeySuspectPrefix+separator)
@@ -257,12 +302,11 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 		w.patterns = append(w.patterns, keymatch.Prefix(prefix))
 	}
 	if err := v.g.register(w, prefixes[0]); err != nil {
-		return nil, fmt.Errorf("watch changes of %s: %w", quoted(v.key.name), err)
+		return nil, err
 	}
-	c := &viewChanges[T]{view: v, watch: w,
+	return &viewChanges[T]{view: v, watch: w,
 		changed: make(map[string]struct{}), excluded: make(map[string]struct{}),
-		incarnations: make(map[NodeID]uint64), suspected: make(map[NodeID]struct{})}
-	return iterate(ctx, w, c.next), nil
+		incarnations: make(map[NodeID]uint64), suspected: make(map[NodeID]struct{})}, nil
 }
 
 // viewChanges holds the state of one call to View.Changes.
@@ -328,7 +372,7 @@ func (c *viewChanges[T]) checkOwners() {
 	g := c.view.g
 	now, next, changedOwners := g.now(), int64(math.MaxInt64), map[NodeID]bool{}
 	for id := range c.suspected {
-		incarnation, until := g.liveIncarnation(id, now)
+		incarnation, until := c.view.liveIncarnation(id, now)
 		if c.incarnations[id] != incarnation {
 			changedOwners[id] = true
 		}

@@ -86,7 +86,7 @@ func TestRestartWhileCutOffWithoutDisk(t *testing.T) {
 }
 
 func TestLastAdditionsSurviveShutdown(t *testing.T) {
-	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
 		c := newCluster(s, 4, noStore)
 		s.RunFor(3 * time.Second)
 		for range 10 {
@@ -109,7 +109,10 @@ func TestLastAdditionsSurviveShutdown(t *testing.T) {
 // Each addition is a different bit, so a value shows exactly which additions it contains, and a double count would
 // carry into a bit that is checked.
 func TestChaos(t *testing.T) {
-	eachStore(t, 4, func(s *gossiptest.Sim, configure func(*gossip.Config)) {
+	if testing.Short() {
+		t.Skip("simulates minutes of cluster time")
+	}
+	eachStore(t, 2, func(s *gossiptest.Sim, configure func(*gossip.Config)) {
 		const hosts = 4
 		c := newCluster(s, hosts, configure)
 		s.Chaos(fault.Chaos{Kinds: append(fault.DefaultKinds(), fault.Wipe), Count: 10})

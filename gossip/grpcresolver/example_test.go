@@ -1,0 +1,41 @@
+package grpcresolver_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/grpcresolver"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+)
+
+func Example() {
+	g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: memnet.New(clock.System(), nil).Listen("a")})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer g.Start(context.Background())()
+
+	// Each backend publishes its address for as long as it runs.
+	api := gossip.NewKey("api", gossip.JSON[string](), &gossip.KeyOptions{Ephemeral: true})
+	if err := api.For("backend-1").Set(g, "127.0.0.1:8080"); err != nil {
+		log.Fatal(err)
+	}
+
+	// A client spreads its calls over all backends.
+	conn, err := grpc.NewClient("gossip:///api",
+		grpc.WithResolvers(grpcresolver.New(g, api, func(addr string) string { return addr })),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Println(conn.Target())
+	// Output: gossip:///api
+}

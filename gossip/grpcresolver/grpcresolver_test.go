@@ -1,0 +1,206 @@
+package grpcresolver_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/grpcresolver"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+)
+
+// A service is a cluster in which hosts 0 and 1 are clients and hosts 2 to 4 are backends. Calls travel outside the
+// simulated network, to servers that never stop, so only the resolver decides which backends answer.
+type service struct {
+	*gossiptest.Cluster[*gossip.Gossip]
+	s    *gossiptest.Sim
+	conn *grpc.ClientConn // the client on host 0
+}
+
+func identity(addr string) string { return addr }
+
+func newService(s *gossiptest.Sim, opts *gossip.KeyOptions) service {
+	key := gossip.NewKey("api", gossip.JSON[string](), opts)
+	c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *gossip.Gossip {
+		g, err := gossip.New(h.Config())
+		if err == nil && h.Index() >= 2 {
+			err = key.For(fmt.Sprint(h.Index())).Set(g, fmt.Sprintf("%d.%d", h.Index(), h.Run()))
+		}
+		if err != nil {
+			s.Fatal(err)
+		}
+		return g
+	})
+	var servers sync.Map
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		l := bufconn.Listen(1 << 12)
+		server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+			stream.SetTrailer(metadata.Pairs("backend", addr))
+			return stream.SendMsg(new(emptypb.Empty))
+		}))
+		servers.Store(server, nil)
+		go server.Serve(l)
+		return l.DialContext(ctx)
+	}
+	conn, err := grpc.NewClient("gossip:///api", grpc.WithResolvers(grpcresolver.New(c.App(0), key, identity)),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
+		grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		s.Fatal(err)
+	}
+	s.Cleanup(func() {
+		conn.Close()
+		for server := range servers.Range {
+			server.(*grpc.Server).Stop()
+		}
+	})
+	return service{c, s, conn}
+}
+
+func (v service) call() (backend string, err error) {
+	var md metadata.MD
+	err = v.conn.Invoke(v.s.Context(), "/test/Who", new(emptypb.Empty), new(emptypb.Empty), grpc.Trailer(&md))
+	return strings.Join(md.Get("backend"), ""), err
+}
+
+// expect waits for d, and checks that calls reach exactly the latest runs of the given hosts.
+func (v service) expect(d time.Duration, hosts ...int) {
+	v.s.Helper()
+	v.s.RunFor(d)
+	var want []string
+	for _, i := range hosts {
+		want = append(want, fmt.Sprintf("%d.%d", i, v.Host(i).Run()))
+	}
+	answered := make(map[string]bool)
+	for range 4 {
+		if backend, err := v.call(); err == nil {
+			answered[backend] = true
+		}
+	}
+	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, want) {
+		v.s.Fatalf("calls reached %v, want %v", got, want)
+	}
+}
+
+func (v service) cutOff(d time.Duration, hosts ...int) {
+	v.s.Faults(fault.Fault{Kind: fault.Partition, At: v.s.Now(), For: d, Nodes: hosts})
+}
+
+func (v service) leave(i int) {
+	if _, err := v.App(i).Leave(v.s.Context()); err != nil {
+		v.s.Fatal(err)
+	}
+}
+
+func TestBackends(t *testing.T) {
+	for name, then := range map[string]func(v service){
+		"leave": func(v service) {
+			v.leave(2)
+			v.expect(time.Second, 3, 4)
+			v.leave(3)
+			v.leave(4)
+			v.expect(time.Second)
+		},
+		"crash and restart": func(v service) {
+			v.Crash(3)
+			v.expect(15*time.Second, 2, 4)
+			v.Start(3)
+			v.expect(5*time.Second, 2, 3, 4)
+		},
+		"client cut off": func(v service) {
+			v.cutOff(40*time.Second, 0)
+			for range 30 {
+				v.expect(2*time.Second, 2, 3, 4)
+			}
+		},
+		"all clients cut off": func(v service) {
+			v.cutOff(2*time.Minute, 0, 1)
+			v.expect(30*time.Second, 2, 3, 4)
+		},
+		"crash before the cut": func(v service) {
+			v.Crash(3)
+			v.expect(30*time.Second, 2, 4)
+			v.cutOff(time.Minute, 0)
+			v.expect(30*time.Second, 2, 4)
+		},
+		"crash and leave during the cut": func(v service) {
+			v.cutOff(30*time.Second, 0)
+			v.expect(10*time.Second, 2, 3, 4)
+			v.leave(2)
+			v.Crash(3)
+			v.expect(15*time.Second, 2, 3, 4)
+			v.expect(time.Minute, 4)
+		},
+		"chaos": func(v service) {
+			for _, f := range (fault.Chaos{From: v.s.Now()}).Schedule(v.Len(), v.s.Seed()) {
+				if f.Kind.OfNetwork() || !f.Concerns(0) { // the client must keep its node
+					v.s.Faults(f)
+				}
+			}
+			for range 30 {
+				v.s.RunFor(time.Second)
+				if _, err := v.call(); err != nil {
+					v.s.Fatalf("call during chaos: %v", err)
+				}
+			}
+			v.expect(time.Minute, 2, 3, 4)
+		},
+	} {
+		for kind, opts := range map[string]*gossip.KeyOptions{"ephemeral": {Ephemeral: true, TTL: 12 * time.Second}, "permanent": nil} {
+			if opts == nil && name != "leave" && name != "crash and restart" {
+				continue // in the other cases, an entry that also expires is the harder one to handle
+			}
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				if testing.Short() && (opts == nil || name != "client cut off") {
+					t.Skip("simulates minutes of cluster time")
+				}
+				gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+					v := newService(s, opts)
+					if _, err := v.call(); err != nil {
+						s.Fatalf("call while the node is joining: %v", err)
+					}
+					v.expect(3*time.Second, 2, 3, 4)
+					then(v)
+				})
+			})
+		}
+	}
+}
+
+func TestFirstCallWhileCutOff(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		v := newService(s, nil)
+		s.RunFor(3 * time.Second)
+		v.cutOff(time.Minute, 0)
+		s.RunFor(20 * time.Second)
+		v.conn.Connect()
+		v.expect(time.Second, 2, 3, 4)
+	})
+}
+
+func TestInvalidKey(t *testing.T) {
+	builder := grpcresolver.New(gossiptest.NewNode(t, nil).Gossip, gossip.NewKey("", gossip.JSON[string](), nil), identity)
+	conn, err := grpc.NewClient("gossip:///api", grpc.WithResolvers(builder), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	err = conn.Invoke(t.Context(), "/test/Who", new(emptypb.Empty), new(emptypb.Empty))
+	if err == nil || !strings.Contains(err.Error(), gossip.ErrBadKey.Error()) {
+		t.Errorf("Invoke() = %v, want an error that mentions %q", err, gossip.ErrBadKey)
+	}
+}

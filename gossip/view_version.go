@@ -1,0 +1,59 @@
+package gossip
+
+import (
+	"strings"
+	"sync"
+)
+
+// viewVersion is the state of View.Version.
+type viewVersion[T any] struct {
+	mu      sync.Mutex
+	n       uint64
+	changes *viewChanges[T] // nil until the watch is registered
+	blind   bool            // whether the last call could not rely on the watch
+}
+
+// Version returns a number that increases whenever the View's contents change, and occasionally when they do not.
+// Refreshes and writes under other prefixes leave it unchanged. It is never 0 and never waits for the node. While
+// nothing changes it does not allocate, so a program can call it for each request to check whether something that it
+// derived from the View, such as a hash ring, is out of date. Call Version before reading the View, so that a change
+// between the two calls is not missed.
+//
+// Local writes count immediately, and other changes as soon as a watch would report them. The first call registers a
+// watch that lasts until the node stops, and that [Gossip.Callbacks] lists, so create such a View once and keep it.
+// Until the watch is active, every call returns a new number. Versions of different Views are not comparable.
+func (v *View[T]) Version() uint64 {
+	s := &v.version
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.changes == nil {
+		s.changes, _ = v.trackChanges() // after an error, the next call tries again
+	}
+	// Check for pending writes before the watch, because the loop notifies the watch before it removes a pending
+	// write. A refused write disappears without an event, so the call after a blind one must report a change too.
+	changed := s.blind
+	s.blind = s.changes == nil || v.g.stopping.Load() || v.hasPendingWrite()
+	if c := s.changes; c != nil {
+		select {
+		case <-c.watch.wake:
+			for _, more := c.next(); more; _, more = c.next() {
+				changed = true
+			}
+		default:
+		}
+		s.blind = s.blind || !c.begun
+	}
+	if changed || s.blind {
+		s.n++
+	}
+	return s.n
+}
+
+// hasPendingWrite reports whether readers see a local write to the View that the loop has not published yet.
+func (v *View[T]) hasPendingWrite() bool {
+	if v.g.commands.pending.Load() == 0 {
+		return false
+	}
+	prefix := v.key.name + separator
+	return len(v.g.commands.pendingMatching(func(key string) bool { return strings.HasPrefix(key, prefix) })) > 0
+}
