@@ -197,12 +197,16 @@ func idle(f flags, s system) []figure {
 	w := s.start(f.nodes, func() {})
 	defer w.stop()
 	time.Sleep(2 * time.Second)
+	packets, size := loopback()
 	used, wrote, begin := cpu(), written(), time.Now()
-	time.Sleep(10 * time.Second)
+	time.Sleep(30 * time.Second) // This covers two of memberlist's periodic state exchanges.
 	took := time.Since(begin).Seconds()
+	packetsAfter, sizeAfter := loopback()
 	n := float64(f.nodes)
 	return []figure{
 		{"B/s written per node", float64(written()-wrote) / took / n},
+		{"packets/s per node", float64(packetsAfter-packets) / took / n},
+		{"B/s per node, with headers", float64(sizeAfter-size) / took / n},
 		{"µs CPU per node per second", float64((cpu() - used).Microseconds()) / took / n},
 		{"heap and stacks per node, kB", (memory() - before) / n / 1000},
 		{"goroutines per node", float64(runtime.NumGoroutine()-goroutines) / n},
@@ -219,6 +223,20 @@ func written() (n int64) {
 		}
 	}
 	return n
+}
+
+// loopback returns the number of packets and bytes that have crossed the loopback interface, according to Linux's
+// /proc/net/dev. The counts include TCP acknowledgments, UDP datagrams and all headers. They also include the traffic
+// of other processes, unless this process has its own network namespace.
+func loopback() (packets, size int64) {
+	b, _ := os.ReadFile("/proc/net/dev")
+	for line := range strings.Lines(string(b)) {
+		if text, ok := strings.CutPrefix(strings.TrimSpace(line), "lo:"); ok {
+			_, err := fmt.Sscan(text, &size, &packets)
+			must(err)
+		}
+	}
+	return packets, size
 }
 
 // hold is the child process of the join workload. It starts a cluster, fills it with entries, prints the nodes'
