@@ -82,30 +82,6 @@ func Example_refusals() {
 	// add info "load:1": gossip: bad configuration: negative ttl -1s
 }
 
-// An entry with a short TTL works as a heartbeat: it expires soon after its node stops refreshing it.
-func Example_refresh() {
-	refresh := func(ctx context.Context, g *gossip.Gossip, key string, load func() []byte) error {
-		const ttl = 10 * time.Second
-		ticker := time.NewTicker(ttl / 3)
-		defer ticker.Stop()
-		for {
-			if err := g.AddInfo(key, load(), ttl); err != nil {
-				return err
-			}
-			select {
-			case <-ticker.C:
-			case <-ctx.Done():
-				return g.DeleteInfo(key) // Remove the entry now instead of letting it expire.
-			}
-		}
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
-	fmt.Println(refresh(ctx, g, "load:1", func() []byte { return []byte("0.7") }))
-	// Output: <nil>
-}
-
 // The callback only signals that something has changed. The goroutine that receives the signal reads the current
 // values.
 func Example_callbacks() {

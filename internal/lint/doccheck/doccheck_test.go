@@ -40,7 +40,7 @@ func TestNamedTests(t *testing.T) {
 }
 
 func TestReadme(t *testing.T) {
-	for _, err := range doccheck.Shown(root, "README.md", "examples/embed/main.go") {
+	for _, err := range doccheck.Shown(root, "README.md", "examples/hello/main.go", "examples/tutorial/main_test.go") {
 		t.Error(err)
 	}
 }

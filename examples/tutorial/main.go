@@ -1,0 +1,79 @@
+// The greeter is an HTTP service with discovery, a feature flag and a counter.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/counter"
+)
+
+var backends = gossip.NewKey("backend", gossip.JSON[string](), &gossip.KeyOptions{Ephemeral: true})
+var shout = gossip.NewKey("flag:shout", gossip.JSON[bool](), nil)
+
+type service struct {
+	*grapevine.Node
+	hits *counter.Counter
+}
+
+func start(ctx context.Context, cfg grapevine.Config, url string) (*service, error) {
+	cfg.Cluster, cfg.Persist = "greeter", []string{"flag:", "hits:"}
+	node, err := grapevine.Start(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	hits, err := counter.New(node.Gossip, "hits")
+	if err != nil {
+		return nil, errors.Join(err, node.Close())
+	}
+	if err := backends.For(cfg.Name).Set(node.Gossip, url); err != nil {
+		return nil, errors.Join(err, node.Close())
+	}
+	return &service{node, hits}, nil
+}
+
+func (s *service) greet() string {
+	s.hits.Add(1)
+	if on, _ := shout.Value(s.Gossip); on { // A flag that is not set is off.
+		return "HELLO!"
+	}
+	return "hello"
+}
+
+func (s *service) status() string {
+	var urls []string
+	for _, b := range backends.All(s.Gossip) {
+		urls = append(urls, b.Value)
+	}
+	on, _ := shout.Value(s.Gossip)
+	return fmt.Sprintf("hits=%d shout=%t backends=%v", s.hits.Value(), on, urls)
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	name, web := os.Getenv("NAME"), os.Getenv("HTTP")
+	cfg := grapevine.Config{Name: name, Dir: "data/" + name, Listen: os.Getenv("LISTEN"), Seeds: os.Args[1:]}
+	s, err := start(ctx, cfg, "http://"+web)
+	if err != nil {
+		log.Fatal(err)
+	}
+	http.HandleFunc("GET /greet", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, s.greet()) })
+	http.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, s.status()) })
+	http.HandleFunc("PUT /shout/{state}", func(w http.ResponseWriter, r *http.Request) {
+		if err := shout.Set(s.Gossip, r.PathValue("state") == "on"); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+	go func() { log.Fatal(http.ListenAndServe(web, nil)) }()
+	if err := s.Run(ctx); err != nil { // Run waits for the interrupt, and then leaves the cluster.
+		log.Fatal(err)
+	}
+}
