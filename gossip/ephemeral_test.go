@@ -69,6 +69,9 @@ func TestEphemeral(t *testing.T) {
 		"outlives its TTL": func(p patternSim) {
 			for range 40 {
 				p.expect(leaseTTL/10, 0, "v")
+				if info, _ := p.App(0).WaitFor(p.s.Context(), "svc:a", nil); info.Age > leaseTTL/3+soon {
+					p.s.Fatalf("the entry is %v old, want a refresh every %v", info.Age, leaseTTL/3)
+				}
 			}
 		},
 		"stop": func(p patternSim) { p.must(p.Stop(1)); p.expect(soon, 0, "") },

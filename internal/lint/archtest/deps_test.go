@@ -18,7 +18,7 @@ func TestDependencies(t *testing.T) {
 		library string   // import path of the library, including its subpackages
 		users   []string // the only packages, apart from the examples, that may depend on the library
 	}{
-		{library: "google.golang.org/grpc", users: []string{"gossip/gossippb/gossipgrpc", "transport/grpctransport"}},
+		{library: "google.golang.org/grpc", users: []string{"gossip/gossippb/gossipgrpc", "gossip/grpcresolver", "transport/grpctransport"}},
 		{library: "testing", users: []string{"gossiptest", "internal/testutil/dnstest", "internal/sim/simhost", "internal/sim/tracetest", "internal/testutil/testca", "gossiptest/conformance"}},
 		{library: "github.com/google/go-cmp", users: []string{"gossiptest"}},
 		{library: "github.com/golang/mock", users: []string{"gossiptest/gossipmock"}},

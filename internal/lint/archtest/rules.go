@@ -65,7 +65,7 @@ func Rules() []Rule {
 		{Package: "gossip", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
 		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/syskeys"}},
 		{Package: "gossip/counter", Module: []string{"gossip"}},
-		{Package: "gossip/grpcresolver", Module: []string{"gossip", "clock"}, Libs: []string{"google.golang.org/grpc"}},
+		{Package: "gossip/grpcresolver", Module: []string{"gossip"}, Libs: []string{"google.golang.org/grpc"}},
 		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/gossippb", "gossip/members", "internal/syskeys", "transport"}},
 		{Package: "gossip/metrics", Module: []string{"gossip", "gossip/members", "transport"}, Libs: []string{"github.com/prometheus/client_golang"}},
 
