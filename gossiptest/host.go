@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -120,7 +121,8 @@ type slot[A App] struct {
 // NewCluster adds n hosts to the simulation and starts an application on each, one host at a time. On each host's
 // own goroutine, it calls newApp and then the application's Run method. The next host starts once newApp has
 // returned and the application has blocked on a call, a timer or a channel. Therefore newApp must not wait for a
-// later host; do that in Run.
+// later host; do that in Run. It may call grapevine.Start. If the host crashes while newApp is waiting, a failure
+// that newApp then reports is ignored, and [Sim.Fatal] only ends its goroutine.
 //
 // If your main function runs both a gossip node and a service that uses it, define a type in the test that does the
 // same:
@@ -287,9 +289,12 @@ func (c *Cluster[A]) start(i int) {
 				_ = recover()
 			}
 		}()
-		app := c.newApp(h)
+		app := c.boot(h)
 		s.mu.Lock()
-		c.slots[i].app, c.slots[i].host = app, h
+		// If the host crashed during newApp, a later run may have taken the slot already.
+		if last := c.slots[i].host; last == nil || last.Run() < h.Run() {
+			c.slots[i].app, c.slots[i].host = app, h
+		}
 		s.mu.Unlock()
 		// Signal that the application has started. The simulator runs this function only once app.Run, below, has
 		// blocked.
@@ -305,6 +310,14 @@ func (c *Cluster[A]) start(i int) {
 	case <-made:
 	case <-run.Done(): // the host crashed before the application started
 	}
+}
+
+// boot creates the application on h; see Sim.crashedWhileBooting.
+func (c *Cluster[A]) boot(h *Host) A {
+	id := goroutines.ID()
+	c.sim.booting.Store(id, h)
+	defer c.sim.booting.Delete(id)
+	return c.newApp(h)
 }
 
 // An owner identifies the cluster that a host belongs to, and the host's index in that cluster.

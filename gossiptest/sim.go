@@ -36,6 +36,9 @@ type Sim struct {
 	// its Call has returned.
 	calls sync.Map
 
+	// The map "booting" holds the *Host of each goroutine that is creating an application, by goroutine ID.
+	booting sync.Map
+
 	mu sync.Mutex // guards the following fields
 	evidence
 	override *override      // replaces the test's faults and operations in a replay; otherwise nil

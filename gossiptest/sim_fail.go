@@ -117,6 +117,9 @@ func (s *Sim) Fail() {
 // recordFailure records a failure with the given message text. The string "what" is an ID that stays the same from
 // run to run, so that a replay can tell whether it has reproduced this failure.
 func (s *Sim) recordFailure(what, text string) {
+	if s.crashedWhileBooting() {
+		return
+	}
 	line := s.newMessage(text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +184,18 @@ func callers() string {
 	}
 }
 
+// crashedWhileBooting reports whether the calling goroutine is creating an application on a host that has crashed.
+// Whatever it was waiting for then returns an error. That is not a failure, because a real process would no longer
+// exist to see the error.
+func (s *Sim) crashedWhileBooting() bool {
+	h, ok := s.booting.Load(goroutines.ID())
+	return ok && s.world.Host(h.(*Host).index).Run() != h.(*Host).run
+}
+
 func (s *Sim) abort() {
+	if s.crashedWhileBooting() {
+		runtime.Goexit()
+	}
 	s.mu.Lock()
 	s.fatal = true
 	s.mu.Unlock()
