@@ -30,7 +30,8 @@ func listen(address string, opts *Options) (*Transport, error) {
 	}
 	o := opts.orDefault()
 	var err error
-	if o.Listener, o.Advertise, err = endpoint.Listen(address, o.Listener, o.Advertise); err != nil {
+	hasDialer := opts != nil && opts.Dialer != nil
+	if o.Listener, o.Advertise, err = endpoint.Listen(address, o.Listener, o.Advertise, hasDialer); err != nil {
 		return nil, err
 	}
 	t := newTransport(o)

@@ -90,7 +90,7 @@ func (l *link) readGreeting() error {
 	}
 	switch said := string(line[:n]); {
 	case strings.HasPrefix(said, tlsAlert[:2]), strings.HasPrefix(said, tlsHandshake):
-		return errors.New("the peer requires TLS")
+		return endpoint.ErrTLSRequired
 	case strings.HasPrefix(said, "PRI * HTTP/2"), n > 3 && said[0] == 0 && said[3] == http2Settings:
 		return errors.New("protocol mismatch: the peer speaks HTTP/2 and may be using grpctransport")
 	default:
@@ -117,6 +117,9 @@ func (l *link) startTLS(ctx context.Context, to transport.Addr) error {
 		case errors.As(err, &plain):
 			if l.isAccepted {
 				_, _ = io.WriteString(l.raw, tlsAlert) // lets the peer report that this node requires TLS
+			}
+			if string(plain.RecordHeader[:]) == greeting[:len(plain.RecordHeader)] {
+				return fmt.Errorf("%w (it sent %q): %w", endpoint.ErrPlaintextPeer, plain.RecordHeader, err)
 			}
 			return fmt.Errorf("the peer does not use TLS (it sent %q): %w", plain.RecordHeader, err)
 		case !l.isAccepted && (errors.As(err, &certificate) || endpoint.IsRejection(err)):

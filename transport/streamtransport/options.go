@@ -39,7 +39,8 @@ type Options struct {
 	// server and client configurations. It must have a certificate if TLS requires client certificates.
 	DialTLS *tls.Config
 
-	// Advertise is the address that Addr returns and that peers dial. The zero Addr means the listening address.
+	// Advertise is the address that Addr returns and that peers dial. The zero Addr means the listening address. A
+	// TCP address without a port gets the listening port, unless Dialer is set.
 	//
 	// If the listening address is a wildcard, such as ":7946", Listen picks one of the machine's addresses: the
 	// private address on the default route's interface, or the only address there is. If the choice is ambiguous,

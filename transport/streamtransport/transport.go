@@ -70,7 +70,8 @@ func listen(address string, opts *Options) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Listener, o.Advertise, err = endpoint.Listen(address, o.Listener, o.Advertise); err != nil {
+	hasDialer := opts != nil && opts.Dialer != nil
+	if o.Listener, o.Advertise, err = endpoint.Listen(address, o.Listener, o.Advertise, hasDialer); err != nil {
 		return nil, err
 	}
 	t := &Transport{opts: o, accepted: make(chan *link, backlog), conns: make(map[net.Conn]struct{})}

@@ -14,28 +14,71 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // CheckAdvertised returns an error if peers cannot dial the given address, because its host is a wildcard or its
-// port is zero. It checks only TCP addresses; other networks are up to the transport's Dialer.
+// port is impossible. It checks only TCP addresses; other networks are up to the transport's Dialer. It accepts an
+// address without a port, because Listen or a custom Dialer may supply one.
 func CheckAdvertised(a transport.Addr) error {
 	if !strings.HasPrefix(a.Network(), "tcp") {
 		return nil
 	}
 	host, port, err := net.SplitHostPort(a.String())
-	if err != nil {
-		return nil // accept an address without a port, because a custom Dialer may supply one
+	hasPort := err == nil
+	if !hasPort {
+		host = withoutBrackets(a.String())
 	}
 	ip, err := netip.ParseAddr(host)
 	if host == "" || err == nil && ip.Unmap().IsUnspecified() {
 		return fmt.Errorf("peers cannot dial %s, the wildcard address: advertise a specific address of this machine", a)
 	}
-	if n, err := strconv.Atoi(port); port == "" || err == nil && n == 0 {
-		return fmt.Errorf("peers cannot dial %s: advertise the port that the node listens on", a)
+	if n, err := strconv.ParseUint(port, 10, 16); hasPort && (err != nil || n == 0) && !isName(port) {
+		return fmt.Errorf("peers cannot dial %s: advertise the port that the node listens on, from 1 to 65535", a)
 	}
 	return nil
+}
+
+// withPort returns a, with the port of the listening address added if a is a TCP address that has only a host.
+func withPort(a transport.Addr, listening net.Addr) (transport.Addr, error) {
+	if !strings.HasPrefix(a.Network(), "tcp") {
+		return a, nil
+	}
+	host, _, err := net.SplitHostPort(a.String())
+	hasPort := err == nil
+	if !hasPort {
+		host = withoutBrackets(a.String())
+	}
+	if _, err := netip.ParseAddr(host); err != nil && !isName(host) {
+		return a, fmt.Errorf("peers cannot dial %q: advertise a host name or an IP address, with an optional port", a)
+	}
+	if hasPort {
+		return a, nil
+	}
+	_, port, err := net.SplitHostPort(listening.String())
+	if err != nil || !strings.HasPrefix(listening.Network(), "tcp") {
+		return a, fmt.Errorf("peers cannot dial %s: advertise a port, because the listener has none", a)
+	}
+	return transport.MakeAddr(a.Network(), net.JoinHostPort(host, port)).WithServerName(a.ServerName()), nil
+}
+
+// withoutBrackets removes the brackets around an IPv6 address.
+func withoutBrackets(host string) string {
+	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
+		return host[1 : len(host)-1]
+	}
+	return host
+}
+
+// isName reports whether s could be the name of a host or a service, as opposed to a number, a URL or a list.
+func isName(s string) bool {
+	isForeign := func(r rune) bool {
+		return r < utf8.RuneSelf && !unicode.IsLetter(r) && !strings.ContainsRune("0123456789-._", r)
+	}
+	return strings.ContainsFunc(s, unicode.IsLetter) && !strings.ContainsFunc(s, isForeign)
 }
 
 // Advertised returns the address that peers should dial to reach a listener at the given address. For a wildcard

@@ -16,7 +16,10 @@ import (
 // Listen returns a listener and the address that peers should dial to reach it. If l is nil, Listen opens a
 // listener at the given address; see [transport.Listen]. The returned address is the argument "advertise" or, if
 // that is the zero Addr, an address derived from the listener; see [Advertised].
-func Listen(address string, l net.Listener, advertise transport.Addr) (net.Listener, transport.Addr, error) {
+//
+// An advertised host without a port gets the listener's port, unless hasDialer is true: a custom Dialer may have
+// its own way to find the port.
+func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer bool) (net.Listener, transport.Addr, error) {
 	isOwn := l == nil
 	if isOwn {
 		var err error
@@ -24,10 +27,13 @@ func Listen(address string, l net.Listener, advertise transport.Addr) (net.Liste
 			return nil, advertise, err
 		}
 	}
-	if !advertise.IsZero() {
-		return l, advertise, nil
+	var err error
+	switch {
+	case advertise.IsZero():
+		advertise, err = Advertised(l.Addr())
+	case !hasDialer:
+		advertise, err = withPort(advertise, l.Addr())
 	}
-	advertise, err := Advertised(l.Addr())
 	if err != nil && isOwn {
 		l.Close()
 	}
