@@ -7,9 +7,11 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -91,8 +93,46 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		cancel()
 		return <-result
 	}
-	_, err = n.WaitJoined(ctx)
-	return err
+	return n.join(ctx, c.Host != nil)
+}
+
+// storePoll is how often join checks whether the node's first write to its store has finished.
+const storePoll = 5 * time.Millisecond
+
+// join waits until the node has joined or is alone. It returns an error if the node is alone through its own fault,
+// because such a node would run as a cluster of one indefinitely.
+func (n *Node) join(ctx context.Context, simulated bool) error {
+	for {
+		// A node cannot link until it has persisted its incarnation, so WaitJoined's "alone" counts only afterward.
+		canLink := n.Status().Incarnation != 0
+		if joined, err := n.WaitJoined(ctx); joined || err != nil {
+			return err
+		}
+		s := n.Status()
+		switch {
+		case canLink:
+			return tlsMismatch(s.Attempts)
+		case s.Incarnation != 0:
+			continue
+		case s.StoreError != nil && !simulated: // a simulated host has no supervisor to try again, so keep waiting
+			return fmt.Errorf("write to Config.Dir or Config.Store: %w", s.StoreError)
+		}
+		select {
+		case <-time.After(storePoll):
+		case <-ctx.Done():
+			return errors.Join(context.Cause(ctx), s.StoreError)
+		}
+	}
+}
+
+// tlsMismatch returns an error if an attempt to link failed because only one of the two nodes uses TLS.
+func tlsMismatch(attempts []gossip.Attempt) error {
+	for _, a := range attempts {
+		if errors.Is(a.Err, endpoint.ErrTLSRequired) || errors.Is(a.Err, endpoint.ErrPlaintextPeer) {
+			return fmt.Errorf("link to %v: %w: %w", a.Addr, transport.ErrUnauthorized, a.Err)
+		}
+	}
+	return nil
 }
 
 // open validates c, opens the directory and the listener, and returns the configuration of the gossip node.

@@ -1,11 +1,14 @@
 // Package members tracks which nodes belong to a cluster and whether they are alive. It provides the member list as
-// a snapshot and as a stream of events.
+// a snapshot and as a stream of events. A node from grapevine.Start already has a member list; use this package
+// directly for failed members, or with a node from gossip.New.
 //
 // A [View] derives the list from the entries (called infos in the API) in one node's replica:
 //
 //	view, err := members.New(g, nil)
 //	…
-//	go view.Run(ctx)
+//	stop, err := view.Start(ctx)
+//	…
+//	defer stop()
 //	for e := range view.Watch(ctx) {
 //		log.Print(e) // "node 3 failed"
 //	}

@@ -19,13 +19,15 @@ func Example_follow() {
 		if err != nil {
 			return err
 		}
-		ended := make(chan error, 1)
-		events := view.Watch(ctx)
-		go func() { ended <- view.Run(ctx) }()
-		for e := range events {
+		stop, err := view.Start(ctx)
+		if err != nil {
+			return err
+		}
+		defer stop()
+		for e := range view.Watch(ctx) {
 			tell(e) // "node 3 failed"
 		}
-		return <-ended
+		return nil
 	}
 
 	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("n1")})

@@ -47,9 +47,10 @@ func TestImports(t *testing.T) {
 			want: []string{"misc/a.go:2: package example.com/m/misc has no rule: classify it in internal/lint/archtest/rules.go"},
 		},
 		{
-			name:  "the root package imports another package",
-			files: tree{"m.go": "package m\n\nimport _ \"example.com/m/gossip\"\n"},
-			want:  []string{"m.go:3: package . must not import gossip: allowed packages of this module are []"},
+			name:  "the root package imports gRPC",
+			files: tree{"m.go": "package m\n\nimport _ \"example.com/m/transport/grpctransport\"\n"},
+			want: []string{`m.go:3: package . must not import transport/grpctransport: allowed packages of this module are ["transport" "resolver" "clock" "storage" ` +
+				`"gossip" "gossip/members" "internal/platform/endpoint" "storage/filestore" "transport/streamtransport"]`},
 		},
 		{
 			name:  "gossip imports an implementation",

@@ -6,7 +6,7 @@ func Rules() []Rule {
 	plugins := []string{"transport", "resolver", "clock", "storage"}
 	return []Rule{
 		// The root package assembles a node from the public packages. It must not link gRPC or the test kit.
-		{Package: ".", Module: join(plugins, "gossip", "gossip/members", "storage/filestore", "transport/streamtransport")},
+		{Package: ".", Module: join(plugins, "gossip", "gossip/members", "internal/platform/endpoint", "storage/filestore", "transport/streamtransport")},
 
 		// The protocol. It performs no I/O, takes no locks and never reads the clock.
 		{Package: "internal/wire", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/protobuf/encoding/protowire"}, Std: pureStd, Pure: true},
