@@ -68,7 +68,7 @@ func TestDuplicateID(t *testing.T) {
 		t.Errorf("run = %v, want ErrDuplicateNodeID", err)
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-ended; err != nil && !errors.Is(err, context.Canceled) { // It may still have been starting.
 		t.Errorf("run of the other node = %v, want nil", err)
 	}
 }

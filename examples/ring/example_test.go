@@ -6,19 +6,17 @@ import (
 	"log"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/examples/ring"
-	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // Two instances run on one node. A key can have at most two replicas, even if more are requested.
 func Example() {
-	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("n1")})
+	node, err := grapevine.Start(context.Background(), grapevine.Config{Cluster: "ring", Listen: "127.0.0.1:0"})
 	if err != nil {
 		log.Fatal(err)
 	}
-	stop := g.Start(context.Background())
-	r, err := ring.New(g)
+	r, err := ring.New(node.Gossip)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -37,7 +35,7 @@ func Example() {
 	}
 	fmt.Println(len(r.Replicas("user-7", 1)), len(r.Replicas("user-7", 3)))
 	cancel()
-	fmt.Println(<-ended, <-ended, <-ended, stop())
+	fmt.Println(<-ended, <-ended, <-ended, node.Close())
 	// Output:
 	// 1 2
 	// <nil> <nil> <nil> <nil>

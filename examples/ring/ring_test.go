@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/examples/ring"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -18,31 +19,30 @@ import (
 
 // server is a gossip node with one ring instance.
 type server struct {
-	g    *gossip.Gossip
+	node *grapevine.Node
 	ring *ring.Ring
 	name string
 	zone string
 }
 
 func newServer(h *gossiptest.Host) *server {
-	g, err := gossip.New(h.Config())
+	node, err := grapevine.Start(context.Background(), grapevine.Config{Cluster: "ring", Host: h})
 	if err != nil {
 		h.Sim().Fatal(err)
 	}
-	r, err := ring.New(g)
+	r, err := ring.New(node.Gossip)
 	if err != nil {
 		h.Sim().Fatal(err)
 	}
-	return &server{g, r, h.String(), fmt.Sprint("zone-", h.Index()%3)}
+	return &server{node, r, h.String(), fmt.Sprint("zone-", h.Index()%3)}
 }
 
-// Run runs the node, its view of the ring and its instance, as a program's main function would.
+// Run runs the server's view of the ring and its instance, as a program's main function would.
 func (s *server) Run(ctx context.Context) error {
-	stop := s.g.Start(context.WithoutCancel(ctx)) // The node outlives ctx, so that Serve can still delete its entries.
 	follows := make(chan error, 1)
 	go func() { follows <- s.ring.Run(ctx) }()
 	err := s.ring.Serve(ctx, s.name, ring.Instance{Addr: s.name + ":80", Zone: s.zone}, nil, nil)
-	return errors.Join(err, <-follows, stop())
+	return errors.Join(err, <-follows, s.node.Close()) // The node stops last, so that Serve can delete its entries.
 }
 
 // shares lists the replicas of forty sample keys, one key per line.

@@ -24,11 +24,8 @@ import (
 	"github.com/grafana/dskit/services"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/examples/ring"
-	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/resolver"
-	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 const (
@@ -115,56 +112,49 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-type grapevine struct {
+type onGrapevine struct {
 	ctx   context.Context
 	end   context.CancelFunc
-	nodes []*gossip.Gossip
+	nodes []*grapevine.Node
 	rings []*ring.Ring
-	stops []func() error
 	work  sync.WaitGroup
 }
 
 func startGrapevine() system {
-	s := new(grapevine)
+	s := new(onGrapevine)
 	s.ctx, s.end = context.WithCancel(context.Background())
-	var seeds []transport.Addr
-	for i := range nodes {
-		t := try(streamtransport.Listen("127.0.0.1:0", nil))
-		seeds = append(seeds, t.Addr())
-		g := try(gossip.New(gossip.Config{
-			ClusterID: "ring", NodeID: gossip.NodeID(i + 1), Transport: t,
-			Resolvers: []resolver.Resolver{resolver.Static(seeds...)},
-		}))
-		r := try(ring.New(g))
-		s.nodes, s.rings = append(s.nodes, g), append(s.rings, r)
-		s.stops = append(s.stops, g.Start(context.Background()))
+	var seeds []string
+	for range nodes {
+		node := try(grapevine.Start(s.ctx, grapevine.Config{Cluster: "ring", Listen: "127.0.0.1:0", Seeds: seeds}))
+		r := try(ring.New(node.Gossip))
+		s.nodes, s.rings, seeds = append(s.nodes, node), append(s.rings, r), append(seeds, node.Addr())
 		s.work.Go(func() { must(r.Run(s.ctx)) })
 	}
 	return s
 }
 
-func (s *grapevine) add(node int, name string) {
+func (s *onGrapevine) add(node int, name string) {
 	instance := ring.Instance{Addr: name, Zone: "a"}
 	s.work.Go(func() { must(s.rings[node].Serve(s.ctx, name, instance, nil, nil)) })
 }
 
-func (s *grapevine) has(node int, name string) bool {
+func (s *onGrapevine) has(node int, name string) bool {
 	i, ok := s.rings[node].Instance(name)
 	return ok && i.State == ring.Active
 }
 
-func (s *grapevine) sent() (n uint64) {
+func (s *onGrapevine) sent() (n uint64) {
 	for _, g := range s.nodes {
 		n += g.Stats().BytesSent
 	}
 	return n
 }
 
-func (s *grapevine) stop() {
+func (s *onGrapevine) stop() {
 	s.end()
 	s.work.Wait()
-	for _, stop := range s.stops {
-		must(stop())
+	for _, node := range s.nodes {
+		must(node.Close())
 	}
 }
 
