@@ -88,7 +88,7 @@ func NewHistory(s *Sim) *History { return &History{sim: s} }
 // the leader" error does, omit the operation in [History.Check] to make the check faster.
 func (h *History) Do(client int, input any, f func() (output any, err error)) {
 	o := &recorded{Operation: Operation{Client: client, Input: input, Return: math.MaxInt64}}
-	h.sim.perform(h.describe(o), false, func(n int) {
+	h.sim.perform(h.describe(o), false, func(n int) bool {
 		h.mu.Lock()
 		o.n, o.Call = n, h.tick()
 		h.operations = append(h.operations, o)
@@ -99,6 +99,7 @@ func (h *History) Do(client int, input any, f func() (output any, err error)) {
 		if o.Err = err; err == nil {
 			o.Output, o.Return = output, h.tick()
 		}
+		return err == nil
 	})
 }
 

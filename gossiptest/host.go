@@ -168,6 +168,7 @@ func (c *Cluster[A]) Len() int { return len(c.slots) }
 func (c *Cluster[A]) App(i int) A {
 	c.sim.mu.Lock()
 	defer c.sim.mu.Unlock()
+	c.sim.aims.touch(c.first + i)
 	return c.slots[i].app
 }
 
@@ -179,6 +180,14 @@ func (c *Cluster[A]) App(i int) A {
 //		return c.Ask(1, func(r *register) (any, error) { return nil, r.Write("a") })
 //	})
 func (c *Cluster[A]) Ask(i int, f func(app A) (answer any, err error)) (answer any, err error) {
+	c.sim.expose(func() bool {
+		answer, err = c.ask(i, f)
+		return err == nil
+	})
+	return answer, err
+}
+
+func (c *Cluster[A]) ask(i int, f func(app A) (any, error)) (answer any, err error) {
 	if !c.Up(i) {
 		return nil, fmt.Errorf("%s is down", simhost.Name(c.first+i))
 	}

@@ -47,6 +47,7 @@ type Sim struct {
 	skipped  map[operation]bool
 	mayLeak  []string // packages passed to AllowLeaks
 	dirs     dirs
+	aims     aimer
 	agreed   time.Duration // last time at which s.follow found the hosts in agreement, or -1 if never
 	owners   []owner       // the cluster of each host, by host index
 	fatal    bool
@@ -221,7 +222,13 @@ func (s *Sim) takeFaults(now time.Duration, hosts int) (fit fault.Schedule) {
 
 // Chaos schedules random faults, chosen by the seed of the run. They begin no earlier than now and no earlier than
 // c.From, which is measured from the start of the run. Chaos panics if there are fewer than two hosts. It may be
-// called from any goroutine of the test.
+// called from any goroutine of the test. The recommended call is
+//
+//	s.Chaos(fault.Chaos{Profile: fault.Realistic})
+//
+// That profile also aims faults at operations, which are the calls to [Sim.Do], [History.Do] and [Cluster.Ask]. An
+// aimed fault begins during an operation or just after it has succeeded. It strikes all hosts, or the first host
+// that the operation passed to Ask or [Cluster.App], or a random host if the operation called neither.
 func (s *Sim) Chaos(c fault.Chaos) {
 	if n := s.world.Len(); n < 2 {
 		panic(fmt.Sprintf("gossiptest: Chaos with %d hosts, want at least 2: call NewCluster first", n))
@@ -230,7 +237,14 @@ func (s *Sim) Chaos(c fault.Chaos) {
 	s.mu.Lock()
 	n := uint64(len(s.schedule))
 	s.mu.Unlock()
-	s.Faults(c.Schedule(s.world.Len(), simnet.Hash(s.seed, saltFaults, n))...)
+	hosts, seed := s.world.Len(), simnet.Hash(s.seed, saltFaults, n)
+	s.Faults(c.Schedule(hosts, seed)...)
+	aims := c.Aims(hosts, seed)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.override == nil {
+		s.aims.add(aims...)
+	}
 }
 
 // A Packet is a frame that one host is about to send to another.

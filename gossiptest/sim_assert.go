@@ -68,7 +68,8 @@ func (s *Sim) Never(what string, f func() (holds bool, seen any)) {
 	})
 }
 
-// Quiet advances virtual time until all scheduled faults have ended.
+// Quiet advances virtual time until all scheduled faults have ended. Faults that [Sim.Chaos] has aimed at
+// operations do not strike after Quiet has returned.
 func (s *Sim) Quiet() {
 	s.mu.Lock()
 	end := s.schedule.End()
@@ -76,6 +77,7 @@ func (s *Sim) Quiet() {
 	if d := end - s.Now(); d > 0 {
 		s.RunFor(d)
 	}
+	s.endAims()
 }
 
 // Converged waits for all faults to end and then for all running hosts to have equal views. It reports a failure if

@@ -30,7 +30,7 @@ func (s *Sim) Do(name string, f func()) {
 	s.named[name]++
 	out := s.skipped[operation{name, s.named[name]}]
 	s.mu.Unlock()
-	s.perform(func() string { return name }, out, func(int) { f() })
+	s.perform(func() string { return name }, out, func(int) bool { f(); return true })
 }
 
 // DoOnly makes [Sim.Do] and [History.Do] skip, from now on, every operation whose number is not listed. Calls to
@@ -43,10 +43,10 @@ func (s *Sim) DoOnly(numbers ...int) {
 	s.only = append([]int{}, numbers...)
 }
 
-// perform assigns the next operation number and calls f with it. It does not call f if the argument "out" is true,
-// or if DoOnly or a replay has excluded the operation. The function describe returns the operation's text for a
-// failure report.
-func (s *Sim) perform(describe func() string, out bool, f func(n int)) {
+// perform assigns the next operation number and calls f with it; f reports whether the operation succeeded. It does
+// not call f if the argument "out" is true, or if DoOnly or a replay has excluded the operation. The function
+// describe returns the operation's text for a failure report.
+func (s *Sim) perform(describe func() string, out bool, f func(n int) (ok bool)) {
 	s.mu.Lock()
 	s.requested++
 	n := s.requested
@@ -59,7 +59,7 @@ func (s *Sim) perform(describe func() string, out bool, f func(n int)) {
 	}
 	s.mu.Unlock()
 	if !out {
-		f(n)
+		s.expose(func() bool { return f(n) })
 	}
 }
 

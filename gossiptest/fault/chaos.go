@@ -8,17 +8,21 @@ import (
 	"time"
 )
 
-// Chaos configures the generation of random schedules. A zero field selects its default.
+// Chaos configures the generation of random schedules. A zero field selects its default. New tests should
+// set Profile to [Realistic].
 type Chaos struct {
-	Count  int           // number of faults; zero means 8
+	Count  int           // number of faults, or of incidents in the Realistic profile; zero means 8
 	From   time.Duration // earliest time at which a fault may start
 	Within time.Duration // all faults end within this time after From; zero means 20s
 	Min    time.Duration // minimum duration of a fault; zero means 500ms
 	Max    time.Duration // maximum duration of a fault; zero means 6s, or Within if that is less
 
-	// Kinds lists the kinds of fault to choose from. If it is nil, [DefaultKinds] is used. Every kind occurs at
-	// least once if Count is at least len(Kinds).
+	// Kinds lists the kinds of fault to choose from. If it is nil, [DefaultKinds] is used.
 	Kinds []Kind
+
+	// Profile determines how faults are combined. The zero value is [Uniform]. [Realistic] has its own defaults for
+	// Min and Kinds.
+	Profile Profile
 }
 
 // DefaultKinds returns the faults that any application should survive if it uses reliable links and persists its
@@ -31,10 +35,14 @@ func DefaultKinds() []Kind {
 // Schedule generates a random schedule for the given number of nodes. The same seed always produces the same
 // schedule. Schedule panics if c is invalid or if there are fewer than two nodes.
 //
-// Each fault depends only on the seed and its own index, so increasing Count adds faults without changing the
+// Each fault or incident depends only on the seed and its own index, so increasing Count adds faults without changing the
 // existing ones.
 func (c Chaos) Schedule(nodes int, seed uint64) Schedule {
 	c = c.withDefaults(nodes)
+	if c.Profile == Realistic {
+		s, _ := c.realistic(nodes, seed)
+		return s
+	}
 	order := rand.New(rand.NewPCG(seed, 0x6b696e6473)).Perm(len(c.Kinds))
 	s := make(Schedule, 0, c.Count)
 	for i := range c.Count {
@@ -58,11 +66,17 @@ func (c Chaos) withDefaults(nodes int) Chaos {
 	c.Count = cmp.Or(c.Count, 8)
 	if c.Kinds == nil {
 		c.Kinds = DefaultKinds()
+		if c.Profile == Realistic {
+			c.Kinds = append(c.Kinds, Flap, StoreSlow)
+		}
 	}
 	c.Within = cmp.Or(c.Within, 20*time.Second)
-	c.Min = cmp.Or(c.Min, min(500*time.Millisecond, c.Within))
 	c.Max = cmp.Or(c.Max, min(6*time.Second, c.Within))
-	if c.Count < 0 || len(c.Kinds) == 0 || c.From < 0 || c.Min < 0 || c.Min > c.Max || c.Max > c.Within {
+	if c.Profile == Realistic {
+		c.Min = cmp.Or(c.Min, min(10*time.Millisecond, c.Max))
+	}
+	c.Min = cmp.Or(c.Min, min(500*time.Millisecond, c.Within))
+	if c.Profile > Realistic || c.Count < 0 || len(c.Kinds) == 0 || c.From < 0 || c.Min < 0 || c.Min > c.Max || c.Max > c.Within {
 		panic(fmt.Sprintf("fault: invalid Chaos: %+v", c))
 	}
 	if nodes < 2 {

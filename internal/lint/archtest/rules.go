@@ -46,6 +46,7 @@ func Rules() []Rule {
 		{Package: "internal/acceptance/memorytest"},
 		{Package: "internal/acceptance/modeltest"},
 		{Package: "internal/acceptance/networktest"},
+		{Package: "internal/acceptance/plantedtest"},
 
 		// The plugin interfaces. They do not depend on package gossip.
 		{Package: "transport", Module: []string{"internal/platform/system"}},
