@@ -15,8 +15,14 @@ import (
 
 // A Node is a running member of a cluster. Create one with [Start]. It is safe for concurrent use.
 //
-// A Node has all the methods of [gossip.Gossip]. Write entries with Put and Delete, read them with GetInfo and
-// Infos, and follow changes with Watch. Pass the field Gossip to typed keys and to other packages.
+// A Node has all the methods of [gossip.Gossip]. Pass the field Gossip to typed keys and to other packages. These
+// are the methods that most programs need; "go doc gossip.Gossip.Put" shows the details of one:
+//
+//	Put(ctx, key, value, nil) error                           // write an entry
+//	Delete(ctx, key, nil) error                               // delete it
+//	GetInfo(key) ([]byte, error)                              // read a value
+//	Infos(prefix) iter.Seq2[string, gossip.Info]              // read many
+//	Watch(ctx, pattern, opts) (iter.Seq[gossip.Event], error) // follow changes
 type Node struct {
 	*gossip.Gossip
 
@@ -34,7 +40,9 @@ type Node struct {
 	closeErr error // may be read once the channel closed is closed
 }
 
-// A Member is a snapshot of one node of the cluster, with its name, address, state and metadata.
+// A Member is a snapshot of one node of the cluster, with the fields Name, Address, NodeID and State. Its
+// method Meta returns the metadata that the node has set in [Config.Meta] or with [Node.SetMeta]. The type is defined in
+// package [github.com/grapevine-go/grapevine/gossip/members].
 type Member = members.Member
 
 // Addr returns the address at which other nodes reach this node. For TCP, it is valid in their [Config.Seeds].

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"strconv"
 	"sync/atomic"
@@ -18,7 +19,7 @@ const tallyInterval = 250 * time.Millisecond
 //
 // The node publishes the count in decimal, under a key that no other run of any node uses. It writes the first
 // addition immediately, later ones at most every 250 ms, and the final count when it leaves or stops. A write that is
-// refused because of [Limits] is retried.
+// refused because of [Limits] is logged and retried.
 type Tally struct {
 	g     *Gossip
 	key   string
@@ -27,6 +28,7 @@ type Tally struct {
 	// publishing is true while a call to publish is running or scheduled. There is never more than one, so the
 	// counts are written in increasing order.
 	publishing atomic.Bool
+	refused    bool // the last write was refused, and that has been logged; only publish uses it
 }
 
 // Tally returns this run's [Tally] for the given name. Calls with the same name return the same Tally. The error
@@ -76,9 +78,15 @@ func (t *Tally) publish() {
 		}
 		value = formatCount(t.Count())
 	}
-	if err := t.g.AddInfo(t.key, []byte(value), 0); !errors.Is(err, ErrStopped) {
-		t.g.cfg.Clock.AfterFunc(tallyInterval, t.publish)
+	err := t.g.AddInfo(t.key, []byte(value), 0)
+	if errors.Is(err, ErrStopped) {
+		return
 	}
+	if err != nil && !t.refused {
+		t.g.report(logEvent{level: slog.LevelWarn, text: "cannot publish a counter; retrying", key: t.key, err: err})
+	}
+	t.refused = err != nil
+	t.g.cfg.Clock.AfterFunc(tallyInterval, t.publish)
 }
 
 func formatCount(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -45,7 +45,8 @@ func New(g *gossip.Gossip, name string) (*Counter, error) {
 }
 
 // Add adds n to the counter. It never blocks, and most calls only update an integer in memory. Additions made after
-// the node has left or begun to stop do not reach other nodes.
+// the node has left or begun to stop do not reach other nodes. While the cluster is at its [gossip.Limits], other
+// nodes may not see new additions; the node logs a warning, and publishes them once there is room.
 func (c *Counter) Add(n uint64) { c.own.Add(n) }
 
 // Value returns the sum of this node's additions and those that it has heard of, or [math.MaxUint64] if the sum is

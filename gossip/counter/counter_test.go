@@ -3,9 +3,11 @@ package counter_test
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -173,13 +175,29 @@ func TestAdditionsAreBatched(t *testing.T) {
 
 func TestRefusedWriteIsRetried(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-		c := newCluster(s, 2, func(cfg *gossip.Config) { cfg.Limits.WriteRate = 1 })
+		var logged warnings
+		c := newCluster(s, 2, func(cfg *gossip.Config) {
+			cfg.Limits.WriteRate, cfg.Logger = 1, slog.New(slog.NewTextHandler(&logged, nil))
+		})
 		s.RunFor(3 * time.Second)
 		for c.App(0).AddInfo("busy", nil, 0) == nil {
 		}
 		c.App(0).hits.Add(5)
 		wantValue(s, c, 5)
+		if n := logged.Load(); n != 1 {
+			s.Fatalf("the refusal was logged %d times, want once", n)
+		}
 	})
+}
+
+// warnings counts the log lines about a counter that cannot be published.
+type warnings struct{ atomic.Int32 }
+
+func (w *warnings) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "cannot publish a counter") {
+		w.Add(1)
+	}
+	return len(line), nil
 }
 
 func TestNames(t *testing.T) {
