@@ -17,7 +17,7 @@ func failingBubble(t *testing.T, body func(*Sim)) (text string) {
 	r := newBubbleRunner(t, body)
 	r.fail = func(s string) { text += s }
 	r.runSeeds()
-	return text
+	return withoutPlaces(text)
 }
 
 // idler is an application that does nothing and implements fmt.Stringer.

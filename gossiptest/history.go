@@ -93,13 +93,15 @@ func (h *History) Do(client int, input any, f func() (output any, err error)) {
 		o.n, o.Call = n, h.tick()
 		h.operations = append(h.operations, o)
 		h.mu.Unlock()
-		output, err := f()
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		if o.Err = err; err == nil {
-			o.Output, o.Return = output, h.tick()
-		}
-		return err == nil
+		return h.sim.count(&h.sim.coverage.history, func() error {
+			output, err := f()
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if o.Err = err; err == nil {
+				o.Output, o.Return = output, h.tick()
+			}
+			return err
+		})
 	})
 }
 
@@ -130,6 +132,9 @@ func (h *History) Check(ok func(operations []Operation) bool) {
 		c.all = append(c.all, *o)
 	}
 	h.mu.Unlock()
+	h.sim.mu.Lock()
+	h.sim.coverage.emptyHistory = len(c.all) == 0
+	h.sim.mu.Unlock()
 	if ok(plain(c.all)) {
 		return
 	}

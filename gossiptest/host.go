@@ -181,8 +181,10 @@ func (c *Cluster[A]) App(i int) A {
 //	})
 func (c *Cluster[A]) Ask(i int, f func(app A) (answer any, err error)) (answer any, err error) {
 	c.sim.expose(func() bool {
-		answer, err = c.ask(i, f)
-		return err == nil
+		return c.sim.count(&c.sim.coverage.asks, func() error {
+			answer, err = c.ask(i, f)
+			return err
+		})
 	})
 	return answer, err
 }

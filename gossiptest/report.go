@@ -26,6 +26,7 @@ type runner struct {
 	hangTimeout time.Duration // a run counts as hung after this much real time without a simulation step
 	leaked      bool          // the current run leaked goroutines, and the leak has been recorded
 	bubbleMode  bool          // the runner was created by Bubble, so runs need not be deterministic
+	summary     summary
 	progress    atomic.Pointer[simhost.Log]
 	current     atomic.Pointer[Sim] // the run in progress, for the watchdog
 	drainChecks atomic.Int64        // iterations of awaitGoroutines, which the watchdog counts as progress
@@ -65,7 +66,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 	}
 	if !first.failed() {
 		r.showLogs(a, first)
-		return true
+		return r.cover(a, i, &first.coverage)
 	}
 	r.report(a, i, first)
 	return false
@@ -112,7 +113,7 @@ func (r *runner) report(a attempt, i int, first outcome) {
 		fmt.Fprintf(&b, "seed %d (run %d of %d), %d steps, trace %016x\n", a.seed, i+1, r.settings.runs, d.o.log.Len(), d.o.log.Hash())
 	}
 	b.WriteString(r.describe(d))
-	fmt.Fprintf(&b, "  replay: GOSSIPTEST_SEED=%d go test %s-run '%s' .\n", a.seed, tags(), pattern(r.name))
+	b.WriteString(r.replayText(a))
 	if path := r.pathFor(d.o); r.save(path, a, d) {
 		fmt.Fprintf(&b, "  saved, and replayed first from now on: %s\n", path)
 	}
@@ -121,6 +122,11 @@ func (r *runner) report(a attempt, i int, first outcome) {
 		fmt.Fprintf(&b, "The seed also produced two different runs: %s\n%s", first.differs, determinismRules)
 	}
 	r.fail(b.String())
+}
+
+// replayText returns the report line with the command that repeats a run.
+func (r *runner) replayText(a attempt) string {
+	return fmt.Sprintf("  replay: GOSSIPTEST_SEED=%d go test %s-run '%s' .\n", a.seed, tags(), pattern(r.name))
 }
 
 // describe formats the body of a failure report: the failures, and the faults and operations that cause them.
@@ -188,7 +194,7 @@ func failuresText(failures []failure) string {
 			fmt.Fprintf(&b, "  and %d more failures\n", len(failures)-k)
 			break
 		}
-		b.WriteString(indent(strings.TrimRight(fmt.Sprintf("at %v: %s", f.at, f.text), "\n"), "  "))
+		b.WriteString(indent(strings.TrimRight(fmt.Sprintf("%sat %v: %s", f.place, f.at, f.text), "\n"), "  "))
 	}
 	return b.String()
 }

@@ -39,7 +39,7 @@ const (
 //	func TestOrders(t *testing.T) {
 //		gossiptest.Run(t, func(s *gossiptest.Sim) {
 //			c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *orders.Service { return orders.New(h.Config()) })
-//			s.Chaos(fault.Chaos{Count: 12})
+//			s.Chaos(fault.Chaos{Profile: fault.Realistic})
 //			s.At(2*time.Second, func() { c.App(0).Put("order/1", "paid") })
 //			s.RunFor(30 * time.Second) // virtual time; takes milliseconds
 //			c.Converged(10*time.Second, func(a *orders.Service) any { return a.Snapshot() })
@@ -57,12 +57,15 @@ const (
 // # Failures
 //
 // When a run fails, Run shrinks it: it replays the run with fewer faults and operations (see [Sim.Do] and
-// [History.Do]) to find a minimal set that still causes the failure. The report shows the error, that set as text
-// and as Go code, and the command that reproduces the run. With go test -artifacts, Run also writes a diagram of
-// the last frames to T.ArtifactDir.
+// [History.Do]) to find a minimal set that still causes the failure. The report shows the error with its file and
+// line, that set as text and as Go code, and the command that reproduces the run. With go test -artifacts, Run also
+// writes a diagram of the last frames to T.ArtifactDir.
 //
 // Run saves the failure in testdata/gossiptest and replays it first from then on. If shrinking ran out of time, the
 // replay resumes it. Delete the file once the bug is fixed.
+//
+// Run warns about a run that passes although its faults never began or none of its operations succeeded; see
+// [Sim.Strict]. [Sim.Sometimes] asserts that at least one seed reaches a given state.
 //
 // Leaked goroutines also fail the run. A goroutine counts as leaked if it still exists ten virtual minutes after
 // all hosts have stopped, unless its package was passed to [Sim.AllowLeaks].
@@ -125,6 +128,7 @@ const (
 //	GOSSIPTEST_CHECK=all   run every seed twice; "none" runs no seed twice
 //	GOSSIPTEST_SHRINK=10m  spend this long shrinking a failure; the default is 20s, and 0 disables shrinking
 //	GOSSIPTEST_SAVE=0      do not save failures
+//	GOSSIPTEST_STRICT=1    fail instead of warning; see Sim.Strict
 func Run(t *testing.T, body func(s *Sim)) {
 	t.Helper()
 	RunSeeds(t, defaultRuns, body)
@@ -169,6 +173,7 @@ func (r *runner) runAll() {
 func (r *runner) runSeeds() {
 	r.t.Helper()
 	failed := r.t.Failed()
+	r.summary = summary{}
 	for i := range r.settings.runs {
 		seed, explore := r.settings.seed, r.settings.explore
 		if !r.settings.seedGiven {
@@ -183,6 +188,7 @@ func (r *runner) runSeeds() {
 			return
 		}
 	}
+	r.summarize()
 }
 
 // seedOf returns the i'th seed of the named test. The first seed is odd and all others are even. Simultaneous
@@ -262,7 +268,7 @@ func (r *runner) run(a attempt) (o outcome) {
 		r.awaitGoroutines()
 	})
 	if left != "" {
-		o.failures = append(o.failures, failure{message{at: o.end, text: left}, withoutNumbers(left)})
+		o.failures = append(o.failures, failure{message: message{at: o.end, text: left}, id: withoutNumbers(left)})
 	}
 	o.leaked = r.leaked
 	return o
@@ -309,6 +315,9 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 			s.world.Settle() // let invariants registered with Sim.Always be checked one last time
 		})
 	})
+	s.mu.Lock()
+	s.coverage.returned = s.Now()
+	s.mu.Unlock()
 	if err != nil {
 		s.Error(err)
 	}

@@ -140,7 +140,7 @@ func TestHangShowsEarlierPanic(t *testing.T) {
 	if code != 2 {
 		t.Fatalf("the process ends with %d:\n%s", code, text)
 	}
-	for _, part := range []string{"sync.Mutex.Lock", "\nThe run failed before it hung.", "  at 1s: ", " panics: no orders\n", "run_hang_test.go:"} {
+	for _, part := range []string{"sync.Mutex.Lock", "\nThe run failed before it hung.", ": at 1s: ", " panics: no orders\n", "run_hang_test.go:"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
 		}

@@ -20,6 +20,7 @@ type settings struct {
 	shrink    bool
 	shrinkFor time.Duration // time limit for minimizing a failed run; zero means shrinkLimit
 	save      bool
+	strict    bool
 }
 
 func readSettings(t *testing.T, runs int) settings {
@@ -66,5 +67,7 @@ func readSettings(t *testing.T, runs int) settings {
 	}
 	n, ok := number("GOSSIPTEST_SAVE")
 	e.save = !ok || n != 0
+	n, _ = number("GOSSIPTEST_STRICT")
+	e.strict = n != 0
 	return e
 }

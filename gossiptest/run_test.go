@@ -23,7 +23,12 @@ func failing(t *testing.T, body func(*Sim)) (text string) {
 		fail: func(s string) { text += s },
 	}
 	r.runAll()
-	return text
+	return withoutPlaces(text)
+}
+
+// withoutPlaces removes the file and line from the failures in a report. TestFailurePlace checks them.
+func withoutPlaces(report string) string {
+	return regexp.MustCompile(`\w+\.go:\d+: at `).ReplaceAllString(report, "at ")
 }
 
 func buggy(s *Sim) {

@@ -39,6 +39,8 @@ type Sim struct {
 	// The map "booting" holds the *Host of each goroutine that is creating an application, by goroutine ID.
 	booting sync.Map
 
+	helpers helpers
+
 	mu sync.Mutex // guards the following fields
 	evidence
 	override *override      // replaces the test's faults and operations in a replay; otherwise nil
@@ -70,7 +72,8 @@ type evidence struct {
 	contradiction *contradiction  // the first failed History.Check, or nil
 	agreement     *agreement      // the check made by the first Converged call that failed, or nil
 	unchecked     bool            // SkipCheck was called, or two runs of the seed differed
-	usesConns     bool            // a host has used a net.Conn, net.Listener or net.PacketConn
+	coverage      coverage
+	usesConns     bool // a host has used a net.Conn, net.Listener or net.PacketConn
 }
 
 // An override replaces a test's faults and operations when a run is replayed.
@@ -188,6 +191,9 @@ func (s *Sim) Faults(faults ...fault.Fault) {
 	}
 	s.faultCalls = append(s.faultCalls, now)
 	s.schedule = append(s.schedule, faults...)
+	for _, f := range faults {
+		s.coverage.faultStarts = append(s.coverage.faultStarts, f.At)
+	}
 	s.mu.Unlock()
 	for _, f := range faults {
 		s.world.Schedule(f, faultHandler{s})

@@ -46,10 +46,11 @@ func (s *Sim) await(within time.Duration, f func() error) error {
 // as [Sim.Eventually]. The first error from f fails the run and ends it, because later failures would only obscure
 // the cause. f runs on its own goroutine while everything else is blocked, and must not modify anything.
 func (s *Sim) Always(what string, f func() error) {
+	place := s.helpers.caller()
 	s.At(s.Now(), func() {
 		for s.ctx.Err() == nil {
 			if err := f(); err != nil {
-				s.recordFailure(what, fmt.Sprintf("%s: %v", what, err))
+				s.recordFailureAt(place, what, fmt.Sprintf("%s: %v", what, err))
 				s.abort()
 			}
 			s.world.Watch(checkInterval)

@@ -36,10 +36,6 @@ func (s *Sim) Cleanup(f func()) {
 	s.cleanups = append(s.cleanups, f)
 }
 
-// Helper does nothing. It exists for assertion libraries; a Sim reports the virtual time of a failure instead of
-// its source line.
-func (s *Sim) Helper() {}
-
 // Log formats its arguments like fmt.Sprintln and records the text with the current virtual time. The log is
 // printed if the run fails, or with go test -v.
 func (s *Sim) Log(args ...any) { s.recordLog(fmt.Sprintln(args...)) }
@@ -80,7 +76,8 @@ func (l message) String() string { return fmt.Sprintf("%v: %s", l.at, l.text) }
 // A failure is an error reported during a run.
 type failure struct {
 	message
-	id string // equal for the same failure in different runs
+	id    string // equal for the same failure in different runs
+	place string // file and line of the check, as in "orders_test.go:12: ", or "" if the simulator found the failure
 }
 
 func (s *Sim) newMessage(text string) message {
@@ -116,14 +113,17 @@ func (s *Sim) Fail() {
 
 // recordFailure records a failure with the given message text. The string "what" is an ID that stays the same from
 // run to run, so that a replay can tell whether it has reproduced this failure.
-func (s *Sim) recordFailure(what, text string) {
+func (s *Sim) recordFailure(what, text string) { s.recordFailureAt(s.helpers.caller(), what, text) }
+
+// recordFailureAt is like recordFailure for a check that the test registered earlier, at the given place.
+func (s *Sim) recordFailureAt(place, what, text string) {
 	if s.crashedWhileBooting() {
 		return
 	}
 	line := s.newMessage(text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.failures = append(s.failures, failure{line, what})
+	s.failures = append(s.failures, failure{line, what, place})
 }
 
 // numbersAndTimes matches numbers and durations such as 1m30s.

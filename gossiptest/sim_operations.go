@@ -111,7 +111,7 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 	}
 	var all []entry
 	for _, f := range faults { // added first so that a fault precedes an operation at the same instant
-		all = append(all, entry{f.At, describeFault(f)})
+		all = append(all, entry{f.At, f.String()})
 	}
 	for _, p := range operations {
 		all = append(all, entry{p.at, p.describe()})
@@ -138,63 +138,4 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 		fmt.Fprintf(&b, "    (%d later events omitted)\n", later)
 	}
 	return b.String()
-}
-
-// describeFault describes a fault in a sentence, for readers who are not familiar with the fault.Kind constants.
-func describeFault(f fault.Fault) string {
-	who, are, s, es := hostList(f.Nodes), "is", "s", "es"
-	if len(f.Nodes) != 1 {
-		are, s, es = "are", "", ""
-	}
-	until := fmt.Sprintf(" until %v", f.End())
-	switch f.Kind {
-	case fault.Partition:
-		return fmt.Sprintf("%s %s partitioned from the other hosts%s", who, are, until)
-	case fault.OneWay:
-		return fmt.Sprintf("nothing that %s send%s reaches %s%s", who, s, hostList(f.To), until)
-	case fault.Flap:
-		return fmt.Sprintf("%s %s partitioned from the other hosts for %v, connected for %v, and so on,%s",
-			who, are, f.Every, f.Every, until)
-	case fault.Slow:
-		return fmt.Sprintf("frames to and from %s take %v times as long%s", who, f.Amount, until)
-	case fault.HostRate:
-		return fmt.Sprintf("%s send%s and receive%s at most %.0f bytes per second%s", who, s, s, f.Amount, until)
-	case fault.LinkRate:
-		return fmt.Sprintf("links between %s and %s carry at most %.0f bytes per second%s", who, farEnds(f), f.Amount, until)
-	case fault.MTU:
-		return fmt.Sprintf("links between %s and %s stall at a frame of more than %.0f bytes%s", who, farEnds(f), f.Amount, until)
-	case fault.Firewall:
-		return fmt.Sprintf("%s accept%s no connections%s", who, s, until)
-	case fault.Crash:
-		return fmt.Sprintf("%s crash%s and restart%s at %v", who, es, s, f.End())
-	case fault.Wipe:
-		return fmt.Sprintf("%s crash%s and restart%s at %v with an empty store", who, es, s, f.End())
-	case fault.Restart:
-		return fmt.Sprintf("%s crash%s and restart%s immediately", who, es, s)
-	case fault.Silence:
-		return fmt.Sprintf("%s crash%s silently and restart%s at %v", who, es, s, f.End())
-	case fault.Pause:
-		return fmt.Sprintf("%s freeze%s%s, except for timers of package time", who, s, until)
-	case fault.Overload:
-		return fmt.Sprintf("%s %s overloaded: each event takes %v%s",
-			who, are, time.Duration(f.Amount*float64(time.Second)), until)
-	}
-	return f.String()
-}
-
-// farEnds names the hosts at the other end of the paths that a LinkRate or MTU fault affects.
-func farEnds(f fault.Fault) string {
-	if len(f.To) == 0 {
-		return "the other hosts"
-	}
-	return hostList(f.To)
-}
-
-func hostList(hosts []int) string {
-	if n := len(hosts); n > 1 {
-		list := names(hosts)
-		i := strings.LastIndexByte(list, ' ')
-		return strings.ReplaceAll(list[:i], " ", ", ") + " and" + list[i:]
-	}
-	return names(hosts)
 }

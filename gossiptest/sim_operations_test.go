@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // TestShrinkOperations checks that a report shows only the operations and faults that cause the failure, in
@@ -34,8 +32,8 @@ func TestShrinkOperations(t *testing.T) {
 	if len(texts) != 1 {
 		t.Fatalf("the failures are %q", texts)
 	}
-	for _, line := range []string{"(2 of 20 operations and 1 of 2 faults kept, ", "\n     1s  add 1\n     2s  n1 crashes and restarts at 2.01s\n    13s  add 3\n  at 20s: the bug\n", "\n  the faults as Go, in place of Faults or Chaos:\n"} {
-		if !strings.Contains(texts[0], line) {
+	for _, line := range []string{"(2 of 20 operations and 1 of 2 faults kept, ", "\n     1s  add 1\n     2s  crash at 2s for 10ms nodes 1\n    13s  add 3\n  at 20s: the bug\n", "\n  the faults as Go, in place of Faults or Chaos:\n"} {
+		if !strings.Contains(withoutPlaces(texts[0]), line) {
 			t.Errorf("no %q in\n%s", line, texts[0])
 		}
 	}
@@ -163,37 +161,6 @@ func TestUnshrinkable(t *testing.T) {
 	})
 	if !strings.Contains(text, "all faults (not shrunk, because replaying them from a list fails differently or passes).\n") {
 		t.Errorf("the failure is\n%s", text)
-	}
-}
-
-// TestDescribeFault checks the sentences that describe faults in a report's timeline.
-func TestDescribeFault(t *testing.T) {
-	for _, tt := range []struct {
-		f    fault.Fault
-		want string
-	}{
-		{fault.Fault{Kind: fault.Partition, Nodes: []int{0, 1, 3}}, "n0, n1 and n3 are partitioned from the other hosts until 3s"},
-		{fault.Fault{Kind: fault.OneWay, Nodes: []int{0}, To: []int{1, 2}}, "nothing that n0 sends reaches n1 and n2 until 3s"},
-		{fault.Fault{Kind: fault.Flap, Nodes: []int{0}, Every: time.Second}, "n0 is partitioned from the other hosts for 1s, connected for 1s, and so on, until 3s"},
-		{fault.Fault{Kind: fault.Slow, Nodes: []int{0}, Amount: 5}, "frames to and from n0 take 5 times as long until 3s"},
-		{fault.Fault{Kind: fault.Crash, Nodes: []int{0, 1}}, "n0 and n1 crash and restart at 3s"},
-		{fault.Fault{Kind: fault.Wipe, Nodes: []int{0}}, "n0 crashes and restarts at 3s with an empty store"},
-		{fault.Fault{Kind: fault.Silence, Nodes: []int{0}}, "n0 crashes silently and restarts at 3s"},
-		{fault.Fault{Kind: fault.Pause, Nodes: []int{0}}, "n0 freezes until 3s, except for timers of package time"},
-		{fault.Fault{Kind: fault.HostRate, Nodes: []int{0}, Amount: 1e6}, "n0 sends and receives at most 1000000 bytes per second until 3s"},
-		{fault.Fault{Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1}, Amount: 500}, "links between n0 and n1 carry at most 500 bytes per second until 3s"},
-		{fault.Fault{Kind: fault.MTU, Nodes: []int{0}, Amount: 900}, "links between n0 and the other hosts stall at a frame of more than 900 bytes until 3s"},
-		{fault.Fault{Kind: fault.Firewall, Nodes: []int{0}}, "n0 accepts no connections until 3s"},
-		{fault.Fault{Kind: fault.Overload, Nodes: []int{0}, Amount: 0.002}, "n0 is overloaded: each event takes 2ms until 3s"},
-		{fault.Fault{Kind: fault.Loss, Amount: 0.1}, "loss at 1s for 2s amount 0.1"},
-	} {
-		tt.f.At, tt.f.For = time.Second, 2*time.Second
-		if got := describeFault(tt.f); got != tt.want {
-			t.Errorf("%v: %q, want %q", tt.f, got, tt.want)
-		}
-	}
-	if got := describeFault(fault.Fault{Kind: fault.Restart, Nodes: []int{0}}); got != "n0 crashes and restarts immediately" {
-		t.Errorf("a restart: %q", got)
 	}
 }
 

@@ -29,8 +29,11 @@ const (
 	// Silence turns Nodes into black holes that neither send nor receive, even if they were already down. They
 	// restart when the fault ends.
 	Silence
-	// Pause freezes Nodes: their events and incoming frames are queued until the fault ends. Timers from package
-	// time cannot be paused and still fire.
+	// Pause freezes what the simulator provides to Nodes until the fault ends: nothing is delivered to them, the
+	// timers of Host.Clock do not fire, their gossip nodes stand still, and calls to their stores and resolvers
+	// block. It cannot stop a goroutine that uses none of these. Timers of package time belong to the Go runtime and
+	// still fire, so a loop around time.Sleep that only changes memory or files keeps running. To have Pause stop
+	// such a loop, wait on a timer of Host.Clock.
 	Pause
 	// Clock sets the wall clocks of Nodes ahead by Amount seconds. In package gossiptest it affects the clock that
 	// Host.Clock returns. It does not affect time.Now, because all hosts run in one synctest bubble and share its

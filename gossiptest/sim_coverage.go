@@ -1,0 +1,189 @@
+package gossiptest
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// This file detects tests that pass without having tested anything.
+
+// Sometimes asserts that reached is true in at least one call with this description, in at least one seed. Use it to
+// check that the test exercises the situation that it is meant for:
+//
+//	s.Sometimes("a follower becomes the leader", leader != first)
+//
+// If every seed passes but reached was never true, [Run] fails the test after the last seed. With GOSSIPTEST_SEED it
+// only warns, because one seed need not reach every state. Run cannot know about a call that is never executed, so
+// pass the condition as the argument instead of calling Sometimes inside an if statement.
+//
+// Sometimes may be called from any goroutine of the test or of an application.
+func (s *Sim) Sometimes(what string, reached bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g, ok := s.coverage.goals[what]
+	if !ok {
+		g.place = s.helpers.caller()
+	}
+	g.reached = g.reached || reached
+	s.coverage.goals.merge(what, g)
+}
+
+// Strict turns the warnings about this run into a failure. A run that passes gets a warning if it ends before all of
+// its faults have begun, if it checks an empty [History], or if every call to [History.Do] or every call to
+// [Cluster.Ask] fails. GOSSIPTEST_STRICT=1 has the same effect on all tests.
+func (s *Sim) Strict() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.coverage.strict = true
+}
+
+// The type coverage records how much a run has exercised.
+type coverage struct {
+	strict       bool
+	goals        goals
+	history      tally           // calls to History.Do
+	asks         tally           // calls to Cluster.Ask
+	emptyHistory bool            // the last call to History.Check had no operations
+	faultStarts  []time.Duration // start times of the scheduled faults, except aimed ones
+	returned     time.Duration   // when the test function returned
+}
+
+// A goal is the state that the calls to Sometimes with one description assert.
+type goal struct {
+	place   string // file and line of the first call
+	reached bool
+}
+
+// The type goals holds goals by description.
+type goals map[string]goal
+
+func (m *goals) merge(what string, g goal) {
+	if *m == nil {
+		*m = make(goals)
+	}
+	if !(*m)[what].reached {
+		(*m)[what] = g
+	}
+}
+
+// A tally counts operations. Sim.mu guards it.
+type tally struct {
+	begun, succeeded int
+	lastErr          error
+}
+
+// count calls operation and records it in t. An operation that never returns counts as failed.
+func (s *Sim) count(t *tally, operation func() error) (ok bool) {
+	s.mu.Lock()
+	t.begun++
+	s.mu.Unlock()
+	err := operation()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		t.lastErr = err
+		return false
+	}
+	t.succeeded++
+	return true
+}
+
+// A warning is a reason to doubt a run that passed.
+type warning struct {
+	what   string // the same in every run
+	detail string
+}
+
+func (c *coverage) warnings() (list []warning) {
+	late := slices.DeleteFunc(slices.Clone(c.faultStarts), func(at time.Duration) bool { return at <= c.returned })
+	if len(late) > 0 {
+		list = append(list, warning{"faults never began", fmt.Sprintf(
+			"the test returned at %v, before %d of its %d faults; call Sim.Quiet to wait for them", c.returned, len(late), len(c.faultStarts))})
+	}
+	t, method := c.history, "History.Do"
+	if t.begun == 0 || t.succeeded > 0 {
+		t, method = c.asks, "Cluster.Ask"
+	}
+	switch {
+	case t.begun > 0 && t.succeeded == 0:
+		why := "none returned"
+		if t.lastErr != nil {
+			why = "the last error was: " + t.lastErr.Error()
+		}
+		list = append(list, warning{"no operation succeeded", fmt.Sprintf("of %d calls to %s, %s", t.begun, method, why)})
+	case c.emptyHistory:
+		list = append(list, warning{"no operation succeeded", "History.Check was called on an empty history"})
+	}
+	return list
+}
+
+// A summary combines the coverage of the seeds that have passed.
+type summary struct {
+	goals    goals
+	examples map[string]string // the first occurrence of each warning, by warning.what
+	runs     map[string]int    // the number of runs with each warning
+}
+
+// cover adds a run that passed to r.summary. If the run is strict and has warnings, cover fails the test and returns
+// false. Such a failure is not shrunk, because removing all operations would trivially reproduce it.
+func (r *runner) cover(a attempt, i int, c *coverage) bool {
+	r.t.Helper()
+	warnings := c.warnings()
+	if len(warnings) > 0 && (c.strict || r.settings.strict) {
+		var b strings.Builder
+		fmt.Fprintf(&b, "seed %d (run %d of %d) tested too little\n", a.seed, i+1, r.settings.runs)
+		for _, w := range warnings {
+			fmt.Fprintf(&b, "  %s: %s\n", w.what, w.detail)
+		}
+		r.fail(b.String() + r.replayText(a))
+		return false
+	}
+	m := &r.summary
+	if m.runs == nil {
+		m.runs, m.examples = make(map[string]int), make(map[string]string)
+	}
+	for _, w := range warnings {
+		if m.runs[w.what]++; m.runs[w.what] == 1 {
+			m.examples[w.what] = fmt.Sprintf("seed %d: %s", a.seed, w.detail)
+		}
+	}
+	for what, g := range c.goals {
+		m.goals.merge(what, g)
+	}
+	return true
+}
+
+// summarize reports the warnings and the unreached goals of a test whose seeds have all passed.
+func (r *runner) summarize() {
+	r.t.Helper()
+	m := &r.summary
+	for _, what := range slices.Sorted(maps.Keys(m.runs)) {
+		r.warn(fmt.Sprintf("%s in %d of %d runs (%s). Sim.Strict makes this a failure", what, m.runs[what], r.settings.runs, m.examples[what]))
+	}
+	for _, what := range slices.Sorted(maps.Keys(m.goals)) {
+		g := m.goals[what]
+		text := fmt.Sprintf("%sSometimes(%q) was not true in any of %d runs", g.place, what, r.settings.runs)
+		switch {
+		case g.reached:
+		case r.settings.seedGiven:
+			r.warn(text)
+		default:
+			r.fail(text + "; change the test so that it reaches this state, or try more seeds\n")
+		}
+	}
+}
+
+func (r *runner) warn(text string) {
+	r.t.Helper()
+	if testing.Verbose() {
+		r.t.Log("gossiptest: warning: " + text)
+		return
+	}
+	// Without -v, the log of a test that passes is discarded.
+	fmt.Fprintf(os.Stderr, "%s: gossiptest: warning: %s\n", r.name, text)
+}
