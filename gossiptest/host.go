@@ -194,6 +194,7 @@ func (c *Cluster[A]) ask(i int, f func(app A) (any, error)) (answer any, err err
 		return nil, fmt.Errorf("%s is down", simhost.Name(c.first+i))
 	}
 	h := c.Host(i)
+	defer h.adopt()()
 	answer, err = f(c.App(i))
 	if !c.Up(i) || c.Host(i) != h {
 		return nil, fmt.Errorf("%v went down before it responded", h)
@@ -293,6 +294,7 @@ func (c *Cluster[A]) start(i int) {
 	s := c.sim
 	run := s.world.Host(c.first + i).Start(func(r *simhost.Run) error {
 		h := &Host{sim: s, run: r, index: c.first + i, dir: s.dirVersion(c.first + i), messages: newMessages()}
+		r.Value = h
 		defer s.recoverPanic(h.String())
 		defer func() {
 			// Ignore a panic in an application whose host has crashed: the real process would no longer exist.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
@@ -17,6 +18,7 @@ type dirs struct {
 	temp    func() string // creates a directory that is deleted after the run
 	root    string        // created by calling temp; empty until a host calls Dir
 	version map[int]int   // for each host index, the numeric suffix of its current directory; see nextDir
+	disks   *disks        // nil unless the runtime reports syncs
 }
 
 func (d *dirs) path(host, version int) string {
@@ -28,16 +30,28 @@ func (d *dirs) path(host, version int) string {
 // restarted host gets a copy of the directory at a different path, so the crashed application cannot affect it by
 // continuing to write. The directory is deleted at the end of the run, after the hosts have stopped.
 //
+// By default, a crash keeps everything that was written. On Linux with the overlay of gossiptest/locks -seeded, a
+// crash is a power failure: it may lose or tear the writes to a file since its last sync, and may undo the
+// creations, renames and removals in a directory since the directory's last sync. A sync then takes up to 5 ms of
+// virtual time.
+//
 // Disk I/O takes real time. Setting TMPDIR=/dev/shm can make tests of databases several times faster.
 func (h *Host) Dir() string {
 	s := h.sim
 	s.mu.Lock()
 	if s.dirs.root == "" {
 		s.dirs.root = s.dirs.temp()
+		if d := newDisks(s, s.dirs.root); seeded.SetDisk(d) {
+			s.dirs.disks = d
+		}
 	}
-	path := s.dirs.path(h.index, h.dir)
+	path, disks := s.dirs.path(h.index, h.dir), s.dirs.disks
 	s.mu.Unlock()
-	if err := os.MkdirAll(path, 0o777); err != nil {
+	err := os.MkdirAll(path, 0o777)
+	if err == nil && disks != nil {
+		err = disks.track(path)
+	}
+	if err != nil {
 		s.Fatal(err)
 	}
 	return path
@@ -49,18 +63,22 @@ func (s *Sim) dirVersion(host int) int {
 	return s.dirs.version[host]
 }
 
-// nextDir switches a host to a new directory for its next start. If keep is set, the new directory is a copy of the
-// current one; otherwise it is empty.
+// nextDir switches a host to a new directory for its next start. If keep is set, the new directory holds what a crash
+// leaves of the current one; otherwise it is empty.
 func (s *Sim) nextDir(host int, keep bool) {
 	s.mu.Lock()
-	n, used := s.dirs.version[host], s.dirs.root != ""
+	n, used, disks := s.dirs.version[host], s.dirs.root != "", s.dirs.disks
 	s.dirs.version[host]++
 	from, to := s.dirs.path(host, n), s.dirs.path(host, n+1)
 	s.mu.Unlock()
-	if !used || !keep {
-		return
+	var err error
+	switch {
+	case disks != nil:
+		err = disks.fail(from, to, keep)
+	case used && keep:
+		err = copyDir(from, to)
 	}
-	if err := copyDir(from, to); err != nil {
+	if err != nil {
 		s.Fatal(err)
 	}
 }

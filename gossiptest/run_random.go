@@ -4,12 +4,15 @@ import (
 	"math/rand"
 	randv2 "math/rand/v2"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 )
 
 // seedGlobals seeds the global source of math/rand and, in Go 1.26 and later, crypto/rand for the duration of the
-// test t. Libraries that use these sources then behave deterministically. The global source of math/rand/v2 cannot
-// be seeded.
+// test t. Libraries that use these sources then behave deterministically. With the overlay of gossiptest/locks
+// -seeded, it also seeds the runtime, which includes the global source of math/rand/v2.
 func seedGlobals(t *testing.T, seed uint64) {
+	t.Cleanup(seeded.Start(seed))
 	rand.Seed(int64(seed))                          //lint:ignore SA1019 libraries use the global source
 	t.Cleanup(func() { rand.Seed(randv2.Int64()) }) //lint:ignore SA1019 as above
 	seedCrypto(t, seed)

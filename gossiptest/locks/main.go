@@ -6,7 +6,7 @@
 // To apply the overlay to every go command, including the replay commands that a failing test prints, export
 // GOFLAGS="-overlay=$(go run …/locks)".
 //
-// Locks writes patched copies of four Go source files to the user's cache directory, or to the directory given by
+// Locks writes patched copies of Go source files to the user's cache directory, or to the directory given by
 // -dir, and prints the path to pass to -overlay. It does not modify the Go installation.
 //
 // With the overlay, goroutines in a synctest bubble acquire a sync.Mutex in first-come, first-served order. Virtual
@@ -16,6 +16,16 @@
 //
 // A select counts as durably blocked even if it also receives from a chan struct{} that was created outside the
 // bubble. Waiting for any other outside channel still stops virtual time.
+//
+// # Seeded runs
+//
+// With -seeded, the seed of a gossiptest run also decides the order of goroutines, select cases, map iteration and
+// simultaneous timers, the numbers of math/rand/v2, and which unsynced writes to Host.Dir a crash loses:
+//
+//	go test -overlay "$(go run github.com/grapevine-go/grapevine/gossiptest/locks -seeded)" .
+//
+// The flag requires Go 1.26. It fixes the keys of the runtime's hash functions, so use it only for tests. The
+// testing guide, docs/testing.md, lists what follows the seed and what does not.
 package main
 
 import (
@@ -30,12 +40,13 @@ import (
 
 func main() {
 	dir := flag.String("dir", "", "write to this `directory` instead of the user's cache")
+	seeded := flag.Bool("seeded", false, "also make scheduling, randomness and unsynced file writes follow the seed of a gossiptest run")
 	flag.Parse()
 	if flag.NArg() > 0 {
-		fmt.Fprintf(os.Stderr, "locks: %q: unexpected argument; the only flag is -dir\n", flag.Arg(0))
+		fmt.Fprintf(os.Stderr, "locks: %q: unexpected argument; the flags are -dir and -seeded\n", flag.Arg(0))
 		os.Exit(2)
 	}
-	name, err := run(*dir)
+	name, err := run(*dir, *seeded)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "locks:", err)
 		os.Exit(1)
@@ -45,7 +56,7 @@ func main() {
 
 // run writes the overlay to dir, or to the user's cache directory if dir is empty, and returns the path of
 // overlay.json.
-func run(dir string) (name string, err error) {
+func run(dir string, seeded bool) (name string, err error) {
 	g, err := findGo()
 	if err != nil {
 		return "", err
@@ -53,7 +64,14 @@ func run(dir string) (name string, err error) {
 	if err := g.check(); err != nil {
 		return "", err
 	}
-	files, err := overlay(g)
+	patches, key := changes, g.key()
+	if seeded {
+		if patches, err = seededChanges(g); err != nil {
+			return "", err
+		}
+		key += "-seeded"
+	}
+	files, err := overlay(g, patches)
 	if err != nil {
 		return "", err
 	}
@@ -62,7 +80,7 @@ func run(dir string) (name string, err error) {
 		if err != nil {
 			return "", fmt.Errorf("%w: specify a directory with -dir", err)
 		}
-		dir = filepath.Join(cache, "grapevine", "locks", g.key())
+		dir = filepath.Join(cache, "grapevine", "locks", key)
 	}
 	return save(g, dir, files)
 }

@@ -109,8 +109,8 @@ func (m *Mutex) awaitOutside() int32 {
 }
 `
 
-// overlay returns the patched source files of g, keyed by path relative to GOROOT/src.
-func overlay(g installed) (map[string]string, error) {
+// overlay applies changes to the source files of g and returns the patched files, keyed by path relative to GOROOT/src.
+func overlay(g installed, changes map[string]change) (map[string]string, error) {
 	files := make(map[string]string)
 	for path, c := range changes {
 		data, err := os.ReadFile(filepath.Join(g.GOROOT, "src", filepath.FromSlash(path)))

@@ -17,7 +17,7 @@ func TestOverlayOfThisGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := overlay(g)
+	files, err := overlay(g, changes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestOverlayOfThisGo(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
-	name, err := run(dir)
+	name, err := run(dir, false)
 	if refused := g.check(); refused != nil {
 		if err == nil || err.Error() != refused.Error() {
 			t.Errorf("run gives the error %v, want %v", err, refused)
@@ -70,7 +70,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	g := installed{GOROOT: root, GOVERSION: "go1.99", GOMODCACHE: filepath.Dir(root)}
-	_, err := overlay(g)
+	_, err := overlay(g, changes)
 	folder := filepath.Join(root, "mine")
 	_, folderErr := save(g, folder, nil)
 	for want, err := range map[string]error{

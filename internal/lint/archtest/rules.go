@@ -27,7 +27,9 @@ func Rules() []Rule {
 		// The internals of the simulators.
 		{Package: "internal/sim/activefaults", Module: []string{"gossiptest/fault"}},
 		{Package: "internal/sim/agenda", Module: []string{"clock"}},
-		{Package: "internal/sim/simhost", Module: join(plugins, "gossiptest/fault", "internal/core", "internal/sim/activefaults", "internal/testutil/goroutines", "internal/node/simhook", "internal/sim/simnet", "internal/sim/tracehash"), Testing: true},
+		{Package: "internal/sim/simhost", Module: join(plugins, "gossiptest/fault", "internal/core", "internal/sim/activefaults", "internal/testutil/goroutines", "internal/node/simhook", "internal/sim/seeded", "internal/sim/simnet", "internal/sim/tracehash"), Testing: true},
+		{Package: "internal/sim/powerloss"},
+		{Package: "internal/sim/seeded"},
 		{Package: "internal/sim/simnet"},
 		{Package: "internal/sim/tracehash", Module: []string{"internal/core", "internal/sim/simnet", "internal/wire"}},
 		{Package: "internal/sim/tracetest", Module: []string{"internal/core", "internal/sim/simnet", "internal/sim/tracehash"}, Testing: true},
@@ -81,7 +83,7 @@ func Rules() []Rule {
 		{Package: "gossiptest/locks"},
 		{Package: "gossiptest/memnet", Module: []string{"clock", "internal/sim/agenda", "resolver", "transport"}, Sealed: true},
 		{Package: "gossiptest/conformance", Module: join(plugins, "internal/testutil/goroutines"), Testing: true, Sealed: true},
-		{Package: "gossiptest", Module: join(plugins, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
+		{Package: "gossiptest", Module: join(plugins, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/powerloss", "internal/sim/seeded", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
 
 		// The examples use only the public API.
 		{Package: "examples/...", Module: []string{"..."}, Libs: []string{"*"}, Public: true},

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
@@ -40,6 +41,9 @@ type Run struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	done chan struct{} // closed when the function passed to Host.Start has returned
+
+	// Value is for use by the function passed to Host.Start, which must set it before it starts goroutines.
+	Value any
 
 	// World.mu guards the following fields.
 	begun    bool // the function passed to Host.Start has been called
@@ -122,9 +126,10 @@ func (h *Host) Run() *Run {
 	return h.run
 }
 
-// withLabels sets the run's profiler labels on the current goroutine and calls f.
+// withLabels sets the run's profiler labels on the current goroutine, makes the run its owner, and calls f.
 func (r *Run) withLabels(f func()) {
 	pprof.SetGoroutineLabels(r.ctx)
+	seeded.SetOwner(r)
 	f()
 }
 

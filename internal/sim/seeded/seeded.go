@@ -1,0 +1,84 @@
+// Package seeded controls a Go runtime that was patched by gossiptest/locks -seeded. Without those patches, its
+// functions do nothing.
+package seeded
+
+import "runtime"
+
+// patches is the interface of the patched runtime. The overlay adds these methods to an existing type, because a
+// method, unlike a function, can be looked up at run time.
+type patches interface {
+	SeededStart(seed uint64, run any)
+	SeededRun() any
+	SeededOwner() any
+	SeededSetOwner(owner any)
+}
+
+func patched() (patches, bool) {
+	p, ok := any((*runtime.Frames)(nil)).(patches)
+	return p, ok
+}
+
+// Enabled reports whether the program was built with the patches.
+func Enabled() bool {
+	_, ok := patched()
+	return ok
+}
+
+// A Disk observes the system calls that make files durable.
+type Disk interface {
+	// Sync is called before fsync or fdatasync of fd, and reports whether it replaces the system call. It is called
+	// with always set after fd was opened with O_SYNC or O_DSYNC.
+	Sync(fd int, always bool) bool
+	// Close is called at the end of the run.
+	Close()
+}
+
+// run is the state of a seeded bubble.
+type run struct{ disk Disk }
+
+// Sync is called by the patched package syscall.
+func (r *run) Sync(fd int, always bool) bool { return r.disk != nil && r.disk.Sync(fd, always) }
+
+// Start makes scheduling and the runtime's randomness follow seed for the rest of the caller's synctest bubble. The
+// caller must call stop at the end of the run.
+func Start(seed uint64) (stop func()) {
+	r := new(run)
+	if p, ok := patched(); ok {
+		p.SeededStart(seed, r)
+	}
+	return func() {
+		if r.disk != nil {
+			r.disk.Close()
+		}
+	}
+}
+
+// SetDisk sets the Disk of the caller's bubble. It reports false if the bubble is not seeded or the operating
+// system is not Linux, in which case d is never called.
+func SetDisk(d Disk) bool {
+	p, ok := patched()
+	if !ok || runtime.GOOS != "linux" {
+		return false
+	}
+	r, ok := p.SeededRun().(*run)
+	if ok {
+		r.disk = d
+	}
+	return ok
+}
+
+// SetOwner sets the owner of the calling goroutine. The goroutines that it starts from then on inherit the owner,
+// including those of time.AfterFunc.
+func SetOwner(owner any) {
+	if p, ok := patched(); ok {
+		p.SeededSetOwner(owner)
+	}
+}
+
+// Owner returns the owner of the calling goroutine, or nil if it has none.
+func Owner() any {
+	if p, ok := patched(); ok {
+		return p.SeededOwner()
+	}
+	return nil
+}
