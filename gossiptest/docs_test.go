@@ -39,6 +39,7 @@ type Orders struct {
 }
 
 func NewOrders(cfg gossip.Config) (*Orders, error) {
+	cfg.KeepInfos = []string{"order:"} // orders survive a crash of all nodes
 	g, err := gossip.New(cfg)
 	if err != nil {
 		return nil, err
@@ -73,10 +74,11 @@ func TestOrders(t *testing.T) {
 			}
 			return o
 		})
-		s.Chaos(fault.Chaos{Count: 12, Within: 20 * time.Second})
+		s.Chaos(fault.Chaos{Profile: fault.Realistic})
 		for i := range 10 {
 			s.At(time.Duration(i)*2*time.Second, func() {
-				_ = c.App(i % 5).Pay(fmt.Sprint(i)) // fails if the host is down
+				_, err := c.Ask(i%5, func(o *Orders) (any, error) { return nil, o.Pay(fmt.Sprint(i)) })
+				s.Sometimes("a payment fails because its host is down", err != nil)
 			})
 		}
 		s.RunFor(30 * time.Second)
@@ -171,7 +173,7 @@ func TestNames(t *testing.T) {
 			client := &http.Client{Transport: &http.Transport{DialContext: h.DialContext}, Timeout: time.Second}
 			return NewNames(h.Listen(), client, "http://n0", "http://n1", "http://n2")
 		})
-		s.Chaos(fault.Chaos{Count: 12, Within: 20 * time.Second})
+		s.Chaos(fault.Chaos{Profile: fault.Realistic})
 		for i := range 10 {
 			s.At(time.Duration(i)*2*time.Second, func() { c.App(i % 3).Add(fmt.Sprint(i)) })
 		}

@@ -18,7 +18,7 @@ func TestChaos(t *testing.T) {
 			}
 			return app
 		})
-		s.Chaos(fault.Chaos{Count: 8, Kinds: []fault.Kind{fault.Partition, fault.Loss, fault.Slow}})
+		s.Chaos(fault.Chaos{Profile: fault.Realistic, Kinds: []fault.Kind{fault.Partition, fault.Loss, fault.Slow}})
 		if err := shout.Set(c.App(0).Gossip, true); err != nil {
 			s.Fatal(err)
 		}
