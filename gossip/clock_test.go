@@ -159,6 +159,7 @@ func TestSimulatedClockSchedulesNode(t *testing.T) {
 		mustAdd(t, g, "k", "v")
 		c.want(t, "k=v")
 		mustDelete(t, g, "k")
+		pass(0) // this scheduler runs calls in any order
 		if _, err := g.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
