@@ -24,6 +24,11 @@ import (
 // dropped by the network or by a [Sim.Rule] is retransmitted and arrives late. A partition drops data silently, and
 // a connection that lost data fails with ECONNRESET when the partition ends, unless the application gives up first.
 // Write blocks while 256 KiB are unread. The faults Datagrams, Duplicate and Reorder do not affect connections.
+// [Sim.StrictTCP] models TCP more closely.
+//
+// Connections have the methods CloseRead, CloseWrite and SetLinger of [net.TCPConn]. If a port was dialed, their
+// addresses are of type *[net.TCPAddr]; the host with index i has the IP address 10.0.0.i. Otherwise they are
+// transport addresses.
 //
 // The simulator does not control the order in which goroutines use a connection. A seed therefore reproduces a
 // simple protocol exactly, but a complex one such as gRPC only approximately. [Run] accepts both.
@@ -31,6 +36,7 @@ func (h *Host) Listen() net.Listener { return h.ListenPort(0) }
 
 // ListenPort is like [Host.Listen] for a single port, so that a host can run several servers. Listen is equivalent
 // to ListenPort(0). The listener on port 0 accepts connections to every port that has no listener of its own.
+// The address of any other listener is a *[net.TCPAddr].
 func (h *Host) ListenPort(port int) net.Listener {
 	h.sim.useConns()
 	l, err := h.run.Listen(port)
@@ -41,13 +47,14 @@ func (h *Host) ListenPort(port int) net.Listener {
 }
 
 // Dial connects to the host at the given address and returns once the connection is open. It returns an error if
-// ctx is done, or if there is no response within the DialTimeout of the [NetworkModel]. A host that is up but not
-// listening closes the connection.
+// ctx is done. The error wraps ECONNREFUSED if the host is down, ETIMEDOUT if there is no response within the
+// DialTimeout of the [NetworkModel], and EHOSTUNREACH if there is no such host. A host that is up but not listening
+// closes the connection or, after [Sim.StrictTCP], refuses it.
 func (h *Host) Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 	name, text, _ := strings.Cut(to.String(), ":")
 	port, _ := strconv.Atoi(text)
 	h.sim.useConns()
-	c, err := h.run.Stream(ctx, transport.MakeAddr(to.Network(), nameOf(name)), port)
+	c, err := h.run.Stream(ctx, transport.MakeAddr(to.Network(), nameOf(name)), simhost.Target{Port: port})
 	if err != nil {
 		return nil, err
 	}
@@ -59,6 +66,34 @@ func (h *Host) Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 // port. The network argument is ignored.
 func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, error) {
 	return h.Dial(ctx, transport.MakeAddr(simhost.Network, address))
+}
+
+// StrictTCP makes connections, including open ones, behave like TCP on Linux in the ways that expose careless code:
+//
+//   - A dial to a port without a listener fails with ECONNREFUSED.
+//   - If a host closes a connection or crashes while received data is unread, its peer gets ECONNRESET.
+//   - Writes to a peer that has closed succeed for one round trip, and their data is lost. Later writes fail with
+//     EPIPE.
+//   - The seed splits and merges writes, and makes some reads return less than is available.
+//   - Data that a partition drops is retransmitted. It arrives in order, at most 1.6 seconds after the partition
+//     has ended, and the connection stays open. Only a partition of more than 15 minutes resets the connection.
+//
+// [Sim.Chaos] calls StrictTCP for the profile [fault.Realistic]. Connections that package net dials under the
+// overlay of gossiptest/locks -seeded always behave this way.
+func (s *Sim) StrictTCP() {
+	s.world.StrictTCP()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.strictTCP = true
+}
+
+// strictTCPLiteral formats the call that a regression test needs if it replaces a call to Chaos that had turned on
+// StrictTCP. It returns "" if the setting did not affect the run.
+func (e evidence) strictTCPLiteral() string {
+	if !e.strictTCP || !e.usesConns {
+		return ""
+	}
+	return "  the connections as Go:\n    s.StrictTCP()\n"
 }
 
 // useConns records that the run uses net.Conn connections. The first call forces two garbage collections, which
@@ -73,6 +108,14 @@ func (s *Sim) useConns() {
 		runtime.GC()
 		runtime.GC()
 	}
+}
+
+// useSockets records that a host has opened a socket with package net, under the runtime overlay.
+func (s *Sim) useSockets() {
+	s.world.Locked(func() { s.history.nonGossip = true })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.usesConns = true
 }
 
 // Break closes all links and connections between hosts i and j, as when a NAT or firewall between them loses its

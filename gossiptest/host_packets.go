@@ -22,10 +22,7 @@ func (h *Host) ListenPacket() net.PacketConn {
 	return &packetConn{h: h, closed: make(chan struct{}), changed: make(chan struct{})}
 }
 
-const (
-	packetPort = 10000 // source port of every datagram
-	packetSize = 65507 // maximum UDP payload over IPv4, in bytes
-)
+const packetPort = 10000 // source port of every datagram
 
 type packetConn struct {
 	h      *Host
@@ -69,11 +66,11 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (n int, err error) {
 	default:
 	}
 	host, err := netip.ParseAddrPort(to.String())
-	i, ok := hostOfIP(host.Addr())
+	i, ok := simhost.HostOfIP(host.Addr())
 	switch {
 	case err != nil:
 		return 0, c.fail("write", fmt.Errorf("%w: use 10.0.0.i for the host with index i", err))
-	case len(b) > packetSize:
+	case len(b) > simhost.MaxDatagram:
 		return 0, c.fail("write", syscall.EMSGSIZE)
 	case ok && i < c.h.sim.world.Len():
 		c.h.Send(i, b)
@@ -116,21 +113,11 @@ func udpAddr(host int) net.Addr {
 	return &net.UDPAddr{IP: net.IPv4(10, 0, byte(host>>8), byte(host)), Port: packetPort}
 }
 
-// hostOfIP returns the index of the simulated host that has the given IP address, and whether the address is in the
-// hosts' range, 10.0.0.0/16.
-func hostOfIP(ip netip.Addr) (i int, ok bool) {
-	if ip = ip.Unmap(); !ip.Is4() {
-		return 0, false
-	}
-	b := ip.As4()
-	return int(b[2])<<8 | int(b[3]), b[0] == 10 && b[1] == 0
-}
-
 // nameOf converts a host's IP address, such as "10.0.0.1", to its name, "n1". It returns any other address
 // unchanged.
 func nameOf(address string) string {
 	ip, err := netip.ParseAddr(address)
-	if i, ok := hostOfIP(ip); err == nil && ok {
+	if i, ok := simhost.HostOfIP(ip); err == nil && ok {
 		return simhost.Name(i)
 	}
 	return address

@@ -145,7 +145,7 @@ func (r *runner) describe(d shrinkResult) string {
 	if r.bubbleMode && o.state != "" {
 		after = "  final state of the hosts:\n" + indent(strings.TrimRight(o.state, "\n"), "    ") + after
 	}
-	return before + o.text() + after + o.operationsLiteral() + d.literals(o.requested > 0)
+	return before + o.text() + after + o.operationsLiteral() + d.literals(o.requested > 0) + o.strictTCPLiteral()
 }
 
 // The method text formats the run's failures, its last 20 log messages and its most recent writes.

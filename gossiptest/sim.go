@@ -73,6 +73,7 @@ type evidence struct {
 	agreement     *agreement      // the check made by the first Converged call that failed, or nil
 	unchecked     bool            // SkipCheck was called, or two runs of the seed differed
 	coverage      coverage
+	strictTCP     bool // StrictTCP was called
 	usesConns     bool // a host has used a net.Conn, net.Listener or net.PacketConn
 }
 
@@ -234,10 +235,14 @@ func (s *Sim) takeFaults(now time.Duration, hosts int) (fit fault.Schedule) {
 //
 // That profile also aims faults at operations, which are the calls to [Sim.Do], [History.Do] and [Cluster.Ask]. An
 // aimed fault begins during an operation or just after it has succeeded. It strikes all hosts, or the first host
-// that the operation passed to Ask or [Cluster.App], or a random host if the operation called neither.
+// that the operation passed to Ask or [Cluster.App], or a random host if the operation called neither. The profile
+// also calls [Sim.StrictTCP].
 func (s *Sim) Chaos(c fault.Chaos) {
 	if n := s.world.Len(); n < 2 {
 		panic(fmt.Sprintf("gossiptest: Chaos with %d hosts, want at least 2: call NewCluster first", n))
+	}
+	if c.Profile == fault.Realistic {
+		s.StrictTCP()
 	}
 	c.From = max(c.From, s.Now())
 	s.mu.Lock()

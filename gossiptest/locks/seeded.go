@@ -18,7 +18,7 @@ func seededChanges(g installed) (map[string]change, error) {
 		return nil, fmt.Errorf("%s is not supported with -seeded: use %s, or a newer gossiptest/locks", g.GOVERSION, seededGo)
 	}
 	all := maps.Clone(changes)
-	for _, set := range []map[string]change{schedulerChanges, randomChanges, diskChanges} {
+	for _, set := range []map[string]change{schedulerChanges, randomChanges, diskChanges, netChanges} {
 		for path, c := range set {
 			all[path] = change{slices.Concat(all[path].edits, c.edits), all[path].add + c.add}
 		}

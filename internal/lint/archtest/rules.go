@@ -49,6 +49,7 @@ func Rules() []Rule {
 		{Package: "internal/acceptance/modeltest"},
 		{Package: "internal/acceptance/networktest"},
 		{Package: "internal/acceptance/plantedtest"},
+		{Package: "internal/acceptance/tcptest"},
 
 		// The plugin interfaces. They do not depend on package gossip.
 		{Package: "transport", Module: []string{"internal/platform/system"}},

@@ -1,6 +1,7 @@
 package simhost
 
 import (
+	"syscall"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
@@ -22,16 +23,16 @@ func (d *driver) Dialed(host int, dial uint64, id simnet.ID) {
 	k := r.endpoint.dials[dial]
 	delete(r.endpoint.dials, dial)
 	c := r.newConn(id)
-	if k.over || r.endpoint.closed && k.port == nil { // the dial was canceled, or the transport was closed
+	if k.over || r.endpoint.closed && k.target == nil { // the dial was canceled, or the transport was closed
 		c.shut()
 		return
 	}
-	if k.port != nil {
+	if k.target != nil {
 		d.net.Stream(host, id)
-		c.startStream(0, *k.port)
-		if *k.port != 0 {
-			d.ports[c.link] = *k.port
+		if k.target.Strict {
+			d.net.Retransmit(host, id)
 		}
+		d.dialers[c.link] = c.startStream(0, *k.target)
 	}
 	*k.end = id
 	k.finish(nil)
@@ -41,22 +42,33 @@ func (d *driver) DialFailed(host int, dial uint64) {
 	r := d.run(host)
 	k := r.endpoint.dials[dial]
 	delete(r.endpoint.dials, dial)
-	k.finish(errFailed)
+	switch {
+	case k.target == nil:
+		k.finish(errFailed)
+	case d.net.Refused():
+		k.finish(syscall.ECONNREFUSED)
+	default:
+		k.finish(syscall.ETIMEDOUT)
+	}
 }
 
 func (d *driver) Accepted(host int, id simnet.ID) {
 	r := d.run(host)
 	c := r.newConn(id)
 	e := &r.endpoint
-	port := d.ports[c.link]
-	delete(d.ports, c.link)
-	l := e.listenerAt(port)
-	switch way, _ := d.net.Direction(host, id); {
-	case way.Stream && l == nil, !way.Stream && (e.closed || len(e.listeners) > 0 && !e.links): // nothing accepts this connection
+	dialer := d.dialers[c.link]
+	delete(d.dialers, c.link)
+	switch {
+	case dialer != nil:
+		if l := e.listenerFor(&dialer.target); l != nil {
+			s := c.startStream(1, dialer.target)
+			s.far, dialer.far = dialer, s
+			l.add(c)
+		} else {
+			c.turnAway(dialer)
+		}
+	case e.closed || len(e.listeners) > 0 && !e.links: // nothing accepts this link
 		c.shut()
-	case way.Stream:
-		c.startStream(1, port)
-		l.add(c)
 	default:
 		e.backlog = append(e.backlog, c)
 		if k := e.accept; k != nil {
@@ -73,10 +85,11 @@ func (d *driver) Frame(host int, id simnet.ID, frame []byte) {
 		way.From, way.To = way.To, way.From
 		(*watcher)(d).report(way, frame, "recv")
 	}
-	c.inbox = append(c.inbox, frame)
 	if c.stream != nil {
-		c.stream.changed.Broadcast()
+		c.stream.onChunk(frame)
+		return
 	}
+	c.inbox = append(c.inbox, frame)
 	if k := c.recv; k != nil {
 		c.recv = nil
 		k.finish(nil)

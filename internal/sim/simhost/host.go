@@ -102,6 +102,7 @@ func (r *Run) end(err error) {
 	h := r.host
 	h.runs = slices.DeleteFunc(h.runs, func(other *Run) bool { return other == r })
 	close(r.done)
+	r.endpoint.wakeSockets()
 	for _, f := range r.joins {
 		f()
 	}
@@ -224,8 +225,10 @@ func (r *Run) halt() {
 // is still buffered in streams. The caller must hold World.mu.
 func (r *Run) disconnect() {
 	for _, id := range slices.Sorted(maps.Keys(r.endpoint.conns)) {
-		if c := r.endpoint.conns[id]; c.stream != nil && len(c.stream.out) > 0 {
-			r.w.transmit(c, c.stream.out)
+		if s := r.endpoint.conns[id].stream; s != nil {
+			if s.abortIfUnread(); len(s.out) > 0 {
+				r.w.transmit(s.c, s.out)
+			}
 		}
 	}
 	r.w.net.Crash(r.host.id)
@@ -252,6 +255,7 @@ func (r *Run) kill() {
 			c.stream.changed.Broadcast()
 		}
 	}
+	r.endpoint.wakeSockets()
 	for _, p := range r.posts {
 		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}

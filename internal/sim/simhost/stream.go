@@ -2,9 +2,9 @@ package simhost
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"sync"
@@ -26,13 +26,26 @@ type Stream struct {
 	c       *conn
 	link    int
 	side    int
-	port    int       // target port of the dial, or 0 if none was given
+	peer    int       // the host at the other end
+	target  Target    // what was dialed
 	changed sync.Cond // signaled on every change; its lock is World.mu, which guards the fields below
 
-	out      []byte // data that has been written but not yet sent
-	busy     bool   // a chunk is being sent
-	inFlight int    // bytes sent, but not yet read at the other end
-	closed   bool   // Close was called
+	far    *Stream // the other end; nil until the stream has been accepted
+	out    []byte  // data that has been written but not yet sent
+	busy   bool    // a chunk is being sent
+	corked bool    // a task is scheduled to send the buffered data
+
+	// These fields count bytes since the stream was opened. The inbox of c holds received-read bytes.
+	sent, received, read int
+
+	closed      bool // Close was called
+	readClosed  bool // CloseRead was called
+	writeClosed bool // CloseWrite was called
+	noLinger    bool // Close resets the connection; see SetLinger
+	finSent     bool // the end of the data has been sent, after CloseWrite
+	finReceived bool // the end of the peer's data has arrived
+	resetSeen   bool // a call has returned ECONNRESET
+	rejected    bool // the closed peer has answered data with a reset
 
 	// writesBegun and writesDone count the calls of Write. They make concurrent calls complete in the order in
 	// which they began.
@@ -62,23 +75,30 @@ func (l *deadline) set(t time.Time, f func()) {
 	}
 }
 
-// startStream turns c into one end of a new stream to the given port. Side 0 is the dialing end, and side 1 the
-// accepting end.
-func (c *conn) startStream(side, port int) {
+// startStream turns c into one end of a new stream. Side 0 is the dialing end, and side 1 the accepting end.
+func (c *conn) startStream(side int, t Target) *Stream {
 	w := c.run.w
-	s := &Stream{c: c, link: c.link, side: side, port: port}
-	s.changed.L = &w.mu
-	c.stream = s
-	ends := w.streams[s.link]
-	ends[side] = s
-	w.streams[s.link] = ends
+	way, _ := w.net.Direction(c.run.host.id, c.id)
+	c.stream = &Stream{c: c, link: c.link, side: side, peer: way.To, target: t}
+	c.stream.changed.L = &w.mu
+	return c.stream
 }
 
-// Stream dials a port on another host. Port 0 reaches the listener that serves all ports.
-func (r *Run) Stream(ctx context.Context, to transport.Addr, port int) (*Stream, error) {
-	c, err := r.Transport().dial(ctx, to, &port)
+// Stream dials a host. Its error wraps ECONNREFUSED, ETIMEDOUT, EHOSTUNREACH or the error of ctx, unless the run
+// has crashed.
+func (r *Run) Stream(ctx context.Context, to transport.Addr, t Target) (*Stream, error) {
+	c, err := r.Transport().dial(ctx, to, &t)
+	if err == nil && c == nil { // the link went down before this goroutine resumed
+		err = syscall.ECONNRESET
+	}
 	if err != nil {
-		return nil, &net.OpError{Op: "dial", Net: Network, Addr: atPort(to, port), Err: err}
+		var addr net.Addr = to
+		r.w.Locked(func() {
+			if host, ok := r.w.hostAt(to); ok {
+				addr = streamAddr(host, t.ip(host), t.Port)
+			}
+		})
+		return nil, &net.OpError{Op: "dial", Net: addr.Network(), Addr: addr, Err: err}
 	}
 	return c.stream, nil
 }
@@ -87,24 +107,27 @@ func (r *Run) Stream(ctx context.Context, to transport.Addr, port int) (*Stream,
 // hold World.mu.
 func (s *Stream) unusable() bool { return s.closed || s.c.run.dead }
 
-// push sends the next chunk of buffered data. If the buffer is empty and Close has been called, it closes the link.
-// The caller must hold World.mu.
+// push sends the next chunk of buffered data. If the buffer is empty and Close has been called, it closes the link;
+// after CloseWrite, it sends an empty chunk. The caller must hold World.mu.
 func (s *Stream) push() {
 	c := s.c
-	if s.busy || c.closed || c.ended || c.run.dead {
+	if s.busy || s.corked || c.closed || c.ended || c.run.dead {
 		return
 	}
 	if len(s.out) == 0 {
 		if s.closed {
 			c.shut()
+		} else if s.writeClosed && !s.finSent {
+			s.busy, s.finSent = true, true
+			c.run.w.transmit(c, nil)
 		}
 		return
 	}
-	n := min(len(s.out), streamChunk)
+	n := s.shorten(min(len(s.out), streamChunk), saltSplit, s.sent)
 	chunk := slices.Clone(s.out[:n])
 	s.out = slices.Delete(s.out, 0, n)
 	s.busy = true
-	s.inFlight += n
+	s.sent += n
 	c.run.w.transmit(c, chunk)
 }
 
@@ -133,32 +156,50 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 		switch {
 		case s.unusable():
 			return n, s.fail("write", net.ErrClosed)
-		case s.c.broken:
-			return n, s.fail("write", syscall.ECONNRESET)
-		case s.c.ended:
+		case s.c.broken && !s.finReceived:
+			return n, s.reset("write", s.fail("write", syscall.EPIPE))
+		case s.c.broken, s.writeClosed, s.rejected, s.c.ended && !s.strict():
 			return n, s.fail("write", syscall.EPIPE)
 		case s.writing.passed():
 			return n, s.fail("write", os.ErrDeadlineExceeded)
 		case len(b) == 0:
 			return n, nil
 		}
-		if room := min(streamWindow-s.inFlight-len(s.out), len(b)); room > 0 {
+		if room := min(streamWindow-s.unread(), len(b)); room > 0 {
 			s.out = append(s.out, b[:room]...)
 			b, n = b[room:], n+room
-			s.push()
+			if s.c.ended {
+				s.lose()
+			} else {
+				s.flush()
+			}
 			continue
+		}
+		if s.c.ended { // the buffer was full when the peer closed
+			s.lose()
 		}
 		s.wait()
 	}
 }
 
+// unread returns the number of bytes that have been written but not yet read at the other end.
+func (s *Stream) unread() int {
+	n := len(s.out) + s.sent
+	if s.far != nil {
+		n -= s.far.read
+	}
+	return n
+}
+
 // wait releases World.mu and blocks until the stream changes. The simulation continues in the meantime.
-func (s *Stream) wait() {
-	w := s.c.run.w
+func (s *Stream) wait() { s.c.run.w.waitFor(&s.changed) }
+
+// waitFor waits for a condition variable whose lock is w.mu.
+func (w *World) waitFor(changed *sync.Cond) {
 	if w.dueEarly() {
 		w.wakeUp()
 	}
-	s.changed.Wait()
+	changed.Wait()
 	w.net.Advance(time.Since(w.start))
 }
 
@@ -177,17 +218,11 @@ func (s *Stream) Read(b []byte) (n int, err error) {
 		case len(b) == 0:
 			return 0, nil
 		case len(c.inbox) > 0:
-			n = copy(b, c.inbox[0])
-			if c.inbox[0] = c.inbox[0][n:]; len(c.inbox[0]) == 0 {
-				c.inbox = slices.Delete(c.inbox, 0, 1)
-			}
-			if far := w.streams[s.link][1-s.side]; far != nil {
-				far.inFlight -= n
-				far.changed.Broadcast()
-			}
-			return n, nil
+			return s.take(b), nil
+		case s.finReceived || s.readClosed:
+			return 0, io.EOF
 		case c.broken:
-			return 0, s.fail("read", syscall.ECONNRESET)
+			return 0, s.reset("read", io.EOF)
 		case c.ended:
 			return 0, io.EOF
 		}
@@ -206,36 +241,31 @@ func (s *Stream) Close() error {
 	s.closed = true
 	s.reading.set(time.Time{}, nil)
 	s.writing.set(time.Time{}, nil)
+	s.abortIfUnread()
 	s.push()
-	ends := w.streams[s.link]
-	if ends[s.side] = nil; ends[1-s.side] == nil {
-		delete(w.streams, s.link)
-	} else {
-		w.streams[s.link] = ends
-	}
 	s.changed.Broadcast()
 	return nil
 }
 
-func (s *Stream) LocalAddr() net.Addr  { return s.addr(Addr(s.c.run.host.id), s.side) }
-func (s *Stream) RemoteAddr() net.Addr { return s.addr(s.c.peer, 1-s.side) }
+func (s *Stream) LocalAddr() net.Addr  { return s.addr(s.c.run.host.id, s.side) }
+func (s *Stream) RemoteAddr() net.Addr { return s.addr(s.peer, 1-s.side) }
 
 // addr returns the address of one side of the stream. If a port was dialed, the dialing side gets an ephemeral
 // port.
-func (s *Stream) addr(host transport.Addr, side int) net.Addr {
-	const first, count = 49152, 1 << 14 // IANA's range of ephemeral ports
-	if side == 0 && s.port != 0 {
-		return atPort(host, first+s.link%count)
+func (s *Stream) addr(host, side int) net.Addr {
+	port := s.target.Port
+	if side == 0 && port != 0 {
+		port = firstEphemeral + s.link%ephemeralPorts
 	}
-	return atPort(host, s.port)
+	return streamAddr(host, s.target.ip(host), port)
 }
 
-// atPort returns the address host:port, or host alone if port is 0.
-func atPort(host transport.Addr, port int) transport.Addr {
+// streamAddr returns a *net.TCPAddr, or the transport address of the host if port is 0.
+func streamAddr(host int, ip netip.Addr, port int) net.Addr {
 	if port == 0 {
-		return host
+		return Addr(host)
 	}
-	return transport.MakeAddr(host.Network(), fmt.Sprintf("%s:%d", host, port))
+	return &net.TCPAddr{IP: ip.AsSlice(), Port: port}
 }
 
 func (s *Stream) SetDeadline(t time.Time) error {
@@ -279,7 +309,7 @@ const (
 func (s *Stream) awaitReset(tries int) {
 	w := s.c.run.w
 	w.net.After(keepAlive, func() {
-		far := w.streams[s.link][1-s.side]
+		far := s.far
 		switch {
 		case far == nil || far.unusable() || far.c.ended:
 			return
@@ -296,5 +326,5 @@ func (s *Stream) awaitReset(tries int) {
 }
 
 func (s *Stream) fail(op string, err error) error {
-	return &net.OpError{Op: op, Net: Network, Source: s.LocalAddr(), Addr: s.RemoteAddr(), Err: err}
+	return &net.OpError{Op: op, Net: s.LocalAddr().Network(), Source: s.LocalAddr(), Addr: s.RemoteAddr(), Err: err}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"syscall"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/transport"
@@ -46,6 +47,8 @@ type endpoint struct {
 	dials     map[uint64]*call
 	dialsMade uint64            // number of dials so far
 	listeners map[int]*Listener // stream listeners, by port
+	sockets   map[int]*Socket   // UDP sockets, by port
+	portsMade int               // number of ephemeral ports tried so far
 	links     bool              // Transport.Accept was called
 }
 
@@ -69,8 +72,8 @@ func (t Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link,
 	return l, nil
 }
 
-// dial dials a link, or a stream if port is not nil.
-func (t Transport) dial(ctx context.Context, to transport.Addr, port *int) (*conn, error) {
+// dial dials a link, or a stream if target is not nil.
+func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) (*conn, error) {
 	r, w := t.r, t.r.w
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -79,14 +82,17 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, port *int) (*con
 	err := r.takeTurn(ctx, simnet.Out, "dial "+to.String(), 0, func(k *call) bool {
 		host, ok := w.hostAt(to)
 		switch {
-		case r.endpoint.closed && port == nil:
+		case r.endpoint.closed && target == nil:
 			k.err = transport.ErrClosed
 			return true
 		case !ok:
 			k.err = fmt.Errorf("%w: no such address", errFailed)
+			if target != nil {
+				k.err = fmt.Errorf("%w: no such address", syscall.EHOSTUNREACH)
+			}
 			return true
 		}
-		k.end, k.port = &end, port
+		k.end, k.target = &end, target
 		r.endpoint.dialsMade++
 		r.endpoint.dials[r.endpoint.dialsMade] = k
 		w.net.Dial(r.host.id, r.endpoint.dialsMade, host)
@@ -143,7 +149,7 @@ func (t Transport) Close() error {
 			}
 		})
 		for n, k := range e.dials {
-			if k.port == nil {
+			if k.target == nil {
 				r.task(0, simnet.Leave, "dial", n, func() { k.finish(transport.ErrClosed) })
 			}
 		}

@@ -12,11 +12,11 @@ import (
 
 // call is an operation, such as a dial or a send, on which a goroutine is blocked.
 type call struct {
-	done chan struct{}
-	over bool
-	err  error
-	end  *simnet.ID // for a dial, receives the ID of the new link
-	port *int       // for a dial, the target port of a stream, or nil for a link
+	done   chan struct{}
+	over   bool
+	err    error
+	end    *simnet.ID // for a dial, receives the ID of the new link
+	target *Target    // for a dial, the target of a stream, or nil for a link
 }
 
 func newCall() *call { return &call{done: make(chan struct{})} }

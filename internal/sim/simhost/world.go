@@ -28,7 +28,7 @@ import (
 
 // Options configure a World. Zero fields are not replaced by defaults.
 type Options struct {
-	Net      simnet.Options // the World sets Driver, Watcher and OnEvent itself
+	Net      simnet.Options // the World sets Driver, Refuses, Watcher and OnEvent itself
 	MaxFrame int            // maximum size of a frame, in bytes
 	MaxSteps int            // number of steps after which the simulation fails
 	Resets   bool           // whether links that lost data to a partition break when it heals
@@ -52,6 +52,9 @@ type Options struct {
 
 	// OnFrame, if not nil, is called when a frame is sent, received or lost. It is called with the World locked.
 	OnFrame func(p FrameEvent)
+
+	// OnSocket, if not nil, is called without the World locked when a host opens a socket with package net.
+	OnSocket func()
 }
 
 // FrameEvent reports that a frame was sent, received or lost.
@@ -78,25 +81,27 @@ type World struct {
 	faults   *activefaults.Set
 	stale    []int // the outdated seeds that resolvers return during a fault.ResolverStale
 	log      Log
-	streams  map[int][2]*Stream // the two ends of each stream, by link number
-	ports    map[int]int        // target port of each stream that is dialed but not yet accepted, by link number
-	returned bool               // the function passed to Run has returned
-	sleeping int                // number of test goroutines that are waiting in World.block
-	activeAt int                // length of the log when a test goroutine was last known to be active
-	stopped  bool               // Stop or Abandon was called
-	shutdown bool               // End was called, so pause and overload faults no longer apply
-	wakeAt   time.Duration      // time at which the sleeping runUntil will next check for events
-	sleepers []chan struct{}    // one channel for each goroutine in World.block, closed to wake it
-	waiters  []waiter           // goroutines in Change, Watch or Settle, in call order
-	timeout  time.Duration      // earliest time at which a waiter times out, or 0 if none is scheduled
+	dialers  map[int]*Stream // the dialing end of each stream that is not yet accepted, by link number
+	returned bool            // the function passed to Run has returned
+	sleeping int             // number of test goroutines that are waiting in World.block
+	activeAt int             // length of the log when a test goroutine was last known to be active
+	stopped  bool            // Stop or Abandon was called
+	shutdown bool            // End was called, so pause and overload faults no longer apply
+	wakeAt   time.Duration   // time at which the sleeping runUntil will next check for events
+	sleepers []chan struct{} // one channel for each goroutine in World.block, closed to wake it
+	waiters  []waiter        // goroutines in Change, Watch or Settle, in call order
+	timeout  time.Duration   // earliest time at which a waiter times out, or 0 if none is scheduled
 	err      error
+
+	strictTCP bool // StrictTCP was called
 }
 
 // New returns a world whose hosts are all down.
 func New(opts Options) *World {
 	w := &World{opts: opts, start: time.Now(), kick: make(chan struct{}, 1),
-		faults: activefaults.New(nil), streams: make(map[int][2]*Stream), ports: make(map[int]int)}
+		faults: activefaults.New(nil), dialers: make(map[int]*Stream)}
 	opts.Net.Driver = (*driver)(w)
+	opts.Net.Refuses = w.refuses
 	opts.Net.OnEvent = w.log.record
 	if opts.OnFrame != nil {
 		opts.Net.Watcher = (*watcher)(w)

@@ -16,7 +16,9 @@ type link struct {
 	refs   int32
 	num    uint32 // number of the link, unique within the Net
 	stream bool   // whether the link carries a byte stream, whose losses are always retransmitted
-	ends   [2]end
+	// retransmit is true if Net.Retransmit was called for the link.
+	retransmit bool
+	ends       [2]end
 }
 
 // end is one end of a link.
@@ -28,11 +30,14 @@ type end struct {
 	closing     bool   // Close was called while a frame was being sent
 	endSent     bool   // the other side needs no further close notification
 	broken      bool   // the other side will see the link as broken rather than closed
+	aborted     bool   // Abort was called, so a close or crash of this end breaks the link
 	watched     bool   // Watcher.LinkDown is called when this end goes down
 	cut         bool   // a partition dropped data sent from this end, so later frames are dropped too
 	sent        uint32 // number of frames sent from this end
 	latency     int64  // mean latency of frames sent from this end, in nanoseconds
 	lastArrival int64  // latest arrival time of anything sent from this end; keeps frames in order
+
+	backlog *backlog // what waits for a retransmission to this end; nil if nothing does
 }
 
 // state is the state of one end of a link.
@@ -96,14 +101,25 @@ func (n *Net) scheduleAtEnd(at int64, c Class, i int32, side uint8, k uint32, fr
 // takes a random latency plus the extra delay "late", in nanoseconds, but never overtakes an earlier message.
 func (n *Net) arrival(l *link, side uint8, k uint32, late int64) int64 {
 	e := &l.ends[side]
-	d := late + n.latency(e.latency, l.path(side), k)
-	for _, x := range l.ends {
-		if f := n.hosts[x.host].slow; f != 0 {
+	d := n.slowed(late+n.latency(e.latency, l.path(side), k), l.ends[0].host, l.ends[1].host)
+	e.lastArrival = max(e.lastArrival, n.now+d)
+	return e.lastArrival
+}
+
+// slowed applies the factors that Slow has set for hosts a and b to the delay d.
+func (n *Net) slowed(d int64, a, b int32) int64 {
+	for _, h := range [...]int32{a, b} {
+		if f := n.hosts[h].slow; f != 0 {
 			d = int64(float64(d) * f)
 		}
 	}
-	e.lastArrival = max(e.lastArrival, n.now+d)
-	return e.lastArrival
+	return d
+}
+
+// RoundTrip returns the mean time from host a to host b and back.
+func (n *Net) RoundTrip(a, b int) time.Duration {
+	i, j := int32(a), int32(b)
+	return time.Duration(n.slowed(n.distance(i, j)+n.distance(j, i), i, j))
 }
 
 // reaches reports whether host a can currently reach host b.
@@ -143,10 +159,14 @@ func (n *Net) Dial(host int, dial uint64, to int) {
 	n.task(n.now+n.dialTime(h.id, v.link), evDialed, h, 0, uint64(v.nth), v)
 }
 
+// Refused reports, during a call of Driver.DialFailed, whether the target refused the dial instead of not answering.
+func (n *Net) Refused() bool { return n.refused }
+
 // onDialed completes a dial, or schedules its failure.
 func (n *Net) onDialed(h *host, v payload) {
 	to := &n.hosts[v.link]
 	if n.waited > int64(n.opts.DialTimeout)-n.dialTime(h.id, to.id) { // the dial timed out while waiting for the processor
+		n.refused = false
 		n.opts.Driver.DialFailed(int(h.id), v.num)
 		return
 	}
@@ -158,7 +178,8 @@ func (n *Net) onDialed(h *host, v payload) {
 	pair := uint64(h.id)<<32 | uint64(to.id)
 	n.dials[pair]++
 	dial := n.dials[pair]
-	if !to.up { // connection refused, which takes one round trip
+	if !to.up || n.opts.Refuses != nil && n.opts.Refuses(int(h.id), v.num, int(to.id)) { // a refusal takes one round trip
+		v.refused = true
 		trip := n.latency(n.distance(h.id, to.id), pathOf(h.id, to.id, dial, 0), 0) +
 			n.latency(n.distance(to.id, h.id), pathOf(h.id, to.id, dial, 1), 0)
 		n.task(n.now+trip, evDialFailed, h, 0, uint64(v.nth), v)
@@ -241,7 +262,7 @@ func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost b
 func (n *Net) transmit(i int32, side uint8, o outgoing) {
 	l, frame, late, lost := &n.links[i], o.frame, o.late, o.lost
 	e := &l.ends[side]
-	if !n.linkReaches(l, side) {
+	if !n.linkReaches(l, side) && !n.retransmits(l, side) {
 		n.endDirection(l, side)
 		n.dropFrame(l, side, frame, Cut)
 		return
@@ -362,6 +383,13 @@ func (n *Net) Close(host int, id ID) {
 	n.closeEnd(r.link, r.side)
 }
 
+// Abort makes the peer see the link as broken when the host closes the link or crashes.
+func (n *Net) Abort(host int, id ID) {
+	if r, ok := n.hosts[host].ref(id); ok {
+		n.links[r.link].ends[r.side].aborted = true
+	}
+}
+
 func (n *Net) closeEnd(i int32, side uint8) {
 	n.links[i].ends[side].state = closing
 	n.scheduleAtEnd(n.now, evEnd, i, side, 0, nil)
@@ -379,11 +407,11 @@ func (n *Net) sendEnd(i int32, side uint8, broken bool) {
 	if e.endSent {
 		return
 	}
-	if !n.linkReaches(l, side) {
+	if !n.linkReaches(l, side) && !n.retransmits(l, side) {
 		n.endDirection(l, side)
 		return
 	}
-	e.endSent, e.broken = true, broken
+	e.endSent, e.broken = true, broken || e.aborted
 	if f := n.shaper.flowOf(i, side); f != nil {
 		f.queue = append(f.queue, outgoing{}) // the notification must not overtake buffered frames
 		return

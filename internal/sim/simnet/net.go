@@ -39,6 +39,10 @@ type Options struct {
 	Watcher Watcher     // may be nil
 	OnEvent func(Event) // if not nil, called before each event
 
+	// Refuses, if not nil, reports whether the host "to", which is up, refuses a dial that has reached it. The first
+	// two arguments are those of Net.Dial.
+	Refuses func(host int, dial uint64, to int) bool
+
 	disorder Disorder
 	bursts   float64
 }
@@ -121,6 +125,10 @@ type Net struct {
 	dials     map[uint64]uint32 // number of dials that reached their target, for each ordered pair of hosts
 	cuts      int               // number of active one-way cuts
 	shaper    shaper
+
+	datagrams  map[uint64]uint32 // number of datagrams sent, for each ordered pair of hosts
+	retransmit bool              // RetransmitStreams was called
+	refused    bool              // the result of Refused
 
 	waited int64 // nanoseconds that the current event spent waiting for its host's processor
 	counts Counts
@@ -312,12 +320,8 @@ func (n *Net) execute(e event) {
 		}
 	case evDeadline:
 		n.onDeadline(h, e.at)
-	case evOpen:
-		n.onOpen(h, l)
-	case evFrame:
-		n.onFrame(h, l)
-	case evEnd:
-		n.onEnd(h, l)
+	case evOpen, evFrame, evEnd:
+		n.arrive(h, e.class(), l)
 	case evSent:
 		n.onSent(l)
 	default: // tasks, which are dropped if the host has crashed since they were scheduled
@@ -328,6 +332,7 @@ func (n *Net) execute(e event) {
 		case evDialed:
 			n.onDialed(h, l)
 		case evDialFailed:
+			n.refused = l.refused
 			n.opts.Driver.DialFailed(int(h.id), l.num)
 		default:
 			l.call()

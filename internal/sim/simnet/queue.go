@@ -177,7 +177,11 @@ type payload struct {
 	nth   uint32 // for a dial, its position among all dials of its host
 	boot  uint32 // value of host.boots when the task was scheduled
 	side  uint8  // side of the link at which the event happens
-	call  func()
+
+	refused        bool // for a failed dial, whether the target refused it
+	retransmission bool // the event delivers the backlog of its end of the link
+
+	call func()
 }
 
 // payloadStore stores the payloads of all events in one slice, so that an event needs no allocation

@@ -1,0 +1,59 @@
+package simnet
+
+import "time"
+
+// SendDatagram sends a datagram, which needs no link and is never retransmitted, so that every kind of loss drops
+// it. The arguments late and lost are those of SendLate. For each copy that arrives while the receiver is up,
+// SendDatagram calls deliver in an event of the receiver. It retains the slice.
+//
+// Datagrams are subject to SetBandwidth and SetMTU, but not to the rates of hosts and links.
+func (n *Net) SendDatagram(from, to int, frame []byte, late time.Duration, lost bool, deliver func()) {
+	a, b := &n.hosts[from], &n.hosts[to]
+	p := pathOf(a.id, b.id, 0, 0) // the dials of links are numbered from 1
+	if n.datagrams == nil {
+		n.datagrams = make(map[uint64]uint32)
+	}
+	n.datagrams[p.pair]++
+	k := n.datagrams[p.pair]
+	drop := func(why DropReason) {
+		n.counts.Lost++
+		if w := n.opts.Watcher; w != nil {
+			w.FrameLost(Direction{From: from, To: to}, frame, why)
+		}
+	}
+	if w := n.opts.Watcher; w != nil {
+		w.FrameSent(Direction{From: from, To: to}, frame)
+	}
+	leftAt := n.departure(a, len(frame))
+	switch {
+	case !n.reaches(a, b):
+		drop(Cut)
+		return
+	case !b.up:
+		drop(NoReceiver)
+		return
+	case lost:
+		drop(DroppedByRule)
+		return
+	case n.dropped(p, k) || n.resent(p, k) > 0 || n.bursting() || n.shaper.stalls(route{a.id, b.id}, frame):
+		drop(RandomLoss)
+		return
+	}
+	mean := n.distance(a.id, b.id)
+	at := leftAt + n.slowed(int64(late)+n.latency(mean, p, k), a.id, b.id)
+	arrive := payload{call: func() {
+		if n.reaches(&n.hosts[from], &n.hosts[to]) {
+			deliver()
+		} else {
+			drop(Cut)
+		}
+	}}
+	key := MixBytes(uint64(k), frame) // makes the trace depend on the contents
+	if chance(Hash(n.opts.Seed, saltDuplicate, p.pair, p.dial, uint64(k)), n.opts.disorder.Duplicate) {
+		n.task(at+mean, Leave, b, a.id, key+1, arrive)
+	}
+	if chance(Hash(n.opts.Seed, saltReorder, p.pair, p.dial, uint64(k)), n.opts.disorder.Reorder) {
+		at += mean
+	}
+	n.task(at, Leave, b, a.id, key, arrive)
+}
