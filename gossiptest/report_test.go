@@ -163,3 +163,20 @@ func TestOnlySecondRunFails(t *testing.T) {
 		}
 	}
 }
+
+// TestReportListsPutOnce checks that the step in which Put returns is not mistaken for a second write.
+func TestReportListsPutOnce(t *testing.T) {
+	text := Failure(t, 1, func(s *Sim) {
+		c := NewCluster(s, 1, func(h *Host) *gossip.Gossip {
+			g, err := gossip.New(h.Config())
+			if err != nil {
+				s.Fatal(err)
+			}
+			return g
+		})
+		s.Error(c.App(0).Put(s.Context(), "k", []byte("v"), nil))
+	})
+	if !strings.Contains(text, "(1 of 1 shown)") {
+		t.Errorf("the report does not list exactly one write:\n%s", text)
+	}
+}

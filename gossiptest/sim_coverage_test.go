@@ -3,6 +3,7 @@ package gossiptest
 import (
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -100,5 +101,20 @@ func TestFailurePlace(t *testing.T) {
 		if got := Failure(t, 1, body); !strings.Contains(got, "\n  "+p+"at 0s: ") {
 			t.Errorf("%s: the failure is not at %s\n%s", name, p, got)
 		}
+	}
+}
+
+// TestWarning checks that a test that passes prints its warning once, even without go test -v.
+func TestWarning(t *testing.T) {
+	if os.Getenv("GOSSIPTEST_TEST_WARNING") != "" {
+		RunSeeds(t, 3, func(s *Sim) {
+			NewCluster(s, 2, newIdle)
+			s.Faults(crashOf(0, time.Second))
+		})
+		return
+	}
+	text, code := again(t, "GOSSIPTEST_TEST_WARNING=1")
+	if want := "warning: faults never began in 3 of 3 runs"; code != 0 || strings.Count(text, want) != 1 {
+		t.Errorf("exit code %d, want 0 and one %q in\n%s", code, want, text)
 	}
 }

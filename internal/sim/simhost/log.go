@@ -145,7 +145,8 @@ func (l *Log) Writes() (writes []Write) {
 	seen := map[writer]bool{}
 	for _, h := range slices.Backward(l.steps) {
 		what := strings.SplitN(h.name, "\x00", 3)
-		if len(what) < 3 || what[0] != "add" && what[0] != "delete" {
+		// A step without a key only resumes a caller that was waiting for its write; see Run.Gate.
+		if len(what) < 3 || what[1] == "" || what[0] != "add" && what[0] != "delete" {
 			continue
 		}
 		if by := (writer{h.Host(), what[1]}); !seen[by] {
