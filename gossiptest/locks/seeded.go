@@ -55,6 +55,8 @@ var schedulerChanges = map[string]change{
 		{"dropg()\n\trunqput(pp, gp, false)", "dropg()\n\tif !gp.bubble.passTurn(gp, true) { runqput(pp, gp, false) }"},
 		after("func Gosched() {", " if seededYield() { return };"),
 		after("newg.bubble = callergp.bubble", "; newg.seededOwner = callergp.seededOwner"),
+		// The simulator orders calls by goroutine ID, which normally depends on the processor.
+		after("newg.goid = pp.goidcache", "; if newg.bubble.isSeeded() { newg.goid = sched.goidgen.Add(1) }"),
 	}},
 
 	// An iterator from iter.Pull runs on a goroutine of its own, to which the caller switches directly.
@@ -230,7 +232,13 @@ func (b *synctestBubble) passTurn(gp *g, runnable bool) bool {
 // randomChanges derive the runtime's random numbers in a seeded bubble from the seed.
 var randomChanges = map[string]change{
 	"runtime/select.go": {edits: []edit{{"cheaprandn(uint32(norder + 1))", "seededCheaprand() % uint32(norder+1)"}}},
-	"runtime/time.go":   {edits: []edit{{"t.rand = cheaprand()", "t.rand = seededCheaprand()"}}},
+
+	// A timer draws its rank among simultaneous timers when it is first set. The runtime draws it when the timer
+	// enters the heap, but a select adds its timers to the heap in the order of their addresses.
+	"runtime/time.go": {edits: []edit{
+		{"t.rand = cheaprand()", "if Seeded() == nil { t.rand = cheaprand() }"},
+		after(`t.trace("modify")`, "; if t.rand == 0 && Seeded() != nil { t.rand = seededCheaprand() | 1 }"),
+	}},
 
 	// Maps call rand for their hash seeds and iteration offsets. Caches create maps only on first use, so rand
 	// consumes nothing: it returns the same number until the schedule moves on. Callers that need a sequence of
