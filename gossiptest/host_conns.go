@@ -111,8 +111,10 @@ func (s *Sim) useConns() {
 }
 
 // useSockets records that a host has opened a socket with package net, under the runtime overlay.
-func (s *Sim) useSockets() {
-	s.world.Locked(func() { s.history.nonGossip = true })
+func (s *Sim) useSockets(udp bool) {
+	if udp {
+		s.world.Locked(func() { s.history.nonGossip = true })
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.usesConns = true

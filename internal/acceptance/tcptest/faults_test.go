@@ -153,3 +153,44 @@ func TestCrashWithUnreadData(t *testing.T) {
 		})
 	}
 }
+
+// TestCloseAfterCrash checks that a crashed process cannot reset a connection of its successor.
+func TestCloseAfterCrash(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newHosts(s, 2)
+		s.StrictTCP()
+		a, old := connect(s, c)
+		io.WriteString(a, "unread")
+		s.RunFor(time.Second)
+		c.Crash(1)
+		c.Start(1)
+		a, b := connect(s, c)
+		old.Close()
+		b.Close()
+		if _, err := a.Read(make([]byte, 1)); err != io.EOF {
+			s.Errorf("Read: %v, want io.EOF", err)
+		}
+	})
+}
+
+// TestStreamUnderChaos checks that faults of the network neither lose, repeat nor reorder the data of a stream.
+func TestStreamUnderChaos(t *testing.T) {
+	gossiptest.Run(t, func(s *gossiptest.Sim) {
+		a, b := connect(s, newHosts(s, 2))
+		s.StrictTCP()
+		s.Chaos(fault.Chaos{Count: 20, Within: 10 * time.Second, Kinds: []fault.Kind{
+			fault.Partition, fault.OneWay, fault.Flap, fault.Pause, fault.Overload, fault.Slow, fault.Loss, fault.HostRate,
+		}})
+		want := ""
+		for i := range 200 {
+			fmt.Fprint(a, i, " ")
+			want += fmt.Sprint(i, " ")
+			s.RunFor(50 * time.Millisecond)
+		}
+		a.Close()
+		if got, err := io.ReadAll(b); string(got) != want || err != nil {
+			s.Errorf("read %q, %v, want the numbers from 0 to 199", got, err)
+		}
+		s.Quiet()
+	})
+}

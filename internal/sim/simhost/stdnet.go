@@ -43,7 +43,7 @@ func (r *Run) NetName(ip netip.Addr) string {
 
 // NetListen opens a TCP listener.
 func (r *Run) NetListen(local netip.AddrPort) (net.Listener, error) {
-	if err := r.openSocket(local); err != nil {
+	if err := r.openSocket(local, false); err != nil {
 		return nil, err
 	}
 	l, err := r.ListenAt(local)
@@ -55,7 +55,7 @@ func (r *Run) NetListen(local netip.AddrPort) (net.Listener, error) {
 
 // NetDial opens a TCP connection. The local address is checked, but has no other effect.
 func (r *Run) NetDial(ctx context.Context, local, remote netip.AddrPort) (net.Conn, error) {
-	if err := r.openSocket(local); err != nil {
+	if err := r.openSocket(local, false); err != nil {
 		return nil, err
 	}
 	t := Target{Port: int(remote.Port()), Strict: true}
@@ -77,7 +77,7 @@ func (r *Run) NetDial(ctx context.Context, local, remote netip.AddrPort) (net.Co
 
 // NetBind opens a UDP socket, which is connected unless remote is zero. The result is a *Socket.
 func (r *Run) NetBind(local, remote netip.AddrPort) (any, error) {
-	if err := r.openSocket(local); err != nil {
+	if err := r.openSocket(local, true); err != nil {
 		return nil, err
 	}
 	if remote.IsValid() {
@@ -94,9 +94,9 @@ func (r *Run) NetBind(local, remote netip.AddrPort) (any, error) {
 }
 
 // openSocket calls Options.OnSocket, and returns an error if the local address belongs to another machine.
-func (r *Run) openSocket(local netip.AddrPort) error {
+func (r *Run) openSocket(local netip.AddrPort, udp bool) error {
 	if f := r.w.opts.OnSocket; f != nil {
-		f()
+		f(udp)
 	}
 	if ip := local.Addr(); !ip.IsLoopback() && !accepts(ip, r.NetIP()) {
 		return syscall.EADDRNOTAVAIL

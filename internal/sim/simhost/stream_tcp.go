@@ -141,6 +141,9 @@ func (s *Stream) SetLinger(sec int) error {
 // abortIfUnread is called when the stream is closed or its process exits. If TCP would reset the connection, it
 // discards unsent data and makes the peer see a reset. The caller must hold World.mu.
 func (s *Stream) abortIfUnread() {
+	if s.c.run.dead { // the ID of the link may now belong to a link of the next run
+		return
+	}
 	if s.noLinger || s.strict() && len(s.c.inbox) > 0 {
 		s.out = nil
 		s.c.run.w.net.Abort(s.c.run.host.id, s.c.id)

@@ -54,7 +54,7 @@ type Options struct {
 	OnFrame func(p FrameEvent)
 
 	// OnSocket, if not nil, is called without the World locked when a host opens a socket with package net.
-	OnSocket func()
+	OnSocket func(udp bool)
 }
 
 // FrameEvent reports that a frame was sent, received or lost.
