@@ -8,17 +8,18 @@
 //
 // Each suite takes a harness, a struct of functions that create instances of your plugin. Most fields are
 // optional, and leaving one unset skips the test cases that need it. Each case runs as a subtest and checks one
-// rule. When a case fails, it quotes that rule from the documentation of the interface. No case sleeps, and none
-// depends on the speed of the plugin or the machine. Run the suites with -race.
+// rule. When a case fails, it quotes that rule from the documentation of the interface. A case waits for a slow plugin
+// for as long as the harness's Timeout allows. Run the suites with -race.
 //
 // [BenchmarkTransport], [BenchmarkStore], [BenchmarkResolver] and [BenchmarkClock] measure a plugin.
 //
 // # Hangs
 //
-// A case is abandoned when its goroutines have made no progress for a few seconds, or at the latest after the
-// harness's Timeout. The failure lists the calls that did not return and the stacks of the goroutines. If the
-// test's cleanup then hangs too, for example in Close, go test never prints the failure, so a summary is also
-// written to standard error immediately.
+// A case is abandoned after the harness's Timeout. If calls to the plugin were still returning in the second half
+// of that time, the case is reported as too slow. Otherwise it is reported as hung, with the calls that did not
+// return and their stacks, and the remaining cases of the suite get only a few seconds each. Set GOTRACEBACK=all in
+// the environment to see the stacks of all of the plugin's goroutines. If the test's cleanup hangs too, for example
+// in Close, go test never prints the failure, so a summary is also written to standard error immediately.
 //
 // To tell a plugin's goroutines from the others in the process, the suites give them a profiler label (see
 // [runtime/pprof.Do]) and add tracebacklabels=1 to the GODEBUG environment variable. If a plugin replaces the

@@ -37,16 +37,20 @@ type ResolverHarness struct {
 	Silent func(t *testing.T) resolver.Resolver
 
 	// Changing returns a resolver and a function that changes the resolver's source data and returns the new set of
-	// addresses. The function is called several times. If Changing is nil, the "of-the-moment" case, which checks
-	// that results are fresh, is omitted. That is appropriate for a resolver whose result never changes. For a
-	// [resolver.Watcher], the case runs Watch and waits for it to report each change.
+	// addresses. The function is called several times. If Changing is nil, the "of-the-moment" and "watch-reports"
+	// cases are omitted. That is appropriate for a resolver whose result never changes.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
 	// nil, the "one-answers" case is omitted, which is appropriate for a resolver with a single source.
 	Partly func(t *testing.T) resolver.Resolver
 
-	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
+	// Lag is how long a resolver that learns of changes asynchronously may take to load its first result or to
+	// reflect a change. Zero means two seconds, or a fifth of Timeout for a [resolver.Watcher] that is watching. A
+	// negative value requires every result to be current immediately.
+	Lag time.Duration
+
+	// Timeout is the time limit for a case, as in [TransportHarness]. Zero means one minute.
 	Timeout time.Duration
 }
 
@@ -84,9 +88,11 @@ func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error {
 	prepare := func() {
 		if c.prepare != nil {
 			c.prepare(tr)
-			return
+		} else {
+			tr.r = h.New(t)
 		}
-		tr.r = h.New(t)
+		tr.watcher, _ = tr.r.(resolver.Watcher)
+		tr.r = countedResolver{tr.r, &tr.progress}
 	}
 	return tr.try(c.Name, c.Rule, h.Timeout, prepare, func(ctx context.Context) { c.run(ctx, tr) })
 }
@@ -110,13 +116,16 @@ func ResolverCases(h ResolverHarness) []ResolverCase {
 		{"of-the-moment", "Results must be fresh: a resolver that looks up addresses must do so on every call, or " +
 			"cache them only while they are still valid.",
 			func(tr *resolverTrial) { tr.r, tr.change = tr.harness.Changing(tr.t) }, tryFreshResults},
+		{"watch-reports", "It must call changed whenever the result of Resolve has changed, once Resolve returns the " +
+			"new result.", func(tr *resolverTrial) { tr.r, tr.change = tr.harness.Changing(tr.t) }, tryWatchReports},
+		{"watch-ends", "Watch watches the source until ctx is done, and must return then.", nil, tryWatchEnds},
 		{"one-answers", "A resolver with several sources must return partial results instead of an error as long as at " +
 			"least one source responds.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryPartialFailure},
 	}
 	left := map[string]bool{
 		"silent": h.Silent == nil, "nobody": h.Nobody == nil, "failing": h.Failing == nil,
-		"of-the-moment": h.Changing == nil, "one-answers": h.Partly == nil,
+		"of-the-moment": h.Changing == nil, "watch-reports": h.Changing == nil, "one-answers": h.Partly == nil,
 	}
 	return slices.DeleteFunc(cases, func(c ResolverCase) bool { return left[c.Name] })
 }
@@ -127,15 +136,26 @@ type resolverTrial struct {
 	harness ResolverHarness
 	t       *testing.T
 	r       resolver.Resolver
+	watcher resolver.Watcher        // the resolver under test, or nil if it is not a Watcher
 	change  func() []transport.Addr // returned by harness.Changing
 }
 
 // The method want returns the addresses that the resolver is expected to return.
 func (tr *resolverTrial) want(ctx context.Context) []transport.Addr {
-	if tr.harness.Want != nil {
-		return tr.harness.Want
+	want := tr.harness.Want
+	switch {
+	case want == nil && tr.watcher == nil:
+		return slices.Clone(tr.resolve(ctx))
+	case want != nil && len(want) == 0:
+		return want
 	}
-	return slices.Clone(tr.resolve(ctx))
+	first, err := tr.firstResult(ctx)
+	tr.mustAfter("resolve", err)
+	if want == nil {
+		return slices.Clone(first)
+	}
+	tr.must(sameAddrs(first, want))
+	return want
 }
 
 // resolve calls Resolve and fails the case if it returns an error.
@@ -293,63 +313,26 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 }
 
 func tryNoAddresses(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, "no addresses and a nil error", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
+	tr.answers(ctx, tr.r.Resolve, "no addresses and a nil error",
+		func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
 }
 
 func tryResolveFailing(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, "no addresses and an error", func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err != nil })
+	tr.answers(ctx, tr.firstResult, "no addresses and an error",
+		func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err != nil })
 }
 
 func tryPartialFailure(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, "addresses and a nil error, because one of its sources responds",
+	tr.answers(ctx, tr.firstResult, "addresses and a nil error, because one of its sources responds",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) > 0 && err == nil })
 }
 
-// The method answers calls Resolve three times and fails the case unless the function "right" accepts each result.
-// The string "want" describes an acceptable result in the failure message.
-func (tr *resolverTrial) answers(ctx context.Context, want string, right func(addrs []transport.Addr, err error) bool) {
-	for range 3 {
-		if addrs, err := tr.r.Resolve(ctx); !right(addrs, err) {
+// The method answers calls the function "first" and then Resolve twice, and fails the case unless the function
+// "right" accepts each result. The string "want" describes an acceptable result in the failure message.
+func (tr *resolverTrial) answers(ctx context.Context, first resolver.Func, want string, right func([]transport.Addr, error) bool) {
+	for _, resolve := range []resolver.Func{first, tr.r.Resolve, tr.r.Resolve} {
+		if addrs, err := resolve(ctx); !right(addrs, err) {
 			tr.fatalf("the resolver returned %s and error %v, want %s", showAddrs(addrs), err, want)
 		}
 	}
-}
-
-// tryFreshResults checks that Resolve reflects each change. A resolver.Watcher may take its time, but must report
-// the change, and must stop watching when its context is done. Otherwise the case hangs.
-func tryFreshResults(ctx context.Context, tr *resolverTrial) {
-	watching, stop := context.WithCancel(ctx)
-	defer stop()
-	changed, ended := make(chan struct{}, 1), make(chan struct{})
-	var watchErr error // may be read once ended is closed
-	go func() {
-		defer close(ended)
-		watchErr = resolver.Watch(watching, tr.r, func() {
-			select {
-			case changed <- struct{}{}:
-			default:
-			}
-		})
-	}()
-	if _, ok := tr.r.(resolver.Watcher); ok {
-		tr.waitIdle(ctx) // let Watch subscribe before the first change
-	}
-	for n := range 4 {
-		var want []transport.Addr
-		tr.onTest(ctx, func() { want = tr.change() })
-		for reported := false; !reported; {
-			select {
-			case <-changed:
-				reported = wantAddrs(ctx, tr.r, want) == nil
-			case <-ended:
-				tr.mustAfter("watch", watchErr)
-				reported = true
-			}
-		}
-		for range 2 {
-			tr.mustAfter(fmt.Sprintf("after %d changes", n+1), wantAddrs(ctx, tr.r, want))
-		}
-	}
-	stop()
-	<-ended
 }

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -224,6 +227,31 @@ var brokenResolvers = []brokenResolverKind{
 		},
 	},
 	{
+		caughtBy: "of-the-moment", how: "is always one call behind",
+		resolver: func(d *directory, _ <-chan struct{}) resolver.Func {
+			next := d.look()
+			return func(context.Context) (addrs []transport.Addr, _ error) {
+				addrs, next = next, d.look()
+				return slices.Clone(addrs), nil
+			}
+		},
+	},
+	{
+		caughtBy: "watch-reports", how: "reports only when it starts",
+		watch: func(ctx context.Context, changed func(), _ <-chan struct{}) error {
+			changed()
+			<-ctx.Done()
+			return nil
+		},
+	},
+	{
+		caughtBy: "watch-ends", how: "ignores the context",
+		watch: func(_ context.Context, _ func(), over <-chan struct{}) error {
+			<-over
+			return nil
+		},
+	},
+	{
 		caughtBy: "one-answers", how: "fails with any of its sources",
 		resolver: func(d *directory, _ <-chan struct{}) resolver.Func {
 			return func(ctx context.Context) ([]transport.Addr, error) {
@@ -241,4 +269,21 @@ var brokenResolvers = []brokenResolverKind{
 type brokenResolverKind struct {
 	caughtBy, how string
 	resolver      breakResolver
+	watch         func(ctx context.Context, changed func(), over <-chan struct{}) error // set either this field or resolver
+}
+
+func (b brokenResolverKind) harness() conformance.ResolverHarness {
+	h := baseResolvers(b.resolver)
+	if b.watch == nil {
+		return h
+	}
+	changing := h.Changing
+	h.Changing = func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
+		r, change := changing(t)
+		return &gossipfake.Resolver{ResolveFunc: r.Resolve, WatchFunc: func(ctx context.Context, changed func()) error {
+			return b.watch(ctx, changed, t.Context().Done())
+		}}, change
+	}
+	h.New = func(t *testing.T) resolver.Resolver { r, _ := h.Changing(t); return r }
+	return h
 }

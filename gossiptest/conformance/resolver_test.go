@@ -160,7 +160,7 @@ func TestResolverBroken(t *testing.T) {
 	testBroken(t, conformance.ResolverCases(baseResolvers(nil)), func(c conformance.ResolverCase) string { return c.Name },
 		brokenResolvers, func(b brokenResolverKind) (caughtBy, how string) { return b.caughtBy, b.how },
 		func(t *testing.T, c conformance.ResolverCase, b brokenResolverKind) error {
-			return inBubble(t, func(t *testing.T) error { return c.Run(t, baseResolvers(b.resolver)) })
+			return inBubble(t, func(t *testing.T) error { return c.Run(t, b.harness()) })
 		})
 }
 
@@ -215,6 +215,7 @@ func TestResolverFirstAnswer(t *testing.T) {
 // This resolver hides its failures, so the "failing" case rejects it.
 func ExampleResolverCase_Run() {
 	h := conformance.ResolverHarness{
+		Lag: -1, // the resolver does nothing in the background
 		New: func(*testing.T) resolver.Resolver { return resolver.Static() },
 		Failing: func(*testing.T) resolver.Resolver {
 			return resolver.Func(func(context.Context) ([]transport.Addr, error) { return nil, nil })

@@ -150,13 +150,13 @@ type storeTrial struct {
 	harness StoreHarness
 	t       *testing.T
 	dirs    []string // temporary directories; the last one holds the files of s
-	s       storage.Store
+	s       countedStore
 	err     error // set if a temporary directory could not be created
 }
 
 func (tr *storeTrial) open() {
 	if dir := tr.newDir(); tr.err == nil {
-		tr.s = tr.harness.Open(tr.t, dir)
+		tr.s = countedStore{tr.harness.Open(tr.t, dir), &tr.progress}
 	}
 }
 
@@ -178,12 +178,12 @@ func (tr *storeTrial) removeDirs() {
 
 // replace calls f on the test's goroutine and makes its result the store under test.
 func (tr *storeTrial) replace(ctx context.Context, f func() storage.Store) {
-	tr.onTest(ctx, func() { tr.s = f() })
+	tr.onTest(ctx, func() { tr.s.Store = f() })
 	tr.must(tr.err)
 }
 
 func (tr *storeTrial) reopen(ctx context.Context) {
-	tr.replace(ctx, func() storage.Store { return tr.harness.Reopen(tr.t, tr.s, tr.dirs[len(tr.dirs)-1]) })
+	tr.replace(ctx, func() storage.Store { return tr.harness.Reopen(tr.t, tr.s.Store, tr.dirs[len(tr.dirs)-1]) })
 }
 
 func (tr *storeTrial) crash(ctx context.Context) {
@@ -192,7 +192,7 @@ func (tr *storeTrial) crash(ctx context.Context) {
 		if tr.err != nil {
 			return nil
 		}
-		return tr.harness.Crash(tr.t, tr.s, dir, image)
+		return tr.harness.Crash(tr.t, tr.s.Store, dir, image)
 	})
 }
 

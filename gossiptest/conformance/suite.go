@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"regexp"
 	"runtime"
 	"runtime/pprof"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,32 +17,37 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-const defaultTimeout = time.Minute // default time limit for a case
-
-// A case is considered hung when stalledSamples consecutive samples of its goroutines' stacks are identical, which
-// takes at least 3 s. Taking a sample pauses all goroutines and is slow if there are thousands of them. The wait
-// between samples is therefore sampleInterval or the duration of the last sample multiplied by sampleBackoff,
-// whichever is longer.
 const (
-	stalledSamples = 15
-	sampleInterval = 200 * time.Millisecond
-	sampleBackoff  = 20
+	defaultTimeout = time.Minute     // default time limit for a case
+	shortTimeout   = 3 * time.Second // time limit for a case after an earlier case has hung
 )
 
-// runSuite runs each case as a subtest of t. The timeout argument points to the harness's Timeout field. Before
-// each case, runSuite divides the time left until the test's deadline among the remaining cases and lowers *timeout
-// to one share, so that every case is reported even if all of them hang.
+// runSuite runs each case as a subtest of t. The timeout argument points to the harness's Timeout field, which
+// runSuite lowers in two situations. After a hang, the suite has already failed, and later cases are likely to hang
+// for the same reason, so they get shortTimeout. Near the test's deadline, a case must leave time for the remaining
+// ones, so that every case is reported even if all of them hang.
 func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(C) string, run func(*testing.T, C) error) {
-	most := *timeout
+	most, hung := cmp.Or(*timeout, defaultTimeout), false
 	for i, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
-			if deadline, ok := t.Deadline(); ok {
-				share := time.Until(deadline) / time.Duration(len(cases)-i+1) // keep one share for the rest of the test
-				*timeout = min(cmp.Or(most, defaultTimeout), share.Truncate(time.Millisecond))
+			limit, why := most, ""
+			if hung && shortTimeout < limit {
+				limit, why = shortTimeout, "an earlier case hung"
 			}
+			if deadline, ok := t.Deadline(); ok {
+				left, later := time.Until(deadline), time.Duration(len(cases)-i) // the rest of the test counts as a case
+				if share := max(left/(later+1), left-later*shortTimeout); share < limit {
+					limit, why = share.Truncate(time.Millisecond), "of go test -timeout"
+				}
+			}
+			*timeout = limit
 			err := run(t, c)
-			// Print a hang immediately. If the test's cleanup hangs too, go test never prints the error.
 			if hang := (*hangError)(nil); errors.As(err, &hang) {
+				hung = hung || !hang.slow
+				if why != "" {
+					hang.summary += "\nthe time limit was shortened because " + why
+				}
+				// Print a hang immediately. If the test's cleanup hangs too, go test never prints the error.
 				fmt.Fprintf(os.Stderr, "%s: %s\n", t.Name(), hang.summary)
 			}
 			if err != nil {
@@ -55,7 +58,10 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(
 }
 
 // A hangError reports a case that did not finish.
-type hangError struct{ summary, goroutines string }
+type hangError struct {
+	summary, goroutines string
+	slow                bool // the case was still making progress
+}
 
 func (e *hangError) Error() string { return e.summary + "\n" + e.goroutines }
 
@@ -66,6 +72,9 @@ type trial struct {
 	members *goroutineSet // selects the trial's goroutines from a stack dump
 	calls   chan func()   // functions for the test's goroutine to run; see onTest
 	failed  error         // why the case failed; accessed only by the case's goroutine
+
+	timeout  time.Duration // time limit of the case; set by try
+	progress progress
 }
 
 // newTrial returns a new trial. It must be called on the goroutine that will call trial.try.
@@ -94,6 +103,7 @@ func (tr *trial) onTest(ctx context.Context, f func()) {
 // like t.Fatal. It may be called only on the goroutine that runs the case; other goroutines have to return their
 // errors to that goroutine.
 func (tr *trial) must(errs ...error) {
+	tr.progress.note()
 	if err := errors.Join(errs...); err != nil {
 		tr.failed = err
 		runtime.Goexit()
@@ -111,11 +121,12 @@ func (tr *trial) mustAfter(what string, errs ...error) {
 func (tr *trial) fatalf(format string, args ...any) { tr.must(fmt.Errorf(format, args...)) }
 
 // try calls prepare and then runs the case f on a new goroutine. If the case fails, try returns its error with the
-// violated rule appended. If the case stalls or does not return within timeout, try returns a *hangError. A zero
+// violated rule appended. If the case does not return within timeout, try returns a *hangError. A zero
 // timeout means defaultTimeout.
 func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f func(ctx context.Context)) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	tr.timeout = cmp.Or(timeout, defaultTimeout)
 	done := make(chan error, 1)
 	labelGoroutines(ctx, tr.id, func() {
 		prepare()
@@ -127,27 +138,17 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 		}()
 	})
 
-	timeout = cmp.Or(timeout, defaultTimeout)
-	watchdog := time.NewTimer(timeout)
+	// Stacks cannot tell a goroutine that waits for a timer or for the network from one that waits forever, so a
+	// case always gets its whole time limit. It is slow instead of hung if it made progress in the second half.
+	watchdog := time.NewTimer(tr.timeout)
 	defer watchdog.Stop()
-	sample := time.NewTimer(sampleInterval)
-	defer sample.Stop()
-	// In a synctest bubble, stack sampling is not needed to detect a hang. When all goroutines of the bubble are
-	// blocked, virtual time jumps ahead and the watchdog timer fires immediately.
-	if goroutines.Bubble(goroutines.Own()) != "" {
-		sample.Stop()
-	}
-	last, still := "", 0
+	half := time.NewTimer(tr.timeout / 2)
+	defer half.Stop()
+	atHalf := -1 // the progress when half fired
 	for {
 		select {
-		case <-sample.C:
-			begin := time.Now()
-			if now := tr.blockedStacks(); now == "" || now != last {
-				last, still = now, 0
-			} else if still++; still == stalledSamples {
-				return tr.hang(name, rule, "no goroutine is making progress")
-			}
-			sample.Reset(max(sampleInterval, sampleBackoff*time.Since(begin)))
+		case <-half.C:
+			atHalf = tr.progress.count()
 		case f := <-tr.calls:
 			f()
 		case err := <-done:
@@ -156,18 +157,33 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			}
 			return err
 		case <-watchdog.C:
-			return tr.hang(name, rule, fmt.Sprintf("not finished after %v", timeout))
+			if atHalf >= 0 && tr.progress.count() != atHalf {
+				return tr.tooSlow(name, rule)
+			}
+			return tr.hang(name, rule, fmt.Sprintf("not finished after %v", tr.timeout))
 		}
 	}
 }
 
-// hang returns the error for a hung case, including the stacks of its goroutines.
+// hang returns the error for a hung case, including the stacks of the calls that do not return.
 func (tr *trial) hang(name, rule, why string) *hangError {
 	summary := fmt.Sprintf("%s: hangs: %s\nrule: %s", name, why, rule)
-	if calls := tr.blockedCalls(); len(calls) > 0 {
+	calls, stacks := tr.goroutines().pending()
+	if len(calls) > 0 {
 		summary += "\ncalls that do not return: " + strings.Join(calls, ", ")
 	}
-	return &hangError{summary: summary, goroutines: tr.dump()}
+	return &hangError{summary: summary, goroutines: stacks}
+}
+
+// tooSlow returns the error for a case that was still making progress at its time limit.
+func (tr *trial) tooSlow(name, rule string) *hangError {
+	summary := fmt.Sprintf("%s: too slow: not finished after %v, but calls are still returning; "+
+		"if the plugin is correct, raise the harness's Timeout\nrule: %s", name, tr.timeout, rule)
+	calls, _ := tr.goroutines().pending()
+	if len(calls) > 0 {
+		summary += "\ncalls in progress: " + strings.Join(calls, ", ")
+	}
+	return &hangError{summary: summary, slow: true}
 }
 
 // labelGoroutines calls f with a profiler label that every goroutine started by f inherits.
@@ -187,9 +203,18 @@ func dump() []string {
 // waitIdle waits until all of the trial's other goroutines are blocked, so that, for example, a Send that is going
 // to block has done so. With real sockets it can return slightly early, because data may still be in the kernel.
 // Cases therefore use it only to make a situation likely, and never to decide whether a rule was violated.
+//
+// A goroutine that polls or blocks in a system call never looks idle, so waitIdle also returns once the case has
+// made no progress for a while.
 func (tr *trial) waitIdle(ctx context.Context) {
+	seen, since := tr.progress.count(), time.Now()
 	for ctx.Err() == nil {
 		if g := tr.goroutines(); len(g.running) == 0 {
+			return
+		}
+		if n := tr.progress.count(); n != seen {
+			seen, since = n, time.Now()
+		} else if time.Since(since) > time.Second {
 			return
 		}
 		runtime.Gosched()
@@ -229,62 +254,9 @@ func (tr *trial) goroutines() trialGoroutines {
 	return g
 }
 
-// blockedStacks returns a snapshot of the trial's stacks for detecting a stall. It returns "" if any goroutine is
-// running or sleeping, because the trial can then still make progress.
-func (tr *trial) blockedStacks() string {
-	g := tr.goroutines()
-	if len(g.running) > 0 {
-		return ""
-	}
-	var all strings.Builder
-	for _, stack := range append(g.waiting, g.locking...) {
-		header, calls, _ := strings.Cut(stack, "\n")
-		id, state, _ := strings.Cut(header, "[")
-		if strings.HasPrefix(state, "sleep") {
-			return ""
-		}
-		all.WriteString(id + calls)
-	}
-	return all.String()
-}
-
-func (tr *trial) dump() string {
-	g := tr.goroutines()
-	return strings.Join(append(append(g.waiting, g.locking...), g.running...), "\n\n")
-}
-
-// blockedCalls returns the sorted names of the functions under test that the case has called and that have not
-// returned.
-func (tr *trial) blockedCalls() []string {
-	g := tr.goroutines()
-	calls := make(map[string]bool)
-	for _, stack := range slices.Concat(g.waiting, g.locking, g.running) {
-		callee := ""
-		for line := range strings.Lines(stack) {
-			function, isCall := strings.CutSuffix(strings.TrimSpace(line), ")")
-			if !isCall || strings.HasPrefix(line, "\t") {
-				continue // skip the header, file positions and the "created by" line
-			}
-			function = function[:max(0, strings.LastIndexByte(function, '('))]
-			if strings.HasPrefix(function, suitePackage) {
-				if callee != "" && !runtimeFunc.MatchString(callee) {
-					calls[callee[strings.LastIndexByte(callee, '/')+1:]] = true
-				}
-				break
-			}
-			callee = function
-		}
-	}
-	return slices.Sorted(maps.Keys(calls))
-}
-
-// suitePackage is the prefix of this package's function names in a stack trace.
-const suitePackage = "github.com/grapevine-go/grapevine/gossiptest/conformance."
-
 var (
 	lockingState = regexp.MustCompile(`^(semacquire|sync\.Mutex|sync\.RWMutex)`)
 	waitingState = regexp.MustCompile(`^(chan |select|IO wait|sleep|sync\.Cond\.Wait|sync\.WaitGroup\.Wait)`)
-	runtimeFunc  = regexp.MustCompile(`^(runtime|sync|time)\.`)
 )
 
 // background calls f on a new goroutine and returns a channel that delivers its result once.

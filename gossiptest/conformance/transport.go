@@ -38,9 +38,14 @@ type TransportHarness struct {
 	// 1,000. Use fewer if each link needs a resource that is scarce on the test machine.
 	Links int
 
-	// Timeout is the time after which a case is reported as hung. Zero means one minute. It can be generous,
-	// because a passing case never waits for it. If little time remains before the deadline set by "go test
-	// -timeout", TestTransport shortens Timeout so that every case is reported even if all of them hang.
+	// Names returns the authenticated names under which peers must see the transport with index i in the result of
+	// New; see [transport.Names]. Set it if the transport authenticates peers, because gossip.Admission depends on
+	// these names. If it is nil, the names case checks only that the names of a link are consistent.
+	Names func(i int) []string
+
+	// Timeout is the time after which a case is reported as hung or too slow. Zero means one minute. It can be
+	// generous, because a passing case never waits for it. If little time remains before the deadline set by "go
+	// test -timeout", TestTransport shortens Timeout so that every case is reported even if all of them hang.
 	Timeout time.Duration
 }
 
@@ -91,8 +96,11 @@ func (c TransportCase) Run(t *testing.T, h TransportHarness) error {
 	tr := &transportTrial{trial: newTrial(), harness: h}
 	err := tr.try(c.Name, c.Rule, h.Timeout,
 		func() {
-			tr.ts = h.New(t, c.nodes)
-			tr.watchRefusals()
+			ts := h.New(t, c.nodes)
+			tr.watchRefusals(ts)
+			for _, t := range ts {
+				tr.ts = append(tr.ts, countedTransport{t, &tr.progress})
+			}
 		},
 		func(ctx context.Context) { c.run(ctx, tr) })
 	return tr.addRefusal(err)
@@ -125,6 +133,8 @@ func TransportCases(h TransportHarness) []TransportCase {
 			2, tryCloseAnyTime},
 		{"addresses", "Addr must not block, must not return the zero Addr, and must always return the same value, even " +
 			"after Close.", 3, tryAddresses},
+		{"names", "Names returns all of the peer's authenticated names, starting with Peer().Identity. It returns no " +
+			"names if the peer was not authenticated. Names must not block and must always return the same list.", 2, tryNames},
 		{"dial-context", "An error wrapping ctx.Err(): ctx was done before or during the call. If the peer has already " +
 			"accepted the link, the link must be closed.", 2, tryDialContext},
 		{"link-outlives-context", "The context applies only to the call: canceling ctx after Dial returns must not " +
@@ -137,7 +147,7 @@ func TransportCases(h TransportHarness) []TransportCase {
 		{"transport-close-ends-links", "Close closes the transport and all of its links: dialed links, accepted links, " +
 			"and links that are still waiting to be accepted.",
 			3, tryTransportCloseEndsLinks},
-		{"many-links", "Two transports must support any number of links between them.", 2, tryManyLinks},
+		{"many-links", "Two transports must support any number of links between them.", 3, tryManyLinks},
 		{"goroutines", "When Close returns, every goroutine that the transport or its links started must have exited " +
 			"or be about to exit; none may still be blocked.", 3, tryGoroutines},
 	}
@@ -156,8 +166,8 @@ type transportTrial struct {
 
 // watchRefusals records the first connection that any of the transports refuses, if they implement
 // transport.Refuser.
-func (tr *transportTrial) watchRefusals() {
-	for i, t := range tr.ts {
+func (tr *transportTrial) watchRefusals(ts []transport.Transport) {
+	for i, t := range ts {
 		if r, ok := t.(transport.Refuser); ok {
 			r.OnRefused(func(from transport.Addr, err error) {
 				s := fmt.Sprintf("transport %d refused a connection from %s: %v", i, from, err)
@@ -183,10 +193,17 @@ func (tr *transportTrial) addRefusal(err error) error {
 
 // pair opens a link from transport i to transport j and returns both of its ends.
 func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted transport.Link) {
+	dialed, accepted, err := tr.open(ctx, i, j)
+	tr.must(err)
+	return dialed, accepted
+}
+
+// open is like pair, but returns an error instead of failing the case, so any goroutine may call it.
+func (tr *transportTrial) open(ctx context.Context, i, j int) (dialed, accepted transport.Link, err error) {
 	// The goroutines below write to d and a instead of the named results, because they may still be running after
 	// the case has failed.
 	var d, a transport.Link
-	tr.must(concurrently(
+	err = concurrently(
 		func() (err error) {
 			if d, err = tr.ts[i].Dial(ctx, tr.ts[j].Addr()); err != nil {
 				err = fmt.Errorf("Transport.Dial from transport %d to %d: %w", i, j, err)
@@ -198,8 +215,11 @@ func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted 
 				err = fmt.Errorf("Transport.Accept at transport %d: %w", j, err)
 			}
 			return err
-		}))
-	return d, a
+		})
+	if err != nil {
+		return nil, nil, err
+	}
+	return d, a, nil
 }
 
 // A direction is one direction of a link: the sending end and the receiving end.
@@ -226,6 +246,9 @@ func testFrame(number, n int) []byte {
 	return f
 }
 
+// A wrongFrameError reports a frame that arrived with the wrong contents.
+type wrongFrameError struct{ error }
+
 func sameFrame(what string, got, want []byte) error {
 	if bytes.Equal(got, want) {
 		return nil
@@ -234,7 +257,7 @@ func sameFrame(what string, got, want []byte) error {
 	for i < len(got) && i < len(want) && got[i] == want[i] {
 		i++
 	}
-	return fmt.Errorf("%s has %d bytes, want %d; the first difference is at byte %d", what, len(got), len(want), i)
+	return wrongFrameError{fmt.Errorf("%s has %d bytes, want %d; the first difference is at byte %d", what, len(got), len(want), i)}
 }
 
 func sendFrames(l transport.Link, frames ...[]byte) error {

@@ -23,6 +23,45 @@ func (l limited) MaxFrame() int { return l.most }
 
 var brokenNodes = []broken{
 	{
+		caughtBy: "names", how: "the first name is not the identity",
+		link: func(_ *baseNet, l *baseLink) transport.Link {
+			return namedLink{l, "a", func() []string { return []string{"b", "a"} }}
+		},
+	},
+	{
+		caughtBy: "names", how: "no names after Close",
+		link: func(_ *baseNet, l *baseLink) transport.Link {
+			return namedLink{l, "a", func() []string {
+				if isClosed(l.closed) {
+					return nil
+				}
+				return []string{"a"}
+			}}
+		},
+	},
+	{
+		caughtBy: "dial-nobody", how: "waits for the zero Addr to answer",
+		transport: func(_ *baseNet, b *baseTransport) transport.Transport {
+			return brokenTransport{baseTransport: b, dial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
+				return b.Dial(ctx, baseSilent)
+			}}
+		},
+	},
+	{
+		caughtBy: "many-links", how: "one Dial at a time",
+		transport: func(_ *baseNet, b *baseTransport) transport.Transport {
+			var busy sync.Mutex
+			return brokenTransport{baseTransport: b, dial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+				if !busy.TryLock() {
+					return nil, errBroken
+				}
+				defer busy.Unlock()
+				time.Sleep(time.Millisecond)
+				return b.Dial(ctx, to)
+			}}
+		},
+	},
+	{
 		caughtBy: "said-limit", how: "says a limit that it does not have",
 		transport: func(_ *baseNet, b *baseTransport) transport.Transport { return limited{b, baseLimit + 1} },
 	},

@@ -53,7 +53,7 @@ func tryReusedFrame(ctx context.Context, tr *transportTrial) {
 	d, a := tr.pair(ctx, 0, 1)
 	for _, size := range []int{1, 1 << 10, 1 << 16, min(tr.harness.MaxFrame, 1<<20)} {
 		for _, ends := range bothWays(d, a) {
-			if _, ok := ends.from.(transport.Copier); !ok {
+			if _, ok := bareLink(ends.from).(transport.Copier); !ok {
 				continue
 			}
 			var want [][]byte

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -47,6 +46,31 @@ func tryAddresses(ctx context.Context, tr *transportTrial) {
 		tr.must(closeAll(t))
 		if addr := t.Addr(); addr != addrs[i] {
 			tr.fatalf("after Close, transport %d has address %q, want %q as before", i, addr, addrs[i])
+		}
+	}
+}
+
+// tryNames checks the authenticated names at both ends of a link. They must be known before the first frame,
+// because that is when a node decides whether to admit the peer.
+func tryNames(ctx context.Context, tr *transportTrial) {
+	d, a := tr.pair(ctx, 0, 1)
+	ends := []transport.Link{bareLink(d), bareLink(a)}
+	var first [][]string
+	for i, l := range ends {
+		names, identity := slices.Clone(transport.Names(l)), l.Peer().Identity
+		if (len(names) == 0) != (identity == "") || len(names) > 0 && names[0] != identity {
+			tr.fatalf("at %s, Names = %q, but Peer().Identity = %q", endNames[i], names, identity)
+		}
+		if want := tr.harness.Names; want != nil && !slices.Equal(names, want(1-i)) {
+			tr.fatalf("at %s, the peer has the names %q, want %q; over streamtransport, a secure connection "+
+				"must implement streamtransport.Authenticated", endNames[i], names, want(1-i))
+		}
+		first = append(first, names)
+	}
+	tr.must(exchange(d, a), closeAll(d, a))
+	for i, l := range ends {
+		if names := transport.Names(l); !slices.Equal(names, first[i]) {
+			tr.fatalf("at %s, after Close, Names = %q, want %q as before", endNames[i], names, first[i])
 		}
 	}
 }
@@ -163,24 +187,35 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 	tr.must(wantClosed("Dial, when its transport was closed,", <-dialing))
 }
 
+// tryDialNobody dials addresses at which no transport listens. Some networks, such as UDP, do not refuse a
+// connection, so Dial may also block until its context is done. Only the zero Addr must fail without that help.
 func tryDialNobody(ctx context.Context, tr *transportTrial) {
 	gone := tr.ts[1].Addr()
 	tr.must(closeAll(tr.ts[1]))
-	for _, to := range []transport.Addr{
-		gone, {}, transport.MakeAddr("no-such-network", gone.String()), transport.MakeAddr(gone.Network(), ""),
-	} {
-		l, err := tr.ts[0].Dial(ctx, to)
-		what := fmt.Sprintf("Dial of address %q in network %q returned", to, to.Network())
-		switch {
-		case err == nil && to == gone:
-			_, err := l.Recv()
-			tr.must(wantClosed("Recv of a link with a closed transport", err))
-		case err == nil:
-			tr.fatalf("%s a link, want an error", what)
-		case errors.Is(err, transport.ErrClosed):
-			tr.fatalf("%s error %v, want one that does not wrap ErrClosed", what, err)
+	patience, cancel := context.WithTimeout(ctx, min(3*time.Second, tr.timeout/3))
+	defer cancel()
+	dial := func(ctx context.Context, to transport.Addr) func() error {
+		return func() error {
+			l, err := tr.ts[0].Dial(ctx, to)
+			what := fmt.Sprintf("Dial of address %q in network %q returned", to, to.Network())
+			switch {
+			case err == nil && to == gone:
+				_, err := l.Recv()
+				return wantClosed("Recv of a link with a closed transport", err)
+			case err == nil:
+				return fmt.Errorf("%s a link, want an error", what)
+			case errors.Is(err, transport.ErrClosed):
+				return fmt.Errorf("%s error %v, want one that does not wrap ErrClosed", what, err)
+			}
+			return nil
 		}
 	}
+	tr.must(concurrently(
+		dial(ctx, transport.Addr{}),
+		dial(patience, gone),
+		dial(patience, transport.MakeAddr("no-such-network", gone.String())),
+		dial(patience, transport.MakeAddr(gone.Network(), "")),
+	))
 }
 
 func tryClosedTransport(ctx context.Context, tr *transportTrial) {
@@ -230,7 +265,7 @@ func tryTransportCloseEndsLinks(ctx context.Context, tr *transportTrial) {
 
 // tryManyLinks opens many links in batches, uses all of them, closes half, and checks that the rest still work.
 func tryManyLinks(ctx context.Context, tr *transportTrial) {
-	links, batch := cmp.Or(tr.harness.Links, 1000), 50 // a larger batch could overflow the accept backlog
+	links, batch := cmp.Or(tr.harness.Links, 1000), 50
 	dialed := make([]transport.Link, links)
 	each := func(from, to, step int, f func(i int) error) error {
 		var fs []func() error
@@ -254,25 +289,63 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 		return nil
 	}
 
-	for from := 0; from < links; from += batch {
-		to := min(from+batch, links)
-		dialing := background(func() error {
-			return each(from, to, 1, func(i int) (err error) {
-				dialed[i], err = tr.ts[0].Dial(ctx, tr.ts[1].Addr())
-				return err
-			})
-		})
-		accepting := background(func() error {
-			for range to - from {
-				l, err := tr.ts[1].Accept()
-				if err != nil {
-					return fmt.Errorf("Transport.Accept: %w", err)
-				}
-				go echo(l)
+	// A transport may refuse links while others are waiting to be accepted, so a Dial that fails in a batch is
+	// repeated alone. Concurrent dials to different peers have no such excuse.
+	tr.mustAfter("while dialing two peers concurrently", each(1, 3, 1, func(peer int) error {
+		d, a, err := tr.open(ctx, 0, peer)
+		if err != nil {
+			return err
+		}
+		return closeAll(d, a)
+	}))
+	accepting := background(func() error {
+		for {
+			l, err := tr.ts[1].Accept()
+			if err != nil {
+				return fmt.Errorf("Transport.Accept: %w", err)
 			}
+			go echo(l)
+		}
+	})
+	// connect opens link i, unless it is open. It sends a frame, because a refusal may arrive after Dial returns.
+	connect := func(i int) error {
+		if dialed[i] != nil {
 			return nil
-		})
-		tr.must(concurrently(func() error { return <-dialing }, func() error { return <-accepting }))
+		}
+		l, err := tr.ts[0].Dial(ctx, tr.ts[1].Addr())
+		if err != nil {
+			return err
+		}
+		if err := pass(l, l, testFrame(i, 8)); err != nil {
+			l.Close()
+			return err
+		}
+		dialed[i] = l
+		return nil
+	}
+	dialing := background(func() error {
+		for from := 0; from < links; from += batch {
+			to := min(from+batch, links)
+			err := each(from, to, 1, func(i int) error {
+				if err := connect(i); errors.As(err, new(wrongFrameError)) {
+					return err
+				}
+				return nil
+			})
+			for i := from; i < to && err == nil; i++ {
+				err = each(i, i+1, 1, connect)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	select {
+	case err := <-accepting:
+		tr.must(err)
+	case err := <-dialing:
+		tr.must(err)
 	}
 	tr.must(each(0, links, 1, ask))
 	tr.must(each(0, links, 2, func(i int) error { return closeAll(dialed[i]) }))
@@ -312,6 +385,6 @@ func tryGoroutines(ctx context.Context, tr *transportTrial) {
 		tr.must(wantClosed("a call, when its transport was closed,", <-c))
 	}
 	if left := tr.waitingGoroutines(ctx); len(left) > 0 {
-		tr.fatalf("after Close of all transports, %d goroutines are still blocked:\n%s", len(left), strings.Join(left, "\n\n"))
+		tr.fatalf("after Close of all transports, %d goroutines are still blocked:\n%s", len(left), showStacks(left, left))
 	}
 }
