@@ -25,7 +25,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
 // This file contains the code shown in docs/testing.md.
@@ -86,31 +85,6 @@ func TestOrders(t *testing.T) {
 		if len(c.App(0).Paid()) == 0 {
 			s.Error("all servers agree that no order is paid")
 		}
-	})
-}
-
-func newOverGRPC(h *gossiptest.Host) *Orders {
-	cfg := h.Config()
-	tr, err := grpctransport.Listen("", &grpctransport.Options{Listener: h.Listen(), Dialer: h.Dial})
-	if err != nil {
-		h.Sim().Fatal(err)
-	}
-	cfg.Transport = tr
-	o, err := NewOrders(cfg)
-	if err != nil {
-		h.Sim().Fatal(err)
-	}
-	return o
-}
-
-func TestOrdersOverGRPC(t *testing.T) {
-	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-		c := gossiptest.NewCluster(s, 5, newOverGRPC)
-		s.Faults(fault.Fault{Kind: fault.Partition, At: 5 * time.Second, For: 20 * time.Second, Nodes: []int{3, 4}})
-		s.At(10*time.Second, func() { _ = c.App(1).Pay("1") })
-		s.RunFor(20 * time.Second)
-		s.Break(0, 1) // reset the connections, as if a NAT had lost its state
-		c.Converged(10*time.Second, func(o *Orders) any { return o.Paid() })
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/grpctransport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // In this example, a node serves its own address and those of its peers over HTTP, so that new nodes can find the
@@ -20,7 +20,7 @@ func ExampleHandler() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	start := func(id gossip.NodeID, seeds ...resolver.Resolver) (*gossip.Gossip, transport.Transport, func() error) {
-		t, err := grpctransport.Listen("127.0.0.1:0", nil)
+		t, err := streamtransport.Listen("127.0.0.1:0", nil)
 		if err != nil {
 			log.Fatal(err)
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/grpctransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
@@ -182,11 +181,6 @@ func TestDialErrors(t *testing.T) {
 			io.WriteString(conn, "HTTP/1.1 400 Bad Request\r\n\r\n")
 		}
 	}()
-	overGRPC, err := grpctransport.Listen("127.0.0.1:0", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer overGRPC.Close()
 	plain := listen(t, "127.0.0.1:0", nil)
 	tlsNode := listen(t, "127.0.0.1:0", secured(certs))
 	for _, tt := range []struct {
@@ -200,7 +194,6 @@ func TestDialErrors(t *testing.T) {
 		{"no address", plain, transport.Addr{}, "network", false},
 		{"another protocol", plain, transport.MakeAddr("tcp", web.Addr().String()), "protocol mismatch", false},
 		{"without TLS", plain, tlsNode.Addr(), "the peer requires TLS", false},
-		{"a node over gRPC", plain, overGRPC.Addr(), "may be using grpctransport", false},
 		{"with TLS where there is none", tlsNode, plain.Addr(), "does not use TLS", false},
 		{"with certificates of another authority", listen(t, "127.0.0.1:0", secured(others)), tlsNode.Addr(), "certificate", true},
 	} {

@@ -1,4 +1,4 @@
-package gossip_test
+package grpctest_test
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build unix
 
-package gossip_test
+package grpctest_test
 
 import (
 	"context"

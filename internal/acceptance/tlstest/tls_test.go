@@ -1,4 +1,6 @@
-package transport_test
+// Package tlstest_test tests the TLS support of package transport with both transports. The tests are not in that
+// package because they import gRPC; package grpctest explains the problem.
+package tlstest_test
 
 import (
 	"crypto/tls"

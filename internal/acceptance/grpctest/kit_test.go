@@ -1,4 +1,4 @@
-package gossiptest_test
+package grpctest_test
 
 import (
 	"fmt"
