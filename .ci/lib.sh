@@ -4,7 +4,7 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 export CI=true
-unset GOWORK # gossip/metrics and examples/gossipd need their go.work files to build against this clone
+unset GOWORK # the published nested modules need their go.work files to build against this clone
 
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
@@ -25,7 +25,7 @@ modules() {
 # others lists the nested modules whose tests exercise Grapevine. They also run under the race detector.
 others=(gossip/metrics examples/downstream examples/boltstore examples/websocket examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
-foreign=(examples/compare examples/raft examples/silences .ci/page .ci/typecheck .ci/kubernetes)
+foreign=(examples/compare examples/quic gossiptest/linearizability examples/raft examples/silences .ci/page .ci/typecheck .ci/kubernetes)
 
 # compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {

@@ -45,7 +45,9 @@ func Rules() []Rule {
 
 		// Acceptance tests. These packages contain only test files.
 		{Package: "internal/acceptance/durabilitytest"},
+		{Package: "internal/acceptance/grpctest"},
 		{Package: "internal/acceptance/memorytest"},
+		{Package: "internal/acceptance/tlstest"},
 		{Package: "internal/acceptance/modeltest"},
 		{Package: "internal/acceptance/networktest"},
 		{Package: "internal/acceptance/plantedtest"},
@@ -81,6 +83,7 @@ func Rules() []Rule {
 		{Package: "gossiptest/sim/search", Module: []string{"gossiptest/fault", "gossiptest/sim", "gossiptest/sim/check", "internal/sim/activefaults"}, Sealed: true},
 		{Package: "gossiptest/gossipmock", Module: join(plugins, "gossip", "internal/testutil/goroutines", "internal/wire"), Libs: []string{"github.com/golang/mock", "google.golang.org/protobuf"}, Sealed: true},
 		{Package: "gossiptest/gossipfake", Module: plugins},
+		{Package: "gossiptest/linearizability", Module: []string{"gossiptest"}, Libs: []string{"github.com/anishathalye/porcupine"}}, // a separate module
 		{Package: "gossiptest/locks"},
 		{Package: "gossiptest/memnet", Module: []string{"clock", "internal/sim/agenda", "resolver", "transport"}, Sealed: true},
 		{Package: "gossiptest/conformance", Module: join(plugins, "internal/testutil/goroutines"), Testing: true, Sealed: true},

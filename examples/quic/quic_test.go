@@ -1,0 +1,110 @@
+package quic_test
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/quic"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+func listen(t *testing.T, config *tls.Config) *quic.Transport {
+	t.Helper()
+	tr, err := quic.Listen("127.0.0.1:0", config, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { tr.Close() })
+	return tr
+}
+
+func TestContract(t *testing.T) {
+	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	ca := newAuthority(t)
+	conformance.TestTransport(t, conformance.TransportHarness{
+		New: func(t *testing.T, n int) (ts []transport.Transport) {
+			for i := range n {
+				ts = append(ts, listen(t, ca.load(t, fmt.Sprint("node-", i))))
+			}
+			return ts
+		},
+		Names:    func(i int) []string { return []string{fmt.Sprint("node-", i)} },
+		MaxFrame: streamtransport.DefaultMaxFrame,
+		Silent:   transport.MakeAddr("udp", silent.LocalAddr().String()),
+		Links:    100, // each link costs a TLS handshake
+	})
+}
+
+func TestAdmission(t *testing.T) {
+	ca := newAuthority(t)
+	for _, tt := range []struct {
+		certificate string // the name in the certificate of the node that joins as web-2
+		want        error
+	}{{"web-2", nil}, {"web-3", gossip.ErrWrongNodeID}, {"printer", gossip.ErrNotMember}} {
+		t.Run(tt.certificate, func(t *testing.T) {
+			result := make(chan error, 1)
+			report := func(err error) {
+				select {
+				case result <- err:
+				default:
+				}
+			}
+			start := func(name, certificate string, o *gossip.Observer, seeds ...transport.Addr) transport.Addr {
+				tr := listen(t, ca.load(t, certificate))
+				g, err := gossip.New(gossip.Config{ClusterID: "test", Name: name, Transport: tr, Observer: o,
+					Resolvers: []resolver.Resolver{resolver.Static(seeds...)},
+					Admission: gossip.Admission{Names: []string{"web-*"}, NodeID: gossip.MakeNodeID}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				stop := g.Start(t.Context())
+				t.Cleanup(func() { stop() })
+				return tr.Addr()
+			}
+			seed := start("web-1", "web-1", &gossip.Observer{
+				LinkUp:  func(gossip.Peer) { report(nil) },
+				Refused: func(err *gossip.RefusedError) { report(err) },
+			})
+			start("web-2", tt.certificate, nil, seed)
+			if err := <-result; !errors.Is(err, tt.want) {
+				t.Errorf("the seed reports %v, want %v", err, tt.want)
+			}
+		})
+	}
+}
+
+func TestUntrustedCertificate(t *testing.T) {
+	ca, other := newAuthority(t), newAuthority(t)
+	peer := listen(t, ca.load(t, "peer"))
+	untrusted := other.load(t, "stranger")
+	untrusted.RootCAs = ca.load(t, "node").RootCAs
+	for side, config := range map[string]*tls.Config{"dialing": other.load(t, "stranger"), "accepting": untrusted} {
+		if _, err := listen(t, config).Dial(t.Context(), peer.Addr()); !errors.Is(err, transport.ErrUnauthorized) {
+			t.Errorf("if the %s side rejects the certificate, Dial = %v, want ErrUnauthorized", side, err)
+		}
+	}
+}
+
+func TestListenErrors(t *testing.T) {
+	config := newAuthority(t).load(t, "node")
+	for _, tt := range []struct {
+		address, advertise string
+		config             *tls.Config
+	}{{"127.0.0.1:0", "", nil}, {":0", "", config}, {"127.0.0.1", "", config}, {"127.0.0.1:0", "no-port", config}} {
+		if tr, err := quic.Listen(tt.address, tt.config, &quic.Options{Advertise: tt.advertise}); err == nil {
+			tr.Close()
+			t.Errorf("Listen(%q) with Advertise %q and TLS %t succeeds", tt.address, tt.advertise, tt.config != nil)
+		}
+	}
+}

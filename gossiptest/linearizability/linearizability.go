@@ -1,0 +1,99 @@
+// Package linearizability checks a [gossiptest.History] with the linearizability checker
+// github.com/anishathalye/porcupine. Describe your service as a sequential model, and pass the resulting checker to
+// History.Check:
+//
+//	h.Check(linearizability.Checker(register, nil))
+//
+// The package is a module of its own, so that programs that do not use it do not depend on porcupine.
+package linearizability
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/anishathalye/porcupine"
+
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// Options configures [Checker]. The zero value and a nil *Options are valid.
+type Options struct {
+	// ReadOnly reports whether the operation with the given input never changes the state. The checker then ignores
+	// such operations if their outcome is unknown. Set ReadOnly if many reads fail, because each operation with an
+	// unknown outcome can double the time that a check takes. Nil means that any operation may change the state.
+	ReadOnly func(input any) bool
+}
+
+// Checker returns a function for [gossiptest.History.Check] that reports whether the operations are linearizable
+// with respect to model. The function is safe for concurrent use if the model's functions are. opts may be nil.
+//
+// An operation that failed or has not returned has an unknown outcome: it may take effect at any time after its
+// call, or never. The model's step function gets a nil output for such an operation, and must return true and the
+// state after the operation if it could have taken effect. If the step function returns false, the operation counts
+// as having had no effect, so a read needs no special case.
+func Checker(model porcupine.Model, opts *Options) func([]gossiptest.Operation) bool {
+	var o Options
+	if opts != nil {
+		o = *opts
+	}
+	partition := model.Partition
+	if partition == nil {
+		partition = func(all []porcupine.Operation) [][]porcupine.Operation { return [][]porcupine.Operation{all} }
+	}
+	model = allowUnknown(model)
+	return func(operations []gossiptest.Operation) bool {
+		all := slices.DeleteFunc(Operations(operations), func(op porcupine.Operation) bool {
+			return op.Return == math.MaxInt64 && o.ReadOnly != nil && o.ReadOnly(op.Input)
+		})
+		for _, part := range partition(all) {
+			part = slices.Clone(part)
+			for i := range part {
+				if part[i].Return == math.MaxInt64 {
+					part[i].Output = unknown{}
+				}
+			}
+			if len(part) > 0 && !porcupine.CheckOperations(model, part) {
+				return false
+			}
+		}
+		return true
+	}
+}
+
+// unknown is the output of an operation whose outcome is unknown. Nil cannot serve that purpose, because a
+// successful operation may return nil, and the model must still be able to reject that result.
+type unknown struct{}
+
+// allowUnknown returns a model for one partition that accepts the output unknown in every state.
+func allowUnknown(model porcupine.Model) porcupine.Model {
+	step := model.Step
+	if withContext := model.StepContext; withContext != nil {
+		step = func(state, input, output any) (bool, any) {
+			return withContext(context.Background(), state, input, output)
+		}
+	}
+	model.Partition, model.StepContext = nil, nil
+	model.Step = func(state, input, output any) (bool, any) {
+		if _, ok := output.(unknown); !ok {
+			return step(state, input, output)
+		}
+		if ok, next := step(state, input, nil); ok {
+			return true, next
+		}
+		return true, state
+	}
+	return model
+}
+
+// Operations converts operations to porcupine's type, for example to visualize them. Times are in nanoseconds. An
+// operation with an unknown outcome has a nil Output and returns at math.MaxInt64.
+func Operations(operations []gossiptest.Operation) []porcupine.Operation {
+	list := make([]porcupine.Operation, len(operations))
+	for i, o := range operations {
+		list[i] = porcupine.Operation{
+			ClientId: o.Client, Input: o.Input, Output: o.Output, Call: int64(o.Call), Return: int64(o.Return),
+		}
+	}
+	return list
+}
