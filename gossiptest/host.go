@@ -107,6 +107,7 @@ type Cluster[A App] struct {
 	newApp func(*Host) A
 	first  int
 	slots  []slot[A]
+	heals  []func() // end the partitions made by Partition; guarded by sim.mu
 }
 
 // A slot holds the state of one of a cluster's hosts across restarts.
