@@ -82,7 +82,8 @@ type Config struct {
 	// Resolvers find other nodes, in addition to Seeds.
 	Resolvers []resolver.Resolver
 
-	// Clock is the node's source of time. If it is nil, the system clock is used.
+	// Clock is the node's source of time. If it is nil, the system clock is used. With a test's [clock.Manual], Start
+	// returns as soon as the node runs, without waiting for it to join; call gossiptest.Advance to wait for that.
 	Clock clock.Clock
 
 	// Store, if not nil, holds the node's persistent state instead of Dir. The node does not close it.

@@ -40,6 +40,12 @@ type Node struct {
 	closeErr error // may be read once the channel closed is closed
 }
 
+var (
+	_ gossip.Replica  = (*Node)(nil)
+	_ members.Lister  = (*Node)(nil)
+	_ members.Watcher = (*Node)(nil)
+)
+
 // A Member is a snapshot of one node of the cluster, with the fields Name, Address, NodeID and State. Its
 // method Meta returns the metadata that the node has set in [Config.Meta] or with [Node.SetMeta]. The type is defined in
 // package [github.com/grapevine-go/grapevine/gossip/members].

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
@@ -102,6 +103,9 @@ const storePoll = 5 * time.Millisecond
 // join waits until the node has joined or is alone. It returns an error if the node is alone through its own fault,
 // because such a node would run as a cluster of one indefinitely.
 func (n *Node) join(ctx context.Context, simulated bool) error {
+	if _, isManual := n.Clock().(clock.Manual); isManual {
+		return n.Sync(ctx) // WaitJoined waits for timers, and the test that must fire them is waiting for Start
+	}
 	for {
 		// A node cannot link until it has persisted its incarnation, so WaitJoined's "alone" counts only afterward.
 		canLink := n.Status().Incarnation != 0

@@ -83,8 +83,9 @@ func (c from[T]) AfterFunc(d time.Duration, f func()) Timer { return c.afterFunc
 // Wrap adapts a clock from github.com/benbjohnson/clock to a [Clock]. That package's real clock, which its New
 // function returns, satisfies the whole contract.
 //
-// The package's Mock also works, but it has limitations that the manual clock in gossiptest does not have. These
-// were measured with version 1.3.5 on two cores:
+// For the package's Mock, the result implements [Manual]. Move a Mock with gossiptest.Advance, which waits for the
+// nodes to react. On its own, a Mock has limitations that the manual clock in gossiptest does not have. These were
+// measured with version 1.3.5 on two cores:
 //   - Each timer that fires costs 1 ms of real time, because Mock sleeps to let other goroutines run, so 1,000
 //     timers take 1.1 s. In a testing/synctest bubble they take 20 ms, but the bubble's time advances by 1 ms per
 //     timer.
@@ -102,4 +103,10 @@ func (c from[T]) AfterFunc(d time.Duration, f func()) Timer { return c.afterFunc
 //
 // Mock can also hang when a channel-based timer is reset before its channel is read. That does not affect Wrap,
 // which uses only AfterFunc.
-func Wrap(c bclock.Clock) Clock { return From(c.Now, c.AfterFunc) }
+func Wrap(c bclock.Clock) Clock {
+	wrapped := From(c.Now, c.AfterFunc)
+	if m, ok := c.(*bclock.Mock); ok {
+		return mock{wrapped, m}
+	}
+	return wrapped
+}

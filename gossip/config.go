@@ -225,6 +225,9 @@ type Timers struct {
 
 	// Pace limits the send rate of a busy link. After a burst of two frames, the link sends one frame per Pace, or
 	// two per Pace once the cluster is stable. The default is 10 ms.
+	//
+	// If Config.Clock is a [clock.Manual] and Advert, Graft and Pace are all zero, the node sends, announces and
+	// requests entries without any delay.
 	Pace time.Duration
 
 	// Resolve is the minimum interval between two rounds of resolver queries. The node keeps querying its resolvers
@@ -335,9 +338,13 @@ func (c Config) complete() (Config, error) {
 
 	t := &c.Timers
 	bad.fillDuration("Timers.Ping", &t.Ping, time.Second, time.Millisecond, day)
+	_, isManual := c.Clock.(clock.Manual)
+	isImmediate := isManual && t.Advert == 0 && t.Graft == 0 && t.Pace == 0
 	bad.fillDuration("Timers.Advert", &t.Advert, 20*time.Millisecond, time.Microsecond, time.Minute)
 	bad.fillDuration("Timers.Graft", &t.Graft, 10*time.Millisecond, time.Microsecond, time.Minute)
-	bad.fillDuration("Timers.Pace", &t.Pace, 10*time.Millisecond, time.Microsecond, time.Minute)
+	if !isImmediate {
+		bad.fillDuration("Timers.Pace", &t.Pace, 10*time.Millisecond, time.Microsecond, time.Minute)
+	}
 	bad.fillDuration("Timers.Resolve", &t.Resolve, min(5*c.Interval, day), time.Microsecond, day)
 	bad.addIf(t.MaxTTL != 0 && t.TombstoneTTL != 0 && t.MaxTTL != t.TombstoneTTL,
 		"Timers.TombstoneTTL (%v) differs from its deprecated alias Timers.MaxTTL (%v)", t.TombstoneTTL, t.MaxTTL)

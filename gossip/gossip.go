@@ -35,6 +35,8 @@ type Gossip struct {
 	created   time.Time    // when New was called; the base for monotonic time
 	lastInput atomic.Int64 // monotonic time of the latest input to the core
 	ran       atomic.Bool
+	called    atomic.Bool  // whether Start or Run has been called
+	startedAt atomic.Int64 // monotonic time from which the TTLs of writes made before Run count; 0 until then
 	stopping  atomic.Bool
 	accepted  atomic.Int64 // number of open incoming links
 

@@ -6,6 +6,8 @@
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
 //   - writes_bulk.go, misuse.go: the outcome of bulk writes, and errors and warnings for likely mistakes.
 //   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
+//   - writes_ttl.go: when the TTL of a queued write begins.
+//   - interfaces.go, typed_interfaces.go: the interfaces that a node implements, and typed access through them.
 //   - ephemeral.go, writes_unchanged.go, tally.go: writes that the node repeats, skips or batches.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
@@ -183,15 +185,19 @@ func (l *loop) handleCommand(c *command) {
 	}
 	l.calls[c.N] = c
 	c.Unseen = c.Op == core.OpDelete
-	l.step(core.Input{Kind: core.InCommand, Command: &c.Command})
+	now := l.g.now()
+	c.Age = l.g.elapsed(c.life, now.Mono)
+	l.stepAt(now, core.Input{Kind: core.InCommand, Command: &c.Command})
 }
 
 // step passes one input to the core and performs the resulting outputs.
 //
 // The order matters. Changes are visible to readers before callbacks receive them, so a callback that reads its key
 // never finds an older value. Replies come last, so a caller that is unblocked sees all effects of its call.
-func (l *loop) step(in core.Input) {
-	now := l.g.now()
+func (l *loop) step(in core.Input) { l.stepAt(l.g.now(), in) }
+
+// stepAt is step for a caller that has just read the clock.
+func (l *loop) stepAt(now core.Now, in core.Input) {
 	l.g.lastInput.Store(now.Mono)
 	l.infos.noteTime(now)
 	in.Waited = now.Mono - l.batchSince

@@ -24,6 +24,7 @@ type command struct {
 	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
 	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
 	growth    core.Growth         // what the write has been charged to the allowance
+	life      lifetime
 	mode      writeMode
 	versioned bool // whether the application supplied the timestamp
 	skipped   bool // whether submit dropped the write because it changes nothing
@@ -74,6 +75,7 @@ type pendingWrite struct {
 	stamp   time.Time
 	ttl     time.Duration
 	node    NodeID
+	life    lifetime
 
 	ephemeral bool
 }
@@ -81,7 +83,7 @@ type pendingWrite struct {
 // pending returns c as a pendingWrite with the given timestamp and writer.
 func (c *command) pending(at time.Time, node NodeID) pendingWrite {
 	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at, ttl: time.Duration(c.TTL), node: node,
-		ephemeral: c.mode.ephemeral}
+		life: c.life, ephemeral: c.mode.ephemeral}
 }
 
 // commands tracks the API calls that are queued for the loop. It enforces the queue limits, and holds the pending
@@ -222,6 +224,7 @@ func (g *Gossip) enqueue(c *command) error {
 		if c.Op != core.OpDescriptor {
 			c.At = g.stamps.next(q, g.records, c.Key, wall)
 		}
+		c.life = g.lifetimeOf(c, now.Mono)
 		q.overlay[c.Key] = c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID())
 		q.pending.Store(int64(len(q.overlay)))
 	case g.stamps.isAhead(c.Stamp, wall):

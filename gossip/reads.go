@@ -21,7 +21,7 @@ import (
 func (g *Gossip) GetInfo(key string) ([]byte, error) {
 	// This repeats the logic of Gossip.lookup, to avoid copying a visibleInfo on the hot path.
 	if w, ok := g.commands.pendingUnder(key); ok {
-		if w.deleted {
+		if g.isGone(&w, g.now().Mono) {
 			return nil, notFound(key)
 		}
 		return []byte(w.value), nil
@@ -53,7 +53,7 @@ type visibleInfo struct {
 // is how a node reads its own writes.
 func (g *Gossip) lookup(key string, now core.Now) (h visibleInfo, ok bool) {
 	if w, ok := g.commands.pendingUnder(key); ok {
-		return visibleInfo{write: w}, !w.deleted
+		return visibleInfo{write: w}, !g.isGone(&w, now.Mono)
 	}
 	rec := g.records.Get(key)
 	return visibleInfo{rec: rec}, readindex.IsLive(rec, now.Mono)
@@ -118,7 +118,7 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 			if after, more = last, last != ""; more {
 				maps.DeleteFunc(writes, func(key string, _ pendingWrite) bool { return key > last })
 			}
-			for key, h := range merged(recs, writes) {
+			for key, h := range g.merged(recs, writes, now.Mono) {
 				if !yield(key, g.infoOf(h, now)) {
 					return
 				}
@@ -134,13 +134,13 @@ func (g *Gossip) lookupPrefix(prefix string, now core.Now) iter.Seq2[string, vis
 		// Read the pending writes before the published records. The event loop publishes a record and then removes
 		// its pending write, so reading in the opposite order could miss the write in both places.
 		writes := g.commands.pendingMatching(wanted.Match)
-		merged(g.records.Match(now.Mono, &wanted), writes)(yield)
+		g.merged(g.records.Match(now.Mono, &wanted), writes, now.Mono)(yield)
 	}
 }
 
 // merged yields recs, which must be sorted by key, merged with the pending writes. A pending write replaces the
-// record with the same key, and a pending deletion hides it.
-func merged(recs []*core.Record, writes map[string]pendingWrite) iter.Seq2[string, visibleInfo] {
+// record with the same key, and hides it if it is a deletion or has expired by the monotonic time now.
+func (g *Gossip) merged(recs []*core.Record, writes map[string]pendingWrite, now int64) iter.Seq2[string, visibleInfo] {
 	return func(yield func(string, visibleInfo) bool) {
 		keys := slices.Sorted(maps.Keys(writes))
 		for len(recs) > 0 || len(keys) > 0 {
@@ -155,7 +155,7 @@ func merged(recs []*core.Record, writes map[string]pendingWrite) iter.Seq2[strin
 				if len(recs) > 0 && recs[0].Key() == key {
 					recs = recs[1:]
 				}
-				if h.write.deleted {
+				if g.isGone(&h.write, now) {
 					continue
 				}
 			}

@@ -46,6 +46,9 @@ func (o KeyOptions) mode() writeMode {
 // A Key also serves as a key prefix. The keys that [Key.For] derives from it, such as "load:7", are called its
 // family.
 //
+// The methods [Key.Put], [Key.Remove], [Key.Read], [Key.ReadFamily], [Key.Follow] and [Key.FollowFamily] accept a
+// [Writer], [Reader] or [Watcher] instead of a *Gossip, so they also work with a *grapevine.Node or a mock.
+//
 // A Key is immutable and safe for concurrent use.
 type Key[T any] struct {
 	name   string
@@ -89,6 +92,14 @@ func (k Key[T]) String() string { return k.name }
 
 // check returns an error if k's codec or options are invalid, or if its name is not a valid key on node g.
 func (k Key[T]) check(g *Gossip) error {
+	if err := k.checkOptions(); err != nil {
+		return err
+	}
+	return g.checkInfo(k.name, 0)
+}
+
+// checkOptions returns an error if k's codec or options are invalid.
+func (k Key[T]) checkOptions() error {
 	switch {
 	case k.codec.Encode == nil || k.codec.Decode == nil:
 		return fmt.Errorf("%w: incomplete Codec", ErrConfig)
@@ -97,7 +108,7 @@ func (k Key[T]) check(g *Gossip) error {
 	case k.opts.MaxSize < 0:
 		return fmt.Errorf("%w: negative MaxSize %d", ErrConfig, k.opts.MaxSize)
 	}
-	return g.checkInfo(k.name, 0)
+	return nil
 }
 
 func (k Key[T]) checkSize(size int) error {
@@ -144,14 +155,20 @@ func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 	if err := k.check(g); err != nil {
 		return nil, fmt.Errorf("set %s: %w", quoted(k.name), err)
 	}
-	val, err := k.codec.Encode(v)
-	if err == nil {
-		err = k.checkSize(len(val))
-	}
+	val, err := k.marshal(v)
 	if err != nil {
 		return nil, &EncodeError{k.name, g.GetNodeID(), err}
 	}
 	return val, nil
+}
+
+// marshal encodes v and checks the size of the result.
+func (k Key[T]) marshal(v T) ([]byte, error) {
+	val, err := k.codec.Encode(v)
+	if err != nil {
+		return nil, err
+	}
+	return val, k.checkSize(len(val))
 }
 
 // Value returns the decoded value stored under k. It never blocks. It returns a [*DecodeError] if the value cannot
@@ -284,12 +301,15 @@ func Proto[T proto.Message]() Codec[T] {
 // An EncodeError reports that a value was not written because it could not be encoded.
 type EncodeError struct {
 	Key    string // the key being written
-	NodeID NodeID // the local node's ID
+	NodeID NodeID // the local node's ID, or 0 if it is unknown, as in Key.Put
 	Err    error  // the codec's error, or one that wraps ErrTooLarge
 }
 
 // Error describes the failure, including the key and the local node's ID.
 func (e *EncodeError) Error() string {
+	if e.NodeID == 0 {
+		return fmt.Sprintf("encode %s: %v", quoted(e.Key), e.Err)
+	}
 	return fmt.Sprintf("encode %s on node %d: %v", quoted(e.Key), e.NodeID, e.Err)
 }
 
@@ -300,12 +320,15 @@ func (e *EncodeError) Unwrap() error { return e.Err }
 // available from [Gossip.GetInfo].
 type DecodeError struct {
 	Key    string // the key being read
-	NodeID NodeID // the node that wrote the value
+	NodeID NodeID // the node that wrote the value, or 0 if it is unknown, as in Key.Read
 	Err    error  // the codec's error, or one that wraps ErrTooLarge
 }
 
 // Error describes the failure, including the key and the node that wrote the value.
 func (e *DecodeError) Error() string {
+	if e.NodeID == 0 {
+		return fmt.Sprintf("decode %s: %v", quoted(e.Key), e.Err)
+	}
 	return fmt.Sprintf("decode %s written by node %d: %v", quoted(e.Key), e.NodeID, e.Err)
 }
 
@@ -323,10 +346,12 @@ type KeyInfo[T any] struct {
 // itself. It yields each entry's suffix and decoded value in key order, from a snapshot taken when iteration
 // begins. An entry that cannot be decoded, for example because a newer version of the program wrote it, is yielded
 // with Err set and does not stop the iteration. Like [Gossip.Infos], this method never blocks.
-func (k Key[T]) All(g *Gossip) iter.Seq2[string, KeyInfo[T]] {
+func (k Key[T]) All(g *Gossip) iter.Seq2[string, KeyInfo[T]] { return k.family(g, k.check(g)) }
+
+// family yields the decoded entries of k's family. If bad is not nil, it is the reason why none can be decoded.
+func (k Key[T]) family(r Reader, bad error) iter.Seq2[string, KeyInfo[T]] {
 	return func(yield func(string, KeyInfo[T]) bool) {
-		bad := k.check(g)
-		for key, info := range g.Infos(k.name + separator) {
+		for key, info := range r.Infos(k.name + separator) {
 			ki := KeyInfo[T]{Info: info}
 			if bad == nil {
 				ki.Value, ki.Err = k.decode(key, info)
@@ -378,7 +403,10 @@ func (k Key[T]) watch(
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", quoted(text), err)
 	}
-	events := iterate(ctx, w, w.tryNext)
+	return k.decodeEvents(iterate(ctx, w, w.tryNext)), nil
+}
+
+func (k Key[T]) decodeEvents(events iter.Seq[Event]) iter.Seq[KeyEvent[T]] {
 	return func(yield func(KeyEvent[T]) bool) {
 		for e := range events {
 			ke := KeyEvent[T]{Event: e, Suffix: k.suffix}
@@ -392,5 +420,5 @@ func (k Key[T]) watch(
 				return
 			}
 		}
-	}, nil
+	}
 }

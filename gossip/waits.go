@@ -70,7 +70,7 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 //
 // Once the node has found a peer, it waits indefinitely for that peer's data, so ctx should have a deadline.
 // WaitJoined also waits for the node to start. It deadlocks if it is called from a callback, or while holding a
-// lock that a callback needs.
+// lock that a callback needs. It relies on timers, so a test with a manual clock must advance the clock.
 //
 // If other nodes respond but refuse this node, WaitJoined returns their reason, and the node keeps trying. The
 // error then wraps [transport.ErrUnauthorized] for a wrong certificate or key, [ErrUnauthorized], [ErrOtherCluster]

@@ -180,8 +180,9 @@ func (g *Gossip) awaitProcessed(ctx context.Context) error {
 // made before the node has read its Store: if it replaces a stored entry whose timestamp is in the future, its own
 // timestamp is moved later.
 //
-// A write made before Run is queued, and its TTL starts when the node does. When the node stops, it first hands its
-// remaining writes to its peers, if it has any.
+// The TTL counts from the call, however long the write is queued. The exception is a write made before Start or Run,
+// whose TTL starts when the node does. When the node stops, it first hands its remaining writes to its peers, if it
+// has any.
 //
 // The returned error wraps one of:
 //

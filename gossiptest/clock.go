@@ -11,7 +11,8 @@ import (
 
 // Clock is a manual [clock.Clock]. Its time stands still until [Clock.Advance] or [Clock.AdvanceToNext] moves it.
 // Those methods run the timer functions that become due on the caller's goroutine, and return after the last one
-// has returned.
+// has returned. They do not wait for goroutines that the functions wake, such as those of a node; the function
+// [Advance] does.
 //
 //   - Functions run in order of due time. Functions due at the same time run in the order in which AfterFunc or
 //     Reset scheduled them.
@@ -35,7 +36,7 @@ type Clock struct {
 	moving bool
 }
 
-var _ clock.Clock = (*Clock)(nil)
+var _ clock.Manual = (*Clock)(nil)
 
 // maxImmediate is the number of zero-delay functions that a Clock runs at one instant before it assumes an infinite
 // loop and panics.

@@ -21,10 +21,9 @@
 // entries (called infos in the API) of two nodes. There are two ways to avoid waiting in real time:
 //
 //   - Run the test in a [testing/synctest] bubble, with the default system clock. Time in a bubble jumps ahead
-//     whenever all of its goroutines are blocked. Use this for whole nodes, whose goroutines need to run as time
-//     passes.
-//   - Use a manual [Clock] for code that takes a clock.Clock and does its work in AfterFunc callbacks.
-//     [Clock.Advance] runs the callbacks on the test's goroutine, so the next line of the test sees their effects.
+//     whenever all of its goroutines are blocked.
+//   - Use a manual [Clock], or a Mock from github.com/benbjohnson/clock, and move it with [Advance], which returns
+//     when the nodes and the application have reacted.
 //
 // # Faults on real transports
 //
@@ -37,7 +36,7 @@
 //   - [memnet] is the in-memory network that NewNode uses.
 //   - [fault] describes faults as data.
 //   - gossipfake and gossipmock provide fakes and mocks of the plugin interfaces, for errors that are hard to
-//     provoke otherwise.
+//     provoke otherwise. gossipmock also mocks the node itself.
 //   - [sim] simulates the gossip protocol alone, without applications or goroutines, for clusters of thousands of
 //     nodes. Its Swarm type is unrelated to [Sim], which is one run of your test.
 //

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -52,10 +53,9 @@ const clusterID = "gossiptest"
 // The first node on a network is connected immediately, and later nodes are connected once they have heard from a
 // peer. NewNode has no timeout of its own. It fails the test if the node stops, but blocks if the node cannot join.
 //
-// With a manual [Clock], a node can join a zero-latency network without the clock advancing, but entries may not
-// propagate until it does. To know when to advance the clock, run the test in a testing/synctest bubble and call
-// synctest.Wait before Advance. If such a node does not stop, for example because a callback is blocked, the clock
-// is advanced automatically until the node's shutdown times out.
+// With a manual clock, such as a [Clock] or a wrapped Mock, nodes on a zero-latency network join and replicate while
+// the time stands still. Move the clock with [Advance]. If such a node does not stop, for example because a callback
+// is blocked, the clock is advanced automatically until the node's shutdown times out.
 //
 // NewNode must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
 func NewNode(t testing.TB, opts *NodeOptions) *Node {
@@ -83,7 +83,7 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 		t.Fatalf("gossiptest: node %d: %v", cfg.NodeID, err)
 	}
 	n.Gossip, n.Addr = g, tr.Addr()
-	clk, _ := cfg.Clock.(*Clock)
+	clk, _ := cfg.Clock.(clock.Manual)
 	stop, ended := runUntilStopped(t, fmt.Sprintf("node %d: ", cfg.NodeID), clk, g)
 	n.stop = stop
 	select {
@@ -131,7 +131,7 @@ const stopTimeout = 3 * time.Second
 // runUntilStopped runs app on a new goroutine until the returned function stop is called or the test finishes. The
 // channel "ended" is closed when app.Run returns. If the application uses a manual clock, clk is that clock;
 // otherwise it is nil.
-func runUntilStopped(t testing.TB, name string, clk *Clock, app App) (stop func() error, ended <-chan struct{}) {
+func runUntilStopped(t testing.TB, name string, clk clock.Manual, app App) (stop func() error, ended <-chan struct{}) {
 	t.Helper()
 	// t.Context is canceled before any cleanup runs. Ignore that cancellation so that each application or node is
 	// stopped by its own cleanup, one after another, instead of all at once.

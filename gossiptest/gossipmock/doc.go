@@ -1,5 +1,10 @@
-// Package gossipmock provides github.com/golang/mock mocks for each plugin interface: [MockTransport] and
-// [MockLink], [MockResolver], [MockClock] and [MockTimer], and [MockStore].
+// Package gossipmock provides github.com/golang/mock mocks of a node and of its plugins.
+//
+// To test a service without a node, give it a [MockReader], [MockWriter] or [MockInfoWatcher], or a [MockReplica],
+// which is all three. [MockMemberLister] and [MockMemberWatcher] stand in for the member list.
+//
+// The mocks of the plugin interfaces are [MockTransport] and [MockLink], [MockResolver], [MockClock] and
+// [MockTimer], and [MockStore].
 //
 // Use a mock when a test specifies exactly which calls are made and what they return, for example to check how your
 // code handles a Store that fails once, a Resolver that returns no addresses, or a Timer that must be stopped.
@@ -27,3 +32,5 @@ package gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../resolver/resolver.go -destination=resolver.go -package=gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../clock/clock.go -destination=clock.go -package=gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../storage/storage.go -destination=storage.go -package=gossipmock
+//go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/interfaces.go -destination=gossip.go -package=gossipmock -mock_names=Watcher=MockInfoWatcher
+//go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/members/interfaces.go -destination=members.go -package=gossipmock -mock_names=Lister=MockMemberLister,Watcher=MockMemberWatcher

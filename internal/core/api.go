@@ -93,7 +93,8 @@ type Command struct {
 	// unless Stamp is newer than the timestamp of the current record. With the zero Stamp, the write always
 	// replaces the current record.
 	Stamp wire.Stamp
-	// Age is how old a write with a Stamp already is, in nanoseconds. If it is zero, the age is derived from Stamp.
+	// Age is how much of the TTL of an OpAdd has already elapsed, in nanoseconds. If it is zero and the write has a
+	// Stamp, the age is derived from Stamp.
 	Age int64
 
 	// At is the timestamp that the driver has already shown to readers for a write without a Stamp, in Unix
@@ -102,6 +103,10 @@ type Command struct {
 
 	Replicas int    // for OpReplicate, the number of peers that must confirm the write
 	Cancels  uint64 // for OpCancel, the N of the command to cancel
+
+	// queued reports that the age of the write is only time spent in the driver's queue. The write is not
+	// backdated, so its record does not spend bytes on saying how old it was.
+	queued bool
 
 	// horizon is copied to the Horizon field of the new record. It is a wall time: a deletion made at or before
 	// that time does not delete the record.

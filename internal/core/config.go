@@ -26,6 +26,10 @@ type Config struct {
 	Limits     Limits
 	Timers     Timers
 
+	// Immediate makes the node announce writes, and request announced ones, without the delays that save traffic.
+	// Together with a Timers.Pace of zero, it lets writes spread under a test's clock that stands still.
+	Immediate bool
+
 	// Sentinel is the TTL, in nanoseconds, of the default sentinel. The sentinel is an entry that is refreshed
 	// regularly, so that a node can detect a partition when it expires. The default sentinel is written when no
 	// node is configured to write a sentinel. If Sentinel is zero, this node never writes it.

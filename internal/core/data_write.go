@@ -38,7 +38,8 @@ func (c *Core) write(cmd *Command, state wire.State) {
 	if state == wire.Tombstone && stamped.Stamp.Wall-c.clock.wall() > c.cfg.Timers.MaxSkew {
 		stamped.horizon = max(c.clock.wall(), 1) // the timestamp is in the future, so record the real time of the deletion
 	}
-	c.writeAs(k, &stamped, state, 0)
+	stamped.queued = true
+	c.writeAs(k, &stamped, state, cmd.Age)
 }
 
 // writeOwn writes an entry on behalf of the protocol.
@@ -75,7 +76,9 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 		if ttl == 0 || keep <= ttl {
 			keep = 0 // not needed, because the new value lives at least as long as the replaced one
 		}
-		keep = max(keep, age) // tells receivers how old the entry was when it was published
+		if !cmd.queued {
+			keep = max(keep, age) // tells receivers how old the entry was when it was published
+		}
 	}
 	horizon := cmd.horizon
 	if state == wire.Tombstone && k != nil && k.Record.State != wire.Tombstone &&

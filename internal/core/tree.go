@@ -238,7 +238,7 @@ func (t *trees) advertise(l *link, o *origin, delay int64) {
 // link use different delays, so that the first announcement usually makes the second unnecessary. A new origin
 // without a tree is announced immediately, because no node pushes it.
 func (t *trees) advertDelay(l *link, o *origin) int64 {
-	if !o.hasTree && o.updates <= 1 {
+	if t.cfg.Immediate || !o.hasTree && o.updates <= 1 {
 		return 0
 	}
 	d := t.cfg.Timers.Advert

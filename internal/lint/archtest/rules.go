@@ -81,13 +81,17 @@ func Rules() []Rule {
 		{Package: "gossiptest/sim/check", Module: []string{"gossiptest/sim"}, Sealed: true},
 		{Package: "gossiptest/fault", Sealed: true},
 		{Package: "gossiptest/sim/search", Module: []string{"gossiptest/fault", "gossiptest/sim", "gossiptest/sim/check", "internal/sim/activefaults"}, Sealed: true},
-		{Package: "gossiptest/gossipmock", Module: join(plugins, "gossip", "internal/testutil/goroutines", "internal/wire"), Libs: []string{"github.com/golang/mock", "google.golang.org/protobuf"}, Sealed: true},
+		{Package: "gossiptest/gossipmock", Module: join(plugins, "gossip", "gossip/members", "internal/testutil/goroutines", "internal/wire"), Libs: []string{"github.com/golang/mock", "google.golang.org/protobuf"}, Sealed: true},
 		{Package: "gossiptest/gossipfake", Module: plugins},
 		{Package: "gossiptest/linearizability", Module: []string{"gossiptest"}, Libs: []string{"github.com/anishathalye/porcupine"}}, // a separate module
 		{Package: "gossiptest/locks"},
 		{Package: "gossiptest/memnet", Module: []string{"clock", "internal/sim/agenda", "resolver", "transport"}, Sealed: true},
 		{Package: "gossiptest/conformance", Module: join(plugins, "internal/testutil/goroutines"), Testing: true, Sealed: true},
+<<<<<<< HEAD
 		{Package: "gossiptest", Module: join(plugins, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/powerloss", "internal/sim/seeded", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
+=======
+		{Package: "gossiptest", Module: join(plugins, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/benbjohnson/clock", "github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
+>>>>>>> 046bdac0 (wip)
 
 		// The examples use only the public API.
 		{Package: "examples/...", Module: []string{"..."}, Libs: []string{"*"}, Public: true},

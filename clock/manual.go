@@ -1,0 +1,27 @@
+package clock
+
+import (
+	"time"
+
+	bclock "github.com/benbjohnson/clock"
+)
+
+// Manual is an optional interface of a [Clock] whose time stands still until a test advances it. The clock of
+// package gossiptest implements it, and so does the result of [Wrap] for a Mock.
+//
+// By default, a node with a Manual clock does not delay frames in order to batch them, because the delay would not
+// end by itself. Writes therefore reach the node's peers while the clock stands still.
+type Manual interface {
+	Clock
+
+	// Advance moves the time forward by d and fires the timers that become due.
+	Advance(d time.Duration)
+}
+
+// mock adapts a Mock from github.com/benbjohnson/clock to Manual.
+type mock struct {
+	Clock
+	m *bclock.Mock
+}
+
+func (c mock) Advance(d time.Duration) { c.m.Add(d) }

@@ -1,0 +1,66 @@
+package gossiptest_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	bclock "github.com/benbjohnson/clock"
+	"github.com/golang/mock/gomock"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
+)
+
+// This file contains the code shown in the first sections of docs/testing.md.
+
+var Limit = gossip.NewKey("limit", gossip.JSON[int](), nil)
+
+func TestMock(t *testing.T) {
+	node := gossipmock.NewMockReplica(gossipmock.NewController(t))
+	node.EXPECT().GetInfo("limit").Return([]byte("10"), nil)
+	node.EXPECT().Put(gomock.Any(), "limit", []byte("20"), gomock.Any()).Return(gossip.ErrLimit)
+
+	limit, _ := Limit.Read(node) // stands for your service, which takes a gossip.Replica
+	if err := Limit.Put(t.Context(), node, 2*limit, nil); !errors.Is(err, gossip.ErrLimit) {
+		t.Errorf("Put() = %v, want ErrLimit", err)
+	}
+}
+
+func TestMockClock(t *testing.T) {
+	mock := bclock.NewMock() // or gossiptest.NewClock(time.Time{}), which needs no Wrap
+	opts := &gossiptest.NodeOptions{Network: gossiptest.NewNetwork(clock.Wrap(mock), nil)}
+	a, b := gossiptest.NewNode(t, opts), gossiptest.NewNode(t, opts)
+	a.Put(t.Context(), "lease", nil, &gossip.WriteOptions{TTL: 5 * time.Second})
+	if _, err := b.WaitFor(t.Context(), "lease", nil); err != nil {
+		t.Fatal(err)
+	}
+	gossiptest.Advance(t, mock, 5*time.Second)
+	if _, err := b.GetInfo("lease"); err == nil {
+		t.Error("the lease has not expired")
+	}
+}
+
+func newOrders(h *gossiptest.Host) *Orders {
+	o, err := NewOrders(h.Config())
+	if err != nil {
+		h.Sim().Fatal(err)
+	}
+	return o
+}
+
+func TestPartitionAndHeal(t *testing.T) {
+	gossiptest.Run(t, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 3, newOrders)
+		c.Partition(0) // host 0 on one side, hosts 1 and 2 on the other
+		c.App(0).Pay("1")
+		s.RunFor(5 * time.Second)
+		if len(c.App(1).Paid()) != 0 {
+			s.Error("the order has crossed the partition")
+		}
+		c.Heal()
+		c.Converged(10*time.Second, func(o *Orders) any { return o.Paid() })
+	})
+}
