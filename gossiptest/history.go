@@ -9,7 +9,7 @@ import (
 
 // A History records the requests that clients make and the responses they get, so that a test can check a
 // consistency model such as linearizability for a register or a lock service. The check itself is done by a checker
-// such as github.com/anishathalye/porcupine:
+// such as the one in the module gossiptest/linearizability, which uses porcupine:
 //
 //	h := gossiptest.NewHistory(s)
 //	s.At(2*time.Second, func() {
@@ -21,20 +21,9 @@ import (
 //		h.Do(1, read{}, func() (any, error) { return c.Ask(2, (*register).Read) })
 //	})
 //	s.RunFor(30 * time.Second)
-//	h.Check(func(operations []gossiptest.Operation) bool {
-//		var list []porcupine.Operation
-//		for _, o := range operations {
-//			if o.Return == math.MaxInt64 && o.Input == (read{}) {
-//				continue // an unanswered read has no effect and only slows the checker down
-//			}
-//			list = append(list, porcupine.Operation{
-//				ClientId: o.Client, Input: o.Input, Output: o.Output, Call: int64(o.Call), Return: int64(o.Return),
-//			})
-//		}
-//		return porcupine.CheckOperations(register, list)
-//	})
+//	h.Check(linearizability.Checker(register, nil))
 //
-// The checker's model must accept any result for an operation whose Output is nil. To find rare violations, make
+// A checker of your own must accept any result for an operation whose Output is nil. To find rare violations, make
 // operations overlap by raising the latency and sending requests often.
 //
 // A History is safe for concurrent use.

@@ -117,8 +117,8 @@ const (
 //
 // The simulator does not preempt a goroutine between the points where it blocks, so use -race to find data races.
 // Neither Run nor -race finds a bug that occurs only if another goroutine runs between an Unlock and the next Lock
-// of the same mutex, unless the code blocks there. To expose such a bug, insert time.Sleep(1) at that point for the
-// test.
+// of the same mutex, unless the code blocks there. To expose such a bug, build the test with the overlay of
+// gossiptest/locks -seeded, which also makes scheduling, select and map order follow the seed.
 //
 // # Environment
 //
