@@ -1,13 +1,10 @@
 package grpctest_test
 
 import (
-	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
@@ -76,17 +73,6 @@ func (c *caller) note(r *gossippb.Response) int {
 		}
 	}
 	return len(r.GetDelta())
-}
-
-// call sends a request to g, and fails the test unless g answers it.
-func (c *caller) call(t *testing.T, g *gossip.Gossip, r *gossippb.Request) int {
-	t.Helper()
-	resp, err := g.Gossip(t.Context(), r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	synctest.Wait() // g responds before its Status lists the caller
-	return c.note(resp)
 }
 
 func newCaller(id, incarnation uint64) *caller {
