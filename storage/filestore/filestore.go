@@ -86,6 +86,11 @@ func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 		// On NFS, mkdir can fail in many ways for a directory that exists, so the error counts only if the
 		// directory is really missing.
 		return err
+	} else {
+		// The caller, or a process that crashed in Open, may have created the directory without making it durable.
+		// A power failure would then lose the whole store. Ignore errors, because the parent of an existing
+		// directory may be on another file system, such as the read-only root of a container.
+		_ = syncDir(filepath.Dir(filepath.Clean(s.dir)), s.sync)
 	}
 	if err := s.lock(); err != nil {
 		return err
