@@ -295,7 +295,6 @@ func (c *Cluster[A]) start(i int) {
 	s := c.sim
 	run := s.world.Host(c.first + i).Start(func(r *simhost.Run) error {
 		h := &Host{sim: s, run: r, index: c.first + i, dir: s.dirVersion(c.first + i), messages: newMessages()}
-		r.Value = h
 		defer s.recoverPanic(h.String())
 		defer func() {
 			// Ignore a panic in an application whose host has crashed: the real process would no longer exist.

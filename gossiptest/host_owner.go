@@ -1,22 +1,9 @@
 package gossiptest
 
-import (
-	"github.com/grapevine-go/grapevine/internal/sim/seeded"
-	"github.com/grapevine-go/grapevine/internal/sim/simhost"
-)
+import "github.com/grapevine-go/grapevine/internal/sim/seeded"
 
-// currentHost returns the Host that the calling goroutine belongs to. It returns nil for the goroutines of the
-// test, and for all goroutines if the test was built without gossiptest/locks -seeded.
-func currentHost() *Host {
-	r, ok := seeded.Owner().(*simhost.Run)
-	if !ok {
-		return nil
-	}
-	h, _ := r.Value.(*Host)
-	return h
-}
-
-// adopt makes the calling goroutine belong to h until it calls restore.
+// adopt makes the calling goroutine belong to h until it calls restore. With the overlay of gossiptest/locks
+// -seeded, that decides which host opens the sockets of package net.
 func (h *Host) adopt() (restore func()) {
 	old := seeded.Owner()
 	seeded.SetOwner(h.run)

@@ -40,7 +40,7 @@ func before(old, text string) edit { return edit{old, text + old} }
 //
 // One goroutine has the turn. Other runnable goroutines of the bubble wait in a list that the Go scheduler does not
 // see. A goroutine keeps the turn while it is preempted, is in a system call or assists the garbage collector,
-// because those events depend on real time. The schedule is therefore independent of GOMAXPROCS and of load.
+// because those events depend on real time. The schedule is therefore independent of load.
 var schedulerChanges = map[string]change{
 	"runtime/runtime2.go": {edits: []edit{after("bubble  *synctestBubble", "; seededOwner any; seededQuiet int32")}},
 	"runtime/synctest.go": {
@@ -101,6 +101,8 @@ type seededState struct {
 
 	at    int64                 // virtual time of the last draw
 	draws [seededStreams]uint64 // number of draws at that time
+
+	channels uintptr // number of channels created
 
 	mu    mutex
 	turn  guintptr // the goroutine that may run, or 0 if none is runnable
@@ -231,10 +233,43 @@ func (b *synctestBubble) passTurn(gp *g, runnable bool) bool {
 
 // randomChanges derive the runtime's random numbers in a seeded bubble from the seed.
 var randomChanges = map[string]change{
-	"runtime/select.go": {edits: []edit{{"cheaprandn(uint32(norder + 1))", "seededCheaprand() % uint32(norder+1)"}}},
+	// A select locks its channels and starts their timers in the order of their addresses. Use the order of creation
+	// instead. The keys are odd, so they differ from the addresses of other channels.
+	"runtime/select.go": {edits: []edit{
+		{"cheaprandn(uint32(norder + 1))", "seededCheaprand() % uint32(norder+1)"},
+		after("func (c *hchan) sortkey() uintptr {", " if c.seededKey != 0 { return c.seededKey };"),
+	}},
+	"runtime/chan.go": {edits: []edit{
+		after("bubble   *synctestBubble", "; seededKey uintptr"),
+		after("c.bubble = b", "; if b.isSeeded() { b.seeded.channels++; c.seededKey = 2*b.seeded.channels + 1 }"),
+	}},
 
-	// A timer draws its rank among simultaneous timers when it is first set. The runtime draws it when the timer
-	// enters the heap, but a select adds its timers to the heap in the order of their addresses.
+	// A context keeps its children in a map with pointer keys. Cancel them in the order of creation instead.
+	"context/context.go": {
+		edits: []edit{
+			{"import (", `import ("cmp"; "runtime"; "slices";`},
+			after("type cancelCtx struct {", " seededID uint64;"),
+			after("type canceler interface {", " id() uint64;"),
+			after("func (c *cancelCtx) propagateCancel(parent Context, child canceler) {", " if runtime.Seeded() != nil { c.seededID = seededIDs.Add(1) };"),
+			{"for child := range c.children {", "for _, child := range inOrder(c.children) {"},
+		},
+		add: `
+var seededIDs atomic.Uint64
+
+func (c *cancelCtx) id() uint64 { return c.seededID }
+
+func inOrder(children map[canceler]struct{}) (list []canceler) {
+	for child := range children {
+		list = append(list, child)
+	}
+	slices.SortFunc(list, func(a, b canceler) int { return cmp.Compare(a.id(), b.id()) })
+	return list
+}
+`,
+	},
+
+	// A timer draws its rank among simultaneous timers when it is first set, so that the draw does not depend on
+	// when the runtime removes stopped timers from its heap.
 	"runtime/time.go": {edits: []edit{
 		{"t.rand = cheaprand()", "if Seeded() == nil { t.rand = cheaprand() }"},
 		after(`t.trace("modify")`, "; if t.rand == 0 && Seeded() != nil { t.rand = seededCheaprand() | 1 }"),

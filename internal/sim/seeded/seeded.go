@@ -39,14 +39,20 @@ type run struct{ disk Disk }
 // Sync is called by the patched package syscall.
 func (r *run) Sync(fd int, always bool) bool { return r.disk != nil && r.disk.Sync(fd, always) }
 
-// Start makes scheduling and the runtime's randomness follow seed for the rest of the caller's synctest bubble. The
-// caller must call stop at the end of the run.
+// Start makes scheduling and the runtime's randomness follow seed for the rest of the caller's synctest bubble. It
+// sets GOMAXPROCS to 1 until the caller calls stop at the end of the run.
 func Start(seed uint64) (stop func()) {
-	r := new(run)
-	if p, ok := patched(); ok {
-		p.SeededStart(seed, r)
+	p, ok := patched()
+	if !ok {
+		return func() {}
 	}
+	// Only one goroutine of the run executes at a time, so more processors gain nothing. With several, runs of
+	// hashicorp/raft occasionally differ, and code that sizes itself by GOMAXPROCS would differ between machines.
+	procs := runtime.GOMAXPROCS(1)
+	r := new(run)
+	p.SeededStart(seed, r)
 	return func() {
+		runtime.GOMAXPROCS(procs)
 		if r.disk != nil {
 			r.disk.Close()
 		}

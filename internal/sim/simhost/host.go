@@ -42,9 +42,6 @@ type Run struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the function passed to Host.Start has returned
 
-	// Value is for use by the function passed to Host.Start, which must set it before it starts goroutines.
-	Value any
-
 	// World.mu guards the following fields.
 	begun    bool // the function passed to Host.Start has been called
 	dead     bool // the run was halted or has crashed, so its goroutines have no further effect

@@ -2,6 +2,7 @@
 package seeded_test
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -56,6 +57,14 @@ func TestFollowsSeed(t *testing.T) {
 				time.AfterFunc(time.Second, func() { record(i) })
 			}
 			time.Sleep(2 * time.Second)
+		},
+		"contexts": func(record func(any)) {
+			ctx, cancel := context.WithCancel(context.Background())
+			for i := range 30 {
+				context.AfterFunc(ctx, func() { record(i) })
+			}
+			cancel()
+			time.Sleep(time.Second)
 		},
 		"rand": func(record func(any)) { record(rand.Uint64() - rand.Uint64()) },
 		"locks": func(record func(any)) {

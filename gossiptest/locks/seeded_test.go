@@ -1,0 +1,44 @@
+package main
+
+import (
+	"go/parser"
+	"go/token"
+	"strings"
+	"testing"
+)
+
+// TestSeededVersions checks that -seeded refuses every Go release but the one that it knows.
+func TestSeededVersions(t *testing.T) {
+	for version, known := range map[string]bool{"go1.26.8": true, "go1.25.3": false, "go1.27.0": false, "go1.260.1": false, "devel go1.26-abc": false} {
+		if _, err := seededChanges(installed{GOVERSION: version}); (err == nil) != known {
+			t.Errorf("seededChanges(%s) returns the error %v", version, err)
+		}
+	}
+}
+
+// TestSeededOverlayOfThisGo checks that the patches of -seeded apply and add no lines. It does not build with the
+// overlay; .ci/full does that.
+func TestSeededOverlayOfThisGo(t *testing.T) {
+	g, err := findGo()
+	if err != nil {
+		t.Fatal(err)
+	}
+	patches, err := seededChanges(g)
+	if err != nil {
+		t.Skip(err)
+	}
+	files, err := overlay(g, patches)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, text := range files {
+		if _, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution); err != nil {
+			t.Error(err)
+		}
+		for _, e := range patches[path].edits {
+			if strings.Count(e.old, "\n") != strings.Count(e.new, "\n") {
+				t.Errorf("the edit of %q in %s changes line numbers", e.old, path)
+			}
+		}
+	}
+}
