@@ -103,8 +103,12 @@ const storePoll = 5 * time.Millisecond
 // join waits until the node has joined or is alone. It returns an error if the node is alone through its own fault,
 // because such a node would run as a cluster of one indefinitely.
 func (n *Node) join(ctx context.Context, simulated bool) error {
+	// Wait for the node to run, so that the status below does not depend on how goroutines are scheduled.
+	if err := n.Sync(ctx); err != nil {
+		return err
+	}
 	if _, isManual := n.Clock().(clock.Manual); isManual {
-		return n.Sync(ctx) // WaitJoined waits for timers, and the test that must fire them is waiting for Start
+		return nil // WaitJoined waits for timers, and the test that must fire them is waiting for Start
 	}
 	for {
 		// A node cannot link until it has persisted its incarnation, so WaitJoined's "alone" counts only afterward.
