@@ -26,9 +26,9 @@ import (
 // Write blocks while 256 KiB are unread. The faults Datagrams, Duplicate and Reorder do not affect connections.
 // [Sim.StrictTCP] models TCP more closely.
 //
-// Connections have the methods CloseRead, CloseWrite and SetLinger of [net.TCPConn]. If a port was dialed, their
-// addresses are of type *[net.TCPAddr]; the host with index i has the IP address 10.0.0.i. Otherwise they are
-// transport addresses.
+// Connections have the methods CloseRead, CloseWrite and SetLinger of [net.TCPConn]. Their addresses are transport
+// addresses, such as "n1:80". After [Sim.StrictTCP], a connection to a port has addresses of type *[net.TCPAddr]
+// instead; the host with index i has the IP address 10.0.0.i.
 //
 // The simulator does not control the order in which goroutines use a connection. A seed therefore reproduces a
 // simple protocol exactly, but a complex one such as gRPC only approximately. [Run] accepts both.

@@ -38,11 +38,11 @@ func TestPorts(t *testing.T) {
 		client := &http.Client{Transport: &http.Transport{DialContext: c.Host(0).DialContext}, Timeout: time.Second}
 		defer client.CloseIdleConnections()
 		for address, want := range map[string]string{
-			"n1":      "clients for 10.0.0.0 true <nil> at 10.0.0.1:80",
-			"n1:9090": "metrics for 10.0.0.0 true <nil> at 10.0.0.1:9090",
-			"n1:7":    "others for 10.0.0.0 true <nil> at 10.0.0.1:7",
+			"n1":      "clients for n0 true <nil> at n1:80",
+			"n1:9090": "metrics for n0 true <nil> at n1:9090",
+			"n1:7":    "others for n0 true <nil> at n1:7",
 			// by its IP address
-			"10.0.0.1:9090": "metrics for 10.0.0.0 true <nil> at 10.0.0.1:9090",
+			"10.0.0.1:9090": "metrics for n0 true <nil> at n1:9090",
 		} {
 			r, err := client.Get("http://" + address)
 			if err != nil {

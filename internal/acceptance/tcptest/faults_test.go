@@ -44,8 +44,8 @@ func TestDefaults(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c := newHosts(s, 4)
 		a, b := connect(s, c)
-		if got, ok := a.RemoteAddr().(*net.TCPAddr); !ok || got.String() != "10.0.0.1:80" {
-			s.Errorf("RemoteAddr() = %#v, want the *net.TCPAddr 10.0.0.1:80", a.RemoteAddr())
+		if got := a.RemoteAddr().String(); got != "n1:80" {
+			s.Errorf("RemoteAddr() = %s, want n1:80, as in earlier releases", got)
 		}
 		a.(interface{ CloseWrite() error }).CloseWrite()
 		if _, err := b.Read(make([]byte, 1)); err != io.EOF {

@@ -2,6 +2,7 @@ package simhost
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -23,6 +24,8 @@ const (
 // link, Read and Write act immediately instead of waiting for the World to schedule them, because their callers may
 // hold a lock.
 type Stream struct {
+	hasIP bool // the addresses are of type *net.TCPAddr, because the stream was strict when it was opened
+
 	c       *conn
 	link    int
 	side    int
@@ -80,6 +83,7 @@ func (c *conn) startStream(side int, t Target) *Stream {
 	w := c.run.w
 	way, _ := w.net.Direction(c.run.host.id, c.id)
 	c.stream = &Stream{c: c, link: c.link, side: side, peer: way.To, target: t}
+	c.stream.hasIP = c.stream.strict()
 	c.stream.changed.L = &w.mu
 	return c.stream
 }
@@ -256,6 +260,9 @@ func (s *Stream) addr(host, side int) net.Addr {
 	port := s.target.Port
 	if side == 0 && port != 0 {
 		port = firstEphemeral + s.link%ephemeralPorts
+	}
+	if name := Addr(host); port != 0 && !s.hasIP {
+		return transport.MakeAddr(name.Network(), fmt.Sprintf("%s:%d", name, port))
 	}
 	return streamAddr(host, s.target.ip(host), port)
 }

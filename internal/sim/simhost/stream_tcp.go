@@ -12,6 +12,7 @@ import (
 // StrictTCP makes all streams strict from now on. A strict stream has the behavior of TCP on Linux that careless
 // code does not expect:
 //
+//   - Its addresses have IPs instead of host names.
 //   - A dial to a port without a listener is refused.
 //   - Closing with unread data resets the connection. One call reports the reset.
 //   - Writes to a closed peer succeed, and are lost, until the peer's reset has arrived.
