@@ -87,11 +87,7 @@ func Rules() []Rule {
 		{Package: "gossiptest/locks"},
 		{Package: "gossiptest/memnet", Module: []string{"clock", "internal/sim/agenda", "resolver", "transport"}, Sealed: true},
 		{Package: "gossiptest/conformance", Module: join(plugins, "internal/testutil/goroutines"), Testing: true, Sealed: true},
-<<<<<<< HEAD
-		{Package: "gossiptest", Module: join(plugins, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/powerloss", "internal/sim/seeded", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
-=======
-		{Package: "gossiptest", Module: join(plugins, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/benbjohnson/clock", "github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
->>>>>>> 046bdac0 (wip)
+		{Package: "gossiptest", Module: join(plugins, "gossip", "gossip/gossippb", "gossip/members", "gossiptest/conformance", "gossiptest/fault", "gossiptest/memnet", "gossiptest/sim", "internal/sim/activefaults", "internal/sim/agenda", "internal/testutil/goroutines", "internal/sim/powerloss", "internal/sim/seeded", "internal/sim/simhost", "internal/sim/simnet", "internal/wire"), Libs: []string{"github.com/benbjohnson/clock", "github.com/google/go-cmp", "google.golang.org/protobuf"}, Testing: true},
 
 		// The examples use only the public API.
 		{Package: "examples/...", Module: []string{"..."}, Libs: []string{"*"}, Public: true},
