@@ -1,6 +1,8 @@
 # Sample settings for "gossipd run --config gossipd.yaml". Each key is the name of a flag; see "gossipd run --help".
 # Flags on the command line override this file.
 
+strict: true              # reject empty settings, unexpanded variables and unknown API parameters
+
 cluster: demo
 name: web-1               # must be unique and stable across restarts; defaults to the host name
 listen: 10.0.0.1:7946     # must be reachable from the other nodes

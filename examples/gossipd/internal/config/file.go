@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -16,18 +17,25 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// ReadFile applies the config file named by --config, if any, to flags. Errors are reported later by
+// ReadFile applies the config file named by --config, if any, to flags, and looks for empty and unexpanded settings
+// in both. It must be called once, after the command line has been parsed. Errors are reported later by
 // [Settings.NodeConfig], together with all other configuration errors.
 func (s *Settings) ReadFile(flags *pflag.FlagSet) {
+	flags.Visit(func(f *pflag.Flag) {
+		// An invalid --dns-server is empty too, but has its own error.
+		if len(s.flagErrs) == 0 || f.Value.String() != "" {
+			s.doubts = append(s.doubts, doubtsAbout("--"+f.Name, f.Name, f.Value.String())...)
+		}
+	})
 	if s.file != "" {
-		s.fileErr = readConfig(s.file, flags)
+		s.fileErr = s.readConfig(s.file, flags)
 	}
 }
 
 // readConfig reads a YAML file and sets the flag named by each key, unless that flag was set on the command line.
-// The returned error lists every problem with its line number.
-func readConfig(path string, flags *pflag.FlagSet) error {
-	makeStrict(flags)
+// It adds to s.doubts. The returned error lists every problem with its line number.
+func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
+	unwrapLenient(flags)
 	data, err := readText(path)
 	if err != nil {
 		return fmt.Errorf("%w: check --config", err)
@@ -78,7 +86,14 @@ func readConfig(path string, flags *pflag.FlagSet) error {
 		case !given[name]:
 			if err := setFlag(flags, flag, value); err != nil {
 				errs = append(errs, fmt.Errorf("%s:%d: %s: %w", path, value.Line, name, err))
+				break
 			}
+			// "seeds: []" is how YAML spells a deliberately empty list.
+			if value.Kind == yaml.SequenceNode && len(value.Content) == 0 && !slices.Contains(securitySettings, name) {
+				break
+			}
+			text := trimQuotes(strings.Join(scalars(value), " "))
+			s.doubts = append(s.doubts, doubtsAbout(fmt.Sprintf("%s:%d: %s", path, key.Line, name), name, text)...)
 		}
 		lines[name] = key.Line
 	}

@@ -21,10 +21,11 @@ func read(t *testing.T, text string, args ...string) (string, error) {
 		t.Fatal(err)
 	}
 	cmd := new(cobra.Command)
-	new(Settings).AddFlags(cmd)
+	s := new(Settings)
+	s.AddFlags(cmd)
 	var set []string
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := readConfig(path, cmd.Flags()); err != nil {
+		if err := s.readConfig(path, cmd.Flags()); err != nil {
 			return err
 		}
 		cmd.Flags().Visit(func(f *pflag.Flag) { set = append(set, f.Name+"="+f.Value.String()) })
@@ -131,7 +132,7 @@ func TestSampleConfigFile(t *testing.T) {
 	}
 	all := strings.NewReplacer("# tls", "tls", "# -", "-").Replace(string(sample)) // uncomment the optional settings
 	const want = "cluster=demo keep=config: listen=10.0.0.1:7946 name=web-1 " +
-		"seeds=10.0.0.1:7946,gossip.example:7946,srv=_gossip._tcp.example,file=/etc/gossipd.seeds store=/var/lib/gossipd " +
+		"seeds=10.0.0.1:7946,gossip.example:7946,srv=_gossip._tcp.example,file=/etc/gossipd.seeds store=/var/lib/gossipd strict=true " +
 		"tls-ca=/etc/gossipd/ca.pem tls-cert=/etc/gossipd/node.pem tls-key=/etc/gossipd/node.key"
 	if got, err := read(t, all); got != want || err != nil {
 		t.Errorf("sample sets %q, %v, want %q", got, err, want)

@@ -28,6 +28,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f := group("Settings")
 	f.StringVar(&s.file, "config", "", "YAML `file` that sets any of the flags below")
 	f.BoolVar(&s.CheckOnly, "check", false, "validate the settings and exit without starting a node")
+	f.BoolVar(&s.Strict, "strict", false,
+		"reject empty settings, unexpanded ${VARIABLES} and unknown API parameters, instead of warning")
 
 	f = group("This node")
 	f.StringVar(&s.Cluster, "cluster", "", "`name` of the cluster, the same on all nodes (required)")
@@ -126,9 +128,9 @@ func (l lenientValue) Set(text string) error {
 	return nil
 }
 
-// makeStrict removes the lenientValue wrappers, so that setting a flag returns its error again. readConfig needs
+// unwrapLenient removes the lenientValue wrappers, so that setting a flag returns its error again. readConfig needs
 // the error in order to add the line number.
-func makeStrict(flags *pflag.FlagSet) {
+func unwrapLenient(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if l, ok := f.Value.(lenientValue); ok {
 			f.Value = l.Value

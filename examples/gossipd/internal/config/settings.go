@@ -40,7 +40,9 @@ type Settings struct {
 	flagErrs  []error // errors from parsing the command line
 	file      string  // path of the config file
 	fileErr   error   // error from reading the config file
+	doubts    []doubt // set by ReadFile
 	CheckOnly bool
+	Strict    bool
 
 	Cluster, Name     string
 	Listen, Advertise string
@@ -79,6 +81,9 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 		if is {
 			errs = append(errs, errors.New(problem))
 		}
+	}
+	for _, d := range s.doubts {
+		bad(s.Strict, d.setting+" "+d.problem)
 	}
 	bad(s.Cluster == "" && s.fileErr == nil, "--cluster is required: choose a name and use it on all nodes")
 	bad(s.Name == "", "--name is required: choose a unique name for this node")
@@ -139,6 +144,10 @@ func (s *Settings) prefixes() (all []string) {
 
 // Warn logs a warning for each setting that is valid but probably a mistake.
 func (s *Settings) Warn(log *slog.Logger) {
+	for _, d := range s.doubts {
+		log.Warn("setting is empty or has an unexpanded variable; --strict makes this an error",
+			"setting", d.setting, "problem", d.problem)
+	}
 	for what, name := range map[string]string{"cluster": s.Cluster, "name": s.Name} {
 		if strings.Trim(name, ".,;:'\"` \t\r\n") != name {
 			log.Warn("name starts or ends with punctuation or whitespace; if this is a typo, "+

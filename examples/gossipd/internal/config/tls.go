@@ -52,6 +52,17 @@ func (s *Settings) TLS() (*tls.Config, error) {
 	return tlsConfig, nil
 }
 
+// Encryption returns how links between nodes are encrypted: "certificates", "shared keys" or "none".
+func (s *Settings) Encryption() string {
+	switch {
+	case s.sharedKeys != "":
+		return "shared keys"
+	case s.cert != "":
+		return "certificates"
+	}
+	return "none"
+}
+
 // WarnCertificate logs a warning if other nodes would reject this node's certificate. It finds out by dialing the
 // node's own address, so it must be called before the node starts. Dial errors that are unrelated to the
 // certificate are ignored, because a node behind NAT may be unable to reach its own advertised address.

@@ -32,8 +32,8 @@ func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 }
 
 // Check implements "gossipd run --check". It returns an error that lists every problem with the settings, or prints
-// the name, address and cluster that the node would have. It does not start a node or contact other nodes, and is
-// safe to call while a node with the same settings is running.
+// the name, address and cluster that the node would have, and whether its links would be encrypted. It does not
+// start a node or contact other nodes, and is safe to call while a node with the same settings is running.
 func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	var warnings bytes.Buffer
 	d.LogLevel = min(d.LogLevel, slog.LevelWarn)
@@ -73,8 +73,12 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if warnings.Len() > 0 {
 		verdict = "Configuration has warnings"
 	}
-	_, err = fmt.Fprintf(out, "%s: would start node %q at %s in cluster %q.\n",
-		verdict, d.Name, t.Addr(), d.Cluster)
+	links := "Links are not encrypted: anyone who can reach this node can join, and read and write all keys."
+	if security != nil {
+		links = "Links are encrypted with mutual TLS, using " + d.Encryption() + "."
+	}
+	_, err = fmt.Fprintf(out, "%s: would start node %q at %s in cluster %q.\n%s\n",
+		verdict, d.Name, t.Addr(), d.Cluster, links)
 	return err
 }
 

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+)
+
+const testKey = "q0l5Zk1x+3hYb0t9m2Vd8cR/7aJw4uNfE6sPiHgT1oA="
+
+// TestStrict checks that an empty or unexpanded setting is a warning by default and an error with --strict, and that
+// deliberate settings are neither.
+func TestStrict(t *testing.T) {
+	for _, c := range []struct{ file, flag, want string }{
+		{file: "shared-keys:", want: "gossipd.yaml:2: shared-keys is empty"},
+		{file: "tls-cert: ''\ntls-key: ~\ntls-ca: \"\"", want: "gossipd.yaml:4: tls-ca is empty"},
+		{file: "tls-names: []", want: "tls-names is empty"},
+		{file: "store:", want: "store is empty"},
+		{file: "name: ${HOSTNAME}", want: "name contains ${HOSTNAME}"},
+		{file: "name: web-$HOSTNAME", want: "name contains $HOSTNAME"},
+		{file: "name: '{{ host }}'", want: "name contains {{ host }}"},
+		{flag: "--name=$(POD_NAME)", want: "--name contains $(POD_NAME)"},
+		{flag: "--name=%COMPUTERNAME%", want: "--name contains %COMPUTERNAME%"},
+		{flag: "--shared-keys=", want: "--shared-keys is empty"},
+		{flag: "--tls-names= , ", want: "--tls-names is empty"},
+		{file: "shared-keys: /etc/shared.key", flag: "--shared-keys=", want: "--shared-keys is empty"},
+		{file: "name: ${HOSTNAME}", flag: "--name=a"},
+		{file: "seeds: []"},
+		{file: "keep: $SYS/", flag: "--store=" + t.TempDir()},
+		{flag: "--listen=127.0.0.1:7946"},
+	} {
+		dir := t.TempDir()
+		args := []string{"run", "--check", "--config=" + write(t, dir, "gossipd.yaml", "cluster: demo\n"+c.file)}
+		if c.flag != "" {
+			args = append(args, c.flag)
+		}
+		out, err := gossipd(t, "unix:"+dir+"/api", "", args...)
+		if warned := strings.HasPrefix(out, "Configuration has warnings"); err != nil || warned != (c.want != "") {
+			t.Errorf("file %q, flag %q: output %q, error %v, want a warning: %t", c.file, c.flag, out, err, c.want != "")
+		}
+		_, err = gossipd(t, "unix:"+dir+"/api", "", append(args, "--strict")...)
+		if !strings.Contains(errorText(err), c.want) || (err == nil) != (c.want == "") {
+			t.Errorf("file %q, flag %q, --strict: error %v, want %q", c.file, c.flag, err, c.want)
+		}
+	}
+}
+
+// TestEncryptionIsReported checks that --check and the log say whether links are encrypted.
+func TestEncryptionIsReported(t *testing.T) {
+	t.Parallel()
+	keys := write(t, t.TempDir(), "shared.key", testKey)
+	for file, want := range map[string]string{"": "inks are not encrypted", keys: "inks are encrypted"} {
+		args := []string{"--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--shared-keys=" + file}
+		p := newProcess(t, "a", args...)
+		p.want(want, append([]string{"run", "--check"}, args...)...)
+		p.start()
+		p.want("ready", "check", "--wait=1m")
+		p.stop(syscall.SIGTERM)
+		log := p.logs.text.String()
+		if !strings.Contains(log, want) || strings.Contains(log, "setting=--shared-keys") != (file == "") {
+			t.Errorf("with --shared-keys=%s, the log is %s, want %q, and a warning only if the setting is empty", file, log, want)
+		}
+	}
+}
