@@ -90,19 +90,21 @@ debian() {
 #
 # The packages that match $single do most of their work on one goroutine, where the detector is ten times slower and
 # cannot find anything. From these packages, race runs only the tests that match $several, which start goroutines.
-# Simulations in the nested modules use fewer seeds than usual. GORACE disables the detector's one-second sleep at
+# Simulations in the nested modules use fewer seeds than usual: $race_runs, or 10. GORACE disables the detector's one-second sleep at
 # the exit of each process.
+#
+# The packages that match $race_skips, if it is set, are left out entirely.
 race() {
 	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle=on -count=1 -timeout=20m "$@")
 	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|gossiptest/sim)(/|$)'
 	local several='Production|Seeds|Traces|^TestOutages$|^TestOverload$'
 	together race_most "low_priority race_simulator" "low_priority race_others" # most tests sleep or use only one CPU
 }
-race_most() { go list ./... | grep -Ev "$single" | xargs "${tests[@]}"; }
-race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search; }
+race_most() { go list ./... | grep -Ev "$single${race_skips:+|$race_skips}" | xargs "${tests[@]}"; }
+race_simulator() { go list ./gossiptest/sim ./gossiptest/sim/search | grep -Ev "${race_skips:-^$}" | xargs "${tests[@]}" -run="$several"; }
 race_others() {
 	local dir
-	for dir in "${others[@]}"; do (cd "$dir" && GOSSIPTEST_RUNS=10 "${tests[@]}" ./...); done
+	for dir in "${others[@]}"; do (cd "$dir" && GOSSIPTEST_RUNS=${race_runs:-10} "${tests[@]}" ./...); done
 }
 
 # functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".
