@@ -3,6 +3,7 @@ package gossiptest_test
 import (
 	"context"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -53,6 +54,23 @@ func TestHangNamesHolder(t *testing.T) {
 	}
 	if !strings.Contains(holds, "Store.Put") || !strings.Contains(holds, "(*saver).save") || !strings.Contains(holds, "replay: GOSSIPTEST_SEED=") {
 		t.Errorf("want the holder and the command to reproduce:\n%s", holds)
+	}
+}
+
+func TestSlowCheckerIsNamed(t *testing.T) {
+	const child = "GOSSIPTEST_HANGS_IN_CHECK"
+	if os.Getenv(child) != "" {
+		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {
+			gossiptest.NewHistory(s).Check(func([]gossiptest.Operation) bool {
+				for {
+					runtime.Gosched()
+				}
+			})
+		})
+		return
+	}
+	if text, _ := gossiptest.Again(t, child+"=1"); !strings.Contains(text, "History.Check is too slow") {
+		t.Errorf("want advice about the checker:\n%s", text)
 	}
 }
 

@@ -78,7 +78,8 @@ const overlayAdvice = "use the overlay that lets time pass anyway: go test -over
 // continue. The argument "late" is true once the run has stalled for so long that even goroutines that are still
 // running should be reported as hung.
 func describeHang(late bool) string {
-	stuck, busy := blocked(dump())
+	all := dump()
+	stuck, busy := blocked(all)
 	switch {
 	case len(stuck) > 0:
 		text := "A goroutine is blocked by something outside the bubble:\n\n" + strings.Join(stuck, "\n\n")
@@ -106,6 +107,9 @@ func describeHang(late bool) string {
 			text += "These goroutines are blocked and may hold the mutex:\n\n" + strings.Join(holders, "\n\n") + "\n"
 		}
 		return text
+	case late && strings.Contains(fmt.Sprint(all), "gossiptest.(*History).Check("):
+		return "The function passed to History.Check is too slow. Each operation with an unknown outcome can double the time of a " +
+			"linearizability check, so record fewer operations, or set ReadOnly in the Options of package linearizability.\n"
 	case late && len(busy) > 0:
 		return "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
 	}

@@ -2,7 +2,19 @@
 // github.com/anishathalye/porcupine. Describe your service as a sequential model, and pass the resulting checker to
 // History.Check:
 //
+//	register := porcupine.Model{
+//		Init: func() any { return "" },
+//		Step: func(state, input, output any) (ok bool, next any) {
+//			if w, ok := input.(write); ok {
+//				return true, string(w)
+//			}
+//			return output == state, state // a read
+//		},
+//	}
 //	h.Check(linearizability.Checker(register, nil))
+//
+// The time of a check grows exponentially with the number of failed operations. Keep histories to a few dozen
+// operations, and set [Options.ReadOnly].
 //
 // The package is a module of its own, so that programs that do not use it do not depend on porcupine.
 package linearizability
