@@ -21,7 +21,9 @@ import (
 //     verification or is not valid yet. New links then use the last valid files until that certificate expires.
 //   - The certificate does not chain to any CA in the CA file.
 //   - The certificate or a CA in its chain has expired, is not valid yet, or expires soon. "Soon" means within 30
-//     days or the last fifth of its validity period, whichever is shorter. CAs outside the chain are not checked.
+//     days or the last seventh of its validity period, whichever is shorter. CAs outside the chain are not checked.
+//     If a CA outlives the certificate and the CA file holds another CA that expires later, a rotation may be in
+//     progress. The CA then expires soon only if it issued the certificate within that period and its last six days.
 //   - The certificate is missing the serverAuth or clientAuth extended key usage.
 func CheckTLS(config *tls.Config) error {
 	if config == nil {
@@ -40,9 +42,14 @@ func CheckTLS(config *tls.Config) error {
 		l.checkUsage(pair.Leaf, x509.ExtKeyUsageClientAuth))
 }
 
-// maxExpiryWarning is the longest advance warning that CheckTLS gives of a certificate's expiry. Short-lived
-// certificates get a shorter warning; see checkExpiry.
-const maxExpiryWarning = 30 * 24 * time.Hour
+// A warning of expiry must begin after the time at which a healthy issuer renews. The example in cert-manager's manual
+// renews a certificate with a sixth of its validity period left. SPIRE stops issuing from a CA with a sixth or seven
+// days left, whichever is shorter.
+const (
+	warningDivisor     = 7                   // the warning lasts at most this fraction of the validity period
+	maxExpiryWarning   = 30 * 24 * time.Hour // the longest warning for any certificate
+	maxRotationWarning = 6 * 24 * time.Hour  // the longest warning for a CA that may be in rotation
+)
 
 // chains returns the certificate chains that lead from pair.Leaf to a trusted CA and are valid at the given time.
 func (l *tlsFiles) chains(pair *tls.Certificate, at time.Time) ([][]*x509.Certificate, error) {
@@ -79,8 +86,8 @@ func (l *tlsFiles) verify(pair *tls.Certificate) error {
 // certificate expires soon. Otherwise it returns the problems of the chain that stays valid longest.
 func (l *tlsFiles) checkChainExpiry(pair *tls.Certificate) error {
 	leaf, node := pair.Leaf, parse(pair)
-	cas, _ := l.cas.good.Load().files[0].certificates()           // cannot fail: the file was parsed before
-	err := errors.Join(l.verify(pair), l.checkExpiry(leaf, leaf)) // the result if the loop finds no chain
+	cas, _ := l.cas.good.Load().files[0].certificates()                // cannot fail: the file was parsed before
+	err := errors.Join(l.verify(pair), l.checkExpiry(leaf, leaf, cas)) // the result if the loop finds no chain
 	certs := slices.Concat(node, cas)
 	slices.SortFunc(certs, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 	// Verify finds only the chains that are valid at one given time. A chain is still valid at the instant when the
@@ -92,7 +99,7 @@ func (l *tlsFiles) checkChainExpiry(pair *tls.Certificate) error {
 		for _, chain := range chains {
 			var errs []error
 			for _, cert := range chain {
-				errs = append(errs, l.checkExpiry(cert, leaf))
+				errs = append(errs, l.checkExpiry(cert, leaf, cas))
 			}
 			if err = errors.Join(errs...); err == nil {
 				return nil
@@ -103,8 +110,9 @@ func (l *tlsFiles) checkChainExpiry(pair *tls.Certificate) error {
 }
 
 // checkExpiry returns an error if cert has expired, expires soon or is not valid yet. The argument leaf is the
-// node's own certificate, and cert is either that certificate or a CA certificate in its chain.
-func (l *tlsFiles) checkExpiry(cert, leaf *x509.Certificate) error {
+// node's own certificate, and cert is either that certificate or a CA certificate in its chain. The argument cas
+// holds the trusted CAs.
+func (l *tlsFiles) checkExpiry(cert, leaf *x509.Certificate, cas []*x509.Certificate) error {
 	name := "the certificate loaded from " + l.node.paths[0]
 	if cert != leaf {
 		name = fmt.Sprintf("the CA certificate %s", cert.Subject)
@@ -113,8 +121,15 @@ func (l *tlsFiles) checkExpiry(cert, leaf *x509.Certificate) error {
 		return fmt.Errorf("%s is not valid before %s: check this machine's clock",
 			name, cert.NotBefore.Format(time.RFC3339))
 	}
-	notice := min(cert.NotAfter.Sub(cert.NotBefore)/5, maxExpiryWarning)
-	if time.Until(cert.NotAfter) > notice {
+	notice := min(cert.NotAfter.Sub(cert.NotBefore)/warningDivisor, maxExpiryWarning)
+	left := time.Until(cert.NotAfter)
+	outlivesCert := func(ca *x509.Certificate) bool { return ca.NotAfter.After(cert.NotAfter) }
+	if cert.NotAfter.After(leaf.NotAfter) && slices.ContainsFunc(cas, outlivesCert) {
+		// The next leaf may come from a successor of this CA, or from a new intermediate under the same root. A
+		// retired CA stays in the chain until then, so the rotation is stuck only if the CA issued the leaf too late.
+		notice, left = min(notice, maxRotationWarning), cert.NotAfter.Sub(leaf.NotBefore)
+	}
+	if left > notice {
 		return nil
 	}
 	return fmt.Errorf("%s expires at %s", name, cert.NotAfter.Format(time.RFC3339))
