@@ -2,11 +2,8 @@
 # List its members: docker compose -f examples/gossipd/compose.yaml exec one /gossipd members
 x-node: &node
   image: gossipd
-  build:
-    context: ../..
-    dockerfile: examples/gossipd/Dockerfile
-    args: [VERSION] # taken from the environment; needed only if there is no .git directory
-  command: "run --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --keep config:"
+  pull_policy: never # service "one" builds the image
+  command: "run --strict --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --keep config:"
   networks:
     default:
       aliases: [gossip] # one DNS name that resolves to all nodes
@@ -18,6 +15,10 @@ x-node: &node
 services: # --name defaults to the host name
   one:
     <<: *node
+    build: # in one service only, because concurrent builds of the same image name can fail
+      context: ../..
+      dockerfile: examples/gossipd/Dockerfile
+      args: [VERSION] # taken from the environment; needed only if there is no .git directory
     hostname: one
     volumes: ["one:/data"]
   two:

@@ -23,8 +23,9 @@ spec:
         - name: gossipd
           image: gossipd
           restartPolicy: Always # makes this a sidecar, which runs alongside the service and stops after it
-          args: # --name defaults to the host name, which is the pod name
+          args: # --name defaults to the host name, which is the pod name; the alerts recognize replaced pods by it
             - run
+            - --strict # rejects empty and unexpanded settings
             - --cluster=demo
             - --listen=:7946
             - --seeds=gossipd:7946

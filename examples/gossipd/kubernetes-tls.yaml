@@ -1,6 +1,27 @@
 # The same cluster as kubernetes.yaml, with TLS. The secret gossipd-tls must contain ca.crt, tls.crt and tls.key.
-# cert-manager creates it from the following resource. Use an issuer that signs certificates only for this cluster.
+# cert-manager creates it from the following resources, which include a CA that signs only for this cluster.
 #
+#   apiVersion: cert-manager.io/v1
+#   kind: Issuer
+#   metadata: {name: gossipd-root}
+#   spec: {selfSigned: {}}
+#   ---
+#   apiVersion: cert-manager.io/v1
+#   kind: Certificate
+#   metadata: {name: gossipd-ca}
+#   spec:
+#     isCA: true
+#     commonName: gossipd CA
+#     secretName: gossipd-ca
+#     issuerRef: {name: gossipd-root}
+#     duration: 87600h # with the default of 90 days, ca.crt can expire before tls.crt is due for renewal
+#     privateKey: {rotationPolicy: Never} # pods with the old and the renewed ca.crt then accept each other
+#   ---
+#   apiVersion: cert-manager.io/v1
+#   kind: Issuer
+#   metadata: {name: gossipd}
+#   spec: {ca: {secretName: gossipd-ca}}
+#   ---
 #   apiVersion: cert-manager.io/v1
 #   kind: Certificate
 #   metadata: {name: gossipd}
@@ -9,6 +30,10 @@
 #     issuerRef: {name: gossipd}
 #     dnsNames: [gossipd]
 #     usages: [digital signature, server auth, client auth]
+#
+# cert-manager never puts two CAs in ca.crt, and does not reissue certificates when their CA changes. To replace the
+# CA, first point --tls-ca at a bundle that you mount from a ConfigMap. Then follow the three steps in
+# docs/guide/discovery.md, and reissue the certificate with "cmctl renew gossipd".
 #
 # Nodes with and without TLS cannot connect, so first delete any StatefulSet that runs without TLS. Its volumes
 # are retained.
@@ -29,7 +54,10 @@ metadata:
 spec:
   serviceName: gossipd
   replicas: 3
-  podManagementPolicy: Parallel # updates still replace one pod at a time and wait for it to be ready
+  # Pods start together, because a pod may need its peers to become ready. An update replaces one pod at a time, but
+  # it starts even if other pods are down and ignores the disruption budget, so it can stop the last running node.
+  # Before each update, run: kubectl wait --for=jsonpath='{.status.readyReplicas}'=3 statefulset/gossipd
+  podManagementPolicy: Parallel
   selector:
     matchLabels: {app: gossipd}
   template:
@@ -52,6 +80,7 @@ spec:
           image: gossipd
           args: # --name defaults to the host name, such as gossipd-0
             - run
+            - --strict # rejects empty and unexpanded settings
             - --cluster=demo
             - --listen=:7946
             - --seeds=gossipd:7946

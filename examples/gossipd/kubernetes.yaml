@@ -18,7 +18,10 @@ metadata:
 spec:
   serviceName: gossipd
   replicas: 3
-  podManagementPolicy: Parallel # updates still replace one pod at a time and wait for it to be ready
+  # Pods start together, because a pod may need its peers to become ready. An update replaces one pod at a time, but
+  # it starts even if other pods are down and ignores the disruption budget, so it can stop the last running node.
+  # Before each update, run: kubectl wait --for=jsonpath='{.status.readyReplicas}'=3 statefulset/gossipd
+  podManagementPolicy: Parallel
   selector:
     matchLabels: {app: gossipd}
   template:
@@ -41,6 +44,7 @@ spec:
           image: gossipd
           args: # --name defaults to the host name, such as gossipd-0
             - run
+            - --strict # rejects empty and unexpanded settings
             - --cluster=demo
             - --listen=:7946
             - --seeds=gossipd:7946

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -185,6 +186,60 @@ func TestCompose(t *testing.T) {
 	}
 	nodes := runManifest(t, port, records, names, strings.Fields(text(service, "command")))
 	formCluster(t, nodes, words(service, "healthcheck.test")[1:]...)
+}
+
+// TestComposeBuildsOnce checks that only one service builds the shared image, and that no service tries to pull it.
+func TestComposeBuildsOnce(t *testing.T) {
+	var file any
+	if err := yaml.Unmarshal([]byte(sample(t, "compose.yaml", "7946")), &file); err != nil {
+		t.Fatal(err)
+	}
+	builds := 0
+	for name, service := range at(file, "services").(map[string]any) {
+		if at(service, "build") != nil {
+			builds++
+		} else if policy := text(service, "pull_policy"); policy != "never" {
+			t.Errorf("pull policy of %s is %s, want never", name, policy)
+		}
+	}
+	if builds != 1 {
+		t.Errorf("%d services build the image, want 1", builds)
+	}
+}
+
+// TestCertManagerCA checks the CA in the header of kubernetes-tls.yaml. cert-manager renews the CA with a third of
+// its duration left, but copies it to ca.crt only when it renews the nodes' certificate, which lasts 90 days.
+func TestCertManagerCA(t *testing.T) {
+	var resources strings.Builder
+	for line := range strings.Lines(sample(t, "kubernetes-tls.yaml", "7946")) {
+		if line, ok := strings.CutPrefix(line, "#   "); ok {
+			resources.WriteString(line)
+		}
+	}
+	for resource := range strings.SplitSeq(resources.String(), "---\n") {
+		var doc any
+		if err := yaml.Unmarshal([]byte(resource), &doc); err != nil {
+			t.Fatal(err)
+		}
+		if text(doc, "spec.isCA") != "true" {
+			continue
+		}
+		if d, err := time.ParseDuration(text(doc, "spec.duration")); err != nil || d/3 < 90*24*time.Hour {
+			t.Errorf("duration of the CA = %v, %v, want at least 270 days", d, err)
+		}
+		if policy := text(doc, "spec.privateKey.rotationPolicy"); policy != "Never" {
+			t.Errorf("rotation policy of the CA's key is %s, want Never", policy)
+		}
+		return
+	}
+	t.Error("the header defines no CA")
+}
+
+// TestUnitAvoidsNewSpecifier checks that the unit and its advice work on Ubuntu 22.04, which has systemd 249.
+func TestUnitAvoidsNewSpecifier(t *testing.T) {
+	if strings.Contains(sample(t, "gossipd.service", "7946"), "%d") {
+		t.Error("gossipd.service uses the specifier for the credentials directory, which requires systemd 251")
+	}
 }
 
 // runManifest prepares a "gossipd run" process for each name, with the arguments from a manifest. Extra flags give
