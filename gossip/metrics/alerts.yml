@@ -4,6 +4,39 @@
 groups:
   - name: grapevine
     rules:
+      # A deleted or pending pod is not a target, and pushed metrics have no targets at all, so "up == 0"
+      # cannot report such nodes. These rules record how many nodes there are, for comparison with the past.
+      # The labels "cluster" and "namespace" are optional.
+      - record: grapevine:nodes
+        expr: >- # includes targets that are down, which GrapevineDown reports
+          count by (cluster, namespace, job) (grapevine_ready
+          or on (cluster, namespace, job, instance) (up and on (cluster, namespace, job) grapevine_ready))
+
+      - record: grapevine:nodes_steady
+        expr: min_over_time(grapevine:nodes[10m]) # ignores the overlap of old and new pods in a rollout
+
+      # The StatefulSets and Deployments that run the nodes, derived from the names of their pods.
+      - record: grapevine:workloads
+        expr: >-
+          group by (cluster, namespace, job, statefulset) (
+          label_replace(grapevine_ready{pod=~".+-[0-9]+"}, "statefulset", "$1", "pod", "(.+)-[0-9]+"))
+          or group by (cluster, namespace, job, deployment) (
+          label_replace(grapevine_ready{pod=~".+-.+-.{5}"}, "deployment", "$1", "pod", "(.+)-.+-.{5}"))
+
+      # The number of replicas that these workloads should have. It is absent without kube-state-metrics.
+      - record: grapevine:nodes_wanted
+        expr: >-
+          sum by (cluster, namespace, job) (max_over_time(grapevine:workloads[1d])
+          * on (cluster, namespace, statefulset, deployment) group_left ()
+          (max by (cluster, namespace, statefulset) (kube_statefulset_replicas)
+          or max by (cluster, namespace, deployment) (kube_deployment_spec_replicas)))
+
+      # The size of the cluster, recorded only while no member has failed.
+      - record: grapevine:members_intact
+        expr: >-
+          max by (cluster, namespace, job) (max_over_time(grapevine_members{state="alive"}[5m]))
+          and max by (cluster, namespace, job) (grapevine_member_failed_seconds) == 0
+
       - alert: GrapevinePartitioned
         expr: grapevine_partitioned == 1
         for: 1m
@@ -26,6 +59,30 @@ groups:
           description: >-
             Check that the node is running, and that its machine and metrics address are reachable. If the
             node has been retired, remove it from the Prometheus targets.
+
+      - alert: GrapevineAllNodesGone
+        expr: max_over_time(grapevine:nodes[1d]) unless grapevine:nodes unless grapevine:nodes_wanted == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "no node of {{ $labels.job }} is reporting metrics"
+          description: >-
+            Check whether the nodes are running or their pods are pending, and then check service discovery or
+            the metrics pipeline. If the cluster has been retired, silence this alert. It ends after a day.
+
+      - alert: GrapevineMostNodesGone
+        expr: >- # without kube-state-metrics, a smaller cluster counts as intended after an hour
+          grapevine:nodes < max_over_time(grapevine:nodes_steady[1d]) / 2 < grapevine:nodes_wanted / 2
+          or grapevine:nodes < max_over_time(grapevine:nodes_steady[1h]) / 2 unless grapevine:nodes_wanted
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "more than half of the nodes of {{ $labels.job }} have disappeared, leaving {{ $value }}"
+          description: >-
+            Check for pending or deleted pods, and do not restart the remaining nodes, which may hold the only
+            copies of some entries. If the cluster was scaled down on purpose, silence this alert for an hour.
 
       - alert: GrapevineNotReady
         expr: grapevine_ready == 0 and grapevine_partitioned == 0
@@ -99,7 +156,12 @@ groups:
             partitions, and restore connectivity between them.
 
       - alert: GrapevineMemberFailed
-        expr: max by (job) (grapevine_member_failed_seconds and grapevine_ready == 1) > 600
+        expr: >- # older nodes do not identify replaced members, so check whether their cluster has regained its size
+          max by (job) (grapevine_member_unreplaced_seconds and grapevine_ready == 1) > 600
+          or max by (job) (grapevine_member_failed_seconds > 600 and grapevine_ready == 1
+          unless grapevine_member_unreplaced_seconds
+          unless ignoring (state) grapevine_members{state="alive"}
+          >= on (cluster, namespace, job) group_left () last_over_time(grapevine:members_intact[1d]))
         labels:
           severity: warning
         annotations:

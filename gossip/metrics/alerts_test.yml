@@ -9,7 +9,7 @@ tests:
   - name: no alert when one node of a healthy cluster restarts
     interval: 30s
     input_series:
-      - {series: 'grapevine_ready{job="j",instance="a"}', values: '1x20 0x1 1x60'}
+      - {series: 'grapevine_ready{job="j",instance="a"}', values: '1x20 0x1 1x80'}
       - {series: 'grapevine_ready{job="j",instance="b"}', values: '1x80'}
       - {series: 'grapevine_partitioned{job="j",instance="a"}', values: '0x20 1x1 0x60'}
       - {series: 'grapevine_partitioned{job="j",instance="b"}', values: '0x80'}
@@ -47,8 +47,8 @@ tests:
     input_series:
       - {series: 'up{job="j",instance="bad"}', values: '1x10 0x11 1x20'}
       - {series: 'up{job="j",instance="good"}', values: '1x10 0x8 1x20'}
-      - {series: 'grapevine_ready{job="j",instance="bad"}', values: '1x10 stale _x10 1x20'}
-      - {series: 'grapevine_ready{job="j",instance="good"}', values: '1x10 stale _x7 1x20'}
+      - {series: 'grapevine_ready{job="j",instance="bad"}', values: '1x10 stale _x10 1x80'}
+      - {series: 'grapevine_ready{job="j",instance="good"}', values: '1x10 stale _x7 1x80'}
       - {series: 'up{job="without nodes",instance="a"}', values: '0x50'}
     promql_expr_test:
       - expr: *fired
@@ -58,8 +58,8 @@ tests:
   - name: GrapevineNotReady
     interval: 30s
     input_series:
-      - {series: 'grapevine_ready{job="j",instance="bad"}', values: '1x10 0x11 1x20'}
-      - {series: 'grapevine_ready{job="j",instance="good"}', values: '1x10 0x8 1x20'}
+      - {series: 'grapevine_ready{job="j",instance="bad"}', values: '1x10 0x11 1x80'}
+      - {series: 'grapevine_ready{job="j",instance="good"}', values: '1x10 0x8 1x80'}
       - {series: 'grapevine_partitioned{job="j",instance="bad"}', values: '0x50'}
       - {series: 'grapevine_partitioned{job="j",instance="good"}', values: '0x50'}
     promql_expr_test:
@@ -72,8 +72,8 @@ tests:
     input_series:
       - {series: 'grapevine_caught_up{job="j",instance="bad"}', values: '0x11 1x20'}
       - {series: 'grapevine_caught_up{job="j",instance="good"}', values: '0x8 1x20'}
-      - {series: 'grapevine_ready{job="j",instance="bad"}', values: '1x50'}
-      - {series: 'grapevine_ready{job="j",instance="good"}', values: '1x50'}
+      - {series: 'grapevine_ready{job="j",instance="bad"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="j",instance="good"}', values: '1x80'}
     promql_expr_test:
       - expr: *fired
         eval_time: 40m
@@ -117,20 +117,20 @@ tests:
     input_series:
       - {series: 'grapevine_members{job="bad",instance="a",state="alive"}', values: '5x10 3x21 5x30'}
       - {series: 'grapevine_members{job="bad",instance="b",state="alive"}', values: '5x10 2x21 5x30'}
-      - {series: 'grapevine_ready{job="bad",instance="a"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="bad",instance="b"}', values: '1x60'}
+      - {series: 'grapevine_ready{job="bad",instance="a"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="bad",instance="b"}', values: '1x80'}
       - {series: 'grapevine_members{job="bad halves",instance="a",state="alive"}', values: '2x10 1x11 2x30'}
       - {series: 'grapevine_members{job="bad halves",instance="b",state="alive"}', values: '2x10 1x11 2x30'}
-      - {series: 'grapevine_ready{job="bad halves",instance="a"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="bad halves",instance="b"}', values: '1x60'}
+      - {series: 'grapevine_ready{job="bad halves",instance="a"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="bad halves",instance="b"}', values: '1x80'}
       - {series: 'grapevine_members{job="good",instance="a",state="alive"}', values: '2x60'}
       - {series: 'grapevine_members{job="good",instance="has left",state="alive"}', values: '3x60'}
       - {series: 'grapevine_members{job="good",instance="joins",state="alive"}', values: '1x8 2x60'}
-      - {series: 'grapevine_ready{job="good",instance="a"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="good",instance="joins"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="good",instance="has left"}', values: '0x60'}
-      - {series: 'grapevine_ready{job="good",instance="without an ID"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="good",instance="without an ID, too"}', values: '1x60'}
+      - {series: 'grapevine_ready{job="good",instance="a"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="good",instance="joins"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="good",instance="has left"}', values: '0x80'}
+      - {series: 'grapevine_ready{job="good",instance="without an ID"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="good",instance="without an ID, too"}', values: '1x80'}
       - {series: 'grapevine_members{job="good",instance="without an ID",state="alive"}', values: '2x60'}
       - {series: 'grapevine_members{job="good",instance="without an ID, too",state="alive"}', values: '2x60'}
       - {series: 'grapevine_node_info{job="good",instance="a",node_id="1"}', values: '1x60'}
@@ -146,8 +146,8 @@ tests:
   - name: no alert when each scrape catches a different phase of a rolling restart
     interval: 30s
     input_series:
-      - {series: 'grapevine_ready{job="j",instance="a"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="j",instance="b"}', values: '1x60'}
+      - {series: 'grapevine_ready{job="j",instance="a"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="j",instance="b"}', values: '1x80'}
       - {series: 'grapevine_members{job="j",instance="a",state="alive"}', values: '9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9x20'}
       - {series: 'grapevine_members{job="j",instance="b",state="alive"}', values: '8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 8 9 9x20'}
       - {series: 'grapevine_member_failed_seconds{job="j",instance="a"}', values: '9x25 0x20'}
@@ -160,9 +160,9 @@ tests:
       - {series: 'grapevine_member_failed_seconds{job="bad",instance="a"}', values: '0x10 5+30x20 0x20'}
       - {series: 'grapevine_member_failed_seconds{job="good",instance="a"}', values: '0x10 5+30x18 0x20'}
       - {series: 'grapevine_member_failed_seconds{job="good",instance="has stopped"}', values: '5+30x50'}
-      - {series: 'grapevine_ready{job="bad",instance="a"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="good",instance="a"}', values: '1x60'}
-      - {series: 'grapevine_ready{job="good",instance="has stopped"}', values: '0x60'}
+      - {series: 'grapevine_ready{job="bad",instance="a"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="good",instance="a"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="good",instance="has stopped"}', values: '0x80'}
     promql_expr_test:
       - expr: *fired
         eval_time: 40m
@@ -369,3 +369,113 @@ tests:
       - expr: *fired
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineInfosLate", job="j", instance="bad"}', value: 1}]
+
+  - name: GrapevineAllNodesGone, for scraped and pushed metrics, beside clusters that stay
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_ready{job="scraped",instance="0"}', values: '1x20 stale'}
+      - {series: 'up{job="scraped",instance="0"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="scraped",instance="1"}', values: '1x20 stale'}
+      - {series: 'up{job="scraped",instance="1"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="pushed",instance="0"}', values: '1x20'}
+      - {series: 'grapevine_ready{job="pushed",instance="1"}', values: '1x20'}
+      - {series: 'grapevine_ready{job="good",instance="0"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="good after a restart",instance="0"}', values: '1x20 stale _x2 1x70'}
+      - {series: 'grapevine_ready{job="one of two namespaces",instance="0",namespace="a"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="one of two namespaces",instance="0",namespace="b"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="one of two sites",instance="0",cluster="a"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="one of two sites",instance="0",cluster="b"}', values: '1x90'}
+      - {series: 'up{job="without nodes",instance="0"}', values: '1x20 stale'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="GrapevineAllNodesGone", job="scraped"}', value: 1}
+          - {labels: '{alertname="GrapevineAllNodesGone", job="pushed"}', value: 1}
+          - {labels: '{alertname="GrapevineAllNodesGone", job="one of two namespaces"}', value: 1}
+          - {labels: '{alertname="GrapevineAllNodesGone", job="one of two sites"}', value: 1}
+
+  - name: GrapevineMostNodesGone
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_ready{job="scraped",instance="0"}', values: '1x90'}
+      - {series: 'up{job="scraped",instance="0"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="scraped",instance="1"}', values: '1x20 stale'}
+      - {series: 'up{job="scraped",instance="1"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="scraped",instance="2"}', values: '1x20 stale'}
+      - {series: 'up{job="scraped",instance="2"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="pushed",instance="0"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="pushed",instance="1"}', values: '1x20'}
+      - {series: 'grapevine_ready{job="pushed",instance="2"}', values: '1x20'}
+      - {series: 'grapevine_ready{job="good with half",instance="0"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="good with half",instance="1"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="good with half",instance="2"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="good with half",instance="3"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="good after two rollouts",instance="0"}', values: '1x20'}
+      - {series: 'grapevine_ready{job="good after two rollouts",instance="1"}', values: '_x20 1x1'}
+      - {series: 'grapevine_ready{job="good after two rollouts",instance="2"}', values: '_x22 1x60'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="GrapevineMostNodesGone", job="scraped"}', value: 1}
+          - {labels: '{alertname="GrapevineMostNodesGone", job="pushed"}', value: 1}
+
+  - name: kube-state-metrics tells a planned scale-down from pending pods
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_ready{job="good",instance="0",namespace="a",pod="gossipd-0"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="good",instance="1",namespace="a",pod="gossipd-1"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="good",instance="2",namespace="a",pod="gossipd-2"}', values: '1x20 stale'}
+      - {series: 'kube_statefulset_replicas{job="kube",namespace="a",statefulset="gossipd"}', values: '3x20 1x70'}
+      - {series: 'grapevine_ready{job="good at zero",instance="0",namespace="b",pod="gossipd-0"}', values: '1x20 stale'}
+      - {series: 'kube_statefulset_replicas{job="kube",namespace="b",statefulset="gossipd"}', values: '1x20 0x70'}
+      - {series: 'grapevine_ready{job="good Deployment",instance="0",namespace="c",pod="my-shop-7d9c5b6f4-x2k40"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="good Deployment",instance="1",namespace="c",pod="my-shop-7d9c5b6f4-x2k41"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="good Deployment",instance="2",namespace="c",pod="my-shop-7d9c5b6f4-x2k42"}', values: '1x20 stale'}
+      - {series: 'kube_deployment_spec_replicas{job="kube",namespace="c",deployment="my-shop"}', values: '3x20 1x70'}
+      - {series: 'grapevine_ready{job="pending",instance="0",namespace="d",pod="gossipd-0"}', values: '1x90'}
+      - {series: 'grapevine_ready{job="pending",instance="1",namespace="d",pod="gossipd-1"}', values: '1x20 stale'}
+      - {series: 'grapevine_ready{job="pending",instance="2",namespace="d",pod="gossipd-2"}', values: '1x20 stale'}
+      - {series: 'kube_statefulset_replicas{job="kube",namespace="d",statefulset="gossipd"}', values: '3x90'}
+      - {series: 'grapevine_ready{job="all pending",instance="0",namespace="e",pod="gossipd-0"}', values: '1x20 stale'}
+      - {series: 'kube_statefulset_replicas{job="kube",namespace="e",statefulset="gossipd"}', values: '1x90'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="GrapevineMostNodesGone", job="pending"}', value: 1}
+          - {labels: '{alertname="GrapevineAllNodesGone", job="all pending"}', value: 1}
+      - expr: 'group by (alertname, job) (ALERTS{alertstate="firing"})' # still firing after more than an hour
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="GrapevineMostNodesGone", job="pending"}', value: 1}
+          - {labels: '{alertname="GrapevineAllNodesGone", job="all pending"}', value: 1}
+
+  - name: GrapevineMemberFailed ignores replaced pods
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_ready{job="good",instance="a"}', values: '1x60'}
+      - {series: 'grapevine_members{job="good",instance="a",state="alive"}', values: '4x19 3x6 4x35'}
+      - {series: 'grapevine_member_failed_seconds{job="good",instance="a"}', values: '0x20 30+60x40'}
+      - {series: 'grapevine_member_unreplaced_seconds{job="good",instance="a"}', values: '0x20 30+60x5 0x35'}
+      - {series: 'grapevine_ready{job="lost while others join",instance="a"}', values: '1x60'}
+      - {series: 'grapevine_members{job="lost while others join",instance="a",state="alive"}', values: '4x19 3x6 4x35'}
+      - {series: 'grapevine_member_failed_seconds{job="lost while others join",instance="a"}', values: '0x20 30+60x40'}
+      - {series: 'grapevine_member_unreplaced_seconds{job="lost while others join",instance="a"}', values: '0x20 30+60x40'}
+      - {series: 'grapevine_ready{job="good, older release",instance="a"}', values: '1x60'}
+      - {series: 'grapevine_members{job="good, older release",instance="a",state="alive"}', values: '4x19 3x6 4x35'}
+      - {series: 'grapevine_member_failed_seconds{job="good, older release",instance="a"}', values: '0x20 30+60x40'}
+      - {series: 'grapevine_ready{job="lost, older release",instance="a"}', values: '1x60'}
+      - {series: 'grapevine_members{job="lost, older release",instance="a",state="alive"}', values: '4x19 3x41'}
+      - {series: 'grapevine_member_failed_seconds{job="lost, older release",instance="a"}', values: '0x20 30+60x40'}
+      - {series: 'grapevine_ready{job="lost before the first scrape",instance="a"}', values: '1x60'}
+      - {series: 'grapevine_members{job="lost before the first scrape",instance="a",state="alive"}', values: '3x60'}
+      - {series: 'grapevine_member_failed_seconds{job="lost before the first scrape",instance="a"}', values: '30+60x60'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="GrapevineMemberFailed", job="lost while others join"}', value: 1}
+          - {labels: '{alertname="GrapevineMemberFailed", job="lost, older release"}', value: 1}
+          - {labels: '{alertname="GrapevineMemberFailed", job="lost before the first scrape"}', value: 1}

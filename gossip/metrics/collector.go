@@ -40,8 +40,9 @@ import (
 
 // Options configures a [Collector]. A nil *Options is equivalent to the zero value.
 type Options struct {
-	// Members enables the metrics grapevine_members and grapevine_member_failed_seconds. The View must belong to
-	// the same node as the Collector, and the caller must run it. If Members is nil, both metrics are omitted.
+	// Members enables the metrics grapevine_members, grapevine_member_failed_seconds and
+	// grapevine_member_unreplaced_seconds. The View must belong to the same node as the Collector, and the caller
+	// must run it. If Members is nil, these metrics are omitted.
 	Members *members.View
 
 	// TLS is the TLS configuration of the node's Transport. It enables the metric grapevine_certificate_needs_care,
@@ -77,6 +78,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	if c.opts.Members != nil {
 		ch <- memberStates
 		ch <- memberFailed
+		ch <- memberUnreplaced
 	}
 	if c.opts.TLS != nil {
 		ch <- certificate
@@ -133,14 +135,19 @@ func (c *Collector) collectMembers(ch chan<- prometheus.Metric) {
 	for state := range members.StateLeft + 1 {
 		count[state.String()] = 0
 	}
-	now, longest := c.g.Clock().Now(), time.Duration(0)
-	for _, m := range c.opts.Members.Members() {
+	now, list := c.g.Clock().Now(), c.opts.Members.Members()
+	pods := newestPods(list)
+	var longest, unreplaced time.Duration
+	for _, m := range list {
 		state := m.State.String()
 		if m.State == members.StateFailed {
 			if _, err := c.g.GetInfo(gossip.MakeKey(gossip.KeyBarredPrefix, id(m.NodeID))); err == nil {
 				state = barred
 			} else {
 				longest = max(longest, now.Sub(m.Since))
+				if !pods.replaced(m) {
+					unreplaced = max(unreplaced, now.Sub(m.Since))
+				}
 			}
 		}
 		count[state]++
@@ -149,6 +156,7 @@ func (c *Collector) collectMembers(ch chan<- prometheus.Metric) {
 		ch <- gauge(memberStates, float64(n), state)
 	}
 	ch <- gauge(memberFailed, longest.Seconds())
+	ch <- gauge(memberUnreplaced, unreplaced.Seconds())
 }
 
 // barred is the value of the "state" label for a member that is unreachable because Gossip.Bar banned it.
@@ -276,6 +284,8 @@ var (
 	memberStates = describe("members", "Cluster members by state, as seen by this node.", "state")
 	memberFailed = describe("member_failed_seconds",
 		"Longest time that any member has been in the failed state, ignoring banned members. 0 if no member has failed.")
+	memberUnreplaced = describe("member_unreplaced_seconds",
+		"Like grapevine_member_failed_seconds, but also ignoring pods that their Kubernetes Deployment has replaced.")
 )
 
 func describe(name, help string, labels ...string) *prometheus.Desc {

@@ -183,6 +183,55 @@ func TestFailedMembers(t *testing.T) {
 	})
 }
 
+// TestReplacedPods crashes a member and lets another one join. Only a new pod of the same Deployment replaces it.
+func TestReplacedPods(t *testing.T) {
+	for _, tt := range []struct {
+		name, lost, joins string
+		replaced          bool
+	}{
+		{"same template", "shop-7d9c5b6f4-x2k4q", "shop-7d9c5b6f4-b8n5z", true},
+		{"new template", "shop-7d9c5b6f4-x2k4q", "shop-5c8f7b9d66-b8n5z", true},
+		{"other Deployment", "shop-7d9c5b6f4-x2k4q", "shop-api-7d9c5b6f4-b8n5z", false},
+		{"StatefulSet and sidecar", "shop-1", "shop-7d9c5b6f4-b8n5z", false},
+		{"StatefulSet scaled up", "gossipd-1", "gossipd-3", false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a := gossiptest.NewNode(t, nil)
+				start := func(name string) *gossiptest.Node {
+					return gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network,
+						Configure: func(c *gossip.Config) { c.Name = name }})
+				}
+				view, err := members.New(a.Gossip, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				gossiptest.Start(t, view)
+				collector := metrics.New(a.Gossip, &metrics.Options{Members: view})
+				check := func(replaced bool) {
+					t.Helper()
+					time.Sleep(time.Minute)
+					want := gather(t, collector)["grapevine_member_failed_seconds"]
+					if want == 0 {
+						t.Fatal("no member has failed")
+					}
+					if replaced {
+						want = 0
+					}
+					expect(t, collector, map[string]float64{"grapevine_member_unreplaced_seconds": want})
+				}
+				start("shop-7d9c5b6f4-qq7tw") // an older pod is not a replacement
+				lost := start(tt.lost)
+				time.Sleep(3 * time.Minute)
+				lost.Crash()
+				check(false)
+				start(tt.joins)
+				check(tt.replaced)
+			})
+		})
+	}
+}
+
 // TestLateCallback checks the delay reported for a callback that blocks for a minute.
 func TestLateCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
