@@ -212,3 +212,22 @@ func TestCommandsBeforeCatchUp(t *testing.T) {
 	}
 	p.want("written: 1", "import", backup)
 }
+
+// TestImportFuture checks that a timestamp in the future is reported, and does not pass to later writes of the key.
+func TestImportFuture(t *testing.T) {
+	t.Parallel()
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
+	p.env = []string{"TZ=UTC"}
+	p.start()
+	year := func(n int) string { return time.Now().UTC().AddDate(n, 0, 0).Format(time.RFC3339) }
+	written, expires := year(1), year(2)
+	backup := write(t, t.TempDir(), "backup", `{"key":"k","text":"1","written":"`+written+`","expires":"`+expires+`"}
+{"key":"old","text":"1","written":"2020-01-01T00:00:00Z"}`)
+	p.want(`for 1 key with a "written" time in the future`, "import", backup)
+	p.want(`"expires":"`+expires+`"`, "export", "k")
+	p.want(`"written":"2020-01-01T00:00:00Z"`, "export", "old")
+	p.want("", "put", "k", "2")
+	if out, _ := p.run("export", "k"); !strings.Contains(out, `"text":"2"`) || strings.Contains(out, written[:len("2006-01-02")]) {
+		t.Errorf("after a put, export prints %q, want the new value and the current time", out)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -242,4 +243,17 @@ func TestLimits(t *testing.T) {
 		}
 	}
 	t.Error("a node with --max-keys=20 takes more than 20 keys")
+}
+
+func TestStrictRejectsUnknownParameter(t *testing.T) {
+	t.Parallel()
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--strict")
+	p.start()
+	if resp, text := p.fetch("PUT /v1/info?key=k&tll=10s", "v"); resp.StatusCode != http.StatusBadRequest {
+		t.Errorf("PUT with a misspelled ttl: status %d, %q, want 400", resp.StatusCode, text)
+	}
+	// The commands must send only parameters that the daemon knows.
+	for _, args := range []string{"put k v --ttl=1h", "put --default d v", "check", "list", "export", "delete k", "delete --all"} {
+		p.want("", strings.Fields(args)...)
+	}
 }

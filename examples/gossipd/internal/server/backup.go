@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"time"
@@ -26,6 +27,10 @@ const (
 	// JSON escaping can take six bytes per input byte.
 	maxText     = 1 << 20
 	maxBadLines = 10 // an import stops after this many invalid lines
+
+	// maxFuture is how far in the future an imported timestamp may be. It allows for the difference between the
+	// clocks of the exporting and the importing machine.
+	maxFuture = time.Minute
 )
 
 // export streams a backup of all non-reserved entries, one JSON object per line. A trailer line with the number of
@@ -164,6 +169,10 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		bad = append(bad, errors.New("nothing to import: provide a file written by \"gossipd export\""))
 	}
 	done.NoEnd = truncated
+	if done.Future > 0 {
+		slog.Warn("imported entries that are dated in the future with the current time; check the backup and this node's clock",
+			"count", done.Future)
+	}
 	if len(bad) > 0 {
 		return nil, fmt.Errorf("%w\nThe other lines were imported (%v). Fix the errors and import the whole file again",
 			errors.Join(bad...), done)
@@ -173,7 +182,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 
 // restoreOne writes one backup entry and increments the counter in "done" that matches the outcome. If isNew is
 // true, the entry is written with the current time. Otherwise it keeps its original timestamp, so that it cannot
-// replace a newer value.
+// replace a newer value, unless that timestamp is in the future.
 func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, done *api.Imported) error {
 	now := time.Now()
 	if !line.Expires.IsZero() && !line.Expires.After(now) {
@@ -186,6 +195,12 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 	}
 	if isNew {
 		line.Written = time.Time{}
+	}
+	// Later writes of the key would inherit a timestamp in the future, and other nodes would report this node's
+	// clock as wrong.
+	if line.Written.Sub(now) > maxFuture {
+		line.Written = now
+		done.Future++
 	}
 	info := gossip.Info{Value: value, Stamp: line.Written}
 	if !line.Expires.IsZero() {

@@ -12,7 +12,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
 	"net"
 	"net/http"
 	"net/url"
@@ -39,6 +38,7 @@ type Server struct {
 	Origins []string         // origins at which a reverse proxy serves the status page
 	Version string           // the gossipd version to report
 	Limits  ClientLimits     // limits on the clients of the control API
+	Strict  bool             // whether to reject a request with a parameter that would be ignored, instead of warning
 
 	clients *clients // set by handler
 }
@@ -101,25 +101,25 @@ func followMembers(ctx context.Context, view *members.View) error {
 func (s *Server) handler() http.Handler {
 	s.clients = newClients(s.Limits)
 	mux := http.NewServeMux()
-	mux.Handle("GET /v1/info", jsonHandler(s.get))
-	mux.Handle("PUT /v1/info", s.write(s.put))
-	mux.Handle("PUT /v1/default", s.write(s.putDefault))
-	mux.Handle("DELETE /v1/info", s.write(s.delete))
-	mux.Handle("PUT /v1/bar", jsonHandler(s.bar))
-	mux.Handle("DELETE /v1/bar", jsonHandler(s.unbar))
-	mux.HandleFunc("GET /v1/infos", s.list)
-	mux.Handle("DELETE /v1/infos", jsonHandler(s.deleteAll))
-	mux.HandleFunc("GET /v1/keys", s.keys)
-	mux.HandleFunc("GET /v1/backup", s.export)
-	mux.Handle("PUT /v1/backup", jsonHandler(s.restore))
-	mux.Handle("GET /v1/explain", jsonHandler(s.explain))
-	mux.Handle("GET /v1/members", jsonHandler(s.members))
-	mux.Handle("GET /v1/status", jsonHandler(s.status))
-	mux.Handle("GET /v1/watch", streamHandler(s.watch))
-	mux.Handle("GET /v1/watch-members", streamHandler(s.watchMembers))
-
-	mux.Handle("POST /v1/leave", jsonHandler(s.leave))
-	mux.Handle("POST /v1/forget", jsonHandler(s.forget))
+	route := func(pattern string, h http.Handler, params ...string) { mux.Handle(pattern, s.checkParams(h, params)) }
+	route("GET /v1/info", jsonHandler(s.get), "key")
+	route("PUT /v1/info", s.write(s.put), "key", "ttl", "stored", "replicas", "timeout")
+	route("PUT /v1/default", s.write(s.putDefault), "key", "ttl", "stored", "replicas", "timeout")
+	route("DELETE /v1/info", s.write(s.delete), "key", "stored", "replicas", "timeout")
+	route("PUT /v1/bar", jsonHandler(s.bar), "node")
+	route("DELETE /v1/bar", jsonHandler(s.unbar), "node")
+	route("GET /v1/infos", http.HandlerFunc(s.list), "prefix")
+	route("DELETE /v1/infos", jsonHandler(s.deleteAll), "prefix", "all", "stored", "replicas", "timeout")
+	route("GET /v1/keys", http.HandlerFunc(s.keys), "prefix")
+	route("GET /v1/backup", http.HandlerFunc(s.export), "prefix")
+	route("PUT /v1/backup", jsonHandler(s.restore), "prefix", "overwrite", "undelete")
+	route("GET /v1/explain", jsonHandler(s.explain), "key")
+	route("GET /v1/members", jsonHandler(s.members))
+	route("GET /v1/status", jsonHandler(s.status), "wait")
+	route("GET /v1/watch", streamHandler(s.watch), "prefix", "mark")
+	route("GET /v1/watch-members", streamHandler(s.watchMembers))
+	route("POST /v1/leave", jsonHandler(s.leave))
+	route("POST /v1/forget", jsonHandler(s.forget), "node")
 	s.addMonitoring(mux)
 	// Let anyone edit entries on the status page. Any client that can reach the page can also use the API.
 	allowAll := func(*http.Request) bool { return true }
@@ -143,18 +143,6 @@ func (s *Server) handler() http.Handler {
 	// message that explains why.
 	sites.SetDenyHandler(others)
 	return restrictHosts(requireValidQuery(sites.Handler(s.clients.track(mux))), hosts)
-}
-
-// requireValidQuery rejects requests with a malformed query string. net/http silently drops malformed parameters,
-// so a request with a badly escaped prefix, for example, would otherwise list all keys.
-func requireValidQuery(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
-			writeError(w, r, err.Error()+": escape % as %25 and ; as %3B in the query string", http.StatusBadRequest)
-			return
-		}
-		h.ServeHTTP(w, r)
-	})
 }
 
 // restrictHosts rejects requests whose Host header is neither an IP address nor listed in hosts. This prevents DNS
@@ -193,35 +181,6 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 		}
 		w.Header().Set("Content-Type", "application/json")
 		writeJSON(w, v, "\n") // fails only if the client disconnected
-	})
-}
-
-// streamHandler returns a handler that streams the values of the sequence returned by f, one JSON object per line,
-// until the sequence ends or the client disconnects.
-func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := clientOf(r)
-		var seq iter.Seq[T]
-		err := c.beginWatch()
-		if err == nil {
-			seq, err = f(r)
-		}
-		if err != nil {
-			writeError(w, r, err.Error(), statusCode(err))
-			return
-		}
-		w.Header().Set("Content-Type", "application/x-ndjson")
-		flush := http.NewResponseController(w).Flush
-		if flush() != nil { // send the headers now, so that the client knows the watch has started
-			return
-		}
-		for v := range seq {
-			c.isSending.Store(true)
-			if writeJSON(w, v, "\n") != nil || flush() != nil {
-				return
-			}
-			c.isSending.Store(false)
-		}
 	})
 }
 
@@ -268,15 +227,4 @@ func statusCode(err error) int {
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusBadRequest
-}
-
-// filterMap returns a sequence of the results of convert, omitting events for which convert returns false.
-func filterMap[E, T any](events iter.Seq[E], convert func(E) (T, bool)) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		for e := range events {
-			if v, ok := convert(e); ok && !yield(v) {
-				return
-			}
-		}
-	}
 }

@@ -1,0 +1,75 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// warningHeader is the response header that describes a parameter that the request was served without.
+const warningHeader = "Gossipd-Warning"
+
+// warningInterval is the minimum time between two log messages about the parameters of one route.
+const warningInterval = time.Minute
+
+// requireValidQuery rejects requests with a malformed query string. net/http silently drops malformed parameters,
+// so a request with a badly escaped prefix, for example, would otherwise list all keys.
+func requireValidQuery(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
+			writeError(w, r, err.Error()+": escape % as %25 and ; as %3B in the query string", http.StatusBadRequest)
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// checkParams reports requests with a query parameter that h would ignore, given the names that h knows. A misspelled
+// ttl, for example, would otherwise keep a key forever without anyone noticing. Such a request is still served unless
+// s.Strict is set, because existing clients may depend on that.
+func (s *Server) checkParams(h http.Handler, known []string) http.Handler {
+	var lastLogged atomic.Pointer[time.Time]
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := findIgnored(r.URL.Query(), known); err != nil {
+			if s.Strict {
+				jsonHandler(func(*http.Request) (any, error) { return nil, err }).ServeHTTP(w, r)
+				return
+			}
+			w.Header().Set(warningHeader, err.Error())
+			last := lastLogged.Load()
+			if (last == nil || time.Since(*last) >= warningInterval) && lastLogged.CompareAndSwap(last, new(time.Now())) {
+				slog.Warn("ignored a parameter of a control API request; --strict rejects such requests",
+					"route", r.Pattern, "err", err)
+			}
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// findIgnored returns an error for the first parameter that is unknown, is repeated, or is a boolean with a value
+// other than true or false. The message is short and in ASCII, so that it fits in a header.
+func findIgnored(query url.Values, known []string) error {
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		switch value := query.Get(name); {
+		case !slices.Contains(known, name):
+			return fmt.Errorf("unknown parameter %+.40q: this route accepts %s", name, cmp.Or(strings.Join(known, ", "), "none"))
+		case len(query[name]) > 1:
+			return errors.New("repeated parameter " + name + ": specify it only once")
+		case isBoolean(name) && value != "true" && value != "false":
+			return fmt.Errorf("invalid %s %+.40q: specify true or false", name, value)
+		}
+	}
+	return nil
+}
+
+func isBoolean(param string) bool {
+	return param == "all" || param == "mark" || param == "overwrite" || param == "undelete"
+}
