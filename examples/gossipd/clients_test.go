@@ -5,9 +5,11 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"os/exec"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"unicode"
 )
 
 // TestClients runs the sample clients, which need Python, curl and jq. The shell client uses one node's Unix
@@ -88,6 +91,50 @@ func TestClientsSkipStaleValue(t *testing.T) {
 		if got := lines("config: "); got != want {
 			t.Errorf("service.py prints %s, want %s", got, want)
 		}
+	}
+}
+
+func TestClientsOddTexts(t *testing.T) {
+	t.Parallel()
+	p := startWithOddTexts(t, "")
+	changes, _ := readLines(t, clientOf(t, p, "clients/client.sh", "watch", ""))
+	for _, odd := range oddTexts {
+		if got, want := changes(""), "added "+odd.line+" "+odd.line; got != want {
+			t.Errorf("client.sh watch prints %q, want %q", got, want)
+		}
+	}
+	p = startWithOddTexts(t, "config:")
+	lines, _ := readLines(t, clientOf(t, p, "python3", "clients/service.py", "shop", "a:1"))
+	line := lines("config: ")
+	var values map[string]string
+	err := json.Unmarshal([]byte(strings.TrimPrefix(line, "config: ")), &values)
+	if err != nil || strings.ContainsFunc(line, unicode.IsControl) {
+		t.Errorf("service.py prints %q, want JSON without control characters: %v", line, err)
+	}
+	all := ""
+	for _, odd := range oddTexts {
+		if got := values["config:"+odd.text]; got != odd.text {
+			t.Errorf("service.py has the value %q, want %q", got, odd.text)
+		}
+		all += odd.text
+	}
+	key := strings.ReplaceAll(all, "\x00", "") + "\n" // an argument cannot hold NUL
+	if out, err := clientOf(t, p, "clients/client.sh", "put", key, key).CombinedOutput(); err != nil {
+		t.Errorf("client.sh put: %v, %s", err, out)
+	}
+	p.want(key, "get", key)
+	p.fetch("PUT /v1/info?key="+url.QueryEscape(key), all)
+	if got, err := clientOf(t, p, "clients/client.sh", "get", key).Output(); string(got) != all {
+		t.Errorf("client.sh get prints %q, %v, want %q", got, err, all)
+	}
+}
+
+func TestClientsReportDeletionsAfterReconnecting(t *testing.T) {
+	t.Parallel()
+	changes, _ := readLines(t, clientOf(t, flakyAPI(t), "clients/client.sh", "watch", ""))
+	changes("added new v")
+	if got, want := changes(""), "deleted gone "; got != want {
+		t.Errorf("after reconnecting, client.sh prints %q, want %q", got, want)
 	}
 }
 

@@ -2,10 +2,16 @@ package main
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -101,4 +107,105 @@ func TestExecResumesAfterRestart(t *testing.T) {
 	}
 	b.want("", "put", "k:deleted", "0")
 	want("added k:deleted 0")
+}
+
+// oddTexts are used as keys and as values. They are sorted, and line is how each appears in line-based output.
+var oddTexts = []struct{ text, line string }{
+	{`"quoted"`, `"\"quoted\""`},
+	{`C:\new\cut`, `C:\new\cut`},
+	{"a\x00b", `"a\u0000b"`},
+	{"a\ndeleted b\r\n", `"a\ndeleted b\r\n"`},
+	{"a\x1b[2J", `"a\u001b[2J"`},
+	{"a\u009b2J\u2028", `"a\u009b2J\u2028"`},
+	{"bücher%s$(false)", "bücher%s$(false)"},
+}
+
+// startWithOddTexts starts a node that has each of oddTexts as a key, with the given prefix, and as its value.
+func startWithOddTexts(t *testing.T, prefix string) *process {
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
+	p.start()
+	for _, odd := range oddTexts {
+		if resp, text := p.fetch("PUT /v1/info?key="+url.QueryEscape(prefix+odd.text), odd.text); resp.StatusCode != http.StatusOK {
+			t.Fatalf("PUT of %q: %s", odd.text, text)
+		}
+	}
+	return p
+}
+
+// TestExecOddTexts runs the logging example from the help of watch, and a command that saves what it receives.
+func TestExecOddTexts(t *testing.T) {
+	t.Parallel()
+	p := startWithOddTexts(t, "")
+	help, _ := p.run("watch", "--help")
+	example := regexp.MustCompile(`--exec '(.*) >>changes.log'`).FindStringSubmatch(help)
+	if example == nil {
+		t.Fatalf("the help has no example that writes changes.log:\n%s", help)
+	}
+	p.want("", "put", "end", "")
+	saved := filepath.Join(t.TempDir(), "saved")
+	lines := p.follow("watch", "--exec", `{ printf '%s=' "$GOSSIPD_KEY"; cat; } >>'`+saved+`'; `+example[1])
+	want := ""
+	for _, odd := range oddTexts {
+		if _, got, _ := strings.Cut(lines(""), " "); got != "added "+odd.line {
+			t.Fatalf("the example logs %q, want %q", got, "added "+odd.line)
+		}
+		if strings.Contains(odd.text, "\x00") {
+			want += odd.line + "=" + odd.text
+		} else {
+			want += odd.text + "=" + odd.text
+		}
+	}
+	lines("")
+	if got, err := os.ReadFile(saved); string(got) != want+"end=" {
+		t.Errorf("the command receives %q, %v, want %q", got, err, want+"end=")
+	}
+}
+
+// flakyAPI returns a mock daemon behind a proxy. Its first watch has the keys "gone" and "kept", and is then cut off.
+// The proxy rejects the second watch. Later watches have only "kept" and "new". All events follow a heartbeat.
+func flakyAPI(t *testing.T) *process {
+	var watches atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/status" {
+			fmt.Fprintln(w, `{"ready": true}`)
+			return
+		}
+		n, keys := watches.Add(1), []string{"kept", "new"}
+		switch n {
+		case 1:
+			keys = []string{"gone", "kept"}
+		case 2:
+			http.Error(w, "<html>Bad Gateway</html>", http.StatusBadGateway)
+			return
+		}
+		for _, key := range keys {
+			fmt.Fprintf(w, ` {"event": "added", "key": %q, "text": "v", "raw_bytes": "dg=="}`+"\n", key)
+		}
+		if r.FormValue("mark") == "true" {
+			fmt.Fprintln(w, ` {"event": "replayed", "key": ""}`)
+		}
+		fmt.Fprint(w, " ")
+		if n > 1 {
+			http.NewResponseController(w).Flush()
+			<-r.Context().Done()
+		}
+	}))
+	t.Cleanup(func() {
+		server.CloseClientConnections()
+		server.Close()
+	})
+	return &process{t: t, api: "--api=" + server.Listener.Addr().String()}
+}
+
+func TestReconnectReportsDeletions(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	lines := flakyAPI(t).follow("watch", "--reconnect")
+	lines("added kept = v")
+	if got, want := lines("added"), "added new = v"; got != want {
+		t.Errorf("after reconnecting, watch prints %q, want %q", got, want)
+	}
+	if got, want := lines(""), "deleted gone"; got != want {
+		t.Errorf("after reconnecting, watch prints %q, want %q", got, want)
+	}
 }

@@ -17,12 +17,34 @@ call() {
 # escape prints its argument, percent-encoded for use in a URL.
 escape() { jq -rn --arg text "$1" '$text | @uri'; }
 
+# changes is a jq program that prints one line for each event: its kind, key and value. A key or value that could
+# look like another line or control the terminal is printed as a JSON string. A new watch replays all keys and then
+# sends "replayed", so a known key that is still missing by then was deleted while the client was disconnected.
+changes='
+def control: . < 32 or (. >= 127 and . < 160) or . == 8232 or . == 8233;
+def hex: [(. / (4096, 256, 16, 1) | floor) % 16 | "0123456789abcdef"[.:. + 1]] | add;
+def quote: tojson | explode | map(if control then "\\u" + hex else [.] | implode end) | join("");
+def text: if startswith("\"") or any(explode[]; control) then quote else . end;
+def key: if any(explode[]; . == 32) then quote else text end;
+foreach inputs as $e ({watch: 0, seen: {}}; # seen maps each key to the last watch that reported it
+	if $e.event == "connecting" then .watch += 1 | .print = []
+	elif $e.event == "replayed" then .watch as $watch
+		| .print = [.seen | to_entries[] | select(.value != $watch) | {event: "deleted", key}]
+		| .seen |= with_entries(select(.value == $watch))
+	elif $e.event == "deleted" or $e.event == "expired" then del(.seen[$e.key]) | .print = [$e]
+	else .seen[$e.key] = .watch | .print = [$e] end;
+	.print[] | "\(.event) \(.key | key) \(.text // "" | text)")'
+
 case ${1-} in
-put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$4}" -X PUT --data-raw "$3" >/dev/null ;;
+put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" >/dev/null ;;
 get) call "/v1/info?key=$(escape "$2")" | jq -r '.raw_bytes // ""' | base64 -d ;;
-watch) # prints the existing keys and then each change; starts over if gossipd restarts
+watch) # prints the existing keys and then each change; after an interruption, also the keys deleted in between
+	prefix=$(escape "$2")
+	exec > >(jq --unbuffered -nr "$changes")
 	while true; do
-		call "/v1/watch?prefix=$(escape "$2")" | jq --unbuffered -r '"\(.event) \(.key) \(.text // "")"' || true
+		echo '{"event": "connecting"}'
+		# Wait until the node has caught up. Before then, keys that it has not received would look deleted.
+		if [[ $(call "/v1/status?wait=10s" | jq .ready) == true ]]; then call "/v1/watch?prefix=$prefix&mark=true" || true; fi
 		sleep 1
 	done ;;
 *) sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 1 ;;

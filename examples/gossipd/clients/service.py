@@ -44,8 +44,9 @@ def follow(prefix):
         try:
             while not json.load(call("GET", "/v1/status", wait="10s"))["ready"]:
                 pass
-            # Start the watch before listing the keys, so that no change is missed.
-            changes = call("GET", "/v1/watch", timeout=None, prefix=prefix)
+            # Start the watch before listing the keys, so that no change is missed. gossipd sends a space every
+            # 15 seconds, so the timeout detects a connection that was lost without being closed.
+            changes = call("GET", "/v1/watch", timeout=60, prefix=prefix)
             line = "{}"
             while line:
                 infos = json.load(call("GET", "/v1/infos", prefix=prefix))
@@ -54,7 +55,7 @@ def follow(prefix):
                     last = values
                     yield dict(values)
                 # The watch replays all keys and may lag behind the list, so use it only as a cue to list again.
-                while line := changes.readline():
+                while line := changes.readline().strip():
                     change = json.loads(line)
                     value = None if change["event"] in ("deleted", "expired") else change.get("text", "")
                     if value != values.get(change["key"]):

@@ -189,6 +189,10 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 		return nil, c.notFound(ctx, query.Get("key"))
 	case resp.StatusCode == http.StatusNotFound, resp.StatusCode == http.StatusMethodNotAllowed:
 		return nil, errOldDaemon // the running daemon does not have this route
+	case resp.StatusCode == http.StatusBadGateway, resp.StatusCode == http.StatusGatewayTimeout,
+		resp.StatusCode == http.StatusServiceUnavailable && strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html"):
+		// gossipd never sends these responses, so they come from a proxy that cannot reach it.
+		return nil, fmt.Errorf("%w behind the proxy at %s: %s", errNoResponse, target, resp.Status)
 	}
 	var f api.Failure
 	if json.Unmarshal(text, &f) != nil { // older daemons send errors as plain text

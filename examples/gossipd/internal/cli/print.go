@@ -22,15 +22,18 @@ func printTable(w io.Writer, rows [][]string) {
 	t.Flush()
 }
 
-// printKey prints key on a single line. If the key contains control characters or line separators, or starts with a
-// double quote, it is printed as a JSON string.
-func printKey(w io.Writer, key string) {
+func printKey(w io.Writer, key string) { fmt.Fprintln(w, keyLine(key)) }
+
+// keyLine returns key as a single line of text. If the key contains control characters or line separators, or starts
+// with a double quote, the result is a JSON string.
+func keyLine(key string) string {
 	breaks := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) }
 	if strings.HasPrefix(key, `"`) || strings.ContainsFunc(key, breaks) {
-		api.WriteLine(w, key)
-		return
+		var line strings.Builder
+		api.WriteLine(&line, key) // cannot fail for a string
+		return strings.TrimSuffix(line.String(), "\n")
 	}
-	fmt.Fprintln(w, key)
+	return key
 }
 
 func printChange(w io.Writer, i api.Info) {

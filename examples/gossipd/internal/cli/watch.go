@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,6 +22,7 @@ import (
 
 func watchCommand(c *client) *cobra.Command {
 	var command string
+	var reconnect bool
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
 		Short: "Watch the keys that start with PREFIX, and print each change or run a command",
@@ -31,18 +33,23 @@ GOSSIPD_TIME in its environment, and the value on standard input (with --json, t
 the command fails, watch reports the failure and continues. Changes are queued while the command runs, so it may
 see only the latest value of a key that changes often. On a signal, watch waits for the command to finish.
 
+GOSSIPD_KEY may contain line breaks and escape codes. For logs, use GOSSIPD_KEY_LINE, in which such a key is a JSON
+string, and print it with printf, because echo interprets backslashes in some shells. An environment cannot hold
+NUL, so for a key with that character, GOSSIPD_KEY is the JSON string too.
+
 If the daemon stops, or closes the watch because its output is not being read (see --stall-timeout of "gossipd
-run"), watch exits with status 1. A new watch reports all keys as "added" again, and does not
-report keys that were deleted in between. With --exec, watch instead reconnects when the daemon is ready and then
-runs the command for whatever changed. Keys that expired in between are reported as deleted.`,
-		Example: `  gossipd watch --exec 'echo "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY" >>changes.log' config:
+run"), watch exits with status 1. With --reconnect or --exec, watch instead reconnects when the daemon is ready,
+and reports whatever changed in between, including deletions. Keys that expired are reported as deleted.`,
+		Example: `  gossipd watch --exec 'printf "%s\n" "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY_LINE" >>changes.log' config:
   gossipd watch --exec 'cat >motd' motd`,
 		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if command == "" {
-				return follow(cmd, c, "/v1/watch", url.Values{"prefix": args}, func(i api.Info) error {
-					return output(cmd, c, i, printChange)
-				})
+				print := func(i api.Info) error { return output(cmd, c, i, printChange) }
+				if reconnect {
+					return c.resume(cmd, args, print)
+				}
+				return follow(cmd, c, "/v1/watch", url.Values{"prefix": args}, print)
 			}
 			return c.resume(cmd, args, func(i api.Info) error {
 				if err := c.exec(cmd, command, i); err != nil {
@@ -53,6 +60,7 @@ runs the command for whatever changed. Keys that expired in between are reported
 		},
 	}
 	cmd.Flags().StringVar(&command, "exec", "", "run `COMMAND` for each existing key and each change")
+	cmd.Flags().BoolVar(&reconnect, "reconnect", false, "resume an interrupted watch, and report what changed in between")
 	return cmd
 }
 
@@ -69,8 +77,12 @@ func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
 	// command can finish.
 	p := exec.Command("sh", "-c", `trap "" INT HUP; `+command)
 	changed := cmp.Or(i.Time, i.Written) // older daemons do not set Time
-	p.Env = append(os.Environ(),
-		"GOSSIPD_KEY="+i.Key, "GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+changed.Format(time.RFC3339Nano))
+	key, line := i.Key, keyLine(i.Key)
+	if strings.Contains(key, "\x00") { // the command could not start with NUL in its environment
+		key = line
+	}
+	p.Env = append(os.Environ(), "GOSSIPD_KEY="+key, "GOSSIPD_KEY_LINE="+line,
+		"GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+changed.Format(time.RFC3339Nano))
 	p.Stdin, p.Stdout, p.Stderr = bytes.NewReader(in), cmd.OutOrStdout(), os.Stderr
 	return p.Run()
 }
