@@ -13,6 +13,13 @@
 // ordinary gRPC: the dialing node sends gossippb.Request messages, and the accepting node sends gossippb.Response
 // messages. This package passes them on as bytes, without decoding them and, where possible, without copying them.
 //
+// # The version of gRPC
+//
+// This module accepts old versions of gRPC, so that it does not force an upgrade on its importers. Versions before
+// 1.83.2 have known vulnerabilities, some of which let anyone who can connect exhaust a node's memory or CPU despite
+// the limits below. Require a newer version in your go.mod; SECURITY.md has the details. With an affected version,
+// the first call of [Listen] or [Register] in a process logs a warning to [log/slog.Default].
+//
 // # TLS
 //
 // Links are plaintext by default. With mutual TLS, nodes accept only peers that have a certificate from your CA:
@@ -40,8 +47,9 @@
 //
 // To send a header such as a token on every link, add an interceptor or per-RPC credentials to Options.DialOptions.
 // Once all nodes send the header, check it with interceptors in Options.ServerOptions. On a shared server,
-// interceptors also see your other services and must tell them apart by FullMethod. See example_headers_test.go for
-// the code.
+// interceptors also see your other services. Deny by default: require the header for every method, except for those
+// whose FullMethod is on a list of public methods. A check that applies only to the gossip service admits every path
+// that it fails to recognize. See example_headers_test.go for the code.
 //
 // If an interceptor returns UNAUTHENTICATED or PERMISSION_DENIED, the dialing node reports
 // transport.ErrUnauthorized. The rejecting node never sees the link, so the interceptor should log the rejection.
@@ -86,6 +94,12 @@
 // Set InitialWindowSize and InitialConnWindowSize on a shared server. Otherwise gRPC may buffer 16 MiB, instead of
 // 1,100 KiB, for a node that receives slowly.
 //
+// # Proxies
+//
+// Links pass through HTTP/2 proxies, but each link is a single request that never ends. nginx counts everything that
+// the dialing node sends as the request body, and resets the link after 1 MiB, so a large value never passes. Set
+// "client_max_body_size 0;" next to grpc_pass. HAProxy needs no such setting.
+//
 // # Other clients and servers
 //
 // Any generated gRPC client can call Connect, send Requests and receive Responses, and a Transport can dial any
@@ -94,6 +108,7 @@
 //
 //   - OK if this node closed the link;
 //   - UNAVAILABLE if the node is stopping;
+//   - UNIMPLEMENTED if the method path lacks its leading slash;
 //   - RESOURCE_EXHAUSTED if the accept backlog is full or a message was too large.
 //
 // This package does not validate messages. If a client sends bytes that are not a Request, the node closes the link

@@ -23,20 +23,22 @@ func withTenant(tenant string) *grpctransport.Options {
 		open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		return open(metadata.AppendToOutgoingContext(ctx, "tenant", tenant), desc, cc, method, opts...)
 	}
-	check := func(ctx context.Context) error {
-		if !slices.Contains(metadata.ValueFromIncomingContext(ctx, "tenant"), tenant) {
+	// Deny by default. On a shared server, list the methods that need no header, not those that need it.
+	public := map[string]bool{"/grpc.health.v1.Health/Check": true}
+	check := func(ctx context.Context, method string) error {
+		if !public[method] && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "tenant"), tenant) {
 			return status.Error(codes.PermissionDenied, "another tenant")
 		}
 		return nil
 	}
-	checkLink := func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-		if err := check(s.Context()); err != nil {
+	checkLink := func(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+		if err := check(s.Context(), info.FullMethod); err != nil {
 			return err
 		}
 		return next(srv, s)
 	}
-	checkCall := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		if err := check(ctx); err != nil { // clients that are not nodes use the unary method Gossip
+	checkCall := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		if err := check(ctx, info.FullMethod); err != nil { // clients that are not nodes use the unary method Gossip
 			return nil, err
 		}
 		return next(ctx, req)
