@@ -62,3 +62,21 @@ func TestEncryptionIsReported(t *testing.T) {
 		}
 	}
 }
+
+// TestDoubtfulKeysAreReported checks that a key file that may hold a password or a wrapped key causes a warning, but
+// is still accepted.
+func TestDoubtfulKeysAreReported(t *testing.T) {
+	for text, warns := range map[string]bool{
+		"correcthorsebatterystaple123":                         true,
+		testKey[:40] + testKey[:24] + "\n" + testKey[20:]:      true, // as "openssl rand -base64 64" prints it
+		testKey + "\n" + testKey[20:]:                          false,
+		strings.Repeat("0123456789abcdef", 4) + "\n" + testKey: false,
+	} {
+		dir := t.TempDir()
+		out, err := gossipd(t, "unix:"+dir+"/api", "", "run", "--check", "--strict", "--cluster=demo", "--name=a",
+			"--shared-keys="+write(t, dir, "shared.key", text))
+		if err != nil || strings.HasPrefix(out, "Configuration has warnings") != warns {
+			t.Errorf("keys %q: output %q, error %v, want a warning: %t", text, out, err, warns)
+		}
+	}
+}

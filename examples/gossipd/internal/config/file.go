@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -51,19 +52,13 @@ func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
 	// YAML does not allow tabs for indentation, or the non-breaking spaces that come with text copied from web
 	// pages. Replace both with ordinary spaces.
 	data = []byte(strings.NewReplacer("\t", "  ", "\u00a0", " ").Replace(string(data)))
-	data = endsInColon.ReplaceAll(data, []byte(`$1'$2'$3`))
-	var doc, second yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	if err := decoder.Decode(&doc); err == io.EOF { // the file is empty or has only comments
+	settings, err := onlyDocument(quoteValues(data))
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	if settings == nil {
 		return nil
-	} else if err != nil {
-		return fmt.Errorf("%s: %w: use one \"name: value\" setting per line, and quote values that start with "+
-			"a special character", path, err)
 	}
-	if decoder.Decode(&second) != io.EOF {
-		return fmt.Errorf("%s: multiple YAML documents: remove the \"---\" separator", path)
-	}
-	settings := doc.Content[0]
 	if settings.Kind != yaml.MappingNode {
 		return fmt.Errorf("%s:%d: use one \"name: value\" setting per line", path, settings.Line)
 	}
@@ -100,9 +95,48 @@ func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// endsInColon matches settings whose value ends in a colon, such as "keep: config:". YAML rejects such values
-// unless they are quoted.
-var endsInColon = regexp.MustCompile(`(?m)^([ \w-]+: +)([^-\s"'#&*!|>\[{][^'#\n]*:)( *(?: #.*)?)$`)
+// onlyDocument returns the root of the YAML document in data, or nil if there is none. It ignores empty documents,
+// such as the one after a final "---".
+func onlyDocument(data []byte) (root *yaml.Node, err error) {
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	for {
+		var doc yaml.Node
+		switch err := decoder.Decode(&doc); {
+		case err == io.EOF:
+			return root, nil
+		case err != nil:
+			return nil, fmt.Errorf("%w: use one \"name: value\" setting per line, and quote values that start with "+
+				"a special character", err)
+		case doc.Content[0].Tag == "!!null":
+		case root != nil:
+			return nil, errors.New("multiple YAML documents: remove the \"---\" separator")
+		default:
+			root = doc.Content[0]
+		}
+	}
+}
+
+// specialStart matches the start of a value that YAML would take for a list or an alias: an IPv6 address with a port,
+// or an asterisk that no alias name follows.
+const specialStart = `(?:\[[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*(?:%[\w.-]+)?\]:\d+|\*\B)`
+
+// These match values that are natural to write, but that YAML rejects unless they are quoted.
+var (
+	endsInColon   = regexp.MustCompile(`(?m)^([ \w-]+: +)([^-\s"'#&*!|>\[{][^'#\n]*:)( *(?: #.*)?)$`)          // keep: config:
+	startsSpecial = regexp.MustCompile(`(?m)^([ \w-]+: +| *- +)(` + specialStart + `[^'#\n]*?)( *(?: #.*)?)$`) // keep: *
+	unquotedList  = regexp.MustCompile(`(?m)^[ \w-]+: +\[[^'"#\n]*\]`)
+	specialItem   = regexp.MustCompile(`([\[,] *)(` + specialStart + `[^\s,\]]*)`) // seeds: [[::1]:7946]
+)
+
+// quoteValues adds quotes to the values in a config file that need them. It does not change line numbers.
+func quoteValues(data []byte) []byte {
+	data = endsInColon.ReplaceAll(data, []byte(`$1'$2'$3`))
+	data = startsSpecial.ReplaceAll(data, []byte(`$1'$2'$3`))
+	return unquotedList.ReplaceAllFunc(data, func(line []byte) []byte { return specialItem.ReplaceAll(line, []byte(`$1'$2'`)) })
+}
+
+// boolWords maps YAML's words for true and false, in lower case, to those that a flag accepts.
+var boolWords = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 // setFlag sets flag to a YAML value, or to each item of a YAML list. An empty value keeps the default.
 func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
@@ -116,12 +150,12 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
 		return errors.New("expected a single value")
 	}
 	_, usage := pflag.UnquoteUsage(flag)
-	words := strings.NewReplacer()
-	if flag.Value.Type() == "bool" {
-		usage, words = "true or false", strings.NewReplacer("yes", "true", "on", "true", "no", "false", "off", "false")
-	}
 	for _, text := range scalars(value) {
-		if err := flags.Set(flag.Name, words.Replace(trimQuotes(text))); err != nil {
+		text = trimQuotes(text)
+		if flag.Value.Type() == "bool" {
+			usage, text = "true or false", cmp.Or(boolWords[strings.ToLower(text)], text)
+		}
+		if err := flags.Set(flag.Name, text); err != nil {
 			return fmt.Errorf("%w (expected: %s)", cleanParseError(err), usage)
 		}
 	}

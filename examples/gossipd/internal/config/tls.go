@@ -19,14 +19,14 @@ import (
 )
 
 // TLS returns the mutual TLS configuration for connections between nodes, based on either certificates or shared
-// keys. It returns nil if neither is configured.
-func (s *Settings) TLS() (*tls.Config, error) {
+// keys. It returns nil if neither is configured. It logs a warning for each shared key that looks like a mistake.
+func (s *Settings) TLS(log *slog.Logger) (*tls.Config, error) {
 	switch certificates := s.cert != "" || s.key != "" || s.ca != ""; {
 	case certificates && s.sharedKeys != "":
 		return nil, Error{Err: errors.New("cannot use both certificates and shared keys: " +
 			"remove --shared-keys, or all of --tls-cert, --tls-key and --tls-ca")}
 	case s.sharedKeys != "":
-		keys, err := readKeys(s.sharedKeys)
+		keys, err := readKeys(s.sharedKeys, log)
 		// A missing file is not a configuration error, because its disk may not be mounted yet.
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -132,15 +132,17 @@ func WatchTLS(tlsConfig *tls.Config, log *slog.Logger) (stop func()) {
 	}
 }
 
-// readKeys reads a file with one base64 key per line. It ignores empty lines and lines that start with #.
-func readKeys(path string) (*transport.Keyring, error) {
+// readKeys reads a file with one base64 key per line. It ignores empty lines and lines that start with #. It
+// only warns about a doubtful key, because the cluster may already be using that key.
+func readKeys(path string, log *slog.Logger) (*transport.Keyring, error) {
 	text, err := readText(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w: check --shared-keys", err)
 	}
 	const advice = "the --shared-keys file must have one key per line; generate one with \"openssl rand -base64 32\""
 	var keys [][]byte
-	for i, line := range strings.Split(string(text), "\n") {
+	lines := strings.Split(string(text), "\n")
+	for i, line := range lines {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue
@@ -150,6 +152,12 @@ func readKeys(path string) (*transport.Keyring, error) {
 			// Do not include the line in the error, because it may be a secret.
 			return nil, fmt.Errorf("%s:%d: invalid base64: %s", path, i+1, advice)
 		}
+		switch at := fmt.Sprintf("%s:%d", path, i+1); {
+		case i > 0 && isWrapped(strings.TrimSpace(lines[i-1]), line):
+			log.Warn("shared key looks like the rest of the previous line, but counts as a separate key; "+advice, "line", at)
+		case len(key) < 32 && !strings.HasSuffix(line, "="): // any 28 letters and digits are valid base64
+			log.Warn("shared key is short and may be a password, which anyone who can connect could guess; "+advice, "line", at)
+		}
 		keys = append(keys, key)
 	}
 	keyring, err := transport.NewKeyring(keys...)
@@ -157,4 +165,12 @@ func readKeys(path string) (*transport.Keyring, error) {
 		return nil, fmt.Errorf("%s: %w: %s", path, err, advice)
 	}
 	return keyring, nil
+}
+
+// isWrapped reports whether two consecutive lines look like one base64 text that was wrapped, as openssl does after 64
+// characters and base64 after 76.
+func isWrapped(first, second string) bool {
+	isHex := strings.Trim(first, "0123456789abcdef") == "" // the 64 characters of "openssl rand -hex 32" are a whole key
+	isFull := (len(first) == 64 || len(first) == 76) && first[0] != '#' && !strings.HasSuffix(first, "=")
+	return isFull && !isHex && len(second) < len(first)
 }

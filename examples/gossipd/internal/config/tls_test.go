@@ -85,14 +85,14 @@ func TestTLSFiles(t *testing.T) {
 			write(t, dir, name, c.save(string(text)))
 		}
 		s := Settings{ca: dir + "/ca.pem", cert: dir + "/node.pem", key: dir + "/node.key"}
-		if _, err := s.TLS(); !strings.Contains(errorText(err), c.want) || (err != nil) != (c.want != "") {
+		if _, err := s.TLS(slog.New(slog.DiscardHandler)); !strings.Contains(errorText(err), c.want) || (err != nil) != (c.want != "") {
 			t.Errorf("%s: error %v, want %q in it", c.name, err, c.want)
 		}
 		if c.want != "" {
 			continue
 		}
 		s.cert, s.key = s.key, s.cert
-		if _, err := s.TLS(); !strings.Contains(errorText(err), "node.key has no certificate: ") {
+		if _, err := s.TLS(slog.New(slog.DiscardHandler)); !strings.Contains(errorText(err), "node.key has no certificate: ") {
 			t.Errorf("%s: error %v of a key in place of a certificate, want the file in it", c.name, err)
 		}
 	}
@@ -114,7 +114,7 @@ func TestSharedKeys(t *testing.T) {
 		{name: "certificates, too", text: key, ca: "ca.pem", want: "both certificates and shared keys"},
 	} {
 		s := Settings{sharedKeys: write(t, t.TempDir(), "shared.key", c.text), ca: c.ca}
-		config, err := s.TLS()
+		config, err := s.TLS(slog.New(slog.DiscardHandler))
 		if !strings.Contains(errorText(err), c.want) || (err != nil) != (c.want != "") {
 			t.Errorf("%s: error %v, want %q in it", c.name, err, c.want)
 		}
@@ -123,7 +123,7 @@ func TestSharedKeys(t *testing.T) {
 		}
 	}
 	s := Settings{sharedKeys: filepath.Join(t.TempDir(), "none")}
-	if _, err := s.TLS(); err == nil {
+	if _, err := s.TLS(slog.New(slog.DiscardHandler)); err == nil {
 		t.Error("a missing key file did not cause an error")
 	}
 }
@@ -134,7 +134,7 @@ func TestWatchTLS(t *testing.T) {
 		dir, renewed := t.TempDir(), t.TempDir()
 		certify(t, dir, "node.test")
 		s := Settings{ca: dir + "/ca.pem", cert: dir + "/node.pem", key: dir + "/node.key"}
-		config, err := s.TLS()
+		config, err := s.TLS(slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,7 +172,7 @@ func TestServerName(t *testing.T) {
 	certify(t, dir, "gossip.example")
 	for name, want := range map[string]bool{"": false, "gossip.example": true, "web.example": false} {
 		s := Settings{ca: dir + "/ca.pem", cert: dir + "/node.pem", key: dir + "/node.key", serverName: name}
-		config, err := s.TLS()
+		config, err := s.TLS(slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

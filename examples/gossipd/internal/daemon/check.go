@@ -27,7 +27,7 @@ func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 	if err == nil {
 		d.Warn(d.log)
 	}
-	security, tlsErr := d.TLS()
+	security, tlsErr := d.TLS(d.log)
 	return cfg, security, errors.Join(err, tlsErr, d.checkOwner())
 }
 
