@@ -41,6 +41,9 @@ type Keyring struct {
 //
 // Keys must be random, such as 32 bytes from crypto/rand. Do not use a password: anyone who can connect to a node
 // can run an offline guessing attack against its key.
+//
+// Shared keys need Ed25519. NewKeyring returns an error in a program that imports crypto/tls/fipsonly, which forbids
+// that algorithm. Go's native FIPS 140-3 mode (GODEBUG=fips140) allows it.
 func NewKeyring(keys ...[]byte) (*Keyring, error) {
 	k := new(Keyring)
 	if err := k.Set(keys...); err != nil {
@@ -65,6 +68,12 @@ func (k *Keyring) Set(keys ...[]byte) error {
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("set shared keys: %w", err)
+	}
+	// Ask package tls now whether it would sign with the key. Otherwise every handshake would fail later.
+	hello := tls.ClientHelloInfo{SupportedVersions: []uint16{tls.VersionTLS13}, SignatureSchemes: []tls.SignatureScheme{tls.Ed25519}}
+	if err := hello.SupportsCertificate(&certs[0]); err != nil {
+		return fmt.Errorf("set shared keys: this program's TLS does not allow Ed25519, as with crypto/tls/fipsonly: "+
+			"use certificates, or GODEBUG=fips140=on instead of BoringCrypto: %v", err)
 	}
 	k.certs.Store(&certs)
 	return nil
