@@ -81,15 +81,37 @@ func ASCII(host string) string {
 	for i, part := range parts {
 		isForeign := strings.ContainsFunc(part, func(c rune) bool { return c > unicode.MaxASCII })
 		if isForeign && !strings.ContainsFunc(part, unicode.IsSpace) {
-			parts[i] = punycode(strings.ToLower(part))
+			label, port, hasPort := strings.Cut(part, ":")
+			parts[i] = punycode(strings.ToLower(mapLabel(label)))
+			if hasPort {
+				parts[i] += ":" + port
+			}
 		}
 	}
 	return strings.Join(parts, ".")
 }
 
-// punycode encodes one label of a host name. The standard library exposes its Punycode encoder only through the
-// Host header of an HTTP request, so punycode writes a request and parses it back. Using an IDNA library instead
-// would add a dependency to every program that embeds a node.
+// mapLabel converts one label of a host name by the IDNA rules for lookups, which give all spellings of a name the
+// same ASCII form: a letter followed by a combining accent becomes one accented letter, for example. A label that
+// these rules reject, such as one with an underscore, is returned unchanged.
+//
+// The standard library applies the rules only to the address that an HTTP client dials, so mapLabel starts a request
+// and records the address instead of connecting. Using an IDNA library would add a dependency to every program that
+// embeds a node.
+func mapLabel(label string) string {
+	mapped := label
+	t := &http.Transport{DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
+		if host, _, err := net.SplitHostPort(address); err == nil {
+			mapped = host
+		}
+		return nil, errors.ErrUnsupported
+	}}
+	_, _ = t.RoundTrip(&http.Request{URL: &url.URL{Scheme: "http", Host: label}, Header: http.Header{}}) // always fails
+	return mapped
+}
+
+// punycode encodes a label that mapLabel has rejected, and returns an ASCII label unchanged. The standard library
+// exposes its plain Punycode encoder only through the Host header, so punycode writes a request and parses it back.
 func punycode(part string) string {
 	var text bytes.Buffer
 	if err := (&http.Request{URL: &url.URL{Host: part}}).Write(&text); err != nil {
