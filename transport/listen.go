@@ -34,7 +34,7 @@ func Listen(address string) (net.Listener, error) {
 	lock := path + ".starting"
 	unlock, err := system.Lock(lock)
 	if errors.Is(err, system.ErrLocked) {
-		return nil, fmt.Errorf("listen unix %s: another process is starting to listen there: %w", path, syscall.EADDRINUSE)
+		return nil, fmt.Errorf("listen unix %s: another process is starting to listen there: %w", path, system.EADDRINUSE)
 	}
 	// Proceed without the lock if the directory is not writable or the file system does not support locks.
 	if err == nil {
@@ -72,7 +72,7 @@ func (s *socket) Close() error {
 func listenUnix(path string) (net.Listener, error) {
 	l, err := net.Listen("unix", path)
 	err = system.SocketError(err)
-	if errors.Is(err, syscall.EADDRINUSE) && isStale(path) {
+	if errors.Is(err, system.EADDRINUSE) && isStale(path) {
 		if err := os.Remove(path); err != nil {
 			return nil, fmt.Errorf("%w: delete this stale socket file manually", err)
 		}
@@ -94,5 +94,5 @@ func isStale(path string) bool {
 	if err == nil {
 		conn.Close()
 	}
-	return errors.Is(system.SocketError(err), syscall.ECONNREFUSED)
+	return errors.Is(system.SocketError(err), system.ECONNREFUSED)
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"syscall"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -210,7 +209,7 @@ func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 
 // refused calls the function registered with OnRefused, unless err only means that the connection was closed.
 func (t *Transport) refused(conn net.Conn, err error) {
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
+	if endpoint.IsDisconnect(err) {
 		return
 	}
 	t.mu.Lock()

@@ -9,7 +9,8 @@
 //	g, err := gossip.New(gossip.Config{Transport: t, ...})
 //
 // This transport cannot talk to grpctransport, so all nodes of a cluster must use the same one. Choose
-// grpctransport if nodes share a port with other gRPC services, or reach each other through HTTP/2 proxies.
+// grpctransport if nodes share a port with other gRPC services, or reach each other through HTTP/2 proxies (its
+// documentation has the setting that nginx needs).
 //
 // # TLS
 //
@@ -25,6 +26,11 @@
 // common name is used, and if it has no common name either, its DNS names.
 //
 // If you have no CA, use shared keys instead; see [transport.Keyring].
+//
+// # Buffers
+//
+// If a nearby peer stops receiving, the operating system buffers up to about 1.6 MiB of frames for the link, and then
+// Send blocks. On Linux, the buffer grows with round-trip times above 50 ms, up to about 8 MiB.
 //
 // # Wire format
 //

@@ -41,7 +41,9 @@ type link struct {
 	in      reader
 }
 
-// maxUnread is the maximum number of bytes that a peer may have sent but Recv has not read yet. Without a limit,
+// maxUnread is the receive buffer size that a link requests, in bytes. It limits what a peer may have sent but Recv
+// has not read yet. Linux doubles the size to allow for its bookkeeping, and large frames need little of that
+// allowance, so a link can hold up to twice maxUnread, plus what the sender has queued. Without a limit,
 // Linux would queue up to 32 MB of increasingly stale frames for a receiver that is briefly slow. A peer can send
 // this much per round trip, which is 19 MB/s at a round-trip time of 40 ms. On Linux, unreadLimit raises the limit
 // for longer round trips. An idle link does not allocate this memory.

@@ -23,9 +23,9 @@ func unreadLimit(roundTrip time.Duration) int {
 	return int(min(max(roundTrip, 50*time.Millisecond)*maxUnread/(50*time.Millisecond), 4<<20))
 }
 
-// limitQueue limits how much data the kernel queues for a slow peer: unreadLimit bytes on the receiving side and
-// maxUnsent bytes on the sending side. It does not limit the TCP send buffer as a whole, because the peer's receive
-// window already limits the bytes in flight.
+// limitQueue limits how much data the kernel queues for a slow peer: up to twice unreadLimit bytes on the receiving
+// side (see maxUnread), and maxUnsent bytes on the sending side. It does not limit the TCP send buffer as a whole,
+// because the peer's receive window already limits the bytes in flight.
 func limitQueue(conn net.Conn) {
 	c, ok := conn.(syscall.Conn)
 	if !ok {

@@ -6,12 +6,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"reflect"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
@@ -263,7 +261,7 @@ func (t *Transport) endHandshake(conn net.Conn) {
 
 // refused calls the function registered with OnRefused, unless err only means that the connection was closed.
 func (t *Transport) refused(from transport.Addr, err error) {
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
+	if endpoint.IsDisconnect(err) {
 		return
 	}
 	t.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"syscall"
@@ -61,14 +62,14 @@ func DialError(to transport.Addr, err error) error {
 // are temporary. The exceptions mean that the listening socket itself is invalid. Errors that do not come from the
 // operating system are permanent, because custom listeners use them to report that they are closed.
 func IsTemporary(err error) bool {
-	var errno syscall.Errno
-	if !errors.As(err, &errno) {
+	if _, ok := system.Errno(err); !ok {
 		return false
 	}
-	switch errno {
-	case syscall.EBADF, syscall.EINVAL, syscall.ENOTSOCK,
-		10009, 10022, 10038: // the Winsock codes for the same three errors
-		return false
-	}
-	return true
+	err = system.SocketError(err)
+	return !errors.Is(err, system.EBADF) && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, system.ENOTSOCK)
+}
+
+// IsDisconnect reports whether err only means that either side closed or reset the connection, as health checks do.
+func IsDisconnect(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(system.SocketError(err), system.ECONNRESET)
 }

@@ -12,15 +12,22 @@ var ErrLocked = errors.New("locked")
 
 // windowsErrors maps Winsock error codes to the portable constants in package syscall, which have different values
 // on Windows.
-var windowsErrors = map[syscall.Errno]syscall.Errno{
-	10048: syscall.EADDRINUSE, 10061: syscall.ECONNREFUSED, 10065: syscall.EHOSTUNREACH,
+var windowsErrors = map[syscall.Errno]error{
+	10009: EBADF,
+	10022: syscall.EINVAL,
+	10024: syscall.EMFILE,
+	10038: ENOTSOCK,
+	10048: EADDRINUSE,
+	10053: ECONNRESET, // WSAECONNABORTED, which Windows also reports after a reset
+	10054: ECONNRESET,
+	10061: ECONNREFUSED,
+	10065: EHOSTUNREACH,
 }
 
 // SocketError makes errors.Is work with portable constants, such as syscall.EADDRINUSE, on Windows. If err has a
 // known Winsock error code, the result wraps both err and the portable constant. Otherwise SocketError returns err.
 func SocketError(err error) error {
-	var errno syscall.Errno
-	if errors.As(err, &errno) && windowsErrors[errno] != 0 {
+	if errno, ok := Errno(err); ok && windowsErrors[errno] != nil {
 		return fmt.Errorf("%w: %w", err, windowsErrors[errno])
 	}
 	return err

@@ -1,0 +1,17 @@
+package system
+
+import "syscall"
+
+// Plan 9 reports errors as strings, and package syscall has no names for these.
+const (
+	EADDRINUSE   = syscall.ErrorString("address in use")              // another socket has the address
+	ECONNREFUSED = syscall.ErrorString("connection refused")          // nothing listens at the address
+	ECONNRESET   = syscall.ErrorString("connection reset")            // the peer reset the connection
+	EHOSTUNREACH = syscall.ErrorString("no route")                    // there is no route to the host
+	ENFILE       = syscall.ErrorString("no free devices")             // the system has run out of file descriptors
+	EBADF        = syscall.ErrorString("fd out of range or not open") // the file descriptor is not open
+	ENOTSOCK     = syscall.ErrorString("inappropriate use of fd")     // the file descriptor is not a socket
+)
+
+// Errno reports false, because Plan 9 has no error codes.
+func Errno(error) (errno syscall.Errno, ok bool) { return 0, false }
