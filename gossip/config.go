@@ -330,10 +330,13 @@ func (c Config) complete() (Config, error) {
 	bad.fill("Limits.WriteRate", &l.WriteRate, 0)
 	bad.fillBytes("Limits.Bytes", &l.Bytes, defaultBytes)
 	bad.fillBytes("Limits.WriterBytes", &l.WriterBytes, 0)
-	info := l.Key + l.Value
-	bad.addIf(l.Frame < info+frameOverhead, "Limits.Frame (%d bytes) is too small for the largest entry: "+
+	for _, count := range []*int{&c.MaxPeers, &l.Infos, &l.Origins, &l.Tombstones, &l.Commands, &l.WriteRate} {
+		*count = min(*count, maxCount)
+	}
+	info := int64(l.Key) + int64(l.Value) // may not fit in a 32-bit int
+	bad.addIf(int64(l.Frame) < info+frameOverhead, "Limits.Frame (%d bytes) is too small for the largest entry: "+
 		"Key %d and Value %d require %d", l.Frame, l.Key, l.Value, info+frameOverhead)
-	bad.addIf(l.CommandBytes < info, "Limits.CommandBytes (%d bytes) is too small for the largest entry: "+
+	bad.addIf(int64(l.CommandBytes) < info, "Limits.CommandBytes (%d bytes) is too small for the largest entry: "+
 		"Key %d and Value %d require %d", l.CommandBytes, l.Key, l.Value, info)
 
 	t := &c.Timers
@@ -400,6 +403,10 @@ func (p *problems) fillDuration(name string, field *time.Duration, value, lower,
 // maxNumber is the upper bound for the integer fields of a Config, chosen so that sums and small multiples do not
 // overflow.
 const maxNumber = 1 << 60
+
+// maxCount does the same for counts on a 32-bit platform, where it is 268,435,456. Larger counts are lowered instead
+// of rejected, because they are valid on other platforms, and no 32-bit process can hold that many items.
+const maxCount = math.MaxInt/8 + 1
 
 // fill sets *field to value if it is zero. A negative or excessive field is recorded as a problem.
 func (p *problems) fill(name string, field *int, value int) {

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -238,8 +238,8 @@ func reasonText(err error) string {
 // unreachable reports whether a dial failed because nothing responded at the address. Other failures, such as an
 // expired certificate or a shortage of file descriptors, may be this node's own fault.
 func unreachable(err error) bool {
-	return errors.Is(err, errNoResponseYet) || errors.Is(err, syscall.ECONNREFUSED) ||
-		errors.Is(err, syscall.EHOSTUNREACH) || timedOut(err)
+	return errors.Is(err, errNoResponseYet) || errors.Is(err, system.ECONNREFUSED) ||
+		errors.Is(err, system.EHOSTUNREACH) || timedOut(err)
 }
 
 // A timeoutError reports that the node gave up on a dial after the given time. The node cancels the dial's context

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -113,5 +114,5 @@ func (d *dials) failed(k *dialing, err error) {
 
 // outOfFiles reports whether err means that the process or the system has run out of file descriptors.
 func outOfFiles(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, system.ENFILE)
 }

@@ -63,7 +63,7 @@ type socket struct {
 func (s *socket) Close() error {
 	s.close.Do(func() {
 		if now, err := os.Lstat(s.path); err != nil || !os.SameFile(now, s.own) {
-			s.SetUnlinkOnClose(false)
+			system.KeepSocketFile(s.UnixListener)
 		}
 	})
 	return s.UnixListener.Close()

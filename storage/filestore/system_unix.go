@@ -6,6 +6,8 @@ import (
 	"errors"
 	"os"
 	"syscall"
+
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 )
 
 // rename renames a file, replacing any existing file at the new path. The rename is not durable until syncDir is
@@ -24,7 +26,7 @@ func syncDir(dir string, sync func(*os.File) error) error {
 		return err
 	}
 	err = sync(f)
-	if errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EBADF) {
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, system.EBADF) {
 		err = nil
 	}
 	return errors.Join(err, f.Close())

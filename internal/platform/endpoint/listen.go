@@ -62,7 +62,7 @@ func DialError(to transport.Addr, err error) error {
 // are temporary. The exceptions mean that the listening socket itself is invalid. Errors that do not come from the
 // operating system are permanent, because custom listeners use them to report that they are closed.
 func IsTemporary(err error) bool {
-	if _, ok := system.Errno(err); !ok {
+	if !system.HasErrno(err) {
 		return false
 	}
 	err = system.SocketError(err)

@@ -1,6 +1,9 @@
 package system
 
-import "syscall"
+import (
+	"net"
+	"syscall"
+)
 
 // Plan 9 reports errors as strings, and package syscall has no names for these.
 const (
@@ -13,5 +16,11 @@ const (
 	ENOTSOCK     = syscall.ErrorString("inappropriate use of fd")     // the file descriptor is not a socket
 )
 
-// Errno reports false, because Plan 9 has no error codes.
-func Errno(error) (errno syscall.Errno, ok bool) { return 0, false }
+// SocketError returns err, because Plan 9 has no error codes to translate.
+func SocketError(err error) error { return err }
+
+// HasErrno reports false, because Plan 9 has no error codes.
+func HasErrno(error) bool { return false }
+
+// KeepSocketFile does nothing, because Plan 9 has no Unix sockets.
+func KeepSocketFile(*net.UnixListener) {}
