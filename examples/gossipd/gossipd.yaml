@@ -26,7 +26,10 @@ keep: ["config:"]         # prefixes of the keys to persist
 # max-writer-bytes: 10MiB
 # max-write-rate: 1000
 
-# Mutual TLS. Enable it on all nodes or on none.
+# Encrypt links with a shared key, on all nodes or on none. Create the file with: openssl rand -base64 32
+# shared-keys: /etc/gossipd/shared.key
+
+# Or use mutual TLS with certificates, again on all nodes or on none.
 # tls-cert: /etc/gossipd/node.pem
 # tls-key: /etc/gossipd/node.key
 # tls-ca: /etc/gossipd/ca.pem

@@ -114,6 +114,9 @@ func usageRows(u api.Usage) [][]string {
 		flag += " on " + api.Printable(u.LimitedBy)
 	}
 	rows := [][]string{{"data", fraction(u.Bytes, u.MaxBytes, flag) + " in " + countKeys(u.Keys)}}
+	if u.MaxBytes > 0 && u.Bytes >= u.MaxBytes-u.MaxBytes/5 {
+		rows = append(rows, []string{"nearly full", "writes that do not fit are refused: delete keys, or give all nodes more memory"})
+	}
 	if u.Incomplete {
 		rows = append(rows, []string{"missing keys", noRoom})
 	}

@@ -41,7 +41,7 @@ If the daemon stops, or closes the watch because its output is not being read (s
 run"), watch exits with status 1. With --reconnect or --exec, watch instead reconnects when the daemon is ready,
 and reports whatever changed in between, including deletions. Keys that expired are reported as deleted.`,
 		Example: `  gossipd watch --exec 'printf "%s\n" "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY_LINE" >>changes.log' config:
-  gossipd watch --exec 'cat >motd' motd`,
+  gossipd watch --exec '[ "$GOSSIPD_KEY" != motd ] || cat >motd' motd   # the argument is a prefix, so check the key`,
 		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if command == "" {

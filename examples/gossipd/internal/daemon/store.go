@@ -52,7 +52,7 @@ func (d *Daemon) checkOwner() error {
 		return nil
 	}
 	return config.Error{Err: fmt.Errorf("%s belongs to node %q, not %q: to keep using its data, "+
-		"use --name %[2]s, or --keep-id if the host name changes on every start. "+
+		"use --name %[2]s, or --keep-id to rename the node or if its host name changes on every start. "+
 		"If %[2]s is still running, choose another --store", d.Store, owner.Name, d.Name)}
 }
 
