@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"math"
 	"time"
 
 	bclock "github.com/benbjohnson/clock"
@@ -25,3 +26,11 @@ type mock struct {
 }
 
 func (c mock) Advance(d time.Duration) { c.m.Add(d) }
+
+// AfterFunc creates the timer with a distant deadline, and then resets it. The Mock schedules a timer before it
+// stores the function, and without a lock, so a timer that is due could otherwise fire without calling f.
+func (c mock) AfterFunc(d time.Duration, f func()) Timer {
+	t := c.Clock.AfterFunc(math.MaxInt64, f)
+	t.Reset(d)
+	return t
+}
