@@ -54,7 +54,7 @@ func FuzzDecode(f *testing.F) {
 			frame.NodeID, frame.Addr = 0, wire.Addr{}
 		}
 		encoded := encode(frame)
-		lim.Frame = len(encoded)
+		lim.Frame = max(lim.Frame, len(encoded)) // the limit also applies to the size that a fragment declares
 		again, err := wire.Decode(encoded, lim)
 		frame.Size = len(encoded)
 		if err != nil || !reflect.DeepEqual(again, frame) {
