@@ -13,6 +13,7 @@ func TestAdvertiseThatNobodyCanDial(t *testing.T) {
 	for _, address := range []string{
 		"127.0.0.1:99999", "127.0.0.1:-1", "127.0.0.1:0", "127.0.0.1:1.5", "0.0.0.0", "::", "[::]", "", "7946",
 		"256.0.0.1", "http://web-1", "http://web-1:80", "web 1", "web-1,web-2", " web-1:80", "127.0.0.1/8", "[::1",
+		"::1", "127.0.0.2", // the listener is bound to another loopback address
 	} {
 		tr, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{Advertise: transport.MakeAddr("tcp", address)})
 		if err == nil {
@@ -23,7 +24,7 @@ func TestAdvertiseThatNobodyCanDial(t *testing.T) {
 }
 
 func TestAdvertiseHostWithoutPort(t *testing.T) {
-	for host, want := range map[string]string{"127.0.0.1": "127.0.0.1:", "::1": "[::1]:", "[::1]": "[::1]:", "web-1": "web-1:"} {
+	for host, want := range map[string]string{"127.0.0.1": "127.0.0.1:", "fd00::1": "[fd00::1]:", "[fd00::1]": "[fd00::1]:", "web-1": "web-1:"} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)

@@ -58,9 +58,13 @@ func withPort(a transport.Addr, listening net.Addr) (transport.Addr, error) {
 	if hasPort {
 		return a, nil
 	}
-	_, port, err := net.SplitHostPort(listening.String())
+	bound, port, err := net.SplitHostPort(listening.String())
 	if err != nil || !strings.HasPrefix(listening.Network(), "tcp") {
 		return a, fmt.Errorf("peers cannot dial %s: advertise a port, because the listener has none", a)
+	}
+	// Any other address may be translated to the listener's on the way, but a loopback address is not.
+	if ip, own := net.ParseIP(host), net.ParseIP(bound); ip.IsLoopback() && own != nil && !own.IsUnspecified() && !own.Equal(ip) {
+		return a, fmt.Errorf("peers cannot dial %s, because the node listens only on %s", a, bound)
 	}
 	return transport.MakeAddr(a.Network(), net.JoinHostPort(host, port)).WithServerName(a.ServerName()), nil
 }
