@@ -4,7 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261226050144-68aa8f6bd49f
+	github.com/grapevine-go/grapevine v0.0.0-20261226085007-b49078580182
 	github.com/quic-go/quic-go v0.67.0
 )
 
