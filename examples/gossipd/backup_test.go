@@ -213,7 +213,8 @@ func TestCommandsBeforeCatchUp(t *testing.T) {
 	p.want("written: 1", "import", backup)
 }
 
-// TestImportFuture checks that a timestamp in the future is reported, and does not pass to later writes of the key.
+// TestImportFuture checks that a timestamp in the future is reported, and that importing it again does not undo a
+// later write.
 func TestImportFuture(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
@@ -227,7 +228,6 @@ func TestImportFuture(t *testing.T) {
 	p.want(`"expires":"`+expires+`"`, "export", "k")
 	p.want(`"written":"2020-01-01T00:00:00Z"`, "export", "old")
 	p.want("", "put", "k", "2")
-	if out, _ := p.run("export", "k"); !strings.Contains(out, `"text":"2"`) || strings.Contains(out, written[:len("2006-01-02")]) {
-		t.Errorf("after a put, export prints %q, want the new value and the current time", out)
-	}
+	p.want(`time in the future`, "import", backup)
+	p.want(`"text":"2"`, "export", "k")
 }

@@ -94,8 +94,7 @@ type Imported struct {
 	// long, so the import cannot tell whether they were deleted or lost.
 	Forgotten int `json:"forgotten,omitempty"`
 
-	// Future counts the entries whose write time was in the future, and was replaced by the current time. Each is
-	// also counted under its outcome.
+	// Future counts the entries whose write time was in the future. Each is also counted under its outcome.
 	Future int `json:"future,omitempty"`
 
 	// NoEnd reports that the backup does not end with the line that gives its entry count, so it may be truncated.

@@ -28,8 +28,8 @@ const (
 	maxText     = 1 << 20
 	maxBadLines = 10 // an import stops after this many invalid lines
 
-	// maxFuture is how far in the future an imported timestamp may be. It allows for the difference between the
-	// clocks of the exporting and the importing machine.
+	// maxFuture is how far in the future an imported timestamp may be without a warning. It allows for the
+	// difference between the clocks of the exporting and the importing machine.
 	maxFuture = time.Minute
 )
 
@@ -170,7 +170,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	}
 	done.NoEnd = truncated
 	if done.Future > 0 {
-		slog.Warn("imported entries that are dated in the future with the current time; check the backup and this node's clock",
+		slog.Warn("imported entries that are dated in the future; check the backup and this node's clock",
 			"count", done.Future)
 	}
 	if len(bad) > 0 {
@@ -182,7 +182,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 
 // restoreOne writes one backup entry and increments the counter in "done" that matches the outcome. If isNew is
 // true, the entry is written with the current time. Otherwise it keeps its original timestamp, so that it cannot
-// replace a newer value, unless that timestamp is in the future.
+// replace a newer value.
 func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, done *api.Imported) error {
 	now := time.Now()
 	if !line.Expires.IsZero() && !line.Expires.After(now) {
@@ -196,10 +196,9 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 	if isNew {
 		line.Written = time.Time{}
 	}
-	// Later writes of the key would inherit a timestamp in the future, and other nodes would report this node's
-	// clock as wrong.
+	// Report a timestamp in the future, but keep it. With the current time instead, importing the backup again would
+	// undo later writes.
 	if line.Written.Sub(now) > maxFuture {
-		line.Written = now
 		done.Future++
 	}
 	info := gossip.Info{Value: value, Stamp: line.Written}
