@@ -279,24 +279,30 @@ type Capability int32
 
 const (
 	Capability_CAPABILITY_NONE       Capability = 0
-	Capability_CAPABILITY_FRAGMENTS  Capability = 1 // the node reassembles Fragment messages
-	Capability_CAPABILITY_INTERLEAVE Capability = 2 // the node waits for a parent whose link is busy, so origins may take turns
-	Capability_CAPABILITY_WITHHELD   Capability = 4 // the node accepts a Withheld marker in place of a write
+	Capability_CAPABILITY_FRAGMENTS  Capability = 1  // the node reassembles Fragment messages
+	Capability_CAPABILITY_INTERLEAVE Capability = 2  // the node waits for a parent whose link is busy, so origins may take turns
+	Capability_CAPABILITY_WITHHELD   Capability = 4  // the node accepts a Withheld marker in place of a write
+	Capability_CAPABILITY_ZONES      Capability = 8  // the node routes by the zone in its Locality
+	Capability_CAPABILITY_DIAL_ONLY  Capability = 16 // the node can be a hub for nodes that set dial_only
 )
 
 // Enum value maps for Capability.
 var (
 	Capability_name = map[int32]string{
-		0: "CAPABILITY_NONE",
-		1: "CAPABILITY_FRAGMENTS",
-		2: "CAPABILITY_INTERLEAVE",
-		4: "CAPABILITY_WITHHELD",
+		0:  "CAPABILITY_NONE",
+		1:  "CAPABILITY_FRAGMENTS",
+		2:  "CAPABILITY_INTERLEAVE",
+		4:  "CAPABILITY_WITHHELD",
+		8:  "CAPABILITY_ZONES",
+		16: "CAPABILITY_DIAL_ONLY",
 	}
 	Capability_value = map[string]int32{
 		"CAPABILITY_NONE":       0,
 		"CAPABILITY_FRAGMENTS":  1,
 		"CAPABILITY_INTERLEAVE": 2,
 		"CAPABILITY_WITHHELD":   4,
+		"CAPABILITY_ZONES":      8,
+		"CAPABILITY_DIAL_ONLY":  16,
 	}
 )
 
@@ -860,6 +866,7 @@ type NodeDescriptor struct {
 	Capabilities  uint64                 `protobuf:"varint,20,opt,name=capabilities,proto3" json:"capabilities,omitempty"`         // set automatically to the sum of the Capability values that the node supports
 	MaxBytes      uint64                 `protobuf:"varint,21,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // set automatically to the node's limit on the size of all entries; 0 means no limit
 	Meta          []byte                 `protobuf:"bytes,22,opt,name=meta,proto3" json:"meta,omitempty"`                          // optional metadata of the application, in any encoding
+	DialOnly      bool                   `protobuf:"varint,23,opt,name=dial_only,json=dialOnly,proto3" json:"dial_only,omitempty"` // set automatically by nodes that must not be dialed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -962,6 +969,13 @@ func (x *NodeDescriptor) GetMeta() []byte {
 		return x.Meta
 	}
 	return nil
+}
+
+func (x *NodeDescriptor) GetDialOnly() bool {
+	if x != nil {
+		return x.DialOnly
+	}
+	return false
 }
 
 // KeyValue is one element of a SystemConfig.
@@ -1139,6 +1153,8 @@ type Hello struct {
 	MaxValue         uint64                 `protobuf:"varint,20,opt,name=max_value,json=maxValue,proto3" json:"max_value,omitempty"`                         // largest value that the sender accepts, in bytes, or 0 if unspecified
 	Capabilities     uint64                 `protobuf:"varint,21,opt,name=capabilities,proto3" json:"capabilities,omitempty"`                                 // the optional features that the sender supports, as a sum of Capability values
 	PingInterval     int64                  `protobuf:"varint,22,opt,name=ping_interval,json=pingInterval,proto3" json:"ping_interval,omitempty"`             // the sender's ping interval in nanoseconds; both ends send at the shorter one
+	DialOnly         bool                   `protobuf:"varint,23,opt,name=dial_only,json=dialOnly,proto3" json:"dial_only,omitempty"`                         // the sender cannot be dialed, and is not part of the ring
+	JoinZone         string                 `protobuf:"bytes,24,opt,name=join_zone,json=joinZone,proto3" json:"join_zone,omitempty"`                          // the zone in which the sender would prefer to join, if any
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1311,6 +1327,20 @@ func (x *Hello) GetPingInterval() int64 {
 		return x.PingInterval
 	}
 	return 0
+}
+
+func (x *Hello) GetDialOnly() bool {
+	if x != nil {
+		return x.DialOnly
+	}
+	return false
+}
+
+func (x *Hello) GetJoinZone() string {
+	if x != nil {
+		return x.JoinZone
+	}
+	return ""
 }
 
 // Fragment is one piece of an encoded Request or Response. The pieces of a frame are sent in order. Unfragmented
@@ -2686,7 +2716,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\";\n" +
 	"\bLocality\x12/\n" +
-	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xf3\x02\n" +
+	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\x90\x03\n" +
 	"\x0eNodeDescriptor\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12=\n" +
 	"\aaddress\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\aaddress\x125\n" +
@@ -2697,7 +2727,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\aforgets\x18\x13 \x01(\bR\aforgets\x12\"\n" +
 	"\fcapabilities\x18\x14 \x01(\x04R\fcapabilities\x12\x1b\n" +
 	"\tmax_bytes\x18\x15 \x01(\x04R\bmaxBytes\x12\x12\n" +
-	"\x04meta\x18\x16 \x01(\fR\x04meta\"N\n" +
+	"\x04meta\x18\x16 \x01(\fR\x04meta\x12\x1b\n" +
+	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\"N\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.grapevine.gossip.v1.ValueR\x05value\"E\n" +
@@ -2705,7 +2736,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x06values\x18\x01 \x03(\v2\x1d.grapevine.gossip.v1.KeyValueR\x06values\"Z\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
-	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\"\xb9\x05\n" +
+	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\"\xf3\x05\n" +
 	"\x05Hello\x12\x1f\n" +
 	"\vmin_version\x18\x01 \x01(\rR\n" +
 	"minVersion\x12\x1f\n" +
@@ -2732,7 +2763,9 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\amax_key\x18\x13 \x01(\x04R\x06maxKey\x12\x1b\n" +
 	"\tmax_value\x18\x14 \x01(\x04R\bmaxValue\x12\"\n" +
 	"\fcapabilities\x18\x15 \x01(\x04R\fcapabilities\x12#\n" +
-	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\"Z\n" +
+	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\x12\x1b\n" +
+	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\x12\x1b\n" +
+	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\"Z\n" +
 	"\bFragment\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -2898,13 +2931,15 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"NOT_MEMBER\x10\v\x12\x11\n" +
 	"\rWRONG_NODE_ID\x10\f\x12\n" +
 	"\n" +
-	"\x06BARRED\x10\r*o\n" +
+	"\x06BARRED\x10\r*\x9f\x01\n" +
 	"\n" +
 	"Capability\x12\x13\n" +
 	"\x0fCAPABILITY_NONE\x10\x00\x12\x18\n" +
 	"\x14CAPABILITY_FRAGMENTS\x10\x01\x12\x19\n" +
 	"\x15CAPABILITY_INTERLEAVE\x10\x02\x12\x17\n" +
-	"\x13CAPABILITY_WITHHELD\x10\x04*%\n" +
+	"\x13CAPABILITY_WITHHELD\x10\x04\x12\x14\n" +
+	"\x10CAPABILITY_ZONES\x10\b\x12\x18\n" +
+	"\x14CAPABILITY_DIAL_ONLY\x10\x10*%\n" +
 	"\x04Mode\x12\b\n" +
 	"\x04LAZY\x10\x00\x12\t\n" +
 	"\x05EAGER\x10\x01\x12\b\n" +

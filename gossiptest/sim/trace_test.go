@@ -38,9 +38,9 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 		opts Options
 		want uint64
 	}{
-		{"plain", Options{}, 0xe4aae83048575c5e},
-		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x99ea757bd29238ad},
-		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x6d674ac9493efa1f},
+		{"plain", Options{}, 0x394c442abd123cfe},
+		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x29cab5ad5e87e82},
+		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0xf7ead86635592fac},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

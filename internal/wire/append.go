@@ -40,6 +40,8 @@ func AppendHello(b []byte, nodeID uint64, addr Addr, h *Hello, response bool) []
 	b = appendUint(b, helloMaxValue, uint64(h.Limits.Value))
 	b = appendUint(b, helloCapabilities, uint64(h.Caps))
 	b = appendUint(b, helloPingInterval, uint64(h.PingInterval))
+	b = appendBool(b, helloDialOnly, h.DialOnly)
+	b = appendString(b, helloJoinZone, h.JoinZone)
 	return end(b, at)
 }
 

@@ -269,11 +269,11 @@ func version2Sample() sample {
 }
 
 func capsSample() sample {
-	hello := &wire.Hello{Instance: 1, Caps: wire.CapFragments | wire.CapWithheld | 1<<63, PingInterval: 250e6}
+	hello := &wire.Hello{Instance: 1, Caps: wire.CapFragments | wire.CapWithheld | 1<<63, PingInterval: 250e6, DialOnly: true, JoinZone: "eu/b"}
 	return sample{
 		name:    "hello with capabilities, one of them unknown",
 		bytes:   wire.AppendHello(nil, 7, wire.Addr{}, hello, false),
-		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, Capabilities: 1 | 4 | 1<<63, PingInterval: 250e6}},
+		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, Capabilities: 1 | 4 | 1<<63, PingInterval: 250e6, DialOnly: true, JoinZone: "eu/b"}},
 		frame:   wire.Frame{NodeID: 7, Hello: hello},
 	}
 }

@@ -120,6 +120,10 @@ func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
 			h.Caps = Caps(r.v)
 		case helloPingInterval:
 			h.PingInterval = int64(r.v)
+		case helloDialOnly:
+			h.DialOnly = r.v != 0
+		case helloJoinZone:
+			h.JoinZone, err = text(r.bytes())
 		}
 	}
 	if err := cmp.Or(err, r.err); err != nil {

@@ -92,6 +92,8 @@ const (
 	helloMaxValue         = 20<<3 | typeVarint
 	helloCapabilities     = 21<<3 | typeVarint
 	helloPingInterval     = 22<<3 | typeVarint
+	helloDialOnly         = 23<<3 | typeVarint
+	helloJoinZone         = 24<<3 | typeBytes
 
 	fragmentSize   = 1<<3 | typeVarint
 	fragmentOffset = 2<<3 | typeVarint

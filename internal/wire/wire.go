@@ -88,8 +88,15 @@ const (
 	// CapWithheld means that the node accepts a [Withheld] marker in place of a write.
 	CapWithheld
 
+	// CapZones means that the node routes by the zone in its descriptor. Earlier releases may name a zone too, but
+	// ignore it.
+	CapZones
+
+	// CapDialOnly means that the node can be a hub for nodes that only dial out.
+	CapDialOnly
+
 	// AllCaps is the set that this release supports.
-	AllCaps = CapFragments | CapInterleave | CapWithheld
+	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly
 )
 
 // Has reports whether c includes every capability in want.
@@ -213,6 +220,8 @@ type (
 		Limits                 Limits // the sender's limits, except Items; a zero field was not sent
 		Caps                   Caps
 		PingInterval           int64 // the sender's Timers.Ping in nanoseconds, or 0 if it was not sent
+		DialOnly               bool
+		JoinZone               string
 	}
 	Member struct {
 		NodeID uint64
