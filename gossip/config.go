@@ -23,6 +23,9 @@ import (
 // MaxPeers is the default value of [Config.MaxPeers].
 const MaxPeers = 10
 
+// DefaultMaxDialOnlyPeers is the default value of [Config.MaxDialOnlyPeers].
+const DefaultMaxDialOnlyPeers = 256
+
 // Config configures a node. Only Transport is required.
 type Config struct {
 	// ClusterID identifies the cluster. The node refuses peers that have a different cluster ID. If ClusterID is
@@ -98,6 +101,17 @@ type Config struct {
 	// MaxPeers limits the number of outgoing links and, separately, the number of incoming links. If it is zero,
 	// the constant [MaxPeers] is used. With a limit of 1, a cluster of more than three nodes may fail to form.
 	MaxPeers int
+
+	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT or a
+	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. It reads
+	// and writes like any other member, and its failure is detected, but it is never dialed and does not relay
+	// entries between other nodes. At least one node of the cluster must not set DialOnly.
+	DialOnly bool
+
+	// MaxDialOnlyPeers limits the number of links from nodes that set DialOnly. These links do not count toward
+	// MaxPeers. Beyond the limit, the node refuses such a peer, which then tries another hub. If MaxDialOnlyPeers
+	// is zero, [DefaultMaxDialOnlyPeers] is used.
+	MaxDialOnlyPeers int
 
 	// Parents is the number of peers that push each writer's entries to this node. Each writer's entries spread
 	// along a tree of links, and these peers are the node's parents in that tree. It must be 1 or 2; the default is
@@ -315,6 +329,7 @@ func (c Config) complete() (Config, error) {
 	}
 	bad.fillDuration("Interval", &c.Interval, 200*time.Millisecond, time.Microsecond, day)
 	bad.fill("MaxPeers", &c.MaxPeers, MaxPeers)
+	bad.fill("MaxDialOnlyPeers", &c.MaxDialOnlyPeers, DefaultMaxDialOnlyPeers)
 	bad.fill("Parents", &c.Parents, 1)
 	bad.addIf(c.Parents > 2, "Parents is %d, want 1 or 2", c.Parents)
 
@@ -330,7 +345,9 @@ func (c Config) complete() (Config, error) {
 	bad.fill("Limits.WriteRate", &l.WriteRate, 0)
 	bad.fillBytes("Limits.Bytes", &l.Bytes, defaultBytes)
 	bad.fillBytes("Limits.WriterBytes", &l.WriterBytes, 0)
-	for _, count := range []*int{&c.MaxPeers, &l.Infos, &l.Origins, &l.Tombstones, &l.Commands, &l.WriteRate} {
+	for _, count := range []*int{
+		&c.MaxPeers, &c.MaxDialOnlyPeers, &l.Infos, &l.Origins, &l.Tombstones, &l.Commands, &l.WriteRate,
+	} {
 		*count = min(*count, maxCount)
 	}
 	info := int64(l.Key) + int64(l.Value) // may not fit in a 32-bit int
