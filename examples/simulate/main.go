@@ -64,6 +64,7 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	f.Float64Var(&o.Dial, "dial", 0, "extra time to open a connection, in one-way `latencies`; 2 models a handshake")
 	f.IntVar(&o.MaxPeers, "maxpeers", 10, "limit on a node's outbound links, and separately on its inbound links")
 	f.IntVar(&o.Zones, "zones", 1, "number of zones; the latency is multiplied by 0.1 within a zone and by 3 between zones")
+	f.BoolVar(&o.Labels, "labels", false, "with -zones, give each node a zone label")
 	f.Float64Var(&o.Loss, "loss", 0, "`fraction` of frames that are lost and retransmitted, once the cluster is stable (with -cold, from the start)")
 	f.BoolVar(&o.Datagram, "datagram", false, "do not retransmit lost frames")
 	f.DurationVar(&o.Virtual, "virtual", 0, "virtual time for which -churn and -rate run; 0 means 30s for -churn and 10s for -rate")

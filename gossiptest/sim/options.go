@@ -27,6 +27,10 @@ type Options struct {
 	// same value for the same pair of nodes.
 	Distance func(from, to int) time.Duration
 
+	// Zone, if not nil, returns a node's zone label, like gossip.Config.Zone, or "" for a node without one. It must
+	// always return the same value for the same node. Labels do not affect latencies; see Distance.
+	Zone func(node int) string
+
 	Loss         float64 // fraction of frames that are lost and retransmitted; see [Swarm.SetLoss]
 	DatagramLoss float64 // fraction of frames that are lost permanently
 
@@ -199,6 +203,7 @@ func (o *Options) config(i, boot int) core.Config {
 		ClusterID: "sim",
 		Node:      uint64(i) + 1,
 		Addr:      address(i),
+		Zone:      o.zone(i),
 		Seed:      simnet.Hash(o.Seed, saltCore, uint64(i), uint64(boot)),
 		Instance:  simnet.Hash(o.Seed, saltInstance, uint64(i), uint64(boot)) | 1,
 		MaxPeers:  o.MaxPeers,
@@ -212,6 +217,14 @@ func (o *Options) config(i, boot int) core.Config {
 		Sentinel: int64(o.Sentinel), ClusterLife: int64(o.Sentinel) * 12,
 		ReportDead: o.KeepInfos, // observers need to see restored deletions, because they count as writes
 	}
+}
+
+// zone returns the zone label of node i, or "".
+func (o *Options) zone(i int) string {
+	if o.Zone == nil {
+		return ""
+	}
+	return o.Zone(i)
 }
 
 // parents returns the number of parents of node i in each tree. It panics if Options.Parents

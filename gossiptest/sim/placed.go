@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -98,10 +99,15 @@ func (s *Swarm) placedBase(ahead time.Duration) *core.Base {
 
 func (s *Swarm) descriptor(i int) string {
 	addr := address(i)
+	var locality *gossippb.Locality
+	if zone := s.opts.zone(i); zone != "" {
+		locality = &gossippb.Locality{Tiers: []*gossippb.Tier{{Key: syskeys.ZoneTier, Value: zone}}}
+	}
 	b, err := (&gossippb.NodeDescriptor{
-		NodeId:  uint64(i) + 1,
-		Address: &gossippb.UnresolvedAddr{Network: addr.Network, Address: addr.Address},
-		Forgets: true, Capabilities: uint64(wire.AllCaps), MaxBytes: uint64(s.opts.bytes(i)),
+		Locality: locality,
+		NodeId:   uint64(i) + 1,
+		Address:  &gossippb.UnresolvedAddr{Network: addr.Network, Address: addr.Address},
+		Forgets:  true, Capabilities: uint64(wire.AllCaps), MaxBytes: uint64(s.opts.bytes(i)),
 	}).MarshalVT()
 	if err != nil {
 		s.fail(fmt.Errorf("descriptor of n%d: %w", i, err))

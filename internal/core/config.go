@@ -10,6 +10,7 @@ type Config struct {
 	ClusterID  string
 	Node       uint64                // the node ID, or 0 if it is not known yet
 	Name       string                // sent in each Hello, so that peers can log it
+	Zone       string                // the zone in which to join; afterward, the zone in the node's descriptor counts
 	Addr       wire.Addr             // the address at which peers dial this node
 	Seed       uint64                // seeds all random choices
 	Instance   uint64                // a random number that distinguishes this process from all others

@@ -325,6 +325,9 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 		if !l.isShort(o, g.From) || p.known <= g.From {
 			c.resend(l, o, g.From)
 		}
+		if g.From < o.Covered && c.overlay.Crosses(l.Peer) {
+			p.set(needed, true) // the gateways failed this peer, and may do so again
+		}
 		if g.Mode == wire.Eager {
 			c.trees.noParent(l, o) // the peer is now a child of this node, so it cannot be the parent
 			p.choose(wire.Eager)

@@ -324,6 +324,9 @@ func (f *frameBuilder) hello(h *wire.Hello) {
 	}
 	if l.IsDialed && h.Verdict == wire.Asked && !l.Up {
 		w.sync.helloSent(l, h.Reason)
+		if h.Reason == wire.Join {
+			h.JoinZone = w.overlay.JoinZone()
+		}
 	}
 	f.b = wire.AppendHello(f.b, w.node, w.cfg.Addr, h, !l.IsDialed)
 	if h.Reason == wire.Join && l.out.marks.pending {

@@ -74,7 +74,7 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 	l.introduce(f)
 	c.suspicions.heardFrom(l.Node)
 	answer := &wire.Hello{Reason: h.Reason}
-	answer.Verdict, answer.Refusal = c.decideAdmission(l, f)
+	answer.Verdict, answer.Refusal = c.decideAdmission(l, f, answer)
 	answer.KnownIncarnation = c.store.LatestIncarnation(l.Node)
 	l.out.queueHello(answer)
 	c.links.wake(l)
@@ -87,7 +87,9 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 		c.sync.accepted(l, same)
 		return
 	case wire.Redirected:
-		answer.Alternates = c.overlay.Alternates(l.Node)
+		if answer.Alternates == nil {
+			answer.Alternates = c.overlay.Alternates(l.Node)
+		}
 		c.event(Event{Kind: PeerRedirected, Link: l.id, Node: l.Node, Addr: l.Addr})
 	default:
 		if h.Reason == wire.Probe {
@@ -99,8 +101,8 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 }
 
 // decideAdmission decides whether to admit the peer that sent the Hello in f. It may close another link to free a
-// connection slot.
-func (c *Core) decideAdmission(l *link, f *wire.Frame) (wire.Verdict, wire.Refusal) {
+// connection slot. If it redirects the peer to the peer's own zone, it sets answer.Alternates.
+func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire.Verdict, wire.Refusal) {
 	h := f.Hello
 	switch why := c.checkPeer(l, f); {
 	case c.state.hasLeft() && (why == 0 || why == wire.DuplicateNode):
@@ -126,6 +128,9 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame) (wire.Verdict, wire.Refus
 	}
 	if old != nil && h.Reason >= wire.Join && h.Reason <= wire.Near && (!old.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
 		return wire.Admitted, 0 // the new link takes over the connection slot of the old one
+	}
+	if answer.Alternates = c.overlay.ContactsIn(h.JoinZone, l.Peer); answer.Alternates != nil {
+		return wire.Redirected, 0
 	}
 	verdict, refusal, spare := c.overlay.DecideAdmission(l.Peer, h.Reason)
 	c.shedOneOf(spare)

@@ -31,7 +31,7 @@ func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 
 // memberOf returns the overlay's view of the member whose descriptor d is stored in rec.
 func memberOf(rec *Record, d *gossippb.NodeDescriptor, isLost bool) overlay.Member {
-	return overlay.Member{Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, IsLost: isLost}
+	return overlay.Member{Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost}
 }
 
 // memberChanged updates the overlay's member list if rec, which replaces old, is a descriptor or deletes one.
@@ -53,6 +53,8 @@ func (c *Core) memberChanged(rec, old *Record) {
 	c.bytes.described(d.NodeId, limitOf(rec, d))
 	if d.NodeId != c.node {
 		c.overlay.SetMember(memberOf(rec, d, c.suspicions.suspected(rec)))
+	} else if rec.Incarnation == c.inc {
+		c.overlay.SetZone(zoneOf(d))
 	}
 }
 

@@ -300,6 +300,10 @@ func (t *trees) published(o *origin) {
 		if p.known >= o.Covered {
 			continue
 		}
+		if t.overlay.Crosses(l.Peer) {
+			t.publishAcross(l, o)
+			continue
+		}
 		switch p.mode() {
 		case wire.Eager:
 			t.push(l, o, false)
@@ -337,7 +341,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 		t.missing(l, o, a.To, a.Hops, delay, t.estimatedPushTime(a))
 		return
 	}
-	if o == t.self || o.parent == l.id || a.To < o.Covered {
+	if o == t.self || o.parent == l.id || a.To < o.Covered || t.overlay.Crosses(l.Peer) {
 		return
 	}
 	if at := t.estimatedPushTime(a); t.overlay.IsMultiZone() && at != never {
@@ -409,6 +413,9 @@ func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 func (t *trees) lazyLinks(o *origin, but *link) int {
 	n := 0
 	for _, l := range t.links.all {
+		if t.overlay.Crosses(l.Peer) {
+			continue // the link probably carries no announcements of o
+		}
 		if p := l.of(o); l != but && (t.overlay.IsFar(but.Peer) || !t.overlay.IsFar(l.Peer)) && l.Up && !o.pushedBy(l.id) && p.mode() == wire.Lazy {
 			n++
 		}

@@ -71,7 +71,8 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 	}
 	o.want = max(o.want, to)
 	t.backlog.missing(o, to)
-	if t.cfg.Immediate || o.Covered > 0 && !t.links.isUp(o.parent) {
+	t.dropForeignParent(o)
+	if t.cfg.Immediate || o.Covered > 0 && !t.links.isUp(o.parent) || t.needsForeignParent(l, o) {
 		delay = 0 // without a parent there is no push to wait for
 	} else if delay > 0 {
 		delay = max(delay, t.graftDelay(o, to))
@@ -87,7 +88,7 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 	} else {
 		o.adverts = append(o.adverts, advert{link: l.id, to: to, hops: hops, due: due})
 	}
-	if at := max(t.now.Mono+delay, t.graftTimeoutAt(o, to), 1); o.graftAt == 0 || at < o.graftAt {
+	if at := max(t.now.Mono+delay, t.graftTimeoutAt(o, to), t.mayGraftAt(l, o), 1); o.graftAt == 0 || at < o.graftAt {
 		o.graftAt = at
 		t.grafts.Push(at, o)
 	}
@@ -163,9 +164,16 @@ func (t *trees) graftDue() {
 			t.grafts.Push(at, o)
 			continue
 		}
+		readyAt := func(a advert) int64 { return max(t.now.Mono, t.mayGraftAt(t.links.find(a.link), o)) }
 		a := slices.MinFunc(o.adverts, func(a, b advert) int {
-			return cmp.Or(t.graftQueued(a.link, o)-t.graftQueued(b.link, o), cmp.Compare(a.grafts, b.grafts), cmp.Compare(a.hops, b.hops))
+			return cmp.Or(cmp.Compare(readyAt(a), readyAt(b)), t.graftQueued(a.link, o)-t.graftQueued(b.link, o),
+				cmp.Compare(a.grafts, b.grafts), cmp.Compare(a.hops, b.hops))
 		})
+		if at := readyAt(a); at > t.now.Mono {
+			o.graftAt = at // postpone the graft, because only peers in other zones have announced the writes
+			t.grafts.Push(at, o)
+			continue
+		}
 		old, several := o.parent, o.want > o.Covered+1
 		t.graft(t.links.find(a.link), o)
 		switch {
@@ -237,6 +245,7 @@ func (t *trees) dropAdverts(o *origin) (lost bool) {
 
 // due queues the grafts and prunes whose timers have expired.
 func (t *trees) due() {
+	t.announceToBackups()
 	t.graftDue()
 	t.delayedPrunes = slices.DeleteFunc(t.delayedPrunes, func(r delayedPrune) bool {
 		if r.at > t.now.Mono {

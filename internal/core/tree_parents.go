@@ -245,7 +245,7 @@ func (t *trees) prefers(l *link, o *origin, at int64) bool {
 		return false
 	}
 	p := t.links.find(o.parent)
-	if p.Latency == 0 || at-l.Latency >= o.MovedAt {
+	if p.Latency == 0 || at-l.Latency >= o.MovedAt || t.overlay.Crosses(l.Peer) {
 		return false
 	}
 	return o.dueAt-at+(p.Latency-l.Latency)/4 > max(1e6, min(p.Latency, l.Latency)/4)

@@ -24,6 +24,7 @@ type Options struct {
 	// Zones is the number of zones; zero means 1. With several zones, the latency is Latency/10 within a zone and
 	// 3*Latency between zones.
 	Zones    int
+	Labels   bool          // whether nodes have zone labels, like gossip.Config.Zone; it matters only with several Zones
 	Loss     float64       // fraction of frames lost once the cluster is stable, or from the start with Cold
 	Datagram bool          // lost frames are not retransmitted
 	Virtual  time.Duration // virtual duration of the scenario; zero means 30s for Churn and 10s for Rate

@@ -106,6 +106,9 @@ func newTrial(o Options, n int, skew time.Duration, t *tally) *trial {
 			distances[i][i] = o.Latency / 10
 		}
 		so.Distance = sim.Zones(zones, distances)
+		if o.Labels {
+			so.Zone = func(node int) string { return fmt.Sprint("zone-", zones[node]) }
+		}
 	}
 	if o.Events != nil {
 		r.log = newEventLog(o.Events)

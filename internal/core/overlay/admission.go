@@ -114,13 +114,16 @@ const maxAlternates = 4
 // Alternates returns the peers that a node should try instead when this node cannot admit it. To spread the load,
 // the peers are sorted by how often they have headed such a list, least often first. While the cluster is
 // bootstrapping, peers that joined through this node come before all others, because the node through which this
-// node itself joined is probably full too.
+// node itself joined is probably full too. Peers in other zones come last.
 func (o *Overlay) Alternates(node uint64) []wire.Member {
 	all := o.alternatesFor(node)
 	if len(all) == 0 {
 		return nil
 	}
 	rank := func(p *Peer) int {
+		if o.isOtherZone(p) {
+			return 2
+		}
 		if o.bootstrapping && !(p.Joined && !p.IsDialed) {
 			return 1
 		}

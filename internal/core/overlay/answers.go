@@ -16,6 +16,7 @@ const maxSample = 200
 func (o *Overlay) Answered(d *Dial, p *Peer, isRefused bool) {
 	h := o.historyOf(d.Addr)
 	h.latency = p.Latency
+	o.measureZone(p)
 	h.node, h.fails, h.backoffUntil = p.Node, 0, 0
 	if !isRefused {
 		h.busy, h.fullUntil, h.noChordUntil = 0, 0, 0
@@ -99,6 +100,7 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 		o.tryAgain(d.Reason, o.Latency())
 		return
 	}
+	o.redirected = true
 	if len(d.via) < maxRedirects {
 		via := append(d.via, d.Addr)
 		for _, m := range alternates {

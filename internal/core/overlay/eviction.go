@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -42,9 +43,9 @@ func maxKeptDegree(d int) int { return d + min(3, d/3) }
 // evictable returns the peers whose links could be closed. It considers only peers for which may(p) is true, and
 // never returns ring neighbors, leaf nodes, or peers whose links are younger than shedAfter.
 func (o *Overlay) evictable(may func(*Peer) bool) (spare []*Peer) {
-	next, previous := o.neighbors()
+	neighbors := o.neighbors()
 	for _, p := range o.peers {
-		if p.Up && !p.IsLeaf && may(p) && p.Node != next && p.Node != previous && o.now-p.NodeAt >= shedAfter && !o.skipsOnlyUnreachable(p) {
+		if p.Up && !p.IsLeaf && may(p) && !slices.Contains(neighbors, p.Node) && o.now-p.NodeAt >= shedAfter && !o.skipsOnlyUnreachable(p) {
 			spare = append(spare, p)
 		}
 	}
@@ -78,12 +79,12 @@ func (o *Overlay) Shed() { o.changedAt = o.now - shedAfter + tick }
 // Only incoming links qualify. A random link qualifies at any age. A join link or an obsolete ring link must be old
 // enough for the peer to have found other links. A leaf node never qualifies, because it has no other link.
 func (o *Overlay) replaceableFor(but *Peer) (spare []*Peer) {
-	next, previous := o.neighbors()
+	neighbors := o.neighbors()
 	for _, p := range slices.Backward(o.peers) {
 		if p == but || !p.Up || p.IsDialed || p.IsLeaf {
 			continue
 		}
-		isOld := o.now-p.NodeAt >= minJoinLinkAge && (p.Reason == wire.Join || p.Node != next && p.Node != previous && !o.skipsOnlyUnreachable(p))
+		isOld := o.now-p.NodeAt >= minJoinLinkAge && (p.Reason == wire.Join || !slices.Contains(neighbors, p.Node) && !o.skipsOnlyUnreachable(p))
 		if p.Reason == wire.Chord || p.Reason == wire.Near || isOld {
 			spare = append(spare, p)
 		}
@@ -104,19 +105,20 @@ func (o *Overlay) evictableDialed() []*Peer {
 	return o.evictable(func(p *Peer) bool { return p.IsDialed })
 }
 
-// neighbors returns the IDs of this node's successor and predecessor among the live members of the ring. Both are 0
-// if there is no other live member.
-func (o *Overlay) neighbors() (next, previous uint64) {
-	for m := range o.members.from(o.members.after(o.self)) {
-		if m.IsLost {
-			continue
+// neighbors returns the IDs of this node's successor and predecessor among the live members of each of its rings.
+func (o *Overlay) neighbors() (nodes []uint64) {
+	for _, isInRing := range o.rings() {
+		var next, previous uint64
+		for m := range o.members.from(o.members.after(o.self)) {
+			if !m.IsLost && isInRing(m) {
+				next, previous = cmp.Or(next, m.Node), m.Node
+			}
 		}
-		if next == 0 {
-			next = m.Node
+		if next != 0 {
+			nodes = append(nodes, next, previous)
 		}
-		previous = m.Node
 	}
-	return next, previous
+	return nodes
 }
 
 // skipsOnlyUnreachable reports whether the link to p serves as a ring link even though other members lie between
@@ -147,11 +149,11 @@ func (o *Overlay) skipsOnlyUnreachable(p *Peer) bool {
 // links to near peers. Ring links count toward this number.
 const farKept = 2
 
-// farLinks returns the number of links to far peers. It also returns the farthest of those peers whose link could
-// be closed, or nil if all of them are needed.
+// farLinks returns the number of links to far peers, including peers in other labeled zones. It also returns the
+// farthest of those peers whose link could be closed, or nil if all of them are needed.
 func (o *Overlay) farLinks() (n int, farthest *Peer) {
 	for _, p := range o.peers {
-		if !p.Up || !o.IsFar(p) {
+		if !p.Up || !o.IsFar(p) && !(o.linksWithinZone() && o.isOtherZone(p)) {
 			continue
 		}
 		if n++; p.Reason != wire.Ring && !p.IsLeaf && (farthest == nil || p.Latency > farthest.Latency) {

@@ -65,7 +65,10 @@ func (o *Overlay) maintain() (spare []*Peer) {
 		return nil
 	}
 	o.firstNew = o.now
-	o.dialSuccessor()
+	for _, isInRing := range o.rings() {
+		o.dialSuccessor(isInRing)
+	}
+	o.probeZones()
 	o.sweep()
 	o.probeSeeds()
 	o.dialLost()
@@ -83,12 +86,15 @@ func (o *Overlay) idleInterval() int64 { return max(tick, o.cfg.Ping) + o.rng.In
 // dials the best candidate that it has found.
 const ringSearch = 8
 
-// dialSuccessor dials this node's ring successor, the next reachable member on the ring, unless the two are already
-// linked.
-func (o *Overlay) dialSuccessor() {
+// dialSuccessor dials this node's successor on a ring, the next reachable member for which isInRing is true, unless
+// the two are already linked.
+func (o *Overlay) dialSuccessor(isInRing func(*member) bool) {
 	var better *member
 	passed := 0
 	for m := range o.members.from(o.members.after(o.self)) {
+		if !isInRing(m) {
+			continue
+		}
 		if p := o.Linked(m.Node); p != nil {
 			isRing := p.IsDialed && p.Reason == wire.Ring
 			if better != nil && (!isRing || o.now-better.since >= settleTime) {
@@ -119,11 +125,18 @@ func (o *Overlay) dialSuccessor() {
 // from other nodes are likely to supply the rest.
 func (o *Overlay) dialChords(has int) {
 	want := min(degreeOf(o.Size()), o.Size()-1)
+	if o.linksWithinZone() {
+		want = min(want, has+o.unlinkedMates())
+	}
 	_, hopeful := o.countDials()
 	need := want - has - hopeful
 	if need > 1 {
 		need = (need + 1) / 2
 		o.maintainIn(3*o.Latency() + o.rng.Int64N(o.Latency()))
+	}
+	if o.linksWithinZone() {
+		o.dialMates(need, wire.Chord)
+		return
 	}
 	if n, _ := o.farLinks(); n >= farKept && o.rng.IntN(2) == 0 {
 		need -= o.dialNear(need)

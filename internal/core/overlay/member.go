@@ -3,13 +3,14 @@ package overlay
 import "github.com/grapevine-go/grapevine/internal/wire"
 
 // Member is a node whose descriptor is in the replica. [Overlay.SetMember] treats a change to any field other than
-// IsSuspected and IsLost as a restart of the node.
+// Zone, IsSuspected and IsLost as a restart of the node.
 type Member struct {
 	Node        uint64
 	Addr        wire.Addr
 	Incarnation uint64
-	IsSuspected bool // the member has been suspected at some time during this incarnation
-	IsLost      bool // the member is suspected now, and has not refuted the suspicion
+	Zone        string // the zone by which the member routes, or ""
+	IsSuspected bool   // the member has been suspected at some time during this incarnation
+	IsLost      bool   // the member is suspected now, and has not refuted the suspicion
 }
 
 // member is a Member together with the overlay's bookkeeping for it.

@@ -22,16 +22,17 @@
 //   - maintain.go: periodic maintenance of the ring link and the random links
 //   - sweep.go: finding members that have failed together with all of their peers
 //   - round_trips.go: finding near members to replace far peers
+//   - zones.go: keeping links and joins within a labeled zone
+//   - gateways.go: the member through which an origin's writes enter each zone
 //
 // # Changing how peers are chosen
 //
-// The ring is fixed by the member list, so only the random links can be chosen freely. Today round-trip time is the
-// only criterion. A descriptor may name a zone in its Locality, but a [Member] does not carry it. A new criterion
-// would have to be added in these places:
+// The rings are fixed by the member list, so only the random links can be chosen freely. The criteria are the zone
+// label and the round-trip time. A new criterion would have to be added in these places:
 //
 //   - Input. The core decodes every descriptor that changes and calls [Overlay.SetMember] for other nodes.
 //     Simulated nodes can bypass that and start from a [Base].
-//   - Dialing. dialChords picks members at random, or near ones through dialNear.
+//   - Dialing. dialChords picks members at random, within the zone through dialMates, or nearby through dialNear.
 //   - Admission. [Overlay.DecideAdmission] may run before the peer's descriptor has arrived. [Overlay.Alternates] chooses
 //     where other nodes are redirected.
 //   - Eviction candidates. eviction.go lists them. If there are no candidates, a node at capacity refuses even ring
@@ -59,6 +60,7 @@ const tick = 1e9
 // Config holds the node's settings that the overlay needs. Durations are in nanoseconds.
 type Config struct {
 	Addr     wire.Addr // the address that this node advertises
+	Zone     string    // this node's zone until SetZone is called, or ""
 	MaxPeers int       // limit on incoming links, and separately on outgoing links
 	Ping     int64     // ping interval of an idle link
 	// Graft is how long the node waits for an announced write before it requests the write. The overlay also uses
@@ -124,12 +126,17 @@ type Overlay struct {
 	// failedProbes counts the latency probes that have been sent since this node last dialed and established a link
 	// to a near peer.
 	failedProbes int
+
+	zoning
 }
 
 // New returns the overlay of a node that knows no members yet. self is the node's ID, or 0 if it has no ID.
 // resolvers is the number of configured resolvers. rng may be shared with the caller.
 func New(cfg Config, self uint64, resolvers int, rng *rand.Rand) *Overlay {
-	return &Overlay{cfg: cfg, self: self, resolvers: resolvers, rng: rng, history: map[wire.Addr]*history{}, bootstrapping: true}
+	return &Overlay{
+		cfg: cfg, self: self, resolvers: resolvers, rng: rng, history: map[wire.Addr]*history{}, bootstrapping: true,
+		zoning: zoning{zone: cfg.Zone, ringVersion: 1},
+	}
 }
 
 // Dial is an outgoing connection attempt. It is pending from the call to [Overlay.Dial] until the peer responds to
@@ -191,7 +198,8 @@ type Peer struct {
 	NodeAt   int64     // like UpAt, but reset when a leaf node acquires an ID
 	Distance
 
-	redirectCount int // number of times that the peer was the first target of a redirect
+	redirectCount int      // number of times that the peer was the first target of a redirect
+	standing      standing // cache of Overlay.standingOf
 }
 
 // Distance holds the latency measurements of one link. Durations are in nanoseconds.

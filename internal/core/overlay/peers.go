@@ -137,6 +137,7 @@ func (o *Overlay) Rescale() {
 		if !p.Up || p.Latency == 0 {
 			continue
 		}
+		o.measureZone(p)
 		longest = max(longest, p.Latency)
 		if s.minLatency == 0 || p.Latency < s.minLatency {
 			s.minLatency = p.Latency

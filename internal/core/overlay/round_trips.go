@@ -12,6 +12,12 @@ import (
 // probeDistance probes a random member to measure its latency, if this node has links to far peers that should be
 // replaced. Probes become less frequent the longer they fail to find a near member.
 func (o *Overlay) probeDistance() {
+	if o.linksWithinZone() { // the labels already say which members are near
+		if o.tooFar() != nil && o.IsStable() && !o.isPending(wire.Near) {
+			o.dialMates(1, wire.Near)
+		}
+		return
+	}
 	isFarToSome := func() bool { return slices.ContainsFunc(o.peers, func(p *Peer) bool { return p.Up && p.SaysFar }) }
 	if o.scale.multiZone && o.tooFar() == nil || !o.scale.multiZone && !isFarToSome() {
 		return
@@ -40,7 +46,7 @@ func (o *Overlay) distanceProbed(d *Dial, node uint64) {
 	}
 	latency, s := o.historyOf(d.Addr).latency, &o.scale
 	isNear := s.multiZone && !isMuchFarther(latency, s.near) || !s.multiZone && isMuchFarther(s.minLatency, latency)
-	if isNear && node == d.Node && !o.IsStalled(d.Addr) {
+	if isNear && !o.linksWithinZone() && node == d.Node && !o.IsStalled(d.Addr) {
 		o.Dial(Dial{Addr: d.Addr, Node: d.Node, Incarnation: d.Incarnation, Reason: wire.Near})
 	}
 }

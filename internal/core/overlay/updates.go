@@ -29,6 +29,11 @@ func (o *Overlay) SetSelf(node uint64) {
 // SetMember adds or updates the member x, which must not be this node.
 func (o *Overlay) SetMember(x Member) {
 	if m := o.members.member(x.Node); m != nil {
+		if m.Zone != x.Zone {
+			m = o.members.edit(m)
+			m.Zone = x.Zone
+			o.ringVersion++
+		}
 		o.setLost(m, x.IsLost)
 		m = o.members.member(x.Node)
 		if x.IsSuspected = m.IsSuspected; m.Member != x {
@@ -46,6 +51,7 @@ func (o *Overlay) SetMember(x Member) {
 	m := &member{Member: x, pos: position(x.Node), since: o.now}
 	m.IsSuspected, m.IsLost = x.IsLost, false // setLost below sets IsLost and updates the count
 	o.members.insert(m)
+	o.ringVersion++
 	o.setLost(m, x.IsLost)
 	o.newMember()
 }
@@ -76,6 +82,7 @@ func (o *Overlay) Remove(node uint64) {
 	o.changedAt = o.now
 	o.recheckSeeds(m)
 	o.members.remove(m)
+	o.ringVersion++
 	o.maintainIn(0)
 }
 
@@ -88,6 +95,7 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 	o.changedAt = o.now
 	m = o.members.edit(m)
 	m.lostChangedAt = o.now
+	o.ringVersion++
 	if m.IsLost = isLost; isLost {
 		o.lost++
 		o.recheckSeeds(m)
@@ -129,6 +137,7 @@ func (o *Overlay) Begin(b *Base) bool {
 		return false
 	}
 	o.members, o.lost = b.members.share(), b.lost
+	o.ringVersion++
 	if o.self != 0 {
 		o.Remove(o.self) // the Base may list this node as a member
 	}

@@ -1,0 +1,100 @@
+package core
+
+import (
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/core/overlay"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// This file keeps the broadcast trees from crossing between zones more often than necessary. For each origin, one
+// member of each zone is the gateway; see overlay.Root. Only the gateway has a parent in another zone. Any other node
+// may still request writes from another zone if they are overdue, but that request is served only once.
+
+// zoneOf returns the zone by which the node with descriptor d routes, or "". A node of an earlier release counts as
+// having no label even if its descriptor names a zone, because it would not act as a gateway.
+func zoneOf(d *gossippb.NodeDescriptor) string {
+	if !wire.Caps(d.GetCapabilities()).Has(wire.CapZones) {
+		return ""
+	}
+	return syskeys.Zone(d.GetLocality())
+}
+
+func (t *trees) rootOf(o *origin) overlay.Root { return t.overlay.RootOf(o.ID.Node, o.Sponsor) }
+
+// crosses reports whether the link id is established and subject to gateways.
+func (t *trees) crosses(id LinkID) bool {
+	return t.overlay.HasGateways() && t.links.isUp(id) && t.overlay.Crosses(t.links.find(id).Peer)
+}
+
+// publishAcross is the counterpart of trees.published for a link to another zone. It pushes only to a gateway, and
+// announces only to the gateway and its backups.
+func (t *trees) publishAcross(l *link, o *origin) {
+	p, root := l.of(o), t.rootOf(o)
+	isGateway := t.overlay.IsGateway(l.Peer, root)
+	if p.mode() == wire.Eager {
+		if isGateway {
+			t.push(l, o, false)
+			return
+		}
+		p.choose(wire.Lazy)
+	}
+	switch {
+	case isGateway && o.updates <= settledUpdates:
+		t.advertise(l, o, 0) // the gateway probably has no parent yet, and its whole zone is waiting
+	// The last two conditions cover networks in which the ring is incomplete, for example because of a firewall.
+	case t.overlay.IsBackup(l.Peer, root), !root.IsCertain, o == t.self, p.is(needed):
+		t.advertise(l, o, t.advertDelay(l, o))
+	}
+}
+
+// announceToBackups announces recent writes to the peers in other zones that have just become backups. The members
+// that they replace may have failed before passing those writes on.
+func (t *trees) announceToBackups() {
+	if !t.overlay.HasGateways() {
+		return
+	}
+	for _, l := range t.links.all {
+		if !l.Up || !t.overlay.Widened(l.Peer) {
+			continue
+		}
+		for o := range t.allOrigins() {
+			p := l.of(o)
+			if max(p.known, p.advertised()) < o.Covered && t.now.Mono-o.MovedAt < maxSyncPings*t.cfg.Timers.Ping &&
+				(!t.overlay.Crosses(l.Peer) || t.overlay.IsBackup(l.Peer, t.rootOf(o))) {
+				t.advertise(l, o, 0)
+			}
+		}
+	}
+}
+
+// dropForeignParent removes a parent of o that is in another zone and has stopped pushing, because this node is not
+// the gateway. The node then grafts an announcer in its own zone without waiting for a push.
+func (t *trees) dropForeignParent(o *origin) {
+	if o.graftedAt == 0 && t.crosses(o.parent) && t.overlay.Rank(t.rootOf(o)) > 0 && !t.isReceiving(t.links.find(o.parent)) {
+		t.unparent(o.parent, o)
+	}
+}
+
+// needsForeignParent reports whether this node should graft the peer of l immediately, because the node is its
+// zone's gateway for o but waits for a parent within the zone.
+func (t *trees) needsForeignParent(l *link, o *origin) bool {
+	return t.overlay.Crosses(l.Peer) && t.links.isUp(o.parent) && t.overlay.IsSameZone(t.links.find(o.parent).Peer) &&
+		t.overlay.Rank(t.rootOf(o)) == 0
+}
+
+// backupGrafts is how long each backup waits for the member before it, in multiples of Timers.Graft.
+const backupGrafts = 4
+
+// mayGraftAt returns the earliest time at which the peer of l may be asked for the missing writes of o. A node other
+// than the gateway gives the gateway, and each backup before itself, time to bring the writes into the zone.
+func (t *trees) mayGraftAt(l *link, o *origin) int64 {
+	if t.cfg.Immediate || !t.overlay.Crosses(l.Peer) {
+		return 0
+	}
+	rank := int64(t.overlay.Rank(t.rootOf(o)))
+	if rank == 0 {
+		return 0
+	}
+	return o.wantSince + (1+rank)*backupGrafts*t.cfg.Timers.Graft
+}
