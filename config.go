@@ -34,6 +34,15 @@ type Config struct {
 	// machine. If it has a Dir or a Store, such a node keeps its ID when its address changes.
 	Name string
 
+	// Zone optionally names the availability zone in which the node runs, such as "eu-west-1a". Nodes that have a
+	// zone send little traffic to other zones; see [gossip.Config.Zone].
+	Zone string
+
+	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT; see
+	// [gossip.Config.DialOnly]. Such a node needs a Name, because its address is not unique. It ignores Advertise and
+	// listens only on a free loopback port, so Listen has no effect other than on the default port of Seeds.
+	DialOnly bool
+
 	// Listen is the address to listen on: "host:port", ":port" for all interfaces, or "unix:" followed by a path.
 	// Port 0 picks a free port, which [Node.Addr] reports. The default is ":7946".
 	Listen string
@@ -121,6 +130,11 @@ func (c *Config) check() error {
 		err := gossip.CheckName(c.Name)
 		addIf(err != nil, "Config.Name: %w", err)
 	}
+	if c.Zone != "" {
+		err := gossip.CheckName(c.Zone)
+		addIf(err != nil, "Config.Zone: %w", err)
+	}
+	addIf(c.DialOnly && c.Name == "", "Config.DialOnly requires Name, because the node has no unique address")
 	if c.Keys != nil {
 		_, err := transport.NewKeyring(c.Keys...)
 		addIf(err != nil, "Config.Keys: %w", err)
@@ -137,8 +151,14 @@ func (c *Config) check() error {
 	return errors.Join(bad...)
 }
 
-// listenAddress returns Listen or its default.
-func (c *Config) listenAddress() string { return cmp.Or(c.Listen, ":"+strconv.Itoa(DefaultPort)) }
+// listenAddress returns Listen or its default. A node that only dials out gets a loopback address, which every
+// machine has and which needs no choice among network interfaces.
+func (c *Config) listenAddress() string {
+	if c.DialOnly {
+		return "127.0.0.1:0"
+	}
+	return cmp.Or(c.Listen, ":"+strconv.Itoa(DefaultPort))
+}
 
 // seeds returns a resolver for each seed that is not blank.
 func (c *Config) seeds() ([]resolver.Resolver, error) {

@@ -173,6 +173,8 @@ func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
 	}
 	cfg.ClusterID, cfg.Name, cfg.KeepInfos = c.Cluster, c.Name, c.Persist
 	cfg.Resolvers = append(cfg.Resolvers, c.Resolvers...)
+	override(&cfg.Zone, c.Zone)
+	override(&cfg.DialOnly, c.DialOnly)
 	override(&cfg.Transport, c.Transport)
 	override(&cfg.Clock, c.Clock)
 	override(&cfg.Store, c.Store)
@@ -181,7 +183,7 @@ func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
 	return cfg, nil
 }
 
-// override sets *field to value unless value is nil.
+// override sets *field to value unless value is the zero value.
 func override[T comparable](field *T, value T) {
 	var unset T
 	if value != unset {
@@ -200,7 +202,7 @@ func openDir(dir string) (*filestore.Store, error) {
 func listen(c *Config) (transport.Transport, error) {
 	opts := streamtransport.Options{TLS: c.TLS}
 	fields := []string{"Config.Listen"} // the fields that the transport may reject
-	if c.Advertise != "" {
+	if c.Advertise != "" && !c.DialOnly {
 		opts.Advertise = transport.MakeAddr("tcp", c.Advertise)
 		if path, ok := strings.CutPrefix(c.Advertise, "unix:"); ok {
 			opts.Advertise = transport.MakeAddr("unix", path)

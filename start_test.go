@@ -68,6 +68,8 @@ func TestInvalidConfig(t *testing.T) {
 		change func(*grapevine.Config)
 	}{
 		{"Cluster", func(c *grapevine.Config) { c.Cluster = "" }},
+		{"Zone", func(c *grapevine.Config) { c.Zone = "a\nb" }},
+		{"DialOnly", func(c *grapevine.Config) { c.DialOnly, c.Name = true, "" }},
 		{"Name", func(c *grapevine.Config) { c.Name = "web\n" }},
 		{"Seeds", func(c *grapevine.Config) { c.Seeds = []string{"pigeon=coop"} }},
 		{"Keys", func(c *grapevine.Config) { c.Keys = [][]byte{[]byte("")} }},

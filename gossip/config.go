@@ -69,6 +69,14 @@ type Config struct {
 	// lines or control a terminal, and invisible characters could make two names look the same.
 	Name string
 
+	// Zone optionally names the availability zone in which the node runs, such as "eu-west-1a". Nodes that have a
+	// zone send each update into every other zone about once, because cloud providers charge for that traffic; see
+	// docs/guide/zones.md. Zone must satisfy the same rules as Name, and must identify the zone across all regions.
+	//
+	// The zone is published as the first tier of the Locality in the node's descriptor, with the key "zone". If Zone
+	// is empty, the node takes its zone from such a tier; see [Gossip.SetNodeDescriptor].
+	Zone string
+
 	// Admission restricts which peers may join the cluster. The zero value admits every peer that the Transport
 	// accepts.
 	Admission Admission
@@ -388,6 +396,10 @@ func (c Config) complete() (Config, error) {
 		if c.NodeID == 0 && !c.KeepNodeID {
 			c.NodeID = MakeNodeID(c.Name)
 		}
+	}
+	if c.Zone != "" {
+		problem := nameProblem(c.Zone)
+		bad.addIf(problem != "", "Zone %s %s", quoted(c.Zone), problem)
 	}
 	limit := min(wire.MaxText, l.Value)
 	bad.addIf(len(c.ClusterID) > limit, "ClusterID has %d bytes, but the limit is %d", len(c.ClusterID), limit)

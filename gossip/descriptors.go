@@ -43,6 +43,10 @@ func descriptorAddr(d *NodeDescriptor) wire.Addr {
 // A node that has no ID yet takes the ID in desc, which must then also have an address. With Config.KeepNodeID, a
 // descriptor without an ID is published once Run has loaded the ID from the Store.
 //
+// A tier with the key "zone" in desc.Locality sets the node's zone (see [Config.Zone]). The name of the zone includes
+// the tiers before it, so the tiers region=eu and zone=a name the zone "eu/a". If there is no such tier, Config.Zone
+// is inserted as the first tier.
+//
 // All strings in desc must be valid UTF-8. Put binary data in desc.Meta, or store it under a separate key.
 //
 // The error wraps:
@@ -50,6 +54,7 @@ func descriptorAddr(d *NodeDescriptor) wire.Addr {
 //   - ErrConfig if desc is nil or contains invalid UTF-8, or if the node has no ID yet and desc is missing the ID
 //     or the address;
 //   - ErrConfig if desc.Name fails CheckName, or differs from a non-empty Config.Name;
+//   - ErrConfig if desc.Locality names a zone that differs from a non-empty Config.Zone;
 //   - ErrTooLarge if desc.Meta is longer than [MaxMeta];
 //   - ErrNodeIDSet if the node already has a different ID;
 //   - ErrTooLarge, ErrLimit or ErrStopped in the same cases as for [Gossip.AddInfo].
@@ -114,6 +119,9 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 		return nil, fmt.Errorf("%w: %s %s is not UTF-8: encode it or store it under a separate key",
 			ErrConfig, field, quoted(text))
 	}
+	if err := applyZone(desc, g.cfg.Zone); err != nil {
+		return nil, err
+	}
 	if size := len(desc.GetMeta()); size > MaxMeta {
 		return nil, fmt.Errorf("%w: Meta has %d bytes, but the limit is %d", ErrTooLarge, size, MaxMeta)
 	}
@@ -160,7 +168,7 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 }
 
 // publishDescriptor publishes the node's descriptor at startup: the one saved by deferDescriptor, or else a default
-// with the node's ID, address and name. It does nothing if the node has no ID, or if the application's descriptor
+// with the node's ID, address, name and zone. It does nothing if the node has no ID, or if the application's descriptor
 // is already queued.
 func (g *Gossip) publishDescriptor() error {
 	if g.GetNodeID() == 0 {

@@ -87,13 +87,15 @@ type snapshot struct {
 	started     time.Time
 	incarnation uint64 // the node's incarnation (restart) number; 0 until it has been persisted
 	cluster     string
-	hasOthers   bool // whether the resolvers have returned other nodes, or may still do so
-	sentinel    bool // whether the node has ever seen an entry under KeySentinel
+	zone        string // this node's zone; not validated if it comes from a descriptor
+	hasOthers   bool   // whether the resolvers have returned other nodes, or may still do so
+	sentinel    bool   // whether the node has ever seen an entry under KeySentinel
 	caughtUp    bool
 	lag         Lag
 	clockOffset time.Duration // correction applied to this node's timestamps
 	links       []core.LinkInfo
 	traffic     []*traffic // byte counters for each element of links; nil for a polling client
+	zones       []string   // the peer's zone for each element of links; not validated
 	attempts    []Attempt
 	storeError  error
 }

@@ -37,8 +37,14 @@ type link struct {
 	// sets it before sending its first message to the event loop.
 	names []string
 
+	// The field relation selects the counter for the frame that is being sent. The loop sets it before it passes a
+	// frame to the writer, which reads it before it reports the frame as sent.
+	relation zoneRelation
+
 	// The remaining fields are owned by the loop.
 	id       core.LinkID
+	node     NodeID      // the peer's ID, from its handshake
+	zone     string      // the peer's zone, from its descriptor
 	name     string      // the peer's name, from its handshake
 	limits   wire.Limits // the peer's size limits, from its handshake
 	isCaller bool        // whether the peer sent a one-off request instead of a handshake
@@ -143,7 +149,7 @@ func (l *links) send(s core.Send) {
 		if k.sending {
 			panic("gossip: the core sent a frame while the previous one was still in flight")
 		}
-		k.sending = true
+		k.sending, k.relation = true, relateZones(l.state.zone, k.zone)
 		k.out <- s.Frame
 	}
 }

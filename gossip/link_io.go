@@ -175,7 +175,7 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 		switch {
 		case err == nil:
 			g.stats.framesSent.Add(1)
-			g.stats.bytesSent.Add(uint64(len(frame)))
+			g.stats.bytesSent[k.relation].Add(uint64(len(frame)))
 			k.sent.Add(uint64(len(frame)))
 			g.inbox.put(message{kind: core.InSent, link: k})
 		case errors.Is(err, transport.ErrClosed):

@@ -11,6 +11,7 @@
 //   - ephemeral.go, writes_unchanged.go, tally.go: writes that the node repeats, skips or batches.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
+//   - zones.go: the zone in this node's descriptor, and the zones of its peers.
 //   - exchange.go: request/response gossip for callers that have no link.
 //   - status.go, status_lag.go, stats.go, observer.go, infos_json.go: monitoring.
 //
@@ -97,7 +98,7 @@ type loop struct {
 // newLoop returns the loop for g. ctx is the context for its background work, and cfg is the configuration of its
 // core.
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
-	l := &loop{calls: make(pendingCalls), state: snapshot{cluster: g.cfg.ClusterID}}
+	l := &loop{calls: make(pendingCalls), state: snapshot{cluster: g.cfg.ClusterID, zone: g.cfg.Zone}}
 	l.jobs = jobs{g: g, ctx: ctx, spawned: make(map[string]uint64)}
 	l.logger.name, l.observer.name = "Logger", "Observer"
 	l.attempts = attempts{loop: l}
@@ -129,6 +130,7 @@ func (l *loop) handle(m message) {
 		if f.Hello != nil {
 			m.link.name, m.link.limits = sanitizeName(f.Hello.Name), f.Hello.Limits
 			m.link.omitsPing = f.Hello.PingInterval == 0
+			l.links.identify(m.link, NodeID(f.NodeID))
 			l.identity.noteHello(m.link, f)
 		}
 		m.link.isCaller = f.Exchange != nil
@@ -351,6 +353,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 func (l *loop) descriptorChanged(c core.Change) {
 	id, _ := descriptorNode(c.Record.Key())
 	l.addresses.note(id, c.Kind)
+	l.links.noteZone(id, c)
 	l.identity.noteDescriptor(c.Record)
 	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply
 		l.g.markReachable(NodeID(c.Record.Node))
@@ -363,6 +366,7 @@ func (l *loop) publishStatus() {
 	l.isolation.update()
 	s := l.state
 	s.hasOthers, s.traffic, s.attempts = l.resolvers.mayHaveOthers(), l.links.traffic(), l.isolation.failures()
+	s.zones = l.links.zones()
 	s.storeError = cmp.Or(l.infos.err, l.incarnation.err, l.peers.err)
 	l.g.snapshot.Store(&s)
 }

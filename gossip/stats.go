@@ -13,6 +13,10 @@ type Stats struct {
 	FramesSent, FramesReceived uint64 // frames on links and in calls to Gossip.Gossip
 	BytesSent, BytesReceived   uint64 // total size of those frames, excluding transport overhead
 
+	// These counters divide BytesSent by the zone of the receiver (see [Config.Zone]). The zone is unknown if either
+	// node has none, until the peer's descriptor has arrived, and for clients that poll.
+	BytesSentSameZone, BytesSentOtherZone, BytesSentUnknownZone uint64
+
 	InfosSent     uint64 // entries sent to peers, counted once per peer
 	InfosReceived uint64 // entries received from peers, including duplicates
 	InfosTaken    uint64 // received entries that were new to this node, excluding deletions
@@ -113,7 +117,8 @@ type Refusals struct {
 
 // counters holds the atomic counters from which Stats is built.
 type counters struct {
-	framesSent, framesReceived, bytesSent, bytesReceived  atomic.Uint64
+	framesSent, framesReceived, bytesReceived             atomic.Uint64
+	bytesSent                                             [zoneRelations]atomic.Uint64
 	infosReceived, infosTaken, infosRefused, infosExpired atomic.Uint64
 	tombstonesEvicted, retentionExceeded                  atomic.Uint64
 	dials, dialsFailed, accepts, acceptsDropped           atomic.Uint64
@@ -134,13 +139,18 @@ func (c *counters) load() Stats {
 	for i := range delays {
 		delays[i] = c.delays[i].Load()
 	}
+	same, other, unknown := c.bytesSent[sameZone].Load(), c.bytesSent[otherZone].Load(), c.bytesSent[unknownZone].Load()
 	return Stats{
+		BytesSentSameZone:    same,
+		BytesSentOtherZone:   other,
+		BytesSentUnknownZone: unknown,
+
 		Delays:             delays,
 		DelaySum:           time.Duration(c.delaySum.Load()),
 		Grafts:             c.grafts.Load(),
 		FramesSent:         c.framesSent.Load(),
 		FramesReceived:     c.framesReceived.Load(),
-		BytesSent:          c.bytesSent.Load(),
+		BytesSent:          same + other + unknown,
 		BytesReceived:      c.bytesReceived.Load(),
 		InfosSent:          c.infosSent.Load(),
 		InfosReceived:      c.infosReceived.Load(),

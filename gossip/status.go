@@ -42,6 +42,10 @@ type Status struct {
 	NodeID    NodeID // the node's ID, or 0 if it does not have one yet
 	ClusterID string // the cluster ID, or "" if it is not known yet
 
+	// Zone is the node's zone, from [Config.Zone] or from its descriptor. It is "" if the node has no zone, or if
+	// the zone in the descriptor fails [CheckName].
+	Zone string
+
 	// Incarnation identifies this run of the node, and is higher than the incarnation of any earlier run. It is 0
 	// until it has been recorded in the Store.
 	Incarnation uint64
@@ -100,6 +104,10 @@ type LinkStatus struct {
 	Incarnation uint64 // the peer's incarnation, or 0 if it is not known yet
 	Admitted    bool   // both ends have accepted the link and are exchanging entries
 
+	// Zone is the zone in the peer's descriptor (see [Config.Zone]). It is "" if the peer has no zone or is a Caller,
+	// if its descriptor has not arrived yet, or if the zone fails [CheckName].
+	Zone string
+
 	// Caller reports that the peer has no persistent connection, but polls this node through [Gossip.Gossip] or the
 	// RPC of the same name. It occupies a connection slot until it stops polling.
 	Caller bool
@@ -121,6 +129,7 @@ func (g *Gossip) Status() Status {
 		Infos: g.records.Len(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
 		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 	}
+	status.Zone = cmp.Or(g.cfg.Zone, sanitizeName(s.zone))
 	u := g.commands.currentUsage()
 	status.Bytes, status.DeletionBytes, status.Incomplete = u.Bytes, u.Dead, u.Incomplete
 	status.BytesLimit, status.BytesWarning = u.Limit, g.warningLevel(u.Limit)
@@ -131,6 +140,7 @@ func (g *Gossip) Status() Status {
 			Peer:        g.peer(&k),
 			Incarnation: k.Incarnation,
 			Admitted:    k.Admitted,
+			Zone:        sanitizeName(s.zones[i]),
 			Caller:      k.Caller,
 			RoundTrip:   time.Duration(k.RoundTrip),
 		}

@@ -37,6 +37,7 @@ func nameOf(kind string, n uint8, names ...string) string {
 type Member struct {
 	NodeID  gossip.NodeID // the member's ID, which is 0 only in the zero Member
 	Name    string        // the member's Config.Name, or "" if it has no name
+	Zone    string        // the member's zone (see [gossip.Config.Zone]), or "" if it has none or the zone is not a valid name
 	Network string        // the network type of Address, such as "tcp"
 	Address string        // the address that the member advertises in its latest descriptor
 	State   State         // the member's state according to this View

@@ -112,11 +112,14 @@ func (r *reducer) applyDescriptor(now time.Time, e *nodeState, id gossip.NodeID,
 	r.update(now, id, e)
 }
 
-// describe sets m's name, address and descriptor from d. The argument "text" is the protobuf encoding of d.
+// describe sets m's name, zone, address and descriptor from d. The argument "text" is the protobuf encoding of d.
 func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
 	m.Network, m.Address, m.descriptor = d.GetAddress().GetNetwork(), d.GetAddress().GetAddress(), text
 	if m.Name = d.GetName(); gossip.CheckName(m.Name) != nil {
 		m.Name = ""
+	}
+	if m.Zone = syskeys.Zone(d.GetLocality()); m.Zone != "" && gossip.CheckName(m.Zone) != nil {
+		m.Zone = ""
 	}
 }
 

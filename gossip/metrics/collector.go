@@ -71,7 +71,7 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 // Describe implements [prometheus.Collector].
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(counterDescs, gaugeDescs, []*prometheus.Desc{
-		propagation, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
+		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
 	}) {
 		ch <- d
 	}
@@ -262,6 +262,8 @@ func describeAll[T uint64 | float64](list []single[T]) (descs []*prometheus.Desc
 var (
 	propagation = describe("propagation_seconds",
 		"Time from a write on another node until the entry arrived at this node. Includes any clock skew between the two.")
+	zoneBytes = describe("zone_sent_bytes_total",
+		"Bytes sent to peers in the same zone, in another zone, or while the zone of either end was unknown.", "peer_zone")
 	redirects = describe("redirects_total",
 		"Dials redirected to other nodes because the dialed node was at capacity, by this node or by a peer.", "by")
 	refusals = describe("refusals_total",
@@ -331,6 +333,9 @@ func collectStats(ch chan<- prometheus.Metric, s gossip.Stats) {
 		ch <- count(counterDescs[i], m.value)
 	}
 	ch <- histogram(propagation, s)
+	ch <- count(zoneBytes, s.BytesSentSameZone, "same")
+	ch <- count(zoneBytes, s.BytesSentOtherZone, "other")
+	ch <- count(zoneBytes, s.BytesSentUnknownZone, "unknown")
 	ch <- count(redirects, s.Redirected, byThisNode)
 	ch <- count(redirects, s.RedirectedUs, byPeer)
 	collectRefusals(ch, s.Refused, byThisNode)
