@@ -10,9 +10,10 @@ import (
 )
 
 // A diagram is the layout of a topology: one circle of nodes per partition, side by side. A node's position on its
-// circle depends only on the node names, so nodes stay in place as links open and close.
+// circle depends only on the names and zones, so nodes stay in place as links open and close.
 type diagram struct {
 	Dots  []dot
+	Bands []band
 	Lines []line
 	// Many is true if there are more than maxLines links. Links that do not involve this node are then merged into
 	// one SVG path per CSS class.
@@ -27,6 +28,8 @@ type dot struct {
 	ID      gossip.NodeID
 	Name    string
 	State   string // the node's member state, used as a CSS class
+	Zone    string
+	Role    string // see member.Role
 	Self    bool
 	Without bool // true if the node does not have the entry that the user selected
 	X, Y    int
@@ -34,6 +37,16 @@ type dot struct {
 	Label   string // short name, or "" if there is no space for labels
 	Anchor  string // CSS class that aligns the label
 	LX, LY  int    // position of the label, relative to the center of the dot
+}
+
+// A band is a wide arc behind the dots of one zone, which are adjacent on their circle.
+type band struct {
+	Zone   string
+	Path   string
+	Width  int
+	Label  string // short name of the zone, or "" if there is no space for it
+	Anchor string // CSS class that aligns the label
+	X, Y   int    // position of the label, inside the circle
 }
 
 type line struct {
@@ -61,7 +74,7 @@ func draw(n *topology, w *route) diagram {
 	for i, part := range n.parts {
 		c := cell
 		c.x, c.y = cell.width*(float64(i%columns)+0.5), cell.height*(float64(i/columns)+0.5)
-		c.place(n.dots, part)
+		p.Bands = append(p.Bands, c.place(n.dots, part)...)
 		for _, d := range part {
 			circles[d] = c
 		}
@@ -76,6 +89,9 @@ func draw(n *topology, w *route) diagram {
 	merged := map[string]*strings.Builder{}
 	for _, k := range all {
 		class, d := n.links[k], path(k.a, k.b)
+		if n.crosses(k) {
+			class += crossing
+		}
 		l := line{ID: fmt.Sprintf("link-%d-%d", k.a, k.b), Class: class, Path: d}
 		switch {
 		case n.dots[n.at[k.a]].Self || n.dots[n.at[k.b]].Self:
@@ -90,7 +106,7 @@ func draw(n *topology, w *route) diagram {
 			merged[class].WriteString(d)
 		}
 	}
-	for i, class := range []string{far, loose, solid} {
+	for i, class := range []string{far, loose, solid, loose + crossing, solid + crossing} {
 		if b := merged[class]; b != nil {
 			p.Lines = append(p.Lines, line{ID: fmt.Sprint("links-", i), Class: class, Path: b.String()})
 		}
@@ -123,8 +139,10 @@ type circle struct{ x, y, r, width, height float64 }
 
 // place positions dots clockwise around c, starting at the top. The slice part holds the indexes of the dots to
 // position. If the dots are crowded, place drops their labels and staggers them over up to three concentric rings.
-func (c *circle) place(dots []dot, part []int) {
-	n, longest := float64(len(part)), 0
+// It returns a band for each zone.
+func (c *circle) place(dots []dot, part []int) (bands []band) {
+	slots, n := assignSlots(dots, part)
+	longest := 0
 	for _, i := range part {
 		longest = max(longest, utf8.RuneCountInString(dots[i].Label))
 	}
@@ -136,27 +154,84 @@ func (c *circle) place(dots []dot, part []int) {
 	}
 	room := 2 * math.Pi * c.r / n // distance between adjacent dots
 	rings := int(min(3, max(1, math.Ceil(13/room))))
+	size := max(3, min(11, round(room*float64(rings)/2.8)))
+	angle := func(at int) float64 { return 2 * math.Pi * slots[at] / n }
+	first := 0 // the position in part at which the current zone begins
 	for at, i := range part {
-		sin, cos := math.Sincos(2 * math.Pi * float64(at) / n)
+		if zone := dots[i].Zone; at+1 == len(part) || dots[part[at+1]].Zone != zone {
+			if depth := 15 * (rings - 1); zone != "" && n > 1 {
+				bands = append(bands, c.band(zone, angle(first), angle(at), c.r-float64(depth)/2, depth+2*size+8))
+			}
+			first = at + 1
+		}
+		sin, cos := math.Sincos(angle(at))
 		r := c.r - 15*float64(at%rings)
 		if n == 1 {
 			r = 0
 		}
 		d := &dots[i]
 		d.X, d.Y = round(c.x+r*sin), round(c.y-r*cos)
-		d.R = max(3, min(11, round(room*float64(rings)/2.8)))
+		d.R = size
 		if !labels {
 			d.Label = ""
 			continue
 		}
 		out := float64(d.R) + 5
-		d.LX, d.LY, d.Anchor = round(out*sin), round(4-(out+3)*cos), "middle"
-		if sin > 0.2 {
-			d.Anchor = "start"
-		} else if sin < -0.2 {
-			d.Anchor = "end"
+		d.LX, d.LY, d.Anchor = round(out*sin), round(4-(out+3)*cos), anchor(sin)
+	}
+	if len(bands) > maxBandLabels {
+		for i := range bands {
+			bands[i].Label = ""
 		}
 	}
+	return bands
+}
+
+// maxBandLabels is the number of zone names that fit inside a circle.
+const maxBandLabels = 8
+
+// assignSlots divides a circle into n equal slots, and returns the slot of each dot in part. If the dots are in
+// several zones, it leaves empty slots after each zone.
+func assignSlots(dots []dot, part []int) (slots []float64, n float64) {
+	gap := 1 + float64(len(part))/25
+	for at, i := range part {
+		slots = append(slots, n)
+		if n++; dots[part[(at+1)%len(part)]].Zone != dots[i].Zone {
+			n += gap
+		}
+	}
+	return slots, n
+}
+
+// band returns the band of a zone, an arc with radius r and the given width. The angles are in radians, clockwise
+// from the top.
+func (c circle) band(zone string, from, to, r float64, width int) band {
+	point := func(angle, r float64) (x, y int) {
+		sin, cos := math.Sincos(angle)
+		return round(c.x + r*sin), round(c.y - r*cos)
+	}
+	middle := (from + to) / 2
+	x, y := point(from, r)
+	b := band{Zone: zone, Path: fmt.Sprintf("M%d %dh0", x, y), Width: width, Anchor: anchor(-math.Sin(middle))}
+	// Draw the arc in quarters, because rounding moves the center of an arc whose ends are nearly opposite.
+	for i := 1.0; i <= 4; i++ {
+		x, y = point(from+(to-from)*i/4, r)
+		b.Path += fmt.Sprintf("A%d %d 0 0 1 %d %d", round(r), round(r), x, y)
+	}
+	b.Label = shortKey(16, zone)
+	b.X, b.Y = point(middle, r-float64(width)/2-10)
+	return b
+}
+
+// anchor returns the CSS class that aligns a label so that it extends in the horizontal direction dx, from -1 to 1.
+func anchor(dx float64) string {
+	switch {
+	case dx > 0.2:
+		return "start"
+	case dx < -0.2:
+		return "end"
+	}
+	return "middle"
 }
 
 // curve returns an SVG path from dot a on circle c to dot b on circle e. A link within one circle bends toward the

@@ -18,6 +18,9 @@
 // diagram is usually incomplete. If several nodes run in one process, as in a demo, set [Options.Nodes]. The
 // diagram then shows every link, and draws the sides of a partition next to each other.
 //
+// If nodes have zones (see [gossip.Config.Zone]), the diagram groups them by zone and draws the links between zones
+// in another color.
+//
 // # Endpoints
 //
 // All paths are relative to the page. They work under any prefix, with or without [http.StripPrefix], and behind a

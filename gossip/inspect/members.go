@@ -34,16 +34,18 @@ func (l memberList) Total() int { return l.Alive + l.Suspect + l.Failed + l.Barr
 
 // A member is a row in the page's member table.
 type member struct {
-	ID      gossip.NodeID `json:"id"`
-	Name    string        `json:"name,omitempty"`
-	Address string        `json:"address"`
-	Build   string        `json:"build,omitempty"`
-	State   string        `json:"state"`           // "alive", "suspect", "failed" or "barred"
-	Since   *time.Time    `json:"since,omitempty"` // when this node learned that the member is unreachable
-	Self    bool          `json:"self"`
-	Hops    int           `json:"hops"`          // number of links that the member's descriptor crossed to reach this node
-	Via     gossip.NodeID `json:"via,omitempty"` // the peer that delivered the descriptor, or 0 if unknown
-	Link    *link         `json:"-"`             // this node's link to the member, or nil
+	ID       gossip.NodeID `json:"id"`
+	Name     string        `json:"name,omitempty"`
+	Address  string        `json:"address"`
+	Zone     string        `json:"zone,omitempty"`
+	DialOnly bool          `json:"dial_only,omitempty"`
+	Build    string        `json:"build,omitempty"`
+	State    string        `json:"state"`           // "alive", "suspect", "failed" or "barred"
+	Since    *time.Time    `json:"since,omitempty"` // when this node learned that the member is unreachable
+	Self     bool          `json:"self"`
+	Hops     int           `json:"hops"`          // number of links that the member's descriptor crossed to reach this node
+	Via      gossip.NodeID `json:"via,omitempty"` // the peer that delivered the descriptor, or 0 if unknown
+	Link     *link         `json:"-"`             // this node's link to the member, or nil
 }
 
 // These are the states of a member. Package members defines the states alive, suspect and failed; this package adds
@@ -117,9 +119,12 @@ func (h *handler) members(s *state) memberList {
 			continue
 		}
 		m := member{ID: id, Address: d.GetAddress().GetAddress(), Build: d.GetBuild(),
-			State: alive, Self: id == s.Node.ID, Hops: info.Hops}
+			DialOnly: d.GetDialOnly(), State: alive, Self: id == s.Node.ID, Hops: info.Hops}
 		if gossip.CheckName(d.GetName()) == nil {
 			m.Name = d.GetName()
+		}
+		if zone := syskeys.Zone(d.GetLocality()); zone != "" && gossip.CheckName(zone) == nil {
+			m.Zone = zone
 		}
 		suspected := fmt.Sprintf("%s:%d:%d", gossip.KeySuspectPrefix, id, info.Stamp.UnixNano())
 		if found, ok := suspicions[suspected]; ok {
@@ -174,7 +179,7 @@ func (h *handler) missing(list []member) (all []member) {
 	for _, m := range view.Members() {
 		if m.State == members.StateFailed && !known[m.NodeID] {
 			all = append(all, member{ID: m.NodeID, Name: m.Name, Address: m.Address, Build: m.Descriptor().GetBuild(),
-				State: failed, Since: &m.Since})
+				Zone: m.Zone, DialOnly: m.Descriptor().GetDialOnly(), State: failed, Since: &m.Since})
 		}
 	}
 	return all
@@ -189,12 +194,25 @@ func (l *memberList) limit() {
 // Large reports whether there are more members than fit on a screen.
 func (l memberList) Large() bool { return len(l.all) > maxUnsorted }
 
-// find returns the members whose name, ID, address, build or state contains the given text, ignoring case.
+// Zoned reports whether any member has a zone.
+func (l memberList) Zoned() bool {
+	return slices.ContainsFunc(l.all, func(m member) bool { return m.Zone != "" })
+}
+
+// Role returns the page's label for a member that only dials out, and "" for any other member.
+func (m member) Role() string {
+	if m.DialOnly {
+		return "dial-only"
+	}
+	return ""
+}
+
+// find returns the members whose name, ID, address, zone, role, build or state contains the given text, ignoring case.
 func (l memberList) find(text string) memberList {
 	text = strings.ToLower(strings.TrimSpace(text))
 	l.List = slices.DeleteFunc(slices.Clone(l.all), func(m member) bool {
 		about := strings.Join([]string{m.Name, strconv.FormatUint(uint64(m.ID), 10), m.Address, m.Build, m.State,
-			stateLabel(m.State)}, "\n")
+			stateLabel(m.State), m.Zone, m.Role()}, "\n")
 		return !strings.Contains(strings.ToLower(about), text)
 	})
 	l.limit()

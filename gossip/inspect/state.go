@@ -35,6 +35,7 @@ type state struct {
 type node struct {
 	ID          gossip.NodeID `json:"id"`
 	Name        string        `json:"name,omitempty"`
+	Zone        string        `json:"zone,omitempty"`
 	Cluster     string        `json:"cluster"`
 	Ready       bool          `json:"ready"`
 	Partitioned bool          `json:"partitioned"`
@@ -65,6 +66,7 @@ type node struct {
 type link struct {
 	ID       gossip.NodeID `json:"id"` // the peer's ID, or 0 before the handshake
 	Name     string        `json:"name,omitempty"`
+	Zone     string        `json:"zone,omitempty"`
 	Address  string        `json:"address"`
 	Dialed   bool          `json:"dialed"`   // this node opened the link
 	Admitted bool          `json:"admitted"` // both ends have accepted the link
@@ -112,7 +114,7 @@ func (h *handler) state() state {
 	s := state{
 		Time: h.g.Clock().Now(),
 		Node: node{
-			ID: status.NodeID, Name: h.g.NodeName(status.NodeID), Cluster: status.ClusterID,
+			ID: status.NodeID, Name: h.g.NodeName(status.NodeID), Zone: status.Zone, Cluster: status.ClusterID,
 			Ready: status.Ready, Partitioned: status.Partitioned, CaughtUp: status.CaughtUp,
 			Stopped: stopped(h.g), Incarnation: status.Incarnation, ClockOffset: status.ClockOffset.Seconds(),
 			Started: status.Started, Program: h.program, Infos: status.Infos, InfosLimit: status.InfosLimit,
@@ -137,7 +139,7 @@ func (h *handler) state() state {
 	}
 	for _, k := range status.Links {
 		s.Links = append(s.Links, link{
-			ID: k.Peer.NodeID, Name: k.Peer.Name, Address: k.Peer.Addr.String(),
+			ID: k.Peer.NodeID, Name: k.Peer.Name, Zone: k.Zone, Address: k.Peer.Addr.String(),
 			Dialed: k.Peer.Dialed, Admitted: k.Admitted, Caller: k.Caller,
 			RoundTrip: k.RoundTrip.Seconds(), BytesSent: k.BytesSent, BytesReceived: k.BytesReceived,
 		})

@@ -28,6 +28,8 @@ const (
 	solid = "link"       // a link that both ends have admitted
 	loose = "link loose" // a link that is opening or closing, or a peer that only polls
 	far   = "link far"   // an indirect path of several links, through unknown nodes
+
+	crossing = " crossing" // suffix for a link between two zones
 )
 
 const maxDots = 500
@@ -58,8 +60,14 @@ func connect(s *state, nodes []*gossip.Gossip) *topology {
 	} else {
 		n.addTree(s.Members.List)
 	}
-	slices.SortFunc(n.dots, func(a, b dot) int { // shorter names first, so "web-2" precedes "web-10"
-		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	for _, m := range s.Members.all {
+		if i, ok := n.at[m.ID]; ok {
+			n.dots[i].Zone, n.dots[i].Role = m.Zone, m.Role()
+		}
+	}
+	slices.SortFunc(n.dots, func(a, b dot) int { // in each zone, shorter names first, so "web-2" precedes "web-10"
+		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.ID, b.ID))
 	})
 	for i, d := range n.dots {
 		n.at[d.ID] = i
@@ -136,6 +144,12 @@ func stopped(g *gossip.Gossip) bool {
 	}
 }
 
+// crosses reports whether p is a direct link between two nodes that are known to be in different zones.
+func (n *topology) crosses(p pair) bool {
+	a, b := n.dots[n.at[p.a]].Zone, n.dots[n.at[p.b]].Zone
+	return n.links[p] != far && a != "" && b != "" && a != b
+}
+
 func (n *topology) sortedLinks() []pair {
 	return slices.SortedFunc(maps.Keys(n.links), func(k, l pair) int {
 		return cmp.Or(cmp.Compare(k.a, l.a), cmp.Compare(k.b, l.b))
@@ -185,12 +199,19 @@ func (n *topology) split() {
 	}
 }
 
-// Title returns the tooltip for d: the node's name and state.
+// Title returns the tooltip for d: the node's name, state, zone and role.
 func (d dot) Title() string {
+	title := fmt.Sprintf("%s: %s", label(d.ID, d.Name), stateLabel(d.State))
 	if d.Self {
-		return label(d.ID, d.Name) + ": this node"
+		title = label(d.ID, d.Name) + ": this node"
 	}
-	return fmt.Sprintf("%s: %s", label(d.ID, d.Name), stateLabel(d.State))
+	if d.Zone != "" {
+		title += ", zone " + d.Zone
+	}
+	if d.Role != "" {
+		title += ", " + d.Role
+	}
+	return title
 }
 
 // A route describes how one version of an entry propagated through the cluster.
