@@ -175,7 +175,9 @@ func withAdvice(err error) error {
 	limit := new(gossip.LimitError)
 	switch {
 	case errors.As(err, &limit):
-		return fmt.Errorf("%w: %s", err, limitAdvice[limit.Limit])
+		// The advice replaces the library's, which names no flag. %.0w wraps err without printing it.
+		text := strings.TrimSuffix(err.Error(), "; delete entries or raise the limit")
+		return fmt.Errorf("%.0w%s: %s", err, text, limitAdvice[limit.Limit])
 	case errors.Is(err, gossip.ErrLimit) && strings.Contains(err.Error(), "Limits.Command"): // there is no type for this error
 		return fmt.Errorf("%w: the node is busy: try again, with fewer concurrent writes", err)
 	case errors.Is(err, gossip.ErrLimit):
