@@ -1,6 +1,7 @@
 # A three-node cluster. Build the image from the Dockerfile, push it to your registry, and update "image" below.
 # Then run: kubectl apply -f kubernetes.yaml && kubectl exec gossipd-0 -- /gossipd members
 # Programs in other pods access the cluster through their own node; see kubernetes-sidecar.yaml.
+# If the pods span availability zones, add --zone as shown under "Zones" in README.md.
 apiVersion: v1
 kind: Service
 metadata:

@@ -41,6 +41,8 @@ func TestRunErrors(t *testing.T) {
 		{"--cluster=demo --listen=127.0.0.1:0 --metrics=" + used.Addr().String(), []string{"choose another --metrics address, or stop the program"}},
 		{"--cluster=demo --listen=127.0.0.1:0 --api-group=nix!", []string{"unknown group nix!: create the group, or check --api-group"}},
 		{"--cluster=demo --max-keys=1e6", []string{"flag: not an integer: see"}},
+		{"--cluster=demo --zone=a\x1b", []string{`--zone "a\x1b" contains a non-printable character`}},
+		{"--cluster=demo --max-dial-only-peers=-1", []string{"negative --max-dial-only-peers"}},
 		{"--cluster=demo --config=nix.yaml", []string{"nix.yaml", "check --config"}},
 		{"demo", []string{`unexpected argument "demo"`}},
 	} {

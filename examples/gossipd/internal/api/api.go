@@ -116,6 +116,8 @@ type Member struct {
 	Address   string    `json:"address"`
 	State     string    `json:"state"` // "alive", "suspect", "failed" or "left"; /v1/members also reports "barred"
 	Since     time.Time `json:"since"`
+	Zone      string    `json:"zone,omitempty"`
+	DialOnly  bool      `json:"dial_only,omitempty"` // whether the member cannot be reached at Address
 }
 
 // Forgotten is the response to a request to forget a member. It is empty if the member was removed. Otherwise, it
@@ -138,6 +140,11 @@ type Status struct {
 	Links       []string `json:"links"`
 	Failures    []string `json:"failures"`              // failed attempts to connect to other nodes
 	StoreError  string   `json:"store_error,omitempty"` // why the node cannot write to its --store directory
+
+	Zone     string `json:"zone,omitempty"`
+	DialOnly bool   `json:"dial_only,omitempty"`
+	// Encryption is "none", "shared keys" or "certificates". It is empty if the daemon is too old to report it.
+	Encryption string `json:"encryption,omitempty"`
 
 	// Lag is nil if the daemon is too old to measure lag.
 	Lag *Lag `json:"lag,omitempty"`

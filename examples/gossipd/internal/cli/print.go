@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -57,10 +58,24 @@ func printExplanation(w io.Writer, e api.Explanation) {
 	fmt.Fprintf(w, "expires: %s\n", expires(e.Info))
 }
 
+// printMembers prints a table of the members. The columns ZONE and ROLE come last, and only if some member has a zone
+// or a role, because scripts may depend on the other columns.
 func printMembers(w io.Writer, members []api.Member) {
 	rows := [][]string{{"NODE", "ADDRESS", "STATE", "SINCE"}}
+	extended := slices.ContainsFunc(members, func(m api.Member) bool { return m.Zone != "" || m.DialOnly })
+	if extended {
+		rows[0] = append(rows[0], "ZONE", "ROLE")
+	}
 	for _, m := range members {
-		rows = append(rows, []string{nodeLabel(m.NodeID, m.Name), api.Printable(m.Address), m.State, ago(m.Since)})
+		row := []string{nodeLabel(m.NodeID, m.Name), api.Printable(m.Address), m.State, ago(m.Since)}
+		if extended {
+			role := "-"
+			if m.DialOnly {
+				role = "dial-only"
+			}
+			row = append(row, api.Printable(cmp.Or(m.Zone, "-")), role)
+		}
+		rows = append(rows, row)
 	}
 	printTable(w, rows)
 }
@@ -77,6 +92,15 @@ func printStatus(w io.Writer, s api.Status) {
 	}
 	rows := [][]string{{"node", nodeLabel(s.NodeID, s.Name)}, {"cluster", api.Printable(s.Cluster)},
 		{"version", cmp.Or(s.Version, "unknown (the daemon is older than this client)")}, {"ready", ready}}
+	if s.Zone != "" {
+		rows = append(rows, []string{"zone", api.Printable(s.Zone)})
+	}
+	if s.DialOnly {
+		rows = append(rows, []string{"role", "dial-only"})
+	}
+	if s.Encryption != "" {
+		rows = append(rows, []string{"encryption", s.Encryption})
+	}
 	if s.Partitioned {
 		rows = append(rows, []string{"partitioned", "yes: this node cannot reach the rest of the cluster"})
 	}

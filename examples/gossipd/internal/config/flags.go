@@ -34,13 +34,18 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f = group("This node")
 	f.StringVar(&s.Cluster, "cluster", "", "`name` of the cluster, the same on all nodes (required)")
 	f.StringVar(&s.Name, "name", host, "`name` of this node; must be unique and stable across restarts")
+	f.StringVar(&s.zone, "zone", "", "`name` of this node's availability zone, to reduce the traffic between zones")
 	f.StringVar(&s.Listen, "listen", "127.0.0.1:7946", "`address` to listen on for other nodes; use :7946 for all interfaces")
 	f.StringVar(&s.Advertise, "advertise", "", "`address` that other nodes dial, if different from --listen")
+	f.BoolVar(&s.DialOnly, "dial-only", false,
+		"other nodes cannot connect to this one, as behind NAT; --listen and --advertise are then ignored")
 
 	f = group("Other nodes")
 	f.Var(&s.seeds, "seeds", "comma-separated `list` of places to find other nodes (see above)")
 	f.TextVar(&s.DNSServer, "dns-server", netip.AddrPort{},
 		"`IP:PORT` of the DNS server to use, such as 127.0.0.1:8600 for Consul")
+	f.Var(&s.maxDialOnlyPeers, "max-dial-only-peers",
+		"maximum `number` of --dial-only nodes that may connect to this node (0 means 256)")
 
 	f = group("Data")
 	f.StringVar(&s.Store, "store", "", "`directory` for the state that this node persists across restarts")

@@ -46,6 +46,9 @@ type Settings struct {
 
 	Cluster, Name     string
 	Listen, Advertise string
+	zone              string
+	DialOnly          bool
+	maxDialOnlyPeers  Count
 	seeds             list
 	DNSServer         netip.AddrPort
 	Store             string
@@ -74,7 +77,8 @@ type Settings struct {
 }
 
 // NodeConfig validates s and returns the node's configuration, with a logger that writes to logs. The caller must
-// fill in Transport and Store. The returned error is an [Error] that lists every problem found.
+// fill in Transport and Store. The returned error is an [Error] that lists every problem found. With --dial-only,
+// NodeConfig replaces s.Listen and s.Advertise.
 func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	errs := append(s.flagErrs, s.fileErr)
 	bad := func(is bool, problem string) {
@@ -94,6 +98,10 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(s.memoryFlag > 0 && s.memoryFlag < minMemory, "--memory is less than 64MiB: raise it, and include the unit")
 	bad(s.maxWatches < 0, "--max-watches must not be negative")
 	bad(s.stallTimeout < 0, "--stall-timeout must not be negative")
+	if s.DialOnly {
+		// Every machine has a loopback address, and a free port cannot conflict with another node.
+		s.Listen, s.Advertise = "127.0.0.1:0", ""
+	}
 	s.memory = detectMemory(int64(s.memoryFlag))
 	if _, _, err := net.SplitHostPort(s.Advertise); s.Advertise != "" && err != nil {
 		errs = append(errs, fmt.Errorf("--advertise: %w: use HOST:PORT", err))
@@ -117,6 +125,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	}
 	cfg := gossip.Config{
 		ClusterID: s.Cluster, Name: s.Name, Resolvers: seeds, Logger: slog.New(h), Limits: s.limits(),
+		Zone: s.zone, DialOnly: s.DialOnly, MaxDialOnlyPeers: int(s.maxDialOnlyPeers),
 		Timers: gossip.Timers{TombstoneTTL: s.tombstoneTTL},
 	}
 	if len(s.tlsNames) > 0 {
@@ -165,7 +174,7 @@ func (s *Settings) Warn(log *slog.Logger) {
 		a, err := netip.ParseAddrPort(seed)
 		return err == nil && !a.Addr().IsLoopback()
 	}
-	isLocal := err == nil && own.Addr().IsLoopback() && s.Advertise == ""
+	isLocal := err == nil && own.Addr().IsLoopback() && s.Advertise == "" && !s.DialOnly
 	if isLocal && slices.ContainsFunc(s.seeds, isRemote) {
 		log.Warn("other machines cannot reach this node on a loopback address; use --listen :PORT", "listen", s.Listen)
 	}
@@ -200,6 +209,7 @@ func (s *Settings) Origins() []string {
 var FlagNames = strings.NewReplacer(
 	gossip.ErrConfig.Error()+": ", "", "ClusterID", "--cluster", "ID or name", "--name", "KeepNodeID", "--keep-id",
 	"Admission.Names", "--tls-names", "Limits.Infos", "--max-keys", "Name ", "--name ",
+	"Zone ", "--zone ", "MaxDialOnlyPeers", "--max-dial-only-peers",
 	"Timers.TombstoneTTL", "--tombstone-ttl", "Limits.Tombstones", "--max-tombstones",
 	"Limits.Bytes", "--max-bytes", "Limits.WriterBytes", "--max-writer-bytes", "Limits.WriteRate", "--max-write-rate",
 )

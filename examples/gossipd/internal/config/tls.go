@@ -79,6 +79,9 @@ var errNotAdmitted = errors.New("set --name to a name in this node's certificate
 // CheckCertificate returns an error if other nodes would reject this node's certificate. It finds out by making t
 // dial its own address, with the given timeout. It must be called before the node starts.
 func (s *Settings) CheckCertificate(t *streamtransport.Transport, timeout time.Duration) error {
+	if s.DialOnly {
+		return nil // no node dials this one, so its certificate need not be valid for its address
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	link, err := t.Dial(ctx, t.Addr())

@@ -77,8 +77,11 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if security != nil {
 		links = "Links are encrypted with mutual TLS, using " + d.Encryption() + "."
 	}
-	_, err = fmt.Fprintf(out, "%s: would start node %q at %s in cluster %q.\n%s\n",
-		verdict, d.Name, t.Addr(), d.Cluster, links)
+	where := "at " + t.Addr().String()
+	if d.DialOnly {
+		where = "as dial-only"
+	}
+	_, err = fmt.Fprintf(out, "%s: would start node %q %s in cluster %q.\n%s\n", verdict, d.Name, where, d.Cluster, links)
 	return err
 }
 

@@ -104,7 +104,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	d.node.Store(g)
 	srv := &server.Server{
 		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),
-		Strict: d.Strict,
+		Strict: d.Strict, Encryption: d.Encryption(),
 	}
 	if err := srv.Describe(t.Addr().String(), control.Addr().String()); err != nil {
 		return errors.Join(err, t.Close())

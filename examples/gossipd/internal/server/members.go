@@ -75,7 +75,7 @@ func (s *Server) nodeID(node string) gossip.NodeID {
 func toMember(m members.Member) api.Member {
 	return api.Member{
 		NodeID: uint64(m.NodeID), NodeIDStr: uint64(m.NodeID), Name: m.Name,
-		Address: m.Address, State: m.State.String(), Since: m.Since,
+		Address: m.Address, State: m.State.String(), Since: m.Since, Zone: m.Zone, DialOnly: m.Descriptor().GetDialOnly(),
 	}
 }
 
@@ -115,7 +115,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 	st := s.Node.Status()
 	shown := api.Status{
 		NodeID: uint64(st.NodeID), NodeIDStr: uint64(st.NodeID), Name: s.Node.NodeName(st.NodeID),
-		Cluster: st.ClusterID, Version: s.Version,
+		Cluster: st.ClusterID, Version: s.Version, Zone: st.Zone, DialOnly: s.Config.DialOnly, Encryption: s.Encryption,
 		Ready: st.CaughtUp, Partitioned: st.Partitioned, Links: []string{}, Failures: []string{},
 		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld,
 	}

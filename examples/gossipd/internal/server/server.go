@@ -40,6 +40,8 @@ type Server struct {
 	Limits  ClientLimits     // limits on the clients of the control API
 	Strict  bool             // whether to reject a request with a parameter that would be ignored, instead of warning
 
+	Encryption string // how links are encrypted; see [api.Status]
+
 	clients *clients // set by handler
 }
 
