@@ -360,7 +360,7 @@ func (f *frameBuilder) adverts() bool {
 			p.setHops(o.hops)
 		}
 		adverts = append(adverts, wire.Advert{
-			NodeID: o.ID.Node, Incarnation: f.ref(o), To: o.Covered, Hops: o.hops, Pull: !o.hasTree && o.updates <= 1, Held: f.w.trees.heldFor(o),
+			NodeID: o.ID.Node, Incarnation: f.ref(o), To: o.Covered, Hops: o.hops, Pull: f.w.trees.asksToPull(l, o), Held: f.w.trees.heldFor(o),
 		})
 	}
 	f.b = wire.AppendAdverts(f.b, adverts...)

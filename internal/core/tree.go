@@ -171,6 +171,9 @@ type origin struct {
 	dueAt             int64  // when the newest write arrived, or would have arrived from the current parent
 	updates           uint32 // how often the high-water mark has advanced, capped at settledUpdates+1
 
+	source      uint64 // the member from which the newest write spread through the zone, or 0; see overlay.Source
+	sourceMoved bool   // the write before it had a different source
+
 	// The remaining fields track writes that were announced but have not arrived.
 	want      uint64 // the highest sequence number announced
 	wantSince int64  // when the first such announcement arrived, or 0 if the last write was not announced first
@@ -234,11 +237,17 @@ func (t *trees) advertise(l *link, o *origin, delay int64) {
 	}
 }
 
+// asksToPull reports whether o is announced on l immediately, with a request to graft without waiting. That is the
+// case if probably no node will push the write: the origin is new and has no tree, or its tree within the zone starts
+// at the wrong member.
+func (t *trees) asksToPull(l *link, o *origin) bool {
+	return !o.hasTree && o.updates <= 1 || o.sourceMoved && t.overlay.IsSameZone(l.Peer)
+}
+
 // advertDelay returns how long an announcement of o may wait to share a frame with other data. The two ends of a
-// link use different delays, so that the first announcement usually makes the second unnecessary. A new origin
-// without a tree is announced immediately, because no node pushes it.
+// link use different delays, so that the first announcement usually makes the second unnecessary.
 func (t *trees) advertDelay(l *link, o *origin) int64 {
-	if t.cfg.Immediate || !o.hasTree && o.updates <= 1 {
+	if t.cfg.Immediate || t.asksToPull(l, o) {
 		return 0
 	}
 	d := t.cfg.Timers.Advert
@@ -292,6 +301,7 @@ func (t *trees) published(o *origin) {
 		t.initTree(o, nil)
 	}
 	o.updates = min(o.updates+1, settledUpdates+1)
+	t.findSource(o)
 	for _, l := range t.links.all {
 		if !l.Up {
 			continue
@@ -444,8 +454,10 @@ func (t *trees) initTree(o *origin, from *link) {
 		o.hasTree = o.Sponsor != 0
 	case o.Sponsor != 0 && o.Sponsor == t.node && t.self != nil:
 		eager = func(l *link) bool { return l.of(t.self).mode() == wire.Eager }
+		o.source = t.self.source
 	case sponsor != nil && sponsor.Covered > 0 && t.links.isUp(sponsor.parent):
 		eager = func(l *link) bool { return l.of(sponsor).mode() == wire.Eager }
+		o.source = sponsor.source
 	default:
 		o.hasTree = false
 	}

@@ -27,18 +27,26 @@ func (t *trees) crosses(id LinkID) bool {
 	return t.overlay.HasGateways() && t.links.isUp(id) && t.overlay.Crosses(t.links.find(id).Peer)
 }
 
+// findSource notes where the newest write of o entered this node's zone. If the write before it entered elsewhere, the
+// zone's tree points the wrong way. Repairing that by timeouts, one link after another, would take 100 ms or more.
+func (t *trees) findSource(o *origin) {
+	source := uint64(0)
+	if t.overlay.HasGateways() {
+		source = t.overlay.Source(t.rootOf(o))
+	}
+	o.source, o.sourceMoved = source, source != 0 && source != o.source
+}
+
 // publishAcross is the counterpart of trees.published for a link to another zone. It pushes only to a gateway, and
 // announces only to the gateway and its backups.
 func (t *trees) publishAcross(l *link, o *origin) {
 	p, root := l.of(o), t.rootOf(o)
 	isGateway := t.overlay.IsGateway(l.Peer, root)
-	if p.mode() == wire.Eager {
-		if isGateway {
-			t.push(l, o, false)
-			return
-		}
-		p.choose(wire.Lazy)
+	if isGateway && p.mode() == wire.Eager {
+		t.push(l, o, false)
+		return
 	}
+	p.choose(wire.Lazy)
 	switch {
 	case isGateway && o.updates <= settledUpdates:
 		t.advertise(l, o, 0) // the gateway probably has no parent yet, and its whole zone is waiting

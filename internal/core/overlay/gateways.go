@@ -19,7 +19,7 @@ const Backups = 3
 
 // A Root is the place on the ring from which the gateways of one origin are found.
 type Root struct {
-	pos  uint64
+	node uint64
 	zone string // the zone that needs no gateway, or ""
 
 	// IsCertain is false if the origin's writes may enter the cluster in some other zone than the root's. The ring
@@ -33,16 +33,16 @@ type Root struct {
 // has any, so their writes start at the contact node.
 func (o *Overlay) RootOf(node, contact uint64) Root {
 	if node == o.self {
-		return Root{pos: position(node), zone: o.zone, IsCertain: true}
+		return Root{node: node, zone: o.zone, IsCertain: true}
 	}
 	m := o.members.member(node)
 	if m != nil && (o.now-m.since >= settleTime || contact == 0) {
-		return Root{pos: m.pos, zone: m.Zone, IsCertain: !m.IsLost}
+		return Root{node: node, zone: m.Zone, IsCertain: !m.IsLost}
 	}
 	if c := o.members.member(contact); c != nil && !c.IsLost || contact == o.self {
-		return Root{pos: position(contact), IsCertain: m != nil}
+		return Root{node: contact, IsCertain: m != nil}
 	}
-	return Root{pos: position(node)}
+	return Root{node: node}
 }
 
 // standing is the place of a node among the live members of its zone, as of one version of the member list.
@@ -63,7 +63,7 @@ func (s *standing) rank(r Root) (rank int) {
 	if s.zone == r.zone {
 		return Backups
 	}
-	for rank < Backups && s.behind[rank] <= s.pos-r.pos {
+	for rank < Backups && s.behind[rank] <= s.pos-position(r.node) {
 		rank++
 	}
 	return rank
@@ -131,6 +131,23 @@ func (o *Overlay) Rank(r Root) int {
 	return o.own.rank(r)
 }
 
+// Source returns the ID of the member from which the writes of the origin with root r spread through this
+// node's zone: the origin itself, or the zone's gateway.
+func (o *Overlay) Source(r Root) uint64 {
+	switch {
+	case r.zone == o.zone:
+		return r.node
+	case o.Rank(r) == 0:
+		return o.self
+	}
+	for m := range o.members.from(o.members.after(r.node)) {
+		if o.isMate(m) && !m.IsLost {
+			return m.Node
+		}
+	}
+	return 0
+}
+
 // IsGateway reports whether p, a peer in another zone, is that zone's gateway for the origin with root r.
 func (o *Overlay) IsGateway(p *Peer, r Root) bool { return o.standingOf(p).rank(r) == 0 }
 
@@ -138,7 +155,7 @@ func (o *Overlay) IsGateway(p *Peer, r Root) bool { return o.standingOf(p).rank(
 // the members that take over if the gateway fails.
 func (o *Overlay) IsBackup(p *Peer, r Root) bool {
 	s := o.standingOf(p)
-	return s.zone != r.zone && s.pos-r.pos < s.hears
+	return s.zone != r.zone && s.pos-position(r.node) < s.hears
 }
 
 // Widened reports whether the peer p has become a backup for more origins since the last call, because members of
