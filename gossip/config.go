@@ -112,8 +112,9 @@ type Config struct {
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT or a
 	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. It reads
-	// and writes like any other member, and its failure is detected, but it is never dialed and does not relay
-	// entries between other nodes. At least one node of the cluster must not set DialOnly.
+	// and writes like any other member, and its failure is detected, but it is never dialed, and it relays entries
+	// only if they have no other path. Its descriptor has no address unless the application sets one. At least one
+	// node of the cluster must not set DialOnly.
 	DialOnly bool
 
 	// MaxDialOnlyPeers limits the number of links from nodes that set DialOnly. These links do not count toward
@@ -492,7 +493,8 @@ func (l *frameLimits) decode(a *wire.Assembler, f *wire.Frame, raw []byte) error
 	return nil
 }
 
-// maxOpenLinks returns the maximum number of open incoming links, which is also the maximum number of dials in
+// maxOpenLinks returns the maximum number of open incoming links (but see Gossip.maxAccepted), which
+// is also the maximum number of dials in
 // progress. The limit is higher than MaxPeers, so that a surplus peer can connect and be redirected to another
 // node, but low enough that such connections use few resources.
 func (c *Config) maxOpenLinks() int { return 4*c.MaxPeers + 16 }

@@ -102,7 +102,7 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	if desc.GetNodeId() == 0 {
 		return nil, fmt.Errorf("%w: no node ID: set Config.Name or Config.NodeID, or NodeId in the descriptor", ErrConfig)
 	}
-	if desc.GetAddress().GetAddress() == "" {
+	if desc.GetAddress().GetAddress() == "" && !desc.DialOnly {
 		return nil, fmt.Errorf("%w: no address", ErrConfig)
 	}
 	switch own := g.cfg.Name; {
@@ -130,7 +130,11 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 		return nil, err
 	}
 	key := MakeNodeIDKey(NodeID(desc.GetNodeId()))
-	if err := g.checkInfo(key, len(value)); err != nil {
+	size := len(value)
+	if desc.DialOnly {
+		size += core.MaxHubsSize
+	}
+	if err := g.checkInfo(key, size); err != nil {
 		return nil, err
 	}
 	return &command{Command: core.Command{
@@ -158,9 +162,11 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
 	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps)
 	desc.MaxBytes = uint64(g.cfg.Limits.Bytes)
+	desc.DialOnly, desc.Hubs = g.cfg.DialOnly, nil
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
-		if desc.GetAddress().GetAddress() == "" {
+		// A dial-only node has no default address, because members of earlier releases would dial it.
+		if desc.GetAddress().GetAddress() == "" && !desc.DialOnly {
 			desc.Address = &gossippb.UnresolvedAddr{Network: g.addr.Network(), Address: g.addr.String()}
 		}
 	}
@@ -189,13 +195,14 @@ func (g *Gossip) GetNodeDescriptor(id NodeID) (*NodeDescriptor, error) {
 	if err := g.GetInfoProto(MakeNodeIDKey(id), desc); err != nil {
 		return nil, fmt.Errorf("descriptor of node %d: %w", id, err)
 	}
-	desc.Forgets, desc.MaxBytes = false, 0 // hide these protocol fields, so that the result equals what the application set
+	// Hide these protocol fields, so that the result equals what the application set.
+	desc.Forgets, desc.MaxBytes, desc.Hubs = false, 0, nil
 	return desc, nil
 }
 
 // GetNodeIDAddress returns the address in the descriptor of the given node, as a transport.Addr. The error wraps
 // ErrNotFound if the node is unknown or has left, or if its descriptor has no address. Descriptors published with
-// SetNodeDescriptor always have one.
+// SetNodeDescriptor always have one, unless the node sets [Config.DialOnly].
 func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
 	desc, err := g.GetNodeDescriptor(id)
 	if err != nil {

@@ -149,6 +149,7 @@ var refusalErrors = map[wire.Refusal]error{
 	wire.NotMember:    ErrNotMember,
 	wire.WrongNodeID:  ErrWrongNodeID,
 	wire.Barred:       ErrBarred,
+	wire.HubFull:      errHubFull,
 }
 
 // problemErrors maps the reasons for which the core refuses a command to their errors.

@@ -59,10 +59,10 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		request = protowire.AppendVarint(request, ^uint64(0))
 	}
 	c := &call{request: request, response: make(chan []byte, 1), closed: make(chan struct{})}
-	if g.accepted.Add(1) > int64(g.cfg.maxOpenLinks()) {
+	if limit := g.maxAccepted(); g.accepted.Add(1) > limit {
 		g.accepted.Add(-1)
 		g.stats.acceptsDropped.Add(1)
-		return nil, fmt.Errorf("%w: the node already has %d inbound links", ErrLimit, g.cfg.maxOpenLinks())
+		return nil, fmt.Errorf("%w: the node already has %d inbound links", ErrLimit, limit)
 	}
 	g.post("gossip", "", "", func() {
 		if !g.inbox.put(message{kind: inLinked, link: newLink(c, c.Peer().Addr, false)}) {

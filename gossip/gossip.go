@@ -40,6 +40,8 @@ type Gossip struct {
 	stopping  atomic.Bool
 	accepted  atomic.Int64 // number of open incoming links
 
+	dialOnlySlots atomic.Int64 // the latest result of core.Core.DialOnlySlots
+
 	// State that reads use without going through the event loop.
 	commands   commands
 	stamps     stamps

@@ -42,12 +42,14 @@ type link struct {
 	relation zoneRelation
 
 	// The remaining fields are owned by the loop.
-	id       core.LinkID
-	node     NodeID      // the peer's ID, from its handshake
-	zone     string      // the peer's zone, from its descriptor
-	name     string      // the peer's name, from its handshake
-	limits   wire.Limits // the peer's size limits, from its handshake
-	isCaller bool        // whether the peer sent a one-off request instead of a handshake
+	id         core.LinkID
+	node       NodeID      // the peer's ID, from its handshake
+	zone       string      // the peer's zone, from its descriptor
+	name       string      // the peer's name, from its handshake
+	limits     wire.Limits // the peer's size limits, from its handshake
+	isCaller   bool        // whether the peer sent a one-off request instead of a handshake
+	reason     wire.Reason // why the link was dialed, from the peer's handshake
+	isDialOnly bool        // whether the peer's handshake says that it accepts no links
 	// omitsPing is true if the peer's handshake had no ping interval, which means that it runs an earlier release.
 	omitsPing bool
 	// sending is true from the time a frame is passed to the writer until the loop learns that it was sent.

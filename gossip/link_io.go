@@ -36,7 +36,7 @@ func (g *Gossip) accept() error {
 		}
 		g.stats.accepts.Add(1)
 		open = slices.DeleteFunc(open, func(p slot) bool { return p.Load() == nil })
-		if n, limit := g.accepted.Add(1), int64(g.cfg.maxOpenLinks()); n > limit {
+		if n, limit := g.accepted.Add(1), g.maxAccepted(); n > limit {
 			g.stats.acceptsDropped.Add(1)
 			i := slices.IndexFunc(open, func(p slot) bool { return !g.isAdmitted(p.Load()) })
 			// Drop the new link if no link can be evicted, or if too many evicted links are still being cleaned up.

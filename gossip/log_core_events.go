@@ -23,7 +23,7 @@ func (l *loop) handleEvent(e core.Event) {
 	k := l.links.open[e.Link]
 	if k != nil {
 		k.reported = true
-		peer.Dialed = k.dialed
+		peer.Dialed, peer.DialOnly = k.dialed, k.isDialOnly
 		if peer.Addr.IsZero() {
 			peer.Addr = k.addr
 		}
@@ -39,9 +39,11 @@ func (l *loop) handleEvent(e core.Event) {
 		}
 		if k != nil {
 			l.warnings.compareLimits(peer, k.limits)
+			l.evictions.linkUp(k, peer)
 		}
 	case core.LinkDown:
 		l.linkDown(k, peer, e)
+		l.evictions.linkDown(k, peer, e)
 	case core.DialFailed:
 		level := slog.LevelDebug
 		if outOfFiles(l.dials.err) || errors.Is(l.dials.err, transport.ErrUnauthorized) {

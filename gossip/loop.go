@@ -80,6 +80,7 @@ type loop struct {
 	suspects      suspects
 	reachability  reachability
 	warnings      warnings
+	evictions     evictions
 	lag           lagReporter
 	upkeep        upkeep
 
@@ -116,6 +117,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.suspects = suspects{loop: l, all: make(map[NodeID]suspect)}
 	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
 	l.warnings = warnings{loop: l}
+	l.evictions = evictions{loop: l}
 	l.lag = lagReporter{loop: l}
 	l.upkeep = upkeep{loop: l}
 	return l
@@ -131,6 +133,7 @@ func (l *loop) handle(m message) {
 			m.link.name, m.link.limits = sanitizeName(f.Hello.Name), f.Hello.Limits
 			m.link.omitsPing = f.Hello.PingInterval == 0
 			l.links.identify(m.link, NodeID(f.NodeID))
+			m.link.reason, m.link.isDialOnly = f.Hello.Reason, f.Hello.DialOnly
 			l.identity.noteHello(m.link, f)
 		}
 		m.link.isCaller = f.Exchange != nil
@@ -256,7 +259,8 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 		l.g.stats.infosSent.Store(l.core.InfosSent())
 	}
 	if out.Links {
-		l.state.links = l.core.Links()
+		l.g.dialOnlySlots.Store(int64(l.core.DialOnlySlots()))
+		l.state.links = l.links.withRemoteAddrs(l.core.Links())
 		l.publishStatus()
 		l.joining.linksChanged()
 		if l.identity.linkedAt == 0 && l.state.hasLink() {

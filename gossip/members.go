@@ -163,7 +163,9 @@ type suspect struct {
 func (s *suspects) add(peer Peer) {
 	text := "member suspected: the link was lost and its address does not respond"
 	err := s.attempts.last(peer.Addr)
-	if err != nil && !unreachable(err) {
+	if d, _ := s.g.GetNodeDescriptor(peer.NodeID); d.GetDialOnly() {
+		text, err, peer.DialOnly = "member suspected: it is dial-only and has not reconnected to a hub", nil, true
+	} else if err != nil && !unreachable(err) {
 		text = "member suspected: the link was lost and reconnecting failed"
 	}
 	s.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, err: err, unlimited: true})
@@ -275,7 +277,7 @@ func (m *memberAddresses) check() {
 	}
 }
 
-// all returns the IDs of the live members, grouped by advertised address.
+// all returns the IDs of the live members, grouped by advertised address. It omits dial-only members.
 func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 	now := m.g.now().Mono
 	byAddr := make(map[wire.Addr][]NodeID)
@@ -285,7 +287,7 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 			continue
 		}
 		d := syskeys.DecodeDescriptor([]byte(rec.Value()))
-		if addr := descriptorAddr(d); addr.Address != "" && d.GetNodeId() == rec.Node {
+		if addr := descriptorAddr(d); addr.Address != "" && d.GetNodeId() == rec.Node && !d.GetDialOnly() {
 			byAddr[addr] = append(byAddr[addr], id)
 		}
 	}

@@ -39,6 +39,10 @@ type Peer struct {
 	Addr transport.Addr
 
 	Dialed bool // true if this node dialed the peer, false if the peer dialed this node
+
+	// DialOnly reports that the peer sets [Config.DialOnly]. Such a peer advertises no address, so Addr is the remote
+	// address of its link.
+	DialOnly bool
 }
 
 // String formats p for logs, as "node 7 at 10.0.0.1:7946" or, if the peer has a name, as `node 7 "web-1" at

@@ -186,6 +186,9 @@ func (c *counters) load() Stats {
 type refusals [wire.Barred + 1]atomic.Uint64
 
 func (r *refusals) add(reason wire.Refusal) {
+	if reason == wire.HubFull {
+		reason = wire.Busy
+	}
 	if reason < 0 || int(reason) >= len(r) {
 		reason = wire.NoRefusal
 	}

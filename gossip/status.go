@@ -244,7 +244,7 @@ func (g *Gossip) linkPeer(id core.LinkID) Peer {
 
 func (g *Gossip) peer(k *core.LinkInfo) Peer {
 	id := NodeID(k.Node)
-	return Peer{NodeID: id, Name: g.NodeName(id), Addr: fromWire(k.Addr), Dialed: k.Dialed}
+	return Peer{NodeID: id, Name: g.NodeName(id), Addr: fromWire(k.Addr), Dialed: k.Dialed, DialOnly: k.DialOnly}
 }
 
 // Stats returns the node's counters. It is cheap and never blocks.

@@ -89,7 +89,7 @@ func (p *storedPeers) linksChanged() {
 	}
 	var linked []wire.Addr
 	for _, k := range p.state.links {
-		if k.Admitted && !k.Caller && k.Addr != toWire(p.g.addr) && storable(k.Addr) {
+		if k.Admitted && !k.Caller && !k.DialOnly && k.Addr != toWire(p.g.addr) && storable(k.Addr) {
 			linked = append(linked, k.Addr)
 		}
 	}

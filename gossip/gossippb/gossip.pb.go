@@ -208,6 +208,7 @@ const (
 	Refusal_NOT_MEMBER          Refusal = 11 // the peer's authenticated name is not allowed in this cluster
 	Refusal_WRONG_NODE_ID       Refusal = 12 // the peer's authenticated name belongs to a different node ID
 	Refusal_BARRED              Refusal = 13 // an operator has banned the node
+	Refusal_HUB_FULL            Refusal = 14 // the sender has reached its limit of dial-only peers
 )
 
 // Enum value maps for Refusal.
@@ -227,6 +228,7 @@ var (
 		11: "NOT_MEMBER",
 		12: "WRONG_NODE_ID",
 		13: "BARRED",
+		14: "HUB_FULL",
 	}
 	Refusal_value = map[string]int32{
 		"REFUSAL_UNSPECIFIED": 0,
@@ -243,6 +245,7 @@ var (
 		"NOT_MEMBER":          11,
 		"WRONG_NODE_ID":       12,
 		"BARRED":              13,
+		"HUB_FULL":            14,
 	}
 )
 
@@ -867,6 +870,7 @@ type NodeDescriptor struct {
 	MaxBytes      uint64                 `protobuf:"varint,21,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // set automatically to the node's limit on the size of all entries; 0 means no limit
 	Meta          []byte                 `protobuf:"bytes,22,opt,name=meta,proto3" json:"meta,omitempty"`                          // optional metadata of the application, in any encoding
 	DialOnly      bool                   `protobuf:"varint,23,opt,name=dial_only,json=dialOnly,proto3" json:"dial_only,omitempty"` // set automatically by nodes that must not be dialed
+	Hubs          []*Hub                 `protobuf:"bytes,24,rep,name=hubs,proto3" json:"hubs,omitempty"`                          // set automatically by such nodes to their peers, which detect their failure
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,6 +982,66 @@ func (x *NodeDescriptor) GetDialOnly() bool {
 	return false
 }
 
+func (x *NodeDescriptor) GetHubs() []*Hub {
+	if x != nil {
+		return x.Hubs
+	}
+	return nil
+}
+
+// Hub is a node to which a dial-only node has a link.
+type Hub struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // never 0
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`     // the incarnation at the other end of the link
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hub) Reset() {
+	*x = Hub{}
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hub) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hub) ProtoMessage() {}
+
+func (x *Hub) ProtoReflect() protoreflect.Message {
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hub.ProtoReflect.Descriptor instead.
+func (*Hub) Descriptor() ([]byte, []int) {
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Hub) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Hub) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // KeyValue is one element of a SystemConfig.
 type KeyValue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -989,7 +1053,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[8]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1065,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[8]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1078,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{8}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -1041,7 +1105,7 @@ type SystemConfig struct {
 
 func (x *SystemConfig) Reset() {
 	*x = SystemConfig{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[9]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1117,7 @@ func (x *SystemConfig) String() string {
 func (*SystemConfig) ProtoMessage() {}
 
 func (x *SystemConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[9]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1130,7 @@ func (x *SystemConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SystemConfig.ProtoReflect.Descriptor instead.
 func (*SystemConfig) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{9}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SystemConfig) GetValues() []*KeyValue {
@@ -1087,7 +1151,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[10]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1163,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[10]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1176,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{10}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -1161,7 +1225,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[11]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1237,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[11]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1250,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{11}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Hello) GetMinVersion() uint32 {
@@ -1357,7 +1421,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1369,7 +1433,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[12]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1382,7 +1446,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{12}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Fragment) GetSize() uint64 {
@@ -1432,7 +1496,7 @@ type Withheld struct {
 
 func (x *Withheld) Reset() {
 	*x = Withheld{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1508,7 @@ func (x *Withheld) String() string {
 func (*Withheld) ProtoMessage() {}
 
 func (x *Withheld) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1521,7 @@ func (x *Withheld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Withheld.ProtoReflect.Descriptor instead.
 func (*Withheld) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{13}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Withheld) GetKey() string {
@@ -1541,7 +1605,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1617,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1630,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Range) GetNodeId() uint64 {
@@ -1624,7 +1688,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1700,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1713,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Prune) GetNodeId() uint64 {
@@ -1686,7 +1750,7 @@ type Graft struct {
 
 func (x *Graft) Reset() {
 	*x = Graft{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1762,7 @@ func (x *Graft) String() string {
 func (*Graft) ProtoMessage() {}
 
 func (x *Graft) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1775,7 @@ func (x *Graft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Graft.ProtoReflect.Descriptor instead.
 func (*Graft) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Graft) GetNodeId() uint64 {
@@ -1756,7 +1820,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +1832,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +1845,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Mark) GetNodeId() uint64 {
@@ -1835,7 +1899,7 @@ type Standin struct {
 
 func (x *Standin) Reset() {
 	*x = Standin{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1911,7 @@ func (x *Standin) String() string {
 func (*Standin) ProtoMessage() {}
 
 func (x *Standin) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1924,7 @@ func (x *Standin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standin.ProtoReflect.Descriptor instead.
 func (*Standin) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Standin) GetKey() string {
@@ -1926,7 +1990,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1938,7 +2002,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1951,7 +2015,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Ping) GetDigest() uint64 {
@@ -2035,7 +2099,7 @@ type Bye struct {
 
 func (x *Bye) Reset() {
 	*x = Bye{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2047,7 +2111,7 @@ func (x *Bye) String() string {
 func (*Bye) ProtoMessage() {}
 
 func (x *Bye) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2060,7 +2124,7 @@ func (x *Bye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bye.ProtoReflect.Descriptor instead.
 func (*Bye) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Bye) GetReason() Refusal {
@@ -2092,7 +2156,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2104,7 +2168,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2117,7 +2181,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Cursor) GetNodeId() uint64 {
@@ -2161,7 +2225,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2237,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2250,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Place) GetNodeId() uint64 {
@@ -2264,7 +2328,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2340,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2353,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{23}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Request) GetNodeId() uint64 {
@@ -2496,7 +2560,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2572,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2585,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{24}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Response) GetNodeId() uint64 {
@@ -2716,7 +2780,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\";\n" +
 	"\bLocality\x12/\n" +
-	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\x90\x03\n" +
+	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xbe\x03\n" +
 	"\x0eNodeDescriptor\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12=\n" +
 	"\aaddress\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\aaddress\x125\n" +
@@ -2728,7 +2792,11 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\fcapabilities\x18\x14 \x01(\x04R\fcapabilities\x12\x1b\n" +
 	"\tmax_bytes\x18\x15 \x01(\x04R\bmaxBytes\x12\x12\n" +
 	"\x04meta\x18\x16 \x01(\fR\x04meta\x12\x1b\n" +
-	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\"N\n" +
+	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\x12,\n" +
+	"\x04hubs\x18\x18 \x03(\v2\x18.grapevine.gossip.v1.HubR\x04hubs\"@\n" +
+	"\x03Hub\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"N\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.grapevine.gossip.v1.ValueR\x05value\"E\n" +
@@ -2912,7 +2980,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\bADMITTED\x10\x01\x12\x0e\n" +
 	"\n" +
 	"REDIRECTED\x10\x02\x12\v\n" +
-	"\aREFUSED\x10\x03*\xe9\x01\n" +
+	"\aREFUSED\x10\x03*\xf7\x01\n" +
 	"\aRefusal\x12\x17\n" +
 	"\x13REFUSAL_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04BUSY\x10\x01\x12\x11\n" +
@@ -2931,7 +2999,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"NOT_MEMBER\x10\v\x12\x11\n" +
 	"\rWRONG_NODE_ID\x10\f\x12\n" +
 	"\n" +
-	"\x06BARRED\x10\r*\x9f\x01\n" +
+	"\x06BARRED\x10\r\x12\f\n" +
+	"\bHUB_FULL\x10\x0e*\x9f\x01\n" +
 	"\n" +
 	"Capability\x12\x13\n" +
 	"\x0fCAPABILITY_NONE\x10\x00\x12\x18\n" +
@@ -2958,7 +3027,7 @@ func file_gossip_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossip_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_gossip_gossippb_gossip_proto_goTypes = []any{
 	(State)(0),             // 0: grapevine.gossip.v1.State
 	(Reason)(0),            // 1: grapevine.gossip.v1.Reason
@@ -2974,25 +3043,26 @@ var file_gossip_gossippb_gossip_proto_goTypes = []any{
 	(*Tier)(nil),           // 11: grapevine.gossip.v1.Tier
 	(*Locality)(nil),       // 12: grapevine.gossip.v1.Locality
 	(*NodeDescriptor)(nil), // 13: grapevine.gossip.v1.NodeDescriptor
-	(*KeyValue)(nil),       // 14: grapevine.gossip.v1.KeyValue
-	(*SystemConfig)(nil),   // 15: grapevine.gossip.v1.SystemConfig
-	(*Member)(nil),         // 16: grapevine.gossip.v1.Member
-	(*Hello)(nil),          // 17: grapevine.gossip.v1.Hello
-	(*Fragment)(nil),       // 18: grapevine.gossip.v1.Fragment
-	(*Withheld)(nil),       // 19: grapevine.gossip.v1.Withheld
-	(*Range)(nil),          // 20: grapevine.gossip.v1.Range
-	(*Prune)(nil),          // 21: grapevine.gossip.v1.Prune
-	(*Graft)(nil),          // 22: grapevine.gossip.v1.Graft
-	(*Mark)(nil),           // 23: grapevine.gossip.v1.Mark
-	(*Standin)(nil),        // 24: grapevine.gossip.v1.Standin
-	(*Ping)(nil),           // 25: grapevine.gossip.v1.Ping
-	(*Bye)(nil),            // 26: grapevine.gossip.v1.Bye
-	(*Cursor)(nil),         // 27: grapevine.gossip.v1.Cursor
-	(*Place)(nil),          // 28: grapevine.gossip.v1.Place
-	(*Request)(nil),        // 29: grapevine.gossip.v1.Request
-	(*Response)(nil),       // 30: grapevine.gossip.v1.Response
-	nil,                    // 31: grapevine.gossip.v1.Request.DeltaEntry
-	nil,                    // 32: grapevine.gossip.v1.Response.DeltaEntry
+	(*Hub)(nil),            // 14: grapevine.gossip.v1.Hub
+	(*KeyValue)(nil),       // 15: grapevine.gossip.v1.KeyValue
+	(*SystemConfig)(nil),   // 16: grapevine.gossip.v1.SystemConfig
+	(*Member)(nil),         // 17: grapevine.gossip.v1.Member
+	(*Hello)(nil),          // 18: grapevine.gossip.v1.Hello
+	(*Fragment)(nil),       // 19: grapevine.gossip.v1.Fragment
+	(*Withheld)(nil),       // 20: grapevine.gossip.v1.Withheld
+	(*Range)(nil),          // 21: grapevine.gossip.v1.Range
+	(*Prune)(nil),          // 22: grapevine.gossip.v1.Prune
+	(*Graft)(nil),          // 23: grapevine.gossip.v1.Graft
+	(*Mark)(nil),           // 24: grapevine.gossip.v1.Mark
+	(*Standin)(nil),        // 25: grapevine.gossip.v1.Standin
+	(*Ping)(nil),           // 26: grapevine.gossip.v1.Ping
+	(*Bye)(nil),            // 27: grapevine.gossip.v1.Bye
+	(*Cursor)(nil),         // 28: grapevine.gossip.v1.Cursor
+	(*Place)(nil),          // 29: grapevine.gossip.v1.Place
+	(*Request)(nil),        // 30: grapevine.gossip.v1.Request
+	(*Response)(nil),       // 31: grapevine.gossip.v1.Response
+	nil,                    // 32: grapevine.gossip.v1.Request.DeltaEntry
+	nil,                    // 33: grapevine.gossip.v1.Response.DeltaEntry
 }
 var file_gossip_gossippb_gossip_proto_depIdxs = []int32{
 	7,  // 0: grapevine.gossip.v1.Value.timestamp:type_name -> grapevine.gossip.v1.Timestamp
@@ -3002,54 +3072,55 @@ var file_gossip_gossippb_gossip_proto_depIdxs = []int32{
 	6,  // 4: grapevine.gossip.v1.NodeDescriptor.address:type_name -> grapevine.gossip.v1.UnresolvedAddr
 	10, // 5: grapevine.gossip.v1.NodeDescriptor.attrs:type_name -> grapevine.gossip.v1.Attributes
 	12, // 6: grapevine.gossip.v1.NodeDescriptor.locality:type_name -> grapevine.gossip.v1.Locality
-	8,  // 7: grapevine.gossip.v1.KeyValue.value:type_name -> grapevine.gossip.v1.Value
-	14, // 8: grapevine.gossip.v1.SystemConfig.values:type_name -> grapevine.gossip.v1.KeyValue
-	6,  // 9: grapevine.gossip.v1.Member.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	1,  // 10: grapevine.gossip.v1.Hello.reason:type_name -> grapevine.gossip.v1.Reason
-	2,  // 11: grapevine.gossip.v1.Hello.verdict:type_name -> grapevine.gossip.v1.Verdict
-	3,  // 12: grapevine.gossip.v1.Hello.refusal:type_name -> grapevine.gossip.v1.Refusal
-	16, // 13: grapevine.gossip.v1.Hello.alternates:type_name -> grapevine.gossip.v1.Member
-	5,  // 14: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
-	5,  // 15: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
-	23, // 16: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
-	3,  // 17: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
-	16, // 18: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
-	28, // 19: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
-	6,  // 20: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	6,  // 21: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	31, // 22: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
-	17, // 23: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
-	20, // 24: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
-	21, // 25: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
-	22, // 26: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
-	23, // 27: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
-	25, // 28: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
-	26, // 29: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
-	24, // 30: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
-	27, // 31: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
-	18, // 32: grapevine.gossip.v1.Request.fragment:type_name -> grapevine.gossip.v1.Fragment
-	19, // 33: grapevine.gossip.v1.Request.withheld:type_name -> grapevine.gossip.v1.Withheld
-	6,  // 34: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	6,  // 35: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	32, // 36: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
-	17, // 37: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
-	20, // 38: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
-	21, // 39: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
-	22, // 40: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
-	23, // 41: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
-	25, // 42: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
-	26, // 43: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
-	24, // 44: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
-	27, // 45: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
-	18, // 46: grapevine.gossip.v1.Response.fragment:type_name -> grapevine.gossip.v1.Fragment
-	19, // 47: grapevine.gossip.v1.Response.withheld:type_name -> grapevine.gossip.v1.Withheld
-	9,  // 48: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	9,  // 49: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	14, // 7: grapevine.gossip.v1.NodeDescriptor.hubs:type_name -> grapevine.gossip.v1.Hub
+	8,  // 8: grapevine.gossip.v1.KeyValue.value:type_name -> grapevine.gossip.v1.Value
+	15, // 9: grapevine.gossip.v1.SystemConfig.values:type_name -> grapevine.gossip.v1.KeyValue
+	6,  // 10: grapevine.gossip.v1.Member.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	1,  // 11: grapevine.gossip.v1.Hello.reason:type_name -> grapevine.gossip.v1.Reason
+	2,  // 12: grapevine.gossip.v1.Hello.verdict:type_name -> grapevine.gossip.v1.Verdict
+	3,  // 13: grapevine.gossip.v1.Hello.refusal:type_name -> grapevine.gossip.v1.Refusal
+	17, // 14: grapevine.gossip.v1.Hello.alternates:type_name -> grapevine.gossip.v1.Member
+	5,  // 15: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
+	5,  // 16: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
+	24, // 17: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
+	3,  // 18: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
+	17, // 19: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
+	29, // 20: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
+	6,  // 21: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	6,  // 22: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	32, // 23: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
+	18, // 24: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
+	21, // 25: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
+	22, // 26: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
+	23, // 27: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
+	24, // 28: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
+	26, // 29: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
+	27, // 30: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
+	25, // 31: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
+	28, // 32: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
+	19, // 33: grapevine.gossip.v1.Request.fragment:type_name -> grapevine.gossip.v1.Fragment
+	20, // 34: grapevine.gossip.v1.Request.withheld:type_name -> grapevine.gossip.v1.Withheld
+	6,  // 35: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	6,  // 36: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	33, // 37: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
+	18, // 38: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
+	21, // 39: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
+	22, // 40: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
+	23, // 41: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
+	24, // 42: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
+	26, // 43: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
+	27, // 44: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
+	25, // 45: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
+	28, // 46: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
+	19, // 47: grapevine.gossip.v1.Response.fragment:type_name -> grapevine.gossip.v1.Fragment
+	20, // 48: grapevine.gossip.v1.Response.withheld:type_name -> grapevine.gossip.v1.Withheld
+	9,  // 49: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	9,  // 50: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_gossip_gossippb_gossip_proto_init() }
@@ -3064,7 +3135,7 @@ func file_gossip_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossip_gossippb_gossip_proto_rawDesc), len(file_gossip_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -43,6 +43,9 @@ type Member struct {
 	State   State         // the member's state according to this View
 	Since   time.Time     // when this View first observed State, on the local node's clock
 
+	// DialOnly reports that the member sets [gossip.Config.DialOnly]. Its Address is then usually empty.
+	DialOnly bool
+
 	descriptor string // the member's latest descriptor, in protobuf encoding
 }
 
@@ -60,7 +63,11 @@ func (m Member) Meta() []byte { return m.Descriptor().GetMeta() }
 
 // String formats m for logs, as "node 3 at 10.0.0.1:7946, suspect" or, if the member has a name, as `node 3 "web-1"
 // at 10.0.0.1:7946, suspect`.
+// A dial-only member without an address is formatted as "node 3 (dial-only), suspect".
 func (m Member) String() string {
+	if m.DialOnly && m.Address == "" {
+		return fmt.Sprintf("%s (dial-only), %v", m.label(), m.State)
+	}
 	return fmt.Sprintf("%s at %s, %v", m.label(), m.Address, m.State)
 }
 

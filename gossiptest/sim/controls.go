@@ -159,7 +159,8 @@ func (s *Swarm) SetMTU(a, b, size int) {
 }
 
 // SetFirewall sets whether dials to the node time out. The node's own dials and its open links are not affected.
-func (s *Swarm) SetFirewall(node int, on bool) { s.net.SetFirewall(node, on) }
+// The firewall of a dial-only node (see [Options.DialOnly]) cannot be turned off.
+func (s *Swarm) SetFirewall(node int, on bool) { s.net.SetFirewall(node, on || s.opts.dialOnly(node)) }
 
 // Busy simulates CPU load. From now on, each step of the node occupies its processor for cost. A step handles a
 // received frame, a completed send, a timer or a completed dial. Opening a link or abandoning a dial costs twelve

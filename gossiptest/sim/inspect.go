@@ -232,7 +232,7 @@ func (s *Swarm) Backlog(node int) int {
 }
 
 // Degree returns the number of the node's links that have completed the handshake, split into outbound (dialed) and
-// inbound (accepted).
+// inbound (accepted). It omits inbound links from dial-only nodes, which do not count toward [Options.MaxPeers].
 func (s *Swarm) Degree(node int) (dialed, accepted int) {
 	n := &s.nodes[node]
 	if !n.running() {
@@ -240,7 +240,7 @@ func (s *Swarm) Degree(node int) (dialed, accepted int) {
 	}
 	for _, l := range n.core.Links() {
 		switch {
-		case !l.Admitted:
+		case !l.Admitted, l.DialOnly:
 		case l.Dialed:
 			dialed++
 		default:

@@ -63,6 +63,12 @@ type Options struct {
 	// the same node.
 	Parents func(node int) int
 
+	// DialOnly reports whether a node only dials out, like gossip.Config.DialOnly. Dials to such a node time out.
+	// DialOnly must always return the same value for the same node. If it is nil, every node can be dialed.
+	DialOnly func(node int) bool
+	// MaxDialOnlyPeers is a node's limit on links from dial-only nodes. Zero means 256.
+	MaxDialOnlyPeers int
+
 	// Bytes returns a node's limit on the size of all live entries, like gossip.Limits.Bytes. If Bytes is nil or
 	// returns 0, the limit is 4 GiB. Bytes must always return the same value for the same node. A simulated write
 	// does not wait for peers to confirm earlier ones, so concurrent writers can exceed the limit by more than real
@@ -155,6 +161,9 @@ func (o Options) withDefaults() Options {
 	o.Jitter = max(cmp.Or(o.Jitter, 0.1), 0)
 	o.Seeds = min(cmp.Or(o.Seeds, 3), o.Nodes)
 	o.MaxPeers = cmp.Or(o.MaxPeers, 10)
+	if o.MaxDialOnlyPeers = cmp.Or(o.MaxDialOnlyPeers, 256); o.MaxDialOnlyPeers < 0 {
+		panic(fmt.Sprintf("sim: Options.MaxDialOnlyPeers is %d, must not be negative", o.MaxDialOnlyPeers))
+	}
 	t := &o.Timers
 	t.Ping = min(durationOr("Timers.Ping", t.Ping, time.Second), day)
 	t.Advert = min(durationOr("Timers.Advert", t.Advert, 20*time.Millisecond), time.Minute)
@@ -214,6 +223,7 @@ func (o *Options) config(i, boot int) core.Config {
 			Ping: int64(t.Ping), Advert: int64(t.Advert), Graft: int64(t.Graft), Pace: int64(t.Pace),
 			Resolve: int64(t.Resolve), TombstoneTTL: int64(t.TombstoneTTL), MaxSkew: int64(t.MaxSkew),
 		},
+		DialOnly: o.dialOnly(i), MaxDialOnlyPeers: o.MaxDialOnlyPeers,
 		Sentinel: int64(o.Sentinel), ClusterLife: int64(o.Sentinel) * 12,
 		ReportDead: o.KeepInfos, // observers need to see restored deletions, because they count as writes
 	}
@@ -226,6 +236,9 @@ func (o *Options) zone(i int) string {
 	}
 	return o.Zone(i)
 }
+
+// dialOnly reports whether node i only dials out.
+func (o *Options) dialOnly(i int) bool { return o.DialOnly != nil && o.DialOnly(i) }
 
 // parents returns the number of parents of node i in each tree. It panics if Options.Parents
 // returns an invalid number.

@@ -16,7 +16,7 @@ import (
 // descriptor. The links form the topology that the protocol aims for, as far as [Options.MaxPeers] allows: a ring
 // ordered by hashed node ID, plus random links. There is no other history; in particular, no broadcast trees exist
 // yet. From then on the protocol runs normally, and a node that crashes restarts empty. Place panics if any node
-// has already been started.
+// has already been started. Dial-only nodes start without links, and dial their hubs immediately.
 //
 // Even a large placed cluster needs little memory, because the nodes share the initial descriptors. These
 // descriptors do not count as writes, and none is refreshed before a quarter of [Options.DescriptorTTL] has passed.
@@ -98,7 +98,10 @@ func (s *Swarm) placedBase(ahead time.Duration) *core.Base {
 }
 
 func (s *Swarm) descriptor(i int) string {
-	addr := address(i)
+	var addr *gossippb.UnresolvedAddr
+	if a := address(i); !s.opts.dialOnly(i) {
+		addr = &gossippb.UnresolvedAddr{Network: a.Network, Address: a.Address}
+	}
 	var locality *gossippb.Locality
 	if zone := s.opts.zone(i); zone != "" {
 		locality = &gossippb.Locality{Tiers: []*gossippb.Tier{{Key: syskeys.ZoneTier, Value: zone}}}
@@ -106,7 +109,8 @@ func (s *Swarm) descriptor(i int) string {
 	b, err := (&gossippb.NodeDescriptor{
 		Locality: locality,
 		NodeId:   uint64(i) + 1,
-		Address:  &gossippb.UnresolvedAddr{Network: addr.Network, Address: addr.Address},
+		Address:  addr,
+		DialOnly: s.opts.dialOnly(i),
 		Forgets:  true, Capabilities: uint64(wire.AllCaps), MaxBytes: uint64(s.opts.bytes(i)),
 	}).MarshalVT()
 	if err != nil {

@@ -56,7 +56,7 @@ func (s *Swarm) dialTarget(from *node, d core.Dial) int {
 	if d.Addr == anyoneAddr {
 		var running []int
 		for i := range s.nodes {
-			if s.nodes[i].running() {
+			if s.nodes[i].running() && (!s.opts.dialOnly(i) || i == int(from.id)) {
 				running = append(running, i)
 			}
 		}

@@ -61,6 +61,7 @@ func newSwarm(opts Options, newCore func(core.Config) machine) *Swarm {
 	s.net = simnet.New(opts.network(s))
 	for i := range s.nodes {
 		s.nodes[i].id = int32(i)
+		s.SetFirewall(i, false) // turns it on for a dial-only node
 	}
 	for p := range min(opts.Processors, opts.Nodes) {
 		var nodes []int

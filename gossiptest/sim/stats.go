@@ -116,10 +116,11 @@ func (s *Swarm) Parts() [][]int {
 // Ring returns all nodes, whether started or not, ordered by hashed node ID. The protocol links the nodes into a
 // ring in this order, so each node should have a link to the next running node in the list, wrapping around at the
 // end.
+// Dial-only nodes are not part of the ring.
 func (s *Swarm) Ring() []int {
-	ring := make([]int, len(s.nodes))
-	for i, id := range s.placedBase(0).Members() {
-		ring[i] = int(id) - 1
+	ring := make([]int, 0, len(s.nodes))
+	for _, id := range s.placedBase(0).Members() {
+		ring = append(ring, int(id)-1)
 	}
 	return ring
 }

@@ -27,6 +27,11 @@ type Config struct {
 	Limits     Limits
 	Timers     Timers
 
+	// DialOnly makes the node refuse all incoming links and keep links to two hubs. Its descriptor must say so too.
+	DialOnly bool
+	// MaxDialOnlyPeers is the maximum number of links from dial-only nodes. They do not count toward MaxPeers.
+	MaxDialOnlyPeers int
+
 	// Immediate makes the node announce writes, and request announced ones, without the delays that save traffic.
 	// Together with a Timers.Pace of zero, it lets writes spread under a test's clock that stands still.
 	Immediate bool

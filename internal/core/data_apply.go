@@ -159,6 +159,7 @@ func (c *Core) changed(ch Change, old *Record) {
 		c.event(Event{Kind: Refuting, Node: rec.Node})
 		own.at = c.now.Mono // a fresh descriptor refutes the suspicion
 	}
+	c.dialOnly.changed(rec)
 	c.bytes.changed(rec)
 	c.duplicates.idClaimed(rec)
 	switch rec.Key() {

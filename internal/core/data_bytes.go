@@ -134,7 +134,7 @@ func (b *byteLimit) usage() Usage {
 	u := Usage{
 		Bytes: b.store.LiveBytes(), Own: b.store.OwnBytes(), Dead: b.store.DeadBytes(),
 		Limit: b.cfg.Limits.Bytes, Quota: b.cfg.Limits.WriterBytes,
-		Unconfirmed: b.unconfirmed, Others: min(max(b.overlay.Size()-1, 0), maxWindows),
+		Unconfirmed: b.unconfirmed, Others: min(max(b.clusterSize()-1, 0), maxWindows),
 	}
 	if m := b.lowest; m.descriptor != nil {
 		u.Limit, u.LimitNode = m.bytes, m.descriptor.Node
@@ -237,7 +237,7 @@ func (e *env) excess(k *store.Key, rec *Record) int64 {
 // due asks the peers to confirm this node's writes once half of the window is used, so that a steady writer rarely
 // has to wait. It replies to the OpConfirm commands when the peers have confirmed.
 func (b *byteLimit) due() {
-	if b.unconfirmed == 0 || b.overlay.Size() == 1 { // a node without other members has no one to wait for
+	if b.unconfirmed == 0 || b.clusterSize() == 1 { // a node without other members has no one to wait for
 		b.unconfirmed, b.round = 0, confirmation{}
 		b.release()
 		return

@@ -328,7 +328,11 @@ func (f *frameBuilder) hello(h *wire.Hello) {
 			h.JoinZone = w.overlay.JoinZone()
 		}
 	}
-	f.b = wire.AppendHello(f.b, w.node, w.cfg.Addr, h, !l.IsDialed)
+	addr := w.cfg.Addr
+	if h.DialOnly = w.cfg.DialOnly; h.DialOnly {
+		addr = wire.Addr{} // without an address, even earlier releases neither persist this node nor redirect to it
+	}
+	f.b = wire.AppendHello(f.b, w.node, addr, h, !l.IsDialed)
 	if h.Reason == wire.Join && l.out.marks.pending {
 		f.marks()
 	}

@@ -72,6 +72,9 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 	h := f.Hello
 	l.Reason = h.Reason
 	l.introduce(f)
+	if h.DialOnly {
+		c.overlay.SetDialOnly(l.Peer)
+	}
 	c.suspicions.heardFrom(l.Node)
 	answer := &wire.Hello{Reason: h.Reason}
 	answer.Verdict, answer.Refusal = c.decideAdmission(l, f, answer)
@@ -126,7 +129,8 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire
 	if !wins || c.overlay.IsCrossing(l.Node, l.hs.inc) {
 		return wire.Refused, wire.DuplicateLink
 	}
-	if old != nil && h.Reason >= wire.Join && h.Reason <= wire.Near && (!old.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
+	if old != nil && old.IsDialOnly == l.IsDialOnly && !c.cfg.DialOnly && h.Reason >= wire.Join && h.Reason <= wire.Near &&
+		(!old.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
 		return wire.Admitted, 0 // the new link takes over the connection slot of the old one
 	}
 	if answer.Alternates = c.overlay.ContactsIn(h.JoinZone, l.Peer); answer.Alternates != nil {

@@ -97,6 +97,7 @@ func (c *Core) detach(l *link, why DownReason) {
 	c.departure.drained(l)
 	c.trees.parentLost(l)
 	c.noteProgress(l, why)
+	c.dialOnly.checkSoon()
 	c.overlay.Lost(l.Peer, l.shed)
 }
 

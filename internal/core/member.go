@@ -31,7 +31,10 @@ func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 
 // memberOf returns the overlay's view of the member whose descriptor d is stored in rec.
 func memberOf(rec *Record, d *gossippb.NodeDescriptor, isLost bool) overlay.Member {
-	return overlay.Member{Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost}
+	return overlay.Member{
+		Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost,
+		CanBeHub: wire.Caps(d.Capabilities).Has(wire.CapDialOnly),
+	}
 }
 
 // memberChanged updates the overlay's member list if rec, which replaces old, is a descriptor or deletes one.
@@ -39,11 +42,13 @@ func (c *Core) memberChanged(rec, old *Record) {
 	if !strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) {
 		return
 	}
+	defer c.dialOnly.checkSoon()
 	d := descriptorOf(rec)
 	if d == nil {
 		// Take the node ID from the key, because old.Node is zero if the record was loaded from disk.
 		if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok && old != nil && old.State == wire.Live {
 			c.overlay.Remove(id)
+			c.dialOnly.remove(id)
 			c.gc.described(id, nil)
 			c.bytes.described(id, memberLimit{})
 		}
@@ -51,7 +56,11 @@ func (c *Core) memberChanged(rec, old *Record) {
 	}
 	c.gc.described(d.NodeId, d)
 	c.bytes.described(d.NodeId, limitOf(rec, d))
-	if d.NodeId != c.node {
+	if d.NodeId != c.node && d.DialOnly {
+		c.overlay.Remove(d.NodeId) // the node may have had the other role before a restart
+		c.dialOnly.set(dialOnlyMemberOf(d, c.suspicions.suspected(rec)))
+	} else if d.NodeId != c.node {
+		c.dialOnly.remove(d.NodeId)
 		c.overlay.SetMember(memberOf(rec, d, c.suspicions.suspected(rec)))
 	} else if rec.Incarnation == c.inc {
 		c.overlay.SetZone(zoneOf(d))

@@ -52,7 +52,7 @@ func (e *env) jitterIncarnation(inc uint64) uint64 {
 func (d *duplicates) newOrigin() {
 	switch {
 	case d.trees.self == nil:
-		d.idSince, d.isolated, d.newUntil = d.inc, d.overlay.Degree() == 0, d.now.Mono+newPings*d.cfg.Timers.Ping
+		d.idSince, d.isolated, d.newUntil = d.inc, !d.overlay.HasPeers(), d.now.Mono+newPings*d.cfg.Timers.Ping
 	case d.isIsolated():
 		d.idSince = d.inc // give up seniority, in case another process took the ID during the isolation
 	}
@@ -107,7 +107,7 @@ func (d *duplicates) outranked(rank, instance uint64) bool {
 // taken its ID. Links that remain after a long silence may be dead. Having such links therefore ends the isolation
 // only after the time newUntil.
 func (d *duplicates) isIsolated() bool {
-	return d.isolated && (d.now.Mono < d.newUntil || d.overlay.Degree() == 0)
+	return d.isolated && (d.now.Mono < d.newUntil || !d.overlay.HasPeers())
 }
 
 // markIsolated records that this node was silent for long enough that its peers timed it out. A replacement may

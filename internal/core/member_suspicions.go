@@ -47,13 +47,13 @@ func (s *suspicions) descriptorRecord(node uint64) *Record {
 }
 
 // probeLater schedules a probe of the peer of a lost link, unless the peer has left, has restarted or is still
-// connected over another link.
+// connected over another link. Dial-only peers are left to dialOnlyMembers.
 func (s *suspicions) probeLater(l *link) {
 	if s.trees.self == nil || s.state.hasLeft() || l.Node == 0 || l.Node == s.node || s.overlay.Linked(l.Node) != nil {
 		return
 	}
 	rec := s.descriptorRecord(l.Node)
-	if rec == nil || rec.Incarnation > l.hs.inc {
+	if rec == nil || l.IsDialOnly || rec.Incarnation > l.hs.inc {
 		return
 	}
 	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp().Wall, at: s.probeTime()})
@@ -165,6 +165,7 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 //   - It was suspected before in this incarnation, so it may simply be unreachable for incoming connections. This
 //     does not apply if its peers may have failed since; see [overlay.Overlay.IsInDoubt].
 //   - This node has no links, so it is more likely to be partitioned itself.
+//   - This node is dial-only, so most members may be out of its reach.
 //   - The dial was aimed at an earlier incarnation or address of the member.
 //   - The dial was slow while this node was running late. The member is dialed again instead.
 func (s *suspicions) dialFailed(x *overlay.Dial) {
@@ -185,7 +186,7 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 		return
 	}
 	rec := s.descriptorRecord(x.Node)
-	if s.trees.self == nil || s.state.hasLeft() || s.overlay.Degree() == 0 ||
+	if s.trees.self == nil || s.state.hasLeft() || s.overlay.Degree() == 0 || s.cfg.DialOnly ||
 		!is || rec == nil || s.overlay.Linked(x.Node) != nil || m.IsSuspected && !s.overlay.IsInDoubt(x.Node) {
 		return
 	}

@@ -146,6 +146,7 @@ func (c *Core) setDescriptor(cmd *Command) Problem {
 			c.links.wake(l)
 		}
 		c.overlay.SetSelf(c.node)
+		c.dialOnly.remove(c.node)
 	}
 	c.ownInfos.descriptor.OwnInfo, c.ownInfos.descriptor.at = OwnInfo{Key: cmd.Key, Value: cmd.Value}, c.now.Mono
 	c.ownInfosDue()

@@ -9,6 +9,7 @@ type ownInfos struct {
 	trees      *trees
 	descriptor ownInfo // its Key is empty while the node has no descriptor
 	others     []ownInfo
+	hubs       hubList // empty unless the node is dial-only
 }
 
 // ownInfo is an entry that ownInfos refreshes, with its schedule.
@@ -29,10 +30,13 @@ func (w *ownInfos) due(yield func(OwnInfo) bool) {
 	if w.trees.self == nil || w.state.hasLeft() {
 		return
 	}
+	if w.cfg.DialOnly {
+		w.checkHubs()
+	}
 	if k := &w.descriptor; k.Key != "" && w.now.Mono >= k.at {
-		period := descriptorPeriod(w.overlay.Size())
+		period := descriptorPeriod(w.clusterSize())
 		k.at, k.wrote, k.TTL = w.now.Mono+period, w.now.Mono, 2*period
-		if !yield(k.OwnInfo) {
+		if !yield(w.withHubs(k.OwnInfo)) {
 			return
 		}
 	}

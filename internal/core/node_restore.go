@@ -84,7 +84,7 @@ func (c *Core) restore() {
 func (c *Core) restoreDue() {
 	r := &c.restorer
 	if r.phase == restoreWaits && c.trees.self != nil &&
-		(c.catchUp.done || c.overlay.Degree() > 0 && c.catchUp.noneAhead || c.Alone()) {
+		(c.catchUp.done || c.overlay.HasPeers() && c.catchUp.noneAhead || c.Alone()) {
 		r.begin()
 	}
 	if c.now.Mono < r.next() {

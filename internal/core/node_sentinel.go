@@ -59,9 +59,10 @@ func (s *sentinel) changed(kind ChangeKind, rec *Record) {
 // it cannot tell which kind this one was, and assumes that a node was configured to write it.
 func (s *sentinel) foundDead() { s.configured, s.seen = s.configured || !s.seen, true }
 
-// mayWriteDefault reports whether this node is a candidate for writing the default sentinel.
+// mayWriteDefault reports whether this node is a candidate for writing the default sentinel. A dial-only node is
+// not, because the whole cluster would appear to be partitioned whenever that node lost its connection.
 func (s *sentinel) mayWriteDefault() bool {
-	return s.cfg.Sentinel != 0 && s.trees.self != nil && !s.state.hasLeft() && !s.configured && (!s.overlay.HasResolvers() || s.overlay.Degree() > 0)
+	return s.cfg.Sentinel != 0 && !s.cfg.DialOnly && s.trees.self != nil && !s.state.hasLeft() && !s.configured && (!s.overlay.HasResolvers() || s.overlay.HasPeers())
 }
 
 // turn returns when this node would write the sentinel if it had the lowest ID.

@@ -16,10 +16,11 @@ import (
 // broadcast trees have no parents yet and it reports no Changes for the entries.
 type Base struct {
 	*store.Base
-	at      Now           // the time at which the snapshot was taken
-	clock   wire.Stamp    // the highest timestamp issued or seen at that time
-	members *overlay.Base // all members, including the nodes that start from this base
-	limits  []memberLimit // the members' limits on bytes, lowest first
+	at       Now              // the time at which the snapshot was taken
+	clock    wire.Stamp       // the highest timestamp issued or seen at that time
+	members  *overlay.Base    // all members, including the nodes that start from this base
+	dialOnly []dialOnlyMember // the dial-only members, which are not in members
+	limits   []memberLimit    // the members' limits on bytes, lowest first
 }
 
 // NewBase returns a base that contains the given live records, whose keys must be distinct. For each origin, the
@@ -42,7 +43,11 @@ func (b *Base) addMembers() {
 	for _, rec := range b.Live() {
 		if d := descriptorOf(rec); d != nil {
 			said := b.Record(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
-			members = append(members, memberOf(rec, d, said != nil && said.State == wire.Live))
+			if isLost := said != nil && said.State == wire.Live; d.DialOnly {
+				b.dialOnly = append(b.dialOnly, dialOnlyMemberOf(d, isLost))
+			} else {
+				members = append(members, memberOf(rec, d, isLost))
+			}
 			if m := limitOf(rec, d); m.bytes > 0 {
 				b.limits = append(b.limits, m)
 			}
@@ -52,7 +57,7 @@ func (b *Base) addMembers() {
 	b.members = overlay.NewBase(members)
 }
 
-// Members returns the IDs of the nodes with a live descriptor in the base, in ring order.
+// Members returns the IDs of the nodes with a live descriptor in the base, in ring order. It omits dial-only nodes.
 func (b *Base) Members() []uint64 { return b.members.Nodes() }
 
 // Degree returns the target number of links per node in a cluster of n nodes.
@@ -84,6 +89,12 @@ func (c *Core) loadBase() {
 	if c.overlay.Begin(b.members) {
 		c.trees.lastLearned = c.now.Mono
 	}
+	for _, m := range b.dialOnly {
+		if m.node != c.node {
+			c.dialOnly.set(m)
+		}
+	}
+	c.dialOnly.checkSoon()
 	for _, m := range b.limits {
 		if m.bytes >= c.cfg.Limits.Bytes {
 			break
@@ -115,7 +126,7 @@ func (c *Core) resume(inc uint64) {
 	c.ownInfos.renew()
 	key, own := syskeys.Descriptor(c.node), &c.ownInfos.descriptor
 	if rec := c.store.Record(key); rec != nil && rec.State == wire.Live && rec.Node == c.node && rec.Incarnation == inc {
-		*own = ownInfo{OwnInfo: OwnInfo{Key: key, Value: rec.Value()}, at: c.now.Mono + descriptorPeriod(c.overlay.Size()), wrote: rec.Born}
+		*own = ownInfo{OwnInfo: OwnInfo{Key: key, Value: rec.Value()}, at: c.now.Mono + descriptorPeriod(c.clusterSize()), wrote: rec.Born}
 		if rec.TTL() != 0 {
 			own.at = rec.Born + rec.TTL()/2
 		}

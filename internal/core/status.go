@@ -34,6 +34,7 @@ type LinkInfo struct {
 	Dialed      bool
 	Reason      wire.Reason
 	Admitted    bool
+	DialOnly    bool  // the peer is a dial-only node
 	Caller      bool  // the peer is a unary caller that holds a connection slot; Link is 0
 	RoundTrip   int64 // the shortest measured round trip in nanoseconds, or 0
 }
@@ -48,7 +49,7 @@ func (c *Core) Links() []LinkInfo {
 		}
 		infos = append(infos, LinkInfo{
 			Link: l.id, Node: l.Node, Incarnation: l.hs.inc, Addr: l.Addr,
-			Dialed: l.IsDialed, Reason: l.Reason, Admitted: l.Up, RoundTrip: 2 * l.Latency,
+			Dialed: l.IsDialed, Reason: l.Reason, Admitted: l.Up, RoundTrip: 2 * l.Latency, DialOnly: l.IsDialOnly,
 		})
 	}
 	for _, k := range c.overlay.Callers() {
@@ -84,7 +85,7 @@ func (c *Core) CaughtUp() bool { return c.catchUp.done }
 // to dial, when every seed has failed to answer two dials, or five seconds after startup.
 func (c *Core) Alone() bool {
 	u := &c.catchUp
-	if !u.state.started() || c.overlay.Degree() > 0 {
+	if !u.state.started() || c.overlay.HasPeers() {
 		return false
 	}
 	return c.now.Mono-u.began >= bootstrapTimeout || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsUnreachable()

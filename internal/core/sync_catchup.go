@@ -58,7 +58,7 @@ func (u *catchUp) await() {
 // resolved records the outcome of a query to the resolvers. A node that has no other node to contact has caught up.
 func (u *catchUp) resolved(others Others) {
 	u.others = others
-	if others == NoOthers && !u.overlay.HasSeeds() && u.overlay.Degree() == 0 {
+	if others == NoOthers && !u.overlay.HasSeeds() && !u.overlay.HasPeers() {
 		u.done = true
 	}
 }

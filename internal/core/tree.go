@@ -310,6 +310,10 @@ func (t *trees) published(o *origin) {
 		if p.known >= o.Covered {
 			continue
 		}
+		if t.cfg.DialOnly && !o.own {
+			t.publishToHub(l, o)
+			continue
+		}
 		if t.overlay.Crosses(l.Peer) {
 			t.publishAcross(l, o)
 			continue
@@ -352,6 +356,9 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 		return
 	}
 	if o == t.self || o.parent == l.id || a.To < o.Covered || t.overlay.Crosses(l.Peer) {
+		return
+	}
+	if l.isDeadEnd(o) || t.chooseHubByZone(l, o) {
 		return
 	}
 	if at := t.estimatedPushTime(a); t.overlay.IsMultiZone() && at != never {
@@ -423,7 +430,7 @@ func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 func (t *trees) lazyLinks(o *origin, but *link) int {
 	n := 0
 	for _, l := range t.links.all {
-		if t.overlay.Crosses(l.Peer) {
+		if t.overlay.Crosses(l.Peer) || l.isDeadEnd(o) {
 			continue // the link probably carries no announcements of o
 		}
 		if p := l.of(o); l != but && (t.overlay.IsFar(but.Peer) || !t.overlay.IsFar(l.Peer)) && l.Up && !o.pushedBy(l.id) && p.mode() == wire.Lazy {

@@ -110,7 +110,7 @@ func (t *trees) parentLost(l *link) {
 			continue
 		}
 		alone = false
-		if y := t.newest(x.Node); l.shed && y != nil && y.parent == l.id && (beyond == nil || y.hops < t.newest(beyond.Node).hops) {
+		if y := t.newest(x.Node); l.shed && !x.IsDialOnly && y != nil && y.parent == l.id && (beyond == nil || y.hops < t.newest(beyond.Node).hops) {
 			beyond = x
 		}
 	}
@@ -129,7 +129,7 @@ func (t *trees) parentLost(l *link) {
 // that origin to the peer.
 func (t *trees) graftOrphans(l *link) {
 	for o := range t.allOrigins() {
-		if o.orphan && o != t.self && l.of(o).mode() != wire.Eager && t.store.Counts(o.Index) {
+		if o.orphan && o != t.self && !l.isDeadEnd(o) && l.of(o).mode() != wire.Eager && t.store.Counts(o.Index) {
 			t.graft(l, o)
 		}
 	}

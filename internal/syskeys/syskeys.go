@@ -117,6 +117,6 @@ func DecodeDescriptor(value []byte) *gossippb.NodeDescriptor {
 	if d.UnmarshalVT(value) != nil {
 		return nil
 	}
-	d.Forgets, d.Capabilities, d.MaxBytes = false, 0, 0
+	d.Forgets, d.Capabilities, d.MaxBytes, d.Hubs = false, 0, 0, nil
 	return d
 }

@@ -55,6 +55,7 @@ const (
 	NotMember
 	WrongNodeID
 	Barred
+	HubFull
 )
 
 // The states of a record.

@@ -106,6 +106,7 @@ func TestEnums(t *testing.T) {
 			"SELF": wire.Self, "DUPLICATE_LINK": wire.DuplicateLink, "DUPLICATE_NODE": wire.DuplicateNode, "CORRUPT": wire.Corrupt,
 			"MISBEHAVED": wire.Misbehaved, "UNAUTHORIZED": wire.Unauthorized, "LEAVING": wire.Leaving,
 			"NOT_MEMBER": wire.NotMember, "WRONG_NODE_ID": wire.WrongNodeID, "BARRED": wire.Barred,
+			"HUB_FULL": wire.HubFull,
 		}},
 		{gossippb.State(0).Descriptor(), map[string]any{
 			"LIVE": wire.Live, "TOMBSTONE": wire.Tombstone, "SKELETON": wire.Expired,

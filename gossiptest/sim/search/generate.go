@@ -165,8 +165,24 @@ func number(key string) (n int) {
 // Draw returns the schedule that [Seeds] runs for a seed. On average, 11 of 16 seeds yield a schedule from
 // [Generate]. One in 16 yields such a schedule with all nodes also writing continuously, one in 16 yields a
 // schedule from [Handover], and three in 16 yield one from [Congestion].
+//
+// In a quarter of the schedules, some nodes are dial-only. In half of those, only the three seeds are not.
 func Draw(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x64726177)), nodes}
+	s := g.schedule(seed)
+	if most := s.Nodes - 3; most > 0 {
+		switch g.IntN(8) {
+		case 0:
+			s.DialOnly = most
+		case 1:
+			s.DialOnly = 1 + g.IntN(most)
+		}
+	}
+	return s
+}
+
+// schedule chooses the kind of schedule for Draw, and returns the one for the given seed.
+func (g generator) schedule(seed uint64) Schedule {
 	switch g.IntN(16) {
 	case 0:
 		return Handover(seed)

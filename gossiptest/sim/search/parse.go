@@ -57,7 +57,7 @@ type field struct {
 func (s *Schedule) fields() []field {
 	return []field{
 		{"seed", &s.Seed}, {"nodes", &s.Nodes}, {"for", &s.For}, {"sentinel", &s.Sentinel}, {"maxttl", &s.MaxTTL},
-		{"keepinfos", &s.KeepInfos}, {"doubled", &s.Doubled}, {"busy", &s.Busy},
+		{"keepinfos", &s.KeepInfos}, {"doubled", &s.Doubled}, {"busy", &s.Busy}, {"dialonly", &s.DialOnly},
 	}
 }
 
@@ -133,6 +133,9 @@ func (s *Schedule) check() error {
 	}
 	if s.Doubled < 0 || s.Doubled > s.Nodes {
 		wrong("doubled %d, want 0 to %d", s.Doubled, s.Nodes)
+	}
+	if s.DialOnly < 0 || s.DialOnly >= max(s.Nodes, 1) {
+		wrong("dialonly %d, want 0 to %d", s.DialOnly, s.Nodes-1)
 	}
 	for i := range s.Faults {
 		f := &s.Faults[i]

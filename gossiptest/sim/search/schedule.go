@@ -21,6 +21,7 @@ type Schedule struct {
 	MaxTTL    time.Duration  // used as [sim.Timers.TombstoneTTL]
 	KeepInfos bool           // as in [sim.Options]
 	Doubled   int            // nodes 0 to Doubled-1 have two parents; see [sim.Options.Parents]
+	DialOnly  int            // the last DialOnly nodes only dial out; see [sim.Options.DialOnly]
 	Busy      time.Duration  // if nonzero, every node writes at this interval, even past the last fault
 	Faults    fault.Schedule // in any order; only kinds that sim.Swarm supports
 	Writes    []Write        // in any order
@@ -71,6 +72,7 @@ func (s *Schedule) Options() sim.Options {
 	return sim.Options{
 		Nodes: s.Nodes, Seed: s.Seed, Sentinel: s.Sentinel, KeepInfos: s.KeepInfos, Parents: parents,
 		Timers: sim.Timers{TombstoneTTL: s.MaxTTL}, Batch: batchTime,
+		DialOnly: func(node int) bool { return node >= s.Nodes-s.DialOnly },
 	}
 }
 

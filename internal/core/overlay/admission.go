@@ -19,6 +19,10 @@ func joinDegree(d int) int { return max(6, d+3) }
 // is the peer's reason for dialing. If spare is not empty, the new link is admitted in place of another, and the
 // caller must close the link to one of the peers in spare.
 func (o *Overlay) DecideAdmission(p *Peer, why wire.Reason) (verdict wire.Verdict, refusal wire.Refusal, spare []*Peer) {
+	if o.cfg.DialOnly || p.IsDialOnly {
+		verdict, refusal = o.admitDialOnly(p, why)
+		return verdict, refusal, nil
+	}
 	degree, d := o.Degree(), degreeOf(o.Size())
 	hasRoom := o.Incoming() < o.cfg.MaxPeers
 	switch why {
@@ -92,7 +96,7 @@ func (o *Overlay) makeRoom(p *Peer) (spare []*Peer, ok bool) {
 // close the link to one of them.
 func (o *Overlay) LeafGotID(p *Peer) (spare []*Peer) {
 	p.NodeAt = o.now
-	if o.IsStable() && o.Degree() > joinDegree(degreeOf(o.Size())) {
+	if !p.IsDialOnly && o.IsStable() && o.Degree() > joinDegree(degreeOf(o.Size())) {
 		return o.replaceableFor(p)
 	}
 	return nil

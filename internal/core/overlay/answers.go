@@ -52,7 +52,7 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 			o.joined = o.joined || d.Reason == wire.Join
 			return
 		}
-	case wire.Busy:
+	case wire.Busy, wire.HubFull:
 		if d.Reason == wire.Probe {
 			if d.Node == 0 {
 				o.seedAnswered(d, p)

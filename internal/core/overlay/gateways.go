@@ -111,8 +111,10 @@ func (o *Overlay) standingOf(p *Peer) *standing {
 }
 
 // HasGateways reports whether this node routes writes through gateways. It does if it has a label, except while the
-// cluster is bootstrapping: the ring links do not exist yet then.
-func (o *Overlay) HasGateways() bool { return o.zone != "" && (!o.bootstrapping || o.IsStable()) }
+// cluster is bootstrapping: the ring links do not exist yet then. A dial-only node never has ring links.
+func (o *Overlay) HasGateways() bool {
+	return o.zone != "" && !o.cfg.DialOnly && (!o.bootstrapping || o.IsStable())
+}
 
 // Crosses reports whether the link to p is subject to gateways, because it leads to a nearby zone other than this
 // node's. Links to other regions are exempt. A write passes through the gateways one after another, which would be

@@ -60,6 +60,9 @@ func (o *Overlay) maintain() (spare []*Peer) {
 		o.maintainIn(o.idleInterval())
 		return nil
 	}
+	if o.cfg.DialOnly {
+		return o.maintainHubs()
+	}
 	if quiet := o.lastNew + o.quietPeriod(); o.now < quiet && o.now < o.firstNew+20*latency {
 		o.maintainIn(quiet - o.now)
 		return nil
@@ -210,7 +213,7 @@ func (o *Overlay) Admitted() {
 // Lost must be called when the established link to p has closed. isSpare is true if either end closed the link
 // deliberately, as surplus. Lost schedules a replacement, and makes the node rejoin if it is now isolated.
 func (o *Overlay) Lost(p *Peer, isSpare bool) {
-	if o.stopped {
+	if o.stopped || p.IsDialOnly {
 		return
 	}
 	if m := o.members.member(p.Node); m != nil && !isSpare {

@@ -20,6 +20,7 @@
 //   - admission.go: admitting, redirecting or refusing an incoming link
 //   - eviction.go: the target degree, and which links may be closed
 //   - maintain.go: periodic maintenance of the ring link and the random links
+//   - dial_only.go: nodes that accept no links, and their hubs
 //   - sweep.go: finding members that have failed together with all of their peers
 //   - round_trips.go: finding near members to replace far peers
 //   - zones.go: keeping links and joins within a labeled zone
@@ -68,6 +69,9 @@ type Config struct {
 	Graft    int64
 	Resolve  int64 // interval at which an isolated node queries its resolvers
 	Interval int64 // expected interval between the requests of a request/response client
+
+	DialOnly         bool // this node accepts no links
+	MaxDialOnlyPeers int  // limit on links from dial-only nodes, which do not count toward MaxPeers
 }
 
 // Overlay is one node's view of the overlay network. It is not safe for concurrent use.
@@ -88,6 +92,8 @@ type Overlay struct {
 	callers    []*Caller
 	lastCaller uint64
 	changed    bool // whether callers has changed since the last call to Changed
+
+	dialOnlyPeers []*Peer // the peers for which IsDialOnly is true; they are not in peers
 
 	dials    []*Dial // pending dials
 	newDials []*Dial // pending dials that NewDials has not returned yet
@@ -197,6 +203,8 @@ type Peer struct {
 	UpAt     int64     // time at which the link was established
 	NodeAt   int64     // like UpAt, but reset when a leaf node acquires an ID
 	Distance
+
+	IsDialOnly bool // the peer accepts no links, and this node is one of its hubs; see Overlay.SetDialOnly
 
 	redirectCount int      // number of times that the peer was the first target of a redirect
 	standing      standing // cache of Overlay.standingOf

@@ -25,11 +25,15 @@ func (o *Overlay) Add(p *Peer) { o.peers = append(o.peers, p) }
 
 // Drop unregisters the peer of a closed link.
 func (o *Overlay) Drop(p *Peer) {
-	i := slices.Index(o.peers, p)
-	o.peers = slices.Delete(o.peers, i, i+1)
+	peers := &o.peers
+	if p.IsDialOnly {
+		peers = &o.dialOnlyPeers
+	}
+	i := slices.Index(*peers, p)
+	*peers = slices.Delete(*peers, i, i+1)
 }
 
-// Degree returns the number of established links, not counting links to leaf nodes.
+// Degree returns the number of established links, not counting links from leaf nodes and dial-only nodes.
 func (o *Overlay) Degree() (n int) {
 	for _, p := range o.peers {
 		if p.Up && !p.IsLeaf {
@@ -66,6 +70,11 @@ func (o *Overlay) counts() (in, out int) {
 // Linked returns the peer with the given node ID, or nil if there is no established link to that node.
 func (o *Overlay) Linked(node uint64) *Peer {
 	for _, p := range o.peers {
+		if p.Up && p.Node == node {
+			return p
+		}
+	}
+	for _, p := range o.dialOnlyPeers {
 		if p.Up && p.Node == node {
 			return p
 		}

@@ -1,0 +1,79 @@
+package gossip
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// errHubFull is the reason why a hub refuses a dial-only node.
+var errHubFull = fmt.Errorf("%w: the hub has Config.MaxDialOnlyPeers links from dial-only nodes; "+
+	"raise that limit or add hubs", ErrLimit)
+
+// maxAccepted returns the maximum number of open incoming links. It grows with the number of dial-only members, so
+// that a cluster without such members keeps the tighter bound.
+func (g *Gossip) maxAccepted() int64 { return int64(g.cfg.maxOpenLinks()) + g.dialOnlySlots.Load() }
+
+// evictions warns when nodes that cannot be dialed, but do not set Config.DialOnly, compete for the slots of the few
+// nodes that can be. Each one that joins then evicts another, which has no other link and must join again. An
+// eviction is otherwise harmless, because the evicted node has other links. Only the event loop may use evictions.
+type evictions struct {
+	*loop
+	evicted map[NodeID]bool // the peers whose incoming links were closed as surplus in the current period
+	count   int             // evictions in the current period that left a node without links
+	since   int64           // monotonic time at which the current period began
+}
+
+const (
+	evictionPeriod   = 5 * time.Minute // the warning is logged at most once per period
+	evictionsToWarn  = 3
+	maxEvictedMemory = 1024 // bounds evictions.evicted
+)
+
+// linkDown takes note of the LinkDown event e for the link k, which may be nil.
+func (v *evictions) linkDown(k *link, peer Peer, e core.Event) {
+	if e.Down != core.Shed || k == nil || peer.DialOnly || v.g.cfg.DialOnly {
+		return
+	}
+	if now := v.g.lastInput.Load(); v.evicted == nil || now-v.since >= int64(evictionPeriod) {
+		v.evicted, v.count, v.since = map[NodeID]bool{}, 0, now
+	}
+	if !k.dialed && len(v.evicted) < maxEvictedMemory {
+		v.evicted[peer.NodeID] = true
+	}
+	for _, other := range v.core.Links() {
+		if other.Admitted {
+			return
+		}
+	}
+	v.add(peer, "this node keeps losing its only link to other joining nodes; "+
+		"if it cannot be dialed, set Config.DialOnly (for gossipd, --dial-only)")
+}
+
+// linkUp takes note of the established link k. A peer dials in order to join only if it has no other link.
+func (v *evictions) linkUp(k *link, peer Peer) {
+	if !k.dialed && k.reason == wire.Join && !peer.DialOnly && v.evicted[peer.NodeID] {
+		delete(v.evicted, peer.NodeID)
+		v.add(peer, "peers keep evicting each other from this node; "+
+			"set Config.DialOnly (for gossipd, --dial-only) on the nodes that cannot be dialed")
+	}
+}
+
+func (v *evictions) add(peer Peer, text string) {
+	if v.count++; v.count == evictionsToWarn {
+		v.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, unlimited: true})
+	}
+}
+
+// withRemoteAddrs gives each dial-only peer in all the remote address of its link, and returns all.
+func (l *links) withRemoteAddrs(all []core.LinkInfo) []core.LinkInfo {
+	for i := range all {
+		if k := &all[i]; k.DialOnly && l.open[k.Link] != nil {
+			k.Addr = toWire(l.open[k.Link].addr)
+		}
+	}
+	return all
+}
