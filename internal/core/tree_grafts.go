@@ -71,8 +71,8 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 	}
 	o.want = max(o.want, to)
 	t.backlog.missing(o, to)
-	t.dropForeignParent(o)
-	if t.cfg.Immediate || o.Covered > 0 && !t.links.isUp(o.parent) || t.needsForeignParent(l, o) {
+	t.dropMisplacedParent(l, o)
+	if t.cfg.Immediate || o.Covered > 0 && !t.links.isUp(o.parent) {
 		delay = 0 // without a parent there is no push to wait for
 	} else if delay > 0 {
 		delay = max(delay, t.graftDelay(o, to))

@@ -22,19 +22,15 @@ func zoneOf(d *gossippb.NodeDescriptor) string {
 
 func (t *trees) rootOf(o *origin) overlay.Root { return t.overlay.RootOf(o.ID.Node, o.Sponsor) }
 
-// crosses reports whether the link id is established and subject to gateways.
-func (t *trees) crosses(id LinkID) bool {
-	return t.overlay.HasGateways() && t.links.isUp(id) && t.overlay.Crosses(t.links.find(id).Peer)
-}
-
 // findSource notes where the newest write of o entered this node's zone. If the write before it entered elsewhere, the
 // zone's tree points the wrong way. Repairing that by timeouts, one link after another, would take 100 ms or more.
 func (t *trees) findSource(o *origin) {
-	source := uint64(0)
-	if t.overlay.HasGateways() {
-		source = t.overlay.Source(t.rootOf(o))
+	if !t.overlay.HasGateways() {
+		o.source, o.sourceMoved = 0, false
+		return
 	}
-	o.source, o.sourceMoved = source, source != 0 && source != o.source
+	source := t.overlay.Source(t.rootOf(o))
+	o.source, o.sourceMoved = source, source == 0 || source != o.source
 }
 
 // publishAcross is the counterpart of trees.published for a link to another zone. It pushes only to a gateway, and
@@ -76,19 +72,21 @@ func (t *trees) announceToBackups() {
 	}
 }
 
-// dropForeignParent removes a parent of o that is in another zone and has stopped pushing, because this node is not
-// the gateway. The node then grafts an announcer in its own zone without waiting for a push.
-func (t *trees) dropForeignParent(o *origin) {
-	if o.graftedAt == 0 && t.crosses(o.parent) && t.overlay.Rank(t.rootOf(o)) > 0 && !t.isReceiving(t.links.find(o.parent)) {
+// dropMisplacedParent is called when the peer of l has announced writes of o that are missing. It removes a parent that
+// is not going to push them, so that the node grafts an announcer without waiting. A parent in another zone pushes
+// only to the gateway, and the gateway's own zone has the writes only after the gateway.
+func (t *trees) dropMisplacedParent(l *link, o *origin) {
+	if !t.overlay.HasGateways() || !t.links.isUp(o.parent) || o.graftedAt != 0 || o.HasOutOfOrder() {
+		return // there is no parent, or the parent is already sending the writes
+	}
+	parent := t.links.find(o.parent)
+	isForeign := t.overlay.Crosses(parent.Peer)
+	if !isForeign && !(t.overlay.Crosses(l.Peer) && t.overlay.IsSameZone(parent.Peer)) {
+		return
+	}
+	if isGateway := t.overlay.Rank(t.rootOf(o)) == 0; isGateway != isForeign {
 		t.unparent(o.parent, o)
 	}
-}
-
-// needsForeignParent reports whether this node should graft the peer of l immediately, because the node is its
-// zone's gateway for o but waits for a parent within the zone.
-func (t *trees) needsForeignParent(l *link, o *origin) bool {
-	return t.overlay.Crosses(l.Peer) && t.links.isUp(o.parent) && t.overlay.IsSameZone(t.links.find(o.parent).Peer) &&
-		t.overlay.Rank(t.rootOf(o)) == 0
 }
 
 // backupGrafts is how long each backup waits for the member before it, in multiples of Timers.Graft.

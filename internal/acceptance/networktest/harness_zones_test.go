@@ -13,10 +13,11 @@ import (
 
 // A layout places the nodes of a simulated cluster. Zones are 1.5 ms apart, and regions 40 ms.
 type layout struct {
-	nodes     int
-	zone      func(node int) int  // nil means three zones of equal size
-	region    func(zone int) int  // nil means one region
-	unlabeled func(node int) bool // nil means that every node has a label
+	nodes      int
+	zone       func(node int) int  // nil means three zones of equal size
+	region     func(zone int) int  // nil means one region
+	unlabeled  func(node int) bool // nil means that every node has a label
+	firewalled func(node int) bool // nil means that every node can be dialed
 }
 
 // A zoned is a simulated cluster that follows its writes through the network. It counts frames between machines in
@@ -29,8 +30,8 @@ type zoned struct {
 	writes map[int]*spread // by sim.Event.Write
 	last   *spread         // the latest write
 
-	bytesAcross, framesAcross int
-	onEvent                   func(sim.Event) // optional
+	bytesAcross int
+	onEvent     func(sim.Event) // optional
 }
 
 // A spread is the fate of one write.
@@ -43,6 +44,9 @@ type spread struct {
 
 // newZoned returns a cluster that has started from nothing and has been running for half a minute.
 func newZoned(t *testing.T, seed uint64, l layout) *zoned {
+	if testing.Short() && l.nodes > 30 {
+		t.Skip("too slow for a short run")
+	}
 	if l.zone == nil {
 		l.zone = func(node int) int { return node % 3 }
 	}
@@ -70,6 +74,9 @@ func newZoned(t *testing.T, seed uint64, l layout) *zoned {
 			t.Error(err)
 		}
 	})
+	for node := range l.nodes {
+		z.SetFirewall(node, l.firewalled != nil && l.firewalled(node))
+	}
 	z.StartAll(time.Millisecond)
 	z.RunFor(30 * time.Second)
 	return z
@@ -85,7 +92,6 @@ func (z *zoned) record(e sim.Event) {
 			w.arrived[e.Node] = e.At
 		}
 	case e.Kind == sim.FrameReceived && z.zone(e.Node) != z.zone(e.Peer):
-		z.framesAcross++
 		z.bytesAcross += e.Bytes
 		for _, id := range e.Writes {
 			if w := z.writes[id]; w != nil {

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 )
 
@@ -97,34 +100,101 @@ func TestZonesSurviveFailures(t *testing.T) {
 				if len(victims) == 0 {
 					t.Fatal("no node was chosen to fail")
 				}
-				detected := map[string]time.Duration{} // by the key of the suspicion
+				var detectedAt time.Duration // when the first failure was noticed
 				z.onEvent = func(e sim.Event) {
-					if e.Kind == sim.InfoWritten && len(e.Key) > 8 && e.Key[:8] == "suspect:" && z.Running(e.Node) && !slices.Contains(victims, e.Node) && detected[e.Key] == 0 {
-						detected[e.Key] = e.At
+					if e.Kind == sim.InfoWritten && strings.HasPrefix(e.Key, "suspect:") && detectedAt == 0 {
+						detectedAt = e.At
 					}
 				}
 				for _, node := range victims {
 					z.Silence(node)
 				}
-				failedAt := z.Now()
 				var writes []*spread
-				for range 80 {
+				for range 60 {
 					writes = append(writes, z.write(writer, 250*time.Millisecond))
 				}
-				survivors := slices.DeleteFunc(z.running(), func(node int) bool { return slices.Contains(victims, node) })
-				first, last := forever, time.Duration(0)
-				for _, at := range detected {
-					first, last = min(first, at), max(last, at)
-				}
-				var until time.Duration // when the last write that took a second or more had arrived
 				for _, w := range writes {
-					if d := w.delay(survivors); d >= time.Second {
-						until = max(until, w.at+d-failedAt)
+					if late := w.at + w.delay(z.running()) - max(w.at, detectedAt); late >= time.Second {
+						t.Fatalf("the write at %v arrived %v late; the failure was detected at %v", w.at, late, detectedAt)
 					}
 				}
-				t.Logf("failures detected after %v to %v; delivery stalled for %v; %v; at the end %v", first-failedAt, last-failedAt, until, summarize(writes, survivors), summarize(writes[70:], survivors))
+				if got := summarize(writes[50:], z.running()); got.mostAcross > 3 || got.maxDelay > 20*time.Millisecond {
+					t.Errorf("after the repair, %v; want at most 3 copies and 20ms", got)
+				}
 			})
 		}
+	}
+}
+
+// A firewall that blocks dials to some nodes leaves gaps in the ring.
+func TestZonesBehindFirewalls(t *testing.T) {
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			z := newZoned(t, seed, layout{nodes: 45, firewalled: func(node int) bool { return node >= 25 }})
+			z.RunFor(30 * time.Second)
+			for n := 1; n <= 3; n++ {
+				if got := z.round(z.running()); got.maxDelay >= time.Second {
+					t.Errorf("update %d of each writer: %v; want less than 1s", n, got)
+				}
+			}
+		})
+	}
+}
+
+// Every node writes once per second. The bytes that cross include announcements, pings and anti-entropy.
+func TestZonesSaveTraffic(t *testing.T) {
+	measure := func(unlabeled bool) (bytesPerWrite int) {
+		z := newZoned(t, 1, layout{nodes: 60, unlabeled: func(int) bool { return unlabeled }})
+		const warmUp, seconds = 6, 15
+		for second := range warmUp + seconds {
+			if second == warmUp {
+				z.bytesAcross = 0
+			}
+			for node := range z.nodes {
+				z.write(node, time.Second/time.Duration(z.nodes))
+			}
+		}
+		return z.bytesAcross / seconds / z.nodes
+	}
+	without, with := measure(true), measure(false)
+	t.Logf("for each write of 100 bytes, %d bytes cross with labels and %d without", with, without)
+	if with > 500 {
+		t.Errorf("for each write of 100 bytes, %d bytes cross; want at most 500 (%d cross without labels)", with, without)
+	}
+}
+
+// A joining node downloads the entries from its own zone, although all its seeds are in another.
+func TestJoinStaysInZone(t *testing.T) {
+	const size = 2_000_000
+	z := newZoned(t, 1, layout{nodes: 30})
+	for i := range 200 {
+		must(t, z.Add(i%z.nodes, fmt.Sprint("data/", i), make([]byte, size/200), 0))
+	}
+	z.RunFor(5 * time.Second)
+	for _, node := range []int{10, 11, 13, 14} {
+		z.Crash(node)
+		z.SetSeeds(node, 0)
+		z.SetBandwidth(node, 100*mbit)
+		z.RunFor(10 * time.Second)
+		z.bytesAcross = 0
+		z.Restart(node)
+		z.RunFor(3 * time.Second)
+		if !z.Converged() || z.bytesAcross > size/50 {
+			t.Errorf("n%d: %d bytes crossed for a join of %d, want at most 2%%; diverged: %q", node, z.bytesAcross, size, z.Diverged())
+		}
+	}
+}
+
+// A seed that has not noticed the loss of a zone redirects a joining node to dead members.
+func TestJoinWhileZoneIsDown(t *testing.T) {
+	z := newZoned(t, 1, layout{nodes: 30})
+	for node := 1; node < z.nodes; node += 3 {
+		z.Silence(node)
+	}
+	z.SetSeeds(4, 0)
+	z.Restart(4)
+	if w := z.write(0, 1500*time.Millisecond); w.delay([]int{4}) == forever {
+		t.Error("n4 has not joined after 1.5s")
 	}
 }
 
@@ -149,10 +219,9 @@ func TestZoneLayouts(t *testing.T) {
 			writers := append(z.running()[:min(z.nodes, 10)], 0, z.nodes-1)
 			var got summary
 			for n := 1; n <= 5; n++ {
-				if got = z.round(writers); got.maxDelay > 200*time.Millisecond {
-					t.Errorf("update %d of each writer: %v; want at most 200ms", n, got)
+				if got = z.round(writers); got.maxDelay > 100*time.Millisecond {
+					t.Errorf("update %d of each writer: %v; want at most 100ms", n, got)
 				}
-				t.Log(got)
 			}
 			if got.meanAcross > tt.wantAcross {
 				t.Errorf("%v; want at most %v copies on average", got, tt.wantAcross)
@@ -164,32 +233,87 @@ func TestZoneLayouts(t *testing.T) {
 // Labels must not slow down delivery where some zones are far apart, neither to the far zones nor to the near ones.
 func TestZonesInSeveralRegions(t *testing.T) {
 	for _, perRegion := range []int{1, 3} {
-		for seed := range uint64(3) {
 		t.Run(fmt.Sprintf("zones=3x%d", perRegion), func(t *testing.T) {
 			measure := func(unlabeled bool) (all, near summary) {
-				z := newZoned(t, seed, layout{
-					nodes:     99,
+				z := newZoned(t, 1, layout{
+					nodes:     63,
 					zone:      func(node int) int { return node % (3 * perRegion) },
 					region:    func(zone int) int { return zone % 3 },
 					unlabeled: func(int) bool { return unlabeled },
 				})
-				z.RunFor(time.Minute)
+				z.RunFor(30 * time.Second)
 				home := slices.DeleteFunc(z.running(), func(node int) bool { return node%3 != 0 })
-				t.Log("first", z.round(home[:15]))
 				for range 6 {
-					z.round(home[:15])
+					z.round(home)
 				}
 				var writes []*spread
-				for _, node := range home[:15] {
-					writes = append(writes, z.write(node, time.Second))
+				for _, node := range home {
+					writes = append(writes, z.write(node, 400*time.Millisecond))
 				}
 				return summarize(writes, z.running()), summarize(writes, home)
 			}
 			allWithout, nearWithout := measure(true)
 			all, near := measure(false)
-			t.Logf("without labels: %v\nwithin the region: %v", allWithout, nearWithout)
-			t.Logf("with labels: %v\nwithin the region: %v", all, near)
+			t.Logf("without labels, %v; with labels, %v", allWithout, all)
+			// Two clusters never have the same links, so allow for the latency of one link between zones.
+			const slack = 1500 * time.Microsecond
+			if all.meanDelay > allWithout.meanDelay+slack || all.meanAcross > float64(3*perRegion+1) {
+				t.Errorf("with labels, %v; without, %v", all, allWithout)
+			}
+			if near.maxDelay > nearWithout.maxDelay+2*slack {
+				t.Errorf("within the writer's region, with labels, %v; without, %v", near, nearWithout)
+			}
 		})
-		}
 	}
+}
+
+// Real nodes start one after another. They have their labels from the start, or get them from a Locality with further
+// tiers after they have linked at random. Mimir's users asked for zones to cut their bills (dskit#762, mimir#13129).
+func TestZonesOfRealNodes(t *testing.T) {
+	t.Run("Config.Zone", func(t *testing.T) { testZonesOfRealNodes(t, false) })
+	t.Run("Locality", func(t *testing.T) { testZonesOfRealNodes(t, true) })
+}
+
+func testZonesOfRealNodes(t *testing.T, labelsLate bool) {
+	play(t, func(t *testing.T, s *site) {
+		const size = 50_000
+		s.delay = func(from, to *machine) time.Duration {
+			if from.id%3 == to.id%3 {
+				return 100 * time.Microsecond
+			}
+			return 600 * time.Microsecond
+		}
+		if !labelsLate {
+			s.configure = func(id int, c *gossip.Config) { c.Zone = fmt.Sprint(id % 3) }
+		}
+		all := s.grow(1, 30)
+		for _, p := range all {
+			if !labelsLate {
+				break
+			}
+			must(t, p.SetNodeDescriptor(&gossip.NodeDescriptor{Locality: &gossippb.Locality{Tiers: []*gossippb.Tier{
+				{Key: "region", Value: "eu"}, {Key: "zone", Value: fmt.Sprint(p.id % 3)}, {Key: "host", Value: fmt.Sprint(p.id)},
+			}}}))
+		}
+		time.Sleep(5 * time.Second)
+		crossed := 0
+		s.change(func() {
+			s.tap = func(from, to *machine, b []byte) {
+				if from.id%3 != to.id%3 {
+					crossed += len(b)
+				}
+			}
+		})
+		for i, p := range all {
+			value := strings.Repeat("x", size+i)
+			p.put(t, "ring", value)
+			time.Sleep(100 * time.Millisecond)
+			must(t, have("ring", value, all...))
+			time.Sleep(2 * time.Second) // a node waits longer for a parent that has just sent it a large value
+		}
+		s.change(func() { s.tap = nil })
+		if copies := float64(crossed) / 30 / size; copies > 3 {
+			t.Errorf("%.1f copies of each update cross between zones, want at most 3", copies)
+		}
+	})
 }

@@ -134,9 +134,12 @@ func (o *Overlay) Rank(r Root) int {
 }
 
 // Source returns the ID of the member from which the writes of the origin with root r spread through this
-// node's zone: the origin itself, or the zone's gateway.
+// node's zone: the origin itself, or the zone's gateway. It returns 0 while labels are changing, because writes may
+// then enter the zone anywhere.
 func (o *Overlay) Source(r Root) uint64 {
 	switch {
+	case o.now < o.relabelUntil:
+		return 0
 	case r.zone == o.zone:
 		return r.node
 	case o.Rank(r) == 0:

@@ -32,7 +32,7 @@ func (o *Overlay) SetMember(x Member) {
 		if m.Zone != x.Zone {
 			m = o.members.edit(m)
 			m.Zone = x.Zone
-			o.ringVersion++
+			o.relabeled()
 		}
 		o.setLost(m, x.IsLost)
 		m = o.members.member(x.Node)

@@ -19,17 +19,24 @@ type zoning struct {
 	mates       int      // number of other live members in the zone
 	matesAt     uint64   // the ringVersion for which mates was counted
 
-	zoneLatency map[string]int64 // lowest one-way latency measured to any member of each other zone
-	redirected  bool             // a join has been redirected since the node last joined
+	relabelUntil int64            // until this time, nodes may disagree about a label that has changed
+	zoneLatency  map[string]int64 // lowest one-way latency measured to any member of each other zone
+	redirected   bool             // a join has been redirected since the node last joined
 }
 
 // SetZone sets this node's zone. An empty string means that the node has no label.
 func (o *Overlay) SetZone(zone string) {
 	if zone != o.zone {
 		o.zone = zone
-		o.ringVersion++
+		o.relabeled()
 		o.maintainIn(o.quietPeriod())
 	}
+}
+
+// relabeled records that the label of this node or of a known member has changed.
+func (o *Overlay) relabeled() {
+	o.ringVersion++
+	o.relabelUntil = o.now + settleTime
 }
 
 // zoneOf returns the zone of the peer p, or "" if p has no label or its descriptor has not arrived.
