@@ -36,4 +36,9 @@ func TestDialOnlyNeedsNoAddress(t *testing.T) {
 	if n := len(edge.Members()); n != 2 {
 		t.Errorf("the node lists %d members, want 2", n)
 	}
+	for _, m := range edge.Members() {
+		if got, want := m.DialOnly, m.Name == "edge"; got != want {
+			t.Errorf("%v: DialOnly = %v, want %v", m, got, want)
+		}
+	}
 }

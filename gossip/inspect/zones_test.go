@@ -85,3 +85,18 @@ func TestZones(t *testing.T) {
 		}
 	})
 }
+
+func TestDialOnlyMember(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		hub := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: net})
+		gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: net, Configure: func(c *gossip.Config) { c.DialOnly = true }})
+		pass(5 * time.Second)
+		h := inspect.Handler(hub.Gossip, nil)
+		if n := strings.Count(read(t, h, "/state.json"), `"dial_only"`); n != 1 {
+			t.Errorf("state.json has %d dial-only members, want 1", n)
+		}
+		if n := strings.Count(read(t, h, "/"), ">dial-only<"); n != 1 {
+			t.Errorf("the member table has %d dial-only members, want 1", n)
+		}
+	})
+}
