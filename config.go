@@ -39,7 +39,7 @@ type Config struct {
 	Zone string
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT; see
-	// [gossip.Config.DialOnly]. Such a node needs a Name, because its address is not unique. It ignores Advertise and
+	// [gossip.Config.DialOnly]. Such a node needs a Name, because the default name is an address. It ignores Advertise and
 	// listens only on a free loopback port, so Listen has no effect other than on the default port of Seeds.
 	DialOnly bool
 
@@ -134,7 +134,7 @@ func (c *Config) check() error {
 		err := gossip.CheckName(c.Zone)
 		addIf(err != nil, "Config.Zone: %w", err)
 	}
-	addIf(c.DialOnly && c.Name == "", "Config.DialOnly requires Name, because the node has no unique address")
+	addIf(c.DialOnly && c.Name == "", "Config.DialOnly requires Name, because the node has no address to be named after")
 	if c.Keys != nil {
 		_, err := transport.NewKeyring(c.Keys...)
 		addIf(err != nil, "Config.Keys: %w", err)

@@ -52,6 +52,7 @@ var (
 type Member = members.Member
 
 // Addr returns the address at which other nodes reach this node. For TCP, it is valid in their [Config.Seeds].
+// With [Config.DialOnly], it is a loopback address that the node does not advertise.
 func (n *Node) Addr() string { return n.transport.Addr().String() }
 
 // Members returns the living members of the cluster, including this node, sorted by ID. A member that is suspected

@@ -34,7 +34,7 @@ func TestZoneAndDialOnly(t *testing.T) {
 		p          *process
 		args, want string
 	}{
-		{hub, "members", `^NODE +ADDRESS +STATE +SINCE +ZONE +ROLE\nedge .* ago +east +dial-only\nhub .* ago +west +-\s*$`},
+		{hub, "members", `^NODE +ADDRESS +STATE +SINCE +ZONE +ROLE\nedge +- +alive .* ago +east +dial-only\nhub .* ago +west +-\s*$`},
 		{hub, "members --json", `(?s)"zone": ?"east",\s*"dial_only": ?true.*"zone": ?"west"\s*}`},
 		{hub, "status", `\nzone +west\nencryption +shared keys\n`},
 		{edge, "status", `\nzone +east\nrole +dial-only\n`},

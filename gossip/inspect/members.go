@@ -179,7 +179,7 @@ func (h *handler) missing(list []member) (all []member) {
 	for _, m := range view.Members() {
 		if m.State == members.StateFailed && !known[m.NodeID] {
 			all = append(all, member{ID: m.NodeID, Name: m.Name, Address: m.Address, Build: m.Descriptor().GetBuild(),
-				Zone: m.Zone, DialOnly: m.Descriptor().GetDialOnly(), State: failed, Since: &m.Since})
+				Zone: m.Zone, DialOnly: m.DialOnly, State: failed, Since: &m.Since})
 		}
 	}
 	return all

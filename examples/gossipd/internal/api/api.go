@@ -117,7 +117,7 @@ type Member struct {
 	State     string    `json:"state"` // "alive", "suspect", "failed" or "left"; /v1/members also reports "barred"
 	Since     time.Time `json:"since"`
 	Zone      string    `json:"zone,omitempty"`
-	DialOnly  bool      `json:"dial_only,omitempty"` // whether the member cannot be reached at Address
+	DialOnly  bool      `json:"dial_only,omitempty"` // if true, Address is empty
 }
 
 // Forgotten is the response to a request to forget a member. It is empty if the member was removed. Otherwise, it

@@ -67,7 +67,7 @@ func printMembers(w io.Writer, members []api.Member) {
 		rows[0] = append(rows[0], "ZONE", "ROLE")
 	}
 	for _, m := range members {
-		row := []string{nodeLabel(m.NodeID, m.Name), api.Printable(m.Address), m.State, ago(m.Since)}
+		row := []string{nodeLabel(m.NodeID, m.Name), api.Printable(cmp.Or(m.Address, "-")), m.State, ago(m.Since)}
 		if extended {
 			role := "-"
 			if m.DialOnly {
@@ -81,7 +81,7 @@ func printMembers(w io.Writer, members []api.Member) {
 }
 
 func printMemberChange(w io.Writer, m api.Member) {
-	fmt.Fprintf(w, "%s %s at %s\n", m.Event, nodeLabel(m.NodeID, m.Name), api.Printable(m.Address))
+	fmt.Fprintf(w, "%s %s at %s\n", m.Event, nodeLabel(m.NodeID, m.Name), api.Printable(cmp.Or(m.Address, "-")))
 }
 
 func printStatus(w io.Writer, s api.Status) {

@@ -75,7 +75,7 @@ func (s *Server) nodeID(node string) gossip.NodeID {
 func toMember(m members.Member) api.Member {
 	return api.Member{
 		NodeID: uint64(m.NodeID), NodeIDStr: uint64(m.NodeID), Name: m.Name,
-		Address: m.Address, State: m.State.String(), Since: m.Since, Zone: m.Zone, DialOnly: m.Descriptor().GetDialOnly(),
+		Address: m.Address, State: m.State.String(), Since: m.Since, Zone: m.Zone, DialOnly: m.DialOnly,
 	}
 }
 

@@ -112,7 +112,7 @@ func (s *Server) Describe(node, control string) error {
 			page = "http://" + control
 		// The API listens on all interfaces. Use the advertised address, but only if it is an IP address, because
 		// the API rejects requests for unknown host names.
-		case err == nil:
+		case err == nil && !s.Config.DialOnly:
 			page = "http://" + netip.AddrPortFrom(at.Addr(), listening.Port()).String()
 		}
 	}
@@ -130,7 +130,7 @@ func (s *Server) Describe(node, control string) error {
 func pageOf(g *gossip.Gossip, id gossip.NodeID) string {
 	page, isLocal, host := publishedPage(g, id)
 	own, ownIsLocal, ownHost := publishedPage(g, g.GetNodeID())
-	if page == own || isLocal && (!ownIsLocal || host != ownHost) {
+	if page == own || isLocal && (!ownIsLocal || host != ownHost || host == "") { // a dial-only node has no host
 		return ""
 	}
 	return page
