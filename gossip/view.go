@@ -120,6 +120,11 @@ func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
 	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() {
 		return true
 	}
+	// Writes that were queued before Run are applied before the node's descriptor, so the descriptor cannot tell
+	// whether the node's own entries are live.
+	if NodeID(h.rec.Node) == v.g.GetNodeID() && h.rec.From == 0 && !v.g.commands.left.Load() {
+		return true
+	}
 	incarnation, _ := v.liveIncarnation(NodeID(h.rec.Node), now)
 	return incarnation != 0 && incarnation <= h.rec.Incarnation
 }

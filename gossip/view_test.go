@@ -9,9 +9,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/transport"
@@ -430,5 +433,54 @@ func TestViewOfOwnedEntries(t *testing.T) {
 		}
 		pass(time.Minute)
 		want("when it has the old address, too", "1=x 2=x 4=x port 1=x port 2=x")
+	})
+}
+
+// spyClock calls a function whenever the time is read, except from within that function.
+type spyClock struct {
+	clock.Clock
+	spy atomic.Pointer[func()]
+}
+
+func (c *spyClock) Now() time.Time {
+	if f := c.spy.Swap(nil); f != nil {
+		(*f)()
+		c.spy.Store(f)
+	}
+	return c.Clock.Now()
+}
+
+// Writes that are queued before Run are applied before the node's descriptor. The test reads the View whenever the
+// event loop reads the clock, so that it sees the state in between.
+func TestViewSkipGoneShowsOwnWritesDuringStartup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clk := &spyClock{Clock: clock.System()}
+		g, err := gossip.New(gossip.Config{ClusterID: "c", NodeID: 1, Clock: clk, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		key := gossip.NewKey("server", gossip.JSON[int](), nil)
+		view, err := key.View(g, &gossip.ViewOptions[int]{SkipGone: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range 1000 { // more than the loop applies in one batch
+			if err := key.For(fmt.Sprint(i)).Set(g, i); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var reads, misses atomic.Int64
+		spy := func() {
+			reads.Add(1)
+			if _, ok := view.Get("0"); !ok {
+				misses.Add(1)
+			}
+		}
+		clk.spy.Store(&spy)
+		defer g.Start(t.Context())()
+		synctest.Wait()
+		if reads.Load() == 0 || misses.Load() > 0 {
+			t.Errorf("%d of %d reads did not see the node's own write", misses.Load(), reads.Load())
+		}
 	})
 }
