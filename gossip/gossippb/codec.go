@@ -94,7 +94,7 @@ type framed interface {
 // checkText returns an error if any string field of f is not valid UTF-8. Protobuf requires valid UTF-8, but the
 // generated codec does not check it. Info has no string fields, so it needs no check.
 func checkText(f framed) error {
-	texts := []string{f.GetClusterId(), f.GetHello().GetClusterId(), f.GetHello().GetName()}
+	texts := []string{f.GetClusterId(), f.GetHello().GetClusterId(), f.GetHello().GetName(), f.GetHello().GetJoinZone()}
 	for _, s := range f.GetStandins() {
 		texts = append(texts, s.GetKey())
 	}

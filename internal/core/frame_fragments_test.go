@@ -68,7 +68,7 @@ func TestFeaturesFollowCapabilities(t *testing.T) {
 			if len(turns) > 2 {
 				used |= wire.CapInterleave
 			}
-			if used != caps&wire.AllCaps || isOvertaken != caps.Has(wire.CapInterleave) {
+			if used != caps&(wire.CapFragments|wire.CapInterleave|wire.CapWithheld) || isOvertaken != caps.Has(wire.CapInterleave) {
 				t.Errorf("the node uses capabilities %d; origins are sent in order %v; express frames: %v", used, turns, isOvertaken)
 			}
 			if covered[20] != 101 || covered[30] != 101 {
