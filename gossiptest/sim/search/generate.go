@@ -167,6 +167,8 @@ func number(key string) (n int) {
 // schedule from [Handover], and three in 16 yield one from [Congestion].
 //
 // In a quarter of the schedules, some nodes are dial-only. In half of those, only the three seeds are not.
+// Independently, in a third of the schedules, the nodes have labels of two to five zones. In a quarter of those, some
+// nodes have no label.
 func Draw(seed uint64) Schedule {
 	g := generator{rand.New(rand.NewPCG(seed, 0x64726177)), nodes}
 	s := g.schedule(seed)
@@ -176,6 +178,12 @@ func Draw(seed uint64) Schedule {
 			s.DialOnly = most
 		case 1:
 			s.DialOnly = 1 + g.IntN(most)
+		}
+	}
+	if g.IntN(3) == 0 {
+		s.Zones = 2 + g.IntN(4)
+		if g.IntN(4) == 0 {
+			s.Unlabeled = g.IntN(s.Nodes)
 		}
 	}
 	return s

@@ -58,6 +58,7 @@ func (s *Schedule) fields() []field {
 	return []field{
 		{"seed", &s.Seed}, {"nodes", &s.Nodes}, {"for", &s.For}, {"sentinel", &s.Sentinel}, {"maxttl", &s.MaxTTL},
 		{"keepinfos", &s.KeepInfos}, {"doubled", &s.Doubled}, {"busy", &s.Busy}, {"dialonly", &s.DialOnly},
+		{"zones", &s.Zones}, {"unlabeled", &s.Unlabeled},
 	}
 }
 
@@ -136,6 +137,12 @@ func (s *Schedule) check() error {
 	}
 	if s.DialOnly < 0 || s.DialOnly >= max(s.Nodes, 1) {
 		wrong("dialonly %d, want 0 to %d", s.DialOnly, s.Nodes-1)
+	}
+	if s.Zones < 0 {
+		wrong("zones %d, want 0 or more", s.Zones)
+	}
+	if s.Unlabeled < 0 || s.Unlabeled > s.Nodes {
+		wrong("unlabeled %d, want 0 to %d", s.Unlabeled, s.Nodes)
 	}
 	for i := range s.Faults {
 		f := &s.Faults[i]

@@ -22,6 +22,8 @@ type Schedule struct {
 	KeepInfos bool           // as in [sim.Options]
 	Doubled   int            // nodes 0 to Doubled-1 have two parents; see [sim.Options.Parents]
 	DialOnly  int            // the last DialOnly nodes only dial out; see [sim.Options.DialOnly]
+	Zones     int            // if nonzero, node i has the zone label i%Zones; see [sim.Options.Zone]
+	Unlabeled int            // nodes 0 to Unlabeled-1 have no zone label
 	Busy      time.Duration  // if nonzero, every node writes at this interval, even past the last fault
 	Faults    fault.Schedule // in any order; only kinds that sim.Swarm supports
 	Writes    []Write        // in any order
@@ -73,6 +75,12 @@ func (s *Schedule) Options() sim.Options {
 		Nodes: s.Nodes, Seed: s.Seed, Sentinel: s.Sentinel, KeepInfos: s.KeepInfos, Parents: parents,
 		Timers: sim.Timers{TombstoneTTL: s.MaxTTL}, Batch: batchTime,
 		DialOnly: func(node int) bool { return node >= s.Nodes-s.DialOnly },
+		Zone: func(node int) string {
+			if s.Zones == 0 || node < s.Unlabeled {
+				return ""
+			}
+			return fmt.Sprint(node % s.Zones)
+		},
 	}
 }
 
