@@ -29,6 +29,7 @@ type node struct {
 	in       io.WriteCloser
 	addr     string            // listen address; empty until the node prints it
 	has      map[string]string // the node's entries, according to its output
+	suspects map[int]bool      // the IDs of the nodes of which it has seen a suspicion
 	stats    *traffic          // response to the last "stats" command; nil until it arrives
 	stopping bool              // whether stop was called, so that an exit is expected
 	exited   bool
@@ -53,7 +54,7 @@ func (c *cluster) start(id int, program string) error {
 			args = append(args, n.addr)
 		}
 	}
-	n := &node{cmd: exec.CommandContext(c.ctx, program, args...), has: map[string]string{}}
+	n := &node{cmd: exec.CommandContext(c.ctx, program, args...), has: map[string]string{}, suspects: map[int]bool{}}
 	log, err := os.OpenFile(filepath.Join(c.dir, fmt.Sprint(id, ".log")), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -112,6 +113,10 @@ func (n *node) handle(e event) error {
 		n.addr = f[1]
 	case len(f) == 3 && f[0] == "is":
 		n.has[f[1]] = f[2]
+	case len(f) == 2 && f[0] == "suspect":
+		id, err := strconv.Atoi(f[1])
+		n.suspects[id] = true
+		return err
 	case len(f) == 3 && f[0] == "stats":
 		n.stats = new(traffic)
 		_, err := fmt.Sscan(f[1]+" "+f[2], &n.stats.infos, &n.stats.bytes)

@@ -8,8 +8,8 @@
 // from the store of the last node that ran an earlier release.
 //
 // For each earlier release, mixed also checks that the current build can read the whole store of that release,
-// that an idle cluster of both builds stays quiet after its tombstones have aged, and that both builds exchange large
-// values and bursts of writes.
+// that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
+// values and bursts of writes, and that the release can be the hub of a dial-only node.
 //
 // A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -61,6 +61,9 @@ func run(builds []string) error {
 		}
 		scenarios[fmt.Sprint("bulk with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.bulk(released, current, step)
+		}
+		scenarios[fmt.Sprint("dial-only with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.dialOnly(released, current, step)
 		}
 	}
 	results := make(chan error)

@@ -4,7 +4,7 @@
 //
 //	node <id> <address> <store directory> <seed address>...
 //
-// If $TOMBSTONE_TTL is set, it overrides Timers.TombstoneTTL.
+// If $TOMBSTONE_TTL is set, it overrides Timers.TombstoneTTL. If $DIAL_ONLY is set, so is Config.DialOnly.
 package main
 
 import (
@@ -59,7 +59,7 @@ func run(args []string) error {
 		ClusterID: "released", NodeID: gossip.NodeID(id), Transport: t, Resolvers: seeds, Store: dirStore(args[2]),
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)).With("id", id),
 	}
-	// Set Name and KeepInfos by reflection, because this file must also compile against the oldest release, whose
+	// Set some fields by reflection, because this file must also compile against the oldest release, whose
 	// Config does not have these fields.
 	set := func(field string, value any) {
 		if f := reflect.ValueOf(&cfg).Elem().FieldByName(field); f.IsValid() {
@@ -68,6 +68,7 @@ func run(args []string) error {
 	}
 	set("Name", "node "+args[0])
 	set("KeepInfos", []string{"app:"})
+	set("DialOnly", os.Getenv("DIAL_ONLY") != "")
 	if text := os.Getenv("TOMBSTONE_TTL"); text != "" {
 		//lint:ignore SA1019 Earlier releases have only this name for TombstoneTTL.
 		if cfg.Timers.MaxTTL, err = time.ParseDuration(text); err != nil {
@@ -78,7 +79,7 @@ func run(args []string) error {
 	if err != nil {
 		return errors.Join(err, t.Close())
 	}
-	events, err := g.Watch(context.Background(), "app:", &gossip.WatchOptions{Prefix: true})
+	events, err := g.Watch(context.Background(), "", &gossip.WatchOptions{Prefix: true})
 	if err != nil {
 		return errors.Join(err, t.Close())
 	}
@@ -88,9 +89,13 @@ func run(args []string) error {
 	go func() {
 		defer close(printed)
 		for e := range events {
-			if e.Kind == gossip.Deleted || e.Kind == gossip.Expired {
+			switch parts := strings.Split(e.Key, ":"); {
+			case parts[0] == "suspect":
+				fmt.Println("suspect", parts[1])
+			case parts[0] != "app":
+			case e.Kind == gossip.Deleted || e.Kind == gossip.Expired:
 				fmt.Println("gone", e.Key)
-			} else {
+			default:
 				fmt.Println("is", e.Key, string(e.Info.Value))
 			}
 		}
