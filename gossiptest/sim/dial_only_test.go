@@ -170,7 +170,7 @@ func TestDialOnlyFailureIsDetected(t *testing.T) {
 				c.Silence(i)
 			}
 		}},
-		{"while both hubs restart", 3 * time.Second, func(c *hubCluster, node int, hubs []int) {
+		{"while both hubs restart", 13 * time.Second, func(c *hubCluster, node int, hubs []int) {
 			c.Crash(node)
 			for _, i := range hubs {
 				c.Restart(i)
@@ -209,9 +209,14 @@ func TestDialOnlyNodesOfSingleHub(t *testing.T) {
 	if e, ok := c.Entry(5, syskeys.Sentinel); !ok || !e.Live || e.Version.Node != 0 {
 		t.Errorf("the sentinel is %+v, want one that the hub wrote", e)
 	}
-	c.Restart(0)
-	c.RunFor(3 * time.Second)
+
+	// After a long outage, the nodes return one by one as their backoffs end.
+	c.Crash(0)
+	c.RunFor(time.Minute)
+	c.Start(0)
+	c.RunFor(12 * time.Second)
 	c.wantLinks(1)
+	c.wantSuspected(0)
 	c.write(time.Second, 250*time.Millisecond, 0, 1)
 }
 

@@ -20,6 +20,7 @@ type dialOnlyMembers struct {
 	suspicions *suspicions
 	all        []dialOnlyMember // sorted by node ID; never includes this node
 	lost       int              // number of elements of all that are suspected
+	startedAt  int64            // monotonic time at which this node started
 	at         int64            // monotonic time of the next check, or 0
 }
 
@@ -136,6 +137,10 @@ func (s *dialOnlyMembers) due(yield func(OwnInfo) bool) {
 		}
 		if m.suspectAt == 0 {
 			m.suspectAt = s.suspicions.probeTime() + s.overlay.Patience()
+			if !slices.Contains(m.hubs, hub{s.node, s.inc}) {
+				// If all hubs were down until this node started, the member may still be backing off from them.
+				m.suspectAt = max(m.suspectAt, s.startedAt+overlay.MaxRejoinTime+s.cfg.Timers.Resolve)
+			}
 		}
 		if at := s.overdueAt(m.suspectAt); s.now.Mono < at {
 			s.at = min(s.next(), at)

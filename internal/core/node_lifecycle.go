@@ -72,6 +72,7 @@ func (c *Core) start(remembered uint64) {
 	c.newIncarnation(max(uint64(min(max(c.now.Wall, 1), latest)), min(remembered, maxIncarnation-2)+1))
 	c.adoptSelf()
 	c.catchUp.begin()
+	c.dialOnly.startedAt = c.now.Mono
 }
 
 // persisted handles InPersisted, after which the node may send and dial.

@@ -229,12 +229,29 @@ func TestSpokeAsSeed(t *testing.T) {
 	})
 }
 
+func TestSpokesWithOneID(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(id int, c *gossip.Config) { c.DialOnly, c.NodeID = id > hubs, min(c.NodeID, hubs+1) }
+		all := s.grow(1, hubs+1)
+		second := s.grow(hubs+2, hubs+2)[0]
+		err := second.stop()
+		if t.Log(err); !errors.Is(err, gossip.ErrDuplicateNodeID) {
+			t.Errorf("the second process stopped with %v, want ErrDuplicateNodeID", err)
+		}
+		must(t, errors.Join(living(all...), linkedTo(2, all[hubs])))
+		s.noAlarms()
+	})
+}
+
 func TestFullHubSaysWhy(t *testing.T) {
 	play(t, func(t *testing.T, s *site) {
-		s.configure = func(id int, c *gossip.Config) { c.DialOnly, c.MaxDialOnlyPeers, c.Resolvers = id > 1, 2, seeds(1) }
-		all := s.grow(1, 4)
-		hub, last := all[0], all[3]
-		must(t, linkedTo(1, all[1:3]...))
+		const limit = 24 // more than the 20 connections that a node with this MaxPeers otherwise accepts
+		s.configure = func(id int, c *gossip.Config) {
+			c.DialOnly, c.MaxPeers, c.MaxDialOnlyPeers, c.Resolvers = id > 1, 1, limit, seeds(1)
+		}
+		all := s.grow(1, 1+limit+1)
+		hub, last := all[0], all[1+limit]
+		must(t, linkedTo(1, all[1:1+limit]...))
 		if a := last.Status().Attempts; len(a) != 1 || !errors.Is(a[0].Err, gossip.ErrLimit) || hub.Stats().Refused.Busy == 0 {
 			t.Errorf("the attempts are %v, and the hub refused %+v; want ErrLimit, counted as Busy", a, hub.Stats().Refused)
 		}

@@ -23,6 +23,10 @@ const Hubs = 2
 // unreachable or full, in nanoseconds.
 const maxHubPause = 60e9
 
+// MaxRejoinTime is how long an isolated node may take to dial a seed that has come back, in nanoseconds, not counting
+// Config.Resolve. It is the longest backoff with its jitter, plus a tick.
+const MaxRejoinTime = maxBackoff*5/4 + tick
+
 // SetDialOnly records that p, which has dialed this node, is a dial-only node. It must be called before the link is
 // established.
 func (o *Overlay) SetDialOnly(p *Peer) {
