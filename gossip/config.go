@@ -493,8 +493,7 @@ func (l *frameLimits) decode(a *wire.Assembler, f *wire.Frame, raw []byte) error
 	return nil
 }
 
-// maxOpenLinks returns the maximum number of open incoming links (but see Gossip.maxAccepted), which
-// is also the maximum number of dials in
-// progress. The limit is higher than MaxPeers, so that a surplus peer can connect and be redirected to another
-// node, but low enough that such connections use few resources.
+// maxOpenLinks returns the maximum number of open incoming links (but see Gossip.maxAccepted), which is also the
+// maximum number of dials in progress. The limit is higher than MaxPeers, so that a surplus peer can connect and be
+// redirected to another node, but low enough that such connections use few resources.
 func (c *Config) maxOpenLinks() int { return 4*c.MaxPeers + 16 }

@@ -62,8 +62,7 @@ func (m Member) Descriptor() *gossip.NodeDescriptor {
 func (m Member) Meta() []byte { return m.Descriptor().GetMeta() }
 
 // String formats m for logs, as "node 3 at 10.0.0.1:7946, suspect" or, if the member has a name, as `node 3 "web-1"
-// at 10.0.0.1:7946, suspect`.
-// A dial-only member without an address is formatted as "node 3 (dial-only), suspect".
+// at 10.0.0.1:7946, suspect`. A dial-only member without an address is formatted as "node 3 (dial-only), suspect".
 func (m Member) String() string {
 	if m.DialOnly && m.Address == "" {
 		return fmt.Sprintf("%s (dial-only), %v", m.label(), m.State)

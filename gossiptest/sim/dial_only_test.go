@@ -94,7 +94,8 @@ func (c *hubCluster) write(d, limit time.Duration, writers ...int) (slowest time
 		}
 	}
 	if late > 0 {
-		c.t.Errorf("%d of %d writes did not reach all nodes within %v; the slowest took %v", late, len(keys), limit, slowest)
+		c.t.Errorf("%d of %d writes did not reach all nodes within %v; the slowest took %v",
+			late, len(keys), limit, slowest)
 	}
 	return slowest
 }
@@ -129,7 +130,8 @@ func TestDialOnlyNodesOutliveHubRestart(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") != "" {
 		n = 200
 	}
-	for name, stop := range map[string]func(*sim.Swarm, int){"crash": (*sim.Swarm).Crash, "power loss": (*sim.Swarm).Silence} {
+	stops := map[string]func(*sim.Swarm, int){"crash": (*sim.Swarm).Crash, "power loss": (*sim.Swarm).Silence}
+	for name, stop := range stops {
 		t.Run(name, func(t *testing.T) {
 			c := newHubCluster(t, 3, n, sim.Options{Seed: 1, Sentinel: 10 * time.Second})
 			before := c.wantLinks(2)
@@ -139,7 +141,7 @@ func TestDialOnlyNodesOutliveHubRestart(t *testing.T) {
 			writers, dials := []int{1, 3, 4, 5}, c.Stats().Dials
 			atRest := c.write(3*time.Second, 250*time.Millisecond, writers...)
 			if dials = c.Stats().Dials - dials; dials > 0 || c.relayed > 0 {
-				t.Errorf("at rest, there were %d dials, and dial-only nodes relayed %d copies; want none", dials, c.relayed)
+				t.Errorf("%d dials and %d relayed copies at rest, want none", dials, c.relayed)
 			}
 
 			stop(c.Swarm, 0)
@@ -152,7 +154,8 @@ func TestDialOnlyNodesOutliveHubRestart(t *testing.T) {
 			}
 			delete(c.suspected, 0)
 			c.wantSuspected()
-			t.Logf("load %v; slowest write: %v at rest, %v while a hub is down, %v while it returns", before, atRest, down, back)
+			t.Logf("load %v; slowest write: %v at rest, %v while a hub is down, %v while it returns",
+				before, atRest, down, back)
 		})
 	}
 }
@@ -290,12 +293,14 @@ func TestFullHubsRefuseDialOnlyNodes(t *testing.T) {
 func TestDialOnlyNodesPreferTheirZone(t *testing.T) {
 	for _, perZone := range []int{1, 3} {
 		t.Run(fmt.Sprint(perZone, " hubs per zone"), func(t *testing.T) {
-			c := newHubCluster(t, 3*perZone, 12, sim.Options{Seed: 8, Zone: func(i int) string { return fmt.Sprint(i % 3) }})
+			zone := func(i int) string { return fmt.Sprint(i % 3) }
+			c := newHubCluster(t, 3*perZone, 12, sim.Options{Seed: 8, Zone: zone})
 			c.wantLinks(2)
 			c.write(2*time.Second, 500*time.Millisecond, 0)
 			for i := c.hubs; i < c.Len(); i++ {
 				links := c.Links(i)
-				if near := slices.DeleteFunc(slices.Clone(links), func(hub int) bool { return hub%3 != i%3 }); len(near) != min(perZone, 2) {
+				near := slices.DeleteFunc(slices.Clone(links), func(hub int) bool { return hub%3 != i%3 })
+				if len(near) != min(perZone, 2) {
 					t.Errorf("n%d has links to %v, want %d in its zone", i, links, min(perZone, 2))
 				}
 				c.Origins(i, func(o sim.Origin) bool {

@@ -216,7 +216,9 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		}
 		waited := o.graftedAt != 0
 		c.trees.arrived(o, old, !r.Repair && (o.pushedBy(l.id) || l.id == o.former))
-		if o.parent != l.id && !(r.Repair && c.links.isUp(o.parent)) {
+		if c.trees.hasNearerHub(l, o) {
+			c.trees.prune(l, o, wire.Lazy) // the push came first, but it crossed between zones
+		} else if o.parent != l.id && !(r.Repair && c.links.isUp(o.parent)) {
 			old := o.parent
 			c.trees.follow(l, o)
 			waited = true

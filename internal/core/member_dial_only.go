@@ -50,7 +50,8 @@ func dialOnlyMemberOf(d *gossippb.NodeDescriptor, isLost bool) dialOnlyMember {
 }
 
 func (s *dialOnlyMembers) find(node uint64) (int, bool) {
-	return slices.BinarySearchFunc(s.all, node, func(m dialOnlyMember, node uint64) int { return cmp.Compare(m.node, node) })
+	byNode := func(m dialOnlyMember, node uint64) int { return cmp.Compare(m.node, node) }
+	return slices.BinarySearchFunc(s.all, node, byNode)
 }
 
 // set adds m, or replaces the member with the same ID.

@@ -536,6 +536,7 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	if moving {
 		from, to = l.sync.uncoveredTo, s.now.Mono-s.cfg.Timers.Ping/2
 	}
+	done := min(to, s.now.Mono)
 	for _, o := range s.store.Origins() {
 		if !o.HasOutOfOrder() {
 			continue
@@ -543,6 +544,7 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 		// While the parent is still delivering a long range, its records are out of order only because the range is
 		// incomplete. The peers will get them through the tree, so sending them now would transfer them twice.
 		if parent := s.links.find(s.trees.of(o).parent); parent != nil && parent.Up && s.isReceiving(parent) {
+			done = l.sync.uncoveredTo // consider the records again next time, in case the range is never completed
 			continue
 		}
 		for _, w := range o.After(o.Covered) {
@@ -555,5 +557,5 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 			}
 		}
 	}
-	l.sync.uncoveredTo = min(to, s.now.Mono)
+	l.sync.uncoveredTo = done
 }

@@ -1,6 +1,9 @@
 package core
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"github.com/grapevine-go/grapevine/internal/core/overlay"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
 
 // This file keeps dial-only nodes at the leaves of the broadcast trees. Such a node often has a slow or unreliable
 // connection, so no hub should wait for it to relay the writes of other nodes.
@@ -24,16 +27,32 @@ func (l *link) isDeadEnd(o *origin) bool { return l.IsDialOnly && l.Node != o.ID
 // and one elsewhere. It makes the hub in the zone the parent, and reports whether the announcement needs no further
 // handling. Hop counts do not matter here, because a leaf cannot be part of a cycle.
 func (t *trees) chooseHubByZone(l *link, o *origin) bool {
-	if !t.cfg.DialOnly || t.cfg.Parents > 1 || !t.links.isUp(o.parent) {
-		return false
-	}
-	switch isNear := t.overlay.IsSameZone(l.Peer); {
-	case isNear == t.overlay.IsSameZone(t.links.find(o.parent).Peer):
-		return false
-	case isNear:
+	switch {
+	case t.hasNearerHub(l, o):
+		o.prefer(l.id)
+	case t.choosesByZone(o) && t.overlay.IsSameZone(l.Peer) && !t.overlay.IsSameZone(t.links.find(o.parent).Peer):
 		t.adopt(l, o, o.dueAt)
 	default:
-		o.prefer(l.id)
+		return false
 	}
 	return true
+}
+
+// choosesByZone reports whether this node is dial-only and has a single parent for o.
+func (t *trees) choosesByZone(o *origin) bool {
+	return t.cfg.DialOnly && t.cfg.Parents <= 1 && t.links.isUp(o.parent)
+}
+
+// hasNearerHub reports whether this node is dial-only, and its parent for o is in its zone while the peer of l is not.
+func (t *trees) hasNearerHub(l *link, o *origin) bool {
+	return t.choosesByZone(o) && !t.overlay.IsSameZone(l.Peer) && t.overlay.IsSameZone(t.links.find(o.parent).Peer)
+}
+
+// mayGraftHubAt is trees.mayGraftAt for a dial-only node. A write reaches the node's zone through gateways, so a hub
+// in another zone often announces it first. Without a delay, the node would keep switching between its two hubs.
+func (t *trees) mayGraftHubAt(l *link, o *origin) int64 {
+	if t.cfg.Immediate || !t.hasNearerHub(l, o) {
+		return 0
+	}
+	return o.wantSince + (1+overlay.Backups)*backupGrafts*t.cfg.Timers.Graft
 }

@@ -95,6 +95,9 @@ const backupGrafts = 4
 // mayGraftAt returns the earliest time at which the peer of l may be asked for the missing writes of o. A node other
 // than the gateway gives the gateway, and each backup before itself, time to bring the writes into the zone.
 func (t *trees) mayGraftAt(l *link, o *origin) int64 {
+	if t.cfg.DialOnly {
+		return t.mayGraftHubAt(l, o)
+	}
 	if t.cfg.Immediate || !t.overlay.Crosses(l.Peer) {
 		return 0
 	}

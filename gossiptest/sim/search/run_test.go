@@ -317,6 +317,20 @@ func TestCongestionRegressions(t *testing.T) {
 	}
 }
 
+// TestDialOnlyRegressions runs schedules with dial-only nodes that once failed.
+func TestDialOnlyRegressions(t *testing.T) {
+	handover, zoned := search.Handover(1411), search.Congestion(1504)
+	handover.DialOnly, zoned.DialOnly, zoned.Zones = 2, 1, 2
+	for what, s := range map[string]search.Schedule{
+		"out-of-order entries are held back for a range that the crashed writer never completes": handover,
+		"the hub in another zone is faster than the hub in the node's own zone":                  zoned,
+	} {
+		if _, err := search.Run(s); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
 // TestShortTTLOvertakesBacklog checks that nodes agree about a key whose TTL was shortened by a write that overtook
 // a backlog. The writer stops before the backlog arrives, and the write expires on the only node that received it.
 // The other nodes still have the value with the long TTL.

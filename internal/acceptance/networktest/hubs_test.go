@@ -121,7 +121,8 @@ func TestSpokesCanOnlyDialOut(t *testing.T) {
 			t.Errorf("%d dials to dial-only servers, want none", n)
 		}
 		for _, p := range s.running() {
-			if log := p.log.String(); strings.Contains(log, "refuted") && p.id > hubs || strings.Contains(log, "DialOnly") {
+			log := p.log.String()
+			if strings.Contains(log, "refuted") && p.id > hubs || strings.Contains(log, "DialOnly") {
 				t.Errorf("server %d was suspected, or advises to set DialOnly:\n%s", p.id, log)
 			}
 		}
@@ -157,7 +158,9 @@ func TestSpokeLosesItsUplink(t *testing.T) {
 		}
 		must(t, linkedTo(2, others[hubs:]...))
 		s.change(func() { s.cut = nil })
-		within(t, 15*time.Second, "the spoke is back", func() error { return errors.Join(living(all...), linkedTo(2, spoke)) })
+		within(t, 15*time.Second, "the spoke is back", func() error {
+			return errors.Join(living(all...), linkedTo(2, spoke))
+		})
 		s.noAlarms()
 	})
 }
@@ -252,8 +255,9 @@ func TestFullHubSaysWhy(t *testing.T) {
 		all := s.grow(1, 1+limit+1)
 		hub, last := all[0], all[1+limit]
 		must(t, linkedTo(1, all[1:1+limit]...))
-		if a := last.Status().Attempts; len(a) != 1 || !errors.Is(a[0].Err, gossip.ErrLimit) || hub.Stats().Refused.Busy == 0 {
-			t.Errorf("the attempts are %v, and the hub refused %+v; want ErrLimit, counted as Busy", a, hub.Stats().Refused)
+		a, refused := last.Status().Attempts, hub.Stats().Refused
+		if len(a) != 1 || !errors.Is(a[0].Err, gossip.ErrLimit) || refused.Busy == 0 {
+			t.Errorf("the attempts are %v, and the hub refused %+v; want ErrLimit, counted as Busy", a, refused)
 		}
 		for _, p := range []*server{hub, last} {
 			if log := p.log.String(); !strings.Contains(log, "MaxDialOnlyPeers") {

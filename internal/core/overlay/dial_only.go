@@ -121,7 +121,8 @@ func (o *Overlay) nextHub(isShort bool) (d Dial, ok bool) {
 	// Seeds come next, because they may be the only members, or the only addresses, that are open to this node.
 	for i := range o.seeds {
 		a := o.seeds[(i+int(position(o.self)%uint64(len(o.seeds))))%len(o.seeds)]
-		if h := o.historyOf(a); h.node != o.self && h.noChordUntil <= o.now && o.mayDial(a) && !o.isLinked(a) && !o.IsDialing(a) {
+		h := o.historyOf(a)
+		if h.node != o.self && h.noChordUntil <= o.now && o.mayDial(a) && !o.isLinked(a) && !o.IsDialing(a) {
 			return Dial{Addr: a, Reason: wire.Chord}, true
 		}
 	}
