@@ -49,7 +49,7 @@
 //	node_    this node: life cycle, clock, restore from disk, own entries, sentinel, shutdown
 //	link_    connections: life cycle, handshake, heartbeats, timers
 //	frame_   handling received frames, and queuing and building outgoing ones
-//	tree     broadcast trees: push, announce, graft, prune
+//	tree     broadcast trees: push, announce, graft, prune, and gateways between zones
 //	sync_    anti-entropy, and catching up after a start
 //	data_    local and remote writes, acknowledgments, the byte limit, relaying when full, garbage collection
 //	member   descriptors, failure detection, duplicate node IDs

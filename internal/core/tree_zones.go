@@ -89,9 +89,6 @@ func (t *trees) dropMisplacedParent(l *link, o *origin) {
 	}
 }
 
-// backupGrafts is how long each backup waits for the member before it, in multiples of Timers.Graft.
-const backupGrafts = 4
-
 // mayGraftAt returns the earliest time at which the peer of l may be asked for the missing writes of o. A node other
 // than the gateway gives the gateway, and each backup before itself, time to bring the writes into the zone.
 func (t *trees) mayGraftAt(l *link, o *origin) int64 {
@@ -105,5 +102,5 @@ func (t *trees) mayGraftAt(l *link, o *origin) int64 {
 	if rank == 0 {
 		return 0
 	}
-	return o.wantSince + (1+rank)*backupGrafts*t.cfg.Timers.Graft
+	return o.wantSince + (1+rank)*t.overlay.BackupDelay()
 }

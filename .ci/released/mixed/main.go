@@ -5,7 +5,7 @@
 //
 // First, every node must receive all writes and deletions of the others. Then the nodes are upgraded one by one to
 // the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
-// from the store of the last node that ran an earlier release.
+// from the store of the last node that ran an earlier release. This runs with and without zone labels.
 //
 // For each earlier release, mixed also checks that the current build can read the whole store of that release,
 // that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
@@ -51,6 +51,10 @@ func run(builds []string) error {
 	current := builds[len(builds)-1]
 	scenarios := map[string]scenario{
 		"rolling upgrade": func(c *cluster, step func(string, ...any)) error { return c.roll(builds, step) },
+		"rolling upgrade with zones": func(c *cluster, step func(string, ...any)) error {
+			c.env = append(c.env, "ZONES=1")
+			return c.roll(builds, step)
+		},
 	}
 	for i, released := range builds[:len(builds)-1] {
 		scenarios[fmt.Sprint("store of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {

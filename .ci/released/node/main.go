@@ -4,7 +4,8 @@
 //
 //	node <id> <address> <store directory> <seed address>...
 //
-// If $TOMBSTONE_TTL is set, it overrides Timers.TombstoneTTL. If $DIAL_ONLY is set, so is Config.DialOnly.
+// If $TOMBSTONE_TTL is set, it overrides Timers.TombstoneTTL. If $DIAL_ONLY is set, so is Config.DialOnly. If $ZONES is
+// set, Config.Zone depends on whether the ID is odd.
 package main
 
 import (
@@ -69,6 +70,9 @@ func run(args []string) error {
 	set("Name", "node "+args[0])
 	set("KeepInfos", []string{"app:"})
 	set("DialOnly", os.Getenv("DIAL_ONLY") != "")
+	if os.Getenv("ZONES") != "" {
+		set("Zone", fmt.Sprint("zone-", id%2))
+	}
 	if text := os.Getenv("TOMBSTONE_TTL"); text != "" {
 		//lint:ignore SA1019 Earlier releases have only this name for TombstoneTTL.
 		if cfg.Timers.MaxTTL, err = time.ParseDuration(text); err != nil {

@@ -123,7 +123,7 @@ func (r *run) update(node int) error {
 	r.updates++
 	err := r.s.Add(node, updateKey(node), fmt.Append(nil, r.updates), 0)
 	if err == nil {
-		r.s.RunFor(10 * r.s.Latency())
+		r.s.RunFor(time.Duration(10+4*r.Zones) * r.s.Latency()) // a write passes through labeled zones in turn
 	}
 	return err
 }

@@ -153,6 +153,10 @@ func (o *Overlay) Source(r Root) uint64 {
 	return 0
 }
 
+// BackupDelay returns how long each backup waits for the member before it, in nanoseconds. A write may have to pass
+// through several zones to reach the gateway, so the delay is many link latencies.
+func (o *Overlay) BackupDelay() int64 { return max(4*o.cfg.Graft, 10*o.scale.minLatency) }
+
 // IsGateway reports whether p, a peer in another zone, is that zone's gateway for the origin with root r.
 func (o *Overlay) IsGateway(p *Peer, r Root) bool { return o.standingOf(p).rank(r) == 0 }
 
