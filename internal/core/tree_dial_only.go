@@ -54,5 +54,5 @@ func (t *trees) mayGraftHubAt(l *link, o *origin) int64 {
 	if t.cfg.Immediate || !t.hasNearerHub(l, o) {
 		return 0
 	}
-	return o.wantSince + (1+overlay.Backups)*backupGrafts*t.cfg.Timers.Graft
+	return o.wantSince + (1+overlay.Backups)*t.overlay.GatewayTurn()
 }

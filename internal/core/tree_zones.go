@@ -9,7 +9,8 @@ import (
 
 // This file keeps the broadcast trees from crossing between zones more often than necessary. For each origin, one
 // member of each zone is the gateway; see overlay.Root. Only the gateway has a parent in another zone. Any other node
-// may still request writes from another zone if they are overdue, but that request is served only once.
+// may still request writes from another zone if they are overdue, but that request is served only once. The
+// exception is an origin whose root is uncertain: its gateways may never hear of its writes, so requests for it last.
 
 // zoneOf returns the zone by which the node with descriptor d routes, or "". A node of an earlier release counts as
 // having no label even if its descriptor names a zone, because it would not act as a gateway.
@@ -38,7 +39,7 @@ func (t *trees) findSource(o *origin) {
 func (t *trees) publishAcross(l *link, o *origin) {
 	p, root := l.of(o), t.rootOf(o)
 	isGateway := t.overlay.IsGateway(l.Peer, root)
-	if isGateway && p.mode() == wire.Eager {
+	if p.mode() == wire.Eager && (isGateway || !root.IsCertain && p.is(needed)) {
 		t.push(l, o, false)
 		return
 	}
@@ -84,13 +85,12 @@ func (t *trees) dropMisplacedParent(l *link, o *origin) {
 	if !isForeign && !(t.overlay.Crosses(l.Peer) && t.overlay.IsSameZone(parent.Peer)) {
 		return
 	}
-	if isGateway := t.overlay.Rank(t.rootOf(o)) == 0; isGateway != isForeign {
+	if root := t.rootOf(o); root.IsCertain && (t.overlay.Rank(root) == 0) != isForeign {
 		t.unparent(o.parent, o)
 	}
 }
 
-// mayGraftAt returns the earliest time at which the peer of l may be asked for the missing writes of o. A node other
-// than the gateway gives the gateway, and each backup before itself, time to bring the writes into the zone.
+// mayGraftAt returns the earliest time at which the peer of l may be asked for the missing writes of o.
 func (t *trees) mayGraftAt(l *link, o *origin) int64 {
 	if t.cfg.DialOnly {
 		return t.mayGraftHubAt(l, o)
@@ -98,9 +98,5 @@ func (t *trees) mayGraftAt(l *link, o *origin) int64 {
 	if t.cfg.Immediate || !t.overlay.Crosses(l.Peer) {
 		return 0
 	}
-	rank := int64(t.overlay.Rank(t.rootOf(o)))
-	if rank == 0 {
-		return 0
-	}
-	return o.wantSince + (1+rank)*t.overlay.BackupDelay()
+	return o.wantSince + t.overlay.GraftDelay(t.rootOf(o))
 }

@@ -120,7 +120,11 @@ func (o *Overlay) HasGateways() bool {
 // node's. Links to other regions are exempt. A write passes through the gateways one after another, which would be
 // slow over long distances, and choosing parents by latency already keeps most traffic off those links.
 func (o *Overlay) Crosses(p *Peer) bool {
-	return o.HasGateways() && o.isOtherZone(p) && !p.SaysFar && !isMuchFarther(p.Latency, o.scale.minLatency)
+	if !o.HasGateways() || !o.isOtherZone(p) {
+		return false
+	}
+	// Both ends must come to the same result, so one end's own estimate counts only until pings have replaced it.
+	return !p.SaysFar && !o.IsFar(p) && (p.IsDistanceKnown() || !isMuchFarther(p.Latency, o.scale.minLatency))
 }
 
 // Rank returns this node's rank for the origin with root r: 0 if the node is its zone's gateway, and otherwise the
@@ -153,9 +157,23 @@ func (o *Overlay) Source(r Root) uint64 {
 	return 0
 }
 
-// BackupDelay returns how long each backup waits for the member before it, in nanoseconds. A write may have to pass
-// through several zones to reach the gateway, so the delay is many link latencies.
-func (o *Overlay) BackupDelay() int64 { return max(4*o.cfg.Graft, 10*o.scale.minLatency) }
+// GatewayTurn returns how long each backup waits for the member before it, in nanoseconds. A write may have to pass
+// through several zones to reach the gateway, so a turn is many link latencies.
+func (o *Overlay) GatewayTurn() int64 { return max(4*o.cfg.Graft, 10*o.scale.minLatency) }
+
+// GraftDelay returns how long this node waits before it requests writes of the origin with root r from another zone,
+// in nanoseconds. The gateway does not wait. Each other node gives the members before it time to bring the writes in.
+func (o *Overlay) GraftDelay(r Root) int64 {
+	turn := o.GatewayTurn()
+	switch rank := o.Rank(r); rank {
+	case 0:
+		return 0
+	case Backups: // most of the zone has this rank, so spread the requests, in the hope that the first is enough
+		return (1+Backups)*turn + int64(position(o.self^r.node)%uint64(2*turn))
+	default:
+		return int64(1+rank) * turn
+	}
+}
 
 // IsGateway reports whether p, a peer in another zone, is that zone's gateway for the origin with root r.
 func (o *Overlay) IsGateway(p *Peer, r Root) bool { return o.standingOf(p).rank(r) == 0 }
