@@ -48,10 +48,14 @@ func (t *trees) hasNearerHub(l *link, o *origin) bool {
 	return t.choosesByZone(o) && !t.overlay.IsSameZone(l.Peer) && t.overlay.IsSameZone(t.links.find(o.parent).Peer)
 }
 
-// mayGraftHubAt is trees.mayGraftAt for a dial-only node. A write reaches the node's zone through gateways, so a hub
-// in another zone often announces it first. Without a delay, the node would keep switching between its two hubs.
-func (t *trees) mayGraftHubAt(l *link, o *origin) int64 {
-	if t.cfg.Immediate || !t.hasNearerHub(l, o) {
+// mayGraftDialOnlyAt is trees.mayGraftAt for a link between a dial-only node and its hub. Either end may have to give
+// a better source of the writes time to deliver them:
+//
+//   - A hub prefers any other peer. The dial-only node's announcement can be early, if it shared a frame.
+//   - A dial-only node prefers the hub in its zone, to which a write travels through gateways. Without a delay, the
+//     node would keep switching between its two hubs.
+func (t *trees) mayGraftDialOnlyAt(l *link, o *origin) int64 {
+	if t.cfg.Immediate || !l.isDeadEnd(o) && !t.hasNearerHub(l, o) {
 		return 0
 	}
 	return o.wantSince + (1+overlay.Backups)*t.overlay.GatewayTurn()

@@ -92,8 +92,8 @@ func (t *trees) dropMisplacedParent(l *link, o *origin) {
 
 // mayGraftAt returns the earliest time at which the peer of l may be asked for the missing writes of o.
 func (t *trees) mayGraftAt(l *link, o *origin) int64 {
-	if t.cfg.DialOnly {
-		return t.mayGraftHubAt(l, o)
+	if t.cfg.DialOnly || l.IsDialOnly {
+		return t.mayGraftDialOnlyAt(l, o)
 	}
 	if t.cfg.Immediate || !t.overlay.Crosses(l.Peer) {
 		return 0

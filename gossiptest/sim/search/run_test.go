@@ -319,11 +319,12 @@ func TestCongestionRegressions(t *testing.T) {
 
 // TestDialOnlyRegressions runs schedules with dial-only nodes that once failed.
 func TestDialOnlyRegressions(t *testing.T) {
-	handover, zoned := search.Handover(1411), search.Congestion(1504)
-	handover.DialOnly, zoned.DialOnly, zoned.Zones = 2, 1, 2
+	handover, zoned, early := search.Handover(1411), search.Congestion(1504), search.Generate(3044)
+	handover.DialOnly, zoned.DialOnly, zoned.Zones, early.DialOnly = 2, 1, 2, 9
 	for what, s := range map[string]search.Schedule{
-		"out-of-order entries are held back for a range that the crashed writer never completes": handover,
-		"the hub in another zone is faster than the hub in the node's own zone":                  zoned,
+		"out-of-order entries are held back for a range that the crashed writer never completes":  handover,
+		"the hub in another zone is faster than the hub in the node's own zone":                   zoned,
+		"an announcement from a dial-only node shares a frame, and overtakes the push to its hub": early,
 	} {
 		if _, err := search.Run(s); err != nil {
 			t.Errorf("%s: %v", what, err)
