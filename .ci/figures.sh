@@ -233,6 +233,15 @@ zones_999() {
 	at_most last_mean 4.5
 }
 
+# labels_99 has three labeled zones that are 1.5 ms apart. At most 3 copies of an update cross, or 5 under churn.
+labels_99() {
+	simulate -nodes 99 -zones 3 -latency 500us -labels
+	at_most wan_copies 0.0303
+	simulate -nodes 99 -zones 3 -latency 500us -labels -churn 0.01
+	at_most wan_copies 0.0505
+	want_zero undelivered
+}
+
 clocks_20() {
 	local nodes
 	for nodes in 20 2; do
