@@ -126,6 +126,33 @@ func TestZonesSurviveFailures(t *testing.T) {
 	}
 }
 
+// A single write is made just as its gateway and both backups fail. No later write of the same node brings it along,
+// and the writes of other nodes keep the links too busy for anti-entropy to find it soon.
+func TestZonesLoseAllBackups(t *testing.T) {
+	for seed := range uint64(8) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			z := newZoned(t, seed, layout{nodes: 36})
+			ring := z.Ring()
+			writer, other := ring[0], ring[len(ring)-1]
+			z.round(slices.Repeat([]int{writer}, 6))
+			for range 300 {
+				z.write(other, 100*time.Millisecond)
+			}
+			for _, node := range slices.DeleteFunc(ring, func(node int) bool { return z.zone(node) != (z.zone(writer)+1)%3 })[:3] {
+				z.Silence(node)
+			}
+			w := z.write(writer, 0)
+			for range 100 {
+				z.write(other, 100*time.Millisecond)
+			}
+			// A link times out after 3 s, and the dial that confirms the failure takes up to 1 s.
+			if d := w.delay(z.running()); d > 4500*time.Millisecond {
+				t.Errorf("the write arrived after %v, want at most 4.5s", d)
+			}
+		})
+	}
+}
+
 // A firewall that blocks dials to some nodes leaves gaps in the ring.
 func TestZonesBehindFirewalls(t *testing.T) {
 	for seed := range uint64(3) {
@@ -192,6 +219,7 @@ func TestJoinWhileZoneIsDown(t *testing.T) {
 		z.Silence(node)
 	}
 	z.SetSeeds(4, 0)
+	z.SetFirewall(4, true) // otherwise the other nodes would dial it
 	z.Restart(4)
 	if w := z.write(0, 1500*time.Millisecond); w.delay([]int{4}) == forever {
 		t.Error("n4 has not joined after 1.5s")
