@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // shownValue is what GetInfosAsJSON shows of a value.
@@ -95,7 +97,7 @@ func TestInfosAsJSONShowMessages(t *testing.T) {
 			"address": map[string]any{"network": "tcp", "address": "10.0.0.1:7946"},
 			"build":   "v1",
 
-			"capabilities": "7",
+			"capabilities": fmt.Sprint(uint64(wire.AllCaps)),
 		},
 		"node:8": nil,
 		gossip.KeySystemConfig: map[string]any{"values": []any{

@@ -92,6 +92,9 @@ func (r *run) writeUndisturbed(node int) (calm bool, err error) {
 				return false, err
 			}
 		}
+		if r.Zones > 0 && !slices.Equal(is, r.tree(node)) {
+			continue // a link that was slow has been measured again, and now counts as leading to a nearby zone
+		}
 		if r.changes == before && r.wrote[node] == wrote+measuredWrites && slices.Equal(was, is) {
 			return true, nil
 		}

@@ -126,28 +126,20 @@ func TestZonesSurviveFailures(t *testing.T) {
 	}
 }
 
-// A single write is made just as its gateway and both backups fail. No later write of the same node brings it along,
-// and the writes of other nodes keep the links too busy for anti-entropy to find it soon.
+// A write is made just as its gateway and both backups crash, and no later write of the same node brings it along.
 func TestZonesLoseAllBackups(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			z := newZoned(t, seed, layout{nodes: 36})
-			ring := z.Ring()
-			writer, other := ring[0], ring[len(ring)-1]
+			ring, first := z.Ring(), int(seed)*4
+			ring = slices.Concat(ring[first:], ring[:first])
+			writer := ring[0]
 			z.round(slices.Repeat([]int{writer}, 6))
-			for range 300 {
-				z.write(other, 100*time.Millisecond)
-			}
 			for _, node := range slices.DeleteFunc(ring, func(node int) bool { return z.zone(node) != (z.zone(writer)+1)%3 })[:3] {
-				z.Silence(node)
+				z.Crash(node)
 			}
-			w := z.write(writer, 0)
-			for range 100 {
-				z.write(other, 100*time.Millisecond)
-			}
-			// A link times out after 3 s, and the dial that confirms the failure takes up to 1 s.
-			if d := w.delay(z.running()); d > 4500*time.Millisecond {
-				t.Errorf("the write arrived after %v, want at most 4.5s", d)
+			if d := z.write(writer, 5*time.Second).delay(z.running()); d > 500*time.Millisecond {
+				t.Errorf("the write arrived after %v, want at most 500ms", d)
 			}
 		})
 	}
