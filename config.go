@@ -39,8 +39,8 @@ type Config struct {
 	Zone string
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT; see
-	// [gossip.Config.DialOnly]. Such a node needs a Name, because the default name is an address. It ignores Advertise and
-	// listens only on a free loopback port, so Listen has no effect other than on the default port of Seeds.
+	// [gossip.Config.DialOnly]. Such a node needs Seeds, and a Name because the default name is an address. It ignores
+	// Advertise and listens only on a free loopback port, so Listen has no effect other than on the default port of Seeds.
 	DialOnly bool
 
 	// Listen is the address to listen on: "host:port", ":port" for all interfaces, or "unix:" followed by a path.
@@ -135,6 +135,8 @@ func (c *Config) check() error {
 		addIf(err != nil, "Config.Zone: %w", err)
 	}
 	addIf(c.DialOnly && c.Name == "", "Config.DialOnly requires Name, because the node has no address to be named after")
+	addIf(c.DialOnly && len(c.Seeds)+len(c.Resolvers) == 0 && c.Host == nil && c.Configure == nil,
+		"Config.DialOnly requires Seeds or Resolvers, because no other node can dial this one")
 	if c.Keys != nil {
 		_, err := transport.NewKeyring(c.Keys...)
 		addIf(err != nil, "Config.Keys: %w", err)

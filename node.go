@@ -46,7 +46,7 @@ var (
 	_ members.Watcher = (*Node)(nil)
 )
 
-// A Member is a snapshot of one node of the cluster, with the fields Name, Address, NodeID and State. Its
+// A Member is a snapshot of one node of the cluster, with fields such as Name, Address, NodeID, State and Zone. Its
 // method Meta returns the metadata that the node has set in [Config.Meta] or with [Node.SetMeta]. The type is defined in
 // package [github.com/grapevine-go/grapevine/gossip/members].
 type Member = members.Member

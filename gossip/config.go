@@ -114,7 +114,7 @@ type Config struct {
 	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. It reads
 	// and writes like any other member, and its failure is detected, but it is never dialed, and it relays entries
 	// only if they have no other path. Its descriptor has no address unless the application sets one. At least one
-	// node of the cluster must not set DialOnly.
+	// node of the cluster must not set DialOnly, and the Resolvers must name one. The node is not ready without a link.
 	DialOnly bool
 
 	// MaxDialOnlyPeers limits the number of links from nodes that set DialOnly. These links do not count toward

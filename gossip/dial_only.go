@@ -10,8 +10,8 @@ import (
 )
 
 // errHubFull is the reason why a hub refuses a dial-only node.
-var errHubFull = fmt.Errorf("%w: the hub has Config.MaxDialOnlyPeers links from dial-only nodes; "+
-	"raise that limit or add hubs", ErrLimit)
+var errHubFull = fmt.Errorf("%w: the hub is full of dial-only nodes; "+
+	"add hubs, or raise Config.MaxDialOnlyPeers (for gossipd, --max-dial-only-peers)", ErrLimit)
 
 // maxAccepted returns the maximum number of open incoming links. It grows with the number of dial-only members, so
 // that a cluster without such members keeps the tighter bound.

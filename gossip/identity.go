@@ -137,6 +137,10 @@ func (i *identity) nameOf(addr wire.Addr) string {
 // duplicateError returns the error that reports that the process at addr has won the conflict over this node's ID.
 func (i *identity) duplicateError(addr wire.Addr) error {
 	g := i.g
+	if g.cfg.DialOnly { // the addresses of such nodes are usually on loopback, and would mislead
+		return fmt.Errorf("%w: %d is already in use by another process; this is the dial-only node %s",
+			ErrDuplicateNodeID, g.GetNodeID(), quoted(g.cfg.Name))
+	}
 	return fmt.Errorf("%w: %d is already in use by the process %sat %v; this is the process %sat %v",
 		ErrDuplicateNodeID, g.GetNodeID(), quotedName(i.nameOf(addr)), fromWire(addr), quotedName(g.cfg.Name), g.addr)
 }

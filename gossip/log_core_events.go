@@ -127,7 +127,11 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.NoSeeds:
 		// Skip this message if a resolver failed, because that failure has already been logged and explains why
 		// there are no seeds.
-		if !l.resolvers.anyFailed() {
+		switch {
+		case l.resolvers.anyFailed():
+		case l.g.cfg.DialOnly:
+			l.report(logEvent{level: slog.LevelWarn, text: "no seeds found; a dial-only node cannot join without seeds"})
+		default:
 			l.report(logEvent{level: slog.LevelInfo, text: "no seeds found"})
 		}
 	case core.Suspecting:

@@ -113,6 +113,7 @@ type Refusals struct {
 	WrongNodeID   uint64 // a node's ID does not match its name; see ErrWrongNodeID
 	Barred        uint64 // a node is banned; see ErrBarred
 	Other         uint64 // no reason was given, or the reason is unknown to this release
+	HubFull       uint64 // a hub was at its limit of dial-only peers; see Config.MaxDialOnlyPeers
 }
 
 // counters holds the atomic counters from which Stats is built.
@@ -183,12 +184,9 @@ func (c *counters) load() Stats {
 }
 
 // refusals holds one counter for each wire.Refusal. Unknown reasons are counted under wire.NoRefusal.
-type refusals [wire.Barred + 1]atomic.Uint64
+type refusals [wire.HubFull + 1]atomic.Uint64
 
 func (r *refusals) add(reason wire.Refusal) {
-	if reason == wire.HubFull {
-		reason = wire.Busy
-	}
 	if reason < 0 || int(reason) >= len(r) {
 		reason = wire.NoRefusal
 	}
@@ -211,5 +209,6 @@ func (r *refusals) load() Refusals {
 		WrongNodeID:   r[wire.WrongNodeID].Load(),
 		Barred:        r[wire.Barred].Load(),
 		Other:         r[wire.NoRefusal].Load(),
+		HubFull:       r[wire.HubFull].Load(),
 	}
 }

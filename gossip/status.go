@@ -155,7 +155,7 @@ func (g *Gossip) Status() Status {
 			status.CallbacksPending += w.(*watch).backlog()
 		}
 		expired := s.sentinel && !readindex.IsLive(g.records.Get(KeySentinel), g.now().Mono)
-		status.Partitioned = expired || !s.hasLink() && s.hasOthers
+		status.Partitioned = expired || !s.hasLink() && (s.hasOthers || g.cfg.DialOnly)
 		status.Ready = s.incarnation != 0 && !status.Partitioned && !g.commands.left.Load()
 	}
 	return status

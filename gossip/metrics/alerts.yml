@@ -173,7 +173,7 @@ groups:
       - alert: GrapevinePeersRefused
         expr: >-
           sum by (job, instance, reason) (increase(
-          grapevine_refusals_total{reason=~"other_cluster|version|unauthorized|not_member|wrong_node_id|corrupt|misbehaved"}[5m])) > 0
+          grapevine_refusals_total{reason=~"other_cluster|version|unauthorized|not_member|wrong_node_id|corrupt|misbehaved|hub_full"}[5m])) > 0
         for: 5m
         labels:
           severity: warning

@@ -356,6 +356,7 @@ func collectRefusals(ch chan<- prometheus.Metric, r gossip.Refusals, by string) 
 	ch <- count(refusals, r.NotMember, by, "not_member")
 	ch <- count(refusals, r.WrongNodeID, by, "wrong_node_id")
 	ch <- count(refusals, r.Barred, by, "barred")
+	ch <- count(refusals, r.HubFull, by, "hub_full")
 	ch <- count(refusals, r.Other, by, "other")
 }
 

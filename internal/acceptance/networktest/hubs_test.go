@@ -256,8 +256,8 @@ func TestFullHubSaysWhy(t *testing.T) {
 		hub, last := all[0], all[1+limit]
 		must(t, linkedTo(1, all[1:1+limit]...))
 		a, refused := last.Status().Attempts, hub.Stats().Refused
-		if len(a) != 1 || !errors.Is(a[0].Err, gossip.ErrLimit) || refused.Busy == 0 {
-			t.Errorf("the attempts are %v, and the hub refused %+v; want ErrLimit, counted as Busy", a, refused)
+		if len(a) != 1 || !errors.Is(a[0].Err, gossip.ErrLimit) || refused.HubFull == 0 {
+			t.Errorf("the attempts are %v, and the hub refused %+v; want ErrLimit, counted as HubFull", a, refused)
 		}
 		for _, p := range []*server{hub, last} {
 			if log := p.log.String(); !strings.Contains(log, "MaxDialOnlyPeers") {
@@ -266,6 +266,16 @@ func TestFullHubSaysWhy(t *testing.T) {
 		}
 		s.end(all[1])
 		within(t, 15*time.Second, "the free slot is taken", func() error { return linkedTo(1, last) })
+	})
+}
+
+func TestSpokeWithoutSeedsIsNotReady(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(_ int, c *gossip.Config) { c.DialOnly, c.Resolvers = true, nil }
+		p := s.grow(4, 4)[0]
+		if log := p.log.String(); p.Status().Ready || !strings.Contains(log, "cannot join without seeds") {
+			t.Errorf("Ready is %v, want false and a warning; the log is:\n%s", p.Status().Ready, log)
+		}
 	})
 }
 

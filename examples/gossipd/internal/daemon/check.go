@@ -69,6 +69,9 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if d.Store != "" && len(cfg.KeepInfos) == 1 { // the only prefix is the one for bans, which gossipd always adds
 		d.log.Warn("no keys are persisted, so restarting all nodes loses them; select keys with --keep", "store", d.Store)
 	}
+	if d.DialOnly && len(cfg.Resolvers) == 0 {
+		d.log.Warn("a --dial-only node cannot join without --seeds")
+	}
 	verdict := "Configuration OK"
 	if warnings.Len() > 0 {
 		verdict = "Configuration has warnings"
@@ -80,6 +83,9 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	where := "at " + t.Addr().String()
 	if d.DialOnly {
 		where = "as dial-only"
+	}
+	if cfg.Zone != "" {
+		where += fmt.Sprintf(" in zone %q", cfg.Zone)
 	}
 	_, err = fmt.Fprintf(out, "%s: would start node %q %s in cluster %q.\n%s\n", verdict, d.Name, where, d.Cluster, links)
 	return err
