@@ -170,14 +170,19 @@ func (c *Config) seeds() ([]resolver.Resolver, error) {
 			specs = append(specs, s)
 		}
 	}
-	opts := resolver.Options{Port: DefaultPort}
-	_, text, _ := net.SplitHostPort(c.Listen)
-	if port, err := strconv.ParseUint(text, 10, 16); err == nil && port != 0 {
-		opts.Port = int(port)
-	}
+	opts := c.seedOptions()
 	all, err := resolver.ParseAll(specs, &opts)
 	if err != nil {
 		return nil, fmt.Errorf("Config.Seeds: %w", err)
 	}
 	return all, nil
+}
+
+// seedOptions returns the options with which the address of a seed is parsed.
+func (c *Config) seedOptions() resolver.Options {
+	_, text, _ := net.SplitHostPort(c.Listen)
+	if port, err := strconv.ParseUint(text, 10, 16); err == nil && port != 0 {
+		return resolver.Options{Port: int(port)}
+	}
+	return resolver.Options{Port: DefaultPort}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -25,6 +26,9 @@ import (
 //	Watch(ctx, pattern, opts) (iter.Seq[gossip.Event], error) // follow changes
 type Node struct {
 	*gossip.Gossip
+
+	seedOptions resolver.Options // how to parse the address of a seed
+	simulated   bool             // whether the node runs on a Config.Host
 
 	// Start sets these fields in order. After an error, the remaining ones are nil.
 	store      *filestore.Store // nil unless the node has opened Config.Dir

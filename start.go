@@ -33,7 +33,8 @@ import (
 //   - context.Cause(ctx) if ctx is done first;
 //   - any error of [gossip.Gossip.Run], such as [gossip.ErrDuplicateNodeID].
 func Start(ctx context.Context, cfg Config) (*Node, error) {
-	n := &Node{transport: cfg.Transport, closed: make(chan struct{})}
+	n := &Node{seedOptions: cfg.seedOptions(), simulated: cfg.Host != nil, transport: cfg.Transport,
+		closed: make(chan struct{})}
 	if err := n.start(ctx, &cfg); err != nil {
 		closeErr := n.Close()
 		if closeErr != nil && errors.Is(err, gossip.ErrStopped) {
@@ -94,15 +95,15 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		cancel()
 		return <-result
 	}
-	return n.join(ctx, c.Host != nil)
+	return n.waitJoined(ctx)
 }
 
-// storePoll is how often join checks whether the node's first write to its store has finished.
+// storePoll is how often waitJoined checks whether the node's first write to its store has finished.
 const storePoll = 5 * time.Millisecond
 
-// join waits until the node has joined or is alone. It returns an error if the node is alone through its own fault,
-// because such a node would run as a cluster of one indefinitely.
-func (n *Node) join(ctx context.Context, simulated bool) error {
+// waitJoined waits until the node has joined or is alone. It returns an error if the node is alone through its own
+// fault, because such a node would run as a cluster of one indefinitely.
+func (n *Node) waitJoined(ctx context.Context) error {
 	// Wait for the node to run, so that the status below does not depend on how goroutines are scheduled.
 	if err := n.Sync(ctx); err != nil {
 		return err
@@ -122,7 +123,7 @@ func (n *Node) join(ctx context.Context, simulated bool) error {
 			return tlsMismatch(s.Attempts)
 		case s.Incarnation != 0:
 			continue
-		case s.StoreError != nil && !simulated: // a simulated host has no supervisor to try again, so keep waiting
+		case s.StoreError != nil && !n.simulated: // a simulated host has no supervisor to try again, so keep waiting
 			return fmt.Errorf("write to Config.Dir or Config.Store: %w", s.StoreError)
 		}
 		select {

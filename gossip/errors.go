@@ -91,6 +91,15 @@ var (
 
 	// ErrBarred is returned by Run if the node has been banned with [Gossip.Bar]. It wraps ErrUnauthorized.
 	ErrBarred = fmt.Errorf("%w: node is banned", ErrUnauthorized)
+
+	// ErrUnreachable means that no running node responded at an address.
+	ErrUnreachable = errors.New("gossip: unreachable")
+
+	// ErrSelf means that a dial has led back to the node that made it.
+	ErrSelf = errors.New("the address belongs to this node")
+
+	// ErrDialOnly means that the node at an address sets [Config.DialOnly], and has no hub to offer in its place.
+	ErrDialOnly = errors.New("gossip: peer is dial-only and accepts no links")
 )
 
 // A LimitError reports that a write was refused because of [Limits.Bytes], [Limits.WriterBytes] or
@@ -197,13 +206,12 @@ const maxReason = 500
 var (
 	errNoResponseYet = errors.New("no response yet")
 	errNoHello       = errors.New("the peer accepted the connection but sent no handshake")
-	errSelf          = errors.New("the address belongs to this node")
 	errAtCapacity    = errors.New("at capacity")
 
 	// routineRefusals describes the refusals that occur in normal operation and need no attention.
 	routineRefusals = map[wire.Refusal]error{
 		wire.Busy:          errAtCapacity,
-		wire.Self:          errSelf,
+		wire.Self:          ErrSelf,
 		wire.DuplicateLink: errors.New("already linked"),
 		wire.DuplicateNode: errors.New("a newer incarnation of that node ID is known"),
 		wire.Leaving:       errors.New("leaving"),

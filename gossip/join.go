@@ -123,7 +123,7 @@ func (s *isolation) duration() []any {
 // itself, it is probably the first node of the cluster, so warn logs that only once and at level Info.
 func (s *isolation) warn() {
 	all := s.failures()
-	isOther := func(a Attempt) bool { return !errors.Is(a.Err, errSelf) }
+	isOther := func(a Attempt) bool { return !errors.Is(a.Err, ErrSelf) }
 	others := len(all) == 0 || slices.ContainsFunc(all, isOther)
 	if others || !s.selfOnlyLogged {
 		var texts []string
@@ -185,7 +185,7 @@ func (s *isolation) failures() (all []Attempt) {
 // respond, and 2 if the address belongs to this node.
 func failureRank(err error) int {
 	switch {
-	case errors.Is(err, errSelf):
+	case errors.Is(err, ErrSelf):
 		return 2
 	case unreachable(err):
 		return 1

@@ -287,6 +287,11 @@ func (r *resolvers) noteDialerResolves(a wire.Addr) {
 // resolved from, if any. The transport needs that name to verify certificates, but the core's addresses do not
 // include it.
 func (r *resolvers) withServerName(a wire.Addr) transport.Addr {
+	for _, c := range r.joinCalls.all {
+		if toWire(c.addr) == a && c.addr.ServerName() != "" {
+			return c.addr
+		}
+	}
 	for _, s := range r.all {
 		if name := s.serverNames[a]; name != "" {
 			return fromWire(a).WithServerName(name)

@@ -20,6 +20,7 @@
 //     to it, and loop_jobs.go runs its background work and timers.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
 //   - join.go, join_resolve.go, join_watch.go: finding the cluster, and explaining why the node has no link.
+//   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
 //   - store.go, store_infos.go, store_peers.go, store_restore.go: what is persisted, and when.
 //   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
@@ -75,6 +76,7 @@ type loop struct {
 	infos         *storedInfos
 	identity      identity
 	joining       joining
+	joinCalls     joinCalls
 	subscriptions subscriptions
 	addresses     memberAddresses
 	suspects      suspects
@@ -112,6 +114,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.infos = newStoredInfos(l, cfg)
 	l.identity = identity{loop: l, instance: cfg.Instance}
 	l.joining = joining{loop: l}
+	l.joinCalls = joinCalls{loop: l}
 	l.subscriptions = subscriptions{loop: l}
 	l.addresses = memberAddresses{loop: l, members: make(map[NodeID]struct{})}
 	l.suspects = suspects{loop: l, all: make(map[NodeID]suspect)}
@@ -251,6 +254,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 	for _, e := range out.Events {
 		l.handleEvent(e)
 	}
+	l.joinCalls.observe(&in, out)
 	l.lag.update(now.Mono)
 	if n := l.core.Grafts(); n != l.g.stats.grafts.Load() {
 		l.g.stats.grafts.Store(n)
@@ -435,6 +439,9 @@ func (l *loop) deferReply(c *command) bool {
 		return l.infos.await(c)
 	case untilJoined:
 		l.joining.waiting = append(withoutAbandoned(l.joining.waiting), c)
+		return true
+	case untilLinked:
+		l.joinCalls.all = append(l.joinCalls.all, c.join)
 		return true
 	}
 	return l.subscriptions.await(c)

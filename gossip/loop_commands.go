@@ -23,6 +23,7 @@ type command struct {
 	resolvers []resolver.Resolver // for OpResolvers, the new resolvers
 	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
 	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
+	join      *joinCall           // for untilLinked, the state of the call
 	growth    core.Growth         // what the write has been charged to the allowance
 	life      lifetime
 	mode      writeMode
@@ -40,6 +41,7 @@ const (
 	untilStored                          // all earlier changes are persisted; used by WaitStored
 	untilWritten                         // like untilStored, but ignores refused writes; used by Put and Delete
 	untilJoined                          // the node has joined or found no peers; used by WaitJoined
+	untilLinked                          // the node at an address is in this cluster; used by Join
 )
 
 type response struct {

@@ -62,7 +62,7 @@ func (p Peer) String() string {
 }
 
 // A RefusedError reports that this node or a peer refused or closed a link, for a reason that needs an operator's
-// attention.
+// attention. [Gossip.Join] also returns it for the other reasons that it lists.
 type RefusedError struct {
 	Peer   Peer  // the other end of the link
 	Reason error // wraps ErrOtherCluster, ErrVersion, ErrCorrupt, ErrMisbehaved or ErrUnauthorized

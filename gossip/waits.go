@@ -145,7 +145,13 @@ func (g *Gossip) awaitStore(ctx context.Context, until waitKind) error {
 // WaitMissing also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
 // [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitMissing(ctx context.Context) ([]*NodeDescriptor, error) {
-	if err := g.waitUntil(ctx, g.missingKnown, "missing nodes are known"); err != nil {
+	const what = "missing nodes are known"
+	if isClosed(g.missingKnown) {
+		// A node without seeds knows the result as soon as it runs, which races with a members.View that starts at
+		// the same time. A simulation must take the same steps whichever comes first.
+		g.gate(what)
+	}
+	if err := g.waitUntil(ctx, g.missingKnown, what); err != nil {
 		return nil, err
 	}
 	return g.missing, nil

@@ -31,6 +31,11 @@ const (
 	// Simulations use the following kinds instead of InStart, to start from an already running cluster.
 	InResume // the node continues as Incarnation; its earlier writes are in Config.Base, the shared initial state
 	InLinked // a resumed node already has Link; Frame holds the peer's Hello
+
+	// The following kinds make the core dial Addrs[0] in the same step, unless the node has left. The core handles
+	// the handshake as usual, but leaves it to the driver to follow a redirect or to try again.
+	InProbe // ask which node is at the address
+	InJoin  // link to the node at the address
 )
 
 // Input is an event that the driver passes to [Core.Step].

@@ -332,7 +332,11 @@ func (f *frameBuilder) hello(h *wire.Hello) {
 	if h.DialOnly = w.cfg.DialOnly; h.DialOnly {
 		addr = wire.Addr{} // without an address, even earlier releases neither persist this node nor redirect to it
 	}
-	f.b = wire.AppendHello(f.b, w.node, addr, h, !l.IsDialed)
+	node := w.node
+	if d := l.hs.dial; d != nil && d.IsAnonymous() {
+		node, h.Leaf = 0, true
+	}
+	f.b = wire.AppendHello(f.b, node, addr, h, !l.IsDialed)
 	if h.Reason == wire.Join && l.out.marks.pending {
 		f.marks()
 	}

@@ -101,6 +101,9 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 		return
 	}
 	o.redirected = true
+	if d.onDemand {
+		return
+	}
 	if len(d.via) < maxRedirects {
 		via := append(d.via, d.Addr)
 		for _, m := range alternates {

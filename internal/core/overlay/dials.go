@@ -185,6 +185,19 @@ func (o *Overlay) Dial(d Dial) bool {
 	return true
 }
 
+// DialNow starts a dial that the application has asked for, regardless of backoff and limits, unless the overlay is
+// stopped. No other dial follows from the response, because the driver decides how to go on.
+func (o *Overlay) DialNow(addr wire.Addr, why wire.Reason) {
+	if !o.stopped {
+		o.start(Dial{Addr: addr, Reason: why, onDemand: true})
+	}
+}
+
+// IsAnonymous reports whether the handshake of d must not name this node. That holds for a probe that the
+// application has asked for: its address may be a mistake, and a node there that has or bans the same ID would stop
+// one of the two processes.
+func (d *Dial) IsAnonymous() bool { return d.onDemand && d.Reason == wire.Probe }
+
 // start starts the dial d regardless of any limit.
 func (o *Overlay) start(d Dial) {
 	o.lastDial++

@@ -69,7 +69,7 @@ func (o *Overlay) waitsForSeed() bool {
 // IsLate reports whether the join dial d is no longer needed, because the seed was slow to respond and the node has
 // joined through another seed in the meantime.
 func (o *Overlay) IsLate(d *Dial) bool {
-	return d.Reason == wire.Join && o.now-d.At >= seedTimeout && o.HasJoined()
+	return d.Reason == wire.Join && !d.onDemand && o.now-d.At >= seedTimeout && o.HasJoined()
 }
 
 // HasJoined reports whether the node has joined the cluster and still has a link to a node that is not a leaf.

@@ -163,6 +163,7 @@ type Dial struct {
 	// of their own, and their failure causes no backoff.
 	IsSweep bool
 
+	onDemand  bool        // the dial was started by DialNow
 	endsSweep bool        // the dial is for a link to a member that has responded to a sweep
 	via       []wire.Addr // addresses that have redirected this join attempt so far
 }

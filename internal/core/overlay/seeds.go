@@ -242,7 +242,7 @@ func (o *Overlay) isInPartition(p *Peer) bool {
 // The dial goes to the address that p advertises, because the seed may lead to a different node next time. It goes
 // to the seed only if the advertised address is unusable or has failed recently.
 func (o *Overlay) seedAnswered(d *Dial, p *Peer) {
-	if d.IsSame || o.isInPartition(p) {
+	if d.onDemand || d.IsSame || o.isInPartition(p) {
 		return
 	}
 	o.historyOf(d.Addr).probes = 0

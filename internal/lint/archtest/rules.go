@@ -68,7 +68,7 @@ func Rules() []Rule {
 		// that a program with another transport does not link gRPC. gossip/metrics is a separate module.
 		{Package: "gossip/gossippb", Libs: []string{"google.golang.org/protobuf", "github.com/planetscale/vtprotobuf"}},
 		{Package: "gossip/gossippb/gossipgrpc", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/grpc", "google.golang.org/protobuf"}},
-		{Package: "gossip", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/platform/system", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
+		{Package: "gossip", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/platform/endpoint", "internal/platform/system", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
 		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/syskeys"}},
 		{Package: "gossip/counter", Module: []string{"gossip"}},
 		{Package: "gossip/grpcresolver", Module: []string{"gossip"}, Libs: []string{"google.golang.org/grpc"}},
