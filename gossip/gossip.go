@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/callhook"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -62,6 +63,9 @@ type Gossip struct {
 	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
 	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
+
+	callHook // gives package calls access to callPort
+	callPort callPort
 
 	usageCache usageCache
 	owned      owned
@@ -136,6 +140,7 @@ func New(cfg Config) (*Gossip, error) {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
+	g.callPort.g, g.callHook = g, callhook.New(&g.callPort)
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.

@@ -37,6 +37,10 @@ type link struct {
 	// sets it before sending its first message to the event loop.
 	names []string
 
+	// The reader goroutine sets forCalls to the peer's first frame if that asks for a call connection, and exits. The
+	// writer goroutine then hands the connection over instead of closing it.
+	forCalls atomic.Pointer[wire.Frame]
+
 	// The field relation selects the counter for the frame that is being sent. The loop sets it before it passes a
 	// frame to the writer, which reads it before it reports the frame as sent.
 	relation zoneRelation

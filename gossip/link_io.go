@@ -96,7 +96,9 @@ func (g *Gossip) read(k *link) {
 	var readErr error
 	defer func() {
 		k.open.Store(nil)
-		closeLink(k.conn)
+		if k.forCalls.Load() == nil {
+			closeLink(k.conn)
+		}
 		if !k.dialed {
 			g.accepted.Add(-1)
 		}
@@ -110,7 +112,7 @@ func (g *Gossip) read(k *link) {
 		return
 	}
 	var fragments wire.Assembler
-	for bad := false; ; {
+	for bad, first := false, true; ; first = false {
 		var raw []byte
 		readErr = tasks.ErrGoexit
 		if readErr = tasks.Guard(func() (err error) {
@@ -137,6 +139,11 @@ func (g *Gossip) read(k *link) {
 				m.reason = wire.Misbehaved
 			}
 		}
+		if !bad && first && !k.dialed && frame.Hello != nil && frame.Hello.Reason == wire.ForCalls {
+			k.forCalls.Store(frame)
+			readErr = transport.ErrClosed // to the core, the peer has disconnected without a handshake
+			return
+		}
 		if !bad {
 			m.reason = g.refusalOf(k, m.body.(*wire.Frame))
 		}
@@ -149,9 +156,14 @@ func (g *Gossip) read(k *link) {
 }
 
 // write is the writer goroutine of a link. It sends the frames from k.out, and closes the connection when k.out is
-// closed or a send fails.
+// closed or a send fails. It is also the goroutine that hands over a call connection, because only at its end is it
+// certain that no gossip frame is being sent.
 func (g *Gossip) write(k *link) {
-	defer closeLink(k.conn)
+	defer func() {
+		if hello := k.forCalls.Load(); hello == nil || !g.callPort.handOver(k, hello) {
+			closeLink(k.conn)
+		}
+	}()
 	_, copies := k.conn.(transport.Copier)
 	failed := false
 	for frame := range k.out {

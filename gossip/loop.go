@@ -19,6 +19,7 @@
 //   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
 //     to it, and loop_jobs.go runs its background work and timers.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
+//   - link_calls.go: the handshake of the connections that package calls uses, and their hand-over to it.
 //   - join.go, join_resolve.go, join_watch.go: finding the cluster, and explaining why the node has no link.
 //   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.

@@ -86,6 +86,7 @@ const (
 	Reason_HEAL               Reason = 4 // to reach a suspected member or another partition
 	Reason_PROBE              Reason = 5 // to learn which node is at an address, or its latency; always refused, as BUSY
 	Reason_NEAR               Reason = 6 // to replace a link to a far peer with a link to a near one
+	Reason_FOR_CALLS          Reason = 7 // to make calls; after the handshake, every frame holds only a Call
 )
 
 // Enum value maps for Reason.
@@ -98,6 +99,7 @@ var (
 		4: "HEAL",
 		5: "PROBE",
 		6: "NEAR",
+		7: "FOR_CALLS",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED": 0,
@@ -107,6 +109,7 @@ var (
 		"HEAL":               4,
 		"PROBE":              5,
 		"NEAR":               6,
+		"FOR_CALLS":          7,
 	}
 )
 
@@ -209,6 +212,7 @@ const (
 	Refusal_WRONG_NODE_ID       Refusal = 12 // the peer's authenticated name belongs to a different node ID
 	Refusal_BARRED              Refusal = 13 // an operator has banned the node
 	Refusal_HUB_FULL            Refusal = 14 // the sender has reached its limit of dial-only peers
+	Refusal_NO_HANDLERS         Refusal = 15 // the sender's application does not use calls
 )
 
 // Enum value maps for Refusal.
@@ -229,6 +233,7 @@ var (
 		12: "WRONG_NODE_ID",
 		13: "BARRED",
 		14: "HUB_FULL",
+		15: "NO_HANDLERS",
 	}
 	Refusal_value = map[string]int32{
 		"REFUSAL_UNSPECIFIED": 0,
@@ -246,6 +251,7 @@ var (
 		"WRONG_NODE_ID":       12,
 		"BARRED":              13,
 		"HUB_FULL":            14,
+		"NO_HANDLERS":         15,
 	}
 )
 
@@ -287,6 +293,7 @@ const (
 	Capability_CAPABILITY_WITHHELD   Capability = 4  // the node accepts a Withheld marker in place of a write
 	Capability_CAPABILITY_ZONES      Capability = 8  // the node routes by the zone in its Locality
 	Capability_CAPABILITY_DIAL_ONLY  Capability = 16 // the node can be a hub for nodes that set dial_only
+	Capability_CAPABILITY_CALLS      Capability = 32 // the node responds to a Hello whose reason is FOR_CALLS
 )
 
 // Enum value maps for Capability.
@@ -298,6 +305,7 @@ var (
 		4:  "CAPABILITY_WITHHELD",
 		8:  "CAPABILITY_ZONES",
 		16: "CAPABILITY_DIAL_ONLY",
+		32: "CAPABILITY_CALLS",
 	}
 	Capability_value = map[string]int32{
 		"CAPABILITY_NONE":       0,
@@ -306,6 +314,7 @@ var (
 		"CAPABILITY_WITHHELD":   4,
 		"CAPABILITY_ZONES":      8,
 		"CAPABILITY_DIAL_ONLY":  16,
+		"CAPABILITY_CALLS":      32,
 	}
 )
 
@@ -334,6 +343,84 @@ func (x Capability) Number() protoreflect.EnumNumber {
 // Deprecated: Use Capability.Descriptor instead.
 func (Capability) EnumDescriptor() ([]byte, []int) {
 	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{4}
+}
+
+// CallKind says what a Call is. The node that dialed sends requests and cancellations. The other node sends exactly one
+// response to each request, which is any kind from CALL_OK on. Both send heartbeats.
+type CallKind int32
+
+const (
+	CallKind_CALL_HEARTBEAT   CallKind = 0  // the sender is alive, and has calls in progress on this connection
+	CallKind_CALL_REQUEST     CallKind = 1  // asks the receiver to run a handler
+	CallKind_CALL_CANCEL      CallKind = 2  // the caller has stopped waiting for the response
+	CallKind_CALL_OK          CallKind = 3  // the payload is the handler's result
+	CallKind_CALL_FAILED      CallKind = 4  // the payload is the text of the handler's error
+	CallKind_CALL_PANICKED    CallKind = 5  // the handler panicked
+	CallKind_CALL_TOO_LARGE   CallKind = 6  // the handler's result exceeds the limit on payloads
+	CallKind_CALL_CANCELED    CallKind = 7  // responds to CALL_CANCEL; the handler may still be running
+	CallKind_CALL_NO_HANDLER  CallKind = 8  // no handler has that name
+	CallKind_CALL_BUSY        CallKind = 9  // the handler did not run, because it is at its limit of concurrent calls
+	CallKind_CALL_BAD_REQUEST CallKind = 10 // the handler did not run, because the request could not be decoded; the payload says why
+	CallKind_CALL_STOPPING    CallKind = 11 // the handler did not run, because the node is stopping
+)
+
+// Enum value maps for CallKind.
+var (
+	CallKind_name = map[int32]string{
+		0:  "CALL_HEARTBEAT",
+		1:  "CALL_REQUEST",
+		2:  "CALL_CANCEL",
+		3:  "CALL_OK",
+		4:  "CALL_FAILED",
+		5:  "CALL_PANICKED",
+		6:  "CALL_TOO_LARGE",
+		7:  "CALL_CANCELED",
+		8:  "CALL_NO_HANDLER",
+		9:  "CALL_BUSY",
+		10: "CALL_BAD_REQUEST",
+		11: "CALL_STOPPING",
+	}
+	CallKind_value = map[string]int32{
+		"CALL_HEARTBEAT":   0,
+		"CALL_REQUEST":     1,
+		"CALL_CANCEL":      2,
+		"CALL_OK":          3,
+		"CALL_FAILED":      4,
+		"CALL_PANICKED":    5,
+		"CALL_TOO_LARGE":   6,
+		"CALL_CANCELED":    7,
+		"CALL_NO_HANDLER":  8,
+		"CALL_BUSY":        9,
+		"CALL_BAD_REQUEST": 10,
+		"CALL_STOPPING":    11,
+	}
+)
+
+func (x CallKind) Enum() *CallKind {
+	p := new(CallKind)
+	*p = x
+	return p
+}
+
+func (x CallKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CallKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_gossip_gossippb_gossip_proto_enumTypes[5].Descriptor()
+}
+
+func (CallKind) Type() protoreflect.EnumType {
+	return &file_gossip_gossippb_gossip_proto_enumTypes[5]
+}
+
+func (x CallKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CallKind.Descriptor instead.
+func (CallKind) EnumDescriptor() ([]byte, []int) {
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{5}
 }
 
 // Mode says how a node forwards an origin's writes to a peer.
@@ -370,11 +457,11 @@ func (x Mode) String() string {
 }
 
 func (Mode) Descriptor() protoreflect.EnumDescriptor {
-	return file_gossip_gossippb_gossip_proto_enumTypes[5].Descriptor()
+	return file_gossip_gossippb_gossip_proto_enumTypes[6].Descriptor()
 }
 
 func (Mode) Type() protoreflect.EnumType {
-	return &file_gossip_gossippb_gossip_proto_enumTypes[5]
+	return &file_gossip_gossippb_gossip_proto_enumTypes[6]
 }
 
 func (x Mode) Number() protoreflect.EnumNumber {
@@ -383,7 +470,7 @@ func (x Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Mode.Descriptor instead.
 func (Mode) EnumDescriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{5}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{6}
 }
 
 // UnresolvedAddr is a network address, as a node advertises it.
@@ -1407,6 +1494,83 @@ func (x *Hello) GetJoinZone() string {
 	return ""
 }
 
+// Call is a frame of a call connection, which is a link that was dialed with the reason FOR_CALLS.
+type Call struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                       // identifies the call; it increases with each request on a connection, and is 0 in a heartbeat
+	Kind          CallKind               `protobuf:"varint,2,opt,name=kind,proto3,enum=grapevine.gossip.v1.CallKind" json:"kind,omitempty"` // what the frame is
+	Method        []byte                 `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`                                // in a request, the name of the handler; at most 128 bytes
+	Payload       []byte                 `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`                              // at most 60 KiB
+	Timeout       uint64                 `protobuf:"varint,5,opt,name=timeout,proto3" json:"timeout,omitempty"`                             // in a request, the microseconds until the caller's deadline, or 0 if it has none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Call) Reset() {
+	*x = Call{}
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Call) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Call) ProtoMessage() {}
+
+func (x *Call) ProtoReflect() protoreflect.Message {
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Call.ProtoReflect.Descriptor instead.
+func (*Call) Descriptor() ([]byte, []int) {
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Call) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Call) GetKind() CallKind {
+	if x != nil {
+		return x.Kind
+	}
+	return CallKind_CALL_HEARTBEAT
+}
+
+func (x *Call) GetMethod() []byte {
+	if x != nil {
+		return x.Method
+	}
+	return nil
+}
+
+func (x *Call) GetPayload() []byte {
+	if x != nil {
+		return x.Payload
+	}
+	return nil
+}
+
+func (x *Call) GetTimeout() uint64 {
+	if x != nil {
+		return x.Timeout
+	}
+	return 0
+}
+
 // Fragment is one piece of an encoded Request or Response. The pieces of a frame are sent in order. Unfragmented
 // frames may come between them, but no pieces of another frame.
 type Fragment struct {
@@ -1421,7 +1585,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1597,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[13]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1610,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{13}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Fragment) GetSize() uint64 {
@@ -1496,7 +1660,7 @@ type Withheld struct {
 
 func (x *Withheld) Reset() {
 	*x = Withheld{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1672,7 @@ func (x *Withheld) String() string {
 func (*Withheld) ProtoMessage() {}
 
 func (x *Withheld) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1685,7 @@ func (x *Withheld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Withheld.ProtoReflect.Descriptor instead.
 func (*Withheld) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Withheld) GetKey() string {
@@ -1605,7 +1769,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1781,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1794,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Range) GetNodeId() uint64 {
@@ -1688,7 +1852,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1864,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1877,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Prune) GetNodeId() uint64 {
@@ -1750,7 +1914,7 @@ type Graft struct {
 
 func (x *Graft) Reset() {
 	*x = Graft{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1926,7 @@ func (x *Graft) String() string {
 func (*Graft) ProtoMessage() {}
 
 func (x *Graft) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1939,7 @@ func (x *Graft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Graft.ProtoReflect.Descriptor instead.
 func (*Graft) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Graft) GetNodeId() uint64 {
@@ -1820,7 +1984,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1996,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +2009,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Mark) GetNodeId() uint64 {
@@ -1899,7 +2063,7 @@ type Standin struct {
 
 func (x *Standin) Reset() {
 	*x = Standin{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2075,7 @@ func (x *Standin) String() string {
 func (*Standin) ProtoMessage() {}
 
 func (x *Standin) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2088,7 @@ func (x *Standin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standin.ProtoReflect.Descriptor instead.
 func (*Standin) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Standin) GetKey() string {
@@ -1990,7 +2154,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2166,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2179,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Ping) GetDigest() uint64 {
@@ -2099,7 +2263,7 @@ type Bye struct {
 
 func (x *Bye) Reset() {
 	*x = Bye{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2275,7 @@ func (x *Bye) String() string {
 func (*Bye) ProtoMessage() {}
 
 func (x *Bye) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2288,7 @@ func (x *Bye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bye.ProtoReflect.Descriptor instead.
 func (*Bye) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Bye) GetReason() Refusal {
@@ -2156,7 +2320,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2332,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2345,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Cursor) GetNodeId() uint64 {
@@ -2225,7 +2389,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2401,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2414,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{23}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Place) GetNodeId() uint64 {
@@ -2322,13 +2486,14 @@ type Request struct {
 	Packed        []byte      `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
 	Fragment      *Fragment   `protobuf:"bytes,32,opt,name=fragment,proto3" json:"fragment,omitempty"` // a piece of a larger frame; if it is set, no other field is
 	Withheld      []*Withheld `protobuf:"bytes,33,rep,name=withheld,proto3" json:"withheld,omitempty"` // writes within the ranges that the frame does not carry
+	Call          *Call       `protobuf:"bytes,34,opt,name=call,proto3" json:"call,omitempty"`         // only on a call connection; if it is set, no other field is
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2340,7 +2505,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2353,7 +2518,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{24}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Request) GetNodeId() uint64 {
@@ -2517,6 +2682,13 @@ func (x *Request) GetWithheld() []*Withheld {
 	return nil
 }
 
+func (x *Request) GetCall() *Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
 // Response is a frame from the node that accepted the link.
 type Response struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2554,13 +2726,14 @@ type Response struct {
 	Packed        []byte      `protobuf:"bytes,31,opt,name=packed,proto3" json:"packed,omitempty"`
 	Fragment      *Fragment   `protobuf:"bytes,32,opt,name=fragment,proto3" json:"fragment,omitempty"` // a piece of a larger frame; if it is set, no other field is
 	Withheld      []*Withheld `protobuf:"bytes,33,rep,name=withheld,proto3" json:"withheld,omitempty"` // writes within the ranges that the frame does not carry
+	Call          *Call       `protobuf:"bytes,34,opt,name=call,proto3" json:"call,omitempty"`         // only on a call connection; if it is set, no other field is
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2572,7 +2745,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2585,7 +2758,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{25}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Response) GetNodeId() uint64 {
@@ -2742,6 +2915,13 @@ func (x *Response) GetWithheld() []*Withheld {
 	return nil
 }
 
+func (x *Response) GetCall() *Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
 var File_gossip_gossippb_gossip_proto protoreflect.FileDescriptor
 
 const file_gossip_gossippb_gossip_proto_rawDesc = "" +
@@ -2833,7 +3013,13 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\fcapabilities\x18\x15 \x01(\x04R\fcapabilities\x12#\n" +
 	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\x12\x1b\n" +
 	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\x12\x1b\n" +
-	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\"Z\n" +
+	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\"\x95\x01\n" +
+	"\x04Call\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x1d.grapevine.gossip.v1.CallKindR\x04kind\x12\x16\n" +
+	"\x06method\x18\x03 \x01(\fR\x06method\x12\x18\n" +
+	"\apayload\x18\x04 \x01(\fR\apayload\x12\x18\n" +
+	"\atimeout\x18\x05 \x01(\x04R\atimeout\"Z\n" +
 	"\bFragment\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -2905,7 +3091,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x17\n" +
 	"\amax_seq\x18\x03 \x01(\x03R\x06maxSeq\x12\x18\n" +
-	"\aclaimed\x18\x04 \x01(\x04R\aclaimed\"\xc1\b\n" +
+	"\aclaimed\x18\x04 \x01(\x04R\aclaimed\"\xf0\b\n" +
 	"\aRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
 	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\x12:\n" +
@@ -2930,11 +3116,12 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x04part\x18\x1e \x01(\x04R\x04part\x12\x16\n" +
 	"\x06packed\x18\x1f \x01(\fR\x06packed\x129\n" +
 	"\bfragment\x18  \x01(\v2\x1d.grapevine.gossip.v1.FragmentR\bfragment\x129\n" +
-	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x1aS\n" +
+	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x12-\n" +
+	"\x04call\x18\" \x01(\v2\x19.grapevine.gossip.v1.CallR\x04call\x1aS\n" +
 	"\n" +
 	"DeltaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
-	"\x05value\x18\x02 \x01(\v2\x19.grapevine.gossip.v1.InfoR\x05value:\x028\x01\"\xa8\b\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.grapevine.gossip.v1.InfoR\x05value:\x028\x01\"\xd7\b\n" +
 	"\bResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
 	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\x12A\n" +
@@ -2958,7 +3145,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x04part\x18\x1e \x01(\x04R\x04part\x12\x16\n" +
 	"\x06packed\x18\x1f \x01(\fR\x06packed\x129\n" +
 	"\bfragment\x18  \x01(\v2\x1d.grapevine.gossip.v1.FragmentR\bfragment\x129\n" +
-	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x1aS\n" +
+	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x12-\n" +
+	"\x04call\x18\" \x01(\v2\x19.grapevine.gossip.v1.CallR\x04call\x1aS\n" +
 	"\n" +
 	"DeltaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -2966,7 +3154,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x05State\x12\b\n" +
 	"\x04LIVE\x10\x00\x12\r\n" +
 	"\tTOMBSTONE\x10\x01\x12\f\n" +
-	"\bSKELETON\x10\x02*^\n" +
+	"\bSKELETON\x10\x02*m\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04JOIN\x10\x01\x12\b\n" +
@@ -2974,13 +3162,14 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x05CHORD\x10\x03\x12\b\n" +
 	"\x04HEAL\x10\x04\x12\t\n" +
 	"\x05PROBE\x10\x05\x12\b\n" +
-	"\x04NEAR\x10\x06*?\n" +
+	"\x04NEAR\x10\x06\x12\r\n" +
+	"\tFOR_CALLS\x10\a*?\n" +
 	"\aVerdict\x12\t\n" +
 	"\x05ASKED\x10\x00\x12\f\n" +
 	"\bADMITTED\x10\x01\x12\x0e\n" +
 	"\n" +
 	"REDIRECTED\x10\x02\x12\v\n" +
-	"\aREFUSED\x10\x03*\xf7\x01\n" +
+	"\aREFUSED\x10\x03*\x88\x02\n" +
 	"\aRefusal\x12\x17\n" +
 	"\x13REFUSAL_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04BUSY\x10\x01\x12\x11\n" +
@@ -3000,7 +3189,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\rWRONG_NODE_ID\x10\f\x12\n" +
 	"\n" +
 	"\x06BARRED\x10\r\x12\f\n" +
-	"\bHUB_FULL\x10\x0e*\x9f\x01\n" +
+	"\bHUB_FULL\x10\x0e\x12\x0f\n" +
+	"\vNO_HANDLERS\x10\x0f*\xb5\x01\n" +
 	"\n" +
 	"Capability\x12\x13\n" +
 	"\x0fCAPABILITY_NONE\x10\x00\x12\x18\n" +
@@ -3008,7 +3198,22 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x15CAPABILITY_INTERLEAVE\x10\x02\x12\x17\n" +
 	"\x13CAPABILITY_WITHHELD\x10\x04\x12\x14\n" +
 	"\x10CAPABILITY_ZONES\x10\b\x12\x18\n" +
-	"\x14CAPABILITY_DIAL_ONLY\x10\x10*%\n" +
+	"\x14CAPABILITY_DIAL_ONLY\x10\x10\x12\x14\n" +
+	"\x10CAPABILITY_CALLS\x10 *\xe6\x01\n" +
+	"\bCallKind\x12\x12\n" +
+	"\x0eCALL_HEARTBEAT\x10\x00\x12\x10\n" +
+	"\fCALL_REQUEST\x10\x01\x12\x0f\n" +
+	"\vCALL_CANCEL\x10\x02\x12\v\n" +
+	"\aCALL_OK\x10\x03\x12\x0f\n" +
+	"\vCALL_FAILED\x10\x04\x12\x11\n" +
+	"\rCALL_PANICKED\x10\x05\x12\x12\n" +
+	"\x0eCALL_TOO_LARGE\x10\x06\x12\x11\n" +
+	"\rCALL_CANCELED\x10\a\x12\x13\n" +
+	"\x0fCALL_NO_HANDLER\x10\b\x12\r\n" +
+	"\tCALL_BUSY\x10\t\x12\x14\n" +
+	"\x10CALL_BAD_REQUEST\x10\n" +
+	"\x12\x11\n" +
+	"\rCALL_STOPPING\x10\v*%\n" +
 	"\x04Mode\x12\b\n" +
 	"\x04LAZY\x10\x00\x12\t\n" +
 	"\x05EAGER\x10\x01\x12\b\n" +
@@ -3026,101 +3231,106 @@ func file_gossip_gossippb_gossip_proto_rawDescGZIP() []byte {
 	return file_gossip_gossippb_gossip_proto_rawDescData
 }
 
-var file_gossip_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_gossip_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_gossip_gossippb_gossip_proto_goTypes = []any{
 	(State)(0),             // 0: grapevine.gossip.v1.State
 	(Reason)(0),            // 1: grapevine.gossip.v1.Reason
 	(Verdict)(0),           // 2: grapevine.gossip.v1.Verdict
 	(Refusal)(0),           // 3: grapevine.gossip.v1.Refusal
 	(Capability)(0),        // 4: grapevine.gossip.v1.Capability
-	(Mode)(0),              // 5: grapevine.gossip.v1.Mode
-	(*UnresolvedAddr)(nil), // 6: grapevine.gossip.v1.UnresolvedAddr
-	(*Timestamp)(nil),      // 7: grapevine.gossip.v1.Timestamp
-	(*Value)(nil),          // 8: grapevine.gossip.v1.Value
-	(*Info)(nil),           // 9: grapevine.gossip.v1.Info
-	(*Attributes)(nil),     // 10: grapevine.gossip.v1.Attributes
-	(*Tier)(nil),           // 11: grapevine.gossip.v1.Tier
-	(*Locality)(nil),       // 12: grapevine.gossip.v1.Locality
-	(*NodeDescriptor)(nil), // 13: grapevine.gossip.v1.NodeDescriptor
-	(*Hub)(nil),            // 14: grapevine.gossip.v1.Hub
-	(*KeyValue)(nil),       // 15: grapevine.gossip.v1.KeyValue
-	(*SystemConfig)(nil),   // 16: grapevine.gossip.v1.SystemConfig
-	(*Member)(nil),         // 17: grapevine.gossip.v1.Member
-	(*Hello)(nil),          // 18: grapevine.gossip.v1.Hello
-	(*Fragment)(nil),       // 19: grapevine.gossip.v1.Fragment
-	(*Withheld)(nil),       // 20: grapevine.gossip.v1.Withheld
-	(*Range)(nil),          // 21: grapevine.gossip.v1.Range
-	(*Prune)(nil),          // 22: grapevine.gossip.v1.Prune
-	(*Graft)(nil),          // 23: grapevine.gossip.v1.Graft
-	(*Mark)(nil),           // 24: grapevine.gossip.v1.Mark
-	(*Standin)(nil),        // 25: grapevine.gossip.v1.Standin
-	(*Ping)(nil),           // 26: grapevine.gossip.v1.Ping
-	(*Bye)(nil),            // 27: grapevine.gossip.v1.Bye
-	(*Cursor)(nil),         // 28: grapevine.gossip.v1.Cursor
-	(*Place)(nil),          // 29: grapevine.gossip.v1.Place
-	(*Request)(nil),        // 30: grapevine.gossip.v1.Request
-	(*Response)(nil),       // 31: grapevine.gossip.v1.Response
-	nil,                    // 32: grapevine.gossip.v1.Request.DeltaEntry
-	nil,                    // 33: grapevine.gossip.v1.Response.DeltaEntry
+	(CallKind)(0),          // 5: grapevine.gossip.v1.CallKind
+	(Mode)(0),              // 6: grapevine.gossip.v1.Mode
+	(*UnresolvedAddr)(nil), // 7: grapevine.gossip.v1.UnresolvedAddr
+	(*Timestamp)(nil),      // 8: grapevine.gossip.v1.Timestamp
+	(*Value)(nil),          // 9: grapevine.gossip.v1.Value
+	(*Info)(nil),           // 10: grapevine.gossip.v1.Info
+	(*Attributes)(nil),     // 11: grapevine.gossip.v1.Attributes
+	(*Tier)(nil),           // 12: grapevine.gossip.v1.Tier
+	(*Locality)(nil),       // 13: grapevine.gossip.v1.Locality
+	(*NodeDescriptor)(nil), // 14: grapevine.gossip.v1.NodeDescriptor
+	(*Hub)(nil),            // 15: grapevine.gossip.v1.Hub
+	(*KeyValue)(nil),       // 16: grapevine.gossip.v1.KeyValue
+	(*SystemConfig)(nil),   // 17: grapevine.gossip.v1.SystemConfig
+	(*Member)(nil),         // 18: grapevine.gossip.v1.Member
+	(*Hello)(nil),          // 19: grapevine.gossip.v1.Hello
+	(*Call)(nil),           // 20: grapevine.gossip.v1.Call
+	(*Fragment)(nil),       // 21: grapevine.gossip.v1.Fragment
+	(*Withheld)(nil),       // 22: grapevine.gossip.v1.Withheld
+	(*Range)(nil),          // 23: grapevine.gossip.v1.Range
+	(*Prune)(nil),          // 24: grapevine.gossip.v1.Prune
+	(*Graft)(nil),          // 25: grapevine.gossip.v1.Graft
+	(*Mark)(nil),           // 26: grapevine.gossip.v1.Mark
+	(*Standin)(nil),        // 27: grapevine.gossip.v1.Standin
+	(*Ping)(nil),           // 28: grapevine.gossip.v1.Ping
+	(*Bye)(nil),            // 29: grapevine.gossip.v1.Bye
+	(*Cursor)(nil),         // 30: grapevine.gossip.v1.Cursor
+	(*Place)(nil),          // 31: grapevine.gossip.v1.Place
+	(*Request)(nil),        // 32: grapevine.gossip.v1.Request
+	(*Response)(nil),       // 33: grapevine.gossip.v1.Response
+	nil,                    // 34: grapevine.gossip.v1.Request.DeltaEntry
+	nil,                    // 35: grapevine.gossip.v1.Response.DeltaEntry
 }
 var file_gossip_gossippb_gossip_proto_depIdxs = []int32{
-	7,  // 0: grapevine.gossip.v1.Value.timestamp:type_name -> grapevine.gossip.v1.Timestamp
-	8,  // 1: grapevine.gossip.v1.Info.value:type_name -> grapevine.gossip.v1.Value
+	8,  // 0: grapevine.gossip.v1.Value.timestamp:type_name -> grapevine.gossip.v1.Timestamp
+	9,  // 1: grapevine.gossip.v1.Info.value:type_name -> grapevine.gossip.v1.Value
 	0,  // 2: grapevine.gossip.v1.Info.state:type_name -> grapevine.gossip.v1.State
-	11, // 3: grapevine.gossip.v1.Locality.tiers:type_name -> grapevine.gossip.v1.Tier
-	6,  // 4: grapevine.gossip.v1.NodeDescriptor.address:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	10, // 5: grapevine.gossip.v1.NodeDescriptor.attrs:type_name -> grapevine.gossip.v1.Attributes
-	12, // 6: grapevine.gossip.v1.NodeDescriptor.locality:type_name -> grapevine.gossip.v1.Locality
-	14, // 7: grapevine.gossip.v1.NodeDescriptor.hubs:type_name -> grapevine.gossip.v1.Hub
-	8,  // 8: grapevine.gossip.v1.KeyValue.value:type_name -> grapevine.gossip.v1.Value
-	15, // 9: grapevine.gossip.v1.SystemConfig.values:type_name -> grapevine.gossip.v1.KeyValue
-	6,  // 10: grapevine.gossip.v1.Member.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	12, // 3: grapevine.gossip.v1.Locality.tiers:type_name -> grapevine.gossip.v1.Tier
+	7,  // 4: grapevine.gossip.v1.NodeDescriptor.address:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	11, // 5: grapevine.gossip.v1.NodeDescriptor.attrs:type_name -> grapevine.gossip.v1.Attributes
+	13, // 6: grapevine.gossip.v1.NodeDescriptor.locality:type_name -> grapevine.gossip.v1.Locality
+	15, // 7: grapevine.gossip.v1.NodeDescriptor.hubs:type_name -> grapevine.gossip.v1.Hub
+	9,  // 8: grapevine.gossip.v1.KeyValue.value:type_name -> grapevine.gossip.v1.Value
+	16, // 9: grapevine.gossip.v1.SystemConfig.values:type_name -> grapevine.gossip.v1.KeyValue
+	7,  // 10: grapevine.gossip.v1.Member.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
 	1,  // 11: grapevine.gossip.v1.Hello.reason:type_name -> grapevine.gossip.v1.Reason
 	2,  // 12: grapevine.gossip.v1.Hello.verdict:type_name -> grapevine.gossip.v1.Verdict
 	3,  // 13: grapevine.gossip.v1.Hello.refusal:type_name -> grapevine.gossip.v1.Refusal
-	17, // 14: grapevine.gossip.v1.Hello.alternates:type_name -> grapevine.gossip.v1.Member
-	5,  // 15: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
-	5,  // 16: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
-	24, // 17: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
-	3,  // 18: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
-	17, // 19: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
-	29, // 20: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
-	6,  // 21: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	6,  // 22: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	32, // 23: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
-	18, // 24: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
-	21, // 25: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
-	22, // 26: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
-	23, // 27: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
-	24, // 28: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
-	26, // 29: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
-	27, // 30: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
-	25, // 31: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
-	28, // 32: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
-	19, // 33: grapevine.gossip.v1.Request.fragment:type_name -> grapevine.gossip.v1.Fragment
-	20, // 34: grapevine.gossip.v1.Request.withheld:type_name -> grapevine.gossip.v1.Withheld
-	6,  // 35: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	6,  // 36: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	33, // 37: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
-	18, // 38: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
-	21, // 39: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
-	22, // 40: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
-	23, // 41: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
-	24, // 42: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
-	26, // 43: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
-	27, // 44: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
-	25, // 45: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
-	28, // 46: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
-	19, // 47: grapevine.gossip.v1.Response.fragment:type_name -> grapevine.gossip.v1.Fragment
-	20, // 48: grapevine.gossip.v1.Response.withheld:type_name -> grapevine.gossip.v1.Withheld
-	9,  // 49: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	9,  // 50: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	18, // 14: grapevine.gossip.v1.Hello.alternates:type_name -> grapevine.gossip.v1.Member
+	5,  // 15: grapevine.gossip.v1.Call.kind:type_name -> grapevine.gossip.v1.CallKind
+	6,  // 16: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
+	6,  // 17: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
+	26, // 18: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
+	3,  // 19: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
+	18, // 20: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
+	31, // 21: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
+	7,  // 22: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	7,  // 23: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	34, // 24: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
+	19, // 25: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
+	23, // 26: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
+	24, // 27: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
+	25, // 28: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
+	26, // 29: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
+	28, // 30: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
+	29, // 31: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
+	27, // 32: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
+	30, // 33: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
+	21, // 34: grapevine.gossip.v1.Request.fragment:type_name -> grapevine.gossip.v1.Fragment
+	22, // 35: grapevine.gossip.v1.Request.withheld:type_name -> grapevine.gossip.v1.Withheld
+	20, // 36: grapevine.gossip.v1.Request.call:type_name -> grapevine.gossip.v1.Call
+	7,  // 37: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	7,  // 38: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	35, // 39: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
+	19, // 40: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
+	23, // 41: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
+	24, // 42: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
+	25, // 43: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
+	26, // 44: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
+	28, // 45: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
+	29, // 46: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
+	27, // 47: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
+	30, // 48: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
+	21, // 49: grapevine.gossip.v1.Response.fragment:type_name -> grapevine.gossip.v1.Fragment
+	22, // 50: grapevine.gossip.v1.Response.withheld:type_name -> grapevine.gossip.v1.Withheld
+	20, // 51: grapevine.gossip.v1.Response.call:type_name -> grapevine.gossip.v1.Call
+	10, // 52: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	10, // 53: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_gossip_gossippb_gossip_proto_init() }
@@ -3134,8 +3344,8 @@ func file_gossip_gossippb_gossip_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossip_gossippb_gossip_proto_rawDesc), len(file_gossip_gossippb_gossip_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   28,
+			NumEnums:      7,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -35,7 +35,14 @@ const (
 	framePacked      = 31<<3 | typeBytes
 	frameFragment    = 32<<3 | typeBytes
 	frameWithheld    = 33<<3 | typeBytes
-	frameLast        = frameWithheld // the highest field of a frame, which sizes the type counts
+	frameLast        = frameWithheld     // the highest field of a frame, which sizes the type counts
+	frameCall        = 34<<3 | typeBytes // only on call connections, so Decode skips it
+
+	callID      = 1<<3 | typeVarint
+	callKind    = 2<<3 | typeVarint
+	callMethod  = 3<<3 | typeBytes
+	callPayload = 4<<3 | typeBytes
+	callTimeout = 5<<3 | typeVarint
 
 	unpackedOrigins = 17<<3 | typeVarint // a single integer of origins, from an encoder that does not pack them
 	unpackedAdverts = 19<<3 | typeVarint

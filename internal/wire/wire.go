@@ -19,7 +19,7 @@ type (
 )
 
 // The reasons for dialing a link. A node refuses a link whose reason it does not know, so earlier releases would
-// refuse every link with a newly added reason.
+// refuse every link with a newly added reason, which therefore needs a capability.
 const (
 	Join Reason = iota + 1
 	Ring
@@ -27,6 +27,7 @@ const (
 	Heal
 	Probe
 	Near
+	ForCalls // the link carries [Call] frames instead of gossip, and the core never sees its Hello
 )
 
 // The responses to a Hello. Asked marks a Hello that is not a response.
@@ -56,6 +57,7 @@ const (
 	WrongNodeID
 	Barred
 	HubFull
+	NoHandlers // only for a call connection
 )
 
 // The states of a record.
@@ -96,8 +98,11 @@ const (
 	// CapDialOnly means that the node can be a hub for nodes that only dial out.
 	CapDialOnly
 
+	// CapCalls means that the node responds to a Hello whose reason is [ForCalls].
+	CapCalls
+
 	// AllCaps is the set that this release supports.
-	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly
+	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly | CapCalls
 )
 
 // Has reports whether c includes every capability in want.

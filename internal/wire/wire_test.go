@@ -96,7 +96,7 @@ func TestEnums(t *testing.T) {
 	}{
 		{gossippb.Reason(0).Descriptor(), map[string]any{
 			"REASON_UNSPECIFIED": wire.Reason(0), "JOIN": wire.Join, "RING": wire.Ring, "CHORD": wire.Chord, "HEAL": wire.Heal,
-			"PROBE": wire.Probe, "NEAR": wire.Near,
+			"PROBE": wire.Probe, "NEAR": wire.Near, "FOR_CALLS": wire.ForCalls,
 		}},
 		{gossippb.Verdict(0).Descriptor(), map[string]any{
 			"ASKED": wire.Asked, "ADMITTED": wire.Admitted, "REDIRECTED": wire.Redirected, "REFUSED": wire.Refused,
@@ -106,7 +106,13 @@ func TestEnums(t *testing.T) {
 			"SELF": wire.Self, "DUPLICATE_LINK": wire.DuplicateLink, "DUPLICATE_NODE": wire.DuplicateNode, "CORRUPT": wire.Corrupt,
 			"MISBEHAVED": wire.Misbehaved, "UNAUTHORIZED": wire.Unauthorized, "LEAVING": wire.Leaving,
 			"NOT_MEMBER": wire.NotMember, "WRONG_NODE_ID": wire.WrongNodeID, "BARRED": wire.Barred,
-			"HUB_FULL": wire.HubFull,
+			"HUB_FULL": wire.HubFull, "NO_HANDLERS": wire.NoHandlers,
+		}},
+		{gossippb.CallKind(0).Descriptor(), map[string]any{
+			"CALL_HEARTBEAT": wire.CallHeartbeat, "CALL_REQUEST": wire.CallRequest, "CALL_CANCEL": wire.CallCancel,
+			"CALL_OK": wire.CallOK, "CALL_FAILED": wire.CallFailed, "CALL_PANICKED": wire.CallPanicked,
+			"CALL_TOO_LARGE": wire.CallTooLarge, "CALL_CANCELED": wire.CallCanceled, "CALL_NO_HANDLER": wire.CallNoHandler,
+			"CALL_BUSY": wire.CallBusy, "CALL_BAD_REQUEST": wire.CallBadRequest, "CALL_STOPPING": wire.CallStopping,
 		}},
 		{gossippb.State(0).Descriptor(), map[string]any{
 			"LIVE": wire.Live, "TOMBSTONE": wire.Tombstone, "SKELETON": wire.Expired,

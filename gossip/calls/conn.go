@@ -1,0 +1,262 @@
+package calls
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// The timeouts of a connection are counted in ticks, so that a pause of the local process is not mistaken for silence
+// of the peer. They are the same on all nodes, so the two ends need not negotiate them.
+const (
+	tickInterval = time.Second
+
+	// silentTicks is how long a connection with calls in progress may receive nothing.
+	silentTicks = 10
+
+	// idleTicks is how long the caller keeps a connection without calls. Only the caller can close a connection without
+	// racing with a new request, so the callee waits twice as long, and only closes those whose caller has vanished.
+	idleTicks = 30
+)
+
+var (
+	errIdle   = unreachable(errors.New("the connection was idle"))
+	errSilent = unreachable(fmt.Errorf("nothing was received for %v", silentTicks*tickInterval))
+)
+
+// A conn is one end of a call connection. Requests flow from the node that dialed it to the node that accepted it, and
+// each request gets exactly one response. Once it is open, it has a reader and a writer goroutine.
+//
+// Endpoint.mu guards its fields. The methods that run on those goroutines acquire it; all others require it.
+type conn struct {
+	e      *Endpoint
+	peer   gossip.NodeID
+	dialed bool
+	wake   chan struct{} // holds a token if the writer has work; closed when the connection closes
+
+	link   *callhook.Conn // nil while dialing, and constant afterward
+	closed bool
+	queue  []wire.Call // frames that the writer has not taken yet; bounded through MaxPending
+	lastID uint64      // ID of the latest request
+
+	idle, silent int  // ticks without a call in progress, and ticks with one but without a received frame
+	spoke        bool // whether a frame was queued since the last tick
+
+	// Only for a dialed connection.
+	calls       map[uint64]*call // the requests without a response, by ID
+	incarnation uint64           // the member's incarnation
+	stopDial    func()
+
+	// Only for an accepted connection.
+	jobs map[uint64]*job // the requests without a response, by ID
+}
+
+func (e *Endpoint) newConn(peer gossip.NodeID) *conn {
+	return &conn{e: e, peer: peer, wake: make(chan struct{}, 1), calls: map[uint64]*call{}, jobs: map[uint64]*job{}}
+}
+
+// add registers c. The caller must hold e.mu.
+func (e *Endpoint) add(c *conn) {
+	e.conns = append(e.conns, c)
+	if e.ticker == nil {
+		e.ticker = e.g.Clock().AfterFunc(tickInterval, e.tick)
+	}
+}
+
+// tick sends heartbeats, and closes the connections that are idle, silent or no longer allowed.
+func (e *Endpoint) tick() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range slices.Clone(e.conns) {
+		if err := c.tick(); err != nil {
+			c.close(err)
+		}
+	}
+	if e.ticker != nil {
+		e.ticker.Reset(tickInterval)
+	}
+}
+
+// tick returns the reason to close c, or nil.
+func (c *conn) tick() error {
+	if err := c.check(); err != nil || c.link == nil { // a dial has its own timeout
+		return err
+	}
+	if len(c.calls)+len(c.jobs) == 0 {
+		c.silent = 0
+		if c.idle++; c.idle > idleTicks && c.dialed || c.idle > 2*idleTicks {
+			return errIdle
+		}
+		return nil
+	}
+	if c.silent++; c.silent > silentTicks {
+		return errSilent
+	}
+	if !c.spoke && len(c.queue) == 0 {
+		c.send(wire.Call{Kind: wire.CallHeartbeat})
+	}
+	c.spoke = false
+	return nil
+}
+
+// check returns an error if what the node has learned through gossip rules out further use of c.
+func (c *conn) check() error {
+	if c.link != nil {
+		if err := c.e.node.Check(c.link); err != nil {
+			return unreachable(err)
+		}
+	}
+	if !c.dialed {
+		return nil
+	}
+	switch incarnation := c.e.node.Incarnation(uint64(c.peer)); {
+	case incarnation > c.incarnation:
+		return fmt.Errorf("%w: it has restarted", ErrMemberFailed)
+	case incarnation == 0:
+		// A member that has left, and so has no descriptor, may still finish the calls that it has accepted.
+		if _, err := c.e.g.GetInfo(gossip.MakeNodeIDKey(c.peer)); err == nil {
+			return ErrMemberFailed
+		}
+	}
+	return nil
+}
+
+// send queues m for the writer.
+func (c *conn) send(m wire.Call) {
+	if c.closed {
+		return
+	}
+	c.queue, c.spoke = append(c.queue, m), true
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+}
+
+// close closes c, fails its calls with err, and cancels its handlers. It does not block.
+func (c *conn) close(err error) {
+	if c.closed {
+		return
+	}
+	e := c.e
+	for _, k := range c.calls {
+		k.finish(nil, k.sent, err)
+	}
+	for _, j := range c.jobs {
+		j.cancel(err)
+	}
+	c.closed, c.queue, c.calls, c.jobs = true, nil, nil, nil
+	close(c.wake)
+	if c.dialed {
+		c.stopDial()
+		delete(e.outgoing, c.peer)
+	}
+	if e.conns = slices.DeleteFunc(e.conns, func(other *conn) bool { return other == c }); len(e.conns) == 0 {
+		e.ticker.Stop()
+		e.ticker = nil
+	}
+	if link := c.link; link != nil {
+		e.node.Go("close call connection", func() { closeLink(link.Link) }) // unblocks the reader and the writer
+	}
+}
+
+// closeLink closes l. It ignores errors and panics, because there is no further use for the link either way.
+func closeLink(l transport.Link) { _ = tasks.Guard(l.Close) }
+
+// run starts the writer, and reads frames until c closes.
+func (c *conn) run() {
+	if !c.e.node.Go("write calls", func() { c.closeAfter(c.write) }) {
+		c.closeAfter(func() error { return gossip.ErrStopped })
+		return
+	}
+	c.closeAfter(c.read)
+}
+
+// closeAfter runs f, which uses the Transport, and closes c however f ends.
+func (c *conn) closeAfter(f func() error) {
+	err := tasks.ErrGoexit
+	defer func() {
+		c.e.mu.Lock()
+		defer c.e.mu.Unlock()
+		c.close(unreachable(err))
+	}()
+	err = tasks.Guard(f)
+}
+
+func (c *conn) read() error {
+	for c.isOpen() {
+		frame, err := c.link.Link.Recv()
+		if err != nil {
+			return err
+		}
+		if err := c.receive(frame); err != nil {
+			return err
+		}
+	}
+	return transport.ErrClosed
+}
+
+func (c *conn) isOpen() bool {
+	c.e.mu.Lock()
+	defer c.e.mu.Unlock()
+	return !c.closed
+}
+
+func (c *conn) receive(frame []byte) error {
+	m, err := wire.DecodeCall(frame)
+	if err != nil {
+		return fmt.Errorf("%w: %w", gossip.ErrCorrupt, err)
+	}
+	c.e.mu.Lock()
+	defer c.e.mu.Unlock()
+	c.e.stats.BytesReceived += uint64(len(frame))
+	c.silent = 0
+	switch {
+	case c.closed, m.Kind == wire.CallHeartbeat:
+		return nil
+	case c.dialed:
+		return c.receiveResponse(m)
+	}
+	return c.receiveRequest(m)
+}
+
+func (c *conn) write() error {
+	for range c.wake {
+		for frame := c.next(); frame != nil; frame = c.next() {
+			if err := c.link.Link.Send(frame); err != nil {
+				return err
+			}
+		}
+	}
+	return transport.ErrClosed
+}
+
+// next takes the next frame from the queue, or returns nil if the queue is empty.
+func (c *conn) next() []byte {
+	c.e.mu.Lock()
+	defer c.e.mu.Unlock()
+	if len(c.queue) == 0 {
+		return nil
+	}
+	m := c.queue[0]
+	c.queue[0], c.queue = wire.Call{}, c.queue[1:]
+	if m.Kind == wire.CallRequest {
+		k := c.calls[m.ID]
+		k.sent = true
+		// The deadline travels as a duration, because the clocks of two nodes differ. Contexts measure it with package
+		// time, whatever the node's Clock is.
+		if !k.deadline.IsZero() {
+			m.Timeout = uint64(max(0, time.Until(k.deadline).Microseconds())) + 1
+		}
+	}
+	frame := wire.EncodeCall(m)
+	c.e.stats.BytesSent += uint64(len(frame))
+	return frame
+}

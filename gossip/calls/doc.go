@@ -1,0 +1,29 @@
+// Package calls sends a request to one member of a cluster, or to all of them, and returns the responses.
+//
+// Declare a [Method] once, register its handler on each node, and call it by node ID:
+//
+//	var has = calls.NewMethod("cache.has", gossip.JSON[string](), gossip.JSON[bool](), nil)
+//
+//	e := calls.On(g)
+//	err := has.Handle(e, func(ctx context.Context, from calls.Caller, key string) (bool, error) { … })
+//	found, err := has.Call(ctx, e, id, "user:7")
+//
+// [Method.Query] asks all members, and yields their answers as they arrive.
+//
+// # Delivery
+//
+// A request is handled at most once, because it is never sent twice. A call that returns nil was handled exactly once.
+// Every other call returns an [*Error], which says whether the handler may have run. Concurrent calls are handled
+// concurrently and in no particular order, also with respect to entries: a handler may not yet see an entry that its
+// caller wrote before the call.
+//
+// A call waits for as long as its context allows and the member is alive. It fails within a second after the local
+// node learns that the member has failed, restarted or been banned, and after ten seconds of silence on the connection.
+//
+// # Connections
+//
+// A call goes directly to the member, through the node's own Transport and port, and is subject to the same cluster ID,
+// [gossip.Admission] and bans as gossip. All calls to one member share a connection, which closes after 30 seconds
+// without a call. These connections do not count toward [gossip.Config.MaxPeers]. A node has at most 1,024 in each
+// direction; to call a further member, it closes the one that has been idle the longest.
+package calls

@@ -1,0 +1,135 @@
+package calls
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+const (
+	// MaxPayload is the maximum size of an encoded request or response, in bytes: 60 KiB. It is the same for every
+	// transport.
+	MaxPayload = wire.MaxCallPayload
+
+	// MaxName is the maximum length of the name of a method, in bytes: 128.
+	MaxName = wire.MaxCallMethod
+
+	// MaxPending is the maximum number of calls that a node can have in progress to one other member.
+	MaxPending = 512
+)
+
+// An Endpoint makes and handles the calls of one node. Get it with [On]. It is safe for concurrent use, and need not be
+// closed: it stops with its node.
+type Endpoint struct {
+	g    *gossip.Gossip
+	node callhook.Node
+
+	mu       sync.Mutex // guards the fields below, and the mutable fields of every conn, call, handler and job
+	stopped  bool
+	handlers map[string]*handler
+	conns    []*conn                 // the open connections in both directions, oldest first
+	outgoing map[gossip.NodeID]*conn // the elements of conns that this node dialed
+	local    map[*job]struct{}       // the calls of this node to itself that are in progress
+	ticker   clock.Timer             // nil while there are no connections
+	stats    Stats
+}
+
+// On returns the Endpoint of the node g, which is the same each time. It may be called before, during and after Run,
+// and starts no goroutine.
+func On(g *gossip.Gossip) *Endpoint {
+	e := &Endpoint{g: g, node: callhook.Of(g), handlers: map[string]*handler{},
+		outgoing: map[gossip.NodeID]*conn{}, local: map[*job]struct{}{}}
+	return e.node.Attach(service{e}).(service).e
+}
+
+// Members returns the members that are alive or suspect, including the local node, sorted by ID. The caller may modify
+// the returned slice.
+func (e *Endpoint) Members() []members.Member {
+	view, _ := members.New(e.g, nil) // fails only for a nil node
+	// A View that is not running does not know when a suspicion arrived, but the node does.
+	return slices.DeleteFunc(view.Members(), func(m members.Member) bool {
+		return e.node.Incarnation(uint64(m.NodeID)) == 0
+	})
+}
+
+// service implements callhook.Service, whose methods are not for applications.
+type service struct{ e *Endpoint }
+
+func (s service) Serve(link *callhook.Conn) {
+	e := s.e
+	c := e.newConn(gossip.NodeID(link.NodeID))
+	c.link = link
+	e.mu.Lock()
+	stopped := e.stopped
+	if !stopped {
+		e.add(c)
+	}
+	e.mu.Unlock()
+	if !stopped {
+		c.run()
+	}
+}
+
+func (s service) Stop() {
+	e := s.e
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.stopped = true
+	for _, c := range slices.Clone(e.conns) {
+		c.close(gossip.ErrStopped)
+	}
+	for j := range e.local {
+		j.cancel(gossip.ErrStopped)
+		j.call.finish(nil, true, gossip.ErrStopped)
+	}
+}
+
+// Stats holds the counters of an [Endpoint]. They start at zero and only increase, except where noted. Calls of a node
+// to itself count on both sides.
+type Stats struct {
+	Calls     uint64 // calls that this node has made and that have returned, including those of queries
+	Failed    uint64 // the calls that returned an error
+	Uncertain uint64 // the failed calls whose request was sent, but got no response
+
+	Handled       uint64 // requests whose handler has returned or panicked
+	HandlerErrors uint64 // the handled requests that ended with an error or an oversized response
+	Panics        uint64 // the handled requests that ended with a panic
+	NoHandler     uint64 // requests that were rejected because no handler has their name
+	Busy          uint64 // requests that were rejected because of Options.MaxConcurrent
+	BadRequests   uint64 // requests that were rejected because they could not be decoded
+
+	Dials         uint64 // attempts to open a call connection
+	DialsFailed   uint64 // the attempts that failed or were refused
+	BytesSent     uint64 // bytes in the frames sent on call connections, without the handshake
+	BytesReceived uint64 // bytes in the frames received on call connections, without the handshake
+
+	Running  int // handlers that are running now
+	Outgoing int // connections that this node has dialed or is dialing, and that are open now
+	Incoming int // connections that this node has accepted, and that are open now
+}
+
+// Stats returns a snapshot of e's counters.
+func (e *Endpoint) Stats() Stats {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s := e.stats
+	s.Outgoing, s.Incoming = len(e.outgoing), len(e.conns)-len(e.outgoing)
+	return s
+}
+
+// contextError returns an error that wraps both ctx.Err() and the cause of ctx.
+func contextError(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	if errors.Is(cause, err) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}

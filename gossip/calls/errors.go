@@ -1,0 +1,122 @@
+package calls
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// An [*Error] wraps one of the following values, a [*HandlerError], or the error and cause of the call's context. It
+// may also wrap these errors of package gossip: ErrTooLarge if the request or the response exceeds [MaxPayload],
+// ErrConfig for an invalid method, ErrNoNodeID or ErrStopped for the state of the local node, and an EncodeError or
+// DecodeError from a codec.
+var (
+	// ErrUnknownMember means that the local node knows no member with that ID, or that the member has left.
+	ErrUnknownMember = errors.New("calls: unknown member")
+
+	// ErrMemberFailed means that the member has failed, or that it restarted during the call.
+	ErrMemberFailed = errors.New("calls: member has failed")
+
+	// ErrUnsupported means that the member runs a release without calls.
+	ErrUnsupported = errors.New("calls: member runs a release without calls")
+
+	// ErrDialOnly means that the member sets [gossip.Config.DialOnly]. It can make calls, but not receive them.
+	ErrDialOnly = errors.New("calls: member is dial-only")
+
+	// ErrUnreachable means that the connection to the member could not be opened, was refused or was lost. The error
+	// also wraps the cause, such as [gossip.ErrUnauthorized].
+	ErrUnreachable = errors.New("calls: member is unreachable")
+
+	// ErrNoHandler means that the member has no handler for the method.
+	ErrNoHandler = errors.New("calls: no such handler")
+
+	// ErrBusy means that the call would exceed [Options.MaxConcurrent], [MaxPending] or the limit on connections.
+	ErrBusy = errors.New("calls: too many concurrent calls")
+
+	// ErrBadRequest means that the member could not decode the request.
+	ErrBadRequest = errors.New("calls: bad request")
+
+	// ErrPanic means that the handler panicked. The member logs the value and the stack trace.
+	ErrPanic = errors.New("calls: handler panicked")
+
+	// ErrAbandoned means that the program stopped reading the answers to a query before it got to this member's.
+	ErrAbandoned = errors.New("calls: query was abandoned")
+)
+
+// An Error describes a call that failed.
+type Error struct {
+	Method string
+	NodeID gossip.NodeID // the member that was called
+	Name   string        // the name of that member, if it is known
+
+	// MayHaveRun is false if the handler has not run and never will, so that the call is safe to repeat. If it is true,
+	// the handler may have finished, may still be running, or may not have received the request.
+	MayHaveRun bool
+
+	Err error // the cause
+}
+
+// Error names the method, the member and the cause, and says whether the handler may have run.
+func (e *Error) Error() string {
+	text := fmt.Sprintf("call %.*q on %v: %v", MaxName, e.Method, gossip.Peer{NodeID: e.NodeID, Name: e.Name}, e.Err)
+	if e.MayHaveRun && !errors.As(e.Err, new(*HandlerError)) && !errors.Is(e.Err, ErrPanic) {
+		text += " (the handler may have run)"
+	}
+	return text
+}
+
+// Unwrap returns e.Err.
+func (e *Error) Unwrap() error { return e.Err }
+
+// MayHaveRun reports whether the handler may have run, given the error of a call. It returns false only if err wraps an
+// [*Error] that rules this out. For a [*QueryError], it returns true.
+func MayHaveRun(err error) bool {
+	var e *Error
+	return errors.As(err, new(*QueryError)) || !errors.As(err, &e) || e.MayHaveRun
+}
+
+// A HandlerError is an error that a handler returned. Only its text crosses the network, so put outcomes that the
+// caller has to distinguish into the response.
+type HandlerError struct {
+	Text string // at most 1,024 bytes of valid UTF-8
+}
+
+// Error returns the text with a prefix.
+func (e *HandlerError) Error() string { return "handler: " + e.Text }
+
+// maxErrorText is the maximum length of the text of a remote error, in bytes.
+const maxErrorText = 1024
+
+// errorText returns the part of text that may be sent to a caller, or accepted from a member.
+func errorText(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxErrorText)], "")
+}
+
+// A QueryError lists the members that did not answer a query.
+type QueryError struct {
+	Members int      // the number of members that the query was meant for
+	Missing []*Error // one for each member whose answer was not delivered, sorted by node ID
+}
+
+// Error counts the missing answers, and gives the reasons for the first three.
+func (e *QueryError) Error() string {
+	text := fmt.Sprintf("%d of %d members did not answer", len(e.Missing), e.Members)
+	for i, m := range e.Missing {
+		if i == 3 {
+			return text + "; …"
+		}
+		text += "; " + m.Error()
+	}
+	return text
+}
+
+// Unwrap returns the elements of e.Missing, so that errors.Is reports whether any member failed for a given reason.
+func (e *QueryError) Unwrap() []error {
+	errs := make([]error, len(e.Missing))
+	for i, m := range e.Missing {
+		errs[i] = m
+	}
+	return errs
+}

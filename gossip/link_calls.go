@@ -1,0 +1,313 @@
+package gossip
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// callHook is an alias so that the embedded field of Gossip is not exported.
+type callHook = callhook.Hook
+
+const (
+	// callVersion is the protocol version in the Hello of a call connection.
+	callVersion = 1
+
+	// maxRefusedCalls is the maximum number of refused call connections that stay open so that their peers can read
+	// the reason.
+	maxRefusedCalls = 64
+
+	// A dial whose connection closes before the peer's Hello is tried callDialAttempts times, after a backoff that
+	// starts at callDialBackoff. Gossip.accept closes such connections when very many arrive together.
+	callDialAttempts = 5
+	callDialBackoff  = 20 * time.Millisecond
+)
+
+// A callPort performs the handshake of call connections, which the core never sees, and hands them to package calls.
+// It implements callhook.Node, which documents its exported methods. It is safe for concurrent use.
+type callPort struct {
+	g                 *Gossip
+	loop              atomic.Pointer[loop] // nil until the node runs; may only be used in functions passed to inbox.call
+	admitted, refused atomic.Int64         // numbers of open incoming connections
+
+	mu      sync.Mutex // guards the fields below
+	service callhook.Service
+	stopped bool
+	spawned uint64 // number of goroutines started
+}
+
+var _ callhook.Node = (*callPort)(nil)
+
+func (p *callPort) Attach(s callhook.Service) callhook.Service {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.service == nil {
+		p.service = s
+	}
+	return p.service
+}
+
+func (p *callPort) attached() callhook.Service {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.service
+}
+
+// stop ends all calls. Once it has returned, Run may wait for the node's goroutines, because Go starts no more.
+func (p *callPort) stop() {
+	if s := p.attached(); s != nil {
+		s.Stop()
+	}
+	p.mu.Lock()
+	p.stopped = true
+	p.mu.Unlock()
+}
+
+func (p *callPort) Go(name string, f func()) bool {
+	g := p.g
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stopped {
+		return false
+	}
+	p.spawned++
+	g.goroutines.Add(name)
+	run := func() {
+		defer g.goroutines.Done(name)
+		f()
+	}
+	if g.sched == nil {
+		go run()
+	} else {
+		g.sched.Go(name, p.spawned, run)
+	}
+	return true
+}
+
+func (p *callPort) Gate(what string, n uint64) {
+	if p.g.sched != nil {
+		p.g.gate(fmt.Sprint("call ", what, " ", n))
+	}
+}
+
+func (p *callPort) Incarnation(id uint64) uint64 {
+	incarnation, _ := p.g.liveIncarnation(NodeID(id), p.g.now())
+	return incarnation
+}
+
+func (p *callPort) LogError(text, method string, peer uint64, err error) {
+	p.g.report(logEvent{level: slog.LevelError, text: text, err: err, args: []any{"method", method}, variant: method,
+		peer: Peer{NodeID: NodeID(peer), Name: p.g.NodeName(NodeID(peer))}})
+}
+
+func (p *callPort) Check(c *callhook.Conn) error {
+	switch g := p.g; {
+	case g.isBarred(c.NodeID):
+		return ErrBarred
+	case !g.sameCluster(c.Cluster):
+		return ErrOtherCluster
+	case NodeID(c.Self) != g.GetNodeID():
+		return errors.New("this node has switched to a new ID")
+	}
+	return nil
+}
+
+// sameCluster reports whether a peer with the given cluster ID may connect. An empty ID is not known yet.
+func (g *Gossip) sameCluster(id string) bool {
+	own := g.snapshot.Load().cluster
+	return id == "" || own == "" || id == own
+}
+
+// hello encodes this node's half of the handshake.
+func (p *callPort) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []byte {
+	s := p.g.snapshot.Load()
+	return wire.AppendHello(nil, self, wire.Addr{}, &wire.Hello{
+		MinVersion: callVersion, MaxVersion: callVersion, ClusterID: s.cluster, Incarnation: s.incarnation,
+		Name: p.g.cfg.Name, Caps: wire.CapCalls, Reason: wire.ForCalls, Verdict: verdict, Refusal: why,
+	}, verdict != wire.Asked)
+}
+
+// introduce describes the peer that sent the Hello in f over k, and returns the reason to refuse it, or 0.
+func (p *callPort) introduce(self uint64, k *link, f *wire.Frame) (*callhook.Conn, wire.Refusal) {
+	h := f.Hello
+	c := &callhook.Conn{Link: k.conn, NodeID: f.NodeID, Incarnation: h.Incarnation, Name: sanitizeName(h.Name),
+		Cluster: h.ClusterID, Addr: k.addr, Names: k.names, Self: self}
+	switch why := p.g.refusalOf(k, f); {
+	case h.MinVersion > callVersion || h.MaxVersion < callVersion:
+		return c, wire.Version
+	case why != 0:
+		return c, why
+	case !p.g.sameCluster(h.ClusterID):
+		return c, wire.OtherCluster
+	case f.NodeID == 0 || k.dialed == (h.Verdict == wire.Asked): // Admission.NodeID cannot check a peer without an ID
+		return c, wire.Misbehaved
+	case f.NodeID == self:
+		return c, wire.Self
+	}
+	return c, 0
+}
+
+// handOver takes over the incoming link k, whose first frame f asked for a call connection. It returns false if the
+// node has stopped.
+func (p *callPort) handOver(k *link, f *wire.Frame) bool {
+	return p.Go("serve calls", func() {
+		defer closeLink(k.conn)
+		c, why := p.introduce(uint64(p.g.GetNodeID()), k, f)
+		s := p.attached()
+		if why == 0 && s == nil {
+			why = wire.NoHandlers
+		}
+		if why == 0 && p.admitted.Add(1) > callhook.MaxConns {
+			p.admitted.Add(-1)
+			why = wire.Busy
+		}
+		if why != 0 {
+			p.refuse(c, why)
+			return
+		}
+		defer p.admitted.Add(-1)
+		if p.respond(c, wire.Admitted, 0, false) == nil {
+			s.Serve(c)
+		}
+	})
+}
+
+// refuse tells the peer of c why it is refused, and reports the reasons that need an operator's attention.
+func (p *callPort) refuse(c *callhook.Conn, why wire.Refusal) {
+	if reason := refusalErrors[why]; reason != nil {
+		err := &RefusedError{Peer: Peer{NodeID: NodeID(c.NodeID), Name: c.Name, Addr: c.Addr}, Reason: reason}
+		p.g.stats.refused.add(why)
+		p.g.report(logEvent{level: slog.LevelWarn, text: "call connection refused", peer: err.Peer, err: err,
+			observe: func(o *Observer) { callIfSet(o.Refused, err) }})
+	}
+	defer p.refused.Add(-1)
+	_ = p.respond(c, wire.Refused, why, p.refused.Add(1) <= maxRefusedCalls) // the link closes either way
+}
+
+// respond sends this node's Hello over c. If linger is set, it then waits for the peer to close the link, because
+// closing it from this side could discard the Hello. It gives up after Timers.Dial.
+func (p *callPort) respond(c *callhook.Conn, verdict wire.Verdict, why wire.Refusal, linger bool) error {
+	defer p.g.cfg.Clock.AfterFunc(p.g.cfg.Timers.Dial, func() { p.closeLater(c.Link) }).Stop()
+	return tasks.Guard(func() error {
+		err := c.Link.Send(p.hello(c.Self, verdict, why))
+		if err == nil && linger {
+			_, err = c.Link.Recv()
+		}
+		return err
+	})
+}
+
+// closeLater closes conn without blocking. If the node has stopped, closing the Transport has the same effect.
+func (p *callPort) closeLater(conn transport.Link) {
+	p.Go("close call connection", func() { closeLink(conn) })
+}
+
+func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*callhook.Conn, error) {
+	g := p.g
+	if g.isBarred(id) {
+		return nil, ErrBarred
+	}
+	limited, cancel := g.withTimeout(ctx, g.cfg.Timers.Dial)
+	defer cancel()
+	addr = p.withServerName(addr)
+	for attempt := 1; ; attempt++ {
+		c, err := p.dialOnce(limited, id, addr)
+		switch {
+		case err == nil:
+			return c, nil
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case limited.Err() != nil:
+			return nil, fmt.Errorf("dial %s: %w", addr, timeoutError(g.cfg.Timers.Dial))
+		case attempt == callDialAttempts || !errors.Is(err, errNoHello) || errors.Is(err, transport.ErrUnauthorized):
+			return nil, err
+		}
+		// The jitter depends on the node's ID, so that callers that were turned away together do not return together.
+		backoff := callDialBackoff << (attempt - 1)
+		jitter := time.Duration(wire.Hash(uint64(g.GetNodeID()), id, uint64(attempt)) % uint64(backoff))
+		wait, stop := g.withTimeout(limited, backoff+jitter)
+		<-wait.Done()
+		stop()
+	}
+}
+
+// withServerName adds the host name that a resolver has found addr under, which TLS needs to verify the peer.
+func (p *callPort) withServerName(addr transport.Addr) transport.Addr {
+	l := p.loop.Load()
+	if l == nil {
+		return addr
+	}
+	named := make(chan transport.Addr, 1)
+	p.g.inbox.call(func() { named <- l.resolvers.withServerName(toWire(addr)) })
+	select {
+	case addr = <-named:
+	case <-p.g.stopped:
+	}
+	return addr
+}
+
+// dialOnce dials addr and exchanges Hellos. The error wraps errNoHello if the link closed in between.
+func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr) (c *callhook.Conn, err error) {
+	g := p.g
+	k, self := &link{addr: addr, dialed: true}, uint64(g.GetNodeID())
+	var f *wire.Frame
+	defer func() {
+		if c == nil && k.conn != nil {
+			closeLink(k.conn)
+		}
+	}()
+	if err := tasks.Guard(func() (err error) {
+		if k.conn, err = g.cfg.Transport.Dial(ctx, addr); err != nil {
+			return err
+		}
+		stop := context.AfterFunc(ctx, func() { p.closeLater(k.conn) })
+		var raw []byte
+		if err = k.conn.Send(p.hello(self, wire.Asked, 0)); err == nil {
+			raw, err = k.conn.Recv()
+		}
+		if !stop() {
+			return ctx.Err()
+		} else if err != nil {
+			return fmt.Errorf("%w: %w", errNoHello, err)
+		}
+		k.names = transport.Names(k.conn)
+		if f, err = wire.Decode(raw, g.limits.peers); err != nil {
+			return fmt.Errorf("%w: %w", ErrCorrupt, err)
+		}
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	if f.Hello == nil {
+		return nil, errNoHello
+	}
+	conn, why := p.introduce(self, k, f)
+	peer := Peer{NodeID: NodeID(f.NodeID), Name: conn.Name, Addr: addr, Dialed: true}
+	switch h := f.Hello; {
+	case f.NodeID != id:
+		return nil, fmt.Errorf("the address %s now belongs to node %d", addr, f.NodeID)
+	case why != 0:
+		return nil, &RefusedError{Peer: peer, Reason: cmp.Or(refusalErrors[why], routineRefusals[why])}
+	case !h.Caps.Has(wire.CapCalls): // the node was downgraded, and its new descriptor has not arrived yet
+		return nil, callhook.ErrUnsupported
+	case h.Verdict == wire.Admitted:
+		return conn, nil
+	case h.Refusal == wire.NoHandlers:
+		return nil, callhook.ErrNoService
+	case h.Refusal == wire.Busy:
+		return nil, callhook.ErrFull
+	default:
+		return nil, &RefusedError{Peer: peer, ByPeer: true,
+			Reason: cmp.Or(refusalErrors[h.Refusal], routineRefusals[h.Refusal], errUnknown)}
+	}
+}
