@@ -42,6 +42,8 @@ var ErrNotFound = errors.New("no such key")
 // Failure is the body of an error response.
 type Failure struct {
 	Error string `json:"error"`
+	// Reason names the cause of a failed join, such as "unreachable" or "other_cluster".
+	Reason string `json:"reason,omitempty"`
 }
 
 // Info describes an entry, or a change to an entry in a watch stream.
@@ -118,6 +120,15 @@ type Member struct {
 	Since     time.Time `json:"since"`
 	Zone      string    `json:"zone,omitempty"`
 	DialOnly  bool      `json:"dial_only,omitempty"` // if true, Address is empty
+}
+
+// Peer is the response to a join. It describes the node that was found at the address.
+type Peer struct {
+	NodeID    uint64 `json:"node_id"`
+	NodeIDStr uint64 `json:"node_id_str,string,omitempty"`
+	Name      string `json:"name,omitempty"`
+	Address   string `json:"address"` // the address that the node advertises, or the dialed one if DialOnly is set
+	DialOnly  bool   `json:"dial_only,omitempty"`
 }
 
 // Forgotten is the response to a request to forget a member. It is empty if the member was removed. Otherwise, it

@@ -163,6 +163,7 @@ func clientCommands(c *client) []*cobra.Command {
 			},
 		},
 		checkCommand(c),
+		joinCommand(c),
 	}
 	for _, cmd := range readers {
 		cmd.Flags().BoolVar(&c.json, "json", false, "print the output as JSON")

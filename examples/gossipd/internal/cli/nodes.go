@@ -130,6 +130,38 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 	return cmd
 }
 
+func joinCommand(c *client) *cobra.Command {
+	timeout := api.DefaultTimeout
+	cmd := &cobra.Command{
+		Use:   "join HOST:PORT",
+		Short: "Connect to the node at an address now, and merge the two clusters",
+		Long: `Connect to the node at an address now, and print its name or the reason for the failure.
+
+Both nodes must have the same --cluster. If each has other members, all of them become one cluster. The addresses
+of a DNS name are tried in turn. It is not an error if the node is already a member.
+
+The address does not become a seed. A node without a --store forgets it when it stops, so add it to --seeds too.`,
+		Args: args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			query := url.Values{"address": args, "timeout": {timeout.String()}}
+			resp, err := c.call(cmd.Context(), http.MethodPost, "/v1/join", query, nil)
+			if err != nil {
+				return err
+			}
+			defer resp.Body.Close()
+			var peer api.Peer
+			if err := json.NewDecoder(resp.Body).Decode(&peer); err != nil {
+				return fmt.Errorf("%w: %w", errStopped, err)
+			}
+			return output(cmd, c, peer, func(w io.Writer, p api.Peer) {
+				fmt.Fprintf(w, "joined %s at %s\n", nodeLabel(p.NodeID, p.Name), api.Printable(p.Address))
+			})
+		},
+	}
+	cmd.Flags().Var((*config.Duration)(&timeout), "timeout", "how long to wait")
+	return cmd
+}
+
 func leaveCommand(c *client) *cobra.Command {
 	return &cobra.Command{
 		Use: "leave", Short: "Leave the cluster and stop the daemon", Args: args(0, 0),

@@ -120,6 +120,7 @@ func (s *Server) handler() http.Handler {
 	route("GET /v1/status", jsonHandler(s.status), "wait")
 	route("GET /v1/watch", streamHandler(s.watch), "prefix", "mark")
 	route("GET /v1/watch-members", streamHandler(s.watchMembers))
+	route("POST /v1/join", http.HandlerFunc(s.join), "address", "timeout")
 	route("POST /v1/leave", jsonHandler(s.leave))
 	route("POST /v1/forget", jsonHandler(s.forget), "node")
 	s.addMonitoring(mux)
@@ -190,10 +191,15 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 // command-line clients also get plain text, because they print the body verbatim. They are recognized by sending
 // Go's default User-Agent.
 func writeError(w http.ResponseWriter, r *http.Request, text string, status int) {
+	writeFailure(w, r, api.Failure{Error: text}, status)
+}
+
+// writeFailure is like writeError, for a response with more than a message.
+func writeFailure(w http.ResponseWriter, r *http.Request, f api.Failure, status int) {
 	isOldClient := r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
-	body, kind := []byte(text), "text/plain; charset=utf-8"
+	body, kind := []byte(f.Error), "text/plain; charset=utf-8"
 	if !isOldClient && strings.HasPrefix(r.URL.Path, "/v1/") {
-		body, _ = json.Marshal(api.Failure{Error: text}) // cannot fail for a string
+		body, _ = json.Marshal(f) // cannot fail for strings
 		kind = "application/json"
 	} else {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
