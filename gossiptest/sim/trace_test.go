@@ -38,9 +38,9 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 		opts Options
 		want uint64
 	}{
-		{"plain", Options{}, 0x394c442abd123cfe},
-		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x29cab5ad5e87e82},
-		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0xf7ead86635592fac},
+		{"plain", Options{}, 0x42eab709afb2b776},
+		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x578103490ee3904e},
+		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x8567a515e76da5d},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
