@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/eventhook"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -53,6 +54,9 @@ type owned struct {
 	tallies    sync.Map // maps a key to its *Tally
 
 	versionsQueued atomic.Int64 // number of versioned writes that the loop has not completed
+
+	events      atomic.Pointer[eventhook.Guest] // nil until package events is used
+	incarnation atomic.Uint64                   // the core's incarnation, which may not be persisted yet
 }
 
 // An ephemeral is an entry that the loop refreshes until the node leaves or stops.
@@ -68,6 +72,8 @@ type ephemeral struct {
 type upkeep struct {
 	*loop
 	count int // number of ephemeral entries, which spares most nodes a lookup for each write
+
+	eventsEnded bool // whether package events has made its last writes
 }
 
 // noteResult is called when the core has accepted or refused the write c. An accepted write by the application
@@ -130,12 +136,13 @@ func (u *upkeep) noteChange(rec *core.Record) {
 	e.timer.Reset(max(0, min(restoreInterval, e.ttl/refreshesPerTTL)-elapsed))
 }
 
-// finish publishes the final count of each Tally and deletes the ephemeral entries. It is called before the node
-// asks its peers to confirm its last writes.
+// finish ends the node's event streams, publishes the final count of each Tally and deletes the ephemeral entries.
+// It is called before the node asks its peers to confirm its last writes.
 func (u *upkeep) finish() {
 	if u.g.commands.left.Load() {
 		return
 	}
+	u.maintainEvents(true)
 	for _, key := range sortedKeys(&u.g.owned.tallies) {
 		t, _ := u.g.owned.tallies.Load(key)
 		value := formatCount(t.(*Tally).Count())

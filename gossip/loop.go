@@ -9,6 +9,7 @@
 //   - writes_ttl.go: when the TTL of a queued write begins.
 //   - interfaces.go, typed_interfaces.go: the interfaces that a node implements, and typed access through them.
 //   - ephemeral.go, writes_unchanged.go, tally.go: writes that the node repeats, skips or batches.
+//   - eventhook.go: what package events needs beyond the public API.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
 //   - zones.go: the zone in this node's descriptor, and the zones of its peers.
@@ -168,6 +169,8 @@ func (l *loop) handle(m message) {
 		l.subscriptions.remove(m.body.(*watch))
 	case inReport:
 		l.report(*m.body.(*logEvent))
+	case inEvents:
+		l.upkeep.maintainEvents(false)
 	case inCall:
 		m.body.(func())()
 	}
@@ -225,6 +228,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 	l.publishUsage(in.Command)
 	if out.Persist != 0 {
 		l.incarnation.persist(out.Persist)
+		l.upkeep.noteIncarnation(out.Persist)
 	}
 	// Normally, send frames before publishing changes locally, because any delay here is added at every hop of a
 	// broadcast. The exception is a response to a one-off request: its caller may read its own write from this node
@@ -325,6 +329,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 			continue
 		}
 		g.records.Set(rec)
+		g.noticeEvent(rec)
 		if c.Kind == core.Moved {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 const (
 	inCall   core.Kind = 100 + iota // run the func() in body on the loop
 	inReport                        // log the *logEvent in body
+	inEvents                        // let package events update its entries
 	inLinked                        // a link was opened; body is its *dialing, or nil for an incoming link
 
 	// The remaining kinds come from the application. They are handled in the order in which they were queued.

@@ -71,6 +71,7 @@ func Rules() []Rule {
 		{Package: "gossip", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/platform/endpoint", "internal/platform/system", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
 		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/syskeys"}},
 		{Package: "gossip/calls", Module: []string{"clock", "gossip", "gossip/members", "internal/node/callhook", "internal/node/tasks", "internal/wire", "transport"}},
+		{Package: "gossip/events", Module: []string{"clock", "gossip", "internal/node/eventhook", "internal/node/tasks"}},
 		{Package: "gossip/counter", Module: []string{"gossip"}},
 		{Package: "gossip/grpcresolver", Module: []string{"gossip"}, Libs: []string{"google.golang.org/grpc"}},
 		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/gossippb", "gossip/members", "internal/syskeys", "transport"}},

@@ -1,0 +1,83 @@
+package gossip
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+)
+
+// AttachEvents connects package [github.com/grapevine-go/grapevine/gossip/events] to the node. Applications cannot
+// use it, because its types are internal; they call events.For instead.
+func (g *Gossip) AttachEvents(create func(eventhook.Host) eventhook.Guest) eventhook.Guest {
+	if g.owned.events.Load() == nil {
+		guest := create(eventHost{g})
+		g.owned.events.CompareAndSwap(nil, &guest)
+	}
+	return *g.owned.events.Load()
+}
+
+// maintainEvents lets package events write its entries. It must not be called during a step.
+func (u *upkeep) maintainEvents(last bool) {
+	guest := u.g.owned.events.Load()
+	if guest == nil || !u.state.running || u.eventsEnded {
+		return
+	}
+	u.eventsEnded = last
+	write := func(key, value string, ttl time.Duration) {
+		u.write(core.Command{Op: core.OpAdd, Key: key, Value: value, TTL: int64(ttl)})
+	}
+	(*guest).Maintain(eventhook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
+}
+
+// noticeEvent passes the live record rec to package events, if it is one of that package's entries.
+func (g *Gossip) noticeEvent(rec *core.Record) {
+	if guest := g.owned.events.Load(); guest != nil && strings.HasPrefix(rec.Key(), eventhook.KeyPrefix) {
+		(*guest).Notice(rec.Key(), rec.Value(), time.Duration(rec.Born))
+	}
+}
+
+// noteIncarnation is called when the core has chosen a new incarnation.
+func (u *upkeep) noteIncarnation(n uint64) {
+	if u.g.owned.incarnation.Swap(n) != 0 && u.g.owned.events.Load() != nil {
+		eventHost{u.g}.Wake()
+	}
+}
+
+// eventHost implements [eventhook.Host], which documents its methods.
+type eventHost struct{ g *Gossip }
+
+func (h eventHost) Run() uint64               { return h.g.coreConfig().Instance }
+func (h eventHost) Wake()                     { h.g.inbox.put(message{kind: inEvents}) }
+func (h eventHost) Stopping() <-chan struct{} { return h.g.stopped }
+func (h eventHost) Gate(what string)          { h.g.gate(what) }
+
+func (h eventHost) Now() (mono, wall time.Duration) {
+	now := h.g.now()
+	return time.Duration(now.Mono), time.Duration(now.Wall)
+}
+
+func (h eventHost) Lookup(key string) (value string, written time.Duration, ok bool) {
+	rec := h.g.records.Get(key)
+	if rec == nil || !readindex.IsLive(rec, h.g.now().Mono) {
+		return "", 0, false
+	}
+	return rec.Value(), time.Duration(rec.Born), true
+}
+
+func (h eventHost) Incarnation(ctx context.Context) (uint64, error) {
+	err := h.g.awaitProcessed(ctx)
+	return h.g.owned.incarnation.Load(), err
+}
+
+func (h eventHost) LiveIncarnation(node uint64) uint64 {
+	incarnation, _ := h.g.liveIncarnation(NodeID(node), h.g.now())
+	return incarnation
+}
+
+func (h eventHost) AwaitReplicas(ctx context.Context, key string, n int) error {
+	return h.g.awaitReplicas(ctx, key, n)
+}

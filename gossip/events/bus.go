@@ -1,0 +1,80 @@
+package events
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+)
+
+// A Bus publishes and delivers the events of one node, as bytes. A [Topic] adds a type. A Bus is safe for concurrent
+// use. It starts no goroutines and need not be closed.
+type Bus struct {
+	g    *gossip.Gossip
+	host eventhook.Host
+	run  uint64
+
+	published, throttled, delivered, gaps, missed atomic.Uint64
+
+	mu      sync.Mutex // guards the fields below
+	senders map[string]*sender
+	timer   clock.Timer // schedules the next call to maintain; nil until the first event
+
+	// subscriptions holds the active subscriptions by topic. Its slices are replaced rather than modified.
+	subscriptions map[string][]*subscription
+}
+
+var (
+	_ Publisher  = (*Bus)(nil)
+	_ Subscriber = (*Bus)(nil)
+)
+
+// For returns the Bus of the node g, which need not be running yet. Each call for the same node returns the same Bus.
+func For(g *gossip.Gossip) *Bus {
+	return g.AttachEvents(func(host eventhook.Host) eventhook.Guest {
+		return guest{&Bus{g: g, host: host, run: host.Run(),
+			senders: make(map[string]*sender), subscriptions: make(map[string][]*subscription)}}
+	}).(guest).bus
+}
+
+// guest keeps the methods of eventhook.Guest out of the API of Bus.
+type guest struct{ bus *Bus }
+
+func (g guest) Maintain(t eventhook.Turn) { g.bus.maintain(t) }
+
+func (g guest) Notice(key, value string, written time.Duration) { g.bus.notice(key, value, written) }
+
+// Stats holds the counters of a [Bus], summed over all topics and subscriptions. They never decrease, except for
+// Subscriptions.
+type Stats struct {
+	Published uint64 // events that this node has published
+	Throttled uint64 // calls to Publish that waited because they exceeded Options.Capacity events per second
+	Delivered uint64 // events handed to subscribers, including those that a Topic then failed to decode
+	Gaps      uint64 // gaps reported to subscribers, except for the reason Undecodable
+	Missed    uint64 // events in those gaps whose size is known
+
+	Topics        int // topics on which this node publishes
+	Subscriptions int // active subscriptions
+}
+
+// Stats returns the current counters. It never blocks.
+func (b *Bus) Stats() Stats {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	subscriptions := 0
+	for _, all := range b.subscriptions {
+		subscriptions += len(all)
+	}
+	return Stats{
+		Published:     b.published.Load(),
+		Throttled:     b.throttled.Load(),
+		Delivered:     b.delivered.Load(),
+		Gaps:          b.gaps.Load(),
+		Missed:        b.missed.Load(),
+		Topics:        len(b.senders),
+		Subscriptions: subscriptions,
+	}
+}

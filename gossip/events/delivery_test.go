@@ -1,0 +1,253 @@
+package events_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// scenario runs body on a cluster of three nodes. By convention, node 0 publishes and node 1 subscribes.
+func scenario(t *testing.T, body func(s *gossiptest.Sim, c *cluster)) {
+	t.Helper()
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { body(s, newCluster(s, 3, nil)) })
+}
+
+func TestAllNodesReceive(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		var readers []*reader
+		for i := range c.Len() {
+			readers = append(readers, subscribe(s, c.App(i), nil).read(0))
+		}
+		publish(s, c.App(0), numbers(nil), 1, 5)
+		s.RunFor(time.Second)
+		for _, r := range readers {
+			r.want("1-5")
+		}
+		want := events.Stats{Published: 5, Delivered: 5, Topics: 1, Subscriptions: 1}
+		if got := events.For(c.App(0)).Stats(); got != want {
+			s.Errorf("Stats() = %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestRestartedSubscriberSeesNoEventTwice(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		before := subscribe(s, c.App(1), nil).read(0)
+		publish(s, c.App(0), numbers(nil), 1, 1)
+		s.RunFor(time.Second)
+		c.Crash(1)
+		c.Start(1)
+		after := subscribe(s, c.App(1), nil).read(0)
+		s.RunFor(2 * time.Minute)
+		before.want("1")
+		after.want()
+	})
+}
+
+func TestSlowSubscriberSeesEveryEvent(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r := subscribe(s, c.App(1), nil).read(20 * time.Second)
+		publish(s, c.App(0), numbers(nil), 1, 5)
+		s.RunFor(2 * time.Minute)
+		r.want("1-5")
+	})
+}
+
+func TestBurstLosesNothing(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r := subscribe(s, c.App(1), nil).read(0)
+		start := s.Now()
+		publish(s, c.App(0), numbers(nil), 1, 4000)
+		if took := s.Now() - start; took.Round(time.Second) != 3*time.Second {
+			s.Errorf("4,000 events took %v, want 3s at 1,024 per second", took)
+		}
+		s.RunFor(time.Second)
+		r.want("1-4000")
+	})
+}
+
+func TestSubscribeOmitsEarlierEvents(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		publish(s, c.App(0), numbers(nil), 1, 3)
+		local := subscribe(s, c.App(0), nil).read(0)
+		s.RunFor(time.Second)
+		remote := subscribe(s, c.App(1), nil).read(0)
+		replay := subscribe(s, c.App(1), &events.SubscribeOptions{Replay: true}).read(0)
+		publish(s, c.App(0), numbers(nil), 4, 5)
+		s.RunFor(time.Minute)
+		local.want("4-5")
+		remote.want("4-5")
+		replay.want("1-5")
+	})
+}
+
+// A node that subscribes while it cannot reach the cluster must tell earlier events from later ones by their ages.
+func TestLateJoiner(t *testing.T) {
+	for name, tc := range map[string]struct {
+		capacity int
+		want     []string
+	}{
+		"retained":    {capacity: 8, want: []string{"4-7"}},
+		"overwritten": {capacity: 2, want: []string{"missed 0", "6-7"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, func(s *gossiptest.Sim, c *cluster) {
+				topic := numbers(&events.Options{Capacity: tc.capacity})
+				c.Crash(1)
+				publish(s, c.App(0), topic, 1, 3)
+				s.RunFor(time.Second)
+				c.Partition(1)
+				c.Start(1)
+				r := subscribe(s, c.App(1), nil).read(0)
+				s.RunFor(time.Second)
+				publish(s, c.App(0), topic, 4, 7)
+				s.RunFor(time.Minute)
+				c.Heal()
+				s.RunFor(2 * time.Minute)
+				r.want(tc.want...)
+			})
+		})
+	}
+}
+
+func TestIdleSubscriberIsToldWhatWasOverwritten(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		idle, busy := subscribe(s, c.App(1), nil), subscribe(s, c.App(1), nil).read(0)
+		publish(s, c.App(0), numbers(&events.Options{Capacity: 10}), 1, 100)
+		s.RunFor(time.Second)
+		busy.want("1-100")
+		idle.read(0)
+		s.RunFor(time.Second)
+		idle.want("missed 90", "91-100")
+		if got := events.For(c.App(1)).Stats(); got.Gaps != 1 || got.Missed != 90 {
+			s.Errorf("Stats() = %+v, want 1 gap of 90 events", got)
+		}
+	})
+}
+
+func TestNoisyTopicDoesNotEvictQuietOne(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r, opts := subscribe(s, c.App(1), nil), &events.Options{Capacity: 4}
+		publish(s, c.App(0), numbers(opts), 1, 2)
+		publish(s, c.App(0), events.NewTopic("numbers2", gossip.JSON[int](), opts), 101, 120)
+		r.read(0)
+		s.RunFor(time.Second)
+		r.want("1-2")
+	})
+}
+
+func TestPartition(t *testing.T) {
+	for name, tc := range map[string]struct {
+		lasts time.Duration
+		want  []string
+	}{
+		"within the retention": {lasts: 20 * time.Second, want: []string{"1", "sender lost 0", "2-4"}},
+		"the tail expires":     {lasts: 10 * time.Minute, want: []string{"1", "sender lost 0", "missed 3"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, func(s *gossiptest.Sim, c *cluster) {
+				r := subscribe(s, c.App(1), nil).read(0)
+				publish(s, c.App(0), numbers(nil), 1, 1)
+				s.RunFor(time.Second)
+				c.Partition(1)
+				s.RunFor(time.Minute)
+				publish(s, c.App(0), numbers(nil), 2, 4)
+				s.RunFor(tc.lasts)
+				c.Heal()
+				s.RunFor(2 * time.Minute)
+				r.want(tc.want...)
+			})
+		})
+	}
+}
+
+func TestSenderEnds(t *testing.T) {
+	for name, tc := range map[string]struct {
+		end  func(s *gossiptest.Sim, c *cluster)
+		want []string
+	}{
+		"stop": {end: func(_ *gossiptest.Sim, c *cluster) { _ = c.Stop(0) }, want: []string{"1-3"}},
+		"leave": {end: func(s *gossiptest.Sim, c *cluster) { _, _ = c.App(0).Leave(s.Context()) },
+			want: []string{"1-3"}},
+		"crash": {end: func(s *gossiptest.Sim, c *cluster) {
+			s.RunFor(time.Second)
+			c.Partition(0)
+			publish(s, c.App(0), numbers(nil), 4, 4) // reaches nobody
+			c.Crash(0)
+			c.Heal()
+		}, want: []string{"1-3", "sender lost 0"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, func(s *gossiptest.Sim, c *cluster) {
+				r := subscribe(s, c.App(1), nil).read(0)
+				publish(s, c.App(0), numbers(nil), 1, 3)
+				tc.end(s, c)
+				s.RunFor(time.Minute)
+				r.want(tc.want...)
+				later := subscribe(s, c.App(2), nil).read(0)
+				s.RunFor(time.Minute)
+				r.want(tc.want...)
+				later.want()
+			})
+		})
+	}
+}
+
+// The new run shares its keys with the old one, and must overwrite the oldest events first.
+func TestRestartedSenderKeepsOrderAndUnreadEvents(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r, topic := subscribe(s, c.App(1), nil), numbers(&events.Options{Capacity: 8})
+		for run := range 3 {
+			publish(s, c.App(0), topic, 3*run+1, 3*run+3)
+			_ = c.Stop(0)
+			c.Start(0)
+			s.RunFor(10 * time.Second)
+		}
+		r.read(0)
+		s.RunFor(time.Minute)
+		r.want("missed 1", "2-9")
+	})
+}
+
+func TestResume(t *testing.T) {
+	for name, tc := range map[string]struct {
+		down time.Duration
+		want []string
+	}{
+		"within the retention": {down: time.Minute, want: []string{"3-5"}},
+		"after the retention":  {down: 10 * time.Minute, want: []string{"missed 3"}},
+		"after MaxRetention":   {down: 31 * time.Minute, want: []string{"untracked 0", "missed 3"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, func(s *gossiptest.Sim, c *cluster) {
+				r := subscribe(s, c.App(1), nil).read(0)
+				publish(s, c.App(0), numbers(nil), 1, 2)
+				s.RunFor(time.Second)
+				c.Crash(1)
+				publish(s, c.App(0), numbers(nil), 3, 5)
+				s.RunFor(tc.down)
+				c.Start(1)
+				resumed := subscribe(s, c.App(1), &events.SubscribeOptions{From: r.position()}).read(0)
+				s.RunFor(2 * time.Minute)
+				resumed.want(tc.want...)
+			})
+		})
+	}
+}
+
+func TestResumeOnAnotherNodeFindsNewSender(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r := subscribe(s, c.App(1), nil).read(0)
+		publish(s, c.App(0), numbers(nil), 1, 2)
+		s.RunFor(time.Second)
+		r.cancel()
+		publish(s, c.App(1), numbers(nil), 11, 12)
+		_ = c.Stop(1)
+		resumed := subscribe(s, c.App(2), &events.SubscribeOptions{From: r.position()}).read(0)
+		s.RunFor(time.Minute)
+		resumed.want("11-12")
+	})
+}

@@ -1,0 +1,42 @@
+// Package events broadcasts events to the nodes of a cluster. Each subscriber receives each event once, in its
+// sender's order, or is told that it has missed some.
+//
+// Declare a [Topic], and publish and subscribe through the node's [Bus]:
+//
+//	var flush = events.NewTopic("flush", gossip.JSON[string](), nil)
+//
+//	err := flush.Publish(ctx, events.For(g), "user:7")
+//
+//	flushes, err := flush.Subscribe(ctx, events.For(g), nil)
+//	for e := range flushes {
+//		if key, err := e.Value(); err == nil {
+//			cache.Delete(key)
+//		} else {
+//			cache.Clear() // err is a *Gap: some events were missed
+//		}
+//	}
+//
+// # Events are retained for a limited time
+//
+// Events are ordinary entries, so every node holds and relays them, whether or not it subscribes. Each sender keeps
+// its latest [Options.Capacity] events of a topic for [Options.Retention], in a ring of keys that it reuses. Memory
+// and the cost of joining therefore do not depend on how many events have been published.
+//
+// A subscriber reads from its node's replica and has no queue. If it is slow, cut off or stopped for so long that
+// events are overwritten or expire, it receives a [Gap] in their place. It never delays a sender or another
+// subscriber.
+//
+// # Order
+//
+// The events of one node on one topic arrive in the order in which it published them, even across its restarts.
+// There is no order between senders or between topics.
+//
+// # What cannot be known
+//
+// If a sender crashes, nobody knows whether its last events left the node, so subscribers receive a gap of unknown
+// size. They receive nothing if their node never heard that this run of the sender used the topic: either the sender
+// crashed before its first event reached a peer, or a partition separated the two for the whole run and for an hour
+// afterward. [Options.Replicas] rules out the first case.
+//
+// The guide, docs/guide/events.md, describes restarts, partitions, limits and the format of the entries.
+package events

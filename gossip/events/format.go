@@ -1,0 +1,165 @@
+package events
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+)
+
+// This file defines the entries that carry events. docs/guide/events.md specifies the format, and nodes of different
+// releases must agree on it.
+
+// KeyPrefix is the prefix of all keys that this package writes, "~event:". Applications must not write or delete
+// such keys.
+const KeyPrefix = eventhook.KeyPrefix
+
+const (
+	formatVersion = 1
+
+	// headTTL is how long a head outlives its sender. It must be well above MaxRetention: a subscriber forgets a
+	// stream after headTTL, and would deliver an event again if the event still existed then.
+	headTTL = time.Hour
+
+	// headRefresh is the interval at which an unchanged head is written again.
+	headRefresh = 5 * time.Minute
+
+	// maxSeq keeps arithmetic on sequence numbers from overflowing, whatever an entry or a position claims.
+	maxSeq = 1 << 62
+)
+
+// A streamID identifies a stream, which is the sequence of events that one run of a node publishes on one topic.
+type streamID struct {
+	node gossip.NodeID
+	run  uint64
+}
+
+func topicPrefix(topic string) string { return KeyPrefix + topic + ":" }
+
+// headPrefix returns the common prefix of the keys of a topic's heads.
+func headPrefix(topic string) string { return topicPrefix(topic) + "@" }
+
+func headKey(topic string, id streamID) string {
+	return fmt.Sprintf("%s%x:%x", headPrefix(topic), uint64(id.node), id.run)
+}
+
+// parseHeadKey is the inverse of headKey.
+func parseHeadKey(topic, key string) (id streamID, ok bool) {
+	rest, ok := strings.CutPrefix(key, headPrefix(topic))
+	if !ok {
+		return id, false
+	}
+	node, run, _ := strings.Cut(rest, ":")
+	n, _ := strconv.ParseUint(node, 16, 64) // the comparison below detects errors
+	id.node = gossip.NodeID(n)
+	id.run, _ = strconv.ParseUint(run, 16, 64)
+	return id, n != 0 && headKey(topic, id) == key
+}
+
+// ringPrefix returns the common prefix of the keys that hold a node's events. It does not depend on the run, so
+// that a node that restarts often reuses its keys.
+func ringPrefix(topic string, node gossip.NodeID) string {
+	return topicPrefix(topic) + strconv.FormatUint(uint64(node), 16) + ":"
+}
+
+// A ring maps the sequence numbers of a stream to keys.
+type ring struct {
+	prefix   string
+	capacity uint64
+	offset   uint64 // the slot of the first event
+}
+
+func (r ring) slotKey(slot uint64) string { return r.prefix + strconv.FormatUint(slot, 16) }
+func (r ring) key(seq uint64) string      { return r.slotKey((r.offset + seq - 1) % r.capacity) }
+
+// A record is the value of a key in a ring.
+type record struct {
+	run, seq uint64
+	payload  string
+}
+
+func encodeRecord(run, seq uint64, payload []byte) []byte {
+	b := make([]byte, 0, 1+8+binary.MaxVarintLen64+len(payload))
+	b = binary.BigEndian.AppendUint64(append(b, formatVersion), run)
+	return append(binary.AppendUvarint(b, seq), payload...)
+}
+
+func parseRecord(value string) (r record, ok bool) {
+	d := decoder{rest: value}
+	version := d.uvarint(formatVersion)
+	r = record{run: d.uint64(), seq: d.uvarint(maxSeq)}
+	r.payload = d.rest
+	return r, !d.failed && version == formatVersion && r.seq > 0
+}
+
+// A head describes a stream. It outlives the stream's events, so that a subscriber can tell what it has missed.
+type head struct {
+	ended            bool   // the sender has stopped cleanly, and last is final
+	incarnation      uint64 // the sender's, to be compared with the member list
+	capacity, offset uint64 // see ring
+	last             uint64 // sequence number of the latest event when the head was written
+	retention        time.Duration
+
+	// The ages of the stream and of its latest event when the head was written.
+	age, idle time.Duration
+}
+
+func (h head) encode() []byte {
+	b := []byte{formatVersion, 0}
+	if h.ended {
+		b[1] = 1
+	}
+	b = binary.BigEndian.AppendUint64(b, h.incarnation)
+	for _, n := range []uint64{h.capacity, h.offset, h.last} {
+		b = binary.AppendUvarint(b, n)
+	}
+	for _, d := range []time.Duration{h.retention, h.age, h.idle} {
+		b = binary.AppendUvarint(b, uint64(d.Milliseconds()))
+	}
+	return b
+}
+
+// parseHead ignores trailing bytes, so that a later release can add fields.
+func parseHead(value string) (h head, ok bool) {
+	const century = 100 * 365 * 24 * time.Hour
+	d := decoder{rest: value}
+	version := d.uvarint(formatVersion)
+	h = head{ended: d.uvarint(1) == 1, incarnation: d.uint64(),
+		capacity: d.uvarint(MaxCapacity), offset: d.uvarint(MaxCapacity), last: d.uvarint(maxSeq),
+		retention: d.millis(MaxRetention), age: d.millis(century), idle: d.millis(century)}
+	return h, !d.failed && version == formatVersion && h.offset < h.capacity
+}
+
+// A decoder reads numbers from untrusted input. If one is missing or out of range, it returns 0 and sets failed.
+type decoder struct {
+	rest   string
+	failed bool
+}
+
+func (d *decoder) uint64() uint64 {
+	if len(d.rest) < 8 {
+		d.failed = true
+		return 0
+	}
+	n := binary.BigEndian.Uint64([]byte(d.rest[:8]))
+	d.rest = d.rest[8:]
+	return n
+}
+
+func (d *decoder) uvarint(limit uint64) uint64 {
+	n, size := binary.Uvarint([]byte(d.rest[:min(len(d.rest), binary.MaxVarintLen64)]))
+	if size <= 0 || n > limit {
+		d.failed = true
+		return 0
+	}
+	d.rest = d.rest[size:]
+	return n
+}
+
+func (d *decoder) millis(limit time.Duration) time.Duration {
+	return time.Duration(d.uvarint(uint64(limit.Milliseconds()))) * time.Millisecond
+}

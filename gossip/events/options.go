@@ -1,0 +1,104 @@
+package events
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// Limits of the package.
+const (
+	MaxPayload   = 64 << 10         // size of an encoded event, in bytes
+	MaxTopicName = 64               // length of a topic's name, in bytes
+	MaxTopics    = 256              // number of topics on which one run of a node can publish
+	MaxCapacity  = 1 << 16          // largest Options.Capacity
+	MaxRetention = 30 * time.Minute // longest Options.Retention
+
+	// MaxSenders is the number of senders that a subscription follows. Each run of a node counts as a sender, until
+	// an hour after it has ended.
+	MaxSenders = 1 << 14
+)
+
+const (
+	defaultCapacity  = 1024
+	defaultRetention = 5 * time.Minute
+	minRetention     = time.Second
+)
+
+var (
+	// ErrBadTopic means that a topic's name is empty, is longer than [MaxTopicName], or has a character other than
+	// an ASCII letter, a digit, '.', '_', '-' and '/'.
+	ErrBadTopic = errors.New("events: bad topic name")
+
+	// ErrTooManyTopics means that the node has already published on [MaxTopics] other topics.
+	ErrTooManyTopics = errors.New("events: too many topics")
+
+	// ErrBadPosition means that a [Position] is damaged, has an unknown version, or belongs to another topic.
+	ErrBadPosition = errors.New("events: bad position")
+)
+
+// Options configures how events are published. A nil *Options is equivalent to the zero value. Subscribers learn
+// the options from each sender, so nodes need not agree on them.
+//
+// A node's first event on a topic fixes Capacity and Retention until the node stops. For later events, they must be
+// zero or the same.
+type Options struct {
+	// Capacity is the number of this node's latest events that the cluster retains. It is also the number of events
+	// that the node can publish per second, because an event is not overwritten within a second. The default is
+	// 1,024.
+	Capacity int
+
+	// Retention is how long an event is retained if it is not overwritten. It must be at least a second. The default
+	// is 5 minutes.
+	Retention time.Duration
+
+	// Replicas makes Publish wait until this many peers have the event, so that it survives a crash of the sender.
+	// See [gossip.WriteOptions.Replicas].
+	Replicas int
+}
+
+// check validates o, which may be nil, and returns a copy.
+func (o *Options) check() (Options, error) {
+	opts := *cmp.Or(o, &Options{})
+	var errs []error
+	if opts.Capacity < 0 || opts.Capacity > MaxCapacity {
+		errs = append(errs, fmt.Errorf("Capacity is %d, want 1 to %d", opts.Capacity, MaxCapacity))
+	}
+	if opts.Retention != 0 && (opts.Retention < minRetention || opts.Retention > MaxRetention) {
+		errs = append(errs, fmt.Errorf("Retention is %v, want %v to %v", opts.Retention, minRetention, MaxRetention))
+	}
+	if opts.Replicas < 0 {
+		errs = append(errs, fmt.Errorf("negative Replicas %d", opts.Replicas))
+	}
+	if len(errs) > 0 {
+		return opts, fmt.Errorf("%w: %w", gossip.ErrConfig, errors.Join(errs...))
+	}
+	return opts, nil
+}
+
+// SubscribeOptions says where a subscription starts. With nil or zero options, it starts with the events that are
+// published after the call.
+type SubscribeOptions struct {
+	// From, if not zero, resumes after the event that had this [Event.Position].
+	From Position
+
+	// Replay makes a subscription without a position start with the first event of each sender. Events that are no
+	// longer retained are reported as gaps. Set it together with From if a program must not overlook events even
+	// when it restarts before it has saved its first position.
+	Replay bool
+}
+
+func checkTopic(name string) error {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/"
+	switch {
+	case name == "" || len(name) > MaxTopicName:
+		return fmt.Errorf("%w: %d bytes, want 1 to %d", ErrBadTopic, len(name), MaxTopicName)
+	case strings.Trim(name, allowed) != "":
+		return fmt.Errorf("%w: want only letters, digits, '.', '_', '-' and '/'", ErrBadTopic)
+	}
+	return nil
+}

@@ -1,0 +1,390 @@
+package events
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// pollInterval is how often a subscription looks for what no write announces: failed senders and elapsed timeouts.
+const pollInterval = 2 * time.Second
+
+// Subscribe returns an iterator over the events that any node, including this one, publishes on the topic. Each
+// event is delivered at most once and in its sender's order, and a [Gap] is delivered in place of those that are not.
+//
+// The subscription starts when Subscribe is called, not when iteration begins. Unless opts says otherwise, it omits
+// earlier events, even those that arrive later because the node is still joining. An event that is in transit during
+// the call may be delivered.
+//
+// The subscription ends when ctx is done, when the caller breaks out of the loop, or when the node begins to stop.
+// The iterator can be used only once. It reads the node's replica on the caller's goroutine, so a slow caller uses no
+// additional memory and delays nobody else.
+//
+// Subscribe itself never blocks. The error wraps [ErrBadTopic], [ErrBadPosition] if the position is from another
+// topic, or [gossip.ErrStopped] if the node has stopped.
+func (b *Bus) Subscribe(ctx context.Context, topic string, opts *SubscribeOptions) (iter.Seq[Event[[]byte]], error) {
+	s, err := b.subscribe(topic, *cmp.Or(opts, &SubscribeOptions{}))
+	if err != nil {
+		return nil, fmt.Errorf("subscribe to %.70q: %w", topic, err)
+	}
+	release := func() { b.unsubscribe(s) }
+	stop := context.AfterFunc(ctx, release)
+	var begun atomic.Bool
+	return func(yield func(Event[[]byte]) bool) {
+		if begun.Swap(true) {
+			return
+		}
+		defer release()
+		defer stop()
+		s.deliver(ctx, yield)
+	}, nil
+}
+
+// A subscription follows the streams of one topic. It holds a cursor for each stream, but no events: the node only
+// tells it which streams to look at. Its fields belong to the iterating goroutine unless mu guards them.
+type subscription struct {
+	bus   *Bus
+	topic string
+	since time.Duration // monotonic time before which events are too old to be delivered
+	epoch time.Duration // converts monotonic time to time since the Unix epoch, ignoring later jumps of the clock
+
+	// checked is the last time, since the Unix epoch, at which the subscription knew all heads that the cluster had.
+	// If that is long ago, a sender may have come and gone unnoticed.
+	checked time.Duration
+
+	nextPoll  time.Duration // monotonic time
+	isBehind  bool          // at the last poll, the node had not caught up or was lagging
+	isFull    bool          // a stream has been ignored because of MaxSenders
+	untracked bool          // a gap with the reason Untracked is to be delivered
+	byNode    map[gossip.NodeID][]*stream
+	log       []cursor      // see Position.log
+	wake      chan struct{} // signals a change to the fields below, or that a poll is due
+
+	mu         sync.Mutex           // guards the fields below and stream.news; never held while blocking
+	streams    map[streamID]*stream // only the iterating goroutine modifies it, so that one reads it without mu
+	queue      []*stream            // streams that may have something to deliver, each at most once
+	hasNewHead bool                 // the replica may have the head of an unknown stream
+}
+
+func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, error) {
+	if err := checkTopic(topic); err != nil {
+		return nil, err
+	}
+	from := opts.From
+	if !from.IsZero() && from.topic != topic {
+		return nil, fmt.Errorf("%w: it belongs to the topic %q", ErrBadPosition, from.topic)
+	}
+	if b.isStopping() {
+		return nil, gossip.ErrStopped
+	}
+	now, wall := b.host.Now()
+	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
+		byNode: make(map[gossip.NodeID][]*stream), streams: make(map[streamID]*stream),
+		wake: make(chan struct{}, 1), hasNewHead: true}
+	if !from.IsZero() {
+		s.checked = from.checked
+		for _, c := range from.cursors() {
+			c.moved = min(c.moved, wall)
+			s.add(c)
+		}
+	}
+	startsNow := from.IsZero() && !opts.Replay
+	if startsNow {
+		s.since = now
+	}
+	b.mu.Lock()
+	b.subscriptions[topic] = append(slices.Clip(b.subscriptions[topic]), s)
+	b.mu.Unlock()
+	if startsNow {
+		s.skipExisting(now)
+	}
+	return s, nil
+}
+
+// unsubscribe stops notifying s. It is idempotent.
+func (b *Bus) unsubscribe(s *subscription) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	others := slices.DeleteFunc(slices.Clone(b.subscriptions[s.topic]), func(x *subscription) bool { return x == s })
+	if b.subscriptions[s.topic] = others; len(others) == 0 {
+		delete(b.subscriptions, s.topic)
+	}
+}
+
+func (b *Bus) isStopping() bool {
+	select {
+	case <-b.host.Stopping():
+		return true
+	default:
+		return false
+	}
+}
+
+// skipExisting moves the subscription past the events that the node has already received.
+func (s *subscription) skipExisting(now time.Duration) {
+	caughtUp := s.bus.g.Status().CaughtUp
+	s.discover(now)
+	for _, st := range s.sorted() {
+		s.inspect(st, now)
+		st.next = st.news.high + 1
+		if caughtUp {
+			st.flags |= exact
+			if !st.isRunning {
+				st.flags |= settled // the sender was lost before the subscription began
+			}
+		}
+		s.save(st)
+	}
+}
+
+// notice tells the subscriptions about a new entry under KeyPrefix. It runs on the node's event loop.
+func (b *Bus) notice(key, value string, written time.Duration) {
+	topic, rest, _ := strings.Cut(key[len(KeyPrefix):], ":")
+	b.mu.Lock()
+	subscriptions := b.subscriptions[topic]
+	b.mu.Unlock()
+	if len(subscriptions) == 0 {
+		return
+	}
+	var rec record
+	id, ok := parseHeadKey(topic, key)
+	if ok {
+		_, ok = parseHead(value)
+	} else if rec, ok = parseRecord(value); ok {
+		node, _, _ := strings.Cut(rest, ":")
+		n, _ := strconv.ParseUint(node, 16, 64) // after an error, the ID matches no stream
+		id = streamID{gossip.NodeID(n), rec.run}
+	}
+	if ok {
+		for _, s := range subscriptions {
+			s.notify(id, rec.seq, written)
+		}
+	}
+}
+
+// notify records that the given event of a stream has arrived, or its head if seq is 0.
+func (s *subscription) notify(id streamID, seq uint64, written time.Duration) {
+	isHead := seq == 0
+	s.mu.Lock()
+	switch st := s.streams[id]; {
+	case st == nil: // an event that precedes its head is found when the head arrives
+		s.hasNewHead = s.hasNewHead || isHead
+	case isHead:
+		st.news.isStale = true
+		s.enqueue(st)
+	default:
+		st.news.note(seq, written < s.since)
+		s.enqueue(st)
+	}
+	s.mu.Unlock()
+	s.signal()
+}
+
+func (s *subscription) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// enqueue adds st to the queue unless it is there. The caller must hold s.mu.
+func (s *subscription) enqueue(st *stream) {
+	if !st.news.isQueued {
+		st.news.isQueued = true
+		s.queue = append(s.queue, st)
+	}
+}
+
+// deliver yields events until the subscription ends.
+func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bool) {
+	b := s.bus
+	timer := b.g.Clock().AfterFunc(pollInterval, s.signal)
+	defer timer.Stop()
+	for ctx.Err() == nil && !b.isStopping() {
+		now, _ := b.host.Now()
+		if now >= s.nextPoll {
+			s.poll(now)
+			s.nextPoll = now + pollInterval
+		}
+		e, ok := s.next(now)
+		if !ok {
+			timer.Reset(s.nextPoll - now)
+			select {
+			case <-s.wake:
+			case <-ctx.Done():
+			case <-b.host.Stopping():
+			}
+			b.host.Gate("subscription")
+			continue
+		}
+		if e.gap == nil {
+			b.delivered.Add(1)
+		} else {
+			b.gaps.Add(1)
+			b.missed.Add(e.gap.Count)
+		}
+		e.Position = Position{topic: s.topic, checked: s.checked, log: slices.Clip(s.log)}
+		if !yield(e) {
+			return
+		}
+	}
+}
+
+// poll notes the state of the node, forgets departed senders, and queues the other streams for inspection.
+func (s *subscription) poll(now time.Duration) {
+	status := s.bus.g.Status()
+	s.isBehind = !status.CaughtUp || !status.Lag.Since.IsZero()
+	if status.CaughtUp && !status.Partitioned {
+		// Heads last twice as long as MaxRetention, which leaves a margin for a position from another clock.
+		s.untracked = s.untracked || (s.epoch+now-s.checked).Abs() > MaxRetention
+		s.checked = s.epoch + now
+	}
+	before := len(s.streams)
+	streams := s.sorted()
+	s.mu.Lock()
+	for _, st := range streams {
+		// After headTTL, the events that the stream delivered have long expired, so they cannot be delivered again.
+		if status.CaughtUp && st.isGone && st.flags&settled != 0 && s.epoch+now-st.moved > headTTL && !st.news.isQueued {
+			s.remove(st)
+			continue
+		}
+		st.news.isStale = true
+		s.enqueue(st)
+	}
+	if s.isFull && len(s.streams) < before {
+		s.isFull, s.hasNewHead = false, true
+	}
+	s.mu.Unlock()
+	if len(s.streams) < before {
+		s.compact()
+	}
+}
+
+// next returns the next event or gap, if there is one. It takes turns among the streams, so that a busy sender does
+// not hold up the others.
+func (s *subscription) next(now time.Duration) (e Event[[]byte], ok bool) {
+	s.mu.Lock()
+	hasNewHead := s.hasNewHead
+	s.hasNewHead = false
+	s.mu.Unlock()
+	if hasNewHead {
+		s.discover(now)
+	}
+	if s.untracked {
+		s.untracked = false
+		return MakeGap[[]byte](Gap{Reason: Untracked}), true
+	}
+	for !ok {
+		s.mu.Lock()
+		if len(s.queue) == 0 {
+			s.mu.Unlock()
+			break
+		}
+		st := s.queue[0]
+		s.queue[0], s.queue = nil, s.queue[1:]
+		st.news.isQueued = false
+		s.mu.Unlock()
+
+		before := st.cursor
+		e, ok = s.read(st, now)
+		if st.cursor == before {
+			continue
+		}
+		s.save(st)
+		s.mu.Lock()
+		s.enqueue(st)
+		if st.flags&^before.flags&settled != 0 {
+			for _, other := range s.byNode[st.id.node] { // a later run may have been waiting for this one
+				s.enqueue(other)
+			}
+		}
+		s.mu.Unlock()
+	}
+	return e, ok
+}
+
+// discover adds the streams whose heads are new to the subscription.
+func (s *subscription) discover(now time.Duration) {
+	for key := range s.bus.g.Infos(headPrefix(s.topic)) {
+		id, ok := parseHeadKey(s.topic, key)
+		if !ok || s.streams[id] != nil {
+			continue
+		}
+		value, written, _ := s.bus.host.Lookup(key)
+		h, ok := parseHead(value)
+		if !ok {
+			continue
+		}
+		if len(s.streams) >= MaxSenders {
+			s.untracked = s.untracked || !s.isFull
+			s.isFull = true
+			return
+		}
+		c := cursor{id: id, incarnation: h.incarnation, next: 1, moved: s.epoch + now}
+		// The subscription may have followed and forgotten a stream that is older than headTTL.
+		if began := written - h.age; began >= s.since && now-began < headTTL {
+			c.flags |= exact
+		}
+		if written+headRefresh+2*headInterval < s.since {
+			c.flags |= settled // the sender had stopped refreshing its head before the subscription began
+		}
+		s.add(c)
+	}
+}
+
+func (s *subscription) add(c cursor) {
+	st := &stream{cursor: c, headKey: headKey(s.topic, c.id), news: news{isStale: true}}
+	s.byNode[c.id.node] = append(s.byNode[c.id.node], st)
+	s.mu.Lock()
+	s.streams[c.id] = st
+	s.enqueue(st)
+	s.mu.Unlock()
+	s.save(st)
+}
+
+// remove forgets st, which must not be queued. The caller must hold s.mu, and call compact afterward.
+func (s *subscription) remove(st *stream) {
+	delete(s.streams, st.id)
+	node := st.id.node
+	s.byNode[node] = slices.DeleteFunc(s.byNode[node], func(other *stream) bool { return other == st })
+	if len(s.byNode[node]) == 0 {
+		delete(s.byNode, node)
+	}
+}
+
+// sorted returns the streams in an order that keeps simulations reproducible.
+func (s *subscription) sorted() []*stream {
+	all := make([]*stream, 0, len(s.streams))
+	for _, st := range s.streams {
+		all = append(all, st)
+	}
+	slices.SortFunc(all, func(a, b *stream) int { return a.id.compare(b.id) })
+	return all
+}
+
+// save appends the cursor of st to the log.
+func (s *subscription) save(st *stream) {
+	if s.log = append(s.log, st.cursor); len(s.log) >= s.logLimit() {
+		s.compact()
+	}
+}
+
+func (s *subscription) logLimit() int { return 2*len(s.streams) + 32 }
+
+// compact starts a new log with one cursor for each stream. Positions may still refer to the old one.
+func (s *subscription) compact() {
+	s.log = make([]cursor, 0, s.logLimit())
+	for _, st := range s.streams {
+		s.log = append(s.log, st.cursor)
+	}
+}

@@ -1,0 +1,62 @@
+// Package eventhook is the contract between a node and package gossip/events. It gives that package the few powers
+// that applications do not have, without adding them to the public API.
+package eventhook
+
+import (
+	"context"
+	"time"
+)
+
+// KeyPrefix is the prefix of the keys that carry events.
+const KeyPrefix = "~event:"
+
+// A Host is a node as package events sees it. It is safe for concurrent use.
+type Host interface {
+	// Run returns a number that distinguishes this run of the node from all others.
+	Run() uint64
+
+	// Now returns the node's monotonic time, and its wall time since the Unix epoch.
+	Now() (mono, wall time.Duration)
+
+	// Lookup returns the live entry under key, and the monotonic time of its write. That time is never too early,
+	// because the age of an entry does not include its time in transit. Lookup ignores queued writes, which the node
+	// may still refuse.
+	Lookup(key string) (value string, written time.Duration, ok bool)
+
+	// Incarnation waits until the node is running, and returns its incarnation.
+	Incarnation(ctx context.Context) (uint64, error)
+
+	// LiveIncarnation returns the incarnation of a member, or 0 if the member is unknown, has left or has failed.
+	LiveIncarnation(node uint64) uint64
+
+	// AwaitReplicas waits until n peers have the current entry under key, as Put does.
+	AwaitReplicas(ctx context.Context, key string, n int) error
+
+	// Wake arranges for a call to Guest.Maintain, unless the node has left or stopped. It does not block.
+	Wake()
+
+	// Stopping returns a channel that is closed when the node begins to stop.
+	Stopping() <-chan struct{}
+
+	// Gate must be called after each blocking wait. It keeps simulations deterministic.
+	Gate(what string)
+}
+
+// A Guest is the state that package events attaches to a node.
+type Guest interface {
+	// Maintain is called on the node's event loop, so it must not block. The node calls it after Host.Wake, when its
+	// incarnation changes, and with Turn.Last set when it leaves or stops.
+	Maintain(t Turn)
+
+	// Notice is called on the node's event loop for each new entry under KeyPrefix, once Host.Lookup returns it.
+	Notice(key, value string, written time.Duration)
+}
+
+// A Turn is valid during one call to Guest.Maintain.
+type Turn struct {
+	Incarnation uint64
+	Last        bool // the node accepts no further writes
+
+	// Write writes an entry, bypassing the command queue and the limit on the write rate.
+	Write func(key, value string, ttl time.Duration)
+}
