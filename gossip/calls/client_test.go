@@ -10,9 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // A call to the node itself must behave like a call to another member.
@@ -128,4 +132,157 @@ func TestContextReachesHandler(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMembersThatCannotBeCalled(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 5, func(host int, cfg *gossip.Config) { cfg.DialOnly = host == 4 })
+		ctx, caller := s.Context(), c.App(0)
+		_, err := c.App(1).Leave(ctx)
+		must(s, err)
+		must(s, c.Stop(1))
+		c.Crash(2)
+		s.RunFor(20 * time.Second)
+		began := s.Now()
+		for to, want := range []error{0: calls.ErrUnknownMember, 2: calls.ErrUnknownMember, 3: calls.ErrMemberFailed,
+			5: calls.ErrDialOnly, 6: calls.ErrUnknownMember} {
+			if want != nil {
+				_, err := echo.Call(ctx, caller, gossip.NodeID(to), "")
+				wantError(s, err, want, false)
+			}
+		}
+		if took, dials := s.Now()-began, caller.Stats().Dials; took != 0 || dials != 0 {
+			s.Errorf("the errors took %v and %d dials, want none", took, dials)
+		}
+		if got, err := echo.Call(ctx, c.App(4), 4, "out"); got != "out" {
+			s.Errorf("the call of a dial-only node = %q, %v", got, err)
+		}
+	})
+}
+
+// None of these calls has a deadline.
+func TestCallEndsWithItsConnection(t *testing.T) {
+	tests := []struct {
+		name    string
+		disturb func(*gossiptest.Sim, *gossiptest.Cluster[*node])
+		within  time.Duration
+		want    error
+		cancels bool // whether the callee survives, and has to cancel the handler
+	}{
+		{name: "callee crashes", within: time.Second, want: calls.ErrUnreachable,
+			disturb: func(_ *gossiptest.Sim, c *gossiptest.Cluster[*node]) { c.Crash(1) }},
+		{name: "callee loses power", within: 5 * time.Second, want: calls.ErrMemberFailed,
+			disturb: func(s *gossiptest.Sim, _ *gossiptest.Cluster[*node]) {
+				s.Faults(fault.Fault{Kind: fault.Silence, At: s.Now(), For: time.Minute, Nodes: []int{1}})
+			}},
+		{name: "callee restarts unnoticed", within: 4 * time.Second, want: calls.ErrMemberFailed,
+			disturb: func(s *gossiptest.Sim, _ *gossiptest.Cluster[*node]) {
+				s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Drop: isCall(p.Frame)} })
+				s.Faults(fault.Fault{Kind: fault.Silence, At: s.Now(), For: 300 * time.Millisecond, Nodes: []int{1}})
+			}},
+		{name: "only the connection is dead", within: 12 * time.Second, want: calls.ErrUnreachable, cancels: true,
+			disturb: func(s *gossiptest.Sim, _ *gossiptest.Cluster[*node]) {
+				s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Drop: isCall(p.Frame)} })
+			}},
+		{name: "callee stops", within: time.Second, want: calls.ErrUnreachable, cancels: true,
+			disturb: func(s *gossiptest.Sim, c *gossiptest.Cluster[*node]) { must(s, c.Stop(1)) }},
+		{name: "caller stops", within: time.Second, want: gossip.ErrStopped, cancels: true,
+			disturb: func(s *gossiptest.Sim, c *gossiptest.Cluster[*node]) { must(s, c.Stop(0)) }},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			simulate(t, func(s *gossiptest.Sim) {
+				c := newCluster(s, 3, func(_ int, cfg *gossip.Config) { cfg.Timers.Ping = 300 * time.Millisecond })
+				callee := c.App(1)
+				result := begin(context.Background(), s, c.App(0), 2)
+				tt.disturb(s, c)
+				s.RunFor(tt.within)
+				wantError(s, received(result), tt.want, true)
+				if tt.cancels && received(callee.ended) == errPending {
+					s.Error("the handler is still running")
+				}
+			})
+		})
+	}
+}
+
+// isCall reports whether frame is a frame of a call connection after its handshake.
+func isCall(frame []byte) bool {
+	var r gossippb.Request
+	return proto.Unmarshal(frame, &r) == nil && r.Call != nil
+}
+
+// Each caller gives up long before the silence would time out, and the connection is never idle for long.
+func TestImpatientCallersReplaceDeadConnection(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, nil)
+		caller := c.App(0)
+		heal := s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Drop: isCall(p.Frame)} })
+		for range 7 {
+			ctx, cancel := context.WithTimeout(s.Context(), 100*time.Millisecond)
+			_, err := echo.Call(ctx, caller, 2, "")
+			cancel()
+			wantError(s, err, context.DeadlineExceeded, true)
+			s.RunFor(2 * time.Second)
+		}
+		heal()
+		if got := caller.Stats().Dials; got != 2 {
+			s.Errorf("Dials = %d, want 2", got)
+		}
+	})
+}
+
+func TestRequestThatWaitsForDialIsWithdrawn(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, nil)
+		s.Rule(func(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Late: 100 * time.Millisecond} })
+		ctx, cancel := context.WithTimeout(s.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err := echo.Call(ctx, c.App(0), 2, "")
+		wantError(s, err, context.DeadlineExceeded, false)
+		s.RunFor(3 * time.Second)
+		if got := c.App(1).Stats(); got.Incoming != 1 || got.BytesReceived != 0 {
+			s.Errorf("the callee's stats are %+v, want a connection that has carried nothing", got)
+		}
+	})
+}
+
+func TestDialTimesOut(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, func(_ int, cfg *gossip.Config) { cfg.Timers.Dial = 2 * time.Second })
+		s.Faults(fault.Fault{Kind: fault.Firewall, At: s.Now(), For: time.Minute, Nodes: []int{1}})
+		s.RunFor(time.Millisecond)
+		result := begin(context.Background(), s, c.App(0), 2)
+		s.RunFor(2 * time.Second)
+		wantError(s, received(result), calls.ErrUnreachable, false)
+	})
+}
+
+func TestIdleConnectionsClose(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, nil)
+		// The pauses cover the moment at which the connection closes.
+		for pause := 29 * time.Second; pause <= 32*time.Second; pause += 500 * time.Millisecond {
+			_, err := echo.Call(s.Context(), c.App(0), 2, "")
+			must(s, err)
+			sent := c.App(0).Stats().BytesSent + c.App(1).Stats().BytesSent
+			s.RunFor(pause)
+			caller, callee := c.App(0).Stats(), c.App(1).Stats()
+			if pause < 30*time.Second && caller.Outgoing != 1 || pause > 31*time.Second && caller.Outgoing+callee.Incoming != 0 {
+				s.Errorf("after %v, the caller has %d connections and the callee %d", pause, caller.Outgoing, callee.Incoming)
+			}
+			if got := caller.BytesSent + callee.BytesSent - sent; got != 0 {
+				s.Errorf("the idle connection carried %d bytes", got)
+			}
+		}
+
+		_, err := echo.Call(s.Context(), c.App(0), 2, "")
+		must(s, err)
+		s.Faults(fault.Fault{Kind: fault.Pause, At: s.Now(), For: 70 * time.Second, Nodes: []int{0}})
+		s.RunFor(62 * time.Second)
+		if got := c.App(1).Stats().Incoming; got != 0 {
+			s.Errorf("the callee still has %d connections from a frozen caller", got)
+		}
+		s.RunFor(10 * time.Second)
+	})
 }

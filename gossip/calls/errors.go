@@ -23,11 +23,11 @@ var (
 	ErrUnsupported = errors.New("calls: member runs a release without calls")
 
 	// ErrDialOnly means that the member sets [gossip.Config.DialOnly]. It can make calls, but not receive them.
-	ErrDialOnly = errors.New("calls: member is dial-only")
+	ErrDialOnly = gossip.ErrDialOnly
 
 	// ErrUnreachable means that the connection to the member could not be opened, was refused or was lost. The error
 	// also wraps the cause, such as [gossip.ErrUnauthorized].
-	ErrUnreachable = errors.New("calls: member is unreachable")
+	ErrUnreachable = gossip.ErrUnreachable
 
 	// ErrNoHandler means that the member has no handler for the method.
 	ErrNoHandler = errors.New("calls: no such handler")

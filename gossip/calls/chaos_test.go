@@ -1,0 +1,146 @@
+package calls_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+)
+
+// A ticket is a request that names its intended caller and callee, and is unique for the pair.
+type ticket struct {
+	Serial   int
+	From, To gossip.NodeID
+	Work     time.Duration
+}
+
+// A ledger records what handlers and callers saw. It is outside the simulated hosts, so it survives their crashes.
+type ledger struct {
+	mu       sync.Mutex
+	handled  map[ticket]int
+	outcomes map[ticket]error
+}
+
+func (l *ledger) record(t ticket, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.outcomes[t] = err
+}
+
+// TestChaos checks at-most-once delivery. The part "calls" of .ci/full runs it with 1,000 seeds.
+func TestChaos(t *testing.T) {
+	const size, operations = 4, 150
+	punch := calls.NewMethod("punch", gossip.JSON[ticket](), gossip.JSON[ticket](), &calls.Options{MaxConcurrent: 3})
+	gossiptest.RunSeeds(t, 6, func(s *gossiptest.Sim) {
+		l := &ledger{handled: map[ticket]int{}, outcomes: map[ticket]error{}}
+		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *node {
+			g, err := gossip.New(h.Config())
+			must(s, err)
+			n := &node{Gossip: g, Endpoint: calls.On(g)}
+			must(s, punch.Handle(n, func(ctx context.Context, from calls.Caller, t ticket) (ticket, error) {
+				if t.To = cmp.Or(t.To, g.GetNodeID()); t.To != g.GetNodeID() || t.From != from.NodeID {
+					s.Errorf("%v got %+v from node %d", h, t, from.NodeID)
+				}
+				l.mu.Lock()
+				l.handled[t]++
+				l.mu.Unlock()
+				done := make(chan struct{})
+				defer h.Clock().AfterFunc(t.Work, func() { close(done) }).Stop()
+				select {
+				case <-done:
+					return t, nil
+				case <-ctx.Done():
+					return t, ctx.Err()
+				}
+			}))
+			return n
+		})
+		// Duplicate and Reorder break the contract of a transport, and still must not make a handler run twice.
+		s.Chaos(fault.Chaos{Count: 12, Max: 12 * time.Second,
+			Kinds: append(fault.DefaultKinds(), fault.Duplicate, fault.Reorder, fault.Firewall)})
+
+		var running atomic.Int64
+		rnd := s.Rand()
+		for serial := range operations {
+			t := ticket{Serial: serial, From: gossip.NodeID(1 + rnd.IntN(size)), To: gossip.NodeID(rnd.IntN(size + 1)),
+				Work: time.Duration(rnd.Int64N(int64(time.Second)))}
+			timeout := time.Duration(rnd.Int64N(int64(2 * time.Second)))
+			if rnd.IntN(2) == 0 {
+				timeout = time.Hour
+			}
+			s.At(time.Duration(rnd.Int64N(int64(22*time.Second))), func() {
+				if !c.Up(int(t.From) - 1) {
+					return
+				}
+				caller := c.App(int(t.From) - 1)
+				running.Add(1)
+				go func() {
+					defer running.Add(-1)
+					ctx, cancel := context.WithTimeout(context.Background(), timeout)
+					defer cancel()
+					if t.To != 0 {
+						got, err := punch.Call(ctx, caller, t.To, t)
+						if l.record(t, err); err == nil && got != t {
+							s.Errorf("the response to %+v is %+v", t, got)
+						}
+						return
+					}
+					q := punch.Query(ctx, caller, t, &calls.QueryOptions{Concurrency: 2})
+					for m, got := range q.Answers() {
+						if t.To = m.NodeID; got != t {
+							s.Errorf("the answer to %+v is %+v", t, got)
+						}
+						if l.record(t, nil); serial%4 == 0 {
+							break
+						}
+					}
+					if err := (*calls.QueryError)(nil); errors.As(q.Wait(), &err) {
+						for _, e := range err.Missing {
+							t.To = e.NodeID
+							l.record(t, e)
+						}
+					}
+				}()
+			})
+		}
+		s.RunFor(45 * time.Second)
+		if n := running.Load(); n != 0 {
+			s.Fatalf("%d calls have not returned", n)
+		}
+
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		succeeded, notRun, lostRequest, lostResponse := 0, 0, 0, 0
+		for t, err := range l.outcomes {
+			switch n := l.handled[t]; {
+			case err == nil && n == 1:
+				succeeded++
+			case err != nil && !calls.MayHaveRun(err) && n == 0:
+				notRun++
+			case err != nil && calls.MayHaveRun(err) && n == 0:
+				lostRequest++
+			case err != nil && calls.MayHaveRun(err) && n == 1:
+				lostResponse++
+			default:
+				s.Errorf("%+v was handled %d times, and its call returned %v", t, n, err)
+			}
+		}
+		for t := range l.handled {
+			if _, ok := l.outcomes[t]; !ok {
+				s.Errorf("%+v was handled, but its query listed the member neither as answering nor as missing", t)
+			}
+		}
+		s.Sometimes("most calls succeed", succeeded > len(l.outcomes)/2)
+		s.Sometimes("a call is known not to have run", notRun > 0)
+		s.Sometimes("a request is lost", lostRequest > 0)
+		s.Sometimes("a response is lost", lostResponse > 0)
+	})
+}

@@ -1,0 +1,218 @@
+package calls_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// slowMembers is a Querier whose member i answers after i seconds. Its last member has failed.
+type slowMembers struct {
+	size           int
+	calls, running atomic.Int64
+}
+
+func (q *slowMembers) Members() []members.Member {
+	all := make([]members.Member, q.size+1)
+	for i := range all {
+		all[i].NodeID = gossip.NodeID(i + 1)
+	}
+	all[q.size].State = members.StateFailed
+	return all
+}
+
+func (q *slowMembers) Call(ctx context.Context, to gossip.NodeID, _ string, request []byte) ([]byte, error) {
+	q.calls.Add(1)
+	q.running.Add(1)
+	defer q.running.Add(-1)
+	select {
+	case <-time.After(time.Duration(to) * time.Second):
+		return request, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// missing formats the members that err lists, with a question mark after those whose handler may have run.
+func missing(err error) string {
+	var q *calls.QueryError
+	if !errors.As(err, &q) {
+		return fmt.Sprint(err)
+	}
+	var b strings.Builder
+	for _, e := range q.Missing {
+		fmt.Fprint(&b, uint64(e.NodeID), map[bool]string{true: "? ", false: " "}[e.MayHaveRun])
+	}
+	return fmt.Sprint(b.String(), "of ", q.Members)
+}
+
+func TestQuery(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		opts      calls.QueryOptions
+		timeout   time.Duration
+		stopAfter int
+		answers   string // ID@time
+		missing   string
+		cause     error
+	}{
+		{name: "all", answers: "1@1s 2@2s 3@3s 4@4s 5@5s", missing: "<nil>"},
+		{name: "filter", opts: calls.QueryOptions{Filter: func(m members.Member) bool { return m.NodeID%2 == 0 }},
+			answers: "2@2s 4@4s", missing: "<nil>"},
+		{name: "concurrency", opts: calls.QueryOptions{Concurrency: 2},
+			answers: "1@1s 2@2s 3@4s 4@6s 5@9s", missing: "<nil>"},
+		{name: "deadline", opts: calls.QueryOptions{Concurrency: 2}, timeout: 2500 * time.Millisecond,
+			answers: "1@1s 2@2s", missing: "3? 4? 5 of 5", cause: context.DeadlineExceeded},
+		{name: "break", opts: calls.QueryOptions{Concurrency: 3}, stopAfter: 1,
+			answers: "1@1s", missing: "2? 3? 4 5 of 5", cause: calls.ErrAbandoned},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(tt.timeout, time.Hour))
+				defer cancel()
+				cluster, began := &slowMembers{size: 5}, time.Now()
+				q := echo.Query(ctx, cluster, "hi", &tt.opts)
+				var answers []string
+				for m, resp := range q.Answers() {
+					if answers = append(answers, fmt.Sprintf("%d@%v", m.NodeID, time.Since(began))); resp != "hi" {
+						t.Errorf("%v answered %q", m, resp)
+					}
+					if len(answers) == tt.stopAfter {
+						break
+					}
+				}
+				made := cluster.calls.Load()
+				if got := strings.Join(answers, " "); got != tt.answers {
+					t.Errorf("answers = %s, want %s", got, tt.answers)
+				}
+				if err := q.Wait(); missing(err) != tt.missing || !errors.Is(err, tt.cause) {
+					t.Errorf("Wait = %s (%v), want %s because of %v", missing(err), err, tt.missing, tt.cause)
+				}
+				if running, more := cluster.running.Load(), cluster.calls.Load()-made; running != 0 || more != 0 {
+					t.Errorf("%d calls outlived the loop, and Wait made %d more", running, more)
+				}
+			})
+		})
+	}
+}
+
+func TestInvalidQueryAsksNobody(t *testing.T) {
+	cluster := &slowMembers{size: 3}
+	if err := echo.Query(t.Context(), cluster, strings.Repeat("x", calls.MaxPayload), nil).Wait(); !errors.Is(err, gossip.ErrTooLarge) {
+		t.Errorf("Wait = %v, want ErrTooLarge", err)
+	}
+	if err := echo.Query(t.Context(), cluster, "", &calls.QueryOptions{Concurrency: -1}).Wait(); !errors.Is(err, gossip.ErrConfig) {
+		t.Errorf("Wait = %v, want ErrConfig", err)
+	}
+	if got := cluster.calls.Load(); got != 0 {
+		t.Errorf("%d calls were made", got)
+	}
+}
+
+func TestQuerySaysWhoDidNotAnswer(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 6, func(host int, cfg *gossip.Config) { cfg.DialOnly = host == 5 })
+		c.Crash(4)
+		s.RunFor(20 * time.Second)
+		c.Crash(3)
+		c.App(2).Unhandle("echo")
+		q := echo.Query(s.Context(), c.App(0), "", nil)
+		var names []string
+		for m := range q.Answers() {
+			names = append(names, m.Name)
+		}
+		err := q.Wait()
+		if !slices.Equal(names, []string{"n0", "n1"}) || missing(err) != "3 4 6 of 5" {
+			s.Fatalf("%v answered, and Wait = %v", names, err)
+		}
+		for i, want := range []error{calls.ErrNoHandler, calls.ErrUnreachable, calls.ErrDialOnly} {
+			wantError(s, err.(*calls.QueryError).Missing[i], want, false)
+		}
+	})
+}
+
+// The network counts the bytes, so the figures include the gossip that happens during the query.
+func TestQueryCostIsLinear(t *testing.T) {
+	perMember := map[int]uint64{}
+	for _, size := range []int{10, 40} {
+		simulate(t, func(s *gossiptest.Sim) {
+			s.SkipCheck()
+			c := newCluster(s, size, nil)
+			s.RunFor(5 * time.Second)
+			cost := func() (bytes uint64) {
+				ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
+				defer cancel()
+				for i := range size {
+					bytes -= s.Usage(i).Bytes
+				}
+				must(s, echo.Query(ctx, c.App(0), strings.Repeat("x", 98), nil).Wait()) // 100 bytes each way
+				for i := range size {
+					bytes += s.Usage(i).Bytes
+				}
+				return bytes
+			}
+			first, second := cost(), cost()
+			t.Logf("%d nodes: %d bytes, or %d with the handshakes", size, second, first)
+			if perMember[size] = second / uint64(size-1); second > 16_200 {
+				s.Errorf("a query of %d nodes cost %d bytes, want at most 16,200", size, second)
+			}
+		})
+	}
+	if small, large := perMember[10], perMember[40]; small < 200 || large > small*11/10 {
+		t.Errorf("a member costs %d bytes at 10 nodes and %d at 40, want the same", small, large)
+	}
+}
+
+// Every node calls every other one at the same instant, so each gets more connections than it allows for gossip.
+func TestCallsDoNotDisturbGossip(t *testing.T) {
+	const size = 40
+	simulate(t, func(s *gossiptest.Sim) {
+		s.SkipCheck()
+		var logged countingHandler
+		c := newCluster(s, size, func(_ int, cfg *gossip.Config) { cfg.MaxPeers, cfg.Logger = 3, slog.New(&logged) })
+		s.RunFor(30 * time.Second)
+		links := func() (all []string) {
+			for i := range size {
+				all = append(all, fmt.Sprint(c.App(i).Incoming(), c.App(i).Outgoing()))
+			}
+			return all
+		}
+		before, records := links(), logged.n.Load()
+		results := make(chan error, size)
+		for i := range size {
+			go func() { results <- echo.Query(s.Context(), c.App(i), "", nil).Wait() }()
+		}
+		s.RunFor(3 * time.Second)
+		for i := range size {
+			must(s, received(results))
+			if got := c.App(i).Stats(); got.Incoming != size-1 || got.Handled != size {
+				s.Errorf("host %d has the stats %+v", i, got)
+			}
+		}
+		s.RunFor(35 * time.Second)
+		if after := links(); !slices.Equal(after, before) || logged.n.Load() != records {
+			s.Errorf("%d records were logged, and the links changed from %v to %v", logged.n.Load()-records, before, after)
+		}
+	})
+}
+
+// A countingHandler counts the log records at level Info and above.
+type countingHandler struct{ n atomic.Int64 }
+
+func (h *countingHandler) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
+func (h *countingHandler) Handle(context.Context, slog.Record) error    { h.n.Add(1); return nil }
+func (h *countingHandler) WithAttrs([]slog.Attr) slog.Handler           { return h }
+func (h *countingHandler) WithGroup(string) slog.Handler                { return h }
