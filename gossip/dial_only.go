@@ -14,8 +14,10 @@ var errHubFull = fmt.Errorf("%w: the hub is full of dial-only nodes; "+
 	"add hubs, or raise Config.MaxDialOnlyPeers (for gossipd, --max-dial-only-peers)", ErrLimit)
 
 // maxAccepted returns the maximum number of open incoming links. It grows with the number of dial-only members, so
-// that a cluster without such members keeps the tighter bound.
-func (g *Gossip) maxAccepted() int64 { return int64(g.cfg.maxOpenLinks()) + g.dialOnlySlots.Load() }
+// that a cluster without such members keeps the tighter bound, and likewise with the use of calls.
+func (g *Gossip) maxAccepted() int64 {
+	return int64(g.cfg.maxOpenLinks()) + g.dialOnlySlots.Load() + g.callPort.handshakeSlots()
+}
 
 // evictions warns when nodes that cannot be dialed, but do not set Config.DialOnly, compete for the slots of the few
 // nodes that can be. Each one that joins then evicts another, which has no other link and must join again. An

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -28,7 +29,7 @@ const (
 	maxRefusedCalls = 64
 
 	// A dial whose connection closes before the peer's Hello is tried callDialAttempts times, after a backoff that
-	// starts at callDialBackoff. Gossip.accept closes such connections when very many arrive together.
+	// starts at callDialBackoff. A listener may close connections when very many arrive together.
 	callDialAttempts = 5
 	callDialBackoff  = 20 * time.Millisecond
 )
@@ -39,11 +40,12 @@ type callPort struct {
 	g                 *Gossip
 	loop              atomic.Pointer[loop] // nil until the node runs; may only be used in functions passed to inbox.call
 	admitted, refused atomic.Int64         // numbers of open incoming connections
+	members           atomic.Int64         // number of live descriptors
 
 	mu      sync.Mutex // guards the fields below
 	service callhook.Service
 	stopped bool
-	spawned uint64 // number of goroutines started
+	spawned map[string]uint64 // number of goroutines started under each name; see jobs.spawn
 }
 
 var _ callhook.Node = (*callPort)(nil)
@@ -63,14 +65,24 @@ func (p *callPort) attached() callhook.Service {
 	return p.service
 }
 
+// handshakeSlots returns the number of extra incoming links that the node allows for calls. Until its Hello arrives, a
+// call connection looks like a gossip link, so without a slot for each member, calls from all members together would
+// make Gossip.accept close gossip links that are in their own handshake.
+func (p *callPort) handshakeSlots() int64 {
+	if p.attached() == nil {
+		return 0
+	}
+	return min(p.members.Load(), callhook.MaxConns)
+}
+
 // stop ends all calls. Once it has returned, Run may wait for the node's goroutines, because Go starts no more.
 func (p *callPort) stop() {
-	if s := p.attached(); s != nil {
-		s.Stop()
-	}
 	p.mu.Lock()
 	p.stopped = true
 	p.mu.Unlock()
+	if s := p.attached(); s != nil {
+		s.Stop()
+	}
 }
 
 func (p *callPort) Go(name string, f func()) bool {
@@ -80,7 +92,6 @@ func (p *callPort) Go(name string, f func()) bool {
 	if p.stopped {
 		return false
 	}
-	p.spawned++
 	g.goroutines.Add(name)
 	run := func() {
 		defer g.goroutines.Done(name)
@@ -88,15 +99,19 @@ func (p *callPort) Go(name string, f func()) bool {
 	}
 	if g.sched == nil {
 		go run()
-	} else {
-		g.sched.Go(name, p.spawned, run)
+		return true
 	}
+	if p.spawned == nil {
+		p.spawned = make(map[string]uint64)
+	}
+	p.spawned[name]++
+	g.sched.Go(name, p.spawned[name], run)
 	return true
 }
 
-func (p *callPort) Gate(what string, n uint64) {
+func (p *callPort) Gate(what string, n uint64, request []byte) {
 	if p.g.sched != nil {
-		p.g.gate(fmt.Sprint("call ", what, " ", n))
+		p.g.gate(fmt.Sprintf("call %s %d %x", what, n, crc32.ChecksumIEEE(request)))
 	}
 }
 
@@ -209,7 +224,7 @@ func (p *callPort) respond(c *callhook.Conn, verdict wire.Verdict, why wire.Refu
 
 // closeLater closes conn without blocking. If the node has stopped, closing the Transport has the same effect.
 func (p *callPort) closeLater(conn transport.Link) {
-	p.Go("close call connection", func() { closeLink(conn) })
+	p.Go("abort call handshake", func() { closeLink(conn) })
 }
 
 func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*callhook.Conn, error) {
@@ -269,6 +284,8 @@ func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr)
 	if err := tasks.Guard(func() (err error) {
 		if k.conn, err = g.cfg.Transport.Dial(ctx, addr); err != nil {
 			return err
+		} else if k.conn == nil {
+			return errors.New("Transport.Dial returned neither a link nor an error")
 		}
 		stop := context.AfterFunc(ctx, func() { p.closeLater(k.conn) })
 		var raw []byte

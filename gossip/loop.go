@@ -367,6 +367,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 func (l *loop) descriptorChanged(c core.Change) {
 	id, _ := descriptorNode(c.Record.Key())
 	l.addresses.note(id, c.Kind)
+	l.g.callPort.members.Store(int64(len(l.addresses.members)))
 	l.links.noteZone(id, c)
 	l.identity.noteDescriptor(c.Record)
 	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply

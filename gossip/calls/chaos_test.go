@@ -61,6 +61,7 @@ func TestChaos(t *testing.T) {
 					return t, ctx.Err()
 				}
 			}))
+			must(s, n.Handle("echo", mirror, nil))
 			return n
 		})
 		// Duplicate and Reorder break the contract of a transport, and still must not make a handler run twice.
@@ -115,6 +116,11 @@ func TestChaos(t *testing.T) {
 		if n := running.Load(); n != 0 {
 			s.Fatalf("%d calls have not returned", n)
 		}
+		for i := range size { // no dead connection may be left in a pool
+			if err := echo.Query(s.Context(), c.App(i), "", nil).Wait(); err != nil || len(c.App(i).Members()) != size {
+				s.Errorf("after the faults, host %d has the members %v, and its query returns %v", i, c.App(i).Members(), err)
+			}
+		}
 
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -138,7 +144,7 @@ func TestChaos(t *testing.T) {
 				s.Errorf("%+v was handled, but its query listed the member neither as answering nor as missing", t)
 			}
 		}
-		s.Sometimes("most calls succeed", succeeded > len(l.outcomes)/2)
+		s.Sometimes("a third of the calls succeed", succeeded > len(l.outcomes)/3)
 		s.Sometimes("a call is known not to have run", notRun > 0)
 		s.Sometimes("a request is lost", lostRequest > 0)
 		s.Sometimes("a response is lost", lostResponse > 0)

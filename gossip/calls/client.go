@@ -74,7 +74,8 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, request []byte) ([]byte, error) {
 	k := &call{done: make(chan struct{})}
 	k.deadline, _ = ctx.Deadline()
-	e.node.Gate(method, uint64(to))
+	e.node.Gate(method, uint64(to), request)
+	serial := e.serial.Add(1)
 	if err := e.start(ctx, k, to, method, request); err != nil {
 		k.finish(nil, false, err)
 	}
@@ -82,7 +83,7 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	case <-k.done:
 	case <-ctx.Done():
 	}
-	e.node.Gate(method, uint64(to))
+	e.node.Gate("returns", serial, nil)
 
 	e.mu.Lock()
 	if !k.finished {
@@ -213,7 +214,7 @@ func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := e.newConn(to)
 	c.dialed, c.incarnation, c.stopDial = true, incarnation, cancel
-	if !e.node.Go("make calls", func() { c.dial(ctx, addr) }) {
+	if !e.node.Go("make calls", func() { c.closeAfter(func() error { return c.dial(ctx, addr) }) }) {
 		cancel()
 		return nil, gossip.ErrStopped
 	}
@@ -238,29 +239,32 @@ func (e *Endpoint) closeIdlest() bool {
 }
 
 // dial opens c and then runs it. The dial belongs to no single call, so it continues if the first caller gives up.
-func (c *conn) dial(ctx context.Context, addr transport.Addr) {
-	e := c.e
-	link, err := e.node.Dial(ctx, uint64(c.peer), addr)
-	e.mu.Lock()
-	switch {
-	case err == nil:
+func (c *conn) dial(ctx context.Context, addr transport.Addr) error {
+	link, err := c.e.node.Dial(ctx, uint64(c.peer), addr)
+	c.dialEnded(link, err)
+	if err != nil {
+		return err
+	}
+	defer closeLink(link.Link)
+	return c.run()
+}
+
+// dialEnded records the outcome of the dial. It closes c for the refusals that have errors of their own.
+func (c *conn) dialEnded(link *callhook.Conn, err error) {
+	c.e.mu.Lock()
+	defer c.e.mu.Unlock()
+	if err == nil {
 		c.link, c.incarnation = link, max(c.incarnation, link.Incarnation)
+		return
+	}
+	c.e.stats.DialsFailed++
+	switch {
 	case errors.Is(err, callhook.ErrUnsupported):
 		c.close(ErrUnsupported)
 	case errors.Is(err, callhook.ErrNoService):
 		c.close(ErrNoHandler)
 	case errors.Is(err, callhook.ErrFull):
 		c.close(fmt.Errorf("%w: %v", ErrBusy, err))
-	default:
-		c.close(unreachable(err))
-	}
-	if err != nil {
-		e.stats.DialsFailed++
-	}
-	e.mu.Unlock()
-	if err == nil {
-		defer closeLink(link.Link)
-		c.run()
 	}
 }
 

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -284,5 +286,66 @@ func TestIdleConnectionsClose(t *testing.T) {
 			s.Errorf("the callee still has %d connections from a frozen caller", got)
 		}
 		s.RunFor(10 * time.Second)
+	})
+}
+
+// A node of an earlier release publishes a descriptor without capabilities. .ci/released/run tests the real releases.
+func TestMemberOfEarlierRelease(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, nil)
+		must(s, c.App(1).AddInfoProto(gossip.MakeNodeIDKey(9), &gossip.NodeDescriptor{
+			NodeId: 9, Address: &gossippb.UnresolvedAddr{Network: "sim", Address: "n1"}}, 0))
+		s.RunFor(100 * time.Millisecond)
+		_, err := echo.Call(s.Context(), c.App(0), 9, "")
+		if wantError(s, err, calls.ErrUnsupported, false); c.App(0).Stats().Dials != 0 {
+			s.Error("the member was dialed")
+		}
+	})
+}
+
+// One node stands in for 1,025 members, by answering the handshake with each of their IDs in turn.
+func TestOutgoingConnectionsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, one, _ := pair(t)
+		e, fake := calls.On(one.Gossip), stranger(t, network)
+		var wanted atomic.Uint64
+		go func() {
+			for l, err := fake.Accept(); err == nil; l, err = fake.Accept() {
+				go func() {
+					defer l.Close()
+					if recv(t, l).GetHello().GetReason() != gossippb.Reason_FOR_CALLS {
+						return
+					}
+					r := &gossippb.Response{NodeId: wanted.Load(), Hello: hello()}
+					r.Hello.Verdict = gossippb.Verdict_ADMITTED
+					send(t, l, r)
+					for r := recv(t, l); r != nil; r = recv(t, l) {
+						if string(r.Call.Method) == "echo" {
+							send(t, l, &gossippb.Response{Call: &gossippb.Call{Id: r.Call.Id, Kind: gossippb.CallKind_CALL_OK}})
+						}
+					}
+				}()
+			}
+		}()
+		next := func() gossip.NodeID {
+			id := 100 + gossip.NodeID(e.Stats().Dials)
+			wanted.Store(uint64(id))
+			must(t, one.AddInfoProto(gossip.MakeNodeIDKey(id), &gossip.NodeDescriptor{
+				NodeId: uint64(id), Capabilities: hello().Capabilities,
+				Address: &gossippb.UnresolvedAddr{Network: fake.Addr().Network(), Address: fake.Addr().String()}}, 0))
+			synctest.Wait()
+			return id
+		}
+		_, err := e.Call(t.Context(), next(), "echo", nil)
+		must(t, err)
+		for range 1024 { // the last of these calls replaces the idle connection
+			go e.Call(t.Context(), next(), "hang", nil)
+			synctest.Wait()
+		}
+		_, err = e.Call(t.Context(), next(), "echo", nil)
+		wantError(t, err, calls.ErrBusy, false)
+		if got := e.Stats(); got.Outgoing != 1024 || got.Dials != 1025 || got.Failed != 1 {
+			t.Errorf("Stats = %+v, want 1,024 connections after 1,025 dials, and one failure", got)
+		}
 	})
 }

@@ -171,12 +171,11 @@ func (c *conn) close(err error) {
 func closeLink(l transport.Link) { _ = tasks.Guard(l.Close) }
 
 // run starts the writer, and reads frames until c closes.
-func (c *conn) run() {
+func (c *conn) run() error {
 	if !c.e.node.Go("write calls", func() { c.closeAfter(c.write) }) {
-		c.closeAfter(func() error { return gossip.ErrStopped })
-		return
+		return gossip.ErrStopped
 	}
-	c.closeAfter(c.read)
+	return c.read()
 }
 
 // closeAfter runs f, which uses the Transport, and closes c however f ends.

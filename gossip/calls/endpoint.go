@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -32,6 +33,8 @@ type Endpoint struct {
 	g    *gossip.Gossip
 	node callhook.Node
 
+	serial atomic.Uint64 // numbers calls and jobs, so that a simulation can order their goroutines
+
 	mu       sync.Mutex // guards the fields below, and the mutable fields of every conn, call, handler and job
 	stopped  bool
 	handlers map[string]*handler
@@ -50,14 +53,19 @@ func On(g *gossip.Gossip) *Endpoint {
 	return e.node.Attach(service{e}).(service).e
 }
 
-// Members returns the members that are alive or suspect, including the local node, sorted by ID. The caller may modify
-// the returned slice.
+// Members returns the members that are alive or suspect, including the local node, sorted by ID. The list is complete
+// once [gossip.Gossip.WaitJoined] has returned. The caller may modify the returned slice.
 func (e *Endpoint) Members() []members.Member {
 	view, _ := members.New(e.g, nil) // fails only for a nil node
-	// A View that is not running does not know when a suspicion arrived, but the node does.
-	return slices.DeleteFunc(view.Members(), func(m members.Member) bool {
-		return e.node.Incarnation(uint64(m.NodeID)) == 0
-	})
+	var living []members.Member
+	for _, m := range view.Members() {
+		// A View that is not running does not know when a suspicion arrived, so the node decides who has failed.
+		if e.node.Incarnation(uint64(m.NodeID)) != 0 {
+			m.State = min(m.State, members.StateSuspect)
+			living = append(living, m)
+		}
+	}
+	return living
 }
 
 // service implements callhook.Service, whose methods are not for applications.
@@ -74,7 +82,7 @@ func (s service) Serve(link *callhook.Conn) {
 	}
 	e.mu.Unlock()
 	if !stopped {
-		c.run()
+		c.closeAfter(c.run)
 	}
 }
 

@@ -4,12 +4,14 @@ package calls_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
@@ -178,6 +180,49 @@ func TestIncomingConnectionsAreBounded(t *testing.T) {
 	})
 }
 
+func TestOnlyHandshakeIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, one, two := pair(t)
+		var hellos, requests atomic.Int64
+		impersonate(t, network, two, func(l transport.Link, admitted *gossippb.Response) {
+			if hellos.Add(1) > 2 {
+				send(t, l, admitted)
+				recv(t, l)
+				requests.Add(1)
+			}
+		})
+		_, err := echo.Call(t.Context(), calls.On(one.Gossip), two.GetNodeID(), "")
+		wantError(t, err, calls.ErrUnreachable, true)
+		time.Sleep(time.Minute)
+		if hellos.Load() != 3 || requests.Load() != 1 {
+			t.Errorf("the member got %d Hellos and %d requests, want 3 and 1", hellos.Load(), requests.Load())
+		}
+	})
+}
+
+// impersonate makes n advertise an address at which serve handles each call connection. The second argument of serve is
+// the Hello with which n would admit the connection.
+func impersonate(t *testing.T, network *gossiptest.Network, n *gossiptest.Node, serve func(transport.Link, *gossippb.Response)) {
+	fake := stranger(t, network)
+	must(t, n.SetNodeDescriptor(&gossip.NodeDescriptor{
+		Address: &gossippb.UnresolvedAddr{Network: fake.Addr().Network(), Address: fake.Addr().String()}}))
+	time.Sleep(time.Second)
+	go func() {
+		for {
+			l, err := fake.Accept()
+			if err != nil {
+				return
+			}
+			if recv(t, l).GetHello().GetReason() == gossippb.Reason_FOR_CALLS {
+				r := &gossippb.Response{NodeId: uint64(n.GetNodeID()), Hello: hello()}
+				r.Hello.Verdict = gossippb.Verdict_ADMITTED
+				serve(l, r)
+			}
+			l.Close()
+		}
+	}()
+}
+
 // In these cases, the address in a member's descriptor leads to something other than that member.
 func TestCallerChecksHello(t *testing.T) {
 	for _, tt := range []struct {
@@ -196,31 +241,67 @@ func TestCallerChecksHello(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network, one, two := pair(t)
-				fake := stranger(t, network)
-				must(t, two.SetNodeDescriptor(&gossip.NodeDescriptor{
-					Address: &gossippb.UnresolvedAddr{Network: fake.Addr().Network(), Address: fake.Addr().String()}}))
-				time.Sleep(time.Second)
-				go func() {
-					for {
-						l, err := fake.Accept()
-						if err != nil {
-							return
-						}
-						if recv(t, l).GetHello().GetReason() == gossippb.Reason_FOR_CALLS {
-							r := &gossippb.Response{NodeId: uint64(two.GetNodeID()), Hello: hello()}
-							r.Hello.Verdict = gossippb.Verdict_ADMITTED
-							tt.change(r)
-							send(t, l, r)
-							if got := recv(t, l); got != nil {
-								t.Errorf("the caller sent %v", got)
-							}
-						}
-						l.Close()
+				impersonate(t, network, two, func(l transport.Link, r *gossippb.Response) {
+					tt.change(r)
+					send(t, l, r)
+					if got := recv(t, l); got != nil {
+						t.Errorf("the caller sent %v", got)
 					}
-				}()
+				})
 				_, err := echo.Call(t.Context(), calls.On(one.Gossip), two.GetNodeID(), "")
 				wantError(t, err, tt.want, false)
 			})
+		})
+	}
+}
+
+// namedTransport authenticates every peer under a name that the test can change.
+type namedTransport struct {
+	transport.Transport
+	name *atomic.Value
+}
+
+type namedLink struct {
+	transport.Link
+	name string
+}
+
+func (l namedLink) Names() []string { return []string{l.name} }
+
+func (t namedTransport) named(l transport.Link, err error) (transport.Link, error) {
+	if err != nil {
+		return nil, err
+	}
+	return namedLink{l, t.name.Load().(string)}, nil
+}
+
+func (t namedTransport) Accept() (transport.Link, error) { return t.named(t.Transport.Accept()) }
+
+func (t namedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	return t.named(t.Transport.Dial(ctx, to))
+}
+
+func TestAdmissionAppliesInBothDirections(t *testing.T) {
+	for name, want := range map[string]error{"outsider": gossip.ErrNotMember, "node-b": gossip.ErrWrongNodeID} {
+		synctest.Test(t, func(t *testing.T) {
+			network := gossiptest.NewNetwork(clock.System(), nil)
+			other := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network})
+			var presented atomic.Value
+			presented.Store("node-a")
+			strict := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network, Configure: func(cfg *gossip.Config) {
+				cfg.Transport = namedTransport{cfg.Transport, &presented}
+				cfg.Admission = gossip.Admission{Names: []string{"node-*"}, NodeID: func(name string) gossip.NodeID {
+					return map[string]gossip.NodeID{"node-a": other.GetNodeID(), "node-b": 99}[name]
+				}}
+			}})
+			time.Sleep(time.Second)
+			presented.Store(name) // the gossip link stays open
+			must(t, calls.On(other.Gossip).Handle("echo", mirror, nil))
+			must(t, calls.On(strict.Gossip).Handle("echo", mirror, nil))
+			_, err := echo.Call(t.Context(), calls.On(other.Gossip), strict.GetNodeID(), "")
+			wantError(t, err, want, false)
+			_, err = echo.Call(t.Context(), calls.On(strict.Gossip), other.GetNodeID(), "")
+			wantError(t, err, want, false)
 		})
 	}
 }

@@ -32,7 +32,8 @@ type Query[Resp any] struct {
 }
 
 // Query returns a query that calls m on each living member, including the local node and members that are suspected of
-// having failed. Members that have failed or left when the query starts are neither asked nor reported as missing.
+// having failed. Members that have failed or left when the query starts are neither asked nor reported as missing,
+// and neither are those that a node which is still joining has yet to learn of.
 //
 //	q := has.Query(ctx, e, "user:7", nil)
 //	for member, found := range q.Answers() {

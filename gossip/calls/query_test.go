@@ -191,15 +191,22 @@ func TestCallsDoNotDisturbGossip(t *testing.T) {
 			return all
 		}
 		before, records := links(), logged.n.Load()
+		// The delay makes all connections wait for their Hello together, while they still look like gossip links.
+		restore := s.Rule(func(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Late: 20 * time.Millisecond} })
 		results := make(chan error, size)
 		for i := range size {
 			go func() { results <- echo.Query(s.Context(), c.App(i), "", nil).Wait() }()
 		}
+		s.RunFor(100 * time.Millisecond)
+		restore()
 		s.RunFor(3 * time.Second)
 		for i := range size {
 			must(s, received(results))
 			if got := c.App(i).Stats(); got.Incoming != size-1 || got.Handled != size {
 				s.Errorf("host %d has the stats %+v", i, got)
+			}
+			if got := c.App(i).Gossip.Stats().AcceptsDropped; got != 0 {
+				s.Errorf("host %d closed %d connections during their handshake", i, got)
 			}
 		}
 		s.RunFor(35 * time.Second)

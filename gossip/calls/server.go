@@ -164,12 +164,12 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 	}
 	var kind wire.CallKind
 	var payload []byte
-	panicked := tasks.ErrGoexit
+	serial, panicked := e.serial.Add(1), tasks.ErrGoexit
 	defer func() {
 		// A handler that fails because the deadline has passed is racing with the caller's own timer. Leave the call
 		// to that timer, so that the caller always gets the error of its context.
 		late := kind == wire.CallFailed && ctx.Err() == context.DeadlineExceeded
-		e.node.Gate(h.goroutine, uint64(from.NodeID))
+		e.node.Gate("responds", serial, nil)
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil
 			e.node.LogError("call handler panicked", m.Method, uint64(from.NodeID), panicked)

@@ -9,7 +9,8 @@
 //
 // For each earlier release, mixed also checks that the current build can read the whole store of that release,
 // that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
-// values and bursts of writes, and that the release can be the hub of a dial-only node.
+// values and bursts of writes, that the release can be the hub of a dial-only node, and that a call to it fails
+// with the right error.
 //
 // A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -65,6 +66,9 @@ func run(builds []string) error {
 		}
 		scenarios[fmt.Sprint("bulk with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.bulk(released, current, step)
+		}
+		scenarios[fmt.Sprint("calls with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.calls(released, current, step)
 		}
 		scenarios[fmt.Sprint("dial-only with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.dialOnly(released, current, step)

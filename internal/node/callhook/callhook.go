@@ -50,8 +50,8 @@ type Node interface {
 	Go(name string, f func()) bool
 
 	// Gate lets a simulation order goroutines that became runnable together; see simhook.Scheduler. The arguments
-	// identify the caller. Outside a simulation, Gate does nothing.
-	Gate(what string, n uint64)
+	// should differ between such goroutines. Outside a simulation, Gate does nothing.
+	Gate(what string, n uint64, request []byte)
 
 	// LogError logs a problem with a call of the given method by the given peer.
 	LogError(text, method string, peer uint64, err error)
@@ -62,7 +62,8 @@ type Service interface {
 	// Serve handles an incoming connection until it closes. The node then closes c.Link.
 	Serve(c *Conn)
 
-	// Stop is called when the node stops. It must end all calls, and must not block.
+	// Stop is called when the node stops. It must end all calls, and must not block. The node then closes its
+	// Transport, and with it every link.
 	Stop()
 }
 

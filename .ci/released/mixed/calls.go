@@ -1,0 +1,50 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport/grpctransport"
+)
+
+// calls joins a node of an earlier release and a current one from this process, and queries the cluster. The earlier
+// release must be reported as such without being dialed. The current node, which registers no handler, must respond.
+func (c *cluster) calls(released, current string, step func(string, ...any)) (err error) {
+	if err := errors.Join(c.start(1, released), c.start(2, current), c.write(2, "first", 1), c.agree()); err != nil {
+		return err
+	}
+	seed, err := resolver.Parse("tcp=" + c.nodes[1].addr)
+	if err != nil {
+		return err
+	}
+	t, err := grpctransport.Listen("127.0.0.1:0", nil)
+	if err != nil {
+		return err
+	}
+	g, err := gossip.New(gossip.Config{ClusterID: "released", NodeID: 3, Transport: t, Resolvers: []resolver.Resolver{seed}})
+	if err != nil {
+		return errors.Join(err, t.Close())
+	}
+	stop := g.Start(c.ctx)
+	defer func() { err = errors.Join(err, stop()) }()
+	e := calls.On(g)
+	for len(e.Members()) < 3 {
+		if c.ctx.Err() != nil {
+			return fmt.Errorf("the members are %v: %w", e.Members(), c.ctx.Err())
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+
+	err = calls.NewMethod("ping", calls.Bytes(), calls.Bytes(), nil).Query(c.ctx, e, nil, nil).Wait()
+	var q *calls.QueryError
+	if !errors.As(err, &q) || len(q.Missing) != 3 || e.Stats().Dials != 1 ||
+		!errors.Is(q.Missing[0], calls.ErrUnsupported) || !errors.Is(q.Missing[1], calls.ErrNoHandler) {
+		return fmt.Errorf("the query took %d dials and returned: %v", e.Stats().Dials, err)
+	}
+	step("%v", q.Missing[0])
+	return errors.Join(c.stop(1, false), c.stop(2, false))
+}
