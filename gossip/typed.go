@@ -272,6 +272,12 @@ type Codec[T any] struct {
 	Decode func([]byte) (T, error) // errors and panics are returned wrapped in a DecodeError
 }
 
+// Bytes returns a Codec that passes bytes through unchanged, without copying them.
+func Bytes() Codec[[]byte] {
+	same := func(b []byte) ([]byte, error) { return b, nil }
+	return Codec[[]byte]{Encode: same, Decode: same}
+}
+
 // JSON returns a Codec that encodes values of type T with [encoding/json].
 func JSON[T any]() Codec[T] {
 	return Codec[T]{

@@ -44,7 +44,7 @@ func TestChaos(t *testing.T) {
 		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *node {
 			g, err := gossip.New(h.Config())
 			must(s, err)
-			n := &node{Gossip: g, Endpoint: calls.On(g)}
+			n := &node{Gossip: g, Endpoint: calls.For(g)}
 			must(s, punch.Handle(n, func(ctx context.Context, from calls.Caller, t ticket) (ticket, error) {
 				if t.To = cmp.Or(t.To, g.GetNodeID()); t.To != g.GetNodeID() || t.From != from.NodeID {
 					s.Errorf("%v got %+v from node %d", h, t, from.NodeID)

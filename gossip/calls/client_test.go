@@ -307,7 +307,7 @@ func TestMemberOfEarlierRelease(t *testing.T) {
 func TestOutgoingConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, one, _ := pair(t)
-		e, fake := calls.On(one.Gossip), stranger(t, network)
+		e, fake := calls.For(one.Gossip), stranger(t, network)
 		var wanted atomic.Uint64
 		go func() {
 			for l, err := fake.Accept(); err == nil; l, err = fake.Accept() {

@@ -4,7 +4,7 @@
 //
 //	var has = calls.NewMethod("cache.has", gossip.JSON[string](), gossip.JSON[bool](), nil)
 //
-//	e := calls.On(g)
+//	e := calls.For(g)
 //	err := has.Handle(e, func(ctx context.Context, from calls.Caller, key string) (bool, error) { … })
 //	found, err := has.Call(ctx, e, id, "user:7")
 //

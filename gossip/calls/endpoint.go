@@ -27,7 +27,7 @@ const (
 	MaxPending = 512
 )
 
-// An Endpoint makes and handles the calls of one node. Get it with [On]. It is safe for concurrent use, and need not be
+// An Endpoint makes and handles the calls of one node. Get it with [For]. It is safe for concurrent use, and need not be
 // closed: it stops with its node.
 type Endpoint struct {
 	g    *gossip.Gossip
@@ -45,9 +45,9 @@ type Endpoint struct {
 	stats    Stats
 }
 
-// On returns the Endpoint of the node g, which is the same each time. It may be called before, during and after Run,
+// For returns the Endpoint of the node g, which is the same each time. It may be called before, during and after Run,
 // and starts no goroutine.
-func On(g *gossip.Gossip) *Endpoint {
+func For(g *gossip.Gossip) *Endpoint {
 	e := &Endpoint{g: g, node: callhook.Of(g), handlers: map[string]*handler{},
 		outgoing: map[gossip.NodeID]*conn{}, local: map[*job]struct{}{}}
 	return e.node.Attach(service{e}).(service).e

@@ -47,7 +47,7 @@ var (
 
 // An Error describes a call that failed.
 type Error struct {
-	Method string
+	Method string        // the name of the method
 	NodeID gossip.NodeID // the member that was called
 	Name   string        // the name of that member, if it is known
 

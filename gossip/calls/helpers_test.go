@@ -46,7 +46,7 @@ func newCluster(s *gossiptest.Sim, size int, configure func(host int, cfg *gossi
 		}
 		g, err := gossip.New(cfg)
 		must(s, err)
-		n := &node{g, calls.On(g), make(chan error, 1)}
+		n := &node{g, calls.For(g), make(chan error, 1)}
 		must(s, echo.Handle(n, func(_ context.Context, _ calls.Caller, req string) (string, error) { return req, nil }))
 		must(s, wait.Handle(n, func(ctx context.Context, _ calls.Caller, _ string) (string, error) {
 			<-ctx.Done()

@@ -31,12 +31,6 @@ func NewMethod[Req, Resp any](
 	return m
 }
 
-// Bytes returns a codec that passes bytes through unchanged.
-func Bytes() gossip.Codec[[]byte] {
-	same := func(b []byte) ([]byte, error) { return b, nil }
-	return gossip.Codec[[]byte]{Encode: same, Decode: same}
-}
-
 // String returns the method's name.
 func (m Method[Req, Resp]) String() string { return m.name }
 

@@ -70,7 +70,7 @@ func request(id uint64, method string) *gossippb.Request {
 func TestCalleeChecksHello(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, n, _ := pair(t)
-		e, from := calls.On(n.Gossip), stranger(t, network)
+		e, from := calls.For(n.Gossip), stranger(t, network)
 		must(t, e.Handle("echo", mirror, nil))
 		must(t, n.Bar(66, "stolen"))
 		synctest.Wait()
@@ -105,7 +105,7 @@ func TestCalleeChecksHello(t *testing.T) {
 func TestBanClosesOpenConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, n, _ := pair(t)
-		e, from := calls.On(n.Gossip), stranger(t, network)
+		e, from := calls.For(n.Gossip), stranger(t, network)
 		must(t, e.Handle("echo", mirror, nil))
 		active, _ := connect(t, from, n, 9, hello())
 		connect(t, from, n, 9, hello())
@@ -139,7 +139,7 @@ func TestMisbehavingCallerIsDisconnected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network, n, _ := pair(t)
-				e := calls.On(n.Gossip)
+				e := calls.For(n.Gossip)
 				must(t, e.Handle("wait", func(ctx context.Context, _ calls.Caller, _ []byte) ([]byte, error) {
 					<-ctx.Done()
 					return nil, nil
@@ -159,13 +159,13 @@ func TestMisbehavingCallerIsDisconnected(t *testing.T) {
 func TestIncomingConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, n, other := pair(t)
-		e, from := calls.On(n.Gossip), stranger(t, network)
+		e, from := calls.For(n.Gossip), stranger(t, network)
 		must(t, e.Handle("echo", mirror, nil))
 		var last transport.Link
 		for id := range uint64(1024) {
 			last, _ = connect(t, from, n, 100+id, hello())
 		}
-		_, err := echo.Call(t.Context(), calls.On(other.Gossip), n.GetNodeID(), "")
+		_, err := echo.Call(t.Context(), calls.For(other.Gossip), n.GetNodeID(), "")
 		wantError(t, err, calls.ErrBusy, false)
 
 		late := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network})
@@ -175,7 +175,7 @@ func TestIncomingConnectionsAreBounded(t *testing.T) {
 		}
 		last.Close()
 		synctest.Wait()
-		_, err = echo.Call(t.Context(), calls.On(late.Gossip), n.GetNodeID(), "")
+		_, err = echo.Call(t.Context(), calls.For(late.Gossip), n.GetNodeID(), "")
 		must(t, err)
 	})
 }
@@ -191,7 +191,7 @@ func TestOnlyHandshakeIsRetried(t *testing.T) {
 				requests.Add(1)
 			}
 		})
-		_, err := echo.Call(t.Context(), calls.On(one.Gossip), two.GetNodeID(), "")
+		_, err := echo.Call(t.Context(), calls.For(one.Gossip), two.GetNodeID(), "")
 		wantError(t, err, calls.ErrUnreachable, true)
 		time.Sleep(time.Minute)
 		if hellos.Load() != 3 || requests.Load() != 1 {
@@ -248,7 +248,7 @@ func TestCallerChecksHello(t *testing.T) {
 						t.Errorf("the caller sent %v", got)
 					}
 				})
-				_, err := echo.Call(t.Context(), calls.On(one.Gossip), two.GetNodeID(), "")
+				_, err := echo.Call(t.Context(), calls.For(one.Gossip), two.GetNodeID(), "")
 				wantError(t, err, tt.want, false)
 			})
 		})
@@ -296,11 +296,11 @@ func TestAdmissionAppliesInBothDirections(t *testing.T) {
 			}})
 			time.Sleep(time.Second)
 			presented.Store(name) // the gossip link stays open
-			must(t, calls.On(other.Gossip).Handle("echo", mirror, nil))
-			must(t, calls.On(strict.Gossip).Handle("echo", mirror, nil))
-			_, err := echo.Call(t.Context(), calls.On(other.Gossip), strict.GetNodeID(), "")
+			must(t, calls.For(other.Gossip).Handle("echo", mirror, nil))
+			must(t, calls.For(strict.Gossip).Handle("echo", mirror, nil))
+			_, err := echo.Call(t.Context(), calls.For(other.Gossip), strict.GetNodeID(), "")
 			wantError(t, err, want, false)
-			_, err = echo.Call(t.Context(), calls.On(strict.Gossip), other.GetNodeID(), "")
+			_, err = echo.Call(t.Context(), calls.For(strict.Gossip), other.GetNodeID(), "")
 			wantError(t, err, want, false)
 		})
 	}

@@ -51,7 +51,7 @@ func (m Method[Req, Resp]) Query(ctx context.Context, q Querier, req Req, opts *
 	if err != nil {
 		return &Query[Resp]{err: fmt.Errorf("query %.*q: %w", MaxName, m.name, err)}
 	}
-	request = slices.Clone(request) // with the codec Bytes, it is the caller's slice
+	request = slices.Clone(request) // with the codec gossip.Bytes, it is the caller's slice
 	return &Query[Resp]{run: func(yield func(members.Member, Resp) bool) error {
 		to := slices.DeleteFunc(q.Members(), func(m members.Member) bool {
 			return m.State == members.StateFailed || m.State == members.StateLeft || o.Filter != nil && !o.Filter(m)

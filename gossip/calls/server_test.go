@@ -28,7 +28,7 @@ func pair(t *testing.T) (network *gossiptest.Network, one, two *gossiptest.Node)
 func mirror(_ context.Context, _ calls.Caller, request []byte) ([]byte, error) { return request, nil }
 
 func TestHandleChecksArguments(t *testing.T) {
-	e := calls.On(gossiptest.NewNode(t, nil).Gossip)
+	e := calls.For(gossiptest.NewNode(t, nil).Gossip)
 	must(t, e.Handle("taken", mirror, nil))
 	for name, err := range map[string]error{
 		"taken":       e.Handle("taken", mirror, nil),
@@ -49,11 +49,11 @@ func TestHandleChecksArguments(t *testing.T) {
 func TestNodeThatNeverUsedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, one, two := pair(t)
-		_, err := echo.Call(t.Context(), calls.On(one.Gossip), two.GetNodeID(), "")
+		_, err := echo.Call(t.Context(), calls.For(one.Gossip), two.GetNodeID(), "")
 		wantError(t, err, calls.ErrNoHandler, false)
 
-		must(t, calls.On(two.Gossip).Handle("echo", mirror, nil))
-		_, err = echo.Call(t.Context(), calls.On(one.Gossip), two.GetNodeID(), "")
+		must(t, calls.For(two.Gossip).Handle("echo", mirror, nil))
+		_, err = echo.Call(t.Context(), calls.For(one.Gossip), two.GetNodeID(), "")
 		must(t, err)
 	})
 }
@@ -61,7 +61,7 @@ func TestNodeThatNeverUsedCalls(t *testing.T) {
 func TestStoppedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, one, two := pair(t)
-		e := calls.On(one.Gossip)
+		e := calls.For(one.Gossip)
 		must(t, e.Handle("wait", func(ctx context.Context, _ calls.Caller, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, nil
@@ -73,7 +73,7 @@ func TestStoppedNode(t *testing.T) {
 		wantError(t, <-result, gossip.ErrStopped, true)
 
 		must(t, two.Stop())
-		for _, e := range []*calls.Endpoint{e, calls.On(two.Gossip)} {
+		for _, e := range []*calls.Endpoint{e, calls.For(two.Gossip)} {
 			_, err := echo.Call(t.Context(), e, two.GetNodeID(), "")
 			wantError(t, err, gossip.ErrStopped, false)
 		}
@@ -83,7 +83,7 @@ func TestStoppedNode(t *testing.T) {
 func TestHungHandlerAffectsNothingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, one, two := pair(t)
-		caller, callee, id := calls.On(one.Gossip), calls.On(two.Gossip), two.GetNodeID()
+		caller, callee, id := calls.For(one.Gossip), calls.For(two.Gossip), two.GetNodeID()
 		release := make(chan struct{})
 		defer close(release)
 		hang := func(context.Context, calls.Caller, []byte) ([]byte, error) { <-release; return nil, nil }
@@ -130,7 +130,7 @@ func TestHungHandlerAffectsNothingElse(t *testing.T) {
 func TestUnknownNamesAllocateNothingLasting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, one, two := pair(t)
-		caller, callee := calls.On(one.Gossip), calls.On(two.Gossip)
+		caller, callee := calls.For(one.Gossip), calls.For(two.Gossip)
 		heapAfter := func(from, to int) int64 {
 			for i := from; i < to; i++ {
 				_, err := caller.Call(t.Context(), two.GetNodeID(), fmt.Sprintf("%0128d", i), nil)

@@ -31,7 +31,7 @@ func (c *cluster) calls(released, current string, step func(string, ...any)) (er
 	}
 	stop := g.Start(c.ctx)
 	defer func() { err = errors.Join(err, stop()) }()
-	e := calls.On(g)
+	e := calls.For(g)
 	for len(e.Members()) < 3 {
 		if c.ctx.Err() != nil {
 			return fmt.Errorf("the members are %v: %w", e.Members(), c.ctx.Err())
@@ -39,7 +39,7 @@ func (c *cluster) calls(released, current string, step func(string, ...any)) (er
 		time.Sleep(10 * time.Millisecond)
 	}
 
-	err = calls.NewMethod("ping", calls.Bytes(), calls.Bytes(), nil).Query(c.ctx, e, nil, nil).Wait()
+	err = calls.NewMethod("ping", gossip.Bytes(), gossip.Bytes(), nil).Query(c.ctx, e, nil, nil).Wait()
 	var q *calls.QueryError
 	if !errors.As(err, &q) || len(q.Missing) != 3 || e.Stats().Dials != 1 ||
 		!errors.Is(q.Missing[0], calls.ErrUnsupported) || !errors.Is(q.Missing[1], calls.ErrNoHandler) {

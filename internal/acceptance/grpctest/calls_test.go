@@ -79,8 +79,8 @@ func TestCallsOverSockets(t *testing.T) {
 				return n
 			}
 			one := start("one")
-			caller := calls.On(start("two").Gossip)
-			if err := calls.On(one.Gossip).Handle("echo", func(_ context.Context, from calls.Caller, req []byte) ([]byte, error) {
+			caller := calls.For(start("two").Gossip)
+			if err := calls.For(one.Gossip).Handle("echo", func(_ context.Context, from calls.Caller, req []byte) ([]byte, error) {
 				if from.NodeID != gossip.MakeNodeID("two") || tt.identities != "" && fmt.Sprint(from.Identities) != tt.identities {
 					return nil, fmt.Errorf("the caller is %+v", from)
 				}

@@ -1,0 +1,107 @@
+package calls_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/members"
+)
+
+// start starts a node that joins the given nodes.
+func start(name string, join ...*grapevine.Node) *grapevine.Node {
+	cfg := grapevine.Config{Cluster: "demo", Name: name, Listen: "127.0.0.1:0"}
+	for _, n := range join {
+		cfg.Seeds = append(cfg.Seeds, n.Addr())
+	}
+	node, err := grapevine.Start(context.Background(), cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return node
+}
+
+// This example asks all members who has a key in its cache.
+func Example() {
+	has := calls.NewMethod("cache.has", gossip.JSON[string](), gossip.JSON[bool](), nil)
+	serve := func(node *grapevine.Node, cache *sync.Map) error {
+		return has.Handle(calls.For(node.Gossip), func(_ context.Context, _ calls.Caller, key string) (bool, error) {
+			_, found := cache.Load(key)
+			return found, nil
+		})
+	}
+	whoHas := func(ctx context.Context, node *grapevine.Node, key string) error {
+		q := has.Query(ctx, calls.For(node.Gossip), key, nil)
+		for member, found := range q.Answers() {
+			fmt.Println(member.Name, found)
+		}
+		return q.Wait() // says who did not answer, and why
+	}
+
+	one := start("one")
+	defer one.Close()
+	two := start("two", one)
+	defer two.Close()
+	var warm, cold sync.Map
+	warm.Store("user:7", "Ada")
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := errors.Join(serve(one, &warm), serve(two, &cold), whoHas(ctx, two, "user:7")); err != nil {
+		log.Fatal(err)
+	}
+	// Unordered output:
+	// one true
+	// two false
+}
+
+func ExampleMethod_Call() {
+	one := start("one")
+	defer one.Close()
+	node := start("two", one)
+	defer node.Close()
+	ctx, owner := context.Background(), one.GetNodeID()
+
+	reserve := calls.NewMethod("seats.reserve", gossip.JSON[int](), gossip.JSON[string](), nil)
+	err := reserve.Handle(calls.For(one.Gossip), func(_ context.Context, from calls.Caller, seats int) (string, error) {
+		return fmt.Sprint(seats, " seats for ", from.Name), nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	booking, err := reserve.Call(ctx, calls.For(node.Gossip), owner, 2)
+	switch {
+	case err == nil:
+		fmt.Println(booking)
+	case calls.MayHaveRun(err):
+		fmt.Println("check before trying again:", err)
+	default:
+		fmt.Println("safe to try again:", err)
+	}
+	// Output: 2 seats for two
+}
+
+// This example flushes the cache of every member but the local node, and lists the members that did not confirm it.
+func ExampleQuery_Wait() {
+	one := start("one") // has no handler
+	defer one.Close()
+	node := start("two", one)
+	defer node.Close()
+	ctx := context.Background()
+	flush := calls.NewMethod("cache.flush", gossip.Bytes(), gossip.Bytes(), nil)
+
+	others := &calls.QueryOptions{Filter: func(m members.Member) bool { return m.NodeID != node.GetNodeID() }}
+	var incomplete *calls.QueryError
+	if err := flush.Query(ctx, calls.For(node.Gossip), nil, others).Wait(); errors.As(err, &incomplete) {
+		for _, missing := range incomplete.Missing {
+			fmt.Println(missing.Name, missing.Err)
+		}
+	}
+	// Output: one calls: no such handler
+}
