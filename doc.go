@@ -10,12 +10,15 @@
 //
 // When [Start] returns, the node has the cluster's entries and members. Write with [gossip.Gossip.Put] and
 // [gossip.Gossip.Delete], read with [gossip.Gossip.GetInfo] and [gossip.Gossip.Infos], follow changes with
-// [gossip.Gossip.Watch], and list the cluster with [Node.Members].
+// [gossip.Gossip.Watch], and list the cluster with [Node.Members]. To send a request to one member or to all, pass
+// the Node to a [calls.Method], and to announce an event, to an [events.Topic].
 //
 // This package is a thin layer over the following ones, and does not link gRPC:
 //
 //   - [github.com/grapevine-go/grapevine/gossip] implements the node, and provides typed keys.
 //   - [github.com/grapevine-go/grapevine/gossip/members] reports which nodes are alive, suspect, failed or gone.
+//   - [github.com/grapevine-go/grapevine/gossip/calls] sends requests to members, and returns their responses.
+//   - [github.com/grapevine-go/grapevine/gossip/events] broadcasts events, and reports those that were missed.
 //   - [github.com/grapevine-go/grapevine/transport/streamtransport] connects nodes over TCP or TLS.
 //   - [github.com/grapevine-go/grapevine/resolver] discovers other nodes through DNS, files or HTTP.
 //

@@ -50,7 +50,7 @@ func TestImports(t *testing.T) {
 			name:  "the root package imports gRPC",
 			files: tree{"m.go": "package m\n\nimport _ \"example.com/m/transport/grpctransport\"\n"},
 			want: []string{`m.go:3: package . must not import transport/grpctransport: allowed packages of this module are ["transport" "resolver" "clock" "storage" ` +
-				`"gossip" "gossip/members" "internal/platform/endpoint" "storage/filestore" "transport/streamtransport"]`},
+				`"gossip" "gossip/calls" "gossip/events" "gossip/members" "internal/platform/endpoint" "storage/filestore" "transport/streamtransport"]`},
 		},
 		{
 			name:  "gossip imports an implementation",

@@ -6,7 +6,7 @@ func Rules() []Rule {
 	plugins := []string{"transport", "resolver", "clock", "storage"}
 	return []Rule{
 		// The root package assembles a node from the public packages. It must not link gRPC or the test kit.
-		{Package: ".", Module: join(plugins, "gossip", "gossip/members", "internal/platform/endpoint", "storage/filestore", "transport/streamtransport")},
+		{Package: ".", Module: join(plugins, "gossip", "gossip/calls", "gossip/events", "gossip/members", "internal/platform/endpoint", "storage/filestore", "transport/streamtransport")},
 
 		// The protocol. It performs no I/O, takes no locks and never reads the clock.
 		{Package: "internal/wire", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/protobuf/encoding/protowire"}, Std: pureStd, Pure: true},
@@ -74,8 +74,8 @@ func Rules() []Rule {
 		{Package: "gossip/events", Module: []string{"clock", "gossip", "internal/node/eventhook", "internal/node/tasks"}},
 		{Package: "gossip/counter", Module: []string{"gossip"}},
 		{Package: "gossip/grpcresolver", Module: []string{"gossip"}, Libs: []string{"google.golang.org/grpc"}},
-		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/gossippb", "gossip/members", "internal/syskeys", "transport"}},
-		{Package: "gossip/metrics", Module: []string{"gossip", "gossip/members", "transport"}, Libs: []string{"github.com/prometheus/client_golang"}},
+		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/events", "gossip/gossippb", "gossip/members", "internal/syskeys", "transport"}},
+		{Package: "gossip/metrics", Module: []string{"gossip", "gossip/calls", "gossip/events", "gossip/members", "transport"}, Libs: []string{"github.com/prometheus/client_golang"}},
 
 		// The test kit. The simulator does not import package testing, so that ordinary programs can use it.
 		{Package: "gossiptest/sim", Module: []string{"gossip/gossippb", "internal/core", "internal/sim/simnet", "internal/sim/tracehash", "internal/syskeys", "internal/wire"}, Sealed: true},
@@ -83,7 +83,7 @@ func Rules() []Rule {
 		{Package: "gossiptest/sim/check", Module: []string{"gossiptest/sim"}, Sealed: true},
 		{Package: "gossiptest/fault", Sealed: true},
 		{Package: "gossiptest/sim/search", Module: []string{"gossiptest/fault", "gossiptest/sim", "gossiptest/sim/check", "internal/sim/activefaults"}, Sealed: true},
-		{Package: "gossiptest/gossipmock", Module: join(plugins, "gossip", "gossip/members", "internal/testutil/goroutines", "internal/wire"), Libs: []string{"github.com/golang/mock", "google.golang.org/protobuf"}, Sealed: true},
+		{Package: "gossiptest/gossipmock", Module: join(plugins, "gossip", "gossip/calls", "gossip/events", "gossip/members", "internal/testutil/goroutines", "internal/wire"), Libs: []string{"github.com/golang/mock", "google.golang.org/protobuf"}, Sealed: true},
 		{Package: "gossiptest/gossipfake", Module: plugins},
 		{Package: "gossiptest/linearizability", Module: []string{"gossiptest"}, Libs: []string{"github.com/anishathalye/porcupine"}}, // a separate module
 		{Package: "gossiptest/locks"},
