@@ -2,6 +2,8 @@
 //
 // To test a service without a node, give it a [MockReader], [MockWriter] or [MockInfoWatcher], or a [MockReplica],
 // which is all three. [MockMemberLister] and [MockMemberWatcher] stand in for the member list.
+// [MockCallClient], [MockQuerier] and [MockCallServer] stand in for a node in calls and queries, and [MockPublisher]
+// and [MockSubscriber] in events.
 //
 // The mocks of the plugin interfaces are [MockTransport] and [MockLink], [MockResolver], [MockClock] and
 // [MockTimer], and [MockStore].
@@ -34,3 +36,5 @@ package gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../storage/storage.go -destination=storage.go -package=gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/interfaces.go -destination=gossip.go -package=gossipmock -mock_names=Watcher=MockInfoWatcher
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/members/interfaces.go -destination=members.go -package=gossipmock -mock_names=Lister=MockMemberLister,Watcher=MockMemberWatcher
+//go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/calls/interfaces.go -destination=calls.go -package=gossipmock -mock_names=Client=MockCallClient,Server=MockCallServer
+//go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/events/topic.go -destination=events.go -package=gossipmock
