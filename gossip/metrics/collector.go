@@ -34,6 +34,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -70,8 +72,9 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 
 // Describe implements [prometheus.Collector].
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range slices.Concat(counterDescs, gaugeDescs, []*prometheus.Desc{
+	for _, d := range slices.Concat(counterDescs, gaugeDescs, callDescs, eventDescs, []*prometheus.Desc{
 		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
+		callsRejected, callHandlers, callConnections, eventTopics, subscriptions,
 	}) {
 		ch <- d
 	}
@@ -89,6 +92,8 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 // Options.TLS. The number of series does not depend on anything that peers send.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	collectStats(ch, c.g.Stats())
+	collectCalls(ch, calls.For(c.g).Stats())
+	collectEvents(ch, events.For(c.g).Stats())
 	status := c.g.Status()
 	collectStatus(ch, status)
 	ch <- gauge(nodeInfo, 1, id(status.NodeID), c.g.NodeName(status.NodeID),

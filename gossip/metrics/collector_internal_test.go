@@ -9,6 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 // TestEveryCounterHasAMetric gives each field of Stats a distinct value and checks that each value is exported
@@ -57,6 +59,36 @@ func TestEveryCounterHasAMetric(t *testing.T) {
 				below = b.GetCumulativeCount()
 			}
 			got = append(got, float64(h.GetSampleCount()-below), h.GetSampleSum())
+		}
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		t.Errorf("the metrics have the values %v, want %v", got, want)
+	}
+}
+
+// TestEveryCallAndEventCounterHasAMetric is like TestEveryCounterHasAMetric, for the Stats of calls and events.
+func TestEveryCallAndEventCounterHasAMetric(t *testing.T) {
+	var c calls.Stats
+	var e events.Stats
+	var want, got []float64
+	for _, stats := range []reflect.Value{reflect.ValueOf(&c).Elem(), reflect.ValueOf(&e).Elem()} {
+		for i := range stats.NumField() {
+			want = append(want, float64(len(want)+1))
+			stats.Field(i).Set(reflect.ValueOf(len(want)).Convert(stats.Field(i).Type()))
+		}
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectorFunc(func(ch chan<- prometheus.Metric) {
+		collectCalls(ch, c)
+		collectEvents(ch, e)
+	}))
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			got = append(got, m.GetCounter().GetValue()+m.GetGauge().GetValue())
 		}
 	}
 	if slices.Sort(got); !slices.Equal(got, want) {

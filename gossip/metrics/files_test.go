@@ -11,7 +11,7 @@ import (
 
 var (
 	metricName  = regexp.MustCompile(`grapevine_[a-z_]+`)
-	labelValues = regexp.MustCompile(`\b(by|direction|peer_zone|reason|state)=~?"([^"]*)"`)
+	labelValues = regexp.MustCompile(`\b(by|cause|direction|peer_zone|reason|state)=~?"([^"]*)"`)
 )
 
 // TestNames checks that every metric and label value mentioned in the alerts, the dashboard and the
