@@ -18,8 +18,8 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// events returns the events in state.json, the oldest first.
-func events(t *testing.T, g *gossip.Gossip, history *inspect.History) []string {
+// historyLines returns the events in state.json, the oldest first.
+func historyLines(t *testing.T, g *gossip.Gossip, history *inspect.History) []string {
 	t.Helper()
 	var s struct {
 		Events []struct {
@@ -77,7 +77,7 @@ func TestHistory(t *testing.T) {
 		}
 		pass(time.Second)
 		want := []string{"joined web-1", "joined web-2", "link_down web-2", "failed web-2", "recovered web-2", "link_down web-2", "left web-2"}
-		got := events(t, g, history)
+		got := historyLines(t, g, history)
 		slices.Sort(got[len(got)-2:]) // the last two events happen at the same instant
 		slices.Sort(want[len(want)-2:])
 		if !slices.Equal(got, want) {
@@ -88,7 +88,7 @@ func TestHistory(t *testing.T) {
 			t.Error("the page does not show the events")
 		}
 		pass(time.Hour)
-		if got := events(t, g, history); got != nil {
+		if got := historyLines(t, g, history); got != nil {
 			t.Errorf("an hour later, the events are %q", got)
 		}
 	})
@@ -110,7 +110,7 @@ func TestEventsHaveTheirOwnTimes(t *testing.T) {
 		if err := json.Unmarshal([]byte(read(t, inspect.Handler(g, &inspect.Options{History: history}), "/state.json")), &s); err != nil {
 			t.Fatal(err)
 		}
-		got := events(t, g, history)
+		got := historyLines(t, g, history)
 		for i := range got {
 			got[i] = fmt.Sprint(s.Events[len(got)-1-i].Time.Sub(begin), " ", got[i])
 		}
@@ -129,14 +129,14 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 		g := create(t, net, 1)
 		want := "link_down web-0 web-1 web-2 web-3 web-4 web-5 web-6 web-7 …"
-		if got := events(t, g, history); len(got) != 1 || got[0] != want {
+		if got := historyLines(t, g, history); len(got) != 1 || got[0] != want {
 			t.Errorf("the events are %q, want %q", got, want)
 		}
 		for range 3 * 3600 {
 			time.Sleep(time.Second)
 			history.LinkDown(gossip.Peer{NodeID: 1, Name: "web-1"})
 		}
-		if got := events(t, g, history); len(got) != 100 {
+		if got := historyLines(t, g, history); len(got) != 100 {
 			t.Errorf("%d events, want the last 100", len(got))
 		}
 	})

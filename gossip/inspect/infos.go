@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -85,10 +86,11 @@ type explanation struct {
 
 // systemKeys lists, in sorted order, the prefixes of the keys that the gossip library itself writes.
 var systemKeys = [...]string{gossip.KeyBarredPrefix + ":", gossip.KeyClusterID, "duplicate:", "network-uptime",
-	gossip.KeyNodeIDPrefix + ":", gossip.KeySentinel, gossip.KeySuspectPrefix + ":"}
+	gossip.KeyNodeIDPrefix + ":", gossip.KeySentinel, gossip.KeySuspectPrefix + ":", events.KeyPrefix}
 
 func isSystemKey(key string) bool {
-	return syskeys.IsReserved(key) || strings.HasPrefix(key, gossip.KeyBarredPrefix+":")
+	return syskeys.IsReserved(key) || strings.HasPrefix(key, gossip.KeyBarredPrefix+":") ||
+		strings.HasPrefix(key, events.KeyPrefix)
 }
 
 func isApplicationKey(key string) bool { return !isSystemKey(key) }

@@ -6,9 +6,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
@@ -151,6 +153,21 @@ func TestAccessibleNames(t *testing.T) {
 		}
 		if strings.Contains(page, `aria-label="Page of web-1`) {
 			t.Error("the page has a link to itself")
+		}
+	})
+}
+
+// TestEventsAreSystemKeys checks that the keys of a busy topic do not crowd out the application's entries.
+func TestEventsAreSystemKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := gossiptest.NewNode(t, nil).Gossip
+		if err := events.For(g).Publish(t.Context(), "deploy", nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		application, system, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "System keys")
+		const key = ">" + events.KeyPrefix + "deploy:"
+		if a, s := strings.Count(application, key), strings.Count(system, key); a != 0 || s != 2 {
+			t.Errorf("%d application keys and %d system keys belong to the topic, want 0 and 2", a, s)
 		}
 	})
 }
