@@ -63,6 +63,27 @@ type Info struct {
 	Expires   time.Time `json:"expires,omitzero"` // omitted if the entry never expires
 }
 
+// The kinds of [Event].
+const (
+	Published = "published"
+	Gap       = "gap"
+)
+
+// Event is a line in a watch of a topic: a published event, or a gap in place of missed ones.
+type Event struct {
+	Event     string `json:"event"` // Published or Gap
+	Topic     string `json:"topic"`
+	Text      string `json:"text,omitempty"` // the payload, if it is valid UTF-8
+	RawBytes  []byte `json:"raw_bytes"`      // the payload, encoded as base64 in JSON; null for a gap
+	NodeID    uint64 `json:"node_id"`        // ID of the sender, or 0 for a gap that concerns all senders
+	Node      string `json:"node,omitempty"` // name of the sender
+	NodeIDStr uint64 `json:"node_id_str,string,omitempty"`
+	Seq       uint64 `json:"seq,omitempty"`      // counts from 1 for each topic and each run of the sender
+	Missed    uint64 `json:"missed,omitempty"`   // for a gap, the number of events; 0 if it is unknown
+	Reason    string `json:"reason,omitempty"`   // for a gap: "missed", "sender_lost" or "untracked"
+	Position  string `json:"position,omitempty"` // where to resume after this line; set only on request
+}
+
 // Explanation describes an entry and how it reached the responding node.
 type Explanation struct {
 	Info

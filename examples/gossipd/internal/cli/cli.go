@@ -169,7 +169,7 @@ func clientCommands(c *client) []*cobra.Command {
 		cmd.Flags().BoolVar(&c.json, "json", false, "print the output as JSON")
 	}
 	return append(readers,
-		putCommand(c), deleteCommand(c), exportCommand(c), importCommand(c),
+		putCommand(c), deleteCommand(c), eventCommand(c), exportCommand(c), importCommand(c),
 		leaveCommand(c), forgetCommand(c), barCommand(c), unbarCommand(c),
 	)
 }

@@ -41,7 +41,12 @@ func getJSON[T any](ctx context.Context, c *client, path string, query url.Value
 		return err
 	}
 	defer resp.Body.Close()
-	for values := json.NewDecoder(resp.Body); ; {
+	return decodeEach(resp.Body, each)
+}
+
+// decodeEach passes every JSON value in the body of a response to the callback "each".
+func decodeEach[T any](body io.Reader, each func(T) error) error {
+	for values := json.NewDecoder(body); ; {
 		var v T
 		switch err := values.Decode(&v); {
 		case err == io.EOF:

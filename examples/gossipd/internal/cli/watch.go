@@ -23,9 +23,10 @@ import (
 func watchCommand(c *client) *cobra.Command {
 	var command string
 	var reconnect bool
+	var events eventWatch
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
-		Short: "Watch the keys that start with PREFIX, and print each change or run a command",
+		Short: "Watch the keys that start with PREFIX, or the events of a topic, and print each change or run a command",
 		Long: `Print the keys that start with PREFIX, then each change: added, updated, deleted or expired.
 
 --exec runs a shell command for each event, one at a time. The command gets GOSSIPD_KEY, GOSSIPD_EVENT and
@@ -39,11 +40,28 @@ NUL, so for a key with that character, GOSSIPD_KEY is the JSON string too.
 
 If the daemon stops, or closes the watch because its output is not being read (see --stall-timeout of "gossipd
 run"), watch exits with status 1. With --reconnect or --exec, watch instead reconnects when the daemon is ready,
-and reports whatever changed in between, including deletions. Keys that expired are reported as deleted.`,
+and reports whatever changed in between, including deletions. Keys that expired are reported as deleted.
+
+--topic watches the events that "gossipd event" sends, instead of keys. Each event is reported once, in its
+sender's order, and a "gap" is reported in place of events that were missed. The watch starts with new events,
+or with --replay with those that the cluster still retains. --position-file records each event after it has been
+printed or its command has exited, and makes the next watch continue from there. With --exec, the command gets
+GOSSIPD_EVENT (published or gap), GOSSIPD_TOPIC, GOSSIPD_NODE and GOSSIPD_MISSED (0 if unknown), and the payload on
+standard input.`,
 		Example: `  gossipd watch --exec 'printf "%s\n" "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY_LINE" >>changes.log' config:
-  gossipd watch --exec '[ "$GOSSIPD_KEY" != motd ] || cat >motd' motd   # the argument is a prefix, so check the key`,
+  gossipd watch --exec '[ "$GOSSIPD_KEY" != motd ] || cat >motd' motd   # the argument is a prefix, so check the key
+  gossipd watch --topic deploy --position-file deploy.position --exec ./deploy.sh`,
 		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			switch isTopic := cmd.Flags().Changed("topic"); {
+			case isTopic && len(args) > 0:
+				return errors.New("specify either a prefix or --topic, not both")
+			case isTopic:
+				events.command, events.reconnect = command, reconnect || command != ""
+				return c.watchEvents(cmd, events)
+			case events != eventWatch{}:
+				return errors.New("--replay and --position-file require --topic")
+			}
 			if command == "" {
 				print := func(i api.Info) error { return output(cmd, c, i, printChange) }
 				if reconnect {
@@ -61,28 +79,36 @@ and reports whatever changed in between, including deletions. Keys that expired 
 	}
 	cmd.Flags().StringVar(&command, "exec", "", "run `COMMAND` for each existing key and each change")
 	cmd.Flags().BoolVar(&reconnect, "reconnect", false, "resume an interrupted watch, and report what changed in between")
+	cmd.Flags().StringVar(&events.topic, "topic", "", "watch the events of `TOPIC` instead of keys")
+	cmd.Flags().BoolVar(&events.replay, "replay", false, "with --topic, start with the events that are still retained")
+	cmd.Flags().StringVar(&events.positionFile, "position-file", "", "with --topic, resume from and save the position in `FILE`")
 	return cmd
 }
 
 // exec runs the --exec command for one change and waits for it to exit.
 func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
-	in := i.RawBytes
+	changed := cmp.Or(i.Time, i.Written) // older daemons do not set Time
+	key, line := i.Key, keyLine(i.Key)
+	if strings.Contains(key, "\x00") { // the command could not start with NUL in its environment
+		key = line
+	}
+	return c.shell(cmd, command, i, i.RawBytes, "GOSSIPD_KEY="+key, "GOSSIPD_KEY_LINE="+line,
+		"GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+changed.Format(time.RFC3339Nano))
+}
+
+// shell runs a command with additional environment variables, and waits for it to exit. Its standard input is the
+// JSON encoding of v if --json is set, and otherwise in.
+func (c *client) shell(cmd *cobra.Command, command string, v any, in []byte, env ...string) error {
 	if c.json {
 		var err error
-		if in, err = json.Marshal(i); err != nil {
+		if in, err = json.Marshal(v); err != nil {
 			return err
 		}
 	}
 	// The terminal sends Ctrl-C and hangups to the child process too. Make the child ignore them, so that the
 	// command can finish.
 	p := exec.Command("sh", "-c", `trap "" INT HUP; `+command)
-	changed := cmp.Or(i.Time, i.Written) // older daemons do not set Time
-	key, line := i.Key, keyLine(i.Key)
-	if strings.Contains(key, "\x00") { // the command could not start with NUL in its environment
-		key = line
-	}
-	p.Env = append(os.Environ(), "GOSSIPD_KEY="+key, "GOSSIPD_KEY_LINE="+line,
-		"GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+changed.Format(time.RFC3339Nano))
+	p.Env = append(os.Environ(), env...)
 	p.Stdin, p.Stdout, p.Stderr = bytes.NewReader(in), cmd.OutOrStdout(), os.Stderr
 	return p.Run()
 }
@@ -139,21 +165,35 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 			return nil
 		case resyncing:
 			continue
-		case err != nil && !errors.Is(err, errStopped) && (first || !errors.Is(err, errNoResponse)):
+		case isFinal(err, first):
 			return err
-		}
-		if _, gone := c.ready(cmd.Context(), 0); err != nil && gone == nil {
-			cmd.PrintErrln("gossipd: the watch was interrupted, and will now resume")
-		} else {
-			cmd.PrintErrln("gossipd: the daemon has stopped; the watch will resume when it is ready again")
-		}
-		// Wait until the node has caught up. Before then, keys that it has not received would look deleted.
-		for s := (api.Status{}); !s.Ready; s, _ = c.ready(cmd.Context(), 0) {
-			select {
-			case <-cmd.Context().Done():
-				return nil
-			case <-time.After(200 * time.Millisecond):
-			}
+		case !c.awaitDaemon(cmd, err):
+			return nil
 		}
 	}
+}
+
+// isFinal reports whether a watch that has ended with err must not reconnect. The argument first says whether it was
+// the first connection, which has to find the daemon running.
+func isFinal(err error, first bool) bool {
+	return err != nil && !errors.Is(err, errStopped) && (first || !errors.Is(err, errNoResponse))
+}
+
+// awaitDaemon tells the user that a watch has ended with err, which may be nil, and waits until it can resume. It
+// returns false if the user interrupts the command first.
+func (c *client) awaitDaemon(cmd *cobra.Command, err error) bool {
+	if _, gone := c.ready(cmd.Context(), 0); err != nil && gone == nil {
+		cmd.PrintErrln("gossipd: the watch was interrupted, and will now resume")
+	} else {
+		cmd.PrintErrln("gossipd: the daemon has stopped; the watch will resume when it is ready again")
+	}
+	// Wait until the node has caught up. Before then, keys that it has not received would look deleted.
+	for s := (api.Status{}); !s.Ready; s, _ = c.ready(cmd.Context(), 0) {
+		select {
+		case <-cmd.Context().Done():
+			return false
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+	return true
 }

@@ -19,14 +19,18 @@ import (
 // maxValue returns the size in bytes of the largest value that the node accepts.
 func (s *Server) maxValue() int { return cmp.Or(s.Config.Limits.Value, api.DefaultMaxValue) }
 
-// readValue reads the value in the body of r. It rejects an oversized body without reading it if the request has a
-// Content-Length, and otherwise as soon as the body passes the limit. The memory stays reserved until the request
-// ends.
+// readValue reads the value in the body of r; see readBody.
 func (s *Server) readValue(r *http.Request) ([]byte, error) {
 	limit := s.maxValue()
-	tooLarge := func(size any) error {
+	return s.readBody(r, limit, func(size any) error {
 		return withAdvice(fmt.Errorf("%w: %v bytes exceed Limits.Value (%d)", gossip.ErrTooLarge, size, limit))
-	}
+	})
+}
+
+// readBody reads the body of r, which may have up to limit bytes. It rejects an oversized body with the result of
+// tooLarge: without reading it if the request has a Content-Length, and otherwise as soon as the body passes the limit.
+// The memory stays reserved until the request ends.
+func (s *Server) readBody(r *http.Request, limit int, tooLarge func(size any) error) ([]byte, error) {
 	if r.ContentLength > int64(limit) {
 		return nil, tooLarge(r.ContentLength)
 	}
@@ -50,6 +54,11 @@ func (s *Server) readValue(r *http.Request) ([]byte, error) {
 		return nil, tooLarge(fmt.Sprint("at least ", len(value)))
 	}
 	return value, err
+}
+
+// carriesValue reports whether the body of r is for a handler that limits its size itself.
+func carriesValue(r *http.Request) bool {
+	return r.Method == http.MethodPut || r.Method == http.MethodPost && r.URL.Path == publishPath
 }
 
 // rejectBody sends an error response, and then discards whatever remains of the request body.
@@ -103,17 +112,20 @@ func writeJSON(w io.Writer, v any, end string) error {
 	// Take a large value out of the entry, and encode it separately.
 	var value []byte
 	var hasText bool
-	takeValue := func(i *api.Info) {
-		if len(i.RawBytes) > pieceSize {
-			value, hasText, i.RawBytes = i.RawBytes, utf8.Valid(i.RawBytes), []byte{}
+	takeValue := func(raw *[]byte) {
+		if len(*raw) > pieceSize {
+			value, hasText, *raw = *raw, utf8.Valid(*raw), []byte{}
 		}
 	}
 	switch entry := v.(type) {
 	case api.Info:
-		takeValue(&entry)
+		takeValue(&entry.RawBytes)
 		v = entry
 	case api.Explanation:
-		takeValue(&entry.Info)
+		takeValue(&entry.RawBytes)
+		v = entry
+	case api.Event:
+		takeValue(&entry.RawBytes)
 		v = entry
 	}
 	text, err := json.Marshal(v)

@@ -25,7 +25,7 @@ type ClientLimits struct {
 	// for the snapshots that listings and new watches iterate over. A request waits until its budget has room.
 	Buffers int
 
-	// Watches is the maximum number of open watches, of keys and of members.
+	// Watches is the maximum number of open watches, of keys, members and events.
 	Watches int
 
 	// StallTimeout is how long a watch may go without accepting data before it is closed.
@@ -128,8 +128,7 @@ func (cs *clients) track(h http.Handler) http.Handler {
 		r = r.WithContext(context.WithValue(ctx, clientKey{}, c))
 		r.Body = c
 		switch {
-		case r.Method == http.MethodPut || r.ContentLength == 0:
-			// The PUT handlers know how large their bodies may be.
+		case carriesValue(r) || r.ContentLength == 0:
 		case r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, "/v1/"):
 			// The status page limits the size of its forms, but not their number. Decoding copies a form several times.
 			size := int64(cs.values.size)

@@ -71,5 +71,5 @@ func findIgnored(query url.Values, known []string) error {
 }
 
 func isBoolean(param string) bool {
-	return param == "all" || param == "mark" || param == "overwrite" || param == "undelete"
+	return slices.Contains([]string{"all", "mark", "overwrite", "positions", "replay", "undelete"}, param)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 // toInfo converts an entry for a response. It leaves Text empty for a large value, and writeJSON fills it in.
@@ -35,7 +36,7 @@ func reserved(key string) bool {
 		"network-uptime": // nodes of earlier releases still write this key
 		return true
 	}
-	return false
+	return strings.HasPrefix(key, events.KeyPrefix)
 }
 
 // visible reports whether key should appear when a client lists or watches prefix. Reserved keys are hidden unless
@@ -119,11 +120,11 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 		return nil, err
 	}
 	mark := r.FormValue("mark") == "true"
-	events, err := s.Node.Watch(r.Context(), prefix, &gossip.WatchOptions{Prefix: true, Mark: true})
+	changes, err := s.Node.Watch(r.Context(), prefix, &gossip.WatchOptions{Prefix: true, Mark: true})
 	if err != nil {
 		return nil, err
 	}
-	return filterMap(events, func(e gossip.Event) (api.Info, bool) {
+	return filterMap(changes, func(e gossip.Event) (api.Info, bool) {
 		i := s.toInfo(e.Key, e.Info)
 		i.Event, i.Time = e.Kind.String(), i.Written
 		switch e.Kind {

@@ -120,6 +120,8 @@ func (s *Server) handler() http.Handler {
 	route("GET /v1/status", jsonHandler(s.status), "wait")
 	route("GET /v1/watch", streamHandler(s.watch), "prefix", "mark")
 	route("GET /v1/watch-members", streamHandler(s.watchMembers))
+	route("POST "+publishPath, jsonHandler(s.publish), "topic", "replicas", "timeout")
+	route("GET /v1/watch-events", streamHandler(s.watchEvents), "topic", "from", "replay", "positions")
 	route("POST /v1/join", http.HandlerFunc(s.join), "address", "timeout")
 	route("POST /v1/leave", jsonHandler(s.leave))
 	route("POST /v1/forget", jsonHandler(s.forget), "node")
@@ -175,7 +177,7 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 			if status == http.StatusNotFound {
 				text = api.ErrNotFound.Error() + ": " + api.Printable(r.FormValue("key"))
 			}
-			if r.Method == http.MethodPut && r.ContentLength != 0 {
+			if carriesValue(r) && r.ContentLength != 0 {
 				rejectBody(w, r, text, status)
 			} else {
 				writeError(w, r, text, status)
@@ -231,7 +233,7 @@ func statusCode(err error) int {
 	case errors.Is(err, errDeleted):
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady),
-		errors.Is(err, errTooManyWatches), errors.Is(err, errBusy), isUnconfirmed(err):
+		errors.Is(err, errTooManyWatches), errors.Is(err, errBusy), errors.Is(err, errNotConfirmed), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusBadRequest

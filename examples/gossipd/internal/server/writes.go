@@ -54,10 +54,8 @@ func (s *Server) parseAcks(query url.Values, key string) (want acks, err error) 
 	if want.Stored = stored != 0; want.Stored && !s.persists(key) {
 		return want, errNotPersisted
 	}
-	if text := query.Get("replicas"); query.Has("replicas") {
-		if want.Replicas, err = strconv.Atoi(text); err != nil || want.Replicas < 0 {
-			return want, fmt.Errorf("invalid replicas %q: specify a number of peers, such as 2", text)
-		}
+	if want.Replicas, err = parseReplicas(query); err != nil {
+		return want, err
 	}
 	timeout, err := api.DurationParam(query, "timeout")
 	if err != nil {
@@ -67,6 +65,16 @@ func (s *Server) parseAcks(query url.Values, key string) (want acks, err error) 
 		want.timeout = max(minTimeout, cmp.Or(max(stored, timeout), api.DefaultTimeout))
 	}
 	return want, nil
+}
+
+// parseReplicas parses the "replicas" query parameter. It returns 0 if the parameter is absent.
+func parseReplicas(query url.Values) (int, error) {
+	text := query.Get("replicas")
+	n, err := strconv.Atoi(text)
+	if query.Has("replicas") && (err != nil || n < 0) {
+		return 0, fmt.Errorf("invalid replicas %q: specify a number of peers, such as 2", text)
+	}
+	return n, nil
 }
 
 // await performs a write and waits for the acknowledgments in want. It passes the matching options and timeout to

@@ -1,0 +1,142 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+)
+
+func TestEventRoutes(t *testing.T) {
+	t.Parallel()
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
+	a.start()
+	a.want("ready", "check", "--wait=30s")
+	largest := strings.Repeat("\x01", 64<<10)
+	payloads := []string{"a=b&topic=other", "", "\xff\n", largest}
+	for _, payload := range payloads {
+		if resp, text := a.fetch("POST /v1/event?topic=t", payload); resp.StatusCode != http.StatusOK {
+			t.Fatalf("publish %.20q: status %d, %s", payload, resp.StatusCode, text)
+		}
+	}
+	// Each request reads one event, and the next one resumes from its position.
+	position := ""
+	for i, payload := range payloads {
+		_, line := a.fetch("GET /v1/watch-events?topic=t&replay=true&positions=true&from="+position, "")
+		var e api.Event
+		if err := json.Unmarshal([]byte(line), &e); err != nil {
+			t.Fatalf("%.200s: %v", line, err)
+		}
+		text := map[bool]string{true: payload}[i != 2]
+		if e.Event != "published" || e.Node != "a" || e.Seq != uint64(i+1) || string(e.RawBytes) != payload ||
+			e.RawBytes == nil || e.Text != text {
+			t.Errorf("event %d is %.200s, want the payload %.20q", i+1, line, payload)
+		}
+		position = e.Position
+	}
+	if _, line := a.fetch("GET /v1/watch-events?topic=t&replay=true", ""); strings.Contains(line, "position") {
+		t.Errorf("got a position without asking for it: %s", line)
+	}
+
+	for _, tt := range []struct {
+		request, body string
+		status        int
+	}{
+		{"POST /v1/event", "", http.StatusBadRequest},
+		{"POST /v1/event?topic=a:b", "", http.StatusBadRequest},
+		{"POST /v1/event?topic=t&replicas=-1", "", http.StatusBadRequest},
+		{"POST /v1/event?topic=t", largest + "x", http.StatusRequestEntityTooLarge},
+		{"POST /v1/event?topic=t", strings.Repeat(largest, 64), http.StatusRequestEntityTooLarge},
+		{"POST /v1/event?topic=t&replicas=1", "", http.StatusServiceUnavailable},
+		{"GET /v1/watch-events", "", http.StatusBadRequest},
+		{"GET /v1/watch-events?topic=t&from=" + position[1:], "", http.StatusBadRequest},
+		{"GET /v1/watch-events?topic=other&from=" + position, "", http.StatusBadRequest},
+		{"PUT /v1/info?key=~event:t:x", "", http.StatusBadRequest},
+	} {
+		if resp, text := a.fetch(tt.request, tt.body); resp.StatusCode != tt.status || !strings.HasPrefix(text, `{"error":`) {
+			t.Errorf("%s: status %d, %s, want %d", tt.request, resp.StatusCode, text, tt.status)
+		}
+	}
+	for _, args := range []string{"list --keys-only", "export"} {
+		if out, _ := a.run(strings.Fields(args)...); strings.Contains(out, "~event") {
+			t.Errorf("gossipd %s shows the keys of events: %.200s", args, out)
+		}
+	}
+	a.want("0\n", "delete", "--all")
+	if _, text := a.fetch("GET /metrics", ""); !strings.Contains(text, "\ngrapevine_events_published_total 5\n") {
+		t.Error("the metrics do not count 5 published events")
+	}
+}
+
+func TestEventGap(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
+	a.start()
+	a.want("ready", "check", "--wait=30s")
+	for i := range 1024 + 3 {
+		a.fetch("POST /v1/event?topic=t", fmt.Sprint(i))
+	}
+	until := a.follow("watch", "--topic=t", "--replay")
+	for _, want := range []string{"gap t from a: missed 3", "published t from a = 3"} {
+		if got := until(""); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// TestWatchTopic restarts the daemon under two watches, of which only one has a position.
+func TestWatchTopic(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	port := freePort(t)
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":"+port)
+	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+hosts[1]+":"+port, "--seeds="+hosts[0]+":"+port)
+	a.start()
+	b.start()
+	b.want("ready", "check", "--wait=30s")
+	next := func(until func(string) string, prefix, want string) {
+		t.Helper()
+		if got := until(prefix); got != want {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+
+	file := filepath.Join(t.TempDir(), "position")
+	a.want("", "event", "deploy", "v1", "--replicas=1")
+	script := b.follow("watch", "--topic=deploy", "--replay", "--position-file="+file,
+		`--exec=echo "run $GOSSIPD_EVENT $GOSSIPD_TOPIC $GOSSIPD_NODE $(cat)"`)
+	next(script, "run", "run published deploy a v1")
+	quiet := b.follow("watch", "--topic=quiet", "--reconnect")
+	for text := ""; !strings.Contains(text, "\ngrapevine_event_subscriptions 2\n"); {
+		_, text = b.fetch("GET /metrics", "") // the watch prints nothing that would show that it has started
+	}
+
+	b.stop(syscall.SIGTERM)
+	script("gossipd: the daemon has stopped")
+	saved, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.want("", "event", "deploy", "v2")
+	b.start()
+	next(script, "run", "run published deploy a v2")
+	next(quiet, "gap", "gap quiet from any node: may have missed events (untracked)")
+	a.want("", "event", "quiet")
+	next(quiet, "", `published quiet from a = ""`)
+
+	// A position is valid on every node.
+	copied := write(t, t.TempDir(), "position", string(saved))
+	next(a.follow("watch", "--topic=deploy", "--position-file="+copied), "", "published deploy from a = v2")
+	for _, args := range []string{"watch --topic=t prefix", "watch --replay", "watch --topic=quiet --position-file=" + file} {
+		if out, code := a.run(strings.Fields(args)...); code != 1 {
+			t.Errorf("gossipd %s: exit status %d, %q, want 1", args, code, out)
+		}
+	}
+}

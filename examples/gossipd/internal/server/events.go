@@ -1,0 +1,84 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
+)
+
+// publishPath is the only route that takes a value in the body of a POST request. It does not use PUT, because proxies
+// and HTTP clients repeat a PUT request after a failure, which would publish the event twice.
+const publishPath = "/v1/event"
+
+var errNotConfirmed = errors.New("subscribers may still receive the event, so publishing it again may duplicate it")
+
+// publish publishes the body of r as an event.
+func (s *Server) publish(r *http.Request) (any, error) {
+	query := r.URL.Query() // FormValue would consume a body that curl has labeled as a form
+	replicas, err := parseReplicas(query)
+	if err != nil {
+		return nil, err
+	}
+	timeout, err := api.DurationParam(query, "timeout")
+	if err != nil {
+		return nil, err
+	}
+	payload, err := s.readBody(r, events.MaxPayload, func(size any) error {
+		return fmt.Errorf("%w: the payload has %v bytes, and the limit is %d", gossip.ErrTooLarge, size, events.MaxPayload)
+	})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), max(minTimeout, cmp.Or(timeout, api.DefaultTimeout)))
+	defer cancel()
+	err = events.For(s.Node).Publish(ctx, query.Get("topic"), payload, &events.Options{Replicas: replicas})
+	switch {
+	case errors.Is(err, gossip.ErrTooFewPeers), errors.Is(err, gossip.ErrStopped), err != nil && ctx.Err() != nil:
+		return nil, fmt.Errorf("%w: %w", err, errNotConfirmed)
+	case errors.Is(err, events.ErrTooManyTopics):
+		return nil, fmt.Errorf("%w: use a fixed set of topics, and put what varies into the payload", err)
+	}
+	return api.Written{Replicas: replicas}, withAdvice(err)
+}
+
+// watchEvents subscribes to a topic. It reserves no memory, because a subscription has no queue or snapshot.
+func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
+	topic, withPositions := r.FormValue("topic"), r.FormValue("positions") == "true"
+	opts := events.SubscribeOptions{Replay: r.FormValue("replay") == "true"}
+	if err := opts.From.UnmarshalText([]byte(r.FormValue("from"))); err != nil {
+		return nil, err
+	}
+	all, err := events.For(s.Node).Subscribe(r.Context(), topic, &opts)
+	if err != nil {
+		return nil, err
+	}
+	return filterMap(all, func(e events.Event[[]byte]) (api.Event, bool) {
+		id := uint64(e.Sender)
+		shown := api.Event{Event: api.Published, Topic: topic, NodeID: id, NodeIDStr: id, Node: s.Node.NodeName(e.Sender), Seq: e.Seq}
+		if withPositions { // only on request, because a position grows with the number of senders
+			shown.Position = e.Position.String()
+		}
+		payload, err := e.Value()
+		if gap := new(events.Gap); errors.As(err, &gap) {
+			shown.Event, shown.Missed = api.Gap, gap.Count
+			shown.Reason = strings.ReplaceAll(gap.Reason.String(), " ", "_")
+			return shown, true
+		}
+		if shown.RawBytes = payload; payload == nil {
+			shown.RawBytes = []byte{} // null is reserved for gaps
+		}
+		if len(payload) <= pieceSize && utf8.Valid(payload) { // writeJSON fills in the text of a larger payload
+			shown.Text = string(payload)
+		}
+		return shown, true
+	}), nil
+}
