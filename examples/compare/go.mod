@@ -7,6 +7,7 @@ replace github.com/grapevine-go/grapevine => ../..
 require (
 	github.com/grapevine-go/grapevine v0.0.0-00010101000000-000000000000
 	github.com/hashicorp/memberlist v0.7.0
+	github.com/hashicorp/serf v0.11.0
 	google.golang.org/grpc v1.85.0
 	google.golang.org/protobuf v1.36.12
 )

@@ -7,6 +7,7 @@
 //	go run . -workload idle -nodes 100  # the cost of an idle cluster
 //	go run . -workload join -infos 100000
 //	go run . -workload prefix -infos 1000000  # the first read by prefix on one node
+//	go run . -workload event -nodes 32  # the latency and size of 100-byte events, beside serf
 //
 // The systems run in turn in one process, repeated -rounds times, so that background load on the machine affects
 // them all equally. The program logs the result of each run to standard error as soon as it has it. At the end, it
@@ -35,14 +36,19 @@ type flags struct {
 	values   string
 	hold     string
 	wait     time.Duration
+	events   int
+	interval time.Duration
 }
 
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("compare: ")
 	var f flags
-	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join or prefix")
-	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+names())
+	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix or event")
+	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+
+		names(runsOf(flags{workload: "burst"}))+"; for the event workload: "+names(runsOf(flags{workload: "event"})))
+	flag.IntVar(&f.events, "events", 50, "number of events for the event workload")
+	flag.DurationVar(&f.interval, "interval", 500*time.Millisecond, "time between two events")
 	flag.IntVar(&f.nodes, "nodes", 16, "number of nodes")
 	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst, join and prefix workloads")
 	flag.IntVar(&f.rounds, "rounds", 3, "number of times to run each system")
@@ -74,20 +80,41 @@ func try[T any](v T, err error) T {
 	return v
 }
 
-func run(f flags, out io.Writer) {
+// A systemRun is the chosen workload, applied to one system.
+type systemRun struct {
+	name    string
+	measure func() []figure
+}
+
+// runsOf returns a run for each system that the workload of f applies to.
+func runsOf(f flags) (all []systemRun) {
+	if f.workload == "event" {
+		for _, s := range eventSystems {
+			all = append(all, systemRun{s.name, func() []figure { return measureEvents(f, s) }})
+		}
+		return all
+	}
 	work, ok := workloads[f.workload]
 	if !ok {
 		log.Fatalf("unknown workload %q", f.workload)
 	}
-	chosen := systems
+	for _, s := range systems {
+		all = append(all, systemRun{s.name, func() []figure { return work(f, s) }})
+	}
+	return all
+}
+
+func run(f flags, out io.Writer) {
+	all := runsOf(f)
+	chosen := all
 	if f.systems != "" {
 		chosen = nil
 		for name := range strings.SplitSeq(f.systems, ",") {
-			i := slices.IndexFunc(systems, func(s system) bool { return s.name == name })
+			i := slices.IndexFunc(all, func(s systemRun) bool { return s.name == name })
 			if i < 0 {
-				log.Fatalf("unknown system %q; choose from %s", name, names())
+				log.Fatalf("unknown system %q; choose from %s", name, names(all))
 			}
-			chosen = append(chosen, systems[i])
+			chosen = append(chosen, all[i])
 		}
 	}
 	results := make(map[string]map[string][]float64) // Indexed by system name, then by figure name.
@@ -99,7 +126,7 @@ func run(f flags, out io.Writer) {
 				results[s.name] = make(map[string][]float64)
 			}
 			var line []string
-			for _, x := range work(f, s) {
+			for _, x := range s.measure() {
 				line = append(line, fmt.Sprintf("%s: %.4g", x.name, x.value))
 				if !slices.Contains(figures, x.name) {
 					figures = append(figures, x.name)
@@ -121,9 +148,9 @@ func run(f flags, out io.Writer) {
 	}
 }
 
-func names() string {
+func names(runs []systemRun) string {
 	var all []string
-	for _, s := range systems {
+	for _, s := range runs {
 		all = append(all, s.name)
 	}
 	return strings.Join(all, ", ")

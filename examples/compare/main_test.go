@@ -29,6 +29,29 @@ func TestBurst(t *testing.T) {
 	}
 }
 
+// TestEvents checks that each system delivers every event to one other node, and that its bytes are counted.
+func TestEvents(t *testing.T) {
+	for _, s := range eventSystems {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			heard := make(chan string, 3)
+			w := s.start(2, func(payload []byte) { heard <- string(payload) })
+			defer w.stop()
+			before := w.sent()
+			for _, letter := range []string{"a", "b", "c"} {
+				payload := strings.Repeat(letter, payloadSize)
+				w.publish([]byte(payload))
+				if got := <-heard; got != payload {
+					t.Errorf("heard %q, want %q", got, payload)
+				}
+			}
+			if w.sent() == before {
+				t.Error("no bytes were counted")
+			}
+		})
+	}
+}
+
 // TestWaitEndsAtItsLimit checks that a system that keeps delivering slowly does not prolong the run.
 func TestWaitEndsAtItsLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
