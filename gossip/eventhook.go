@@ -26,7 +26,7 @@ func (u *upkeep) maintainEvents(last bool) {
 	if guest == nil || !u.state.running || u.eventsEnded {
 		return
 	}
-	u.eventsEnded = last
+	u.eventsEnded = last && u.g.GetNodeID() != 0 // Leave has no effect on a node without an ID
 	write := func(key, value string, ttl time.Duration) {
 		u.write(core.Command{Op: core.OpAdd, Key: key, Value: value, TTL: int64(ttl)})
 	}
@@ -51,9 +51,12 @@ func (u *upkeep) noteIncarnation(n uint64) {
 type eventHost struct{ g *Gossip }
 
 func (h eventHost) Run() uint64               { return h.g.coreConfig().Instance }
-func (h eventHost) Wake()                     { h.g.inbox.put(message{kind: inEvents}) }
 func (h eventHost) Stopping() <-chan struct{} { return h.g.stopped }
 func (h eventHost) Gate(what string)          { h.g.gate(what) }
+
+func (h eventHost) Wake() {
+	h.g.post("events", "", "", func() { h.g.inbox.put(message{kind: inEvents}) })
+}
 
 func (h eventHost) Now() (mono, wall time.Duration) {
 	now := h.g.now()

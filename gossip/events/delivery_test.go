@@ -187,6 +187,7 @@ func TestSenderEnds(t *testing.T) {
 				tc.end(s, c)
 				s.RunFor(time.Minute)
 				r.want(tc.want...)
+				s.RunFor(6 * time.Minute)
 				later := subscribe(s, c.App(2), nil).read(0)
 				s.RunFor(time.Minute)
 				r.want(tc.want...)

@@ -34,9 +34,9 @@
 // # What cannot be known
 //
 // If a sender crashes, nobody knows whether its last events left the node, so subscribers receive a gap of unknown
-// size. They receive nothing if their node never heard that this run of the sender used the topic: either the sender
-// crashed before its first event reached a peer, or a partition separated the two for the whole run and for an hour
-// afterward. [Options.Replicas] rules out the first case.
+// size. They receive nothing about a run of a sender that their node has not heard from: one that crashed before its
+// first event reached a peer, or that stayed on the other side of a partition. [Options.Replicas] rules out the first
+// case.
 //
 // The guide, docs/guide/events.md, describes restarts, partitions, limits and the format of the entries.
 package events

@@ -45,7 +45,7 @@ func (e Event[T]) Value() (T, error) {
 // A Gap reports that a subscriber has missed events, or may have. The subscription continues after it.
 type Gap struct {
 	Sender gossip.NodeID // the node whose events were missed, or 0 if it may be any node
-	Reason Reason
+	Reason Reason        // why they were missed
 
 	// Count is the exact number of missed events, or 0 if the number is unknown. A gap of unknown size may turn out
 	// to be empty.

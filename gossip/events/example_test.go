@@ -20,12 +20,23 @@ func startNode() (g *gossip.Gossip, stop func() error) {
 	return g, g.Start(context.Background())
 }
 
+// A demoCache ends the example after the first deletion.
+type demoCache struct{ done func() }
+
+func (c demoCache) Clear() { fmt.Println("cleared") }
+
+func (c demoCache) Delete(key string) {
+	fmt.Println("deleted", key)
+	c.done()
+}
+
 // Remove a key from the caches of all nodes.
 func Example() {
-	ctx := context.Background()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	g, stop := startNode()
 	defer stop()
-	cache := map[string]string{"user:7": "Ada", "user:8": "Grace"}
+	cache := demoCache{done: cancel}
 
 	flush := events.NewTopic("flush", gossip.JSON[string](), nil)
 	flushes, err := flush.Subscribe(ctx, events.For(g), nil) // on every node
@@ -37,12 +48,50 @@ func Example() {
 	}
 	for e := range flushes {
 		if key, err := e.Value(); err == nil {
-			delete(cache, key)
+			cache.Delete(key)
 		} else {
-			clear(cache) // some events were missed
+			cache.Clear() // some events were missed
 		}
-		break // a real program keeps reading
 	}
-	fmt.Println(cache)
-	// Output: map[user:8:Grace]
+	// Output: deleted user:7
+}
+
+// Continue after the last event that was handled, as a program does after a restart.
+func ExamplePosition() {
+	g, stop := startNode()
+	defer stop()
+	jobs := events.NewTopic("jobs", gossip.JSON[string](), nil)
+	var saved []byte // a real program keeps this on disk
+
+	// Each call to work stands for one run of the program, which stops after one job.
+	work := func() {
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		handle := func(job string, gap error) {
+			fmt.Println(job, gap)
+			cancel()
+		}
+		opts := events.SubscribeOptions{Replay: true} // without a position, start with the retained events
+		if err := opts.From.UnmarshalText(saved); err != nil {
+			log.Fatal(err)
+		}
+		all, err := jobs.Subscribe(ctx, events.For(g), &opts)
+		if err != nil {
+			log.Fatal(err)
+		}
+		for e := range all {
+			handle(e.Value())
+			saved, _ = e.Position.MarshalText()
+		}
+	}
+	for _, job := range []string{"build", "deploy"} {
+		if err := jobs.Publish(context.Background(), events.For(g), job); err != nil {
+			log.Fatal(err)
+		}
+	}
+	work()
+	work()
+	// Output:
+	// build <nil>
+	// deploy <nil>
 }

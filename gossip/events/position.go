@@ -1,6 +1,7 @@
 package events
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"encoding/binary"
@@ -103,10 +104,11 @@ func (p Position) MarshalText() ([]byte, error) {
 	return base64.RawURLEncoding.AppendEncode(nil, b), nil
 }
 
-// UnmarshalText implements [encoding.TextUnmarshaler]. It ignores line breaks, such as a newline at the end of a file.
-// If text is not from [Position.MarshalText], it leaves p unchanged and returns an error wrapping [ErrBadPosition].
+// UnmarshalText implements [encoding.TextUnmarshaler]. It ignores surrounding white space and a byte order mark, which
+// an editor may add to a file. If text is not from [Position.MarshalText], it leaves p unchanged and returns an error
+// wrapping [ErrBadPosition].
 func (p *Position) UnmarshalText(text []byte) error {
-	if len(text) == 0 {
+	if text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff"))); len(text) == 0 {
 		*p = Position{}
 		return nil
 	}

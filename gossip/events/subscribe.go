@@ -139,9 +139,6 @@ func (s *subscription) skipExisting(now time.Duration) {
 		st.next = st.news.high + 1
 		if caughtUp {
 			st.flags |= exact
-			if !st.isRunning {
-				st.flags |= settled // the sender was lost before the subscription began
-			}
 		}
 		s.save(st)
 	}
@@ -208,6 +205,7 @@ func (s *subscription) enqueue(st *stream) {
 // deliver yields events until the subscription ends.
 func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bool) {
 	b := s.bus
+	b.host.Gate("subscription") // the caller is often a new goroutine, whose timer would race with others
 	timer := b.g.Clock().AfterFunc(pollInterval, s.signal)
 	defer timer.Stop()
 	for ctx.Err() == nil && !b.isStopping() {
@@ -335,8 +333,10 @@ func (s *subscription) discover(now time.Duration) {
 		if began := written - h.age; began >= s.since && now-began < headTTL {
 			c.flags |= exact
 		}
+		// Do not report a sender that was lost long before the subscription began. One that was lost shortly before
+		// is reported, because it may only have been cut off, and still be publishing.
 		if written+headRefresh+2*headInterval < s.since {
-			c.flags |= settled // the sender had stopped refreshing its head before the subscription began
+			c.flags |= settled
 		}
 		s.add(c)
 	}

@@ -1,0 +1,130 @@
+package events_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// The tests in this file write and read entries by hand, as docs/guide/events.md specifies them.
+
+// A handSender writes the entries of one run of node 0 on the topic "numbers", with a capacity of 8 and an offset of 6.
+type handSender struct {
+	s   *gossiptest.Sim
+	g   *gossip.Gossip
+	run uint64
+}
+
+func (h handSender) put(key string, value []byte, ttl time.Duration) {
+	if err := h.g.Put(h.s.Context(), "~event:numbers:"+key, value, &gossip.WriteOptions{TTL: ttl}); err != nil {
+		h.s.Fatal(err)
+	}
+}
+
+func (h handSender) head(ended, last byte) {
+	value := binary.BigEndian.AppendUint64([]byte{1, ended}, h.g.Status().Incarnation)
+	value = append(binary.AppendUvarint(append(value, 8, 6, last), 300_000), 0, 0)
+	h.put(fmt.Sprintf("@%x:%x", uint64(h.g.GetNodeID()), h.run), append(value, "a later field"...), time.Hour)
+}
+
+func (h handSender) events(numbers ...byte) {
+	for _, n := range numbers {
+		value := append(binary.BigEndian.AppendUint64([]byte{1}, h.run), n)
+		h.put(fmt.Sprintf("%x:%x", uint64(h.g.GetNodeID()), (6+n-1)%8), fmt.Append(value, n), 5*time.Minute)
+	}
+}
+
+func TestWrittenFormat(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		g := c.App(0)
+		publish(s, g, numbers(nil), 42, 42)
+		run := runOf(g)
+		for key, want := range map[string]string{
+			"~event:numbers:1:0": string(binary.BigEndian.AppendUint64([]byte{1}, run)) + "\x0142",
+			fmt.Sprintf("~event:numbers:@1:%x", run): string(binary.BigEndian.AppendUint64([]byte{1, 0},
+				g.Status().Incarnation)) + "\x80\x08\x00\x00\xe0\xa7\x12\x00\x00",
+		} {
+			if got, err := g.GetInfo(key); string(got) != want {
+				s.Errorf("GetInfo(%q) = %x, %v, want %x", key, got, err, want)
+			}
+		}
+	})
+}
+
+func TestEntriesArriveOutOfOrder(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r, h := subscribe(s, c.App(1), nil).read(0), handSender{s, c.App(0), 0xabc}
+		h.events(1, 3)
+		s.RunFor(time.Second)
+		h.head(0, 0)
+		s.RunFor(8 * time.Second)
+		r.want("1")
+		h.events(2, 6)
+		s.RunFor(8 * time.Second)
+		r.want("1-3")
+		s.RunFor(5 * time.Second)
+		r.want("1-3", "missed 2", "6")
+		h.events(4, 7) // 4 is too late
+		s.RunFor(time.Minute)
+		r.want("1-3", "missed 2", "6-7")
+	})
+}
+
+func TestJunkAndDepartedSendersLeaveNoState(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r := subscribe(s, c.App(1), nil).read(0)
+		publish(s, c.App(1), numbers(nil), 1, 1)
+		s.RunFor(time.Second)
+		alone := len(r.position().String())
+
+		h := handSender{s: s, g: c.App(0)}
+		for i := range 50 {
+			for _, key := range []string{"", "@", "@1:", "1:", "@0:", "@1:0", "x:"} {
+				h.put(fmt.Sprint(key, i+1), []byte("\x01junk junk")[:i%11], 0)
+			}
+			handSender{s, c.App(0), uint64(1000 + i)}.events(1) // has no head
+		}
+		publish(s, c.App(1), numbers(nil), 2, 2)
+		s.RunFor(time.Second)
+		if got := len(r.position().String()); got != alone {
+			s.Errorf("junk changed the size of the position from %d to %d bytes", alone, got)
+		}
+
+		for i := range 50 {
+			handSender{s, c.App(0), uint64(2000 + i)}.head(1, 0)
+		}
+		s.RunFor(time.Second)
+		publish(s, c.App(1), numbers(nil), 3, 3)
+		s.RunFor(61 * time.Minute)
+		crowded := len(r.position().String())
+		publish(s, c.App(1), numbers(nil), 4, 4)
+		s.RunFor(time.Second)
+		if got := len(r.position().String()); got != alone || crowded < 40*alone/2 {
+			s.Errorf("the position had %d, %d and %d bytes, want it to grow and shrink again", alone, crowded, got)
+		}
+		r.want("1-4")
+	})
+}
+
+func TestTooManySenders(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 16,385 heads")
+	}
+	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
+		g := newCluster(s, 1, nil).App(0)
+		r := subscribe(s, g, nil)
+		for i := range events.MaxSenders + 1 {
+			handSender{s, g, uint64(i)}.head(1, 0)
+			s.RunFor(time.Microsecond)
+		}
+		r.read(0)
+		s.RunFor(time.Second)
+		r.want("untracked 0")
+		r.position() // the largest position must be readable
+	})
+}
