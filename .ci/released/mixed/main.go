@@ -73,6 +73,9 @@ func run(builds []string) error {
 		scenarios[fmt.Sprint("dial-only with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.dialOnly(released, current, step)
 		}
+		scenarios[fmt.Sprint("events through build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.relayEvents(released, step)
+		}
 	}
 	results := make(chan error)
 	for name, s := range scenarios {

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport/grpctransport"
+)
+
+// relayEvents checks that an earlier release relays events. The sender and the subscriber run in this process, and
+// are dial-only, so they cannot link to each other and the released node is the only path between them.
+func (c *cluster) relayEvents(released string, step func(string, ...any)) error {
+	const total = 3000 // the sender reuses each key twice
+	if err := c.start(1, released); err != nil {
+		return err
+	}
+	sender, stopSender, err := c.startDialOnly(2)
+	if err != nil {
+		return err
+	}
+	defer stopSender()
+	subscriber, stopSubscriber, err := c.startDialOnly(3)
+	if err != nil {
+		return err
+	}
+	defer stopSubscriber()
+
+	topic := events.NewTopic("numbers", gossip.JSON[int](), nil)
+	numbers, err := topic.Subscribe(c.ctx, events.For(subscriber), nil)
+	if err != nil {
+		return err
+	}
+	published := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < total && err == nil; i++ {
+			err = topic.Publish(c.ctx, events.For(sender), i)
+		}
+		published <- err
+	}()
+	received := 0
+	for e := range numbers {
+		if n, err := e.Value(); n != received || err != nil {
+			return fmt.Errorf("event %d is %d, %v", received, n, err)
+		}
+		if received++; received == total {
+			break
+		}
+	}
+	if err := errors.Join(<-published, c.ctx.Err()); err != nil {
+		return fmt.Errorf("after %d events: %w", received, err)
+	}
+	if peers := append(subscriber.Incoming(), subscriber.Outgoing()...); len(peers) != 1 || peers[0] != 1 {
+		return fmt.Errorf("the subscriber has the peers %v, want only the released node", peers)
+	}
+	step("%d events arrived in order through the released node", received)
+	return errors.Join(stopSender(), stopSubscriber(), c.stop(1, false))
+}
+
+// startDialOnly starts a dial-only node in this process, with node 1 as its seed.
+func (c *cluster) startDialOnly(id gossip.NodeID) (g *gossip.Gossip, stop func() error, err error) {
+	seed, err := resolver.Parse("tcp=" + c.nodes[1].addr)
+	if err != nil {
+		return nil, nil, err
+	}
+	t, err := grpctransport.Listen("127.0.0.1:0", nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	g, err = gossip.New(gossip.Config{
+		ClusterID: "released", NodeID: id, DialOnly: true, Transport: t, Resolvers: []resolver.Resolver{seed},
+	})
+	if err != nil {
+		return nil, nil, errors.Join(err, t.Close())
+	}
+	stop = g.Start(c.ctx)
+	if err := g.WaitCaughtUp(c.ctx); err != nil {
+		return nil, nil, errors.Join(err, stop())
+	}
+	return g, stop, nil
+}
