@@ -1,7 +1,10 @@
 package events_test
 
 import (
+	"context"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -250,5 +253,44 @@ func TestResumeOnAnotherNodeFindsNewSender(t *testing.T) {
 		resumed := subscribe(s, c.App(2), &events.SubscribeOptions{From: r.position()}).read(0)
 		s.RunFor(time.Minute)
 		resumed.want("11-12")
+	})
+}
+
+// Unlike a simulation, a plain bubble runs the event loop, the publishers and the subscribers in parallel.
+func TestConcurrentPublishersAndSubscribers(t *testing.T) {
+	const publishers, each = 4, 300
+	synctest.Test(t, func(t *testing.T) {
+		g := gossiptest.NewNode(t, nil).Gossip
+		topic := events.NewTopic("pairs", gossip.JSON[[2]int](), &events.Options{Capacity: 64})
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		for p := range publishers {
+			wg.Go(func() {
+				for i := range each {
+					if err := topic.Publish(t.Context(), events.For(g), [2]int{p, i}); err != nil {
+						t.Error(err)
+					}
+					if i%20 == 0 { // subscriptions come and go meanwhile
+						ctx, cancel := context.WithCancel(t.Context())
+						_, _ = topic.Subscribe(ctx, events.For(g), nil)
+						cancel()
+					}
+				}
+			})
+		}
+		all, err := topic.Subscribe(t.Context(), events.For(g), &events.SubscribeOptions{Replay: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var next [publishers]int
+		for e := range all {
+			v, err := e.Value()
+			if err != nil || v[1] != next[v[0]] {
+				t.Fatalf("event %d is %v, %v after the counts %v", e.Seq, v, err, next)
+			}
+			if next[v[0]]++; e.Seq == publishers*each {
+				break
+			}
+		}
 	})
 }

@@ -26,8 +26,10 @@ func (h handSender) put(key string, value []byte, ttl time.Duration) {
 	}
 }
 
-func (h handSender) head(ended, last byte) {
-	value := binary.BigEndian.AppendUint64([]byte{1, ended}, h.g.Status().Incarnation)
+func (h handSender) head(ended, last byte) { h.headOf(h.g.Status().Incarnation, ended, last) }
+
+func (h handSender) headOf(incarnation uint64, ended, last byte) {
+	value := binary.BigEndian.AppendUint64([]byte{1, ended}, incarnation)
 	value = append(binary.AppendUvarint(append(value, 8, 6, last), 300_000), 0, 0)
 	h.put(fmt.Sprintf("@%x:%x", uint64(h.g.GetNodeID()), h.run), append(value, "a later field"...), time.Hour)
 }
@@ -72,6 +74,21 @@ func TestEntriesArriveOutOfOrder(t *testing.T) {
 		h.events(4, 7) // 4 is too late
 		s.RunFor(time.Minute)
 		r.want("1-3", "missed 2", "6-7")
+	})
+}
+
+func TestLateEventOfEarlierRunIsAGap(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r := subscribe(s, c.App(1), nil).read(0)
+		earlier, later := handSender{s, c.App(0), 0xa}, handSender{s, c.App(0), 0xb}
+		later.head(0, 0)
+		later.events(1, 2, 3)
+		s.RunFor(time.Second)
+		earlier.headOf(1, 1, 2)
+		earlier.events(1, 2)
+		later.events(4)
+		s.RunFor(time.Minute)
+		r.want("1-3", "missed 2", "4")
 	})
 }
 

@@ -135,8 +135,7 @@ func (s *subscription) skipExisting(now time.Duration) {
 	caughtUp := s.bus.g.Status().CaughtUp
 	s.discover(now)
 	for _, st := range s.sorted() {
-		s.inspect(st, now)
-		st.next = st.news.high + 1
+		st.next = s.inspect(st, now).high + 1
 		if caughtUp {
 			st.flags |= exact
 		}
