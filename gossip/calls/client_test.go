@@ -249,11 +249,14 @@ func TestRequestThatWaitsForDialIsWithdrawn(t *testing.T) {
 	})
 }
 
-func TestDialTimesOut(t *testing.T) {
+func TestHandshakeTimesOut(t *testing.T) {
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, func(_ int, cfg *gossip.Config) { cfg.Timers.Dial = 2 * time.Second })
-		s.Faults(fault.Fault{Kind: fault.Firewall, At: s.Now(), For: time.Minute, Nodes: []int{1}})
-		s.RunFor(time.Millisecond)
+		s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict {
+			var r gossippb.Response
+			return gossiptest.Verdict{Drop: proto.Unmarshal(p.Frame, &r) == nil && r.GetHello().GetVerdict() != 0 &&
+				r.GetHello().GetReason() == gossippb.Reason_FOR_CALLS}
+		})
 		result := begin(context.Background(), s, c.App(0), 2)
 		s.RunFor(2 * time.Second)
 		wantError(s, received(result), calls.ErrUnreachable, false)
@@ -305,6 +308,9 @@ func TestMemberOfEarlierRelease(t *testing.T) {
 
 // One node stands in for 1,025 members, by answering the handshake with each of their IDs in turn.
 func TestOutgoingConnectionsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("opens 1,025 connections")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		network, one, _ := pair(t)
 		e, fake := calls.For(one.Gossip), stranger(t, network)

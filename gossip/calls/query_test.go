@@ -178,6 +178,9 @@ func TestQueryCostIsLinear(t *testing.T) {
 
 // Every node calls every other one at the same instant, so each gets more connections than it allows for gossip.
 func TestCallsDoNotDisturbGossip(t *testing.T) {
+	if testing.Short() {
+		t.Skip("opens 1,560 connections")
+	}
 	const size = 40
 	simulate(t, func(s *gossiptest.Sim) {
 		s.SkipCheck()
