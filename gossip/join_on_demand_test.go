@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -335,5 +336,71 @@ func TestJoinAbandoned(t *testing.T) {
 		if _, err := g.Join(t.Context(), addrOf(2)); !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("Join = %v, want ErrStopped", err)
 		}
+	})
+}
+
+// TestJoinPassesServerName checks that both dials give the transport the name that TLS must verify.
+func TestJoinPassesServerName(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		island(t, net, 2, 2, nil)
+		names := make(chan string, 2)
+		g := island(t, net, 1, 1, func(c *gossip.Config) {
+			base := c.Transport
+			c.Transport = &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+				names <- to.ServerName()
+				return base.Dial(ctx, addrOf(2))
+			}}
+		})[0]
+		if _, err := g.Join(t.Context(), addrOf(2).WithServerName("db.example")); err != nil {
+			t.Fatal(err)
+		}
+		if probe, link := <-names, <-names; probe != "db.example" || link != "db.example" {
+			t.Errorf("dialed with the server names %q and %q, want db.example", probe, link)
+		}
+	})
+}
+
+// TestJoinWithoutNodeID joins from and to a leaf node, which has no descriptor to wait for.
+func TestJoinWithoutNodeID(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := island(t, net, 1, 1, nil)[0]
+		leaf := func(id gossip.NodeID) *gossip.Gossip {
+			cfg := config(net, id)
+			cfg.NodeID, cfg.Resolvers = 0, nil
+			return start(t, cfg)
+		}
+		from, to := leaf(2), leaf(3)
+		joinNode(t, from, 1)
+		for range 2 {
+			if peer, err := g.Join(t.Context(), addrOf(3)); err != nil || peer.NodeID != 0 || peer.Addr != addrOf(3) {
+				t.Errorf("Join = %v, %v, want the leaf at n3", peer, err)
+			}
+		}
+		pass(5 * time.Second)
+		wantInfo(t, from, "from:1", "v")
+		wantInfo(t, to, "from:1", "v")
+	})
+}
+
+// TestJoinAcrossZones joins through a node that redirects the caller to the caller's own zone.
+func TestJoinAcrossZones(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		zones := func(c *gossip.Config) { c.Zone = fmt.Sprint("zone", c.NodeID%2) }
+		a, b := island(t, net, 1, 8, zones), island(t, net, 10, 10, zones)
+		joinNode(t, b[0], 1)
+		if got := b[0].Stats().RedirectedUs; got != 1 {
+			t.Errorf("RedirectedUs = %d, want 1", got)
+		}
+		wantOneCluster(t, append(a, b...)...)
+	})
+}
+
+// TestJoinWithoutFreeSlot joins from a node whose only outgoing link is too important to be evicted otherwise.
+func TestJoinWithoutFreeSlot(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		a := island(t, net, 1, 2, func(c *gossip.Config) { c.MaxPeers = map[gossip.NodeID]int{2: 1}[c.NodeID] })
+		b := island(t, net, 3, 3, nil)
+		joinNode(t, a[1], 3)
+		wantOneCluster(t, append(a, b...)...)
 	})
 }

@@ -185,7 +185,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 			c.joined(l)
 		}
 		c.sync.dialed(l, h.Digest)
-		if spare, is := c.overlay.TooManyDialed(); is {
+		if spare, is := c.overlay.TooManyDialed(d, l.Peer); is {
 			c.shedLink(cmp.Or(c.leastLoaded(spare, c.treesOver), l))
 		}
 		if far := c.overlay.ReplacedBy(l.Peer); far != nil {

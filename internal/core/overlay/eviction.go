@@ -93,12 +93,18 @@ func (o *Overlay) replaceableFor(but *Peer) (spare []*Peer) {
 }
 
 // TooManyDialed reports whether this node has more than MaxPeers outgoing links. If so, it also returns the peers
-// whose links could be closed to get back under the limit.
-func (o *Overlay) TooManyDialed() (spare []*Peer, is bool) {
+// whose links could be closed to get back under the limit. The dial d has just opened the link to p.
+//
+// If no link is evictable, the caller closes the new one. But a link that the application has asked for may be the
+// only one between two clusters, so any other outgoing link gives way to it, and is replaced in due course.
+func (o *Overlay) TooManyDialed(d *Dial, p *Peer) (spare []*Peer, is bool) {
 	if _, out := o.counts(); out <= o.cfg.MaxPeers {
 		return nil, false
 	}
-	return o.evictableDialed(), true
+	if spare = o.evictableDialed(); len(spare) == 0 && d.onDemand {
+		spare = slices.DeleteFunc(slices.Clone(o.peers), func(x *Peer) bool { return x == p || !x.Up || !x.IsDialed })
+	}
+	return spare, true
 }
 
 func (o *Overlay) evictableDialed() []*Peer {
