@@ -44,6 +44,7 @@ func publishRandom(ctx context.Context, t *testing.T, g *gossip.Gossip, random *
 // The events are far enough apart that no two share a frame. The count includes everything that the nodes send
 // meanwhile: heads, announcements and heartbeats.
 func TestBytesPerReceiver(t *testing.T) {
+	skipIfShort(t)
 	const nodes, warmUp, measured, limit = 32, 20, 300, 400
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, nodes, func(cfg *gossip.Config) {
@@ -82,11 +83,10 @@ type footprint struct {
 // TestDay publishes 100 events per second, and compares the cluster after an hour and after a day. Without
 // GRAPEVINE_FULL, the rings are smaller and the times are 10 seconds and 2 minutes.
 func TestDay(t *testing.T) {
+	skipIfShort(t)
 	early, late, opts := 10*time.Second, 2*time.Minute, &events.Options{Capacity: 128}
 	if isFull() {
 		early, late, opts = time.Hour, 24*time.Hour, nil
-	} else if testing.Short() {
-		t.Skip("publishes 12,000 events")
 	}
 	const batch = 10
 	// A simulation records its history for failure reports, which would be the only thing to grow, so this test uses

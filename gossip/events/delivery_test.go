@@ -60,6 +60,7 @@ func TestSlowSubscriberSeesEveryEvent(t *testing.T) {
 }
 
 func TestBurstLosesNothing(t *testing.T) {
+	skipIfShort(t)
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		r := subscribe(s, c.App(1), nil).read(0)
 		start := s.Now()
@@ -143,6 +144,7 @@ func TestNoisyTopicDoesNotEvictQuietOne(t *testing.T) {
 }
 
 func TestPartition(t *testing.T) {
+	skipIfShort(t)
 	for name, tc := range map[string]struct {
 		lasts time.Duration
 		want  []string
@@ -168,6 +170,7 @@ func TestPartition(t *testing.T) {
 }
 
 func TestSenderEnds(t *testing.T) {
+	skipIfShort(t)
 	for name, tc := range map[string]struct {
 		end  func(s *gossiptest.Sim, c *cluster)
 		want []string
@@ -217,6 +220,7 @@ func TestRestartedSenderKeepsOrderAndUnreadEvents(t *testing.T) {
 }
 
 func TestResume(t *testing.T) {
+	skipIfShort(t)
 	for name, tc := range map[string]struct {
 		down time.Duration
 		want []string

@@ -33,7 +33,7 @@
 //
 // # What cannot be known
 //
-// If a sender crashes, nobody knows whether its last events left the node, so subscribers receive a gap of unknown
+// If a sender crashes, no node knows whether its last events left the node, so subscribers receive a gap of unknown
 // size. They receive nothing about a run of a sender that their node has not heard from: one that crashed before its
 // first event reached a peer, or that stayed on the other side of a partition. [Options.Replicas] rules out the first
 // case.

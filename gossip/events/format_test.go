@@ -93,6 +93,7 @@ func TestLateEventOfEarlierRunIsAGap(t *testing.T) {
 }
 
 func TestJunkAndDepartedSendersLeaveNoState(t *testing.T) {
+	skipIfShort(t)
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		r := subscribe(s, c.App(1), nil).read(0)
 		publish(s, c.App(1), numbers(nil), 1, 1)
@@ -129,9 +130,7 @@ func TestJunkAndDepartedSendersLeaveNoState(t *testing.T) {
 }
 
 func TestTooManySenders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("writes 16,385 heads")
-	}
+	skipIfShort(t)
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		g := newCluster(s, 1, nil).App(0)
 		r := subscribe(s, g, nil)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -18,6 +19,13 @@ import (
 type cluster = gossiptest.Cluster[*gossip.Gossip]
 
 func isFull() bool { return os.Getenv("GRAPEVINE_FULL") != "" }
+
+// skipIfShort skips a test that simulates many minutes, nodes or events.
+func skipIfShort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long simulation")
+	}
+}
 
 // newCluster starts n nodes and lets them join. The function configure may be nil.
 func newCluster(s *gossiptest.Sim, n int, configure func(*gossip.Config)) *cluster {

@@ -66,10 +66,11 @@ func (o *Options) check() (Options, error) {
 	opts := *cmp.Or(o, &Options{})
 	var errs []error
 	if opts.Capacity < 0 || opts.Capacity > MaxCapacity {
-		errs = append(errs, fmt.Errorf("Capacity is %d, want 1 to %d", opts.Capacity, MaxCapacity))
+		errs = append(errs, fmt.Errorf("invalid Capacity %d: want 1 to %d", opts.Capacity, MaxCapacity))
 	}
 	if opts.Retention != 0 && (opts.Retention < minRetention || opts.Retention > MaxRetention) {
-		errs = append(errs, fmt.Errorf("Retention is %v, want %v to %v", opts.Retention, minRetention, MaxRetention))
+		errs = append(errs,
+			fmt.Errorf("invalid Retention %v: want %v to %v", opts.Retention, minRetention, MaxRetention))
 	}
 	if opts.Replicas < 0 {
 		errs = append(errs, fmt.Errorf("negative Replicas %d", opts.Replicas))

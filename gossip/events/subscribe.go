@@ -28,7 +28,7 @@ const pollInterval = 2 * time.Second
 //
 // The subscription ends when ctx is done, when the caller breaks out of the loop, or when the node begins to stop.
 // The iterator can be used only once. It reads the node's replica on the caller's goroutine, so a slow caller uses no
-// additional memory and delays nobody else.
+// additional memory and delays no sender or other subscriber.
 //
 // Subscribe itself never blocks. The error wraps [ErrBadTopic], [ErrBadPosition] if the position is from another
 // topic, or [gossip.ErrStopped] if the node has stopped.
