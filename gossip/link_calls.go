@@ -38,7 +38,7 @@ const (
 // It implements callhook.Node, which documents its exported methods. It is safe for concurrent use.
 type callPort struct {
 	g                 *Gossip
-	loop              atomic.Pointer[loop] // nil until the node runs; may only be used in functions passed to inbox.call
+	loop              atomic.Pointer[loop] // nil until the node runs; only for functions passed to inbox.call
 	admitted, refused atomic.Int64         // numbers of open incoming connections
 	members           atomic.Int64         // number of live descriptors
 

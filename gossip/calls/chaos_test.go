@@ -118,7 +118,8 @@ func TestChaos(t *testing.T) {
 		}
 		for i := range size { // no dead connection may be left in a pool
 			if err := echo.Query(s.Context(), c.App(i), "", nil).Wait(); err != nil || len(c.App(i).Members()) != size {
-				s.Errorf("after the faults, host %d has the members %v, and its query returns %v", i, c.App(i).Members(), err)
+				s.Errorf("after the faults, host %d has the members %v, and its query returns %v",
+					i, c.App(i).Members(), err)
 			}
 		}
 

@@ -16,7 +16,7 @@ import (
 
 // A call is the caller's state of one request.
 type call struct {
-	deadline time.Time     // zero if there is none
+	deadline time.Time     // zero if the call has no deadline
 	done     chan struct{} // closed by finish
 	abandon  func()        // withdraws the request, or cancels its handler
 
@@ -187,7 +187,7 @@ func (c *conn) receiveResponse(m wire.Call) error {
 	return nil
 }
 
-// connect returns the connection to a member, and starts to dial it if there is none. It does not block.
+// connect returns the connection to a member, and starts to dial it if necessary. It does not block.
 func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 	incarnation := e.node.Incarnation(uint64(to))
 	if c := e.outgoing[to]; c != nil && incarnation != 0 {

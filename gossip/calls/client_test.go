@@ -70,7 +70,8 @@ func TestOutcomes(t *testing.T) {
 					s.Errorf("the largest request returned %d bytes and the error %v", len(got), err)
 				}
 
-				if got := caller.Stats(); got.Calls != 11 || got.Failed != 9 || got.Uncertain != 0 || got.Dials != uint64(to-1) {
+				if got := caller.Stats(); got.Calls != 11 || got.Failed != 9 || got.Uncertain != 0 ||
+					got.Dials != uint64(to-1) {
 					s.Errorf("the caller's stats are %+v", got)
 				}
 				if got := callee.Stats(); got.Handled != 6 || got.HandlerErrors != 2 || got.Panics != 2 ||
@@ -105,7 +106,8 @@ func TestContextReachesHandler(t *testing.T) {
 				}))
 				ctx, cancel := context.WithTimeout(s.Context(), time.Second)
 				defer cancel()
-				if got, err := left.Call(ctx, caller, to, ""); got < 900*time.Millisecond || got > time.Second+time.Microsecond {
+				if got, err := left.Call(ctx, caller, to, ""); got < 900*time.Millisecond ||
+					got > time.Second+time.Microsecond {
 					s.Errorf("the handler had %v left (error %v), want almost 1s", got, err)
 				}
 				_, err := wait.Call(ctx, caller, to, "")
@@ -179,12 +181,16 @@ func TestCallEndsWithItsConnection(t *testing.T) {
 			}},
 		{name: "callee restarts unnoticed", within: 4 * time.Second, want: calls.ErrMemberFailed,
 			disturb: func(s *gossiptest.Sim, _ *gossiptest.Cluster[*node]) {
-				s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Drop: isCall(p.Frame)} })
+				s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict {
+					return gossiptest.Verdict{Drop: isCall(p.Frame)}
+				})
 				s.Faults(fault.Fault{Kind: fault.Silence, At: s.Now(), For: 300 * time.Millisecond, Nodes: []int{1}})
 			}},
 		{name: "only the connection is dead", within: 12 * time.Second, want: calls.ErrUnreachable, cancels: true,
 			disturb: func(s *gossiptest.Sim, _ *gossiptest.Cluster[*node]) {
-				s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Drop: isCall(p.Frame)} })
+				s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict {
+					return gossiptest.Verdict{Drop: isCall(p.Frame)}
+				})
 			}},
 		{name: "callee stops", within: time.Second, want: calls.ErrUnreachable, cancels: true,
 			disturb: func(s *gossiptest.Sim, c *gossiptest.Cluster[*node]) { must(s, c.Stop(1)) }},
@@ -219,7 +225,9 @@ func TestImpatientCallersReplaceDeadConnection(t *testing.T) {
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, nil)
 		caller := c.App(0)
-		heal := s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Drop: isCall(p.Frame)} })
+		heal := s.Rule(func(p *gossiptest.Packet) gossiptest.Verdict {
+			return gossiptest.Verdict{Drop: isCall(p.Frame)}
+		})
 		for range 7 {
 			ctx, cancel := context.WithTimeout(s.Context(), 100*time.Millisecond)
 			_, err := echo.Call(ctx, caller, 2, "")
@@ -273,8 +281,10 @@ func TestIdleConnectionsClose(t *testing.T) {
 			sent := c.App(0).Stats().BytesSent + c.App(1).Stats().BytesSent
 			s.RunFor(pause)
 			caller, callee := c.App(0).Stats(), c.App(1).Stats()
-			if pause < 30*time.Second && caller.Outgoing != 1 || pause > 31*time.Second && caller.Outgoing+callee.Incoming != 0 {
-				s.Errorf("after %v, the caller has %d connections and the callee %d", pause, caller.Outgoing, callee.Incoming)
+			if pause < 30*time.Second && caller.Outgoing != 1 ||
+				pause > 31*time.Second && caller.Outgoing+callee.Incoming != 0 {
+				s.Errorf("after %v, the caller has %d connections and the callee %d",
+					pause, caller.Outgoing, callee.Incoming)
 			}
 			if got := caller.BytesSent + callee.BytesSent - sent; got != 0 {
 				s.Errorf("the idle connection carried %d bytes", got)
@@ -327,7 +337,8 @@ func TestOutgoingConnectionsAreBounded(t *testing.T) {
 					send(t, l, r)
 					for r := recv(t, l); r != nil; r = recv(t, l) {
 						if string(r.Call.Method) == "echo" {
-							send(t, l, &gossippb.Response{Call: &gossippb.Call{Id: r.Call.Id, Kind: gossippb.CallKind_CALL_OK}})
+							send(t, l, &gossippb.Response{Call: &gossippb.Call{Id: r.Call.Id,
+								Kind: gossippb.CallKind_CALL_OK}})
 						}
 					}
 				}()

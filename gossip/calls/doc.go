@@ -8,7 +8,8 @@
 //	err := has.Handle(e, func(ctx context.Context, from calls.Caller, key string) (bool, error) { … })
 //	found, err := has.Call(ctx, e, id, "user:7")
 //
-// [Method.Query] asks all members, and yields their answers as they arrive.
+// [Method.Query] asks all members, and yields their answers as they arrive. A *grapevine.Node can take the place of
+// the [Endpoint] that [For] returns.
 //
 // # Delivery
 //

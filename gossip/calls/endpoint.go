@@ -27,8 +27,8 @@ const (
 	MaxPending = 512
 )
 
-// An Endpoint makes and handles the calls of one node. Get it with [For]. It is safe for concurrent use, and need not be
-// closed: it stops with its node.
+// An Endpoint makes and handles the calls of one node. Get it with [For]. It is safe for concurrent use, and need not
+// be closed: it stops with its node.
 type Endpoint struct {
 	g    *gossip.Gossip
 	node callhook.Node

@@ -31,13 +31,13 @@ func start(name string, join ...*grapevine.Node) *grapevine.Node {
 func Example() {
 	has := calls.NewMethod("cache.has", gossip.JSON[string](), gossip.JSON[bool](), nil)
 	serve := func(node *grapevine.Node, cache *sync.Map) error {
-		return has.Handle(calls.For(node.Gossip), func(_ context.Context, _ calls.Caller, key string) (bool, error) {
+		return has.Handle(node, func(_ context.Context, _ calls.Caller, key string) (bool, error) {
 			_, found := cache.Load(key)
 			return found, nil
 		})
 	}
 	whoHas := func(ctx context.Context, node *grapevine.Node, key string) error {
-		q := has.Query(ctx, calls.For(node.Gossip), key, nil)
+		q := has.Query(ctx, node, key, nil)
 		for member, found := range q.Answers() {
 			fmt.Println(member.Name, found)
 		}
@@ -68,14 +68,14 @@ func ExampleMethod_Call() {
 	ctx, owner := context.Background(), one.GetNodeID()
 
 	reserve := calls.NewMethod("seats.reserve", gossip.JSON[int](), gossip.JSON[string](), nil)
-	err := reserve.Handle(calls.For(one.Gossip), func(_ context.Context, from calls.Caller, seats int) (string, error) {
+	err := reserve.Handle(one, func(_ context.Context, from calls.Caller, seats int) (string, error) {
 		return fmt.Sprint(seats, " seats for ", from.Name), nil
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	booking, err := reserve.Call(ctx, calls.For(node.Gossip), owner, 2)
+	booking, err := reserve.Call(ctx, node, owner, 2)
 	switch {
 	case err == nil:
 		fmt.Println(booking)
@@ -98,7 +98,7 @@ func ExampleQuery_Wait() {
 
 	others := &calls.QueryOptions{Filter: func(m members.Member) bool { return m.NodeID != node.GetNodeID() }}
 	var incomplete *calls.QueryError
-	if err := flush.Query(ctx, calls.For(node.Gossip), nil, others).Wait(); errors.As(err, &incomplete) {
+	if err := flush.Query(ctx, node, nil, others).Wait(); errors.As(err, &incomplete) {
 		for _, missing := range incomplete.Missing {
 			fmt.Println(missing.Name, missing.Err)
 		}

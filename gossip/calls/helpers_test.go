@@ -89,7 +89,8 @@ func wantError(s interface {
 }, err, cause error, mayHaveRun bool) {
 	s.Helper()
 	var e *calls.Error
-	if !errors.As(err, &e) || !errors.Is(err, cause) || e.MayHaveRun != mayHaveRun || calls.MayHaveRun(err) != mayHaveRun {
+	if !errors.As(err, &e) || !errors.Is(err, cause) || e.MayHaveRun != mayHaveRun ||
+		calls.MayHaveRun(err) != mayHaveRun {
 		s.Errorf("error = %v, want a *calls.Error that wraps %q, with MayHaveRun %t", err, cause, mayHaveRun)
 	}
 }

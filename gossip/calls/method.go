@@ -128,7 +128,8 @@ func checkName(method string) error {
 
 func checkSize(request []byte) error {
 	if len(request) > MaxPayload {
-		return fmt.Errorf("%w: the request has %d bytes, but the limit is %d", gossip.ErrTooLarge, len(request), MaxPayload)
+		return fmt.Errorf("%w: request of %d bytes exceeds the limit of %d",
+			gossip.ErrTooLarge, len(request), MaxPayload)
 	}
 	return nil
 }

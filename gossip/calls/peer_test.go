@@ -83,8 +83,12 @@ func TestCalleeChecksHello(t *testing.T) {
 			{id: 0, want: gossippb.Refusal_MISBEHAVED},
 			{id: uint64(n.GetNodeID()), want: gossippb.Refusal_SELF},
 			{id: 9, want: gossippb.Refusal_OTHER_CLUSTER, change: func(h *gossippb.Hello) { h.ClusterId = "other" }},
-			{id: 9, want: gossippb.Refusal_VERSION, change: func(h *gossippb.Hello) { h.MinVersion, h.MaxVersion = 9, 9 }},
-			{id: 9, want: gossippb.Refusal_MISBEHAVED, change: func(h *gossippb.Hello) { h.Verdict = gossippb.Verdict_ADMITTED }},
+			{id: 9, want: gossippb.Refusal_VERSION, change: func(h *gossippb.Hello) {
+				h.MinVersion,
+					h.MaxVersion = 9, 9
+			}},
+			{id: 9, want: gossippb.Refusal_MISBEHAVED,
+				change: func(h *gossippb.Hello) { h.Verdict = gossippb.Verdict_ADMITTED }},
 		} {
 			h := hello()
 			if tt.change != nil {
@@ -202,7 +206,9 @@ func TestOnlyHandshakeIsRetried(t *testing.T) {
 
 // impersonate makes n advertise an address at which serve handles each call connection. The second argument of serve is
 // the Hello with which n would admit the connection.
-func impersonate(t *testing.T, network *gossiptest.Network, n *gossiptest.Node, serve func(transport.Link, *gossippb.Response)) {
+func impersonate(
+	t *testing.T, network *gossiptest.Network, n *gossiptest.Node, serve func(transport.Link, *gossippb.Response),
+) {
 	fake := stranger(t, network)
 	must(t, n.SetNodeDescriptor(&gossip.NodeDescriptor{
 		Address: &gossippb.UnresolvedAddr{Network: fake.Addr().Network(), Address: fake.Addr().String()}}))
@@ -288,12 +294,13 @@ func TestAdmissionAppliesInBothDirections(t *testing.T) {
 			other := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network})
 			var presented atomic.Value
 			presented.Store("node-a")
-			strict := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network, Configure: func(cfg *gossip.Config) {
-				cfg.Transport = namedTransport{cfg.Transport, &presented}
-				cfg.Admission = gossip.Admission{Names: []string{"node-*"}, NodeID: func(name string) gossip.NodeID {
-					return map[string]gossip.NodeID{"node-a": other.GetNodeID(), "node-b": 99}[name]
-				}}
-			}})
+			strict := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network,
+				Configure: func(cfg *gossip.Config) {
+					cfg.Transport = namedTransport{cfg.Transport, &presented}
+					cfg.Admission = gossip.Admission{Names: []string{"node-*"}, NodeID: func(name string) gossip.NodeID {
+						return map[string]gossip.NodeID{"node-a": other.GetNodeID(), "node-b": 99}[name]
+					}}
+				}})
 			time.Sleep(time.Second)
 			presented.Store(name) // the gossip link stays open
 			must(t, calls.For(other.Gossip).Handle("echo", mirror, nil))

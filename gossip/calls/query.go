@@ -84,14 +84,15 @@ func (q *Query[Resp]) Wait() error {
 
 // ask calls the given members, at most limit at a time, and passes their answers to yield.
 func (m Method[Req, Resp]) ask(
-	ctx context.Context, c Client, to []members.Member, request []byte, limit int, yield func(members.Member, Resp) bool,
+	ctx context.Context, c Client, to []members.Member, request []byte, limit int, yield func(members.Member,
+		Resp) bool,
 ) error {
 	type answer struct {
 		from     members.Member
 		response []byte
 		err      error
 	}
-	answers := make(chan answer, min(limit, len(to))) // has room for every running call, so no sender blocks
+	answers := make(chan answer, min(limit, len(to))) // one slot per running call, so no sender blocks
 	started, running := 0, 0
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer func() { // also waits for the calls if yield panics

@@ -111,10 +111,12 @@ func TestQuery(t *testing.T) {
 
 func TestInvalidQueryAsksNobody(t *testing.T) {
 	cluster := &slowMembers{size: 3}
-	if err := echo.Query(t.Context(), cluster, strings.Repeat("x", calls.MaxPayload), nil).Wait(); !errors.Is(err, gossip.ErrTooLarge) {
+	err := echo.Query(t.Context(), cluster, strings.Repeat("x", calls.MaxPayload), nil).Wait()
+	if !errors.Is(err, gossip.ErrTooLarge) {
 		t.Errorf("Wait = %v, want ErrTooLarge", err)
 	}
-	if err := echo.Query(t.Context(), cluster, "", &calls.QueryOptions{Concurrency: -1}).Wait(); !errors.Is(err, gossip.ErrConfig) {
+	err = echo.Query(t.Context(), cluster, "", &calls.QueryOptions{Concurrency: -1}).Wait()
+	if !errors.Is(err, gossip.ErrConfig) {
 		t.Errorf("Wait = %v, want ErrConfig", err)
 	}
 	if got := cluster.calls.Load(); got != 0 {
@@ -195,7 +197,9 @@ func TestCallsDoNotDisturbGossip(t *testing.T) {
 		}
 		before, records := links(), logged.n.Load()
 		// The delay makes all connections wait for their Hello together, while they still look like gossip links.
-		restore := s.Rule(func(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{Late: 20 * time.Millisecond} })
+		restore := s.Rule(func(*gossiptest.Packet) gossiptest.Verdict {
+			return gossiptest.Verdict{Late: 20 * time.Millisecond}
+		})
 		results := make(chan error, size)
 		for i := range size {
 			go func() { results <- echo.Query(s.Context(), c.App(i), "", nil).Wait() }()
@@ -214,7 +218,8 @@ func TestCallsDoNotDisturbGossip(t *testing.T) {
 		}
 		s.RunFor(35 * time.Second)
 		if after := links(); !slices.Equal(after, before) || logged.n.Load() != records {
-			s.Errorf("%d records were logged, and the links changed from %v to %v", logged.n.Load()-records, before, after)
+			s.Errorf("%d records were logged, and the links changed from %v to %v",
+				logged.n.Load()-records, before, after)
 		}
 	})
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A Handler responds to a request. Each request runs on its own goroutine, so a Handler must be safe for concurrent use.
-// It may make calls itself. It owns request, and must not modify the response after returning it.
+// A Handler responds to a request. Each request runs on its own goroutine, so a Handler must be safe for concurrent
+// use. It may make calls itself. It owns request, and must not modify the response after returning it.
 //
 // The context has the caller's deadline, but not its values. It is canceled when the caller gives up, the connection is
 // lost or the node stops. A stopping node waits for its handlers as it does for callbacks: [gossip.Gossip.Run] returns

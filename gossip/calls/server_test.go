@@ -118,7 +118,8 @@ func TestHungHandlerAffectsNothingElse(t *testing.T) {
 		_, err = echo.Call(t.Context(), caller, id, "")
 		must(t, err)
 		if got := flood(t.Context(), "hang", 1); got != 1 || caller.Stats().Dials != 1 {
-			t.Errorf("%d calls were turned away, and the stats are %+v; want 1, on the same connection", got, caller.Stats())
+			t.Errorf("%d calls were turned away, and the stats are %+v; want 1, on the same connection",
+				got, caller.Stats())
 		}
 
 		if err := two.Stop(); !strings.Contains(fmt.Sprint(err), `call handler "hang" (128)`) {

@@ -41,7 +41,8 @@ func TestCallLimits(t *testing.T) {
 // FuzzDecodeCall checks that package protobuf reads an accepted frame, and its re-encoding, as DecodeCall does.
 func FuzzDecodeCall(f *testing.F) {
 	f.Add(wire.EncodeCall(wire.Call{}))
-	f.Add(wire.EncodeCall(wire.Call{ID: 300, Kind: wire.CallRequest, Method: "has", Payload: []byte("key"), Timeout: 5e6}))
+	f.Add(wire.EncodeCall(wire.Call{ID: 300, Kind: wire.CallRequest, Method: "has",
+		Payload: []byte("key"), Timeout: 5e6}))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		c, err := wire.DecodeCall(frame)
 		if err != nil {
@@ -50,7 +51,8 @@ func FuzzDecodeCall(f *testing.F) {
 			}
 			return
 		}
-		got := &gossippb.Call{Id: c.ID, Kind: gossippb.CallKind(c.Kind), Method: []byte(c.Method), Payload: c.Payload, Timeout: c.Timeout}
+		got := &gossippb.Call{Id: c.ID, Kind: gossippb.CallKind(c.Kind), Method: []byte(c.Method),
+			Payload: c.Payload, Timeout: c.Timeout}
 		for i, b := range [][]byte{frame, wire.EncodeCall(c)} {
 			var want gossippb.Request
 			err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, &want)
