@@ -10,15 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
-// AttachEvents connects package [github.com/grapevine-go/grapevine/gossip/events] to the node. Applications cannot
-// use it, because its types are internal; they call events.For instead.
-func (g *Gossip) AttachEvents(create func(eventhook.Host) eventhook.Guest) eventhook.Guest {
-	if g.owned.events.Load() == nil {
-		guest := create(eventHost{g})
-		g.owned.events.CompareAndSwap(nil, &guest)
-	}
-	return *g.owned.events.Load()
-}
+// eventHook is an alias so that the embedded field of Gossip is not exported.
+type eventHook = eventhook.Hook
 
 // maintainEvents lets package events write its entries. It must not be called during a step.
 func (u *upkeep) maintainEvents(last bool) {
@@ -53,6 +46,15 @@ type eventHost struct{ g *Gossip }
 func (h eventHost) Run() uint64               { return h.g.coreConfig().Instance }
 func (h eventHost) Stopping() <-chan struct{} { return h.g.stopped }
 func (h eventHost) Gate(what string)          { h.g.gate(what) }
+
+func (h eventHost) Attach(create func() eventhook.Guest) eventhook.Guest {
+	attached := &h.g.owned.events
+	if attached.Load() == nil {
+		guest := create()
+		attached.CompareAndSwap(nil, &guest)
+	}
+	return *attached.Load()
+}
 
 func (h eventHost) Wake() {
 	h.g.post("events", "", "", func() { h.g.inbox.put(message{kind: inEvents}) })

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/node/eventhook"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -66,6 +67,8 @@ type Gossip struct {
 
 	callHook // gives package calls access to callPort
 	callPort callPort
+
+	eventHook // gives package events access to an eventHost
 
 	usageCache usageCache
 	owned      owned
@@ -141,6 +144,7 @@ func New(cfg Config) (*Gossip, error) {
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
 	g.callPort.g, g.callHook = g, callhook.New(&g.callPort)
+	g.eventHook = eventhook.New(eventHost{g})
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.

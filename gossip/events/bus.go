@@ -34,7 +34,8 @@ var (
 
 // For returns the Bus of the node g, which need not be running yet. Each call for the same node returns the same Bus.
 func For(g *gossip.Gossip) *Bus {
-	return g.AttachEvents(func(host eventhook.Host) eventhook.Guest {
+	host := eventhook.Of(g)
+	return host.Attach(func() eventhook.Guest {
 		return guest{&Bus{g: g, host: host, run: host.Run(),
 			senders: make(map[string]*sender), subscriptions: make(map[string][]*subscription)}}
 	}).(guest).bus

@@ -1,7 +1,9 @@
 package events_test
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -217,6 +219,53 @@ func TestRestartedSenderKeepsOrderAndUnreadEvents(t *testing.T) {
 		s.RunFor(time.Minute)
 		r.want("missed 1", "2-9")
 	})
+}
+
+func TestRestartAfterCrashDelaysEventsBriefly(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		r := subscribe(s, c.App(1), nil).read(0)
+		publish(s, c.App(0), numbers(nil), 1, 1)
+		s.RunFor(time.Second)
+		c.Crash(0)
+		c.Start(0)
+		if err := c.App(0).WaitCaughtUp(s.Context()); err != nil {
+			s.Fatal(err)
+		}
+		publish(s, c.App(0), numbers(nil), 2, 2)
+		s.RunFor(600 * time.Millisecond)
+		r.want("1", "sender lost 0", "2")
+	})
+}
+
+func TestResumeBeforeFirstEvent(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		publish(s, c.App(0), numbers(nil), 1, 2)
+		s.RunFor(time.Second)
+		from, err := numbers(nil).Position(events.For(c.App(1)))
+		if err != nil {
+			s.Fatal(err)
+		}
+		c.Crash(1)
+		publish(s, c.App(0), numbers(nil), 3, 4)
+		s.RunFor(time.Second)
+		publish(s, c.App(2), numbers(nil), 5, 5)
+		c.Start(1)
+		r := subscribe(s, c.App(1), &events.SubscribeOptions{From: from}).read(0)
+		s.RunFor(time.Minute)
+		slices.SortFunc(r.got, func(a, b events.Event[int]) int { return cmp.Compare(a.Sender, b.Sender) })
+		r.want("3-5")
+	})
+}
+
+func TestGapText(t *testing.T) {
+	for want, gap := range map[string]events.Gap{
+		"events: missed 73 events from node 2":                     {Sender: 2, Count: 73},
+		"events: may have missed events from node 2 (sender lost)": {Sender: 2, Reason: events.SenderLost},
+	} {
+		if _, err := events.MakeGap[int](gap).Value(); err.Error() != want {
+			t.Errorf("the text of %#v is %q, want %q", gap, err, want)
+		}
+	}
 }
 
 func TestResume(t *testing.T) {

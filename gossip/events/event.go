@@ -66,8 +66,11 @@ func (g *Gap) Error() string {
 	if g.Sender != 0 {
 		what += fmt.Sprintf(" from node %d", g.Sender)
 	}
-	if g.Err != nil {
+	switch {
+	case g.Err != nil:
 		return fmt.Sprintf("events: %s: %v", what, g.Err)
+	case g.Reason == Missed:
+		return "events: " + what
 	}
 	return fmt.Sprintf("events: %s (%v)", what, g.Reason)
 }

@@ -84,12 +84,11 @@ func (o *Options) check() (Options, error) {
 // SubscribeOptions says where a subscription starts. With nil or zero options, it starts with the events that are
 // published after the call.
 type SubscribeOptions struct {
-	// From, if not zero, resumes after the event that had this [Event.Position].
+	// From, if not zero, is the [Event.Position] or [Bus.Position] from which to resume.
 	From Position
 
 	// Replay makes a subscription without a position start with the first event of each sender. Events that are no
-	// longer retained are reported as gaps. Set it together with From if a program must not overlook events even
-	// when it restarts before it has saved its first position.
+	// longer retained are reported as gaps.
 	Replay bool
 }
 

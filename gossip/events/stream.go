@@ -14,6 +14,10 @@ const (
 	// overtake the sender's last entries.
 	lostTimeout = 2 * time.Second
 
+	// restartTimeout replaces lostTimeout once a later run of the sender is known, whose events have to wait. The
+	// earlier run's entries have had the whole restart to arrive, and one that comes later still yields a gap.
+	restartTimeout = 200 * time.Millisecond
+
 	// behindTimeout replaces the other timeouts while the node is known to be missing entries.
 	behindTimeout = time.Minute
 )
@@ -105,6 +109,7 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 	// an earlier run arrives after that, it is too late to be delivered.
 	runs := s.byNode[st.id.node]
 	if slices.ContainsFunc(runs, func(r *stream) bool { return r.incarnation < st.incarnation && r.flags&settled == 0 }) {
+		s.nextPoll = min(s.nextPoll, now+restartTimeout)
 		return e, false
 	}
 	isLate := slices.ContainsFunc(runs, func(r *stream) bool {
@@ -173,13 +178,17 @@ func (s *subscription) readHole(st *stream, high uint64, isLate bool, now time.D
 
 // readEnd handles a stream whose known events have all been read. It returns a gap if the sender has been lost.
 func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], ok bool) {
+	timeout := lostTimeout
+	if slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool { return r.incarnation > st.incarnation }) {
+		timeout = restartTimeout
+	}
 	switch {
 	case st.isRunning || st.flags&settled != 0:
 	case st.head.ended:
 		st.flags |= settled
 	case st.lostAt == 0:
 		st.lostAt = now
-	case now-st.lostAt >= s.timeout(lostTimeout):
+	case now-st.lostAt >= s.timeout(timeout):
 		st.flags |= settled
 		return st.gap(SenderLost), true
 	}

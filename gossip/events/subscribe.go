@@ -50,6 +50,20 @@ func (b *Bus) Subscribe(ctx context.Context, topic string, opts *SubscribeOption
 	}, nil
 }
 
+// Position returns the position after the events of the topic that this node has received. A subscription from that
+// position delivers the later ones, so a program can save it before it has received any event. If the node has not
+// caught up yet, such a subscription may also deliver earlier events.
+//
+// Position never blocks. The error wraps [ErrBadTopic], or [gossip.ErrStopped] if the node has stopped.
+func (b *Bus) Position(topic string) (Position, error) {
+	s, err := b.subscribe(topic, SubscribeOptions{})
+	if err != nil {
+		return Position{}, fmt.Errorf("get position in %.70q: %w", topic, err)
+	}
+	b.unsubscribe(s)
+	return s.position(), nil
+}
+
 // A subscription follows the streams of one topic. It holds a cursor for each stream, but no events: the node only
 // tells it which streams to look at. Its fields belong to the iterating goroutine unless mu guards them.
 type subscription struct {
@@ -230,11 +244,15 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 			b.gaps.Add(1)
 			b.missed.Add(e.gap.Count)
 		}
-		e.Position = Position{topic: s.topic, checked: s.checked, log: slices.Clip(s.log)}
+		e.Position = s.position()
 		if !yield(e) {
 			return
 		}
 	}
+}
+
+func (s *subscription) position() Position {
+	return Position{topic: s.topic, checked: s.checked, log: slices.Clip(s.log)}
 }
 
 // poll notes the state of the node, forgets departed senders, and queues the other streams for inspection.

@@ -71,6 +71,9 @@ func (t Topic[T]) Subscribe(ctx context.Context, s Subscriber, opts *SubscribeOp
 	}, nil
 }
 
+// Position returns the topic's current position on b. See [Bus.Position].
+func (t Topic[T]) Position(b *Bus) (Position, error) { return b.Position(t.name) }
+
 func (t Topic[T]) decode(raw Event[[]byte]) Event[T] {
 	e := Event[T]{Sender: raw.Sender, Run: raw.Run, Seq: raw.Seq, Position: raw.Position, gap: raw.gap}
 	if e.gap != nil {

@@ -12,6 +12,9 @@ const KeyPrefix = "~event:"
 
 // A Host is a node as package events sees it. It is safe for concurrent use.
 type Host interface {
+	// Attach returns the node's Guest. The first call makes the result of create that Guest.
+	Attach(create func() Guest) Guest
+
 	// Run returns a number that distinguishes this run of the node from all others.
 	Run() uint64
 
@@ -60,3 +63,14 @@ type Turn struct {
 	// Write writes an entry, bypassing the command queue and the limit on the write rate.
 	Write func(key, value string, ttl time.Duration)
 }
+
+// A Hook holds a Host. A type that embeds a Hook can be passed to [Of], but gains no exported method.
+type Hook struct{ host Host }
+
+// New returns a Hook that holds h.
+func New(h Host) Hook { return Hook{h} }
+
+func (h *Hook) eventHost() Host { return h.host }
+
+// Of returns the Host in the Hook that v embeds.
+func Of(v interface{ eventHost() Host }) Host { return v.eventHost() }
