@@ -42,8 +42,12 @@ type eventNetwork interface {
 // memberlist's faster settings for one machine.
 var eventSystems = []eventSystem{
 	{"grapevine", startBus},
-	{"serf", func(n int, heard func([]byte)) eventNetwork { return startSerf(n, heard, memberlist.DefaultLANConfig) }},
-	{"local serf", func(n int, heard func([]byte)) eventNetwork { return startSerf(n, heard, memberlist.DefaultLocalConfig) }},
+	{"serf", serfWith(memberlist.DefaultLANConfig)},
+	{"local serf", serfWith(memberlist.DefaultLocalConfig)},
+}
+
+func serfWith(config func() *memberlist.Config) func(int, func([]byte)) eventNetwork {
+	return func(n int, heard func([]byte)) eventNetwork { return startSerf(n, heard, config) }
 }
 
 // measureEvents publishes f.events events, one per f.interval. It measures how long each takes to reach the last node,

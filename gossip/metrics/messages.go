@@ -15,12 +15,16 @@ func callCounters(s calls.Stats) []single[uint64] {
 		{"calls_failed_total", "Calls by this node that returned an error.", s.Failed},
 		{"calls_uncertain_total", "Failed calls whose request was sent but got no response.", s.Uncertain},
 		{"calls_handled_total", "Requests whose handler on this node has returned or panicked.", s.Handled},
-		{"call_handler_errors_total", "Handled requests that ended with an error or an oversized response.", s.HandlerErrors},
+		{"call_handler_errors_total",
+			"Handled requests that ended with an error or an oversized response.", s.HandlerErrors},
 		{"call_handler_panics_total", "Handled requests that ended with a panic.", s.Panics},
 		{"call_dials_total", "Attempts to open a connection for calls.", s.Dials},
-		{"call_dial_failures_total", "Attempts to open a connection for calls that failed or were refused.", s.DialsFailed},
-		{"call_sent_bytes_total", "Bytes sent on connections for calls, excluding handshakes and transport overhead.", s.BytesSent},
-		{"call_received_bytes_total", "Bytes received on connections for calls, excluding handshakes and transport overhead.",
+		{"call_dial_failures_total",
+			"Attempts to open a connection for calls that failed or were refused.", s.DialsFailed},
+		{"call_sent_bytes_total",
+			"Bytes sent on connections for calls, excluding handshakes and transport overhead.", s.BytesSent},
+		{"call_received_bytes_total",
+			"Bytes received on connections for calls, excluding handshakes and transport overhead.",
 			s.BytesReceived},
 	}
 }
@@ -28,9 +32,12 @@ func callCounters(s calls.Stats) []single[uint64] {
 func eventCounters(s events.Stats) []single[uint64] {
 	return []single[uint64]{
 		{"events_published_total", "Events that this node has published.", s.Published},
-		{"events_throttled_total", "Events that were delayed because they exceeded the rate that their topic allows.", s.Throttled},
-		{"events_delivered_total", "Events handed to subscribers on this node, counted once per subscription.", s.Delivered},
-		{"event_gaps_total", "Gaps reported to subscribers on this node, excluding events that could not be decoded.", s.Gaps},
+		{"events_throttled_total",
+			"Events that were delayed because they exceeded the rate that their topic allows.", s.Throttled},
+		{"events_delivered_total",
+			"Events handed to subscribers on this node, counted once per subscription.", s.Delivered},
+		{"event_gaps_total",
+			"Gaps reported to subscribers on this node, excluding events that could not be decoded.", s.Gaps},
 		{"events_missed_total", "Events in the reported gaps whose size is known.", s.Missed},
 	}
 }
@@ -39,7 +46,7 @@ var (
 	callDescs  = describeAll(callCounters(calls.Stats{}))
 	eventDescs = describeAll(eventCounters(events.Stats{}))
 
-	callsRejected   = describe("calls_rejected_total", "Requests that this node rejected without running a handler.", "cause")
+	callsRejected   = describe("calls_rejected_total", "Requests rejected without running a handler.", "cause")
 	callHandlers    = describe("call_handlers_running", "Handlers of calls that are running on this node.")
 	callConnections = describe("call_connections", "Open connections for calls.", "direction")
 	eventTopics     = describe("event_topics", "Topics on which this node has published since it started.")

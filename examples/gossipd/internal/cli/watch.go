@@ -81,7 +81,8 @@ standard input.`,
 	cmd.Flags().BoolVar(&reconnect, "reconnect", false, "resume an interrupted watch, and report what changed in between")
 	cmd.Flags().StringVar(&events.topic, "topic", "", "watch the events of `TOPIC` instead of keys")
 	cmd.Flags().BoolVar(&events.replay, "replay", false, "with --topic, start with the events that are still retained")
-	cmd.Flags().StringVar(&events.positionFile, "position-file", "", "with --topic, resume from and save the position in `FILE`")
+	cmd.Flags().StringVar(&events.positionFile, "position-file", "",
+		"with --topic, resume from and save the position in `FILE`")
 	return cmd
 }
 

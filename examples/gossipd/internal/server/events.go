@@ -63,7 +63,8 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 	}
 	return filterMap(all, func(e events.Event[[]byte]) (api.Event, bool) {
 		id := uint64(e.Sender)
-		shown := api.Event{Event: api.Published, Topic: topic, NodeID: id, NodeIDStr: id, Node: s.Node.NodeName(e.Sender), Seq: e.Seq}
+		shown := api.Event{Event: api.Published, Topic: topic, NodeID: id, NodeIDStr: id,
+			Node: s.Node.NodeName(e.Sender), Seq: e.Seq}
 		if withPositions { // only on request, because a position grows with the number of senders
 			shown.Position = e.Position.String()
 		}

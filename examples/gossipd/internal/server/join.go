@@ -27,7 +27,7 @@ var joinFailures = []struct {
 	{gossip.ErrDialOnly, "dial_only", "run \"gossipd join\" on that node instead", http.StatusConflict},
 	{gossip.ErrLimit, "full", "try another node", http.StatusServiceUnavailable},
 	{gossip.ErrUnreachable, "unreachable", "check the --listen address of that node", http.StatusServiceUnavailable},
-	{context.DeadlineExceeded, "timeout", "the nodes may still join: see \"gossipd members\"", http.StatusServiceUnavailable},
+	{context.DeadlineExceeded, "timeout", "the nodes may still join", http.StatusServiceUnavailable},
 	{gossip.ErrSelf, "self", "specify another node", http.StatusConflict},
 }
 
