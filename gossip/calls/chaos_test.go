@@ -19,8 +19,12 @@ import (
 type ticket struct {
 	Serial   int
 	From, To gossip.NodeID
+	Query    bool
 	Work     time.Duration
 }
+
+// leavesEarly reports whether t belongs to a query whose caller reads only the first answer.
+func leavesEarly(t ticket) bool { return t.Query && t.Serial%4 == 0 }
 
 // A ledger records what handlers and callers saw. It is outside the simulated hosts, so it survives their crashes.
 type ledger struct {
@@ -73,6 +77,7 @@ func TestChaos(t *testing.T) {
 		for serial := range operations {
 			t := ticket{Serial: serial, From: gossip.NodeID(1 + rnd.IntN(size)), To: gossip.NodeID(rnd.IntN(size + 1)),
 				Work: time.Duration(rnd.Int64N(int64(time.Second)))}
+			t.Query = t.To == 0
 			timeout := time.Duration(rnd.Int64N(int64(2 * time.Second)))
 			if rnd.IntN(2) == 0 {
 				timeout = time.Hour
@@ -87,7 +92,7 @@ func TestChaos(t *testing.T) {
 					defer running.Add(-1)
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)
 					defer cancel()
-					if t.To != 0 {
+					if !t.Query {
 						got, err := punch.Call(ctx, caller, t.To, t)
 						if l.record(t, err); err == nil && got != t {
 							s.Errorf("the response to %+v is %+v", t, got)
@@ -99,7 +104,7 @@ func TestChaos(t *testing.T) {
 						if t.To = m.NodeID; got != t {
 							s.Errorf("the answer to %+v is %+v", t, got)
 						}
-						if l.record(t, nil); serial%4 == 0 {
+						if l.record(t, nil); leavesEarly(t) {
 							break
 						}
 					}
@@ -140,9 +145,9 @@ func TestChaos(t *testing.T) {
 				s.Errorf("%+v was handled %d times, and its call returned %v", t, n, err)
 			}
 		}
-		for t := range l.handled {
-			if _, ok := l.outcomes[t]; !ok {
-				s.Errorf("%+v was handled, but its query listed the member neither as answering nor as missing", t)
+		for t, n := range l.handled {
+			if _, ok := l.outcomes[t]; !ok && (n > 1 || !leavesEarly(t)) {
+				s.Errorf("%+v was handled %d times, and its query did not list the member", t, n)
 			}
 		}
 		s.Sometimes("a third of the calls succeed", succeeded > len(l.outcomes)/3)

@@ -3,6 +3,7 @@ package calls
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -40,9 +41,6 @@ var (
 
 	// ErrPanic means that the handler panicked. The member logs the value and the stack trace.
 	ErrPanic = errors.New("calls: handler panicked")
-
-	// ErrAbandoned means that the program stopped reading the answers to a query before it got to this member's.
-	ErrAbandoned = errors.New("calls: query was abandoned")
 )
 
 // An Error describes a call that failed.
@@ -52,7 +50,7 @@ type Error struct {
 	Name   string        // the name of that member, if it is known
 
 	// MayHaveRun is false if the handler has not run and never will, so that the call is safe to repeat. If it is true,
-	// the handler may have finished, may still be running, or may not have received the request.
+	// the handler may have finished, may still be running, may start later, or may never get the request.
 	MayHaveRun bool
 
 	Err error // the cause
@@ -60,7 +58,11 @@ type Error struct {
 
 // Error names the method, the member and the cause, and says whether the handler may have run.
 func (e *Error) Error() string {
-	text := fmt.Sprintf("call %.*q on %v: %v", MaxName, e.Method, gossip.Peer{NodeID: e.NodeID, Name: e.Name}, e.Err)
+	member := gossip.Peer{NodeID: e.NodeID, Name: e.Name}.String()
+	if e.NodeID == 0 {
+		member = "node 0"
+	}
+	text := fmt.Sprintf("call %.*q on %s: %v", MaxName, e.Method, member, e.Err)
 	if e.MayHaveRun && !errors.As(e.Err, new(*HandlerError)) && !errors.Is(e.Err, ErrPanic) {
 		text += " (the handler may have run)"
 	}
@@ -70,11 +72,21 @@ func (e *Error) Error() string {
 // Unwrap returns e.Err.
 func (e *Error) Unwrap() error { return e.Err }
 
-// MayHaveRun reports whether the handler may have run, given the error of a call. It returns false only if err wraps an
-// [*Error] that rules this out. For a [*QueryError], it returns true.
+// MayHaveRun reports whether the handler may have run or may still run, given the result of a call. If it returns
+// false, the call is safe to repeat. It therefore returns true for nil, and for a [*QueryError].
+//
+// If err wraps no [*Error], as may happen with a mock, MayHaveRun returns false for the errors of this package that
+// always rule out a run, such as [ErrNoHandler].
 func MayHaveRun(err error) bool {
 	var e *Error
-	return errors.As(err, new(*QueryError)) || !errors.As(err, &e) || e.MayHaveRun
+	switch {
+	case errors.As(err, new(*QueryError)):
+		return true
+	case errors.As(err, &e):
+		return e.MayHaveRun
+	}
+	notRun := []error{ErrUnknownMember, ErrUnsupported, ErrDialOnly, ErrNoHandler, ErrBusy, ErrBadRequest}
+	return !slices.ContainsFunc(notRun, func(target error) bool { return errors.Is(err, target) })
 }
 
 // A HandlerError is an error that a handler returned. Only its text crosses the network, so put outcomes that the
@@ -97,7 +109,7 @@ func errorText(text string) string {
 // A QueryError lists the members that did not answer a query.
 type QueryError struct {
 	Members int      // the number of members that the query was meant for
-	Missing []*Error // one for each member whose answer was not delivered, sorted by node ID
+	Missing []*Error // one for each member that did not answer, sorted by node ID
 }
 
 // Error counts the missing answers, and gives the reasons for the first three.

@@ -80,25 +80,25 @@ func ExampleMethod_Call() {
 	case err == nil:
 		fmt.Println(booking)
 	case calls.MayHaveRun(err):
-		fmt.Println("check before trying again:", err)
+		fmt.Println("it may have run, or may still run:", err)
 	default:
 		fmt.Println("safe to try again:", err)
 	}
 	// Output: 2 seats for two
 }
 
-// This example flushes the cache of every member but the local node, and lists the members that did not confirm it.
+// This example tells all other members to reload their configuration, and lists those that did not confirm it.
 func ExampleQuery_Wait() {
 	one := start("one") // has no handler
 	defer one.Close()
 	node := start("two", one)
 	defer node.Close()
 	ctx := context.Background()
-	flush := calls.NewMethod("cache.flush", gossip.Bytes(), gossip.Bytes(), nil)
 
+	reload := calls.NewMethod("config.reload", gossip.Bytes(), gossip.Bytes(), nil)
 	others := &calls.QueryOptions{Filter: func(m members.Member) bool { return m.NodeID != node.GetNodeID() }}
 	var incomplete *calls.QueryError
-	if err := flush.Query(ctx, node, nil, others).Wait(); errors.As(err, &incomplete) {
+	if err := reload.Query(ctx, node, nil, others).Wait(); errors.As(err, &incomplete) {
 		for _, missing := range incomplete.Missing {
 			fmt.Println(missing.Name, missing.Err)
 		}

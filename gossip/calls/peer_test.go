@@ -150,6 +150,7 @@ func TestMisbehavingCallerIsDisconnected(t *testing.T) {
 				}, &calls.Options{MaxConcurrent: 1e6}))
 				l, _ := connect(t, stranger(t, network), n, 9, hello())
 				send(t, l, request(1, "wait"))
+				synctest.Wait()
 				misbehave(t, l)
 				synctest.Wait()
 				if got := e.Stats(); got.Incoming != 0 || got.Running != 0 || got.Handled == 0 {
@@ -297,9 +298,10 @@ func TestAdmissionAppliesInBothDirections(t *testing.T) {
 			strict := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network,
 				Configure: func(cfg *gossip.Config) {
 					cfg.Transport = namedTransport{cfg.Transport, &presented}
-					cfg.Admission = gossip.Admission{Names: []string{"node-*"}, NodeID: func(name string) gossip.NodeID {
+					cfg.Admission.Names = []string{"node-*"}
+					cfg.Admission.NodeID = func(name string) gossip.NodeID {
 						return map[string]gossip.NodeID{"node-a": other.GetNodeID(), "node-b": 99}[name]
-					}}
+					}
 				}})
 			time.Sleep(time.Second)
 			presented.Store(name) // the gossip link stays open

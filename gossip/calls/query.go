@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // QueryOptions configures [Method.Query]. A nil *QueryOptions is equivalent to the zero value.
@@ -74,6 +75,9 @@ func (q *Query[Resp]) Answers() iter.Seq2[members.Member, Resp] {
 
 // Wait returns nil if every member has answered. If the query has not run yet, Wait runs it and discards the responses.
 //
+// If the program left the loop over [Query.Answers] early, Wait reports only the members that had failed to answer by
+// then. The others may or may not have handled the request.
+//
 // The error is a [*QueryError] that says which members did not answer, and why. If the request is invalid, no member is
 // asked, and the error wraps [gossip.ErrConfig], [gossip.ErrTooLarge] or a [*gossip.EncodeError] instead.
 func (q *Query[Resp]) Wait() error {
@@ -84,8 +88,8 @@ func (q *Query[Resp]) Wait() error {
 
 // ask calls the given members, at most limit at a time, and passes their answers to yield.
 func (m Method[Req, Resp]) ask(
-	ctx context.Context, c Client, to []members.Member, request []byte, limit int, yield func(members.Member,
-		Resp) bool,
+	ctx context.Context, c Client, to []members.Member, request []byte, limit int,
+	yield func(members.Member, Resp) bool,
 ) error {
 	type answer struct {
 		from     members.Member
@@ -94,25 +98,26 @@ func (m Method[Req, Resp]) ask(
 	}
 	answers := make(chan answer, min(limit, len(to))) // one slot per running call, so no sender blocks
 	started, running := 0, 0
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer func() { // also waits for the calls if yield panics
-		for cancel(ErrAbandoned); running > 0; running-- {
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() { // ends the calls that remain if yield returns false or panics
+		for cancel(); running > 0; running-- {
 			<-answers
 		}
 	}()
 	var missing []*Error
 	miss := func(member members.Member, mayHaveRun bool, err error) {
 		if e := (*Error)(nil); errors.As(err, &e) {
-			mayHaveRun, err = e.MayHaveRun, e.Err
+			err = e.Err
 		}
 		missing = append(missing,
 			&Error{Method: m.name, NodeID: member.NodeID, Name: member.Name, MayHaveRun: mayHaveRun, Err: err})
 	}
-	for reading := true; ; {
+	reading := true
+	for reading {
 		for ; running < limit && started < len(to) && ctx.Err() == nil; started, running = started+1, running+1 {
 			member := to[started]
 			go func() {
-				a := answer{from: member, err: ErrAbandoned} // stays if a mock ends the goroutine with t.Fatal
+				a := answer{from: member, err: tasks.ErrGoexit} // stays if a mock ends the goroutine with t.Fatal
 				defer func() { answers <- a }()
 				a.response, a.err = c.Call(ctx, member.NodeID, m.name, request)
 			}()
@@ -126,18 +131,16 @@ func (m Method[Req, Resp]) ask(
 		if a.err == nil {
 			resp, a.err = m.decode(a.from.NodeID, a.response)
 		}
-		switch {
-		case a.err != nil:
-			miss(a.from, true, a.err)
-		case !reading:
-			miss(a.from, true, ErrAbandoned)
-		case !yield(a.from, resp):
-			reading = false
-			cancel(ErrAbandoned)
+		if a.err != nil {
+			miss(a.from, MayHaveRun(a.err), a.err)
+		} else {
+			reading = yield(a.from, resp)
 		}
 	}
-	for _, member := range to[started:] {
-		miss(member, false, contextError(ctx))
+	if reading {
+		for _, member := range to[started:] {
+			miss(member, false, contextError(ctx))
+		}
 	}
 	if len(missing) == 0 {
 		return nil

@@ -22,6 +22,7 @@ import (
 // slowMembers is a Querier whose member i answers after i seconds. Its last member has failed.
 type slowMembers struct {
 	size           int
+	lacking        gossip.NodeID // the member without a handler, if any
 	calls, running atomic.Int64
 }
 
@@ -36,6 +37,9 @@ func (q *slowMembers) Members() []members.Member {
 
 func (q *slowMembers) Call(ctx context.Context, to gossip.NodeID, _ string, request []byte) ([]byte, error) {
 	q.calls.Add(1)
+	if to == q.lacking {
+		return nil, calls.ErrNoHandler
+	}
 	q.running.Add(1)
 	defer q.running.Add(-1)
 	select {
@@ -65,6 +69,7 @@ func TestQuery(t *testing.T) {
 		opts      calls.QueryOptions
 		timeout   time.Duration
 		stopAfter int
+		lacking   gossip.NodeID
 		answers   string // ID@time
 		missing   string
 		cause     error
@@ -77,13 +82,15 @@ func TestQuery(t *testing.T) {
 		{name: "deadline", opts: calls.QueryOptions{Concurrency: 2}, timeout: 2500 * time.Millisecond,
 			answers: "1@1s 2@2s", missing: "3? 4? 5 of 5", cause: context.DeadlineExceeded},
 		{name: "break", opts: calls.QueryOptions{Concurrency: 3}, stopAfter: 1,
-			answers: "1@1s", missing: "2? 3? 4 5 of 5", cause: calls.ErrAbandoned},
+			answers: "1@1s", missing: "<nil>"},
+		{name: "break after a failure", lacking: 1, stopAfter: 1,
+			answers: "2@2s", missing: "1 of 5", cause: calls.ErrNoHandler},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(tt.timeout, time.Hour))
 				defer cancel()
-				cluster, began := &slowMembers{size: 5}, time.Now()
+				cluster, began := &slowMembers{size: 5, lacking: tt.lacking}, time.Now()
 				q := echo.Query(ctx, cluster, "hi", &tt.opts)
 				var answers []string
 				for m, resp := range q.Answers() {

@@ -18,9 +18,12 @@ import (
 // A Handler responds to a request. Each request runs on its own goroutine, so a Handler must be safe for concurrent
 // use. It may make calls itself. It owns request, and must not modify the response after returning it.
 //
-// The context has the caller's deadline, but not its values. It is canceled when the caller gives up, the connection is
-// lost or the node stops. A stopping node waits for its handlers as it does for callbacks: [gossip.Gossip.Run] returns
-// an error that names those still running after [gossip.Timers.Shutdown].
+// The context has the time that the caller had left, counted from when the request is received, but not the caller's
+// values. It is canceled when the caller gives up, the connection is lost or the node stops. A handler is not started
+// if its context is already done, but a delayed request can still start it after its call has failed.
+//
+// A stopping node waits for its handlers as it does for callbacks: [gossip.Gossip.Run] returns an error that names
+// those still running after [gossip.Timers.Shutdown].
 //
 // The caller receives an error as a [*HandlerError], and a panic as [ErrPanic].
 type Handler func(ctx context.Context, from Caller, request []byte) (response []byte, err error)
@@ -161,6 +164,13 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
+	}
+	if ctx.Err() != nil { // the caller has given up, or is about to
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		h.running--
+		e.stats.Running--
+		return
 	}
 	var kind wire.CallKind
 	var payload []byte

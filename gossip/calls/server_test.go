@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // pair returns two nodes on an in-memory network. It must be called in a synctest bubble.
@@ -146,6 +147,32 @@ func TestUnknownNamesAllocateNothingLasting(t *testing.T) {
 		before := heapAfter(0, 100)
 		if grown := heapAfter(100, 10_100) - before; grown > 200_000 || callee.Stats().NoHandler != 10_100 {
 			t.Errorf("names of 1,280,000 bytes left %d bytes on the heap, and the stats %+v", grown, callee.Stats())
+		}
+	})
+}
+
+// The callee finds a request and its cancellation waiting together. The seeds vary which it gets to first.
+func TestCanceledRequestDoesNotStartHandler(t *testing.T) {
+	gossiptest.Run(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, nil)
+		must(s, c.App(1).Handle("write", func(ctx context.Context, _ calls.Caller, _ []byte) ([]byte, error) {
+			if ctx.Err() != nil {
+				s.Error("the handler started with a canceled context")
+			}
+			return nil, nil
+		}, nil))
+		_, err := c.App(0).Call(s.Context(), 2, "write", nil)
+		must(s, err)
+		s.Faults(fault.Fault{Kind: fault.Pause, At: s.Now(), For: time.Second, Nodes: []int{1}})
+		s.RunFor(time.Millisecond)
+		ctx, cancel := context.WithTimeout(s.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, err = c.App(0).Call(ctx, 2, "write", nil)
+		wantError(s, err, context.DeadlineExceeded, true)
+		s.RunFor(2 * time.Second)
+		got := c.App(1).Stats()
+		if s.Sometimes("the handler is skipped", got.Handled == 1); got.Running != 0 {
+			s.Errorf("Running = %d, want 0", got.Running)
 		}
 	})
 }
