@@ -195,12 +195,13 @@ func (h *frameHistory) isGossip(p simhost.FrameEvent) bool {
 	return ok && !h.nonGossip && !p.Stream
 }
 
-// isRoutine reports whether p is a delivered gossip frame with nothing of interest in it: no handshake, no
+// isRoutine reports whether p is a delivered gossip frame with nothing of interest in it: no handshake, no call, no
 // fragment, and no entries except the two that are rewritten periodically, gossip.KeySentinel and
 // gossip.KeyClusterID.
 func isRoutine(p simhost.FrameEvent) bool {
 	f, _ := decodeGossip(p.Frame)
-	return p.Fate == "recv" && f.Hello == nil && f.Fragment == nil && !slices.ContainsFunc(f.Infos,
+	_, isCall := describeCall(p.Frame)
+	return p.Fate == "recv" && !isCall && f.Hello == nil && f.Fragment == nil && !slices.ContainsFunc(f.Infos,
 		func(in wire.Info) bool { return in.Key() != gossip.KeySentinel && in.Key() != gossip.KeyClusterID })
 }
 
@@ -244,6 +245,9 @@ func describeContent(p simhost.FrameEvent) string {
 	raw := p.Frame
 	if p.Stream {
 		return fmt.Sprintf("%d bytes", len(raw))
+	}
+	if call, ok := describeCall(raw); ok {
+		return call
 	}
 	if f, ok := decodeGossip(raw); ok {
 		return gossipContent(f, len(raw))

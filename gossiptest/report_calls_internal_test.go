@@ -1,0 +1,22 @@
+package gossiptest
+
+import (
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+func TestReportShowsCalls(t *testing.T) {
+	for want, call := range map[string]wire.Call{
+		"call 1: request `has` `k`": {ID: 1, Kind: wire.CallRequest, Method: "has", Payload: []byte("k")},
+		"call 1: response `true`":   {ID: 1, Kind: wire.CallOK, Payload: []byte("true")},
+		"call 2: error `no`":        {ID: 2, Kind: wire.CallFailed, Payload: []byte("no")},
+		"call 3: no handler":        {ID: 3, Kind: wire.CallNoHandler},
+	} {
+		p := simhost.FrameEvent{Fate: "recv", Frame: wire.EncodeCall(call)}
+		if got := describeContent(p); got != want || isRoutine(p) {
+			t.Errorf("frame %+v is described as %q (routine: %v), want %q", call, got, isRoutine(p), want)
+		}
+	}
+}
