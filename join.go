@@ -25,7 +25,7 @@ func (n *Node) Join(ctx context.Context, address string) (gossip.Peer, error) {
 	}
 	peer, err := n.Gossip.Join(ctx, addrs...)
 	if err != nil {
-		return peer, err
+		return peer, fmt.Errorf("%w%s", err, hint(err))
 	}
 	return peer, n.Sync(ctx) // lets the member list catch up with the descriptors
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -42,7 +43,8 @@ func TestJoin(t *testing.T) {
 		{a, plain.Addr(), gossip.ErrUnauthorized},
 		{plain, a.Addr(), gossip.ErrUnauthorized},
 	} {
-		if _, err := tt.from.Join(t.Context(), tt.address); !errors.Is(err, tt.want) {
+		_, err := tt.from.Join(t.Context(), tt.address)
+		if !errors.Is(err, tt.want) || errors.Is(err, gossip.ErrUnauthorized) != strings.Contains(err.Error(), "Config.Keys") {
 			t.Errorf("Join(%q) = %v, want %v", tt.address, err, tt.want)
 		}
 	}
