@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 )
@@ -91,7 +92,7 @@ func TestEventGap(t *testing.T) {
 	}
 }
 
-// TestWatchTopic restarts the daemon under two watches, of which only one has a position.
+// TestWatchTopic restarts the daemon under two watches, of which one has not had an event yet.
 func TestWatchTopic(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -113,9 +114,12 @@ func TestWatchTopic(t *testing.T) {
 	script := b.follow("watch", "--topic=deploy", "--replay", "--position-file="+file,
 		`--exec=echo "run $GOSSIPD_EVENT $GOSSIPD_TOPIC $GOSSIPD_NODE $(cat)"`)
 	next(script, "run", "run published deploy a v1")
-	quiet := b.follow("watch", "--topic=quiet", "--reconnect")
-	for text := ""; !strings.Contains(text, "\ngrapevine_event_subscriptions 2\n"); {
-		_, text = b.fetch("GET /metrics", "") // the watch prints nothing that would show that it has started
+	quietFile := filepath.Join(t.TempDir(), "position")
+	quiet := b.follow("watch", "--topic=quiet", "--reconnect", "--position-file="+quietFile)
+	for saved, end := []byte(nil), time.Now().Add(time.Minute); len(saved) <= len("\n"); time.Sleep(10 * time.Millisecond) {
+		if saved, _ = os.ReadFile(quietFile); time.Now().After(end) { // the watch prints nothing when it starts
+			t.Fatal("the watch saved no position before its first event")
+		}
 	}
 
 	b.stop(syscall.SIGTERM)
@@ -125,15 +129,19 @@ func TestWatchTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.want("", "event", "deploy", "v2")
+	a.want("", "event", "quiet")
+	quiet("gossipd: the daemon has stopped")
 	b.start()
 	next(script, "run", "run published deploy a v2")
-	next(quiet, "gap", "gap quiet from any node: may have missed events (untracked)")
-	a.want("", "event", "quiet")
 	next(quiet, "", `published quiet from a = ""`)
 
 	// A position is valid on every node.
 	copied := write(t, t.TempDir(), "position", string(saved))
 	next(a.follow("watch", "--topic=deploy", "--position-file="+copied), "", "published deploy from a = v2")
+	junk := write(t, t.TempDir(), "position", "junk")
+	if out, code := a.run("watch", "--topic=t", "--position-file="+junk); code != 1 || !strings.Contains(out, junk) {
+		t.Errorf("watch from a damaged position: exit status %d, %q, want 1 and the name of the file", code, out)
+	}
 	for _, args := range []string{"watch --topic=t prefix", "watch --replay", "watch --topic=quiet --position-file=" + file} {
 		if out, code := a.run(strings.Fields(args)...); code != 1 {
 			t.Errorf("gossipd %s: exit status %d, %q, want 1", args, code, out)

@@ -54,6 +54,7 @@ func TestJoin(t *testing.T) {
 	a.want("joined b at "+at(1), "join", "all.test:"+port)
 	a.want(at(1), "members")
 	a.want(`"name":"b"`, "join", at(1), "--json")
+	a.want(`"reason":"other_cluster"}`+"\n"+`{"node_id"`, "join", at(2), at(1), "--json")
 	a.follow("watch", "color")("added color = ")
 	b.follow("members", "--watch")("joined a")
 }

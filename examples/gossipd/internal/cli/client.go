@@ -41,12 +41,7 @@ func getJSON[T any](ctx context.Context, c *client, path string, query url.Value
 		return err
 	}
 	defer resp.Body.Close()
-	return decodeEach(resp.Body, each)
-}
-
-// decodeEach passes every JSON value in the body of a response to the callback "each".
-func decodeEach[T any](body io.Reader, each func(T) error) error {
-	for values := json.NewDecoder(body); ; {
+	for values := json.NewDecoder(resp.Body); ; {
 		var v T
 		switch err := values.Decode(&v); {
 		case err == io.EOF:
@@ -203,8 +198,13 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	if json.Unmarshal(text, &f) != nil { // older daemons send errors as plain text
 		f.Error = strings.TrimSpace(string(text))
 	}
-	return nil, errors.New(f.Error)
+	return nil, responseError{f}
 }
+
+// A responseError is an error response of the daemon.
+type responseError struct{ body api.Failure }
+
+func (e responseError) Error() string { return e.body.Error }
 
 // notFound returns the error for a key that the node does not have. If the node is missing keys because of size
 // limits, the error says so, because the key may exist on other nodes.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
+	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 func eventCommand(c *client) *cobra.Command {
@@ -26,11 +27,13 @@ func eventCommand(c *client) *cobra.Command {
 		Long: `Send an event to the watchers of a topic on all nodes. Watch a topic with "gossipd watch --topic TOPIC".
 
 TOPIC has up to 64 letters, digits and the characters . _ - and /. PAYLOAD has up to 64 KiB. As with "gossipd put",
-- stands for standard input and @FILE for the contents of a file.
+- stands for standard input and @FILE for the contents of a file. Without PAYLOAD, the event is empty, and standard
+input is not read.
 
 The command returns as soon as this node has the event, and does not wait for watchers. With --replicas, it waits
 until that many directly connected peers have the event, so that it survives a crash of this node.`,
 		Example: `  gossipd event cache/flush
+  git rev-parse HEAD | gossipd event deploy -
   gossipd event deploy v1.4.2 --replicas 2`,
 		Args: args(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -71,6 +74,9 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) error {
 			return err
 		}
 		query.Set("from", strings.TrimSpace(string(saved)))
+		if err := new(events.Position).UnmarshalText([]byte(query.Get("from"))); err != nil {
+			return fmt.Errorf("%s: %w: delete the file to start a new watch", w.positionFile, err)
+		}
 		if err := savePosition(w.positionFile, query.Get("from")); err != nil { // fail before an event is handled
 			return err
 		}
@@ -90,18 +96,8 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) error {
 	if !w.reconnect {
 		return follow(cmd, c, "/v1/watch-events", query, each)
 	}
-	for first, lost := true, false; ; first = false {
-		resp, err := c.call(cmd.Context(), http.MethodGet, "/v1/watch-events", query, nil)
-		if err == nil {
-			// Report the gap only after subscribing, so that whatever the reader does about it misses nothing further.
-			if lost {
-				err = each(api.Event{Event: api.Gap, Topic: w.topic, Reason: "untracked"})
-			}
-			if err == nil {
-				err = decodeEach(resp.Body, each)
-			}
-			resp.Body.Close()
-		}
+	for first := true; ; first = false {
+		err := getJSON(cmd.Context(), c, "/v1/watch-events", query, each)
 		switch {
 		case cmd.Context().Err() != nil:
 			return nil
@@ -110,12 +106,14 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) error {
 		case !c.awaitDaemon(cmd, err):
 			return nil
 		}
-		lost = query.Get("from") == "" && !w.replay // without a position, the new watch starts with new events
 	}
 }
 
 // handleEvent prints e, or runs the command for it if there is one.
 func (c *client) handleEvent(cmd *cobra.Command, command string, e api.Event) error {
+	if e.Event == api.Started {
+		return nil
+	}
 	if command == "" {
 		return output(cmd, c, e, printEvent)
 	}
@@ -126,7 +124,8 @@ func (c *client) handleEvent(cmd *cobra.Command, command string, e api.Event) er
 	err := c.shell(cmd, command, e, e.RawBytes, "GOSSIPD_EVENT="+e.Event, "GOSSIPD_TOPIC="+e.Topic,
 		"GOSSIPD_NODE="+keyLine(sender), "GOSSIPD_MISSED="+strconv.FormatUint(e.Missed, 10))
 	if err != nil {
-		cmd.PrintErrf("gossipd: --exec for %s %s: %v\n", e.Event, e.Topic, err)
+		cmd.PrintErrf("gossipd: --exec for %s %s from %s, seq %d: %v; it is not retried\n",
+			e.Event, e.Topic, api.Printable(cmp.Or(sender, "any node")), e.Seq, err)
 	}
 	return nil
 }

@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -133,33 +135,61 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 func joinCommand(c *client) *cobra.Command {
 	timeout := api.DefaultTimeout
 	cmd := &cobra.Command{
-		Use:   "join HOST:PORT",
+		Use:   "join HOST:PORT...",
 		Short: "Connect to the node at an address now, and merge the two clusters",
 		Long: `Connect to the node at an address now, and print its name or the reason for the failure.
 
 Both nodes must have the same --cluster. If each has other members, all of them become one cluster. The addresses
 of a DNS name are tried in turn. It is not an error if the node is already a member.
 
+With several addresses, the command joins each, and succeeds if at least one join does. With --json, it prints one
+object for each address, which has the fields "error" and "reason" if that join failed.
+
 The address does not become a seed. A node without a --store forgets it when it stops, so add it to --seeds too.`,
-		Args: args(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			query := url.Values{"address": args, "timeout": {timeout.String()}}
-			resp, err := c.call(cmd.Context(), http.MethodPost, "/v1/join", query, nil)
-			if err != nil {
-				return err
+		Args: args(1, math.MaxInt),
+		RunE: func(cmd *cobra.Command, addresses []string) error {
+			var failures []error
+			for _, address := range addresses {
+				peer, err := c.join(cmd.Context(), address, timeout)
+				var failed responseError
+				switch {
+				case err == nil:
+					err = output(cmd, c, peer, printJoined)
+				case errors.As(err, &failed):
+					failures = append(failures, err)
+					err = output(cmd, c, failed.body, func(io.Writer, api.Failure) {}) // as text, it goes to stderr below
+				}
+				if err != nil {
+					return err
+				}
 			}
-			defer resp.Body.Close()
-			var peer api.Peer
-			if err := json.NewDecoder(resp.Body).Decode(&peer); err != nil {
-				return fmt.Errorf("%w: %w", errStopped, err)
+			if len(failures) == len(addresses) {
+				return errors.Join(failures...)
 			}
-			return output(cmd, c, peer, func(w io.Writer, p api.Peer) {
-				fmt.Fprintf(w, "joined %s at %s\n", nodeLabel(p.NodeID, p.Name), api.Printable(p.Address))
-			})
+			for _, err := range failures {
+				cmd.PrintErrln("gossipd:", err)
+			}
+			return nil
 		},
 	}
-	cmd.Flags().Var((*config.Duration)(&timeout), "timeout", "how long to wait")
+	cmd.Flags().Var((*config.Duration)(&timeout), "timeout", "how long to wait for each address")
 	return cmd
+}
+
+func (c *client) join(ctx context.Context, address string, timeout time.Duration) (peer api.Peer, err error) {
+	resp, err := c.call(ctx, http.MethodPost, "/v1/join", url.Values{"address": {address}, "timeout": {timeout.String()}}, nil)
+	if err != nil {
+		return peer, err
+	}
+	defer resp.Body.Close()
+	if err := json.NewDecoder(resp.Body).Decode(&peer); err != nil {
+		return peer, fmt.Errorf("%w: %w", errStopped, err)
+	}
+	return peer, nil
+}
+
+func printJoined(w io.Writer, p api.Peer) {
+	fmt.Fprintf(w, "joined %s at %s\n", nodeLabel(p.NodeID, p.Name), api.Printable(p.Address))
 }
 
 func leaveCommand(c *client) *cobra.Command {

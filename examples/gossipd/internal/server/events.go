@@ -57,11 +57,19 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 	if err := opts.From.UnmarshalText([]byte(r.FormValue("from"))); err != nil {
 		return nil, err
 	}
-	all, err := events.For(s.Node).Subscribe(r.Context(), topic, &opts)
+	// A client that wants to resume needs a position even if its watch ends before the first event.
+	bus, sendsStart := events.For(s.Node), withPositions && opts.From.IsZero() && !opts.Replay
+	if sendsStart {
+		var err error
+		if opts.From, err = bus.Position(topic); err != nil {
+			return nil, err
+		}
+	}
+	all, err := bus.Subscribe(r.Context(), topic, &opts)
 	if err != nil {
 		return nil, err
 	}
-	return filterMap(all, func(e events.Event[[]byte]) (api.Event, bool) {
+	lines := filterMap(all, func(e events.Event[[]byte]) (api.Event, bool) {
 		id := uint64(e.Sender)
 		shown := api.Event{Event: api.Published, Topic: topic, NodeID: id, NodeIDStr: id,
 			Node: s.Node.NodeName(e.Sender), Seq: e.Seq}
@@ -81,5 +89,10 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 			shown.Text = string(payload)
 		}
 		return shown, true
-	}), nil
+	})
+	return func(yield func(api.Event) bool) {
+		if !sendsStart || yield(api.Event{Event: api.Started, Topic: topic, Position: opts.From.String()}) {
+			lines(yield)
+		}
+	}, nil
 }
