@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261226085007-b49078580182
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226085008-375dc717bc81
+	github.com/grapevine-go/grapevine v0.0.0-20261226105349-1469a3f23104
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226105648-0e8362936d9e
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
