@@ -58,7 +58,7 @@ func TestEventRoutes(t *testing.T) {
 		{"GET /v1/watch-events", "", http.StatusBadRequest},
 		{"GET /v1/watch-events?topic=t&from=" + position[1:], "", http.StatusBadRequest},
 		{"GET /v1/watch-events?topic=other&from=" + position, "", http.StatusBadRequest},
-		{"PUT /v1/info?key=~event:t:x", "", http.StatusBadRequest},
+		{"PUT /v1/info?key=~event:t:1:2", "", http.StatusBadRequest},
 	} {
 		if resp, text := a.fetch(tt.request, tt.body); resp.StatusCode != tt.status || !strings.HasPrefix(text, `{"error":`) {
 			t.Errorf("%s: status %d, %s, want %d", tt.request, resp.StatusCode, text, tt.status)
@@ -69,7 +69,8 @@ func TestEventRoutes(t *testing.T) {
 			t.Errorf("gossipd %s shows the keys of events: %.200s", args, out)
 		}
 	}
-	a.want("0\n", "delete", "--all")
+	a.want("", "put", "~event:mine", "x") // only the exact forms are reserved
+	a.want("1\n", "delete", "--all")
 	if _, text := a.fetch("GET /metrics", ""); !strings.Contains(text, "\ngrapevine_events_published_total 5\n") {
 		t.Error("the metrics do not count 5 published events")
 	}

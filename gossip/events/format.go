@@ -14,9 +14,21 @@ import (
 // This file defines the entries that carry events. docs/guide/events.md specifies the format, and nodes of different
 // releases must agree on it.
 
-// KeyPrefix is the prefix of all keys that this package writes, "~event:". Applications must not write or delete
-// such keys.
+// KeyPrefix is the prefix of all keys that this package writes, "~event:". See [IsKey].
 const KeyPrefix = eventhook.KeyPrefix
+
+// IsKey reports whether key has one of the forms that this package writes. Applications must not write or delete such
+// keys. Any other key belongs to the application, even if it starts with [KeyPrefix].
+func IsKey(key string) bool {
+	rest, hasPrefix := strings.CutPrefix(key, KeyPrefix)
+	topic, rest, _ := strings.Cut(rest, ":")
+	node, last, _ := strings.Cut(strings.TrimPrefix(rest, "@"), ":")
+	isHex := func(s string) bool {
+		n, err := strconv.ParseUint(s, 16, 64)
+		return err == nil && strconv.FormatUint(n, 16) == s
+	}
+	return hasPrefix && checkTopic(topic) == nil && isHex(node) && isHex(last)
+}
 
 const (
 	formatVersion = 1

@@ -144,3 +144,21 @@ func TestTooManySenders(t *testing.T) {
 		r.position() // the largest position must be readable
 	})
 }
+
+func TestIsKey(t *testing.T) {
+	for key, want := range map[string]bool{
+		"~event:deploy/eu:1f:3ff": true,
+		"~event:deploy:@1f:abc":   true,
+		"~event:deploy":           false,
+		"~event:deploy:1f":        false,
+		"~event:deploy:1f:03":     false,
+		"~event:deploy:1f:3:x":    false,
+		"~event:a b:1f:3":         false,
+		"event:deploy:1f:3":       false,
+		"deploy:1f:3":             false,
+	} {
+		if got := events.IsKey(key); got != want {
+			t.Errorf("IsKey(%q) = %v, want %v", key, got, want)
+		}
+	}
+}

@@ -79,7 +79,7 @@ func refusals(s gossip.Stats) []refusal {
 		{"Corrupt", by.Corrupt, us.Corrupt, "Received data could not be decoded. Is a different service using that address?", true},
 		{"Misbehaved", by.Misbehaved, us.Misbehaved, "A node violated the protocol, or has different Limits.", true},
 		{"DuplicateNode", by.DuplicateNode, us.DuplicateNode, "Two processes use the same node ID, or a node has just restarted.", true},
-		{"HubFull", by.HubFull, us.HubFull, "A hub has no room for another dial-only node.", true},
+		{"HubFull", by.HubFull, us.HubFull, "A hub is at its limit of dial-only nodes.", true},
 		{"Busy", by.Busy, us.Busy, "The node was at capacity. This is normal.", false},
 		{"DuplicateLink", by.DuplicateLink, us.DuplicateLink, "The nodes were already linked. This is normal.", false},
 		{"Self", by.Self, us.Self, "The node dialed its own address. This is normal.", false},

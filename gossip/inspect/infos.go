@@ -89,8 +89,7 @@ var systemKeys = [...]string{gossip.KeyBarredPrefix + ":", gossip.KeyClusterID, 
 	gossip.KeyNodeIDPrefix + ":", gossip.KeySentinel, gossip.KeySuspectPrefix + ":", events.KeyPrefix}
 
 func isSystemKey(key string) bool {
-	return syskeys.IsReserved(key) || strings.HasPrefix(key, gossip.KeyBarredPrefix+":") ||
-		strings.HasPrefix(key, events.KeyPrefix)
+	return syskeys.IsReserved(key) || strings.HasPrefix(key, gossip.KeyBarredPrefix+":") || events.IsKey(key)
 }
 
 func isApplicationKey(key string) bool { return !isSystemKey(key) }

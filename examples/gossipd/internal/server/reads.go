@@ -36,12 +36,14 @@ func reserved(key string) bool {
 		"network-uptime": // nodes of earlier releases still write this key
 		return true
 	}
-	return strings.HasPrefix(key, events.KeyPrefix)
+	return events.IsKey(key)
 }
 
 // visible reports whether key should appear when a client lists or watches prefix. Reserved keys are hidden unless
-// the prefix itself is reserved.
-func visible(prefix, key string) bool { return !reserved(key) || reserved(prefix) }
+// the prefix itself is reserved, or asks for the keys of events.
+func visible(prefix, key string) bool {
+	return !reserved(key) || reserved(prefix) || strings.HasPrefix(prefix, events.KeyPrefix)
+}
 
 var errReserved = errors.New("the key is reserved for internal use: choose another key")
 
