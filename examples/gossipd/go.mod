@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261226105349-1469a3f23104
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226105648-0e8362936d9e
+	github.com/grapevine-go/grapevine v0.0.0-20261226105832-239b64a78b49
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226112059-22670c7c0218
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
