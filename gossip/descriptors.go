@@ -15,6 +15,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -62,18 +63,56 @@ func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 	if desc == nil {
 		return fmt.Errorf("set descriptor: %w: nil descriptor", ErrConfig)
 	}
-	waits, err := g.deferDescriptor(desc)
-	if err == nil && !waits {
-		var c *command
-		if c, err = g.descriptorCommand(desc); err == nil {
-			err = g.enqueue(c)
-		}
-	}
-	if err != nil {
+	g.describing.Lock()
+	defer g.describing.Unlock()
+	if err := g.describe(desc); err != nil {
 		return fmt.Errorf("set descriptor of node %d: %w",
 			cmp.Or(desc.GetNodeId(), uint64(g.GetNodeID())), err)
 	}
+	g.described = proto.Clone(desc).(*NodeDescriptor)
+	g.described.NodeId = 0 // the node may have switched to another ID by the time SetDraining uses the descriptor
 	return nil
+}
+
+// SetDraining tells the other members whether this node wants no new work. They see that as Draining in their member
+// lists, queries skip the node, and package grpcresolver avoids its backends. The node also stops reclaiming its
+// ephemeral keys from other nodes, so that a successor can take them over.
+//
+// A draining node still reads, writes and handles the calls that it receives. [Gossip.Shutdown] calls SetDraining
+// itself, so call it only to start draining earlier, or to keep work away from a node that is still warming up. It
+// may be called before Run, and never blocks. Members of release 4 and earlier ignore the state.
+//
+// The error wraps [ErrLimit] if the command queue is full, or [ErrStopped] if the node has left or stopped.
+func (g *Gossip) SetDraining(draining bool) error {
+	g.describing.Lock()
+	defer g.describing.Unlock()
+	was := g.draining.Swap(draining)
+	if was == draining || g.GetNodeID() == 0 && !g.cfg.KeepNodeID {
+		return nil // a node without an ID publishes the state with its first descriptor
+	}
+	if err := g.describe(cmp.Or(g.described, new(NodeDescriptor))); err != nil {
+		g.draining.Store(was)
+		return fmt.Errorf("set draining: %w", err)
+	}
+	return nil
+}
+
+// describe publishes desc now, or as soon as the node has its ID. The caller must hold g.describing.
+func (g *Gossip) describe(desc *NodeDescriptor) error {
+	if waits, err := g.deferDescriptor(desc); err != nil || waits {
+		return err
+	}
+	c, err := g.descriptorCommand(desc)
+	if err != nil {
+		return err
+	}
+	return g.enqueue(c)
+}
+
+// isDraining reports whether the descriptor of the given node says that it is draining.
+func (g *Gossip) isDraining(id NodeID) bool {
+	rec := g.records.Get(MakeNodeIDKey(id))
+	return rec != nil && syskeys.DecodeDescriptor([]byte(rec.Value())).GetDraining()
 }
 
 // deferDescriptor validates desc and saves it for publishDescriptor if Run has not loaded the node ID yet. It
@@ -162,7 +201,7 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
 	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps)
 	desc.MaxBytes = uint64(g.cfg.Limits.Bytes)
-	desc.DialOnly, desc.Hubs = g.cfg.DialOnly, nil
+	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load()
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
 		// A dial-only node has no default address, because members of earlier releases would dial it.

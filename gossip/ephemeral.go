@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -45,6 +46,27 @@ func (c *command) applyMode() error {
 		return fmt.Errorf("%w: TTL of an Ephemeral entry is %v, want at least %v", ErrConfig, ttl, minEphemeralTTL)
 	}
 	c.TTL = int64(ttl)
+	return nil
+}
+
+// Release gives up an ephemeral key, so that another node can take it over without a moment in which the key is
+// absent. The node stops refreshing the entry, and does not delete it when it leaves. The entry remains until it is
+// overwritten or its TTL ends. Release does nothing if this node is not refreshing key.
+//
+// A node that is shutting down need not call Release, because [Gossip.SetDraining] lets a successor take over all of
+// its keys.
+//
+// Release waits for the node to start. The error wraps context.Cause(ctx) if ctx is done, in which case the key is
+// still released, or [ErrStopped] if the node has stopped.
+func (g *Gossip) Release(ctx context.Context, key string) error {
+	c := &command{Command: core.Command{Op: core.OpSync}, release: key, reply: make(chan response, 1)}
+	err := g.enqueue(c)
+	if err == nil {
+		err = g.awaitReply(ctx, c).err
+	}
+	if err != nil {
+		return fmt.Errorf("release %s: %w", quoted(key), err)
+	}
 	return nil
 }
 
@@ -114,24 +136,52 @@ func (u *upkeep) find(key string) *ephemeral {
 	return e
 }
 
-// refresh writes e again. A refresh that is refused for lack of room is logged, and tried again at the same interval.
+// refresh writes e again, unless this node is draining and a successor has taken over the key. A refresh that is
+// refused for lack of room is logged, and tried again at the same interval.
 func (u *upkeep) refresh(e *ephemeral) {
 	if u.find(e.key) != e {
 		return // the timer fired just before it was stopped
 	}
 	e.wrote = u.g.now().Mono
 	e.timer.Reset(e.ttl / refreshesPerTTL)
-	u.write(core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl)})
+	if !u.g.draining.Load() || u.otherWriter(e.key) == 0 {
+		u.write(core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl)})
+	}
+}
+
+// otherWriter returns the ID of the node that wrote the live entry under key, or 0 if there is no such entry or this
+// node wrote it.
+func (u *upkeep) otherWriter(key string) NodeID {
+	if rec := u.g.records.Get(key); rec != nil && NodeID(rec.Node) != u.g.GetNodeID() {
+		return NodeID(rec.Node)
+	}
+	return 0
 }
 
 // noteChange brings the next refresh forward if rec removes an ephemeral entry, or replaces it with a write from an
-// earlier run of this node. A live value from another node waits for the regular refresh, so that two nodes that
-// claim one key cause no more traffic than two keys.
+// earlier run of this node or from a draining node. A live value from any other node waits for the regular refresh,
+// so that two nodes that claim one key cause no more traffic than two keys.
 func (u *upkeep) noteChange(rec *core.Record) {
-	e := u.find(rec.Key())
-	if e == nil || rec.State == wire.Live && (isOwn(rec) || NodeID(rec.Node) != u.g.GetNodeID()) {
+	e, writer := u.find(rec.Key()), NodeID(rec.Node)
+	if e != nil && (rec.State != wire.Live || !isOwn(rec) && (writer == u.g.GetNodeID() || u.g.isDraining(writer))) {
+		u.refreshSoon(e)
+	}
+}
+
+// noteDescriptor reclaims the keys that the given member has overwritten, if that member is now draining.
+func (u *upkeep) noteDescriptor(id NodeID) {
+	if u.count == 0 || !u.g.isDraining(id) {
 		return
 	}
+	for _, key := range sortedKeys(&u.g.owned.ephemerals) {
+		if u.otherWriter(key) == id {
+			u.refreshSoon(u.find(key))
+		}
+	}
+}
+
+// refreshSoon refreshes e as early as restoreInterval allows.
+func (u *upkeep) refreshSoon(e *ephemeral) {
 	elapsed := time.Duration(u.g.now().Mono - e.wrote)
 	e.timer.Reset(max(0, min(restoreInterval, e.ttl/refreshesPerTTL)-elapsed))
 }
@@ -153,7 +203,7 @@ func (u *upkeep) finish() {
 	for _, key := range sortedKeys(&u.g.owned.ephemerals) {
 		u.forget(key)
 		// If another node has taken over the key, as a replacement instance does, leave its entry alone.
-		if rec := u.g.records.Get(key); rec == nil || NodeID(rec.Node) == u.g.GetNodeID() {
+		if u.otherWriter(key) == 0 {
 			u.write(core.Command{Op: core.OpDelete, Key: key, Unseen: true})
 		}
 	}

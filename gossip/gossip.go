@@ -79,6 +79,10 @@ type Gossip struct {
 	// no descriptor is waiting to be published.
 	deferredDescriptor atomic.Pointer[gossippb.NodeDescriptor]
 
+	describing sync.Mutex               // guards described, and orders the descriptors that the application sets
+	described  *gossippb.NodeDescriptor // the argument of the last successful SetNodeDescriptor, or nil
+	draining   atomic.Bool              // see SetDraining; changes only while describing is held
+
 	// Each of these channels is closed when the event in its comment occurs.
 	connected    chan struct{} // the node first sees an entry under KeyClusterID
 	restored     chan struct{} // the node has loaded the entries in its Store

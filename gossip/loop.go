@@ -192,6 +192,9 @@ func (l *loop) handleCommand(c *command) {
 		l.upkeep.finish()
 		l.peers.leave(l.addresses.sorted())
 	}
+	if c.release != "" {
+		l.upkeep.forget(c.release)
+	}
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
 		l.warnIfReserved(c)
 	}
@@ -369,6 +372,7 @@ func (l *loop) descriptorChanged(c core.Change) {
 	l.addresses.note(id, c.Kind)
 	l.g.callPort.members.Store(int64(len(l.addresses.members)))
 	l.links.noteZone(id, c)
+	l.upkeep.noteDescriptor(id)
 	l.identity.noteDescriptor(c.Record)
 	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply
 		l.g.markReachable(NodeID(c.Record.Node))

@@ -24,6 +24,7 @@ type command struct {
 	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
 	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
 	join      *joinCall           // for untilLinked, the state of the call
+	release   string              // for OpSync, an ephemeral key to stop refreshing, or ""
 	growth    core.Growth         // what the write has been charged to the allowance
 	life      lifetime
 	mode      writeMode

@@ -15,7 +15,7 @@ import (
 
 // QueryOptions configures [Method.Query]. A nil *QueryOptions is equivalent to the zero value.
 type QueryOptions struct {
-	// Filter reports whether to ask a member. If it is nil, all living members are asked.
+	// Filter reports whether to ask a member. If it is nil, all living members that are not draining are asked.
 	Filter func(members.Member) bool
 
 	// Concurrency is the maximum number of calls that are in progress or whose answers have not been read. Zero means
@@ -33,8 +33,8 @@ type Query[Resp any] struct {
 }
 
 // Query returns a query that calls m on each living member, including the local node and members that are suspected of
-// having failed. Members that have failed or left when the query starts are neither asked nor reported as missing,
-// and neither are those that a node which is still joining has yet to learn of.
+// having failed. Members that are draining, or have failed or left, when the query starts are neither asked nor
+// reported as missing, and neither are those that a node which is still joining has yet to learn of.
 //
 //	q := has.Query(ctx, e, "user:7", nil)
 //	for member, found := range q.Answers() {
@@ -55,7 +55,8 @@ func (m Method[Req, Resp]) Query(ctx context.Context, q Querier, req Req, opts *
 	request = slices.Clone(request) // with the codec gossip.Bytes, it is the caller's slice
 	return &Query[Resp]{run: func(yield func(members.Member, Resp) bool) error {
 		to := slices.DeleteFunc(q.Members(), func(m members.Member) bool {
-			return m.State == members.StateFailed || m.State == members.StateLeft || o.Filter != nil && !o.Filter(m)
+			isGone := m.State == members.StateFailed || m.State == members.StateLeft
+			return isGone || m.Draining || o.Filter != nil && !o.Filter(m)
 		})
 		return m.ask(ctx, q, to, request, cmp.Or(o.Concurrency, defaultConcurrency), yield)
 	}}

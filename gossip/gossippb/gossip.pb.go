@@ -958,6 +958,7 @@ type NodeDescriptor struct {
 	Meta          []byte                 `protobuf:"bytes,22,opt,name=meta,proto3" json:"meta,omitempty"`                          // optional metadata of the application, in any encoding
 	DialOnly      bool                   `protobuf:"varint,23,opt,name=dial_only,json=dialOnly,proto3" json:"dial_only,omitempty"` // set automatically by nodes that must not be dialed
 	Hubs          []*Hub                 `protobuf:"bytes,24,rep,name=hubs,proto3" json:"hubs,omitempty"`                          // set automatically by such nodes to their peers, which detect their failure
+	Draining      bool                   `protobuf:"varint,25,opt,name=draining,proto3" json:"draining,omitempty"`                 // set automatically by nodes that want no new work
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1074,6 +1075,13 @@ func (x *NodeDescriptor) GetHubs() []*Hub {
 		return x.Hubs
 	}
 	return nil
+}
+
+func (x *NodeDescriptor) GetDraining() bool {
+	if x != nil {
+		return x.Draining
+	}
+	return false
 }
 
 // Hub is a node to which a dial-only node has a link.
@@ -2960,7 +2968,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\";\n" +
 	"\bLocality\x12/\n" +
-	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xbe\x03\n" +
+	"\x05tiers\x18\x01 \x03(\v2\x19.grapevine.gossip.v1.TierR\x05tiers\"\xda\x03\n" +
 	"\x0eNodeDescriptor\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12=\n" +
 	"\aaddress\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\aaddress\x125\n" +
@@ -2973,7 +2981,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x15 \x01(\x04R\bmaxBytes\x12\x12\n" +
 	"\x04meta\x18\x16 \x01(\fR\x04meta\x12\x1b\n" +
 	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\x12,\n" +
-	"\x04hubs\x18\x18 \x03(\v2\x18.grapevine.gossip.v1.HubR\x04hubs\"@\n" +
+	"\x04hubs\x18\x18 \x03(\v2\x18.grapevine.gossip.v1.HubR\x04hubs\x12\x1a\n" +
+	"\bdraining\x18\x19 \x01(\bR\bdraining\"@\n" +
 	"\x03Hub\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"N\n" +

@@ -46,6 +46,10 @@ type Member struct {
 	// DialOnly reports that the member sets [gossip.Config.DialOnly]. Its Address is then usually empty.
 	DialOnly bool
 
+	// Draining reports that the member wants no new work, usually because it is shutting down; see
+	// [gossip.Gossip.SetDraining]. A change is an [Updated] event.
+	Draining bool
+
 	descriptor string // the member's latest descriptor, in protobuf encoding
 }
 
@@ -63,11 +67,16 @@ func (m Member) Meta() []byte { return m.Descriptor().GetMeta() }
 
 // String formats m for logs, as "node 3 at 10.0.0.1:7946, suspect" or, if the member has a name, as `node 3 "web-1"
 // at 10.0.0.1:7946, suspect`. A dial-only member without an address is formatted as "node 3 (dial-only), suspect".
+// A draining member has the suffix ", draining" until it leaves.
 func (m Member) String() string {
-	if m.DialOnly && m.Address == "" {
-		return fmt.Sprintf("%s (dial-only), %v", m.label(), m.State)
+	state := m.State.String()
+	if m.Draining && m.State != StateLeft {
+		state += ", draining"
 	}
-	return fmt.Sprintf("%s at %s, %v", m.label(), m.Address, m.State)
+	if m.DialOnly && m.Address == "" {
+		return fmt.Sprintf("%s (dial-only), %s", m.label(), state)
+	}
+	return fmt.Sprintf("%s at %s, %s", m.label(), m.Address, state)
 }
 
 // label formats the member's ID, followed by its name if it has one.

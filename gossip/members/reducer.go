@@ -115,6 +115,7 @@ func (r *reducer) applyDescriptor(now time.Time, e *nodeState, id gossip.NodeID,
 // describe sets m's name, zone, address and descriptor from d. The argument "text" is the protobuf encoding of d.
 func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
 	m.Network, m.Address, m.descriptor = d.GetAddress().GetNetwork(), d.GetAddress().GetAddress(), text
+	m.Draining = d.GetDraining()
 	if m.DialOnly = d.GetDialOnly(); m.DialOnly {
 		// Omit the member's hubs, which d does not have, so that a change of hubs is not an Updated event.
 		if b, err := d.MarshalVT(); err == nil {
