@@ -83,7 +83,10 @@ type childNode struct {
 
 func startChildNode(t *testing.T, id int, dir string, ahead time.Duration, seeds []string) *childNode {
 	t.Helper()
-	k := &childNode{cmd: exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestKeptInfosSurviveAllProcesses$")}
+	// The timeout kills a child that hangs, which ends a read of its output.
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	k := &childNode{cmd: exec.CommandContext(ctx, os.Args[0], "-test.run=^TestKeptInfosSurviveAllProcesses$")}
 	k.cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d %s %v %s", childNodeEnv, id, dir, ahead, strings.Join(seeds, " ")))
 	k.cmd.Stderr = os.Stderr
 	in, err := k.cmd.StdinPipe()

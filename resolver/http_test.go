@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 
@@ -96,7 +97,7 @@ func TestHTTPConnections(t *testing.T) {
 	server := serve(t, func(_ http.ResponseWriter, r *http.Request) { from = append(from, r.RemoteAddr) })
 	program := func() {
 		t.Helper()
-		response, err := http.Get("http://" + server)
+		response, err := (&http.Client{Timeout: time.Minute}).Get("http://" + server)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net/http"
 	"reflect"
 	"slices"
 	"sync/atomic"
@@ -189,14 +190,32 @@ func (l *tlsFiles) config() *tls.Config {
 		SessionTicketsDisabled: true,
 		ClientSessionCache:     l,
 	}
-	l.forClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	l.forClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c := config.Clone()
 		c.ClientSessionCache = l
 		l.Renew(c)
+		if servesHTTP2(hello, config) {
+			for _, protocol := range []string{"h2", "http/1.1"} {
+				if !slices.Contains(c.NextProtos, protocol) {
+					c.NextProtos = append(slices.Clip(c.NextProtos), protocol)
+				}
+			}
+		}
 		return c, nil
 	}
 	config.GetConfigForClient = l.forClient
 	return config
+}
+
+// servesHTTP2 reports whether hello was received by an http.Server that has config as its TLSConfig and supports
+// HTTP/2. Since Go 1.27, the server lists its protocols only in a private clone of config. The result of
+// GetConfigForClient replaces that clone, so it must list them too, or every client would fall back to HTTP/1.1.
+func servesHTTP2(hello *tls.ClientHelloInfo, config *tls.Config) bool {
+	if hello == nil || hello.Context() == nil { // the application has called GetConfigForClient itself
+		return false
+	}
+	s, ok := hello.Context().Value(http.ServerContextKey).(*http.Server)
+	return ok && s.TLSConfig == config && s.TLSNextProto["h2"] != nil && (s.Protocols == nil || s.Protocols.HTTP2())
 }
 
 // pair returns the certificate and key to use for new links, normally the ones on disk. It falls back to an earlier

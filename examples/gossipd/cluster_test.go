@@ -138,7 +138,7 @@ func TestMetricsPort(t *testing.T) {
 	p.start()
 	p.want("ready", "check", "--wait=1m")
 	for path, want := range map[string]int{"/metrics": http.StatusOK, "/": http.StatusNotFound, "/v1/infos": http.StatusNotFound} {
-		resp, err := http.Get("http://" + hosts[1] + ":" + port + path)
+		resp, err := httpGet("http://" + hosts[1] + ":" + port + path)
 		if err != nil {
 			t.Fatal(err)
 		}

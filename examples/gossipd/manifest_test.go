@@ -75,7 +75,7 @@ func TestKubernetes(t *testing.T) {
 			formCluster(t, nodes, "gossipd", "check")
 			for _, host := range hosts {
 				for _, probe := range []string{"readinessProbe", "livenessProbe"} {
-					resp, err := http.Get("http://" + host + ":" + metrics + text(container, probe+".httpGet.path"))
+					resp, err := httpGet("http://" + host + ":" + metrics + text(container, probe+".httpGet.path"))
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -134,7 +134,7 @@ func TestKubernetesSidecar(t *testing.T) {
 		p.args = append(p.args, "--metrics="+hosts[i]+":"+metrics)
 	}
 	formCluster(t, nodes, "gossipd", "check")
-	resp, err := http.Get("http://" + hosts[0] + ":" + text(sidecar, "startupProbe.httpGet.port") + text(sidecar, "startupProbe.httpGet.path"))
+	resp, err := httpGet("http://" + hosts[0] + ":" + text(sidecar, "startupProbe.httpGet.port") + text(sidecar, "startupProbe.httpGet.path"))
 	if err != nil {
 		t.Fatal(err)
 	}

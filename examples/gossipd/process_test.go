@@ -272,9 +272,14 @@ func (p *process) fetch(request, body string) (*http.Response, string) {
 	return resp, string(text)
 }
 
+// httpGet is http.Get with a timeout, so that a silent server fails the test instead of hanging it.
+func httpGet(url string) (*http.Response, error) {
+	return (&http.Client{Timeout: time.Minute}).Get(url)
+}
+
 func get(t *testing.T, url string) string {
 	t.Helper()
-	resp, err := http.Get(url)
+	resp, err := httpGet(url)
 	if err != nil {
 		t.Fatal(err)
 	}

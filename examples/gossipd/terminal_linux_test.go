@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/cli"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -18,6 +19,7 @@ func TestTerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer terminal.Close()
+	terminal.SetReadDeadline(time.Now().Add(time.Minute))
 	echo := bufio.NewReader(terminal)
 	for _, value := range []string{"blue\n", "red"} {
 		if _, err := gossipd(t, api, value, "put", "color", "-"); err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -76,7 +77,7 @@ func serve(t testing.TB, nodes []*gossip.Gossip) string {
 
 // scrape returns the body of a GET request for url.
 func scrape(url string) (string, error) {
-	resp, err := http.Get(url)
+	resp, err := (&http.Client{Timeout: time.Minute}).Get(url)
 	if err != nil {
 		return "", err
 	}

@@ -20,6 +20,8 @@ type probe struct {
 	listen func() (net.Listener, error)
 	dial   func(network, address string) (net.Conn, error)
 
+	timeout time.Duration // limits the I/O of a scenario on real sockets; zero means no limit
+
 	l    net.Listener
 	a, b tcpConn // a has dialed l, and b is the accepted end
 	log  strings.Builder
@@ -165,6 +167,10 @@ func (p *probe) run(scenario func(*probe)) (log string, err error) {
 		return "", err
 	}
 	defer b.Close()
+	if p.timeout > 0 {
+		a.SetDeadline(time.Now().Add(p.timeout))
+		b.SetDeadline(time.Now().Add(p.timeout))
+	}
 	p.a, p.b = a.(tcpConn), b.(tcpConn)
 	scenario(p)
 	return p.log.String(), nil
@@ -173,7 +179,11 @@ func (p *probe) run(scenario func(*probe)) (log string, err error) {
 func TestLikeLoopback(t *testing.T) {
 	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
-			kernel := probe{listen: func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }, dial: net.Dial}
+			kernel := probe{
+				listen:  func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") },
+				dial:    net.Dial,
+				timeout: time.Minute,
+			}
 			want, err := kernel.run(scenario)
 			if err != nil {
 				t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"net"
-	"net/http/httptest"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -263,7 +263,7 @@ func TestBorrowedConfigForClient(t *testing.T) {
 	for _, kind := range kinds {
 		t.Run(kind.name, func(t *testing.T) {
 			node := kind.listen(t, "127.0.0.1:0", own)
-			conn, err := tls.Dial("tcp", node.Addr().String(), &tls.Config{RootCAs: ca.Pool, NextProtos: []string{"h2"}})
+			conn, err := handshake(node.Addr().String(), &tls.Config{RootCAs: ca.Pool, NextProtos: []string{"h2"}})
 			if err != nil {
 				return // with TLS 1.3, the rejection arrives only after the handshake
 			}
@@ -273,6 +273,8 @@ func TestBorrowedConfigForClient(t *testing.T) {
 			}
 			if n, err := conn.Read(make([]byte, 1)); err == nil {
 				t.Errorf("the node sends %d bytes to a peer without a certificate", n)
+			} else if errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Error("the node keeps the connection of a peer without a certificate open")
 			}
 		})
 	}
@@ -331,7 +333,7 @@ func TestZone(t *testing.T) {
 	}
 }
 
-// TestHTTP2 checks that servers negotiate "h2" through ALPN, which newer gRPC clients require.
+// TestHTTP2 checks that the gRPC transport negotiates "h2" through ALPN, which newer gRPC clients require.
 func TestHTTP2(t *testing.T) {
 	ca := testca.New(t)
 	client := ca.Mutual(t, nil)
@@ -341,13 +343,46 @@ func TestHTTP2(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	web := httptest.NewUnstartedServer(nil)
-	web.Config.TLSConfig = loadTLS(t, ca, nil)
-	go web.Config.ServeTLS(web.Listener, "", "")
-	defer web.Config.Close()
-	for _, address := range []string{node.Addr().String(), web.Listener.Addr().String()} {
-		if state, err := dialWith(address, client); err != nil || state.NegotiatedProtocol != "h2" {
-			t.Errorf("the server speaks %q, error %v, want h2", state.NegotiatedProtocol, err)
-		}
+	if state, err := dialWith(node.Addr().String(), client); err != nil || state.NegotiatedProtocol != "h2" {
+		t.Errorf("the transport speaks %q, error %v, want h2", state.NegotiatedProtocol, err)
+	}
+}
+
+// TestHTTPServer checks that an http.Server with a configuration from LoadTLS speaks HTTP/2 unless it has disabled
+// that protocol.
+func TestHTTPServer(t *testing.T) {
+	ca := testca.New(t)
+	var http1 http.Protocols
+	http1.SetHTTP1(true)
+	for _, tt := range []struct {
+		name   string
+		server *http.Server
+		want   string
+	}{
+		{"default", &http.Server{}, "HTTP/2.0"},
+		{"Protocols", &http.Server{Protocols: &http1}, "HTTP/1.1"},
+		{"TLSNextProto", &http.Server{TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){}}, "HTTP/1.1"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			tt.server.TLSConfig = loadTLS(t, ca, nil)
+			go tt.server.ServeTLS(l, "", "")
+			defer tt.server.Close()
+			for offersHTTP2, want := range map[bool]string{true: tt.want, false: "HTTP/1.1"} {
+				client := http.Client{Timeout: ioTimeout,
+					Transport: &http.Transport{TLSClientConfig: ca.Mutual(t, nil), ForceAttemptHTTP2: offersHTTP2}}
+				resp, err := client.Get("https://" + l.Addr().String())
+				if err != nil {
+					t.Fatal(err)
+				}
+				resp.Body.Close()
+				if resp.Proto != want {
+					t.Errorf("client offers HTTP/2: %t; the server speaks %s, want %s", offersHTTP2, resp.Proto, want)
+				}
+			}
+		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"testing"
 	"time"
@@ -49,8 +50,24 @@ func dial(t *testing.T, address string, authority *testca.Authority) (tls.Connec
 	return dialWith(address, config)
 }
 
+// ioTimeout limits the life of a test's connection, so that a server that stays silent fails the test instead of
+// hanging it.
+const ioTimeout = 30 * time.Second
+
+// handshake opens a TLS connection whose reads and writes fail after ioTimeout.
+func handshake(address string, config *tls.Config) (*tls.Conn, error) {
+	deadline := time.Now().Add(ioTimeout)
+	conn, err := tls.DialWithDialer(&net.Dialer{Deadline: deadline}, "tcp", address, config)
+	if err == nil {
+		conn.SetDeadline(deadline)
+	}
+	return conn, err
+}
+
+// dialWith connects to a server and reads one byte. With TLS 1.3, only a read reveals that the server has rejected
+// the client's certificate.
 func dialWith(address string, config *tls.Config) (tls.ConnectionState, error) {
-	conn, err := tls.Dial("tcp", address, config)
+	conn, err := handshake(address, config)
 	if err != nil {
 		return tls.ConnectionState{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -180,7 +181,7 @@ func TestHealth(t *testing.T) {
 	defer server.Close()
 	want := func(path string, code int, text string) {
 		t.Helper()
-		resp, err := http.Get(server.URL + path)
+		resp, err := (&http.Client{Timeout: time.Minute}).Get(server.URL + path)
 		if err != nil {
 			t.Fatal(err)
 		}
