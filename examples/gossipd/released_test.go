@@ -18,24 +18,29 @@ import (
 
 var (
 	releasedBinary = flag.String("released", "", "`path` of a released gossipd that TestReleased runs instead of this one")
+	releaseNumber  = flag.Int("release", 0, "`number` of the release that -released was built from")
 	updateGolden   = flag.Bool("update", false, "rewrite the golden file of TestReleased from the gossipd of -released")
 )
 
-const goldenFile = "testdata/0e286598.golden"
+// goldenFiles maps the number of a release to the file that lists its facts.
+var goldenFiles = map[int]string{3: "testdata/0e286598.golden", 4: "testdata/de43424f.golden"}
 
-// TestReleased pins what scripts rely on in the gossipd of release 3: exit codes, HTTP status codes, media types,
-// JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists the facts of that
-// release. Additional facts are allowed and messages are not compared, so the golden file never has to change for a
+// TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
+// media types, JSON fields, metrics and flag names. Each step yields a set of facts, and a golden file lists those of
+// one release. Additional facts are allowed and messages are not compared, so a golden file never has to change for a
 // compatible gossipd. To record new steps, build the released commit and run
 //
-//	go test -run='^TestReleased$' -released=PATH -update
+//	go test -run='^TestReleased$' -released=PATH -release=NUMBER -update
 func TestReleased(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	if *updateGolden && *releasedBinary == "" {
 		t.Fatal("-update requires -released: the golden file describes the released commit")
 	}
-	r := &recorder{t: t, facts: make(map[string][]string)}
+	if *releasedBinary != "" && goldenFiles[*releaseNumber] == "" {
+		t.Fatal("-released requires -release with the number of a release that has a golden file")
+	}
+	r := &recorder{t: t, facts: make(map[string][]string), addedIn: make(map[string]int)}
 	port := freePort(t)
 	store := "--store=" + filepath.Join(t.TempDir(), "store")
 	a := r.start("a", "--listen="+hosts[0]+":"+port, store, "--keep=config:", "--max-value=1KiB")
@@ -49,6 +54,7 @@ func TestReleased(t *testing.T) {
 	a.follow("members", "--watch")("joined b")
 	r.command(b, "", "explain config:color --json")
 	r.command(a, "", "members --json")
+	r.since(4, func() { r.eventsAndJoins(a, hosts[1]+":"+port) })
 	r.command(a, "", "forget b")
 	r.command(a, "", "bar b stolen")
 	r.ended(b, "barred")
@@ -94,7 +100,31 @@ func TestReleased(t *testing.T) {
 	for _, name := range strings.Fields("run get list watch explain members status check put delete export import") {
 		r.command(a, "", name+" --help")
 	}
-	r.compare()
+	r.since(4, func() {
+		for _, name := range strings.Fields("event join leave forget bar unbar") {
+			r.command(a, "", name+" --help")
+		}
+	})
+	for release := range goldenFiles {
+		if *releasedBinary == "" || release == *releaseNumber {
+			r.compare(release)
+		}
+	}
+}
+
+// eventsAndJoins records the commands and routes that release 4 added. peer is the address of a member.
+func (r *recorder) eventsAndJoins(p *process, peer string) {
+	for _, args := range []string{"event deploy v1", "event deploy v2 --replicas=1", "event no:colons x", "event", "join"} {
+		r.command(p, "", args)
+	}
+	for _, request := range []string{
+		"POST /v1/event?topic=deploy", "POST /v1/event?topic=", "GET /v1/watch-events?topic=deploy&replay=true",
+		"GET /v1/watch-events?topic=deploy&from=nonsense", "PUT /v1/info?key=r&replicas=1", "POST /v1/join",
+	} {
+		r.request(p, request, "v")
+	}
+	resp, _ := p.fetch("POST /v1/join?address="+peer, "")
+	r.record(p, "POST /v1/join?address=PEER", fmt.Sprint("status ", resp.StatusCode)) // the address differs between runs
 }
 
 func (r *recorder) keyCommands(p *process) {
@@ -149,6 +179,20 @@ type recorder struct {
 	t     *testing.T
 	steps []string            // in order
 	facts map[string][]string // by step
+
+	addedIn map[string]int // for each step that release 3 lacks, the first release that has it
+}
+
+// since runs steps that need the given release or a later one.
+func (r *recorder) since(release int, steps func()) {
+	if *releasedBinary != "" && *releaseNumber < release {
+		return
+	}
+	before := len(r.steps)
+	steps()
+	for _, step := range r.steps[before:] {
+		r.addedIn[step] = release
+	}
 }
 
 func (r *recorder) record(p *process, step string, facts ...string) {
@@ -217,6 +261,11 @@ func (r *recorder) request(p *process, request, body string) {
 func jsonFacts(text string) (facts []string) {
 	var walk func(path, field string, v any)
 	walk = func(path, field string, v any) {
+		// These figures depend on timing and on the size of the node's own entries.
+		if strings.Contains(path, ".usage.") || strings.Contains(path, ".lag.") {
+			facts = append(facts, fmt.Sprintf("json %s is a %T", path, v))
+			return
+		}
 		switch v := v.(type) {
 		case map[string]any:
 			facts = append(facts, "json "+path+" is an object")
@@ -281,9 +330,10 @@ func metricFacts(text string) (facts []string) {
 	return facts
 }
 
-// compare reports each fact of the golden file that its step did not yield. The file has a line for each
+// compare reports each fact in the golden file of a release that its step did not yield. The file has a line for each
 // step, followed by an indented line for each fact.
-func (r *recorder) compare() {
+func (r *recorder) compare(release int) {
+	goldenFile := goldenFiles[release]
 	if *updateGolden {
 		var text strings.Builder
 		for _, step := range r.steps {
@@ -303,10 +353,11 @@ func (r *recorder) compare() {
 		if !indented {
 			steps = append(steps, line)
 		} else if step := steps[len(steps)-1]; !slices.Contains(r.facts[step], fact) {
-			r.t.Errorf("%s\nwant %s\ngot  %s", step, fact, strings.Join(r.facts[step], "\n     "))
+			r.t.Errorf("release %d, %s\nwant %s\ngot  %s", release, step, fact, strings.Join(r.facts[step], "\n     "))
 		}
 	}
-	if !slices.Equal(steps, r.steps) {
+	want := slices.DeleteFunc(slices.Clone(r.steps), func(step string) bool { return r.addedIn[step] > release })
+	if !slices.Equal(steps, want) {
 		r.t.Errorf("%s has other steps than the test: record it again with -released and -update", goldenFile)
 	}
 }

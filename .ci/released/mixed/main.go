@@ -1,7 +1,10 @@
 // Mixed tests a cluster whose nodes run different releases. Each node is a process, and the nodes connect over gRPC
 // on the loopback interface:
 //
-//	mixed <node binary of an earlier release>... <current node binary>
+//	mixed <directory of an earlier release>... <directory of the current build>
+//
+// The directories are those of releases 1, 2 and so on. Each contains a build of .ci/released/node and, since
+// release 4, one of .ci/released/service.
 //
 // First, every node must receive all writes and deletions of the others. Then the nodes are upgraded one by one to
 // the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
@@ -10,7 +13,8 @@
 // For each earlier release, mixed also checks that the current build can read the whole store of that release,
 // that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
 // values and bursts of writes, that the release can be the hub of a dial-only node, and that a call to it fails
-// with the right error.
+// with the right error. Since release 4, it also checks calls, events and counters, both between the builds and
+// across an upgrade.
 //
 // A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -31,6 +35,8 @@ const (
 	// infos is the number of entries that each node writes per round. It is large enough to trigger compression:
 	// release 1 (see CHANGELOG.md) compresses frames that have 32 or more entries.
 	infos = 80
+
+	firstWithServices = 4 // the first release that has calls, events and counters
 )
 
 func main() {
@@ -48,7 +54,11 @@ func main() {
 type scenario func(c *cluster, step func(string, ...any)) error
 
 // run runs all scenarios concurrently, because they mostly wait for timers.
-func run(builds []string) error {
+func run(dirs []string) error {
+	var builds []string
+	for _, dir := range dirs {
+		builds = append(builds, filepath.Join(dir, "node"))
+	}
 	current := builds[len(builds)-1]
 	scenarios := map[string]scenario{
 		"rolling upgrade": func(c *cluster, step func(string, ...any)) error { return c.roll(builds, step) },
@@ -68,13 +78,23 @@ func run(builds []string) error {
 			return c.bulk(released, current, step)
 		}
 		scenarios[fmt.Sprint("calls with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.calls(released, current, step)
+			return c.calls(released, current, i+1, step)
 		}
 		scenarios[fmt.Sprint("dial-only with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.dialOnly(released, current, step)
 		}
 		scenarios[fmt.Sprint("events through build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.relayEvents(released, step)
+		}
+		if i+1 < firstWithServices {
+			continue
+		}
+		released, current := filepath.Join(dirs[i], "service"), filepath.Join(dirs[len(dirs)-1], "service")
+		scenarios[fmt.Sprint("services with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.exchange(released, current, step)
+		}
+		scenarios[fmt.Sprint("stored events of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.resume(released, current, step)
 		}
 	}
 	results := make(chan error)
