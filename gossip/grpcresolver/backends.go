@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// grace is how long a lost backend is remembered while the node is not cut off. Before a cut is noticed, it covers
-// the backends that time out one after another. After a cut, it gives them time to refute their suspicions.
+// grace is how long a lost backend is remembered while a live one remains. When a node is cut off, its backends time
+// out one after another, and all of them must be listed again once the last one has timed out.
 const grace = 10 * time.Second
 
 // A backend is what the resolver knows about one entry.
@@ -15,10 +15,11 @@ type backend struct {
 	addr       string // "" if the entry is omitted
 	descriptor string // key of the writer's node descriptor
 	local      bool   // the writer is the client's own node, so the entry says nothing about the network
+	draining   bool   // the writer's descriptor says that it wants no new work
 
-	lost  bool      // the entry has expired, or its writer has failed or restarted
-	kept  bool      // the backend is lost, but is still listed because the node was cut off
-	since time.Time // when the backend was lost or, if later, when the node was last cut off
+	lost   bool      // the entry has expired, or its writer has failed or restarted
+	lostAt time.Time // when the backend was found to be lost
+	since  time.Time // lostAt or, if later, the last time at which no live backend remained
 }
 
 // backends maps the key of each entry to its backend.
@@ -34,29 +35,38 @@ func (known backends) remove(deleted []string) {
 	})
 }
 
-// update merges the current entries into known. It returns the sorted addresses to use, and whether any lost backend
-// is still remembered, in which case the result can change although the entries do not.
-func (known backends) update(current backends, linked bool, now time.Time) (addrs []string, hasLost bool) {
-	seesOthers := false
+// update merges the current entries into known, and returns the sorted addresses to use: those of the live backends
+// that are not draining, or else those of the draining ones, or else those of the lost ones. A lost backend is
+// forgotten after the duration limit. hasLost reports whether one is still remembered, in which case the result can
+// change although the entries do not.
+func (known backends) update(
+	current backends, linked bool, now time.Time, limit time.Duration,
+) (addrs []string, hasLost bool) {
+	var hasLive, hasServing bool
 	for key, b := range current {
-		if !b.lost {
-			known[key] = b
-			seesOthers = seesOthers || !b.local && b.addr != ""
+		if b.lost {
+			continue
+		}
+		known[key] = b
+		// To a node without links, a remote backend that has not timed out yet is no more alive than one that has.
+		if b.addr != "" && (b.local || linked) {
+			hasLive, hasServing = true, hasServing || !b.draining
 		}
 	}
-	cutOff := !linked || !seesOthers
 	for key, b := range known {
 		if c, ok := current[key]; !ok || c.lost {
-			if !b.lost || cutOff {
-				b.lost, b.kept, b.since = true, cutOff, now
+			if !b.lost {
+				b.lost, b.lostAt, b.since = true, now, now
+			} else if !hasLive {
+				b.since = now
 			}
-			if now.Sub(b.since) >= grace {
+			if now.Sub(b.since) >= grace || now.Sub(b.lostAt) >= limit {
 				delete(known, key)
 				continue
 			}
 			known[key], hasLost = b, true
 		}
-		if b.addr != "" && (!b.lost || b.kept) {
+		if b.addr != "" && !(b.lost && hasLive) && !(b.draining && hasServing) {
 			addrs = append(addrs, b.addr)
 		}
 	}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -27,10 +29,15 @@ func Example() {
 		log.Fatal(err)
 	}
 
-	// A client spreads its calls over all backends.
+	// By default, a server disconnects clients that send a keepalive more often than every five minutes.
+	server := grpc.NewServer(grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}))
+	defer server.Stop()
+
+	// A client spreads its calls over all backends. The keepalive closes connections to machines that have lost power.
 	conn, err := grpc.NewClient("gossip:///api",
 		grpc.WithResolvers(grpcresolver.New(g, api, func(addr string) string { return addr })),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		log.Fatal(err)

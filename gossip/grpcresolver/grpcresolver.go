@@ -4,14 +4,24 @@
 // passes the result of [New] to grpc.WithResolvers. This is a name resolver for gRPC; the resolvers with which a node
 // finds its peers are in package resolver.
 //
-// # When a backend is removed
+// # Which backends are listed
 //
-// A backend is removed immediately when its entry is deleted or its node leaves. It is also removed when its entry
-// expires or its node fails or restarts, unless the client's node is cut off: it has no gossip link, or it has lost
-// every backend on other nodes. Such a node cannot tell dead backends from a failure of gossip alone, so the
-// resolver keeps the backends that it lost from ten seconds before until ten seconds after being cut off. Keeping a
-// dead backend costs little, because gRPC sends calls only to backends that it can connect to. If several clients
-// are cut off together, the list may shrink for a few seconds until the last backend times out.
+// A backend is removed immediately when its entry is deleted or its node leaves. It is lost when its entry expires or
+// its node fails or restarts, and draining while its node is (see [gossip.Gossip.SetDraining]). Otherwise it is live.
+// The resolver lists the first of these groups that is not empty:
+//
+//  1. The live backends, including those on the client's own node.
+//  2. The draining backends.
+//  3. The backends that were lost last, within ten seconds of each other. A client that has lost every backend cannot
+//     tell whether they or only gossip have failed, so it keeps them until another appears, or for the time given to
+//     [NewWithLimit].
+//
+// While the client's node has no gossip link, only its own backends displace lost ones, because the others are about
+// to time out too. If several clients are cut off together, the list may shrink for a few seconds until the last
+// backend times out.
+//
+// Set a keepalive on the client, as the example does. Without one, gRPC keeps sending calls to a listed backend whose
+// machine has lost power until TCP gives up, which takes about 15 minutes on Linux.
 //
 // gRPC discards the resolver of an idle channel, by default after 30 minutes, and with it the expired entries that
 // the resolver kept. Use grpc.WithIdleTimeout(0) if an idle client must outlast a failure of gossip.
@@ -22,6 +32,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"regexp"
 	"slices"
 	"sync"
@@ -42,14 +53,33 @@ const Scheme = "gossip"
 //
 // Calls wait until the node has joined the cluster or found that it is alone. If the node stops, the client keeps
 // its last backends. If an argument is invalid, or the node has already stopped, calls fail with the reason.
+//
+// If there is no backend, calls fail with an error that says so and, if the node has no link, gives the reason, such
+// as a cluster ID mismatch. Once a channel has had backends, the round_robin policy of recent gRPC versions replaces
+// that error with its own.
 func New[T any](g *gossip.Gossip, key gossip.Key[T], addr func(T) string) resolver.Builder {
-	return &builder[T]{g: g, key: key, addr: addr}
+	return NewWithLimit(g, key, addr, unlimited)
+}
+
+const unlimited time.Duration = math.MaxInt64
+
+// NewWithLimit is like [New], but lists a lost backend for at most the given time, to within a second, even if no
+// other backend remains. Use it where another service may take over the address of a dead backend, as with the IP
+// addresses of pods. A limit of zero never lists a lost backend, and a negative limit is invalid.
+//
+// A channel omits the backends that were lost before its first call or while it was idle, because it cannot tell
+// how long ago that happened.
+func NewWithLimit[T any](
+	g *gossip.Gossip, key gossip.Key[T], addr func(T) string, limit time.Duration,
+) resolver.Builder {
+	return &builder[T]{g: g, key: key, addr: addr, limit: limit}
 }
 
 type builder[T any] struct {
-	g    *gossip.Gossip
-	key  gossip.Key[T]
-	addr func(T) string
+	g     *gossip.Gossip
+	key   gossip.Key[T]
+	addr  func(T) string
+	limit time.Duration // how long a lost backend may be listed
 }
 
 func (*builder[T]) Scheme() string { return Scheme }
@@ -57,6 +87,9 @@ func (*builder[T]) Scheme() string { return Scheme }
 func (b *builder[T]) Build(_ resolver.Target, cc resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
 	if b.g == nil || b.addr == nil {
 		return nil, errors.New("grpcresolver: New was called with a nil node or function")
+	}
+	if b.limit < 0 {
+		return nil, fmt.Errorf("grpcresolver: NewWithLimit was called with the negative limit %v", b.limit)
 	}
 	view, err := b.key.View(b.g, &gossip.ViewOptions[T]{SkipGone: true})
 	if err != nil {
@@ -66,7 +99,8 @@ func (b *builder[T]) Build(_ resolver.Target, cc resolver.ClientConn, _ resolver
 	changes, err := view.Changes(ctx)
 	var events iter.Seq[[]gossip.Event]
 	if err == nil {
-		// The view does not say why an entry is gone, so watch for deleted entries and descriptors too.
+		// The view does not say why an entry is gone or that its writer is draining, so watch the entries and the
+		// descriptors too.
 		pattern := "^(" + regexp.QuoteMeta(b.key.String()) + "|" + gossip.KeyNodeIDPrefix + "):"
 		events, err = b.g.WatchBatches(ctx, pattern, nil)
 	}
@@ -83,6 +117,7 @@ func (b *builder[T]) Build(_ resolver.Target, cc resolver.ClientConn, _ resolver
 	w.wg.Go(func() {
 		for batch := range events {
 			w.noteDeletions(batch)
+			w.signal()
 		}
 	})
 	w.wg.Go(func() { w.run(ctx) })
@@ -123,7 +158,6 @@ func (w *watcher[T]) noteDeletions(batch []gossip.Event) {
 	for _, e := range batch {
 		if e.Kind == gossip.Deleted {
 			w.deleted = append(w.deleted, e.Key)
-			w.signal()
 		}
 	}
 }
@@ -138,37 +172,64 @@ func (w *watcher[T]) takeDeletions() (keys []string) {
 // run reports the backends to gRPC whenever they change, until ctx is done or the node stops.
 func (w *watcher[T]) run(ctx context.Context) {
 	// An empty list makes calls fail, so do not report one merely because the node is still joining. A node that its
-	// peers refuse keeps trying, so carry on after an error.
-	if _, err := w.g.WaitJoined(ctx); err != nil && ctx.Err() == nil {
+	// peers refuse keeps trying, so carry on after that error, which noBackends finds in the node's status.
+	if _, err := w.g.WaitJoined(ctx); errors.Is(err, gossip.ErrStopped) {
 		w.cc.ReportError(fmt.Errorf("grpcresolver: %w", err))
+		return
 	}
 	recheck := w.g.Clock().AfterFunc(0, w.signal)
 	defer recheck.Stop()
-	known := w.read() // includes the backends that are already lost, in case the node is cut off now
-	for key, b := range known {
-		b.lost = false // the first update records the loss
-		known[key] = b
+	known := make(backends)
+	if w.limit == unlimited {
+		for key, b := range w.read() { // includes the backends that are already lost, in case no live one remains
+			b.lost = false // the first update records the loss
+			known[key] = b
+		}
 	}
 	var reported []string
-	for first := true; ; first = false {
+	var reason string // the text of the error that was reported after that list, if any
+	for {
 		select {
 		case <-w.wake:
 		case <-ctx.Done():
 			return
 		case <-w.g.Done():
+			if len(reported) == 0 {
+				w.cc.ReportError(fmt.Errorf("grpcresolver: %w", gossip.ErrStopped))
+			}
 			return
 		}
 		known.remove(w.takeDeletions())
 		linked := len(w.g.Outgoing()) > 0 || len(w.g.Incoming()) > 0
-		addrs, hasLost := known.update(w.read(), linked, w.g.Clock().Now())
-		if hasLost {
-			recheck.Reset(time.Second) // no event reports that a link has opened or closed
+		addrs, hasLost := known.update(w.read(), linked, w.g.Clock().Now(), w.limit)
+		if hasLost || len(addrs) == 0 {
+			recheck.Reset(time.Second) // no event reports that a link has opened, closed or been refused
 		}
-		if first || !slices.Equal(addrs, reported) {
-			reported = addrs
+		// An empty list must only replace one that had backends. Each list clears the resolver's error, and the first
+		// one starts the balancing policy, which may ignore later errors.
+		if !slices.Equal(addrs, reported) {
+			reported, reason = addrs, ""
 			w.report(addrs)
 		}
+		if len(addrs) == 0 {
+			if err := w.noBackends(linked); err.Error() != reason {
+				reason = err.Error()
+				w.cc.ReportError(err)
+			}
+		}
 	}
+}
+
+// noBackends returns the error for an empty list. If the node has no link, the error says why.
+func (w *watcher[T]) noBackends(linked bool) error {
+	text := fmt.Sprintf("grpcresolver: no backend under the key %q", w.key.String())
+	if !linked {
+		text += ", and the node has no link to a peer"
+		if attempts := w.g.Status().Attempts; len(attempts) > 0 {
+			text += ": " + attempts[0].String() // the first is the most informative
+		}
+	}
+	return errors.New(text)
 }
 
 // read returns the family's current entries, by key.
@@ -179,6 +240,8 @@ func (w *watcher[T]) read() backends {
 		if info.Err == nil {
 			_, isLive := w.view.Get(suffix)
 			b.addr, b.lost = w.addr(info.Value), !isLive
+			d, _ := w.g.GetNodeDescriptor(info.NodeID) // nil if the writer has no descriptor
+			b.draining = d.GetDraining()
 		}
 		all[w.key.For(suffix).String()] = b
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -28,6 +29,7 @@ import (
 type service struct {
 	*gossiptest.Cluster[*gossip.Gossip]
 	s    *gossiptest.Sim
+	key  gossip.Key[string]
 	conn *grpc.ClientConn // the client on host 0
 }
 
@@ -45,6 +47,12 @@ func newService(s *gossiptest.Sim, opts *gossip.KeyOptions) service {
 		}
 		return g
 	})
+	return service{Cluster: c, s: s, key: key}.dial(grpcresolver.New(c.App(0), key, identity))
+}
+
+// dial returns a copy of v whose client uses the given resolver.
+func (v service) dial(builder resolver.Builder) service {
+	s := v.s
 	var servers sync.Map
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		l := bufconn.Listen(1 << 12)
@@ -56,7 +64,7 @@ func newService(s *gossiptest.Sim, opts *gossip.KeyOptions) service {
 		go server.Serve(l)
 		return l.DialContext(ctx)
 	}
-	conn, err := grpc.NewClient("gossip:///api", grpc.WithResolvers(grpcresolver.New(c.App(0), key, identity)),
+	conn, err := grpc.NewClient("gossip:///api", grpc.WithResolvers(builder),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
 		grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -68,7 +76,8 @@ func newService(s *gossiptest.Sim, opts *gossip.KeyOptions) service {
 			server.(*grpc.Server).Stop()
 		}
 	})
-	return service{c, s, conn}
+	v.conn = conn
+	return v
 }
 
 func (v service) call() (backend string, err error) {
@@ -86,13 +95,20 @@ func (v service) expect(d time.Duration, hosts ...int) {
 		want = append(want, fmt.Sprintf("%d.%d", i, v.Host(i).Run()))
 	}
 	answered := make(map[string]bool)
-	for range 4 {
+	for range 8 {
 		if backend, err := v.call(); err == nil {
 			answered[backend] = true
 		}
 	}
 	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, want) {
 		v.s.Fatalf("calls reached %v, want %v", got, want)
+	}
+}
+
+func (v service) wantError(text string) {
+	v.s.Helper()
+	if _, err := v.call(); err == nil || !strings.Contains(err.Error(), text) {
+		v.s.Errorf("call() = %v, want an error that mentions %q", err, text)
 	}
 }
 
@@ -103,6 +119,27 @@ func (v service) cutOff(d time.Duration, hosts ...int) {
 func (v service) leave(i int) {
 	if _, err := v.App(i).Leave(v.s.Context()); err != nil {
 		v.s.Fatal(err)
+	}
+}
+
+func (v service) drain(draining bool, hosts ...int) {
+	for _, i := range hosts {
+		if err := v.App(i).SetDraining(draining); err != nil {
+			v.s.Fatal(err)
+		}
+	}
+}
+
+// serveLocally makes host 0 a backend too.
+func (v service) serveLocally() {
+	if err := v.key.For("0").Set(v.App(0), fmt.Sprint("0.", v.Host(0).Run())); err != nil {
+		v.s.Fatal(err)
+	}
+}
+
+func (v service) crash(hosts ...int) {
+	for _, i := range hosts {
+		v.Crash(i)
 	}
 }
 
@@ -120,6 +157,44 @@ func TestBackends(t *testing.T) {
 			v.expect(15*time.Second, 2, 4)
 			v.Start(3)
 			v.expect(5*time.Second, 2, 3, 4)
+		},
+		"only the local backend remains": func(v service) {
+			v.serveLocally()
+			v.crash(2, 3, 4)
+			v.expect(15*time.Second, 0)
+		},
+		"cut off with a local backend": func(v service) {
+			v.serveLocally()
+			v.cutOff(30*time.Second, 0)
+			v.expect(20*time.Second, 0)
+			v.expect(30*time.Second, 0, 2, 3, 4)
+		},
+		"one of the lost backends returns": func(v service) {
+			v.crash(2, 3, 4)
+			v.expect(time.Minute, 2, 3, 4)
+			v.Start(3)
+			v.expect(5*time.Second, 3)
+		},
+		"draining": func(v service) {
+			v.drain(true, 2)
+			v.expect(time.Second, 3, 4)
+			v.drain(true, 3, 4)
+			v.expect(time.Second, 2, 3, 4)
+			v.drain(false, 3)
+			v.expect(time.Second, 3)
+			v.Crash(3)
+			v.expect(15*time.Second, 2, 4)
+		},
+		"limit": func(v service) {
+			v = v.dial(grpcresolver.NewWithLimit(v.App(0), v.key, identity, 30*time.Second))
+			v.conn.Connect()
+			v.expect(time.Second, 2, 3, 4)
+			v.crash(2, 3, 4)
+			v.expect(30*time.Second, 2, 3, 4)
+			v.expect(15 * time.Second)
+			v.wantError(`no backend under the key "api"`)
+			v.Start(3)
+			v.expect(10*time.Second, 3)
 		},
 		"client cut off": func(v service) {
 			v.cutOff(40*time.Second, 0)
@@ -165,7 +240,7 @@ func TestBackends(t *testing.T) {
 				continue // in the other cases, an entry that also expires is the harder one to handle
 			}
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				if testing.Short() && (opts == nil || name != "client cut off") {
+				if testing.Short() && (opts == nil || name != "client cut off" && name != "draining") {
 					t.Skip("simulates minutes of cluster time")
 				}
 				gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
@@ -190,6 +265,47 @@ func TestFirstCallWhileCutOff(t *testing.T) {
 		v.conn.Connect()
 		v.expect(time.Second, 2, 3, 4)
 	})
+}
+
+// TestLimitOmitsEarlierLosses checks that a new channel does not start the limit again for a backend that is long dead.
+func TestLimitOmitsEarlierLosses(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		v := newService(s, nil)
+		s.RunFor(3 * time.Second)
+		v.crash(2, 3, 4)
+		s.RunFor(time.Minute)
+		v.dial(grpcresolver.NewWithLimit(v.App(0), v.key, identity, 30*time.Second)).wantError("no backend")
+		v.dial(grpcresolver.NewWithLimit(v.App(0), v.key, identity, -1)).wantError("negative limit")
+	})
+}
+
+// TestRefusalReachesCalls checks that calls report why the peers refuse the client's node, even if they start to
+// refuse it only after it has found itself alone.
+func TestRefusalReachesCalls(t *testing.T) {
+	for _, outage := range []time.Duration{0, 10 * time.Second} {
+		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+			c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
+				cfg := h.Config()
+				cfg.ClusterID = fmt.Sprint("cluster-", h.Index())
+				g, err := gossip.New(cfg)
+				if err != nil {
+					s.Fatal(err)
+				}
+				return g
+			})
+			key := gossip.NewKey("api", gossip.JSON[string](), nil)
+			v := service{Cluster: c, s: s}.dial(grpcresolver.New(c.App(0), key, identity))
+			if outage > 0 {
+				v.cutOff(outage, 0)
+				v.wantError("no link to a peer")
+				s.RunFor(outage + 30*time.Second)
+			}
+			for range 3 {
+				v.wantError(gossip.ErrOtherCluster.Error())
+				s.RunFor(time.Second)
+			}
+		})
+	}
 }
 
 func TestInvalidKey(t *testing.T) {
