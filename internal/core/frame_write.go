@@ -17,6 +17,7 @@ type writer struct {
 	departure  *departure
 	duplicates *duplicates
 	withheld   *withheld
+	sentinel   *sentinel
 
 	// slowUntil holds, by node ID, the monotonic time until which links to that node use the smallest fragments. See
 	// writer.linkLost.
@@ -319,6 +320,7 @@ func (f *frameBuilder) hello(h *wire.Hello) {
 	h.Incarnation, h.Instance, h.Leaf = w.inc, w.cfg.Instance, w.node == 0
 	h.Digest, h.Wall, h.Rank, h.Name = w.store.Digest(), w.now.Wall/1e6, w.duplicates.rank(), w.cfg.Name
 	h.Caps, h.PingInterval = l.in.caps(), w.cfg.Timers.Ping
+	h.DefaultSentinel = w.sentinel.kind == defaultSentinel
 	if own := &w.cfg.Limits; own.Value > 0 {
 		h.Limits = wire.Limits{Frame: own.Frame, Key: own.Key, Value: own.Value}
 	}

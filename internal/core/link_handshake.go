@@ -19,6 +19,8 @@ type handshakeState struct {
 	interval  int64         // the peer's ping interval in nanoseconds, or 0 if it did not send one
 	ranked    bool          // the peer resolves duplicate IDs by duplicates.rank; library releases 1 and 2 do not
 	retains   bool          // the peer supports protocol version 2; see maxVersion
+
+	defaultSentinel bool // the peer knows that the latest sentinel is a default one
 }
 
 // introduce records what the peer says about itself in the Hello of f.
@@ -31,6 +33,7 @@ func (l *link) introduce(f *wire.Frame) {
 	l.Addr, l.IsLeaf, l.hs.cluster, l.hs.ranked = f.Addr, l.isLeaf(f), h.ClusterID, h.Rank != 0
 	l.hs.deadline, l.hs.retains, l.hs.caps, l.hs.interval = never, h.MaxVersion >= 2, h.Caps, h.PingInterval
 	l.hs.limits = Limits{Frame: h.Limits.Frame, Key: h.Limits.Key, Value: h.Limits.Value}
+	l.hs.defaultSentinel = h.DefaultSentinel
 }
 
 // minPingInterval is the shortest ping interval that a peer can impose on this node, in nanoseconds.
@@ -220,7 +223,7 @@ func (c *Core) admit(l *link) {
 		c.addPeerOrigin(l)
 	}
 	c.overlay.Admitted()
-	c.sentinel.wake()
+	c.sentinel.admitted(l)
 }
 
 // addPeerOrigin records the peer's incarnation as a known origin, so that a later connection from an older

@@ -17,17 +17,29 @@ const DefaultSentinel = "by default"
 // therefore waits for a time that grows with the number of members that have lower IDs, and writes only if none of
 // them has written by then. No node takes over a configured sentinel, because that would hide the loss of its
 // writer.
+//
+// An expired record has no value, so it does not show which kind of sentinel it was. A node that joins after the
+// expiry learns that from the Hello of a peer, and otherwise has to assume that the sentinel was configured.
 type sentinel struct {
 	*env
 	trees *trees
 
-	seen       bool // the node has seen a sentinel, live or not
-	configured bool // the last sentinel came from a node that is configured to write it
-	alive      bool // a live sentinel is in the store
-	writer     uint64
-	since      int64 // monotonic time at which the sentinel last appeared, disappeared or changed its writer
-	at         int64 // monotonic time at which to check whether to write it, or 0 if this node never does
+	kind   sentinelKind
+	alive  bool // a live sentinel is in the store
+	writer uint64
+	since  int64 // monotonic time at which the sentinel last appeared, disappeared or changed its writer
+	at     int64 // monotonic time at which to check whether to write it, or 0 if this node never does
 }
+
+// sentinelKind is what a node knows about the latest sentinel.
+type sentinelKind uint8
+
+const (
+	noSentinel         sentinelKind = iota // the node has not heard of any
+	unknownSentinel                        // the node has only received an expired or deleted one
+	defaultSentinel                        // no node was configured to write it
+	configuredSentinel                     // its writer was configured to write it
+)
 
 // Delays before a node takes over the default sentinel. The first two are divisors of its TTL.
 const (
@@ -38,7 +50,6 @@ const (
 
 // changed updates the state after the sentinel entry has changed.
 func (s *sentinel) changed(kind ChangeKind, rec *Record) {
-	s.seen = true
 	switch kind {
 	case Deleted, Expired:
 		s.alive, s.since = false, s.now.Mono
@@ -46,23 +57,39 @@ func (s *sentinel) changed(kind ChangeKind, rec *Record) {
 			s.overlay.LookUpSoon() // look for seeds, which may be on the other side of a partition
 		}
 	case Added, Updated, Refreshed:
-		chosen := rec.Value() != DefaultSentinel
-		if !s.alive || s.writer != rec.Node || s.configured != chosen {
+		latest := configuredSentinel
+		if rec.Value() == DefaultSentinel {
+			latest = defaultSentinel
+		}
+		if !s.alive || s.writer != rec.Node || s.kind != latest {
 			s.since = s.now.Mono
 		}
-		s.alive, s.writer, s.configured = true, rec.Node, chosen
+		s.alive, s.writer, s.kind = true, rec.Node, latest
 	}
 	s.schedule()
 }
 
-// foundDead records that a peer sent an expired or deleted sentinel. If this node has never seen a live sentinel,
-// it cannot tell which kind this one was, and assumes that a node was configured to write it.
-func (s *sentinel) foundDead() { s.configured, s.seen = s.configured || !s.seen, true }
+// foundDead records that a peer sent an expired or deleted sentinel.
+func (s *sentinel) foundDead() {
+	if s.kind == noSentinel {
+		s.kind = unknownSentinel
+	}
+}
+
+// admitted is called when l has been established. It takes the peer's word for the kind of the sentinel, unless this
+// node already knows the kind.
+func (s *sentinel) admitted(l *link) {
+	if l.hs.defaultSentinel && s.kind != configuredSentinel {
+		s.kind = defaultSentinel
+	}
+	s.wake()
+}
 
 // mayWriteDefault reports whether this node is a candidate for writing the default sentinel. A dial-only node is
 // not, because the whole cluster would appear to be partitioned whenever that node lost its connection.
 func (s *sentinel) mayWriteDefault() bool {
-	return s.cfg.Sentinel != 0 && !s.cfg.DialOnly && s.trees.self != nil && !s.state.hasLeft() && !s.configured && (!s.overlay.HasResolvers() || s.overlay.HasPeers())
+	return s.cfg.Sentinel != 0 && !s.cfg.DialOnly && s.trees.self != nil && !s.state.hasLeft() &&
+		(s.kind == noSentinel || s.kind == defaultSentinel) && (!s.overlay.HasResolvers() || s.overlay.HasPeers())
 }
 
 // turn returns when this node would write the sentinel if it had the lowest ID.

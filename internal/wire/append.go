@@ -42,6 +42,7 @@ func AppendHello(b []byte, nodeID uint64, addr Addr, h *Hello, response bool) []
 	b = appendUint(b, helloPingInterval, uint64(h.PingInterval))
 	b = appendBool(b, helloDialOnly, h.DialOnly)
 	b = appendString(b, helloJoinZone, h.JoinZone)
+	b = appendBool(b, helloDefaultSentinel, h.DefaultSentinel)
 	return end(b, at)
 }
 

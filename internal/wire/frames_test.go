@@ -18,7 +18,7 @@ type sample struct {
 // samples returns frames that together set every field of every section.
 func samples() []sample {
 	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample(),
-		capsSample(), withheldSample(), fragmentSample()}
+		capsSample(), sentinelSample(), withheldSample(), fragmentSample()}
 }
 
 func helloSample() sample {
@@ -274,6 +274,16 @@ func capsSample() sample {
 		name:    "hello with capabilities, one of them unknown",
 		bytes:   wire.AppendHello(nil, 7, wire.Addr{}, hello, false),
 		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, Capabilities: 1 | 4 | 1<<63, PingInterval: 250e6, DialOnly: true, JoinZone: "eu/b"}},
+		frame:   wire.Frame{NodeID: 7, Hello: hello},
+	}
+}
+
+func sentinelSample() sample {
+	hello := &wire.Hello{Instance: 1, DefaultSentinel: true}
+	return sample{
+		name:    "hello with the kind of the sentinel",
+		bytes:   wire.AppendHello(nil, 7, wire.Addr{}, hello, false),
+		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, DefaultSentinel: true}},
 		frame:   wire.Frame{NodeID: 7, Hello: hello},
 	}
 }

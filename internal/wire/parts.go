@@ -124,6 +124,8 @@ func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
 			h.DialOnly = r.v != 0
 		case helloJoinZone:
 			h.JoinZone, err = text(r.bytes())
+		case helloDefaultSentinel:
+			h.DefaultSentinel = r.v != 0
 		}
 	}
 	if err := cmp.Or(err, r.err); err != nil {

@@ -101,6 +101,7 @@ const (
 	helloPingInterval     = 22<<3 | typeVarint
 	helloDialOnly         = 23<<3 | typeVarint
 	helloJoinZone         = 24<<3 | typeBytes
+	helloDefaultSentinel  = 25<<3 | typeVarint
 
 	fragmentSize   = 1<<3 | typeVarint
 	fragmentOffset = 2<<3 | typeVarint

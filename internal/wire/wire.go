@@ -228,6 +228,7 @@ type (
 		PingInterval           int64 // the sender's Timers.Ping in nanoseconds, or 0 if it was not sent
 		DialOnly               bool
 		JoinZone               string
+		DefaultSentinel        bool
 	}
 	Member struct {
 		NodeID uint64

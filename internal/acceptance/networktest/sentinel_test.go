@@ -1,0 +1,67 @@
+package networktest
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// haveSentinel returns an error unless every server in all has a live sentinel and is ready.
+func haveSentinel(all ...*server) error {
+	for _, p := range all {
+		if _, err := p.GetInfo(gossip.KeySentinel); err != nil || !p.Status().Ready {
+			return fmt.Errorf("server %d: sentinel: %v; ready: %v", p.id, err, p.Status().Ready)
+		}
+	}
+	return nil
+}
+
+// All hubs are down until the sentinel has expired, so the only sentinel that they receive after their restart is
+// an expired one. They must resume a default sentinel, but must not stand in for a configured keeper.
+func TestSentinelAfterAllHubsWereDown(t *testing.T) {
+	for _, c := range []struct {
+		back      int // number of hubs that return
+		hasKeeper bool
+	}{{back: 1}, {back: hubs}, {back: 2, hasKeeper: true}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			play(t, func(t *testing.T, s *site) {
+				s.configure = func(id int, cfg *gossip.Config) {
+					cfg.DialOnly, cfg.KeepSentinel = id > hubs, c.hasKeeper && id == hubs
+				}
+				all := s.grow(1, hubs+3)
+				s.leave(all[:hubs]...)
+				time.Sleep(15 * time.Second)
+				s.grow(1, c.back)
+				if c.hasKeeper {
+					for _, p := range all[hubs:] {
+						if st := p.Status(); !st.Partitioned || len(st.Links) == 0 {
+							t.Errorf("without the keeper, server %d has %d links and Partitioned is %v, want links and true",
+								p.id, len(st.Links), st.Partitioned)
+						}
+					}
+					s.grow(hubs, hubs)
+				}
+				must(t, haveSentinel(s.running()...))
+			})
+		})
+	}
+}
+
+// A server that is left alone stops writing the sentinel. Its replacements each stop their predecessor as soon as
+// they have caught up, so they never see a live sentinel. When the cluster grows again, it must get one.
+func TestSentinelAfterRollingUpdatesOfOneServer(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.leave(s.grow(1, 2)[1])
+		time.Sleep(15 * time.Second)
+		s.configure = func(id int, cfg *gossip.Config) { cfg.Resolvers = seeds(id - 1) }
+		for id := 2; id <= 4; id++ {
+			must(t, s.start(id).WaitCaughtUp(t.Context()))
+			s.leave(s.all[id-1])
+			time.Sleep(15 * time.Second)
+		}
+		s.start(5)
+		within(t, 5*time.Second, "the sentinel is back", func() error { return haveSentinel(s.running()...) })
+	})
+}
