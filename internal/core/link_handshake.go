@@ -78,7 +78,7 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 	if h.DialOnly {
 		c.overlay.SetDialOnly(l.Peer)
 	}
-	c.suspicions.heardFrom(l.Node)
+	c.suspicions.heardFrom(l)
 	answer := &wire.Hello{Reason: h.Reason}
 	answer.Verdict, answer.Refusal = c.decideAdmission(l, f, answer)
 	answer.KnownIncarnation = c.store.LatestIncarnation(l.Node)
@@ -161,7 +161,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 	d := c.finishDial(l, h.Verdict == wire.Refused)
 	d.IsSame = h.Digest == l.sync.helloDigest
 	c.catchUp.sawPeer()
-	c.suspicions.heardFrom(l.Node)
+	c.suspicions.heardFrom(l)
 	switch {
 	case h.Verdict == wire.Admitted || !c.sameCluster(h.ClusterID):
 	case l.Node != 0 && l.Node == c.node && h.Refusal == wire.DuplicateNode:
@@ -271,7 +271,7 @@ func (c *Core) reintroduced(l *link, f *wire.Frame) {
 	l.hs.cluster, l.hs.ranked = h.ClusterID, h.Rank != 0
 	l.hs.caps &^= wire.CapFragments &^ h.Caps // the only capability that a peer can withdraw; see transfer.caps
 	c.adoptCluster(l.hs.cluster)
-	c.suspicions.heardFrom(l.Node)
+	c.suspicions.heardFrom(l)
 	c.addPeerOrigin(l)
 	c.out.Links = true
 	switch other, wins := c.findDuplicateLink(l); {

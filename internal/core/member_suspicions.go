@@ -186,7 +186,7 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 		return
 	}
 	rec := s.descriptorRecord(x.Node)
-	if s.trees.self == nil || s.state.hasLeft() || s.overlay.Degree() == 0 || s.cfg.DialOnly ||
+	if s.trees.self == nil || s.state.hasLeft() || !s.overlay.HasPeers() || s.cfg.DialOnly ||
 		!is || rec == nil || s.overlay.Linked(x.Node) != nil || m.IsSuspected && !s.overlay.IsInDoubt(x.Node) {
 		return
 	}
@@ -206,10 +206,14 @@ func (s *suspicions) postpone(node uint64) {
 	}
 }
 
-// heardFrom cancels the probe of a node that has shown itself to be alive.
-func (s *suspicions) heardFrom(node uint64) {
-	s.overlay.Heard(node)
-	s.probes = slices.DeleteFunc(s.probes, func(d pendingProbe) bool { return d.node == node })
+// heardFrom cancels the probe of the peer of l, whose Hello has shown it to be alive. A node of another cluster shows
+// nothing, although it may have both the address and the ID of a member.
+func (s *suspicions) heardFrom(l *link) {
+	if !s.sameCluster(l.hs.cluster) {
+		return
+	}
+	s.overlay.Heard(l.Node)
+	s.probes = slices.DeleteFunc(s.probes, func(d pendingProbe) bool { return d.node == l.Node })
 }
 
 // changed tells the overlay if rec adds or removes a suspicion, and ignores all other records. The result reports

@@ -141,8 +141,9 @@ func TestLostLinkAloneIsNotFailure(t *testing.T) {
 	}
 }
 
-// A node with no free slot for a probe has no evidence of a failure, and must leave the suspicion to other nodes.
-func TestNodeThatCannotDialSuspectsNobody(t *testing.T) {
+// A node with no free slot for a liveness dial has no evidence of a failure, and must not suspect its lost peer until
+// a sweep, which needs no slot, has dialed the peer.
+func TestNodeWithoutFreeSlotDialsBeforeItSuspects(t *testing.T) {
 	w := newWorld(1, func(c *core.Config) { c.MaxPeers = 1 })
 	w.nodes[1].seeds = []wire.Addr{addrOf(8)}
 	w.manualDials = true
@@ -157,19 +158,12 @@ func TestNodeThatCannotDialSuspectsNobody(t *testing.T) {
 	for range 20 {
 		w.run(500 * ms)
 		seed.send(wire.AppendPing(nil, wire.Ping{ID: 1}))
-	}
-	if n, got := dialsTo(w, 1, 7), suspicions(w, 1, 7); n != 0 || len(got) != 0 {
-		t.Errorf("%d dials, suspicions %q, want none", n, got)
-	}
-	seed.close()
-	for range 20 {
-		w.run(500 * ms)
-		for _, d := range w.nodes[1].dials {
-			w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
+		if got := suspicions(w, 1, 7); len(got) > 0 && dialsTo(w, 1, 7) == 0 {
+			t.Fatalf("suspicions %q before any dial, want none", got)
 		}
 	}
-	if n, got := dialsTo(w, 1, 7), suspicions(w, 1, 7); n == 0 || len(got) != 0 {
-		t.Errorf("later, with a free slot, %d dials, suspicions %q, want dials and no suspicion", n, got)
+	if n, got := dialsTo(w, 1, 7), suspicions(w, 1, 7); n != 1 || len(got) != 1 {
+		t.Errorf("%d dials, suspicions %q, want one of each", n, got)
 	}
 }
 

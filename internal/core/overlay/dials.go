@@ -162,9 +162,12 @@ func (o *Overlay) mayDialChord(m *member) bool {
 // restarted with a new ID, if another process took over its address, or if two members advertise the same address.
 // Dialing m would then reach the other node, and each such dial would replace the existing link to that node.
 func (o *Overlay) isReplaced(m *member) bool {
-	if h := o.history[m.Addr]; h == nil || h.node == 0 || h.node == m.Node {
+	switch h := o.history[m.Addr]; {
+	case h == nil || h.node == m.Node:
 		return false // no other node has responded at this address
-	} else if o.Linked(h.node) != nil {
+	case h.node == 0: // if any node has responded, it had no ID
+		return slices.ContainsFunc(o.peers, func(p *Peer) bool { return p.Up && p.Node == 0 && p.To == m.Addr })
+	case o.Linked(h.node) != nil:
 		return true
 	}
 	for x := range o.members.all() {

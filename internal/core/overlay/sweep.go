@@ -119,7 +119,7 @@ func (o *Overlay) mayHaveLostPeers(m *member, aliveAt int64) bool {
 
 // IsInDoubt reports whether the given member may have failed without any of its peers being left to notice.
 func (o *Overlay) IsInDoubt(node uint64) bool {
-	if o.Degree() == 0 {
+	if !o.HasPeers() {
 		return false // this node is more likely to be partitioned itself
 	}
 	for m := range o.inDoubt() {
@@ -137,7 +137,8 @@ func (o *Overlay) Patience() int64 { return max(o.cfg.Ping, 8*o.Latency()) }
 // sweep dials the members in doubt. A node without links instead dials every member once, to find other survivors,
 // and suspects none of them. A node that is running late does not sweep, because its dials are likely to be slow.
 func (o *Overlay) sweep() {
-	if o.lost == 0 || o.runningLate || o.stopped {
+	isolated := !o.HasPeers()
+	if isolated && o.lost == 0 || o.runningLate || o.stopped {
 		return
 	}
 	lost := o.lostInGap()
@@ -148,7 +149,7 @@ func (o *Overlay) sweep() {
 			room--
 		}
 	}
-	members, dueBefore, isolated := o.inDoubt(), o.now-2*o.Patience(), o.Degree() == 0
+	members, dueBefore := o.inDoubt(), o.now-2*o.Patience()
 	if isolated {
 		members, dueBefore = o.gap, o.isolatedAt
 	}
@@ -157,8 +158,10 @@ func (o *Overlay) sweep() {
 		if m.IsLost || m.sweptAt != 0 && m.sweptAt >= dueBefore {
 			continue
 		}
-		// Unless several members are suspected there is no hurry, and the dial for a ring link usually settles the doubt.
-		if lost == 0 && !m.IsSuspected || lost <= 1 && o.IsDialing(m.Addr) {
+		// Unless several members are suspected there is no hurry, and the dial for a ring link usually settles the
+		// doubt. That dial waits until a member has settled. It proves nothing if another process has taken over the
+		// member's address, because it then either succeeds or is never made.
+		if lost == 0 && !m.IsSuspected && o.now-m.since < 2*settleTime || lost <= 1 && o.IsDialing(m.Addr) {
 			continue
 		}
 		o.maintainIn(o.cfg.Ping / 4)
