@@ -31,6 +31,7 @@ type pendingProbe struct {
 	dialed      bool  // the member was dialed, and will be suspected unless it responds by the time "at"
 	lateRetries int   // retries granted because this node was running late and may have missed the response
 	isSweep     bool  // the overlay dialed the member in a sweep, so it is suspected only if it is still in doubt
+	isIndirect  bool  // the member was a hub of this node by way of another address; see probeLater
 }
 
 // maxBusyTries is the maximum number of attempts at a probe when this node cannot start a dial. After that, probing
@@ -48,6 +49,10 @@ func (s *suspicions) descriptorRecord(node uint64) *Record {
 
 // probeLater schedules a probe of the peer of a lost link, unless the peer has left, has restarted or is still
 // connected over another link. Dial-only peers are left to dialOnlyMembers.
+//
+// If this node is dial-only and has reached the peer by way of another address, such as that of a load balancer, the
+// advertised address may be out of its reach, so a failed dial to it proves nothing. Any other hub is a better judge.
+// The node therefore probes the peer only if no hub has responded by the time that it should have reconnected.
 func (s *suspicions) probeLater(l *link) {
 	if s.trees.self == nil || s.state.hasLeft() || l.Node == 0 || l.Node == s.node || s.overlay.Linked(l.Node) != nil {
 		return
@@ -56,7 +61,11 @@ func (s *suspicions) probeLater(l *link) {
 	if rec == nil || l.IsDialOnly || rec.Incarnation > l.hs.inc {
 		return
 	}
-	s.probes = append(s.probes, pendingProbe{node: l.Node, stamp: rec.Stamp().Wall, at: s.probeTime()})
+	d := pendingProbe{node: l.Node, stamp: rec.Stamp().Wall, at: s.probeTime()}
+	if m, _ := s.overlay.Member(l.Node); s.cfg.DialOnly && l.To != m.Addr {
+		d.isIndirect, d.at = true, d.at+overlay.MaxRejoinTime
+	}
+	s.probes = append(s.probes, d)
 }
 
 // probeSwept starts waiting for the response of a member that the overlay has dialed in a sweep.
@@ -103,6 +112,8 @@ func (s *suspicions) probe(d *pendingProbe) (goesOn bool, suspicion OwnInfo) {
 	isDialing := s.overlay.IsDialing(m.Addr)
 	switch {
 	case s.state.hasLeft() || rec == nil || rec.Stamp().Wall != d.stamp || s.suspected(rec):
+		return false, OwnInfo{}
+	case d.isIndirect && s.overlay.HasPeers():
 		return false, OwnInfo{}
 	case d.isSweep && (!d.dialed || s.runningLate() || !s.overlay.IsInDoubt(d.node)):
 		return false, OwnInfo{} // the sweep dials the member again if necessary
@@ -176,7 +187,7 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 	isLate := s.lateAt >= x.At && s.now.Mono-x.At >= s.cfg.Timers.Ping
 	for i := range s.probes {
 		d := &s.probes[i]
-		if d.node != x.Node {
+		if d.node != x.Node || d.isIndirect {
 			continue
 		}
 		if d.dialed, d.at = true, s.now.Mono; isLate && d.lateRetries < busyPings {
@@ -207,13 +218,14 @@ func (s *suspicions) postpone(node uint64) {
 }
 
 // heardFrom cancels the probe of the peer of l, whose Hello has shown it to be alive. A node of another cluster shows
-// nothing, although it may have both the address and the ID of a member.
+// nothing, although it may have both the address and the ID of a member. heardFrom also cancels the indirect probes,
+// because the peer can take over from them.
 func (s *suspicions) heardFrom(l *link) {
 	if !s.sameCluster(l.hs.cluster) {
 		return
 	}
 	s.overlay.Heard(l.Node)
-	s.probes = slices.DeleteFunc(s.probes, func(d pendingProbe) bool { return d.node == l.Node })
+	s.probes = slices.DeleteFunc(s.probes, func(d pendingProbe) bool { return d.node == l.Node || d.isIndirect })
 }
 
 // changed tells the overlay if rec adds or removes a suspicion, and ignores all other records. The result reports
