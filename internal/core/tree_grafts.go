@@ -21,8 +21,10 @@ func (t *trees) graftDelay(o *origin, to uint64) int64 {
 		// A large batch takes longer to transfer: add 1% of the base delay per write, for up to 10,000 writes.
 		g += int64(min(to-o.Covered, 1e4)) * (t.cfg.Timers.Graft / 100)
 	}
-	if t.runningLate() { // wait longer: the push may already be in the local input queue
-		g = max(g, 5*t.cfg.Timers.Ping)
+	if t.runningLate() {
+		// Wait longer, because the push may already be in the local input queue. The missing write may refute a
+		// suspicion, and may have to be grafted at every hop, so the wait must be a small part of RefutePings.
+		g = max(g, t.cfg.Timers.Ping/4)
 	}
 	return g
 }
