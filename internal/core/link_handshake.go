@@ -136,7 +136,8 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire
 		(!old.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
 		return wire.Admitted, 0 // the new link takes over the connection slot of the old one
 	}
-	if answer.Alternates = c.overlay.ContactsIn(h.JoinZone, l.Peer); answer.Alternates != nil {
+	if contacts, redirect := c.overlay.ContactsIn(h.JoinZone, l.Peer); redirect {
+		answer.Alternates = contacts
 		return wire.Redirected, 0
 	}
 	verdict, refusal, spare := c.overlay.DecideAdmission(l.Peer, h.Reason)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -336,4 +337,49 @@ func testZonesOfRealNodes(t *testing.T, labelsLate bool) {
 			t.Errorf("%.1f copies of each update cross between zones, want at most 3", copies)
 		}
 	})
+}
+
+// During a rollout, a seed may name members that have just stopped, or may be starting itself. A new server must
+// still download the cluster's entries within its own zone.
+func TestJoinsStayInZoneDuringARollout(t *testing.T) {
+	const size = 500_000
+	for name, prepare := range map[string]func(s *site) (seed int){
+		"most members of the zone have just stopped": func(s *site) int { s.end(s.all[4], s.all[6]); return 1 },
+		"the seed is starting": func(s *site) int {
+			s.start(7)
+			synctest.Wait()
+			return 7
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *site) {
+				seed := 1
+				s.configure = func(id int, c *gossip.Config) { c.Zone, c.Resolvers = fmt.Sprint(id%2), seeds(seed) }
+				must(t, s.grow(1, 6)[0].fill("row:", 50, size/50, 0))
+				time.Sleep(5 * time.Second)
+				crossed := 0
+				s.change(func() {
+					s.delay = func(from, to *machine) time.Duration {
+						if from.id == 7 && to.id == 1 {
+							return 20 * time.Millisecond // the seed takes a while to join
+						}
+						return 500 * time.Microsecond
+					}
+					s.tap = func(from, to *machine, b []byte) {
+						if from.id%2 != to.id%2 {
+							crossed += len(b)
+						}
+					}
+				})
+				seed = prepare(s)
+				for _, p := range []*server{s.start(8), s.start(10), s.start(12)} {
+					must(t, p.WaitCaughtUp(t.Context()))
+				}
+				s.change(func() { s.tap = nil })
+				if crossed > size/2 {
+					t.Errorf("%d bytes crossed between the zones, want far less than the %d of one copy", crossed, size)
+				}
+			})
+		})
+	}
 }

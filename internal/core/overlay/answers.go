@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -100,7 +101,7 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 		o.tryAgain(d.Reason, o.Latency())
 		return
 	}
-	o.redirected = true
+	o.redirectedAt = cmp.Or(o.redirectedAt, o.now, 1)
 	if d.onDemand {
 		return
 	}

@@ -78,7 +78,7 @@ func (o *Overlay) HasJoined() bool { return o.joined && o.Degree() > 0 }
 // Joined records that this node has joined the cluster through p. It returns the ID of the contact node, which is
 // the first peer through which this node ever joined.
 func (o *Overlay) Joined(p *Peer) (sponsor uint64) {
-	p.Joined, o.joined, o.redirected = true, true, false
+	p.Joined, o.joined, o.redirectedAt = true, true, 0
 	if o.contact == 0 {
 		o.contact = p.Node
 	}

@@ -21,7 +21,7 @@ type zoning struct {
 
 	relabelUntil int64            // until this time, nodes may disagree about a label that has changed
 	zoneLatency  map[string]int64 // lowest one-way latency measured to any member of each other zone
-	redirected   bool             // a join has been redirected since the node last joined
+	redirectedAt int64            // time of the first redirect since the node last joined, or 0
 }
 
 // SetZone sets this node's zone. An empty string means that the node has no label.
@@ -158,21 +158,28 @@ func (o *Overlay) measureZone(p *Peer) {
 }
 
 // JoinZone returns the zone that this node asks for when it dials in order to join, or "". A joining node downloads
-// every entry, so it is worth a redirect to do that within the zone. The node stops asking after one redirect,
-// because the members of its zone may be down or unreachable.
+// every entry, so it is worth a redirect to do that within the zone. A redirect can lead to a member that has
+// just stopped, so the node keeps asking. It gives up seedTimeout after the first redirect, because all members of its
+// zone may be down or unreachable.
 func (o *Overlay) JoinZone() string {
-	if o.redirected {
+	if o.redirectedAt != 0 && o.now-o.redirectedAt >= seedTimeout {
 		return ""
 	}
 	return o.zone
 }
 
-// ContactsIn returns members of the given zone through which the peer p could join instead of through this node. It
-// returns nil if p should be treated like any other joining node: if this node is in that zone or has no label, or
-// if it knows no live member there.
-func (o *Overlay) ContactsIn(zone string, p *Peer) (contacts []wire.Member) {
-	if zone == "" || o.zone == "" || zone == o.zone || o.members.n == 0 {
-		return nil
+// ContactsIn reports whether the peer p, which asks to join in the given zone, should be redirected, and returns
+// members of that zone through which p could join. The peer is treated like any other joining node if this node is in
+// that zone or has no label, or if it knows no live member there.
+//
+// A node that is still joining cannot tell whether the zone has members. It redirects p without naming any, so that p
+// tries another seed. Otherwise p would download every entry from this node, as soon as this node has them.
+func (o *Overlay) ContactsIn(zone string, p *Peer) (contacts []wire.Member, redirect bool) {
+	if zone == "" || o.zone == "" || zone == o.zone {
+		return nil, false
+	}
+	if o.members.n == 0 {
+		return nil, o.resolving || o.isPending(wire.Join) || o.Degree() > 0
 	}
 	for m := range o.members.from(o.rng.IntN(o.members.n)) {
 		if m.Zone != zone || m.IsLost || m.Node == p.Node || m.Addr == p.Addr {
@@ -182,5 +189,5 @@ func (o *Overlay) ContactsIn(zone string, p *Peer) (contacts []wire.Member) {
 			break
 		}
 	}
-	return contacts
+	return contacts, contacts != nil
 }
