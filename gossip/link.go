@@ -48,6 +48,7 @@ type link struct {
 	// The remaining fields are owned by the loop.
 	id         core.LinkID
 	node       NodeID      // the peer's ID, from its handshake
+	peerRun    uint64      // the peer's incarnation, from its handshake
 	zone       string      // the peer's zone, from its descriptor
 	name       string      // the peer's name, from its handshake
 	limits     wire.Limits // the peer's size limits, from its handshake

@@ -135,7 +135,7 @@ func (l *loop) handleEvent(e core.Event) {
 			l.report(logEvent{level: slog.LevelInfo, text: "no seeds found"})
 		}
 	case core.Suspecting:
-		l.suspects.add(peer)
+		l.memberLog.suspected(peer)
 	case core.Refuting:
 		l.report(logEvent{level: slog.LevelInfo, text: "refuted a suspicion that this node has failed", peer: peer})
 	case core.LimitHit:
@@ -156,11 +156,17 @@ func (g *Gossip) advertisedAddr(id NodeID) transport.Addr {
 }
 
 // linkDown reports that an admitted link has closed. As the cause, it prefers a refusal sent by either end, then
-// the transport's error, and then the core's own reason for closing the link.
+// the peer's departure, then the transport's error, and then the core's own reason for closing the link.
 func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 	err := closeReasons[e.Down]
 	if k != nil {
-		err = cmp.Or(k.refusal, k.closeErr, err)
+		err = cmp.Or(k.closeErr, err)
+		if l.core.HasLeft(e.Node, k.peerRun) {
+			// A process that exits right after Leave may not get to send its Bye. The transport's error is then the
+			// same as after a crash.
+			err = routineRefusals[wire.Leaving]
+		}
+		err = cmp.Or(k.refusal, err)
 		if k.dialed {
 			l.attempts.record(k.addr, err)
 		}

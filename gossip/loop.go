@@ -26,7 +26,7 @@
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
 //   - store.go, store_infos.go, store_peers.go, store_restore.go: what is persisted, and when.
 //   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
-//   - log.go, log_core_events.go: delivering events to the Logger and the Observer.
+//   - log.go, log_core_events.go, log_members.go: delivering events to the Logger and the Observer.
 //
 // The data structures that do not depend on the loop are in the packages under internal/node.
 
@@ -81,7 +81,7 @@ type loop struct {
 	joinCalls     joinCalls
 	subscriptions subscriptions
 	addresses     memberAddresses
-	suspects      suspects
+	memberLog     memberLog
 	reachability  reachability
 	warnings      warnings
 	evictions     evictions
@@ -119,7 +119,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.joinCalls = joinCalls{loop: l}
 	l.subscriptions = subscriptions{loop: l}
 	l.addresses = memberAddresses{loop: l, members: make(map[NodeID]struct{})}
-	l.suspects = suspects{loop: l, all: make(map[NodeID]suspect)}
+	l.memberLog = memberLog{loop: l, all: make(map[NodeID]*loggedMember)}
 	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
 	l.warnings = warnings{loop: l}
 	l.evictions = evictions{loop: l}
@@ -136,7 +136,7 @@ func (l *loop) handle(m message) {
 		f := m.body.(*wire.Frame)
 		if f.Hello != nil {
 			m.link.name, m.link.limits = sanitizeName(f.Hello.Name), f.Hello.Limits
-			m.link.omitsPing = f.Hello.PingInterval == 0
+			m.link.omitsPing, m.link.peerRun = f.Hello.PingInterval == 0, f.Hello.Incarnation
 			l.links.identify(m.link, NodeID(f.NodeID))
 			m.link.reason, m.link.isDialOnly = f.Hello.Reason, f.Hello.DialOnly
 			l.identity.noteHello(m.link, f)
@@ -321,6 +321,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 		}
 		if strings.HasPrefix(rec.Key(), KeySuspectPrefix+separator) {
 			g.suspicionChanged(c)
+			l.memberLog.suspicionChanged(rec.Key())
 		}
 		switch c.Kind {
 		case core.Deleted:
@@ -377,7 +378,7 @@ func (l *loop) descriptorChanged(c core.Change) {
 	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply
 		l.g.markReachable(NodeID(c.Record.Node))
 	}
-	l.suspects.note(id, c)
+	l.memberLog.descriptorChanged(id, c)
 }
 
 // publishStatus gives readers a new snapshot of the node's status.

@@ -146,60 +146,6 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 	})
 }
 
-// suspects tracks the members that this node has suspected, in order to log whether each one fails, recovers or
-// leaves. Only the event loop may use it.
-type suspects struct {
-	*loop
-	all map[NodeID]suspect
-}
-
-type suspect struct {
-	peer      Peer
-	failTimer *loopTimer // fires when the suspicion times out
-}
-
-// add logs that this node suspects a member, and sets a timer to log its failure if it does not refute the
-// suspicion in time.
-func (s *suspects) add(peer Peer) {
-	text := "member suspected: the link was lost and its address does not respond"
-	err := s.attempts.last(peer.Addr)
-	if d, _ := s.g.GetNodeDescriptor(peer.NodeID); d.GetDialOnly() {
-		text, err, peer.DialOnly = "member suspected: it is dial-only and has not reconnected to a hub", nil, true
-	} else if err != nil && !unreachable(err) {
-		text = "member suspected: the link was lost and reconnecting failed"
-	}
-	s.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, err: err, unlimited: true})
-	if s.g.cfg.Logger == nil {
-		return
-	}
-	s.all[peer.NodeID].failTimer.stop()
-	now := s.g.now()
-	_, until := s.g.liveIncarnation(peer.NodeID, now)
-	s.all[peer.NodeID] = suspect{peer, s.after(time.Duration(until-now.Mono), func() {
-		s.report(logEvent{level: slog.LevelWarn, text: "member failed", peer: peer, unlimited: true})
-	})}
-}
-
-// note handles a change to a member's descriptor. If this node had suspected the member, note logs the outcome.
-func (s *suspects) note(id NodeID, c core.Change) {
-	old, isSuspect := s.all[id]
-	if !isSuspect {
-		return
-	}
-	old.failTimer.stop()
-	delete(s.all, id)
-	e := logEvent{level: slog.LevelInfo, text: "member recovered", peer: old.peer, unlimited: true}
-	switch {
-	case c.Kind == core.Expired:
-		e.text = "member removed: its descriptor expired"
-	case c.Kind == core.Deleted && NodeID(c.Record.Node) == id:
-		e.text = "member left"
-	case c.Kind == core.Deleted:
-		e.text = "member removed: another node deleted its descriptor"
-	}
-	s.report(e)
-}
-
 // memberAddresses warns when several live members advertise the same address, because at most one of them can be
 // reached there. Only the event loop may use it.
 type memberAddresses struct {

@@ -30,13 +30,12 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 			nodes = append(nodes, start(t, cfg))
 			addrs = append(addrs, cfg.Transport.Addr())
 		}
-		// texts lists the messages about node 3 in the logs of nodes 1 and 2, in order, without
-		// repetitions.
+		// texts lists the messages about node 3 in the logs of nodes 1 and 2, except that it joined.
 		texts := func() (all []string) {
 			for _, log := range logs[:2] {
 				for _, e := range log.of("", slog.LevelInfo) {
 					if text, ok := strings.CutPrefix(e.text, "member "); ok &&
-						e.attrs["node"].Uint64() == 3 {
+						e.attrs["node"].Uint64() == 3 && text != "joined" {
 						text, _, _ = strings.Cut(text, ":")
 						all = append(all, text)
 					}
@@ -48,7 +47,7 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 		net.Partition(addrs[:2], addrs[2:])
 		pass(30 * time.Second)
 		got := texts()
-		if len(got) == 0 || len(got)%2 != 0 || got[0] != "suspected" || got[1] != "failed" {
+		if !slices.Contains(got, "suspected") || got[len(got)-1] != "failed" {
 			t.Errorf("after the crash of node 3: %q, want suspected, failed", got)
 		}
 		net.Heal()

@@ -24,6 +24,11 @@ func descriptorOf(rec *Record) *gossippb.NodeDescriptor {
 	return d
 }
 
+// isDeparture reports whether rec is the tombstone with which a node deletes its own descriptor when it leaves.
+func isDeparture(rec *Record) bool {
+	return rec.State == wire.Tombstone && rec.Key() == syskeys.Descriptor(rec.Node)
+}
+
 // addressOf returns the address at which the node with descriptor d can be dialed.
 func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}

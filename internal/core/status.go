@@ -3,6 +3,7 @@ package core
 import (
 	"iter"
 
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -152,4 +153,16 @@ func (c *Core) Backlog(id LinkID) int {
 		return 0
 	}
 	return max(len(l.out.pushes), len(l.out.adverts), len(l.out.prunes), len(l.out.grafts))
+}
+
+// HasLeft reports whether the given incarnation of a node has deleted its own descriptor.
+func (c *Core) HasLeft(node, incarnation uint64) bool {
+	rec := c.store.Record(syskeys.Descriptor(node))
+	return rec != nil && isDeparture(rec) && rec.Incarnation == incarnation
+}
+
+// HasWritesBefore reports whether the node has received every write that the origin of rec made before rec.
+func (c *Core) HasWritesBefore(rec *Record) bool {
+	o := c.store.Origin(rec.Node, rec.Incarnation)
+	return o == nil || o.Covered+1 >= rec.Seq
 }

@@ -1,0 +1,136 @@
+package gossip
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+)
+
+// memberLog logs one line when another member joins, fails, recovers, leaves or is removed. It follows the same
+// entries as package members, so the log agrees with the member list. Only the event loop may use it.
+//
+// The lines are not rate-limited, because each is about one change of one member, and an operator who reads the log
+// of a deploy needs all of them.
+type memberLog struct {
+	*loop
+	all map[NodeID]*loggedMember // the other members that have a live descriptor; empty without a Logger
+}
+
+// A loggedMember is what memberLog remembers about a member until its descriptor is deleted or expires.
+type loggedMember struct {
+	peer      Peer       // from the latest descriptor, which is gone when the member's last line is logged
+	stamp     int64      // wall time of that descriptor, by which a suspicion refers to it
+	suspected bool       // this node has published a suspicion of the descriptor
+	failed    bool       // a suspicion of the descriptor has timed out
+	failTimer *loopTimer // fires when the suspicion times out; may be nil
+}
+
+func (m *memberLog) log(level slog.Level, text string, peer Peer) {
+	m.report(logEvent{level: level, text: text, peer: peer, unlimited: true})
+}
+
+// isNews reports whether rec describes a change that happened while this node was running, as opposed to the state
+// that the node found when it joined. A record that arrives after that is news however old it is, as after a partition.
+func (m *memberLog) isNews(rec *core.Record) bool {
+	return rec.Born >= m.g.startedAt.Load() || rec.Taken > m.g.joinedAt.Load()
+}
+
+// descriptorChanged handles a change to the descriptor of the member id.
+func (m *memberLog) descriptorChanged(id NodeID, c core.Change) {
+	if m.g.cfg.Logger == nil {
+		return
+	}
+	if c.Kind == core.Deleted || c.Kind == core.Expired {
+		m.remove(id, c)
+		return
+	}
+	rec := c.Record
+	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
+	if id == 0 || id == m.g.GetNodeID() || NodeID(rec.Node) != id || NodeID(d.GetNodeId()) != id {
+		return
+	}
+	peer := Peer{NodeID: id, Name: sanitizeName(d.GetName()), Addr: fromWire(descriptorAddr(d)),
+		DialOnly: d.GetDialOnly()}
+	switch old := m.all[id]; {
+	case old == nil:
+		if m.isNews(rec) {
+			m.log(slog.LevelInfo, "member joined", peer)
+		}
+	case old.stamp == rec.Stamp().Wall:
+		return
+	default:
+		old.failTimer.stop()
+		if old.suspected || old.failed {
+			m.log(slog.LevelInfo, "member recovered", peer)
+		}
+	}
+	member := &loggedMember{peer: peer, stamp: rec.Stamp().Wall}
+	m.all[id] = member
+	m.checkFailed(member) // a suspicion can arrive before the descriptor that it refers to
+}
+
+// remove logs that the descriptor of the member id has been deleted or has expired, and forgets the member.
+func (m *memberLog) remove(id NodeID, c core.Change) {
+	member := m.all[id]
+	if member == nil {
+		return
+	}
+	member.failTimer.stop()
+	delete(m.all, id)
+	switch {
+	case c.Kind == core.Expired:
+		if !member.failed {
+			m.log(slog.LevelWarn, "member failed", member.peer)
+		}
+		m.log(slog.LevelInfo, "member removed: its descriptor expired", member.peer)
+	case !m.isNews(c.Record):
+	case NodeID(c.Record.Node) == id:
+		m.log(slog.LevelInfo, "member left", member.peer)
+	default:
+		m.log(slog.LevelInfo, "member removed: another node deleted its descriptor", member.peer)
+	}
+}
+
+// suspicionChanged handles a change to the suspicion under key. It must be called after Gossip.suspicionChanged.
+func (m *memberLog) suspicionChanged(key string) {
+	if id, _, ok := syskeys.ParseSuspicion(key); ok && m.all[NodeID(id)] != nil {
+		m.checkFailed(m.all[NodeID(id)])
+	}
+}
+
+// checkFailed logs the member's failure if a suspicion of its descriptor has timed out since this node started, or sets
+// a timer if the timeout is still to come.
+func (m *memberLog) checkFailed(member *loggedMember) {
+	member.failTimer.stop()
+	v, isSuspected := m.g.failsAt.Load(syskeys.Suspicion(uint64(member.peer.NodeID), member.stamp))
+	if !isSuspected || member.failed {
+		return
+	}
+	at, now := v.(int64), m.g.now().Mono
+	if now < at {
+		member.failTimer = m.after(time.Duration(at-now), func() { m.checkFailed(member) })
+		return
+	}
+	member.failed = true
+	if at >= m.g.startedAt.Load() {
+		m.log(slog.LevelWarn, "member failed", member.peer)
+	}
+}
+
+// suspected logs that this node has published a suspicion of a member. Other nodes do not log the suspicion, because
+// only this node knows why the member could not be reached.
+func (m *memberLog) suspected(peer Peer) {
+	text := "member suspected: the link was lost and its address does not respond"
+	err := m.attempts.last(peer.Addr)
+	if d, _ := m.g.GetNodeDescriptor(peer.NodeID); d.GetDialOnly() {
+		text, err, peer.DialOnly = "member suspected: it is dial-only and has not reconnected to a hub", nil, true
+	} else if err != nil && !unreachable(err) {
+		text = "member suspected: the link was lost and reconnecting failed"
+	}
+	m.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, err: err, unlimited: true})
+	if member := m.all[peer.NodeID]; member != nil {
+		member.suspected = true
+	}
+}

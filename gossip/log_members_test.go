@@ -1,0 +1,164 @@
+package gossip_test
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// A loggedCluster is a simulated cluster that records the log of each host's latest run.
+type loggedCluster struct {
+	*gossiptest.Cluster[*gossip.Gossip]
+	s    *gossiptest.Sim
+	logs []*logRecorder
+}
+
+func newLoggedCluster(s *gossiptest.Sim, n int) *loggedCluster {
+	c := &loggedCluster{s: s, logs: make([]*logRecorder, n)}
+	c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
+		cfg := h.Config()
+		cfg.Name = fmt.Sprint("pod-", h.Index())
+		c.logs[h.Index()] = recordLog(&cfg)
+		g, err := gossip.New(cfg)
+		if err != nil {
+			s.Fatal(err)
+		}
+		return g
+	})
+	s.RunFor(10 * time.Second)
+	for _, log := range c.logs {
+		log.all = nil
+	}
+	return c
+}
+
+// leave makes the hosts leave and stop concurrently.
+func (c *loggedCluster) leave(hosts ...int) {
+	left := make(chan int, len(hosts))
+	for _, i := range hosts {
+		g := c.App(i)
+		go func() {
+			if _, err := g.Leave(c.s.Context()); err != nil {
+				c.s.Errorf("Leave() on host %d: %v", i, err)
+			}
+			left <- i
+		}()
+	}
+	for range hosts {
+		c.Crash(<-left) // a process may exit as soon as Leave returns
+	}
+}
+
+// want checks the lines about the membership of host "about" in the logs of the given hosts. It ignores suspicions,
+// which only some nodes log.
+func (c *loggedCluster) want(hosts []int, about int, want ...string) {
+	c.s.Helper()
+	for _, i := range hosts {
+		var got []string
+		for _, e := range c.logs[i].of("", slog.LevelInfo) {
+			text, ok := strings.CutPrefix(e.text, "member ")
+			if ok && e.attrs["name"].String() == fmt.Sprint("pod-", about) && !strings.HasPrefix(text, "suspected") {
+				got = append(got, text)
+			}
+		}
+		if !slices.Equal(got, want) {
+			c.s.Errorf("host %d has logged %q about host %d, want %q", i, got, about, want)
+		}
+	}
+}
+
+func TestEveryNodeLogsMembership(t *testing.T) {
+	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+		c, survivors := newLoggedCluster(s, 6), []int{0, 1, 2}
+		c.leave(3, 5)
+		c.Crash(4)
+		s.RunFor(20 * time.Second)
+		c.want(survivors, 3, "left")
+		c.want(survivors, 4, "failed")
+		for _, i := range survivors {
+			for _, e := range c.logs[i].of("link down", slog.LevelInfo) {
+				name, why := e.attrs["name"].String(), e.attrs["err"].String()
+				if (why == "leaving") != (name == "pod-3" || name == "pod-5") && !strings.Contains(why, "link to the same") {
+					s.Errorf("host %d has logged that its link to %s is down because of %q", i, name, why)
+				}
+			}
+		}
+
+		c.Start(5)
+		s.RunFor(10 * time.Second)
+		c.want(survivors, 5, "left", "joined")
+		for about := range 6 {
+			c.want([]int{5}, about) // everything happened before host 5 started
+		}
+
+		c.Start(4)
+		s.RunFor(5 * time.Second)
+		c.want(survivors, 4, "failed", "recovered")
+		c.want([]int{5}, 4, "recovered")
+		c.want(survivors, 0)
+	})
+}
+
+// TestFailureWhileJoiningIsLogged starts a node after a member has been suspected, but before it counts as failed.
+func TestFailureWhileJoiningIsLogged(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newLoggedCluster(s, 4)
+		c.leave(2)
+		c.Crash(3)
+		s.RunFor(4 * time.Second)
+		c.Start(2)
+		s.RunFor(20 * time.Second)
+		c.want([]int{0, 1, 2}, 3, "failed")
+	})
+}
+
+// TestExpiryOfMemberIsLogged checks that a failure is logged once, although its suspicion and descriptor both expire.
+func TestExpiryOfMemberIsLogged(t *testing.T) {
+	skipIfShort(t, "simulates hours")
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newLoggedCluster(s, 2)
+		c.Crash(1)
+		s.RunFor(4 * time.Hour)
+		c.want([]int{0}, 1, "failed", "removed: its descriptor expired")
+	})
+}
+
+// TestScaleDownIsLoggedAsDepartures stops all nodes but three. The survivors must log every departure, and nothing
+// that suggests a crash.
+func TestScaleDownIsLoggedAsDepartures(t *testing.T) {
+	size := 40
+	if testing.Short() {
+		size = 10
+	}
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c, survivors := newLoggedCluster(s, size), []int{0, 1, 2}
+		var others []int
+		for i := 3; i < size; i++ {
+			others = append(others, i)
+		}
+		for _, i := range others {
+			c.leave(i)
+		}
+		s.RunFor(30 * time.Second)
+		for _, about := range others {
+			c.want(survivors, about, "left")
+		}
+		for _, i := range survivors {
+			// A node that exits while it is opening a link may do so before the news of its departure has arrived.
+			isNew := make(map[string]bool)
+			for _, e := range c.logs[i].of("", slog.LevelInfo) {
+				name, why := e.attrs["name"].String(), e.attrs["err"].String()
+				isNew[name] = isNew[name] || e.text == "link up"
+				if e.level > slog.LevelInfo || e.text == "link down" && strings.Contains(why, "closed") && !isNew[name] {
+					s.Errorf("host %d has logged %q %v", i, e.text, e.attrs)
+				}
+			}
+		}
+	})
+}
