@@ -24,6 +24,7 @@
 //   - join.go, join_resolve.go, join_watch.go: finding the cluster, and explaining why the node has no link.
 //   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
+//   - members_departures.go: publishing a departure after the member's last writes.
 //   - store.go, store_infos.go, store_peers.go, store_restore.go: what is persisted, and when.
 //   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
 //   - log.go, log_core_events.go, log_members.go: delivering events to the Logger and the Observer.
@@ -82,6 +83,7 @@ type loop struct {
 	subscriptions subscriptions
 	addresses     memberAddresses
 	memberLog     memberLog
+	departures    departures
 	reachability  reachability
 	warnings      warnings
 	evictions     evictions
@@ -120,6 +122,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.subscriptions = subscriptions{loop: l}
 	l.addresses = memberAddresses{loop: l, members: make(map[NodeID]struct{})}
 	l.memberLog = memberLog{loop: l, all: make(map[NodeID]*loggedMember)}
+	l.departures = departures{loop: l}
 	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
 	l.warnings = warnings{loop: l}
 	l.evictions = evictions{loop: l}
@@ -294,7 +297,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 // publishChanges applies the changes of one step to the read index and to the parts of the loop that track
 // particular keys. It then queues them for callbacks and watches.
 func (l *loop) publishChanges(changes []core.Change, now core.Now) {
-	if len(changes) == 0 {
+	if changes = l.departures.reorder(changes); len(changes) == 0 {
 		return
 	}
 	g := l.g

@@ -10,8 +10,8 @@ const (
 	// while the overlay is repaired, and a node needs this long to notice that it is lagging.
 	holeTimeout = 10 * time.Second
 
-	// lostTimeout is how long a subscription waits before it reports a sender as lost. News of a departure can
-	// overtake the sender's last entries.
+	// lostTimeout is how long a subscription waits before it reports a sender as lost. News of a failure or a
+	// restart can overtake the sender's last entries.
 	lostTimeout = 2 * time.Second
 
 	// restartTimeout replaces lostTimeout once a later run of the sender is known, whose events have to wait. The
