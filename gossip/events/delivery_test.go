@@ -3,6 +3,7 @@ package events_test
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // scenario runs body on a cluster of three nodes. By convention, node 0 publishes and node 1 subscribes.
@@ -218,6 +220,29 @@ func TestRestartedSenderKeepsOrderAndUnreadEvents(t *testing.T) {
 		r.read(0)
 		s.RunFor(time.Minute)
 		r.want("missed 1", "2-9")
+	})
+}
+
+// A node that joins may receive the runs of a sender in any order, with other data in between.
+func TestReplayWhileJoiningKeepsEarlierRuns(t *testing.T) {
+	scenario(t, func(s *gossiptest.Sim, c *cluster) {
+		_ = c.Stop(1)
+		for i := range 40 {
+			if err := c.App(2).AddInfo(fmt.Sprint("bulk:", i), make([]byte, 20_000), 0); err != nil {
+				s.Fatal(err)
+			}
+		}
+		publish(s, c.App(0), numbers(nil), 1, 2)
+		_ = c.Stop(0)
+		c.Start(0)
+		s.RunFor(10 * time.Second)
+		publish(s, c.App(0), numbers(nil), 3, 3)
+		_ = c.Stop(2) // leaves only a node that has learned of the new run first
+		s.Faults(fault.Fault{Kind: fault.HostRate, At: s.Now(), For: time.Minute, Nodes: []int{1}, Amount: 20e6})
+		c.Start(1)
+		r := subscribe(s, c.App(1), &events.SubscribeOptions{Replay: true}).read(0)
+		s.RunFor(time.Minute)
+		r.want("1-3")
 	})
 }
 

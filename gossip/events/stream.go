@@ -108,7 +108,8 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 	// To keep a node's events in order across restarts, a run waits for the earlier runs to settle. If an event of
 	// an earlier run arrives after that, it is too late to be delivered.
 	runs := s.byNode[st.id.node]
-	if slices.ContainsFunc(runs, func(r *stream) bool { return r.incarnation < st.incarnation && r.flags&settled == 0 }) {
+	isUnsettled := func(r *stream) bool { return r.incarnation < st.incarnation && r.flags&settled == 0 }
+	if slices.ContainsFunc(runs, isUnsettled) || s.awaitsEarlierRun(st, now) {
 		s.nextPoll = min(s.nextPoll, now+restartTimeout)
 		return e, false
 	}
@@ -127,6 +128,14 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 		return e, true
 	}
 	return s.readHole(st, n.high, isLate, now)
+}
+
+// awaitsEarlierRun reports whether the first event of st must wait for a run that the node may not have heard of yet.
+// A joining node receives the runs of a sender in any order, and an offset shows that st had a predecessor. The wait is
+// limited, because a node may never catch up.
+func (s *subscription) awaitsEarlierRun(st *stream, now time.Duration) bool {
+	return st.flags&started == 0 && st.ring.offset != 0 && s.epoch+now-st.moved < min(holeTimeout, st.head.retention/2) &&
+		!s.bus.g.Status().CaughtUp
 }
 
 // lookup returns the payload of the given event of st and the time of its write, if the replica has it.
