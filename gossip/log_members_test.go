@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // A loggedCluster is a simulated cluster that records the log of each host's latest run.
@@ -120,11 +121,13 @@ func TestFailureWhileJoiningIsLogged(t *testing.T) {
 
 // TestExpiryOfMemberIsLogged checks that a failure is logged once, although its suspicion and descriptor both expire.
 func TestExpiryOfMemberIsLogged(t *testing.T) {
-	skipIfShort(t, "simulates hours")
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c := newLoggedCluster(s, 2)
 		c.Crash(1)
-		s.RunFor(4 * time.Hour)
+		s.RunFor(20 * time.Second)
+		// The pause spares the simulation hours of dials.
+		s.Faults(fault.Fault{Kind: fault.Pause, Nodes: []int{0}, At: s.Now(), For: 4 * time.Hour})
+		s.RunFor(4*time.Hour + time.Second)
 		c.want([]int{0}, 1, "failed", "removed: its descriptor expired")
 	})
 }

@@ -114,7 +114,9 @@ func TestReleased(t *testing.T) {
 
 // eventsAndJoins records the commands and routes that release 4 added. peer is the address of a member.
 func (r *recorder) eventsAndJoins(p *process, peer string) {
-	for _, args := range []string{"event deploy v1", "event deploy v2 --replicas=1", "event no:colons x", "event", "join"} {
+	for _, args := range []string{
+		"event deploy v1", "event deploy v2 --replicas=1", "event no:colons x", "event", "join",
+	} {
 		r.command(p, "", args)
 	}
 	for _, request := range []string{
