@@ -79,6 +79,16 @@ type Config struct {
 	// any encoding, and at most [gossip.MaxMeta] bytes.
 	Meta []byte
 
+	// WaitReady makes [Start] wait until the node holds the cluster's data, or fail, instead of returning a node that
+	// is alone or incomplete; see [gossip.Gossip.CheckReady]. Set it in production, so that a rolling update cannot
+	// replace the nodes that have the data with empty ones. It requires Seeds or Resolvers.
+	WaitReady bool
+
+	// Setup, if not nil, is called before the node runs and other members learn of it. Use it to register handlers
+	// and callbacks. It must not call methods that wait for the node, such as Put; AddInfo does not wait. If Setup
+	// returns an error, Start fails with that error.
+	Setup func(*Node) error
+
 	// Logger receives the node's log records. If it is nil, warnings and errors go to [slog.Default], except on a
 	// Host. To log nothing, use a logger with [slog.DiscardHandler].
 	Logger *slog.Logger
@@ -101,6 +111,7 @@ type Config struct {
 	// Host, if not nil, runs the node on a simulated machine, so that a test can use the production Config with
 	// one more field. The host's network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the
 	// default Clock. Its store replaces Dir; as in production, a node without Dir and Persist persists nothing.
+	// With WaitReady, the first run of the first host calls Bootstrap, because a simulation starts its hosts in turn.
 	Host Host
 
 	// Configure, if not nil, is called with the configuration that Start has derived from the other fields, to
@@ -114,6 +125,15 @@ type Host interface {
 	// Config returns the configuration of a node on the machine, including its transport, resolvers, clock and
 	// store.
 	Config() gossip.Config
+}
+
+// isFirstHost reports whether h, which may be nil, is the first machine of a simulation, and has never run before.
+func isFirstHost(h Host) bool {
+	numbered, ok := h.(interface {
+		Index() int
+		Run() int
+	})
+	return ok && numbered.Index() == 0 && numbered.Run() == 1
 }
 
 // check returns an error that lists every invalid field, before Start opens anything. It leaves Seeds to the method
@@ -137,6 +157,9 @@ func (c *Config) check() error {
 	addIf(c.DialOnly && c.Name == "", "Config.DialOnly requires Name, because the node has no address to be named after")
 	addIf(c.DialOnly && len(c.Seeds)+len(c.Resolvers) == 0 && c.Host == nil && c.Configure == nil,
 		"Config.DialOnly requires Seeds or Resolvers, because no other node can dial this one")
+	isSeed := func(s string) bool { return strings.TrimSpace(s) != "" }
+	addIf(c.WaitReady && !slices.ContainsFunc(c.Seeds, isSeed) && len(c.Resolvers) == 0 && c.Host == nil && c.Configure == nil,
+		"Config.WaitReady requires Seeds or Resolvers; a node that runs alone can list its own address")
 	if c.Keys != nil {
 		_, err := transport.NewKeyring(c.Keys...)
 		addIf(err != nil, "Config.Keys: %w", err)

@@ -23,8 +23,8 @@ func (n *Node) Call(ctx context.Context, to gossip.NodeID, method string, reques
 	return calls.For(n.Gossip).Call(ctx, to, method, request)
 }
 
-// Handle registers h as the handler of a method; see [calls.Endpoint.Handle]. The node is a member from the moment that
-// it joins, so a call that arrives between [Start] and Handle fails with [calls.ErrNoHandler].
+// Handle registers h as the handler of a method; see [calls.Endpoint.Handle]. Call it in [Config.Setup]: the node
+// is a member before [Start] returns, and calls that arrive before Handle fail with [calls.ErrNoHandler].
 func (n *Node) Handle(method string, h calls.Handler, opts *calls.Options) error {
 	return calls.For(n.Gossip).Handle(method, h, opts)
 }

@@ -37,6 +37,8 @@ type Node struct {
 	stopView   func()
 	stopGossip func() error
 
+	stays atomic.Bool // set by Stop, so that Close does not leave either
+
 	// A channel takes the place of a sync.Once, because a goroutine that waits for a mutex would stall the virtual
 	// time of a simulation.
 	closing  atomic.Bool
@@ -97,12 +99,42 @@ func (n *Node) Run(ctx context.Context) error {
 	return n.Close()
 }
 
+// Shutdown drains the node, leaves the cluster, stops the node, and releases its address and directory. Calls in
+// progress finish, and a member that stays confirms the node's last writes; see [gossip.Gossip.Shutdown] for the steps.
+//
+// The error wraps [gossip.ErrTooFewPeers] if other members remain but none has confirmed, and any error of
+// [Node.Close]. If ctx is done first, Shutdown returns an error that wraps context.Cause(ctx), and closes the node in
+// the background; call Close to wait for that. Shutdown must not be called from a handler, a callback or a plugin.
+func (n *Node) Shutdown(ctx context.Context) error { return n.closeAfter(ctx, n.Gossip.Shutdown(ctx)) }
+
+// Stop is like [Node.Shutdown], but the node does not leave the cluster. It is for a quick restart under the same name;
+// see [gossip.Gossip.Stop].
+func (n *Node) Stop(ctx context.Context) error {
+	n.stays.Store(true)
+	return n.closeAfter(ctx, n.Gossip.Stop(ctx))
+}
+
+// closeAfter closes the node after a shutdown under ctx has returned err.
+func (n *Node) closeAfter(ctx context.Context, err error) error {
+	switch {
+	case errors.Is(err, gossip.ErrStopped):
+		return n.Close() // returns the reason if the node has failed
+	case err != nil && ctx.Err() != nil:
+		go n.Close() // a later call returns the same result
+		return err
+	}
+	return errors.Join(err, n.Close())
+}
+
 // leaveTimeout is how long Close waits for the peers to confirm that the node has left.
 const leaveTimeout = 2 * time.Second
 
-// Close leaves the cluster, stops the node, and releases its address and directory. It waits up to two seconds for
-// the peers to confirm the departure, and then up to [gossip.Timers.Shutdown] for the node to stop. A missing
-// confirmation is not an error: peers that were not told report the node as failed.
+// Close leaves the cluster, stops the node, and releases its address and directory. Unlike [Node.Shutdown], it does not
+// drain: it cancels the contexts of running handlers, although it still delivers their responses.
+//
+// Close waits up to two seconds for a member that stays to confirm the departure and the node's last writes, and then
+// up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is not an error: members
+// that were not told report the node as failed.
 //
 // If the node had already stopped by itself, which [gossip.Gossip.Done] signals, Close returns the reason. It also
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not
@@ -120,7 +152,7 @@ func (n *Node) close() (err error) {
 	switch {
 	case n.stopGossip != nil:
 		// A node whose store is still loading has not announced itself, and Leave would only wait for the store.
-		if n.Status().Incarnation != 0 {
+		if n.Status().Incarnation != 0 && !n.stays.Load() {
 			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			_, _ = n.Leave(ctx) // best effort; if the node has failed, stopGossip returns the reason
 			cancel()

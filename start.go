@@ -19,8 +19,9 @@ import (
 )
 
 // Start starts a node, and returns once the node has joined the cluster and received its entries and members, or
-// has found that no other node is reachable. A node that is alone keeps looking for its seeds; see
-// [gossip.Gossip.WaitJoined]. The caller must call [Node.Close].
+// has found that no other node is reachable. A node whose seeds did not answer logs a warning and keeps trying them.
+// With [Config.WaitReady], Start instead waits until the node is ready. The caller must call [Node.Shutdown] or
+// [Node.Close].
 //
 // The context limits only the start, and canceling it later does not stop the node. Give it a deadline if the start
 // must not wait indefinitely for a slow peer or disk. Start does not modify cfg.
@@ -30,7 +31,8 @@ import (
 //   - [gossip.ErrConfig] if a field of cfg is invalid;
 //   - the cause if the address or the directory cannot be used, such as [filestore.ErrInUse];
 //   - [transport.ErrUnauthorized] or [gossip.ErrOtherCluster] if the seeds refuse the node;
-//   - context.Cause(ctx) if ctx is done first;
+//   - context.Cause(ctx) if ctx is done first, and then also [gossip.ErrNotReady] with Config.WaitReady;
+//   - the error of Config.Setup;
 //   - any error of [gossip.Gossip.Run], such as [gossip.ErrDuplicateNodeID].
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{seedOptions: cfg.seedOptions(), simulated: cfg.Host != nil, transport: cfg.Transport,
@@ -87,6 +89,16 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if n.stopView, err = n.view.Start(background); err != nil {
 		return err
 	}
+	if c.WaitReady && isFirstHost(c.Host) {
+		if err := n.Bootstrap(); err != nil {
+			return err
+		}
+	}
+	if c.Setup != nil {
+		if err := c.Setup(n); err != nil {
+			return fmt.Errorf("Config.Setup: %w", err)
+		}
+	}
 	// Gossip.Start would wait for a slow store without regard to ctx, so call Run directly.
 	running, cancel := context.WithCancel(background)
 	result := make(chan error, 1)
@@ -95,7 +107,22 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		cancel()
 		return <-result
 	}
-	return n.waitJoined(ctx)
+	// Wait for the node to run, so that its status does not depend on how goroutines are scheduled.
+	err = n.Sync(ctx)
+	if _, isManual := n.Clock().(clock.Manual); isManual {
+		return err // joining relies on timers, and the test that must fire them is waiting for Start
+	}
+	joined := false
+	if err == nil {
+		joined, err = n.waitJoined(ctx)
+	}
+	if notReady := n.CheckReady(); err == nil && !joined && notReady != nil && n.Status().Partitioned && cfg.Logger != nil {
+		cfg.Logger.Warn("node started alone, because no seed has answered", "self", uint64(n.GetNodeID()), "err", notReady)
+	}
+	if c.WaitReady && (err == nil || ctx.Err() != nil) {
+		return n.WaitReady(ctx) // also explains why the time ran out
+	}
+	return err
 }
 
 // storePoll is how often waitJoined checks whether the node's first write to its store has finished.
@@ -103,33 +130,26 @@ const storePoll = 5 * time.Millisecond
 
 // waitJoined waits until the node has joined or is alone. It returns an error if the node is alone through its own
 // fault, because such a node would run as a cluster of one indefinitely.
-func (n *Node) waitJoined(ctx context.Context) error {
-	// Wait for the node to run, so that the status below does not depend on how goroutines are scheduled.
-	if err := n.Sync(ctx); err != nil {
-		return err
-	}
-	if _, isManual := n.Clock().(clock.Manual); isManual {
-		return nil // WaitJoined waits for timers, and the test that must fire them is waiting for Start
-	}
+func (n *Node) waitJoined(ctx context.Context) (joined bool, err error) {
 	for {
 		// A node cannot link until it has persisted its incarnation, so WaitJoined's "alone" counts only afterward.
 		canLink := n.Status().Incarnation != 0
 		if joined, err := n.WaitJoined(ctx); joined || err != nil {
-			return err
+			return joined, err
 		}
 		s := n.Status()
 		switch {
 		case canLink:
-			return tlsMismatch(s.Attempts)
+			return false, tlsMismatch(s.Attempts)
 		case s.Incarnation != 0:
 			continue
 		case s.StoreError != nil && !n.simulated: // a simulated host has no supervisor to try again, so keep waiting
-			return fmt.Errorf("write to Config.Dir or Config.Store: %w", s.StoreError)
+			return false, fmt.Errorf("write to Config.Dir or Config.Store: %w", s.StoreError)
 		}
 		select {
 		case <-time.After(storePoll):
 		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), s.StoreError)
+			return false, errors.Join(context.Cause(ctx), s.StoreError)
 		}
 	}
 }

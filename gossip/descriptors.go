@@ -109,9 +109,8 @@ func (g *Gossip) describe(desc *NodeDescriptor) error {
 	return g.enqueue(c)
 }
 
-// isDraining reports whether the descriptor of the given node says that it is draining.
-func (g *Gossip) isDraining(id NodeID) bool {
-	rec := g.records.Get(MakeNodeIDKey(id))
+// isDraining reports whether rec, which may be nil, is the descriptor of a draining node.
+func isDraining(rec *core.Record) bool {
 	return rec != nil && syskeys.DecodeDescriptor([]byte(rec.Value())).GetDraining()
 }
 

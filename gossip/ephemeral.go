@@ -163,14 +163,18 @@ func (u *upkeep) otherWriter(key string) NodeID {
 // so that two nodes that claim one key cause no more traffic than two keys.
 func (u *upkeep) noteChange(rec *core.Record) {
 	e, writer := u.find(rec.Key()), NodeID(rec.Node)
-	if e != nil && (rec.State != wire.Live || !isOwn(rec) && (writer == u.g.GetNodeID() || u.g.isDraining(writer))) {
+	if e == nil || rec.State == wire.Live && isOwn(rec) {
+		return
+	}
+	if rec.State != wire.Live || writer == u.g.GetNodeID() || isDraining(u.g.records.Get(MakeNodeIDKey(writer))) {
 		u.refreshSoon(e)
 	}
 }
 
-// noteDescriptor reclaims the keys that the given member has overwritten, if that member is now draining.
-func (u *upkeep) noteDescriptor(id NodeID) {
-	if u.count == 0 || !u.g.isDraining(id) {
+// noteDescriptor reclaims the keys that the given member has overwritten, if its new descriptor rec says that it is
+// draining.
+func (u *upkeep) noteDescriptor(id NodeID, rec *core.Record) {
+	if u.count == 0 || !isDraining(rec) {
 		return
 	}
 	for _, key := range sortedKeys(&u.g.owned.ephemerals) {

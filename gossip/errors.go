@@ -27,6 +27,9 @@ var (
 	// ErrStopped means that the node has stopped or has left the cluster.
 	ErrStopped = errors.New("gossip: stopped")
 
+	// ErrNotReady means that the node does not hold the cluster's data yet, or is draining; see Gossip.CheckReady.
+	ErrNotReady = errors.New("gossip: not ready")
+
 	// ErrAlreadyRun is returned by a second call of Run. A Gossip can only run once.
 	ErrAlreadyRun = errors.New("gossip: Run was already called")
 
@@ -62,7 +65,8 @@ var (
 	// write that is refused because of Limits.Bytes, WriterBytes or WriteRate returns a [*LimitError].
 	ErrLimit = errors.New("gossip: limit reached")
 
-	// ErrTooFewPeers means that the node has fewer linked peers than WriteOptions.Replicas requires.
+	// ErrTooFewPeers means that the node has fewer linked peers than WriteOptions.Replicas requires, or that no
+	// member has confirmed the last writes of a node that is shutting down.
 	ErrTooFewPeers = errors.New("gossip: too few peers")
 
 	// ErrOtherCluster means that a peer's cluster ID, or a value written under KeyClusterID, differs from this

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -87,6 +88,7 @@ type Gossip struct {
 	connected    chan struct{} // the node first sees an entry under KeyClusterID
 	restored     chan struct{} // the node has loaded the entries in its Store
 	caughtUp     chan struct{} // the node has caught up with the cluster
+	ready        chan struct{} // the node has become ready; see CheckReady
 	missingKnown chan struct{} // the list Gossip.missing has been filled in
 	stopped      chan struct{} // the node begins to stop
 	done         chan struct{} // Run returns
@@ -111,6 +113,10 @@ type snapshot struct {
 	zones       []string   // the peer's zone for each element of links; not validated
 	attempts    []Attempt
 	storeError  error
+
+	// What keeps the node from being ready; see core.Core.MissingSeeds.
+	missingSeeds    []wire.Addr
+	hasPartialSeeds bool
 }
 
 func (s *snapshot) hasLink() bool {
@@ -139,6 +145,7 @@ func New(cfg Config) (*Gossip, error) {
 		connected:    make(chan struct{}),
 		restored:     make(chan struct{}),
 		caughtUp:     make(chan struct{}),
+		ready:        make(chan struct{}),
 		missingKnown: make(chan struct{}),
 		stopped:      make(chan struct{}),
 		done:         make(chan struct{}),

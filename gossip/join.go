@@ -17,24 +17,34 @@ import (
 type joining struct {
 	*loop
 	waiting []*command // pending WaitJoined calls
+
+	isSynced bool // the node has been sent the cluster's entries, whether or not it had room for them
+	isReady  bool // Gossip.ready is closed
 }
 
-// check runs after the event loop handles each message. Once the node has received the cluster's existing entries
-// (has caught up), check unblocks WaitCaughtUp. Pending WaitJoined calls return once the node has also linked to a
-// peer, or has concluded that no peer responds.
+// check runs after the event loop handles each message. Once the node holds the cluster's existing entries (has
+// caught up), check unblocks WaitCaughtUp. Pending WaitJoined calls return once the node has been sent those entries
+// and has a link, or has concluded that no peer responds.
 func (j *joining) check() {
-	if !j.state.caughtUp && j.state.incarnation != 0 && j.core.Restored() && j.core.CaughtUp() {
-		j.state.caughtUp = true
+	if !j.isSynced && j.state.incarnation != 0 && j.core.Restored() && j.core.CaughtUp() {
+		j.isSynced = true
 		j.linksChanged()
+		if j.core.LacksRoom() {
+			j.report(logEvent{level: slog.LevelWarn, text: "node cannot catch up", err: j.g.whyNotReady()})
+		}
+	}
+	if j.isSynced && !j.state.caughtUp && !j.core.LacksRoom() {
+		j.state.caughtUp = true
 		j.publishStatus()
 		close(j.g.caughtUp) // must follow publishStatus, so that Status is current when WaitCaughtUp returns
 	}
+	j.checkReady()
 	if len(j.waiting) == 0 {
 		return
 	}
 	var r response
 	switch {
-	case j.state.caughtUp && j.state.hasLink():
+	case j.isSynced && j.state.hasLink():
 		r.peers = 1
 	case !j.core.Alone() || !j.core.Restored():
 		return
@@ -50,7 +60,7 @@ func (j *joining) check() {
 // writes, so their Info.Known equals their Info.Age.
 func (j *joining) linksChanged() {
 	g := j.g
-	if j.state.caughtUp && j.state.hasLink() && g.joinedAt.Load() == math.MaxInt64 {
+	if j.isSynced && j.state.hasLink() && g.joinedAt.Load() == math.MaxInt64 {
 		g.joinedAt.Store(g.lastInput.Load() + int64(g.cfg.Timers.Ping))
 	}
 }

@@ -234,6 +234,9 @@ func (r *resolvers) sendResolved() {
 		addrs = append(addrs, s.addrs...)
 		failing = failing || s.cancel != nil || s.lastErr != nil
 	}
+	isPartial := len(addrs) == 0 || slices.ContainsFunc(r.all, func(s *resolverState) bool {
+		return !s.succeeded || s.lastErr != nil
+	})
 	own := toWire(r.g.addr)
 	if !slices.ContainsFunc(addrs, func(a wire.Addr) bool { return a != own && a.Address != "" }) {
 		addrs = r.peers.previous(failing)
@@ -244,7 +247,7 @@ func (r *resolvers) sendResolved() {
 		others = othersResolved(r.all, own)
 	}
 	r.publishStatus()
-	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Others: others})
+	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Others: others, IsPartial: isPartial})
 }
 
 // resend passes the current addresses to the core again. It does nothing while a round of resolver calls is in

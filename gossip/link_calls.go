@@ -37,15 +37,17 @@ const (
 // A callPort performs the handshake of call connections, which the core never sees, and hands them to package calls.
 // It implements callhook.Node, which documents its exported methods. It is safe for concurrent use.
 type callPort struct {
-	g                 *Gossip
-	loop              atomic.Pointer[loop] // nil until the node runs; only for functions passed to inbox.call
-	admitted, refused atomic.Int64         // numbers of open incoming connections
-	members           atomic.Int64         // number of live descriptors
+	g       *Gossip
+	loop    atomic.Pointer[loop] // nil until the node runs; only for functions passed to inbox.call
+	refused atomic.Int64         // number of open incoming connections that were refused
+	members atomic.Int64         // number of live descriptors
 
-	mu      sync.Mutex // guards the fields below
-	service callhook.Service
-	stopped bool
-	spawned map[string]uint64 // number of goroutines started under each name; see jobs.spawn
+	mu       sync.Mutex // guards the fields below
+	service  callhook.Service
+	admitted int               // number of open incoming connections that were admitted
+	idle     chan struct{}     // nil until the node stops; closed when no admitted connection remains
+	stopped  bool              // Go starts no more goroutines
+	spawned  map[string]uint64 // number of goroutines started under each name; see jobs.spawn
 }
 
 var _ callhook.Node = (*callPort)(nil)
@@ -75,14 +77,75 @@ func (p *callPort) handshakeSlots() int64 {
 	return min(p.members.Load(), callhook.MaxConns)
 }
 
-// stop ends all calls. Once it has returned, Run may wait for the node's goroutines, because Go starts no more.
+// drain refuses new requests, and returns a channel that is closed once the calls in progress have finished.
+func (p *callPort) drain() <-chan struct{} {
+	if s := p.attached(); s != nil {
+		return s.Drain()
+	}
+	done := make(chan struct{})
+	close(done)
+	return done
+}
+
+// stop refuses new connections, ends the node's own calls and cancels its handlers.
 func (p *callPort) stop() {
 	p.mu.Lock()
-	p.stopped = true
+	if p.idle = make(chan struct{}); p.admitted == 0 {
+		p.stopped = true
+		close(p.idle)
+	}
 	p.mu.Unlock()
 	if s := p.attached(); s != nil {
 		s.Stop()
 	}
+}
+
+// wait follows stop. It blocks until the callers have their responses and have closed their connections, or until the
+// timeout has elapsed. Go starts no goroutine afterward, so Run can wait for all of them.
+func (p *callPort) wait(timeout time.Duration) {
+	if !isClosed(p.idle) {
+		expired := make(chan struct{})
+		defer p.AfterFunc(timeout, func() { close(expired) })()
+		select {
+		case <-p.idle:
+		case <-expired:
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopped = true
+}
+
+// admit counts an incoming connection, or returns the reason to refuse it.
+func (p *callPort) admit() wire.Refusal {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.idle != nil:
+		return wire.Leaving
+	case p.service == nil:
+		return wire.NoHandlers
+	case p.admitted >= callhook.MaxConns:
+		return wire.Busy
+	}
+	p.admitted++
+	return 0
+}
+
+// release is called when an admitted connection has closed.
+func (p *callPort) release() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.admitted--; p.admitted == 0 && p.idle != nil {
+		close(p.idle)
+	}
+}
+
+func (p *callPort) AfterFunc(d time.Duration, f func()) (stop func() bool) {
+	if p.g.sched != nil {
+		return p.g.cfg.Clock.AfterFunc(d, f).Stop
+	}
+	return time.AfterFunc(d, f).Stop
 }
 
 func (p *callPort) Go(name string, f func()) bool {
@@ -178,21 +241,16 @@ func (p *callPort) handOver(k *link, f *wire.Frame) bool {
 	return p.Go("serve calls", func() {
 		defer closeLink(k.conn)
 		c, why := p.introduce(uint64(p.g.GetNodeID()), k, f)
-		s := p.attached()
-		if why == 0 && s == nil {
-			why = wire.NoHandlers
-		}
-		if why == 0 && p.admitted.Add(1) > callhook.MaxConns {
-			p.admitted.Add(-1)
-			why = wire.Busy
+		if why == 0 {
+			why = p.admit()
 		}
 		if why != 0 {
 			p.refuse(c, why)
 			return
 		}
-		defer p.admitted.Add(-1)
+		defer p.release()
 		if p.respond(c, wire.Admitted, 0, false) == nil {
-			s.Serve(c)
+			p.attached().Serve(c)
 		}
 	})
 }
@@ -321,6 +379,8 @@ func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr)
 		return conn, nil
 	case h.Refusal == wire.NoHandlers:
 		return nil, callhook.ErrNoService
+	case h.Refusal == wire.Leaving:
+		return nil, callhook.ErrStopping
 	case h.Refusal == wire.Busy:
 		return nil, callhook.ErrFull
 	default:

@@ -2,6 +2,7 @@
 //
 // The public API. It runs on the goroutines of the application:
 //   - gossip.go, config.go, run.go: the Gossip type, its configuration, and starting and stopping it.
+//   - readiness.go, shutdown.go: the readiness check, and draining and leaving.
 //   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
 //   - writes_bulk.go, misuse.go: the outcome of bulk writes, and errors and warnings for likely mistakes.
@@ -188,11 +189,12 @@ func (l *loop) handleCommand(c *command) {
 	if c.Op == core.OpDescriptor && l.g.cfg.KeepNodeID {
 		// If the node ID has changed since the call, applyNodeID changes the key of c. Pending writes are indexed
 		// by key, so remove the pending write first, while c still has its original key.
-		l.g.commands.endWrite(c, false)
+		l.g.commands.endWrite(c)
 		l.identity.applyNodeID(&c.Command)
 	}
 	if c.Op == core.OpLeave {
 		l.upkeep.finish()
+		l.g.commands.left.Store(true)
 		l.peers.leave(l.addresses.sorted())
 	}
 	if c.release != "" {
@@ -376,7 +378,7 @@ func (l *loop) descriptorChanged(c core.Change) {
 	l.addresses.note(id, c.Kind)
 	l.g.callPort.members.Store(int64(len(l.addresses.members)))
 	l.links.noteZone(id, c)
-	l.upkeep.noteDescriptor(id)
+	l.upkeep.noteDescriptor(id, c.Record)
 	l.identity.noteDescriptor(c.Record)
 	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply
 		l.g.markReachable(NodeID(c.Record.Node))
@@ -403,6 +405,9 @@ func (l *loop) complete(r core.Reply) {
 	}
 	delete(l.calls, r.N)
 	l.isDrained = l.isDrained || c.Op == core.OpDrain
+	if r.Unconfirmed {
+		l.warnUnconfirmed()
+	}
 	err := problemErrors[r.Err]
 	if r.Err == core.BytesReached || r.Err == core.QuotaReached {
 		l.g.stats.writesLimited.Add(1)
@@ -415,7 +420,7 @@ func (l *loop) complete(r core.Reply) {
 		l.infos.noteResult(c, err)
 		l.upkeep.noteResult(c, err)
 	}
-	l.g.commands.endWrite(c, c.Op == core.OpLeave && err == nil)
+	l.g.commands.endWrite(c)
 	// For WaitStored, reaching this point means that either everything is persisted or a write was refused. Report
 	// any refused writes.
 	if c.until == untilStored {
@@ -426,7 +431,7 @@ func (l *loop) complete(r core.Reply) {
 		if err != nil && c.writes() {
 			l.g.stats.infosRefused.Add(1)
 		}
-		c.reply <- response{peers: r.Peers, err: err}
+		c.reply <- response{peers: r.Peers, unconfirmed: r.Unconfirmed, err: err}
 	case err != nil && c.bulk != nil:
 		l.g.stats.infosRefused.Add(1)
 		c.bulk.refused(c.Key, fmt.Errorf("add info %s: %w", quoted(c.Key), err))

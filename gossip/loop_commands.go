@@ -46,8 +46,9 @@ const (
 )
 
 type response struct {
-	peers int
-	err   error
+	peers       int
+	unconfirmed bool // see core.Reply.Unconfirmed
+	err         error
 }
 
 // size returns the number of bytes that c counts against Limits.CommandBytes.
@@ -65,7 +66,7 @@ func (c *command) isAwaited() bool { return c.reply != nil || c.bulk != nil }
 var opNames = map[core.Op]string{
 	core.OpAdd: "add", core.OpDescriptor: "add", core.OpDelete: "delete", core.OpResolvers: "resolvers",
 	core.OpLeave: "leave", core.OpSync: "sync", core.OpCatchUp: "catch up", core.OpReplicate: "replicate",
-	core.OpCancel: "cancel", core.OpConfirm: "confirm",
+	core.OpCancel: "cancel", core.OpConfirm: "confirm", core.OpBootstrap: "bootstrap",
 }
 
 // A pendingWrite is a local write that the loop has not published yet. Local reads consult pending writes first, so
@@ -116,14 +117,10 @@ func (q *commands) dequeued(size int) {
 }
 
 // endWrite removes the pendingWrite for command c, unless a newer write of the key has replaced it. The event loop
-// must publish the result of c first, or readers would briefly see the old value. If the argument left is true,
-// endWrite also records that the node has left the cluster.
-func (q *commands) endWrite(c *command, left bool) {
+// must publish the result of c first, or readers would briefly see the old value.
+func (q *commands) endWrite(c *command) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if left {
-		q.left.Store(true)
-	}
 	if w, ok := q.overlay[c.Key]; ok && w.n == c.N {
 		delete(q.overlay, c.Key)
 		q.pending.Store(int64(len(q.overlay)))
@@ -265,7 +262,8 @@ func (g *Gossip) checkCommand(c *command) error {
 	case c.Op == core.OpDescriptor && id != 0 && id != NodeID(c.Node):
 		return fmt.Errorf("%w to %d", ErrNodeIDSet, id)
 	case c.fallback: // the default descriptor is exempt from the limits, because no caller could retry it
-	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel, c.Op == core.OpConfirm:
+	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel,
+		c.Op == core.OpConfirm, c.Op == core.OpLeave:
 		// These commands are exempt from the queue limits. Their callers block, so each caller has few of them
 		// queued.
 	case q.count >= limits.Commands:
@@ -278,7 +276,7 @@ func (g *Gossip) checkCommand(c *command) error {
 
 // dropCommand discards a command that the loop will not complete because the node has stopped.
 func (g *Gossip) dropCommand(c *command) {
-	g.commands.endWrite(c, false)
+	g.commands.endWrite(c)
 	switch {
 	case c.reply != nil:
 		c.reply <- response{err: ErrStopped}

@@ -15,7 +15,8 @@ type Status struct {
 	// Ready reports whether the node is running, has recorded its incarnation in the Store, is not Partitioned, and
 	// has not left the cluster.
 	//
-	// Ready is meant for health checks. To wait at startup, use [Gossip.WaitJoined].
+	// Ready describes connectivity, and says nothing about the node's data. For a readiness probe, use
+	// [Gossip.CheckReady].
 	Ready bool
 
 	// Partitioned reports whether the node appears to be cut off from the cluster. It is true if the node has seen
@@ -24,7 +25,8 @@ type Status struct {
 	Partitioned bool
 
 	// CaughtUp reports whether the node has all the entries that the cluster had when the node joined (see
-	// [Gossip.WaitCaughtUp]). Once true, it stays true until the node stops.
+	// [Gossip.WaitCaughtUp]). Once true, it stays true until the node stops. [Gossip.CheckReady] is stricter, and
+	// says what the node is waiting for.
 	CaughtUp bool
 
 	// Lag reports whether the node is behind its peers now, and by how much. It is zero unless the node is running.

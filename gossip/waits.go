@@ -31,12 +31,12 @@ func (g *Gossip) Sync(ctx context.Context) error {
 	return nil
 }
 
-// WaitCaughtUp blocks until the node has all the entries that the cluster had when the node joined. During a
-// rolling restart, call it on each restarted node before stopping the next. Otherwise, stopping the next node may
-// destroy the last copy of an entry.
+// WaitCaughtUp blocks until the node has all the entries that the cluster had when the node joined, except those that
+// exceed its size limits (see [Status.Withheld]). A node that has no room for the others does not catch up until they
+// fit.
 //
-// WaitCaughtUp is an advanced call for a node that must not proceed without the cluster's data. Most programs use
-// [Gossip.WaitJoined], which also returns when the node is alone.
+// To decide whether the next node of a rolling update may stop, use [Gossip.WaitReady] instead, which makes neither
+// that exception nor the assumptions below.
 //
 // If there is no peer to catch up from, the node counts as caught up as follows:
 //
@@ -61,8 +61,8 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 // WaitJoined blocks until the node has either joined the cluster or found that no other node is reachable. Call it
 // at startup, before relying on reads.
 //
-// It returns true if the node has joined and caught up (see [Gossip.WaitCaughtUp]), and callbacks have been called
-// for the entries it received.
+// It returns true if the node has joined and received the cluster's entries, as far as it has room for them, and
+// callbacks have been called for those entries.
 //
 // It returns false if the node is alone: the resolvers list no other nodes, every address has been tried twice
 // (which takes about a second), or no link was established within five seconds. The node then has only the entries
@@ -187,21 +187,4 @@ func isClosed(c <-chan struct{}) bool {
 	default:
 		return false
 	}
-}
-
-// Leave removes this node from the cluster gracefully, by deleting its descriptor and notifying its peers. It
-// blocks until the peers have confirmed, or ctx is done, and returns the number of peers that confirmed. Afterward
-// the node can no longer write, but it keeps running and serving reads until the context passed to Run is done. If
-// the node has already left or has no ID, Leave returns 0 and nil.
-//
-// Leave also waits for the node to start. It must not be called while holding a lock that a callback needs.
-//
-// The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves; [ErrStopped] if the node
-// has stopped; or [ErrLimit] if the command queue is full.
-func (g *Gossip) Leave(ctx context.Context) (peers int, err error) {
-	r := g.request(ctx, core.OpLeave, untilProcessed)
-	if r.err != nil {
-		return 0, fmt.Errorf("leave: %w", r.err)
-	}
-	return r.peers, nil
 }

@@ -189,10 +189,10 @@ func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.Fram
 	return news, aside
 }
 
-// isGossip reports whether p is a frame of the gossip protocol.
+// isGossip reports whether p is a frame of the gossip protocol, in which an empty frame is a heartbeat.
 func (h *frameHistory) isGossip(p simhost.FrameEvent) bool {
 	_, ok := decodeGossip(p.Frame)
-	return ok && !h.nonGossip && !p.Stream
+	return (ok || len(p.Frame) == 0) && !h.nonGossip && !p.Stream
 }
 
 // isRoutine reports whether p is a delivered gossip frame with nothing of interest in it: no handshake, no call, no

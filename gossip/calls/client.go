@@ -60,7 +60,7 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 	case wire.CallBadRequest:
 		k.finish(nil, false, fmt.Errorf("%w: %s", ErrBadRequest, errorText(string(payload))))
 	case wire.CallStopping:
-		k.finish(nil, false, fmt.Errorf("%w: it is stopping", ErrUnreachable))
+		k.finish(nil, false, ErrDraining)
 	default:
 		k.finish(nil, true, &HandlerError{Text: fmt.Sprint("response of unknown kind ", kind)})
 	}
@@ -76,7 +76,8 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	k.deadline, _ = ctx.Deadline()
 	e.node.Gate(method, uint64(to), request)
 	serial := e.serial.Add(1)
-	if err := e.start(ctx, k, to, method, request); err != nil {
+	err := e.start(ctx, k, to, method, request)
+	if err != nil {
 		k.finish(nil, false, err)
 	}
 	select {
@@ -89,6 +90,10 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	if !k.finished {
 		k.finish(nil, k.sent, contextError(ctx))
 		k.abandon()
+	}
+	if err == nil {
+		e.calling--
+		e.checkIdle()
 	}
 	e.stats.Calls++
 	if k.err != nil {
@@ -116,11 +121,12 @@ func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method 
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch self := e.g.GetNodeID(); {
-	case e.isStopped():
+	case e.isStopped(), e.refusesRequests() && e.stats.Running == 0: // a draining node lets its handlers make calls
 		return gossip.ErrStopped
 	case self == 0:
 		return gossip.ErrNoNodeID
 	case self == to:
+		e.calling++
 		e.startLocal(k, m, Caller{NodeID: self, Name: e.g.NodeName(self)})
 		return nil
 	}
@@ -128,9 +134,13 @@ func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method 
 	if err != nil {
 		return err
 	}
+	if c.goingAway {
+		return ErrDraining
+	}
 	if len(c.calls) >= MaxPending {
 		return fmt.Errorf("%w: %d calls to this member are in progress", ErrBusy, len(c.calls))
 	}
+	e.calling++
 	c.lastID++
 	id := c.lastID
 	m.ID, c.calls[id], c.idle = id, k, 0
@@ -184,6 +194,7 @@ func (c *conn) receiveResponse(m wire.Call) error {
 	}
 	delete(c.calls, m.ID)
 	k.receive(m.Kind, m.Payload)
+	c.closeIfDone()
 	return nil
 }
 
@@ -263,6 +274,8 @@ func (c *conn) dialEnded(link *callhook.Conn, err error) {
 		c.close(ErrUnsupported)
 	case errors.Is(err, callhook.ErrNoService):
 		c.close(ErrNoHandler)
+	case errors.Is(err, callhook.ErrStopping):
+		c.close(ErrDraining)
 	case errors.Is(err, callhook.ErrFull):
 		c.close(fmt.Errorf("%w: %v", ErrBusy, err))
 	}

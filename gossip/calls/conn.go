@@ -41,10 +41,11 @@ type conn struct {
 	dialed bool
 	wake   chan struct{} // holds a token if the writer has work; closed when the connection closes
 
-	link   *callhook.Conn // nil while dialing, and constant afterward
-	closed bool
-	queue  []wire.Call // frames that the writer has not taken yet; bounded through MaxPending
-	lastID uint64      // ID of the latest request
+	link    *callhook.Conn // nil while dialing, and constant afterward
+	closed  bool
+	writing bool        // whether a frame is queued or being sent
+	queue   []wire.Call // frames that the writer has not taken yet; bounded through MaxPending
+	lastID  uint64      // ID of the latest request
 
 	idle, silent int  // ticks without a call in progress, and ticks with one but without a received frame
 	spoke        bool // whether a frame was queued since the last tick
@@ -53,6 +54,7 @@ type conn struct {
 	calls       map[uint64]*call // the requests without a response, by ID
 	incarnation uint64           // the member's incarnation
 	stopDial    func()
+	goingAway   bool // the member is stopping, and handles no further request
 
 	// Only for an accepted connection.
 	jobs map[uint64]*job // the requests without a response, by ID
@@ -133,7 +135,7 @@ func (c *conn) send(m wire.Call) {
 	if c.closed {
 		return
 	}
-	c.queue, c.spoke = append(c.queue, m), true
+	c.queue, c.spoke, c.writing = append(c.queue, m), true, true
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -161,7 +163,12 @@ func (c *conn) close(err error) {
 	if e.conns = slices.DeleteFunc(e.conns, func(other *conn) bool { return other == c }); len(e.conns) == 0 {
 		e.ticker.Stop()
 		e.ticker = nil
+		if e.stopLinger != nil {
+			e.stopLinger()
+			e.stopLinger = nil
+		}
 	}
+	e.checkIdle()
 	if link := c.link; link != nil {
 		e.node.Go("close call connection", func() { closeLink(link.Link) }) // unblocks the reader and the writer
 	}
@@ -218,7 +225,12 @@ func (c *conn) receive(frame []byte) error {
 	c.e.stats.BytesReceived += uint64(len(frame))
 	c.silent = 0
 	switch {
-	case c.closed, m.Kind == wire.CallHeartbeat:
+	case c.closed:
+		return nil
+	case m.Kind == wire.CallHeartbeat:
+		if m.GoAway && c.dialed {
+			c.receiveGoAway(m.ID)
+		}
 		return nil
 	case c.dialed:
 		return c.receiveResponse(m)
@@ -242,6 +254,8 @@ func (c *conn) next() []byte {
 	c.e.mu.Lock()
 	defer c.e.mu.Unlock()
 	if len(c.queue) == 0 {
+		c.writing = false
+		c.e.checkIdle()
 		return nil
 	}
 	m := c.queue[0]

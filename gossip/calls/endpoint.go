@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -43,6 +42,12 @@ type Endpoint struct {
 	local    map[*job]struct{}       // the calls of this node to itself that are in progress
 	ticker   clock.Timer             // nil while there are no connections
 	stats    Stats
+
+	// The state of the shutdown; see shutdown.go.
+	calling    int           // number of calls that have been started and have not returned
+	drained    chan struct{} // nil until the node drains; closed when isDrained is set
+	isDrained  bool
+	stopLinger func() bool // stops the timer that closes the last connections; nil while there is no such timer
 }
 
 // For returns the Endpoint of the node g, which is the same each time. It may be called before, during and after Run,
@@ -76,28 +81,11 @@ func (s service) Serve(link *callhook.Conn) {
 	c := e.newConn(gossip.NodeID(link.NodeID))
 	c.link = link
 	e.mu.Lock()
-	stopped := e.stopped
-	if !stopped {
-		e.add(c)
+	if e.add(c); e.stopped {
+		c.goAway()
 	}
 	e.mu.Unlock()
-	if !stopped {
-		c.closeAfter(c.run)
-	}
-}
-
-func (s service) Stop() {
-	e := s.e
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.stopped = true
-	for _, c := range slices.Clone(e.conns) {
-		c.close(gossip.ErrStopped)
-	}
-	for j := range e.local {
-		j.cancel(gossip.ErrStopped)
-		j.call.finish(nil, true, gossip.ErrStopped)
-	}
+	c.closeAfter(c.run)
 }
 
 // Stats holds the counters of an [Endpoint]. They start at zero and only increase, except where noted. Calls of a node

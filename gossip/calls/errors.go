@@ -30,6 +30,10 @@ var (
 	// also wraps the cause, such as [gossip.ErrUnauthorized].
 	ErrUnreachable = gossip.ErrUnreachable
 
+	// ErrDraining means that the member is shutting down and has not run the handler, so the call can be repeated on
+	// another member. It wraps ErrUnreachable.
+	ErrDraining = fmt.Errorf("%w: it is shutting down", ErrUnreachable)
+
 	// ErrNoHandler means that the member has no handler for the method.
 	ErrNoHandler = errors.New("calls: no such handler")
 
@@ -85,7 +89,7 @@ func MayHaveRun(err error) bool {
 	case errors.As(err, &e):
 		return e.MayHaveRun
 	}
-	notRun := []error{ErrUnknownMember, ErrUnsupported, ErrDialOnly, ErrNoHandler, ErrBusy, ErrBadRequest}
+	notRun := []error{ErrUnknownMember, ErrUnsupported, ErrDialOnly, ErrNoHandler, ErrBusy, ErrBadRequest, ErrDraining}
 	return !slices.ContainsFunc(notRun, func(target error) bool { return errors.Is(err, target) })
 }
 

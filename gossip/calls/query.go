@@ -98,7 +98,7 @@ func (m Method[Req, Resp]) ask(
 		err      error
 	}
 	answers := make(chan answer, min(limit, len(to))) // one slot per running call, so no sender blocks
-	started, running := 0, 0
+	started, running, skipped := 0, 0, 0
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() { // ends the calls that remain if yield returns false or panics
 		for cancel(); running > 0; running-- {
@@ -132,10 +132,13 @@ func (m Method[Req, Resp]) ask(
 		if a.err == nil {
 			resp, a.err = m.decode(a.from.NodeID, a.response)
 		}
-		if a.err != nil {
-			miss(a.from, MayHaveRun(a.err), a.err)
-		} else {
+		switch {
+		case a.err == nil:
 			reading = yield(a.from, resp)
+		case errors.Is(a.err, ErrDraining): // the member's announcement has not arrived yet
+			skipped++
+		default:
+			miss(a.from, MayHaveRun(a.err), a.err)
 		}
 	}
 	if reading {
@@ -147,5 +150,5 @@ func (m Method[Req, Resp]) ask(
 		return nil
 	}
 	slices.SortFunc(missing, func(a, b *Error) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return &QueryError{Members: len(to), Missing: missing}
+	return &QueryError{Members: len(to) - skipped, Missing: missing}
 }

@@ -22,8 +22,9 @@ import (
 // values. It is canceled when the caller gives up, the connection is lost or the node stops. A handler is not started
 // if its context is already done, but a delayed request can still start it after its call has failed.
 //
-// A stopping node waits for its handlers as it does for callbacks: [gossip.Gossip.Run] returns an error that names
-// those still running after [gossip.Timers.Shutdown].
+// [gossip.Gossip.Shutdown] lets running handlers finish. A node that stops in any other way cancels their contexts,
+// waits for them and delivers their responses. [gossip.Gossip.Run] returns an error that names those still running
+// after [gossip.Timers.Shutdown].
 //
 // The caller receives an error as a [*HandlerError], and a panic as [ErrPanic].
 type Handler func(ctx context.Context, from Caller, request []byte) (response []byte, err error)
@@ -138,6 +139,9 @@ func (c *conn) receiveRequest(m wire.Call) error {
 func (e *Endpoint) dispatch(j *job, from Caller, m wire.Call, deadline time.Time) {
 	h := e.handlers[m.Method]
 	switch {
+	case e.refusesRequests():
+		j.respond(wire.CallStopping, nil)
+		return
 	case h == nil:
 		e.stats.NoHandler++
 		j.respond(wire.CallNoHandler, nil)
@@ -170,6 +174,10 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 		defer e.mu.Unlock()
 		h.running--
 		e.stats.Running--
+		if e.stopped {
+			j.respond(wire.CallStopping, nil)
+		}
+		e.checkIdle()
 		return
 	}
 	var kind wire.CallKind
@@ -177,8 +185,10 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 	serial, panicked := e.serial.Add(1), tasks.ErrGoexit
 	defer func() {
 		// A handler that fails because the deadline has passed is racing with the caller's own timer. Leave the call
-		// to that timer, so that the caller always gets the error of its context.
-		late := kind == wire.CallFailed && ctx.Err() == context.DeadlineExceeded
+		// to that timer, so that the caller always gets the error of its context. Likewise, the caller of a handler
+		// that fails because the node stops gets ErrUnreachable when the connection closes.
+		late := kind == wire.CallFailed &&
+			(ctx.Err() == context.DeadlineExceeded || errors.Is(context.Cause(ctx), gossip.ErrStopped))
 		e.node.Gate("responds", serial, nil)
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil
@@ -192,6 +202,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 		if !late {
 			j.respond(kind, payload)
 		}
+		e.checkIdle()
 	}()
 	panicked = tasks.Guard(func() error {
 		kind, payload = result(h.f(ctx, from, m.Payload)) // the Error method of the handler's error may panic too

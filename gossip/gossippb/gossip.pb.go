@@ -1512,12 +1512,15 @@ func (x *Hello) GetDefaultSentinel() bool {
 
 // Call is a frame of a call connection, which is a link that was dialed with the reason FOR_CALLS.
 type Call struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                       // identifies the call; it increases with each request on a connection, and is 0 in a heartbeat
-	Kind          CallKind               `protobuf:"varint,2,opt,name=kind,proto3,enum=grapevine.gossip.v1.CallKind" json:"kind,omitempty"` // what the frame is
-	Method        []byte                 `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`                                // in a request, the name of the handler; at most 128 bytes
-	Payload       []byte                 `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`                              // at most 60 KiB
-	Timeout       uint64                 `protobuf:"varint,5,opt,name=timeout,proto3" json:"timeout,omitempty"`                             // in a request, the microseconds until the caller's deadline, or 0 if it has none
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                       // identifies the call; it increases with each request on a connection
+	Kind    CallKind               `protobuf:"varint,2,opt,name=kind,proto3,enum=grapevine.gossip.v1.CallKind" json:"kind,omitempty"` // what the frame is
+	Method  []byte                 `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`                                // in a request, the name of the handler; at most 128 bytes
+	Payload []byte                 `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`                              // at most 60 KiB
+	Timeout uint64                 `protobuf:"varint,5,opt,name=timeout,proto3" json:"timeout,omitempty"`                             // in a request, the microseconds until the caller's deadline, or 0 if it has none
+	// In a heartbeat of the callee, says that it is stopping. It will not handle the requests after the one in id, and
+	// asks the caller to close the connection once it has all responses.
+	GoAway        bool `protobuf:"varint,6,opt,name=go_away,json=goAway,proto3" json:"go_away,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1585,6 +1588,13 @@ func (x *Call) GetTimeout() uint64 {
 		return x.Timeout
 	}
 	return 0
+}
+
+func (x *Call) GetGoAway() bool {
+	if x != nil {
+		return x.GoAway
+	}
+	return false
 }
 
 // Fragment is one piece of an encoded Request or Response. The pieces of a frame are sent in order. Unfragmented
@@ -2163,7 +2173,12 @@ type Ping struct {
 	Holds *Mark `protobuf:"bytes,9,opt,name=holds,proto3" json:"holds,omitempty"`
 	// In a response, limits the confirmation to the writes after this sequence number, because the sender has only a
 	// Withheld marker for that write. It is sent only to peers that support such markers.
-	HoldsAfter    uint64 `protobuf:"varint,10,opt,name=holds_after,json=holdsAfter,proto3" json:"holds_after,omitempty"`
+	HoldsAfter uint64 `protobuf:"varint,10,opt,name=holds_after,json=holdsAfter,proto3" json:"holds_after,omitempty"`
+	// The number of hops to the nearest ready node, up to 8, which means that there is none within reach. If it is 0, a
+	// sender that has caught up or is full is ready itself, and any other sender knows no ready node.
+	HopsToReady   uint32 `protobuf:"varint,11,opt,name=hops_to_ready,json=hopsToReady,proto3" json:"hops_to_ready,omitempty"`
+	Stopping      bool   `protobuf:"varint,12,opt,name=stopping,proto3" json:"stopping,omitempty"` // the sender is shutting down, so writes must not be left with it alone
+	Full          bool   `protobuf:"varint,13,opt,name=full,proto3" json:"full,omitempty"`         // the sender is missing entries because it had no room for them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2266,6 +2281,27 @@ func (x *Ping) GetHoldsAfter() uint64 {
 		return x.HoldsAfter
 	}
 	return 0
+}
+
+func (x *Ping) GetHopsToReady() uint32 {
+	if x != nil {
+		return x.HopsToReady
+	}
+	return 0
+}
+
+func (x *Ping) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
+func (x *Ping) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
 }
 
 // Bye is the last frame on a link.
@@ -3031,13 +3067,14 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\x12\x1b\n" +
 	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\x12\x1b\n" +
 	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\x12)\n" +
-	"\x10default_sentinel\x18\x19 \x01(\bR\x0fdefaultSentinel\"\x95\x01\n" +
+	"\x10default_sentinel\x18\x19 \x01(\bR\x0fdefaultSentinel\"\xae\x01\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.grapevine.gossip.v1.CallKindR\x04kind\x12\x16\n" +
 	"\x06method\x18\x03 \x01(\fR\x06method\x12\x18\n" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12\x18\n" +
-	"\atimeout\x18\x05 \x01(\x04R\atimeout\"Z\n" +
+	"\atimeout\x18\x05 \x01(\x04R\atimeout\x12\x17\n" +
+	"\ago_away\x18\x06 \x01(\bR\x06goAway\"Z\n" +
 	"\bFragment\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -3081,7 +3118,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x10\n" +
 	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xfe\x01\n" +
+	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xd2\x02\n" +
 	"\x04Ping\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\x06R\x06digest\x12\x12\n" +
 	"\x04wall\x18\x02 \x01(\x03R\x04wall\x12\x10\n" +
@@ -3094,7 +3131,10 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x05holds\x18\t \x01(\v2\x19.grapevine.gossip.v1.MarkR\x05holds\x12\x1f\n" +
 	"\vholds_after\x18\n" +
 	" \x01(\x04R\n" +
-	"holdsAfter\"x\n" +
+	"holdsAfter\x12\"\n" +
+	"\rhops_to_ready\x18\v \x01(\rR\vhopsToReady\x12\x1a\n" +
+	"\bstopping\x18\f \x01(\bR\bstopping\x12\x12\n" +
+	"\x04full\x18\r \x01(\bR\x04full\"x\n" +
 	"\x03Bye\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.grapevine.gossip.v1.RefusalR\x06reason\x12;\n" +
 	"\n" +

@@ -15,7 +15,7 @@ import (
 // a map of the acknowledged writes. Every node must match it or report that it is incomplete, must stay within its
 // limit and margin, and must match it once deletions have made room.
 func TestByteLimitLosesNoWrite(t *testing.T) {
-	seeds := unlessShort(uint64(2), 1)
+	seeds := uint64(2)
 	if os.Getenv("GRAPEVINE_FULL") == "1" {
 		seeds = 100
 	}

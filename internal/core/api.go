@@ -54,6 +54,7 @@ type Input struct {
 	Frame       *wire.Frame
 	Addrs       []wire.Addr
 	Others      Others // set for InResolved
+	IsPartial   bool   // for InResolved, a resolver has failed, or the resolvers list no node at all, not even this one
 	Command     *Command
 }
 
@@ -67,7 +68,7 @@ const (
 	OpDelete        // delete Key
 	OpDescriptor    // set the node ID to Node, and publish the descriptor Value under Key
 	OpResolvers     // the set of resolvers changed; query them again if the node has no peers
-	OpLeave         // delete this node's descriptor; the reply waits until the peers confirm
+	OpLeave         // delete this node's descriptor; the reply waits for the handover of its writes
 	OpSync          // a barrier: the reply shows that all earlier inputs were processed
 	OpCatchUp       // the application is waiting for Core.CaughtUp, so check it more often
 	OpDrain         // prepare to stop; the reply waits until the peers have this node's writes
@@ -75,6 +76,7 @@ const (
 	OpReplicate     // the reply waits until Replicas peers hold the record of Key
 	OpCancel        // cancel the OpReplicate command whose N equals Cancels
 	OpConfirm       // the reply waits for the peers to confirm earlier writes; see Usage.MustWait
+	OpBootstrap     // the cluster is new, so the node need not wait for seeds that do not answer
 )
 
 // Command is a request from the application. The core responds with a [Reply] that has the same N.
@@ -122,6 +124,7 @@ type Command struct {
 	Restored    bool
 	BeforeStart bool // for OpResolvers, the application set the resolvers before starting the node
 	Resolvers   int  // for OpResolvers, the new number of resolvers
+	Stays       bool // for OpLeave, keep the descriptor, because the node will restart
 }
 
 // Reply is the result of the [Command] with the same N.
@@ -131,6 +134,8 @@ type Reply struct {
 	// Peers is a number of peers. For OpLeave, it counts those that confirmed the departure. For OpReplicate, it
 	// counts those that hold the write or, if the command failed, those that could have held it.
 	Peers int
+	// Unconfirmed is set for OpLeave if other members remain, but none of them has confirmed this node's writes.
+	Unconfirmed bool
 	// Growth is the growth of a write that failed with BytesReached or QuotaReached.
 	Growth Growth
 }

@@ -23,9 +23,10 @@ func (c *Core) command(cmd *Command) {
 		c.overlay.SetResolvers(cmd.Resolvers)
 		c.sentinel.wake()
 	case OpLeave:
-		if done := c.leave(cmd.N); !done {
+		if done := c.leave(cmd); !done {
 			return
 		}
+		reply.Unconfirmed = c.departure.isUnconfirmed
 	case OpReplicate:
 		c.replicas.await(cmd)
 		return
@@ -37,6 +38,8 @@ func (c *Core) command(cmd *Command) {
 	case OpSync:
 	case OpCatchUp:
 		c.catchUp.await()
+	case OpBootstrap:
+		c.catchUp.bootstrap()
 	case OpDrain:
 		if done := c.departure.drain(cmd.N); !done {
 			return

@@ -97,7 +97,7 @@ func (u *Usage) window() int64 {
 // Usage returns the node's current usage and limits.
 func (c *Core) Usage() Usage {
 	u := c.bytes.usage()
-	u.Incomplete = c.store.HasMissing() || len(c.relay.infos) > 0
+	u.Incomplete = c.relay.isFull()
 	return u
 }
 

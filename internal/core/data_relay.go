@@ -38,6 +38,9 @@ type relayedKey struct {
 	at  int64 // monotonic time at which the entry arrived
 }
 
+// isFull reports whether the node is missing entries because it had no room for them.
+func (p *relay) isFull() bool { return p.store.HasMissing() || len(p.infos) > 0 }
+
 // due drops the relayed entries that have had time to be forwarded. If the store has free capacity, it requests the
 // entries that were dropped earlier.
 func (p *relay) due() {

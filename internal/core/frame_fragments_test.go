@@ -177,7 +177,11 @@ func TestByeFollowsFragmentedFrame(t *testing.T) {
 	q.drop()
 
 	w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{N: 1, Op: core.OpLeave}})
-	w.run(500 * ms)
+	for range 2 { // q becomes the successor, because p does not respond
+		w.run(300 * ms)
+		confirmAgain(t, q)
+	}
+	w.run(50 * ms)
 	pings := q.recvAll().pings
 	ask := slices.IndexFunc(pings, func(p wire.Ping) bool { return p.Ask })
 	if ask < 0 {

@@ -176,6 +176,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 			c.overlay.Block(d.Addr, l.Node)
 			c.refuse(l, why)
 			c.overlay.Refused(d, l.Peer, why)
+			c.departure.dialEnded(d, l.Node, why)
 			return
 		}
 		if _, wins := c.findDuplicateLink(l); !wins {
@@ -189,7 +190,8 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 			c.joined(l)
 		}
 		c.sync.dialed(l, h.Digest)
-		if spare, is := c.overlay.TooManyDialed(d, l.Peer); is {
+		c.departure.linked(d, l)
+		if spare, is := c.overlay.TooManyDialed(d, l.Peer); is && !c.state.hasLeft() {
 			c.shedLink(cmp.Or(c.leastLoaded(spare, c.treesOver), l))
 		}
 		if far := c.overlay.ReplacedBy(l.Peer); far != nil {
@@ -205,6 +207,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 		}
 		c.closeLink(l, 0)
 		c.overlay.Refused(d, l.Peer, h.Refusal)
+		c.departure.dialEnded(d, l.Node, h.Refusal)
 	}
 }
 

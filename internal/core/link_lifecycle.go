@@ -94,7 +94,7 @@ func (c *Core) detach(l *link, why DownReason) {
 	}
 	c.catchUp.sawPeer()
 	c.pings.rescale()
-	c.departure.drained(l)
+	c.departure.linkClosed(l)
 	c.trees.parentLost(l)
 	c.noteProgress(l, why)
 	c.dialOnly.checkSoon()
@@ -129,6 +129,7 @@ func (c *Core) unanswered(l *link) {
 // noAnswer records that no node answered the dial d, which may lead to a suspicion of the member at that address.
 func (c *Core) noAnswer(d *overlay.Dial) {
 	c.overlay.End(d)
+	c.departure.dialEnded(d, d.Node, 0)
 	if d.IsSweep {
 		return // the probe that suspicions.probeSwept started decides whether to suspect the member
 	}
@@ -145,7 +146,8 @@ func (c *Core) dialed(id DialID, lid LinkID) {
 	d := c.overlay.Find(uint32(id))
 	l := c.addLink(lid)
 	l.IsDialed = true
-	if d != nil && (d.Node != 0 && c.overlay.Linked(d.Node) != nil || c.overlay.IsLate(d) || c.state.hasLeft()) {
+	hasEnded := c.state.hasLeft() && !c.departure.needsSuccessor()
+	if d != nil && (d.Node != 0 && c.overlay.Linked(d.Node) != nil || c.overlay.IsLate(d) || hasEnded) {
 		c.overlay.End(d)
 		d = nil
 	}

@@ -14,13 +14,19 @@ import (
 // prefer nearby peers. A cluster with uniform latency therefore sends no extra pings.
 type pings struct {
 	*env
-	catchUp *catchUp
-	last    uint64 // the ID of the most recent ping that requested a response
+	catchUp   *catchUp
+	departure *departure
+	relay     *relay
+	last      uint64 // the ID of the most recent ping that requested a response
 }
 
 // ping returns a ping for l that describes the current state of this node.
 func (p *pings) ping(l *link) wire.Ping {
-	return wire.Ping{Digest: p.store.Digest(), Wall: p.now.Wall / 1e6, HopsBehind: p.catchUp.report(l)}
+	ping := wire.Ping{
+		Digest: p.store.Digest(), Wall: p.now.Wall / 1e6, Stopping: p.departure.isStopping, Full: p.relay.isFull(),
+	}
+	ping.HopsBehind, ping.HopsToReady = p.catchUp.report(l)
+	return ping
 }
 
 // request returns a new ping for l that requests a response.
@@ -175,7 +181,6 @@ func (c *Core) pingIn(l *link, p *wire.Ping) {
 	c.sync.pingIn(l, p, same)
 	if p.Ask {
 		c.pings.answer(l, p, same)
-	} else if p.ID != 0 && p.ID == l.drain.pingID {
-		c.departure.confirmed(l)
 	}
+	c.departure.pingIn(l, p)
 }

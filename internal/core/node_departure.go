@@ -7,22 +7,40 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// departure implements graceful shutdown. A node either leaves, which tells the cluster that it will not return, or
-// drains before it stops. In both cases it pushes the writes that its peers are missing and waits until they
+// departure implements graceful shutdown. The node pushes the writes that its peers are missing, and waits until they
 // confirm receipt. Only then does the driver close the links, because closing a link discards any data still in
 // flight.
+//
+// For OpDrain, that is all. OpLeave also makes sure that the writes are not only on peers that are stopping too; see
+// handover.
 type departure struct {
 	*env
-	trees    *trees
-	pings    *pings
-	leaving  *pendingDeparture // nil unless an OpLeave is in progress
-	draining *pendingDeparture // nil unless an OpDrain is in progress
+	trees      *trees
+	pings      *pings
+	suspicions *suspicions
+
+	leaving  *handover // nil unless an OpLeave is in progress
+	draining *uint64   // the N of the OpDrain in progress, or nil
+
+	// isStopping is set by the first OpLeave or OpDrain. Every ping reports it, so that no peer relies on this node.
+	isStopping bool
+
+	// wasLeftAlone reports that the last link to close was one to a stopping peer. Otherwise a node without links
+	// may be partitioned from members that still run.
+	wasLeftAlone bool
+
+	isUnconfirmed bool // the handover has ended without a successor; see Reply.Unconfirmed
 }
 
-// pendingDeparture is an OpLeave or OpDrain command that is waiting for peers to confirm.
-type pendingDeparture struct {
-	n     uint64 // the N of the command
-	peers int    // for OpLeave, the number of peers that have confirmed
+// drainState is the progress of a graceful shutdown on one link. It belongs to departure.
+type drainState struct {
+	pending   bool   // the shutdown is waiting for this peer to confirm
+	pingID    uint64 // ID of the ping that requests the confirmation, or 0 while writes remain to be sent
+	confirmed bool   // the peer has confirmed this node's own writes during OpLeave
+	stage     handoverStage
+
+	// The peer's state as of its last ping.
+	isStopping, isFull, isBehind bool
 }
 
 // sent is called when all writes of o have been written to frames for l. If o is this node, the method discards any
@@ -37,52 +55,43 @@ func (d *departure) sent(l *link, o *origin) {
 	l.drain.pingID = 0
 }
 
-// leave starts handling the OpLeave command whose N is n. It returns true if there is no peer to wait for.
-// Otherwise the reply is sent when all peers have confirmed.
-func (d *departure) leave(n uint64) (done bool) {
-	if !d.flushPeers() {
-		return true
-	}
-	d.leaving = &pendingDeparture{n: n}
-	return false
-}
-
 // drain starts handling the OpDrain command whose N is n. It returns true if there is nothing to wait for, because
-// the node has no peer or because one peer is known to have the same digest.
+// the node has no peer, has already handed over its writes, or has a peer that is known to have the same digest.
 func (d *departure) drain(n uint64) (done bool) {
+	d.isStopping = true
 	digest := d.store.Digest()
-	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.sync.commonDigest == digest }) {
+	hasAll := func(l *link) bool {
+		return l.phase == linked && (l.sync.commonDigest == digest && d.stays(l) || l.drain.stage == handedOver)
+	}
+	if slices.ContainsFunc(d.links.all, hasAll) || !d.flushPeers() {
 		return true
 	}
-	if !d.flushPeers() {
-		return true
-	}
-	d.draining = &pendingDeparture{n: n}
-	return false
-}
-
-// flushPeers makes sure that the writes of every origin reach at least one peer, and asks every peer to confirm
-// what it was sent. It reports whether there is any peer.
-func (d *departure) flushPeers() bool {
-	var first *link
-	for _, l := range d.links.all {
-		if l.drain.pending = l.phase == linked; l.drain.pending && first == nil {
-			first = l
-		}
-	}
-	if first == nil {
-		return false
-	}
+	first := d.links.all[slices.IndexFunc(d.links.all, func(l *link) bool { return l.drain.pending })]
 	for o := range d.trees.allOrigins() {
 		gets := func(l *link) bool { return l.drain.pending && (l.of(o).known >= o.Covered || l.of(o).is(inPushes)) }
 		if o.Covered > 0 && !slices.ContainsFunc(d.links.all, gets) {
 			d.trees.push(first, o, true) // no peer has these writes or is about to receive them
 		}
 	}
+	d.draining = &n
+	return false
+}
+
+// flushPeers asks every peer to confirm what it was sent, and reports whether there is any peer.
+func (d *departure) flushPeers() (hasPeers bool) {
 	for _, l := range d.links.all {
-		d.askDrained(l)
+		if l.phase == linked {
+			d.await(l)
+			hasPeers = true
+		}
 	}
-	return true
+	return hasPeers
+}
+
+// await waits for the peer of l to confirm everything that is queued for it by the end of this step.
+func (d *departure) await(l *link) {
+	l.drain.pending, l.drain.pingID = true, 0
+	d.links.wake(l) // writer.flush calls askDrained
 }
 
 // askDrained pings the peer of a draining link once all queued writes have been sent. Links preserve order, so the
@@ -94,42 +103,68 @@ func (d *departure) askDrained(l *link) {
 	}
 }
 
-// confirmed records that the peer of l has received everything. If this node is leaving, it then says Bye on l.
-func (d *departure) confirmed(l *link) {
-	if d.leaving != nil && l.drain.pending {
-		d.leaving.peers++
-		l.enter(leaving)
-		l.out.queueBye(wire.Leaving)
-		d.links.wake(l)
-	}
-	d.drained(l)
-}
-
-// drained stops waiting for l, because its peer has confirmed or the link is down. After the last such link, it
-// replies to the pending commands.
-func (d *departure) drained(l *link) {
-	l.drain.pending = false
-	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.drain.pending }) {
+// pingIn records the peer's state, and handles its confirmation if p is one.
+func (d *departure) pingIn(l *link, p *wire.Ping) {
+	s := &l.drain
+	s.isStopping, s.isFull, s.isBehind = p.Stopping, p.Full, p.HopsBehind > 0
+	if p.Ask || p.ID == 0 || p.ID != s.pingID || !s.pending {
 		return
 	}
+	s.pending = false
 	if d.leaving != nil {
-		d.out.Replies = append(d.out.Replies, Reply{N: d.leaving.n, Peers: d.leaving.peers})
+		d.confirmed(l)
 	}
-	if d.draining != nil {
-		d.out.Replies = append(d.out.Replies, Reply{N: d.draining.n})
-	}
-	d.leaving, d.draining = nil, nil
 }
 
-// drainState is the progress of a graceful shutdown on one link. It belongs to departure.
-type drainState struct {
-	pending bool   // the shutdown is waiting for this peer to confirm
-	pingID  uint64 // ID of the ping that requests the confirmation, or 0 while writes remain to be sent
+// stays reports whether the peer of l has not begun to stop, as far as this node knows. A peer of release 4 or earlier
+// does not say so in its pings, but deletes its descriptor when it leaves.
+func (d *departure) stays(l *link) bool {
+	rec := d.store.Record(syskeys.Descriptor(l.Node))
+	hasLeft := rec != nil && rec.State == wire.Tombstone && rec.Node == l.Node && rec.Incarnation == l.hs.inc
+	return !l.drain.isStopping && !hasLeft
 }
 
-// leave handles the OpLeave command n: it deletes this node's descriptor and pushes the tombstone to every peer. It
-// returns true if there is no peer to wait for.
-func (c *Core) leave(n uint64) bool {
+// linkClosed stops waiting for l.
+func (d *departure) linkClosed(l *link) {
+	d.wasLeftAlone = !d.stays(l)
+	if d.leaving != nil && d.wasLeftAlone {
+		d.leaving.outcomes[l.Node] = memberStops
+	}
+	l.drain.pending, l.drain.stage = false, notChosen
+}
+
+// isWaiting reports whether any peer has yet to confirm.
+func (d *departure) isWaiting() bool {
+	return slices.ContainsFunc(d.links.all, func(l *link) bool { return l.drain.pending })
+}
+
+// due advances the commands in progress, and replies to those that are complete.
+func (d *departure) due() {
+	if d.leaving != nil {
+		d.handOver()
+	}
+	if d.draining != nil && !d.isWaiting() {
+		d.out.Replies = append(d.out.Replies, Reply{N: *d.draining})
+		d.draining = nil
+	}
+}
+
+// next returns the monotonic time at which departure.due must run next.
+func (d *departure) next() int64 {
+	if d.leaving == nil {
+		return never
+	}
+	return d.leaving.at
+}
+
+// leave handles the OpLeave command cmd: it deletes this node's descriptor, unless cmd.Stays is set, and starts the
+// handover. It returns true if the node has already left or has no descriptor.
+func (c *Core) leave(cmd *Command) (done bool) {
+	c.departure.isStopping = true
+	if h := c.departure.leaving; h != nil {
+		h.waiting = append(h.waiting, cmd.N)
+		return false
+	}
 	if c.state.hasLeft() || c.trees.self == nil || c.ownInfos.descriptor.Key == "" {
 		c.state.on(onLeave)
 		c.overlay.Stop()
@@ -142,8 +177,11 @@ func (c *Core) leave(n uint64) bool {
 			p.choose(wire.Eager)
 		}
 	}
-	c.write(&Command{Key: syskeys.Descriptor(c.node)}, wire.Tombstone)
+	if !cmd.Stays {
+		c.write(&Command{Key: syskeys.Descriptor(c.node)}, wire.Tombstone)
+	}
 	c.state.on(onLeave)
 	c.overlay.Stop()
-	return c.departure.leave(n)
+	c.departure.beginHandover(cmd, c.catchUp.isReady)
+	return false
 }

@@ -42,6 +42,8 @@ func TestLeavingNodeWaitsForPeers(t *testing.T) {
 	}
 	answer(p)
 	w.run(10 * ms)
+	confirmAgain(t, p) // the first peer is the successor
+	w.run(10 * ms)
 	if f := p.recv(); f == nil || f.Bye == nil || f.Bye.Reason != wire.Leaving {
 		t.Errorf("the peer that has answered gets %+v, want a Bye", f)
 	}
@@ -133,6 +135,18 @@ func TestDrainSendsAnnouncedEntry(t *testing.T) {
 	}
 }
 
+// confirmAgain responds to the next ping request that p gets.
+func confirmAgain(t *testing.T, p *peer) {
+	t.Helper()
+	for f := p.recv(); f != nil; f = p.recv() {
+		if f.Ping != nil && f.Ping.Ask {
+			p.send(wire.AppendPing(nil, wire.Ping{ID: f.Ping.ID}))
+			return
+		}
+	}
+	t.Fatalf("peer %d gets no ping request", p.id)
+}
+
 // A node leaves just after a peer that sent its last write only to this node. The remaining peer must receive that
 // write before the node asks for its acknowledgment.
 func TestLeavingNodeForwardsOthersWrites(t *testing.T) {
@@ -146,6 +160,8 @@ func TestLeavingNodeForwardsOthersWrites(t *testing.T) {
 	q.close()
 	p.drop()
 	w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{N: 5, Op: core.OpLeave}})
+	w.run(20 * ms)
+	confirmAgain(t, p) // the node first asks what the peer has
 	w.run(20 * ms)
 	for {
 		f := p.recv()

@@ -82,15 +82,13 @@ func (c *Core) Lag() Lag {
 // true.
 func (c *Core) CaughtUp() bool { return c.catchUp.done }
 
+// LacksRoom reports whether the node had no room for some of the cluster's entries. It is false for the first nodes of
+// a cluster that has restarted from disk, so that a full cluster is as usable after a restart as it was before.
+func (c *Core) LacksRoom() bool { return c.relay.isFull() && !(c.catchUp.isFirst && c.cfg.HadStore) }
+
 // Alone reports whether the node has no links and has stopped expecting any. It stops when there are no other nodes
 // to dial, when every seed has failed to answer two dials, or five seconds after startup.
-func (c *Core) Alone() bool {
-	u := &c.catchUp
-	if !u.state.started() || c.overlay.HasPeers() {
-		return false
-	}
-	return c.now.Mono-u.began >= bootstrapTimeout || !c.overlay.HasResolvers() || u.others == NoOthers || u.others == AllOthers && c.overlay.AreSeedsUnreachable()
-}
+func (c *Core) Alone() bool { return c.catchUp.isAlone() }
 
 // Restored reports whether every entry loaded from disk has been republished or superseded. It is also true for a
 // node that cannot write, because it has no ID or has left.

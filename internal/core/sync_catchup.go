@@ -17,11 +17,12 @@ import (
 // node can tell that no reachable node has caught up, has seeds left to try, or has entries on disk left to
 // publish. The nodes then only need to agree with their peers.
 //
-// For how many writes the node is still missing, see backlog. Package gossip reports readiness to the application
-// only after the entries from disk have been republished as well.
+// For the stricter state of being ready, see sync_readiness.go. For how many writes the node is still missing, see
+// backlog. Package gossip reports either state only after the entries from disk have been republished as well.
 type catchUp struct {
 	*env
 	pings *pings
+	relay *relay
 	// done reports that the node has caught up. Once the node is running, it never goes back to false.
 	done         bool
 	searched     bool  // the node has tried every seed, and an application here or nearby is waiting for that
@@ -33,6 +34,15 @@ type catchUp struct {
 
 	noneAhead  bool  // the node has peers, and no node within farBehind hops has caught up
 	answeredAt int64 // monotonic time at which a peer last answered a dial or lost its link, or 0
+
+	// The remaining fields are for sync_readiness.go.
+	isReady      bool        // see Core.Ready; implies done
+	isFirst      bool        // the node is done because it found no peer to catch up from
+	isNew        bool        // OpBootstrap has declared that the cluster is new
+	hasAllSeeds  bool        // the last query to the resolvers was not partial; see Input.IsPartial
+	missingSeeds []wire.Addr // see Core.MissingSeeds
+	seedsFoundAt int64       // monotonic time since which every seed has been a live member, or 0
+	dialAt       int64       // monotonic time at which joinFullCluster may dial another member, or 0 before its first call
 }
 
 // begin is called when the node starts. A node without resolvers has no cluster to join, so it has caught up
@@ -40,6 +50,7 @@ type catchUp struct {
 func (u *catchUp) begin() {
 	u.began, u.checkAt = u.now.Mono, u.now.Mono+u.cfg.Timers.Ping
 	u.done = !u.overlay.HasResolvers()
+	u.isReady = u.done
 }
 
 // await makes the node check more often, because the application is waiting for it to catch up.
@@ -56,19 +67,19 @@ func (u *catchUp) await() {
 }
 
 // resolved records the outcome of a query to the resolvers. A node that has no other node to contact has caught up.
-func (u *catchUp) resolved(others Others) {
-	u.others = others
+func (u *catchUp) resolved(others Others, isPartial bool) {
+	u.others, u.hasAllSeeds = others, !isPartial
 	if others == NoOthers && !u.overlay.HasSeeds() && !u.overlay.HasPeers() {
-		u.done = true
+		u.done, u.isReady = true, u.isReady || !isPartial
 	}
 }
 
 // expectPeers marks the node as not caught up, undoing catchUp.begin. It is called if the application added
 // resolvers before it started the node, so that there is a cluster to join after all.
-func (u *catchUp) expectPeers() { u.done = false }
+func (u *catchUp) expectPeers() { u.done, u.isReady = false, false }
 
 // resume marks a resumed, simulated node as caught up.
-func (u *catchUp) resume() { u.done = true }
+func (u *catchUp) resume() { u.done, u.isReady = true, true }
 
 // sawPeer records evidence that another node was running until now; see isSoleSurvivor.
 func (u *catchUp) sawPeer() { u.answeredAt = u.now.Mono }
@@ -82,11 +93,12 @@ func (u *catchUp) checkSoon() { u.checkAt = min(u.checkAt, u.now.Mono+2*u.cfg.Ti
 // pingIn records the catch-up status in a ping from the peer of l. The argument "same" reports whether the ping's
 // digest equals this node's.
 func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
-	if u.done {
+	was, s := l.catchUp.peer, &l.catchUp
+	s.peer, s.heardAt = decodeDistances(p), u.now.Mono
+	if u.isReady {
 		return
 	}
-	was, s := l.catchUp.peer, &l.catchUp
-	s.peer, s.heardAt = decodeDistances(p.HopsBehind), u.now.Mono
+	defer u.reportReadiness()
 	if was.restoring && !s.peer.restoring {
 		// More entries from disk have been published since the two nodes last compared their state, so that
 		// comparison is obsolete.
@@ -94,17 +106,16 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 		u.checkSoon()
 	}
 	if same || p.Same {
-		l.catchUp.syncedAt = u.now.Mono
-		u.done = p.HopsBehind == 0
+		u.syncedWith(l, s.peer)
 	}
-	if u.state.started() && s.peer.toSearching > 0 && (!u.searched || u.distances().encode() > l.catchUp.reported) {
+	if !u.done && u.state.started() && s.peer.toSearching > 0 && (!u.searched || u.distances().encode() > l.catchUp.reported) {
 		u.checkSoon() // other nodes are waiting for this node's updated distances
 	}
 }
 
 // next returns the monotonic time at which catchUp.due must run next.
 func (u *catchUp) next() int64 {
-	if u.done || !u.state.started() {
+	if u.isReady || !u.state.started() {
 		return never
 	}
 	return u.checkAt
@@ -117,6 +128,12 @@ func (u *catchUp) due() {
 	if now < u.next() {
 		return
 	}
+	defer u.reportReadiness()
+	if u.done {
+		u.checkReadiness()
+		return
+	}
+	u.checkSeeds()
 	pause := period
 	if u.pollInterval != 0 {
 		pause = u.pollInterval
@@ -126,7 +143,7 @@ func (u *catchUp) due() {
 	if end := u.began + bootstrapTimeout; now < end {
 		u.checkAt = min(u.checkAt, end)
 	}
-	nearest, peers, heardAll, holdsAll := uint64(farBehind), 0, true, true
+	nearest, peers, heardAll, holdsAll, hasReady := uint8(farBehind), 0, true, true, false
 	for _, l := range u.links.all {
 		if l.phase != linked || l.IsLeaf {
 			continue
@@ -137,9 +154,8 @@ func (u *catchUp) due() {
 			u.links.wake(l)
 		}
 		if l.catchUp.reachedTarget() {
-			l.catchUp.syncedAt, l.catchUp.target, l.catchUp.targetAt = now, nil, 0
-			if l.catchUp.peer.toCaughtUp == 0 {
-				u.done = true
+			l.catchUp.target, l.catchUp.targetAt = nil, 0
+			if u.syncedWith(l, l.catchUp.targetPeer); u.done {
 				return
 			}
 		}
@@ -147,7 +163,7 @@ func (u *catchUp) due() {
 		heardAll = heardAll && l.catchUp.heardAt != 0
 		holdsAll = holdsAll && l.catchUp.heardAt != 0 && l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 3*period
 		if l.catchUp.heardAt != 0 {
-			nearest = min(nearest, l.catchUp.peer.toCaughtUp)
+			nearest, hasReady = min(nearest, l.catchUp.peer.toCaughtUp), hasReady || l.catchUp.peer.toReady == 0
 		}
 	}
 	tried := u.others == NoOthers || u.others == AllOthers && u.overlay.HasTriedSeeds()
@@ -158,11 +174,14 @@ func (u *catchUp) due() {
 	first := nearest == farBehind && !own.restoring && (late || now-u.began >= period && own.toSearching == farSearch)
 	switch {
 	case peers == 0:
-		u.done = late && u.knowsOnlyItself() || u.isSoleSurvivor()
+		u.done = late && u.knowsOnlyItself() || u.isSoleSurvivor() || u.isNew && u.isAlone()
+		u.isFirst = u.done
+	case nearest > 0 && hasReady:
+		u.joinFullCluster(holdsAll)
 	case first && holdsAll:
-		u.done = true
+		u.done, u.isFirst = true, true
 	case nearest == 0 || first:
-		u.askMarks(nearest)
+		u.askMarks(func(d distances) bool { return d.toCaughtUp == nearest }, nearest == 0)
 	}
 }
 
@@ -176,7 +195,7 @@ func (u *catchUp) isAsked() bool {
 // catching up. The argument is the result of distances.encode. Two changes count: the nearest node with seeds left
 // to try is farther away than the peers were told, or no nearby node has entries from disk left to publish any
 // more.
-func (u *catchUp) reportChanges(behind uint64) {
+func (u *catchUp) reportChanges(behind uint8) {
 	for _, l := range u.links.all {
 		isNews := behind > farBehind && l.catchUp.reported < behind ||
 			l.catchUp.reported >= behindRestoring && behind < behindRestoring
@@ -185,6 +204,15 @@ func (u *catchUp) reportChanges(behind uint64) {
 			u.links.wake(l)
 		}
 	}
+}
+
+// isAlone implements Core.Alone.
+func (u *catchUp) isAlone() bool {
+	if !u.state.started() || u.overlay.HasPeers() {
+		return false
+	}
+	return u.now.Mono-u.began >= bootstrapTimeout || !u.overlay.HasResolvers() || u.others == NoOthers ||
+		u.others == AllOthers && u.overlay.AreSeedsUnreachable()
 }
 
 // knowsOnlyItself reports whether the resolvers lead to no node but this one. Such a node must not wait forever,
@@ -200,20 +228,20 @@ func (u *catchUp) isSoleSurvivor() bool {
 }
 
 // askMarks requests high-water marks from peers whose digests have not agreed with ours for a while. It considers
-// only the peers that are exactly the given number of hops from a caught-up node. If that number is 0, it asks only
-// one peer, because one caught-up peer is enough.
-func (u *catchUp) askMarks(behind uint64) {
+// only the peers whose distances satisfy the function "wanted", and only the first of those if onlyOne is true.
+func (u *catchUp) askMarks(wanted func(distances) bool, onlyOne bool) {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	for _, l := range u.links.all {
-		if l.phase != linked || l.IsLeaf || l.catchUp.heardAt == 0 || l.catchUp.peer.toCaughtUp != behind || now-l.UpAt < period || l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 2*period {
+		if l.phase != linked || l.IsLeaf || l.catchUp.heardAt == 0 || !wanted(l.catchUp.peer) || now-l.UpAt < period || l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 2*period {
 			continue
 		}
 		if l.sync.peerMarks == nil && (l.catchUp.target == nil || l.catchUp.targetAt == 0 && now-l.catchUp.requestedAt >= 3*period) {
 			l.catchUp.target, l.catchUp.targetAt, l.catchUp.requestedAt = map[*origin]uint64{}, 0, now
+			l.catchUp.targetPeer = l.catchUp.peer
 			l.out.queueMarksRequest()
 			u.links.wake(l)
 		}
-		if behind == 0 {
+		if onlyOne {
 			return
 		}
 	}
@@ -234,15 +262,17 @@ const (
 // catchUpState is what a node that is catching up knows about one peer. It belongs to catchUp. All times are
 // monotonic.
 type catchUpState struct {
-	peer     distances // the distances in the peer's last ping
-	reported uint64    // the encoded distances in our last ping to the peer
-	heardAt  int64     // when the peer's last ping arrived; while it is 0, peer is not valid
-	syncedAt int64     // when this node was last known to have everything that the peer had, or 0
+	peer          distances // the distances in the peer's last ping
+	reported      uint8     // the encoded distances in our last ping to the peer
+	reportedReady uint8     // distances.toReady in that ping
+	heardAt       int64     // when the peer's last ping arrived; while it is 0, peer is not valid
+	syncedAt      int64     // when this node was last known to have everything that the peer had, or 0
 	// target holds the peer's high-water marks that this node has not reached yet. It is nil until the node
 	// requests them. Its size does not tell how much data is missing.
 	target      map[*origin]uint64
-	targetAt    int64 // when the last of the requested marks arrived, or 0 until then
-	requestedAt int64 // when this node last requested the marks
+	targetAt    int64     // when the last of the requested marks arrived, or 0 until then
+	requestedAt int64     // when this node last requested the marks
+	targetPeer  distances // the peer's distances at that time; if it has caught up since, the marks are too low
 }
 
 // addTarget records a high-water mark of the peer that this node has not reached, if it is part of a requested set.
@@ -290,12 +320,14 @@ const (
 )
 
 // distances is the catch-up status that a node sends in each ping. Each distance is a number of links, and is 0 if
-// the sender itself is the node in question. A field is only meaningful if the fields above it have found no node.
+// the sender itself is the node in question. Each field after toCaughtUp is only meaningful if toCaughtUp and the
+// fields between the two have found no node.
 type distances struct {
-	toCaughtUp  uint64 // hops to the nearest node that has caught up, or farBehind if there is none
-	restoring   bool   // a nearby node has entries from disk left to publish
-	toRestoring uint64 // hops to that node, if the field restoring is true
-	toSearching uint64 // hops to the nearest node with seeds left to try, or farSearch if there is none
+	toReady     uint8 // hops to the nearest ready node, or farBehind if there is none
+	toCaughtUp  uint8 // hops to the nearest node that has caught up, or farBehind if there is none
+	restoring   bool  // a nearby node has entries from disk left to publish
+	toRestoring uint8 // hops to that node, if the field restoring is true
+	toSearching uint8 // hops to the nearest node with seeds left to try, or farSearch if there is none
 }
 
 // encode packs d into the single number Ping.HopsBehind:
@@ -303,32 +335,44 @@ type distances struct {
 //   - 0 to 7: toCaughtUp
 //   - 8 to 16: farBehind plus toSearching
 //   - 17 to 19: behindRestoring plus toRestoring
-func (d distances) encode() uint64 {
+func (d distances) encode() uint8 {
 	if d.restoring {
 		return behindRestoring + d.toRestoring
 	}
 	return d.toCaughtUp + d.toSearching
 }
 
-// decodeDistances is the inverse of distances.encode.
-func decodeDistances(n uint64) distances {
-	if n >= behindRestoring {
-		return distances{toCaughtUp: farBehind, restoring: true, toRestoring: min(n-behindRestoring, farRestoring)}
+// decodeDistances is the inverse of catchUp.report.
+func decodeDistances(p *wire.Ping) distances {
+	n := uint8(min(p.HopsBehind, behindRestoring+farRestoring))
+	d := distances{toReady: uint8(min(p.HopsToReady, farBehind)), toCaughtUp: min(n, farBehind)}
+	if d.toReady == 0 && n > 0 && !p.Full {
+		d.toReady = farBehind
 	}
-	return distances{toCaughtUp: min(n, farBehind), toSearching: n - min(n, farBehind)}
+	if n >= behindRestoring {
+		d.restoring, d.toRestoring = true, min(n-behindRestoring, farRestoring)
+	} else {
+		d.toSearching = n - d.toCaughtUp
+	}
+	return d
 }
 
 // distances computes this node's distances from its own state and the last ping of each peer. A full node that has
 // dropped entries does not count as caught up.
 func (u *catchUp) distances() distances {
-	if u.done && !u.store.HasMissing() {
+	isFull := u.relay.isFull()
+	if u.isReady && !isFull {
 		return distances{}
 	}
-	toCaughtUp, toSearching, toRestoring := uint64(farBehind), uint64(farSearch), uint64(farRestoring)
+	toReady := uint8(farBehind)
+	if u.isReady {
+		toReady = 0
+	}
+	toCaughtUp, toSearching, toRestoring := uint8(farBehind), uint8(farSearch), uint8(farRestoring)
 	for _, l := range u.links.all {
 		peer := &l.catchUp.peer
 		if l.phase == linked && l.catchUp.heardAt != 0 {
-			toCaughtUp = min(toCaughtUp, peer.toCaughtUp+1)
+			toReady, toCaughtUp = min(toReady, peer.toReady+1), min(toCaughtUp, peer.toCaughtUp+1)
 			if peer.restoring {
 				toRestoring = min(toRestoring, peer.toRestoring+1)
 			}
@@ -337,8 +381,10 @@ func (u *catchUp) distances() distances {
 			toSearching = min(toSearching, peer.toSearching+1)
 		}
 	}
-	d := distances{toCaughtUp: toCaughtUp}
+	d := distances{toReady: toReady, toCaughtUp: toCaughtUp}
 	switch {
+	case u.done && !isFull:
+		d.toCaughtUp = 0
 	case toCaughtUp < farBehind:
 	case u.restoring:
 		d.restoring = true
@@ -350,8 +396,12 @@ func (u *catchUp) distances() distances {
 	return d
 }
 
-// report returns the encoded distances for a ping on l, and remembers what the peer was told.
-func (u *catchUp) report(l *link) uint64 {
-	l.catchUp.reported = u.distances().encode()
-	return l.catchUp.reported
+// report returns Ping.HopsBehind and Ping.HopsToReady for a ping on l, and remembers what the peer was told.
+func (u *catchUp) report(l *link) (behind, toReady uint64) {
+	d := u.distances()
+	l.catchUp.reported, l.catchUp.reportedReady = d.encode(), d.toReady
+	if d.toCaughtUp > 0 && d.toReady == farBehind && !u.relay.isFull() {
+		return uint64(d.encode()), 0
+	}
+	return uint64(d.encode()), uint64(d.toReady)
 }

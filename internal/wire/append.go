@@ -255,6 +255,9 @@ func AppendPing(b []byte, p Ping) []byte {
 		b = appendIntegers(b, pingHolds, m.NodeID, m.Incarnation, m.Seq, m.Sponsor, m.Lasting)
 	}
 	b = appendUint(b, pingHoldsAfter, p.HoldsAfter)
+	b = appendUint(b, pingToReady, p.HopsToReady)
+	b = appendBool(b, pingStopping, p.Stopping)
+	b = appendBool(b, pingFull, p.Full)
 	return end(b, at)
 }
 

@@ -40,6 +40,7 @@ type Call struct {
 	Method  string
 	Payload []byte
 	Timeout uint64 // in microseconds
+	GoAway  bool
 }
 
 // EncodeCall returns the frame that holds c.
@@ -52,6 +53,7 @@ func EncodeCall(c Call) []byte {
 		b = protowire.AppendBytes(protowire.AppendVarint(b, callPayload), c.Payload)
 	}
 	b = appendUint(b, callTimeout, c.Timeout)
+	b = appendBool(b, callGoAway, c.GoAway)
 	return end(b, at)
 }
 
@@ -90,6 +92,8 @@ func DecodeCall(b []byte) (c Call, err error) {
 			}
 		case callTimeout:
 			c.Timeout = r.v
+		case callGoAway:
+			c.GoAway = r.v != 0
 		}
 	}
 	return c, r.err

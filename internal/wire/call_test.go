@@ -43,6 +43,7 @@ func FuzzDecodeCall(f *testing.F) {
 	f.Add(wire.EncodeCall(wire.Call{}))
 	f.Add(wire.EncodeCall(wire.Call{ID: 300, Kind: wire.CallRequest, Method: "has",
 		Payload: []byte("key"), Timeout: 5e6}))
+	f.Add(wire.EncodeCall(wire.Call{ID: 7, GoAway: true}))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		c, err := wire.DecodeCall(frame)
 		if err != nil {
@@ -51,7 +52,7 @@ func FuzzDecodeCall(f *testing.F) {
 			}
 			return
 		}
-		got := &gossippb.Call{Id: c.ID, Kind: gossippb.CallKind(c.Kind), Method: []byte(c.Method),
+		got := &gossippb.Call{GoAway: c.GoAway, Id: c.ID, Kind: gossippb.CallKind(c.Kind), Method: []byte(c.Method),
 			Payload: c.Payload, Timeout: c.Timeout}
 		for i, b := range [][]byte{frame, wire.EncodeCall(c)} {
 			var want gossippb.Request

@@ -18,7 +18,7 @@ type sample struct {
 // samples returns frames that together set every field of every section.
 func samples() []sample {
 	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample(),
-		capsSample(), sentinelSample(), withheldSample(), fragmentSample()}
+		capsSample(), sentinelSample(), withheldSample(), fragmentSample(), stoppingSample()}
 }
 
 func helloSample() sample {
@@ -301,6 +301,16 @@ func withheldSample() sample {
 			{Key: "#af63dc4c8601ec8c", NodeId: 4, Seq: 5, KeySize: 2000},
 		}, Ping: &gossippb.Ping{Holds: &gossippb.Mark{NodeId: 1, Incarnation: 2, Seq: 4}, HoldsAfter: 3}},
 		frame: frame,
+	}
+}
+
+func stoppingSample() sample {
+	frame := wire.Frame{Ping: &wire.Ping{HopsBehind: 1, HopsToReady: 2, Stopping: true, Full: true}}
+	return sample{
+		name:    "ping of a full node that is stopping",
+		bytes:   encode(&frame),
+		message: &gossippb.Response{Ping: &gossippb.Ping{Behind: 1, HopsToReady: 2, Stopping: true, Full: true}},
+		frame:   frame,
 	}
 }
 

@@ -332,6 +332,12 @@ func decodePing(p []byte, v *Ping) error {
 			v.HopsBehind = r.v
 		case pingHoldsAfter:
 			v.HoldsAfter = r.v
+		case pingToReady:
+			v.HopsToReady = r.v
+		case pingStopping:
+			v.Stopping = r.v != 0
+		case pingFull:
+			v.Full = r.v != 0
 		case pingHolds:
 			if err := decodeMark(r.bytes(), &v.Holds); err != nil {
 				return err

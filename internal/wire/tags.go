@@ -43,6 +43,7 @@ const (
 	callMethod  = 3<<3 | typeBytes
 	callPayload = 4<<3 | typeBytes
 	callTimeout = 5<<3 | typeVarint
+	callGoAway  = 6<<3 | typeVarint
 
 	unpackedOrigins = 17<<3 | typeVarint // a single integer of origins, from an encoder that does not pack them
 	unpackedAdverts = 19<<3 | typeVarint
@@ -133,6 +134,9 @@ const (
 	pingBehind     = 8<<3 | typeVarint
 	pingHolds      = 9<<3 | typeBytes
 	pingHoldsAfter = 10<<3 | typeVarint
+	pingToReady    = 11<<3 | typeVarint
+	pingStopping   = 12<<3 | typeVarint
+	pingFull       = 13<<3 | typeVarint
 	pingWall       = 2<<3 | typeVarint
 
 	cursorNodeID      = 1<<3 | typeVarint

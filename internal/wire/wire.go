@@ -287,6 +287,9 @@ type (
 		Holds Mark
 		// HoldsAfter excludes the writes up to this sequence number from the confirmation in Holds.
 		HoldsAfter uint64
+
+		HopsToReady    uint64 // how far the sender is from a ready node; see gossippb.Ping.HopsToReady
+		Stopping, Full bool
 	}
 	Exchange struct { // the top-level fields of a request/response exchange
 		MaxSeq      int64

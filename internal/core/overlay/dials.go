@@ -188,6 +188,19 @@ func (o *Overlay) Dial(d Dial) bool {
 	return true
 }
 
+// DialAnother dials a random member that is not a peer, if there is one. The member frees a slot for the link.
+func (o *Overlay) DialAnother() {
+	if o.members.n == 0 {
+		return
+	}
+	for m := range o.members.from(o.rng.IntN(o.members.n)) {
+		if !m.IsLost && o.Linked(m.Node) == nil && !o.IsDialing(m.Addr) && o.mayJoin(m.Addr) {
+			o.Dial(m.dial(wire.Heal))
+			return
+		}
+	}
+}
+
 // DialNow starts a dial that the application has asked for, regardless of backoff and limits, unless the overlay is
 // stopped. No other dial follows from the response, because the driver decides how to go on.
 func (o *Overlay) DialNow(addr wire.Addr, why wire.Reason) {

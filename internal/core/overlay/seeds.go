@@ -65,6 +65,13 @@ func (o *Overlay) HasTriedSeeds() bool {
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isUnreachable(a, 1) })
 }
 
+// MissingSeeds returns the seeds that are not the advertised address of a live member or a linked peer. They include
+// load balancers, behind which there may be unknown nodes.
+func (o *Overlay) MissingSeeds() []wire.Addr {
+	advertised := o.advertised()
+	return slices.DeleteFunc(slices.Clone(o.seeds), func(a wire.Addr) bool { return advertised[a] })
+}
+
 // AreSeedsUnreachable reports whether every seed has failed to respond to its last two dials.
 func (o *Overlay) AreSeedsUnreachable() bool {
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !o.isUnreachable(a, 2) })

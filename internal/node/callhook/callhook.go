@@ -5,6 +5,7 @@ package callhook
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -14,6 +15,7 @@ var (
 	ErrUnsupported = errors.New("the peer does not support calls")
 	ErrNoService   = errors.New("the peer does not use calls")
 	ErrFull        = errors.New("the peer has reached its limit of call connections")
+	ErrStopping    = errors.New("the peer is stopping")
 )
 
 // MaxConns is the maximum number of call connections of a node in each direction.
@@ -49,6 +51,10 @@ type Node interface {
 	// Go runs f on a goroutine that Run waits for. It returns false, and does not run f, if the node has stopped.
 	Go(name string, f func()) bool
 
+	// AfterFunc is like time.AfterFunc, for the timeouts of a shutdown. It uses the node's clock only in a simulation,
+	// because a test's manual clock may never advance.
+	AfterFunc(d time.Duration, f func()) (stop func() bool)
+
 	// Gate lets a simulation order goroutines that became runnable together; see simhook.Scheduler. The arguments
 	// should differ between such goroutines. Outside a simulation, Gate does nothing.
 	Gate(what string, n uint64, request []byte)
@@ -62,8 +68,12 @@ type Service interface {
 	// Serve handles an incoming connection until it closes. The node then closes c.Link.
 	Serve(c *Conn)
 
-	// Stop is called when the node stops. It must end all calls, and must not block. The node then closes its
-	// Transport, and with it every link.
+	// Drain refuses new requests from now on. It returns a channel that is closed once the calls in progress, in both
+	// directions, have finished. It must not block.
+	Drain() <-chan struct{}
+
+	// Stop is called when the node stops. It must end the node's own calls and cancel its handlers, and must not block.
+	// The node closes its Transport, and with it every link, once Serve has returned for all connections.
 	Stop()
 }
 

@@ -44,7 +44,8 @@ func (g *Group) Done(name string) {
 }
 
 // Wait blocks until all goroutines have finished or the given channel is closed. It returns the names of the
-// goroutines that are still running, or "" if all have finished. Add must not be called during Wait.
+// goroutines that are still running, or "" if all have finished. During Wait, Add may only be called
+// while another goroutine of the group is running.
 func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	idle := make(chan struct{})
 	g.mu.Lock()

@@ -30,13 +30,13 @@ func Step(h uint64, node int, epoch int64, now core.Now, in *core.Input, raw []b
 }
 
 func mixInput(h uint64, in *core.Input) uint64 {
-	h = mix(h, pack(in.Kind, in.Reason)|flags(in.More)<<16|uint64(in.Others)<<8, pack(in.Link, in.Dial), in.Incarnation)
+	h = mix(h, pack(in.Kind, in.Reason)|flags(in.More, in.IsPartial)<<16|uint64(in.Others)<<8, pack(in.Link, in.Dial), in.Incarnation)
 	for _, a := range in.Addrs {
 		h = mixAddr(h, a)
 	}
 	if c := in.Command; c != nil {
 		h = mix(h, uint64(c.Op), c.Node, uint64(c.TTL), uint64(c.Stamp.Wall), uint64(c.Stamp.Logical), uint64(c.Age), uint64(c.At),
-			uint64(c.Replicas), uint64(c.Resolvers), flags(c.Unseen, c.Restored, c.BeforeStart, c.Promised))
+			uint64(c.Replicas), uint64(c.Resolvers), flags(c.Unseen, c.Restored, c.BeforeStart, c.Promised, c.Stays))
 		h = simnet.MixBytes(simnet.MixBytes(h, c.Key), c.Value)
 	}
 	return h
@@ -64,7 +64,7 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 		h = simnet.MixBytes(simnet.MixBytes(mixAddr(h, e.Addr), e.Text), e.Cluster) // Text is a key or a cluster ID, not a message
 	}
 	for _, r := range o.Replies {
-		h = mix(h, pack(r.Err, r.Peers))
+		h = mix(h, pack(r.Err, r.Peers)|flags(r.Unconfirmed)<<16)
 	}
 	if o.Owner != (wire.Addr{}) {
 		h = mixAddr(h, o.Owner)

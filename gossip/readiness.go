@@ -1,0 +1,146 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// CheckReady returns nil if the node holds everything that the cluster held when the node joined, so that the node
+// that it replaces may stop. It is the recommended readiness probe. It never blocks.
+//
+// Unlike [Status.CaughtUp], the check does not pass merely because no other node has answered for some time, nor
+// while the node is missing entries that exceed its size limits. A node becomes ready by catching up from a ready
+// node. The first nodes of a cluster become ready once every seed is the advertised address of one of them, or after
+// [Gossip.Bootstrap]. A node without resolvers has no cluster to join, and is ready immediately.
+//
+// A ready node stays ready until it drains or stops, even if it is later partitioned, full or behind. Those conditions
+// can affect all nodes together, and must not take them all out of service; see [Status] to monitor them.
+//
+// The error wraps [ErrNotReady], and says what the node is waiting for. It also wraps [ErrLimit] if the node has no
+// room for the cluster's entries, [ErrTooLarge] if some exceed its size limits, or [ErrStopped] if the node has left
+// or stopped.
+func (g *Gossip) CheckReady() error {
+	var why error
+	switch {
+	case isClosed(g.stopped) || g.commands.left.Load():
+		why = ErrStopped
+	case g.draining.Load():
+		why = errors.New("it is draining")
+	case isClosed(g.ready):
+		return nil
+	default:
+		why = g.whyNotReady()
+	}
+	return fmt.Errorf("%w: %w", ErrNotReady, why)
+}
+
+// whyNotReady explains why the node has not become ready yet.
+func (g *Gossip) whyNotReady() error {
+	const ifNew = "if the cluster is new, bootstrap one of its nodes"
+	s, status, limits := g.snapshot.Load(), g.Status(), &g.cfg.Limits
+	switch {
+	case s.incarnation == 0 && s.storeError != nil:
+		return fmt.Errorf("it cannot write to its Store: %v", s.storeError)
+	case s.incarnation == 0:
+		return errors.New("it is starting")
+	case status.Incomplete:
+		return fmt.Errorf("%w: it has no room for all of the cluster's entries; raise Limits.Bytes (%d) or Limits.Infos (%d)",
+			ErrLimit, limits.Bytes, limits.Infos)
+	case status.Withheld > 0:
+		return fmt.Errorf("%w: it is missing %d entries that exceed its size limits or those of its peers; "+
+			"raise Limits.Value (%d) or Limits.Key (%d)", ErrTooLarge, status.Withheld, limits.Value, limits.Key)
+	case !s.hasLink() && len(s.attempts) > 0:
+		return fmt.Errorf("no seed has answered (%s); %s", summarize(s.attempts, Attempt.String), ifNew)
+	case !s.hasLink() && len(s.missingSeeds) == 0:
+		return fmt.Errorf("its seeds list no other node; %s", ifNew)
+	case s.caughtUp && len(s.missingSeeds) > 0:
+		return fmt.Errorf("no ready node has answered, and some seeds are not the address of a member (%s); %s",
+			summarize(s.missingSeeds, func(a wire.Addr) string { return a.Address }), ifNew)
+	case s.caughtUp && s.hasPartialSeeds:
+		return fmt.Errorf("no ready node has answered, and a resolver is failing or lists no node; %s", ifNew)
+	case status.Lag.Writes > 0:
+		return fmt.Errorf("it is catching up, and is missing at least %d writes", status.Lag.Writes)
+	}
+	return errors.New("it is catching up")
+}
+
+// summarize formats the first three elements of all, and counts the others.
+func summarize[T any](all []T, format func(T) string) string {
+	const most = 3
+	var texts []string
+	for _, v := range all[:min(len(all), most)] {
+		texts = append(texts, format(v))
+	}
+	if len(all) > most {
+		texts = append(texts, fmt.Sprint("and ", len(all)-most, " more"))
+	}
+	return strings.Join(texts, "; ")
+}
+
+// slowReadiness is how long WaitReady waits before it logs the reason.
+const slowReadiness = 10 * time.Second
+
+// WaitReady blocks until the node has become ready (see [Gossip.CheckReady]), and callbacks have been called for the
+// entries that it received. It does not wait for the node to stop draining. If the wait takes more than ten seconds,
+// the node logs a warning with the reason.
+//
+// WaitReady also waits for the node to start. It deadlocks if it is called from a callback, or while holding a lock
+// that a callback needs. If ctx is done first, the error wraps context.Cause(ctx) and the error of CheckReady. It
+// wraps [ErrStopped] if the node stops or has stopped.
+func (g *Gossip) WaitReady(ctx context.Context) error {
+	if !isClosed(g.ready) {
+		c := &command{Command: core.Command{Op: core.OpCatchUp}, reply: make(chan response, 1)}
+		_ = g.enqueue(c) // prompts the core to check now; if this fails, the core checks later anyway
+		defer g.cfg.Clock.AfterFunc(slowReadiness, func() {
+			g.report(logEvent{level: slog.LevelWarn, text: "node is not ready yet", err: g.whyNotReady()})
+		}).Stop()
+	}
+	err := g.waitUntil(ctx, g.ready, "the node is ready")
+	switch {
+	case err == nil:
+		return g.Sync(ctx)
+	case errors.Is(err, ErrStopped):
+		return err
+	}
+	return fmt.Errorf("%w: %w: %w", err, ErrNotReady, g.whyNotReady())
+}
+
+// Bootstrap declares that the cluster is new, so that this node becomes ready although some of its seeds do not
+// answer. The other nodes then become ready by joining it. If the node does reach a ready node, it catches up as usual.
+//
+// Call Bootstrap on one node, as an explicit step by an operator: when the cluster is created, or after all of its
+// nodes were lost. Do not call it at every start or after a timeout. A replacement for that node would then pass
+// [Gossip.CheckReady] alone and empty whenever its network is late, and a rolling update would lose all data.
+//
+// Bootstrap may be called before Run, never blocks, and has no effect on later runs. The error wraps [ErrStopped] if
+// the node has stopped, or [ErrLimit] if the command queue is full.
+func (g *Gossip) Bootstrap() error {
+	if err := g.enqueue(&command{Command: core.Command{Op: core.OpBootstrap}}); err != nil {
+		return fmt.Errorf("bootstrap: %w", err)
+	}
+	return nil
+}
+
+// checkReady closes Gossip.ready once the node is ready. Until then, it publishes what whyNotReady needs from the core.
+func (j *joining) checkReady() {
+	if j.isReady {
+		return
+	}
+	if j.isReady = j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && j.core.Withheld() == 0; j.isReady {
+		close(j.g.ready)
+		return
+	}
+	missing, isPartial := j.core.MissingSeeds()
+	if !slices.Equal(missing, j.state.missingSeeds) || isPartial != j.state.hasPartialSeeds {
+		j.state.missingSeeds, j.state.hasPartialSeeds = missing, isPartial
+		j.publishStatus()
+	}
+}

@@ -1,0 +1,101 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// Shutdown stops the node without losing writes or leaving calls in doubt. It works in these steps:
+//
+//  1. It announces that the node is draining; see [Gossip.SetDraining].
+//  2. It refuses new calls as safe to repeat, and waits for the running handlers and for their responses to be sent.
+//     Handlers may still write and make calls. It then waits for the node's own calls in progress.
+//  3. It publishes the final counts, deletes the ephemeral entries and leaves the cluster. Later writes fail.
+//  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary.
+//  5. It makes [Gossip.Run] return, and waits for that.
+//
+// The error wraps [ErrTooFewPeers] if other members remain but none has confirmed the writes, which may therefore be
+// lost. That includes a node that has never reached its seeds or has lost all contact with the other members, because
+// it cannot know whether they still run. The node has stopped nevertheless. It is not an error to be the last node to
+// leave, or to stop together with all others.
+//
+// If ctx is done first, the error wraps context.Cause(ctx), and the caller must still stop the node by canceling the
+// context of Run. The error wraps [ErrStopped] if the node had already stopped. Shutdown waits for the node to start.
+// It must not be called from a handler, a callback or a plugin, because it waits for those to return.
+func (g *Gossip) Shutdown(ctx context.Context) error {
+	if err := g.shutDown(ctx, false); err != nil {
+		return fmt.Errorf("shut down: %w", err)
+	}
+	return nil
+}
+
+// Stop is like [Gossip.Shutdown], but the node does not leave. It suits a restart under the same ID that must not
+// change the member lists, for example because they determine a hash ring. The other members list the node as draining
+// and then as suspect, and as failed unless it is back within about five seconds.
+func (g *Gossip) Stop(ctx context.Context) error {
+	if err := g.shutDown(ctx, true); err != nil {
+		return fmt.Errorf("stop: %w", err)
+	}
+	return nil
+}
+
+// errUnconfirmed is the error of a shutdown that found no member to hand its writes to.
+var errUnconfirmed = fmt.Errorf("%w: no member that stays has confirmed this node's last writes", ErrTooFewPeers)
+
+func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
+	// A full command queue must not keep the node from stopping. Once the queue has emptied, the announcement fits.
+	if err := g.SetDraining(true); errors.Is(err, ErrLimit) {
+		g.request(ctx, core.OpSync, untilProcessed)
+		_ = g.SetDraining(true) // without the announcement, callers still get errors that are safe to repeat
+	}
+	if err := g.waitUntil(ctx, g.callPort.drain(), "the calls in progress have finished"); err != nil {
+		return err
+	}
+	r := g.leave(ctx, stays)
+	if r.err != nil {
+		return fmt.Errorf("hand over the writes: %w", r.err)
+	}
+	g.inbox.put(message{kind: inStop})
+	var err error
+	if r.unconfirmed {
+		err = errUnconfirmed
+	}
+	select {
+	case <-g.done:
+	case <-ctx.Done():
+		err = errors.Join(err, fmt.Errorf("wait until the node has stopped: %w", context.Cause(ctx)))
+	}
+	return err
+}
+
+// Leave removes this node from the cluster, by deleting its descriptor and notifying its peers. It also hands the
+// node's writes to a member that stays. It blocks until the peers have confirmed, or ctx is done, and returns the
+// number of peers that confirmed. Afterward the node can no longer write, but it keeps running and serving reads until
+// the context passed to Run is done. If the node has already left or has no ID, Leave returns 0 and nil.
+//
+// Most programs use [Gossip.Shutdown], which also drains calls, and returns an error if no member has taken over the
+// writes. Leave only logs a warning in that case.
+//
+// Leave also waits for the node to start. It must not be called while holding a lock that a callback needs.
+//
+// The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves, or [ErrStopped] if the node
+// has stopped.
+func (g *Gossip) Leave(ctx context.Context) (peers int, err error) {
+	r := g.leave(ctx, false)
+	if r.err != nil {
+		return 0, fmt.Errorf("leave: %w", r.err)
+	}
+	return r.peers, nil
+}
+
+// leave runs core.OpLeave. If stays is true, the node keeps its descriptor.
+func (g *Gossip) leave(ctx context.Context, stays bool) response {
+	c := &command{Command: core.Command{Op: core.OpLeave, Stays: stays}, reply: make(chan response, 1)}
+	if err := g.enqueue(c); err != nil {
+		return response{err: err}
+	}
+	return g.awaitReply(ctx, c)
+}

@@ -1,0 +1,355 @@
+package networktest
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/counter"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+// A deployment is a set of pods on a simulated network, which grapevine.Start runs with its defaults. Each pod has a
+// new name and address. Its seeds are a headless service that lists all pods that exist, ready or not.
+type deployment struct {
+	*wires
+	t    *testing.T
+	rate int         // line rate of the pods that start from now on
+	with []podOption // applied to those pods
+	rng  *rand.Rand  // only for the test's goroutine
+	wg   sync.WaitGroup
+
+	lock sync.Mutex
+	pods []*pod // the pods that exist
+	byID map[int]*pod
+}
+
+type pod struct {
+	*grapevine.Node
+	m    *machine
+	name string
+	zone string
+	log  lines
+
+	offlineUntil time.Time // until then, connections from and to the pod are refused
+	isDialOnly   bool
+}
+
+// A podOption changes a pod before it starts.
+type podOption func(*pod, *grapevine.Config)
+
+func waitReady(_ *pod, c *grapevine.Config) { c.WaitReady = true }
+
+func dialOnlyPod(p *pod, c *grapevine.Config) { p.isDialOnly, c.DialOnly = true, true }
+
+func podZone(z string) podOption { return func(p *pod, c *grapevine.Config) { p.zone, c.Zone = z, z } }
+
+func podName(name string) podOption {
+	return func(p *pod, c *grapevine.Config) { p.name, c.Name = name, name }
+}
+
+func podSeeds(r ...resolver.Resolver) podOption {
+	return func(_ *pod, c *grapevine.Config) { c.Resolvers = r }
+}
+
+func podSetup(f func(*grapevine.Node) error) podOption {
+	return func(_ *pod, c *grapevine.Config) { c.Setup = f }
+}
+
+// lateSidecar makes a pod's network refuse connections for its first moments.
+func lateSidecar(d time.Duration) podOption {
+	return func(p *pod, _ *grapevine.Config) { p.offlineUntil = time.Now().Add(d) }
+}
+
+func podLimits(l gossip.Limits) podOption {
+	return func(_ *pod, c *grapevine.Config) {
+		configure := c.Configure
+		c.Configure = func(c *gossip.Config) { configure(c); c.Limits = l }
+	}
+}
+
+// deploy runs f in virtual time, and then stops all pods.
+func deploy(t *testing.T, f func(t *testing.T, d *deployment)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := &wires{machines: map[string]*machine{}, streams: map[*stream]bool{}}
+		d := &deployment{wires: w, t: t, rng: rand.New(rand.NewPCG(1, 2)), byID: map[int]*pod{}}
+		w.noDials = func(_, to *machine) bool { return d.at(to).isDialOnly }
+		defer func() {
+			d.kill(d.running()...)
+			d.wg.Wait()
+			time.Sleep(time.Minute)
+		}()
+		f(t, d)
+	})
+}
+
+// at returns the pod on a machine.
+func (d *deployment) at(m *machine) *pod {
+	d.lock.Lock()
+	defer d.lock.Unlock()
+	return d.byID[m.id]
+}
+
+func (d *deployment) running() []*pod {
+	d.lock.Lock()
+	defer d.lock.Unlock()
+	return slices.Clone(d.pods)
+}
+
+func (d *deployment) service(context.Context) (all []transport.Addr, _ error) {
+	for _, p := range d.running() {
+		if !p.isDialOnly {
+			all = append(all, address(p.m.id))
+		}
+	}
+	return all, nil
+}
+
+// create makes a pod, and returns the function that starts its program. The n-th pod has the address address(n).
+func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) error) {
+	p := new(pod)
+	d.lock.Lock()
+	id := len(d.byID) + 1
+	d.byID[id] = p
+	d.lock.Unlock()
+	p.name = fmt.Sprint("web-", id)
+	cfg := grapevine.Config{Cluster: "prod", Name: p.name, Resolvers: []resolver.Resolver{resolver.Func(d.service)},
+		Logger: slog.New(slog.NewTextHandler(&p.log, nil)), Configure: func(c *gossip.Config) { c.Seed = uint64(id) }}
+	for _, o := range slices.Concat(d.with, opts) {
+		o(p, &cfg)
+	}
+	p.m = d.plug(id, address(id).String(), d.rate)
+	d.lock.Lock()
+	d.pods = append(d.pods, p)
+	d.lock.Unlock()
+	return p, func(ctx context.Context) (err error) {
+		cfg.Transport, err = streamtransport.Listen("", &streamtransport.Options{
+			Listener: p.m, Advertise: address(id),
+			Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) { return d.connect(ctx, p, to.String()) },
+		})
+		if err == nil {
+			p.Node, err = grapevine.Start(ctx, cfg)
+		}
+		if err != nil {
+			d.remove(p)
+		}
+		return err
+	}
+}
+
+func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.Conn, error) {
+	d.mu.Lock()
+	to := d.machines[addr]
+	d.mu.Unlock()
+	if now := time.Now(); now.Before(from.offlineUntil) || to != nil && now.Before(d.at(to).offlineUntil) {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	}
+	return d.dial(ctx, from.m, addr)
+}
+
+// try starts a pod, and gives up after the given time.
+func (d *deployment) try(limit time.Duration, opts ...podOption) (*pod, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	p, start := d.create(opts...)
+	return p, start(ctx)
+}
+
+func (d *deployment) start(opts ...podOption) *pod {
+	d.t.Helper()
+	p, err := d.try(2*time.Minute, opts...)
+	must(d.t, err)
+	return p
+}
+
+// grow starts n pods, 20 ms apart, and waits until the cluster is stable.
+func (d *deployment) grow(n int, opts ...podOption) []*pod {
+	d.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	all := make([]*pod, n)
+	var wg sync.WaitGroup
+	for i := range all {
+		p, start := d.create(opts...)
+		all[i] = p
+		wg.Go(func() {
+			if err := start(ctx); err != nil {
+				d.t.Error(err)
+			}
+		})
+		time.Sleep(20 * time.Millisecond)
+	}
+	if wg.Wait(); d.t.Failed() {
+		d.t.FailNow()
+	}
+	time.Sleep(15 * time.Second)
+	return all
+}
+
+// remove takes pods out of the service.
+func (d *deployment) remove(all ...*pod) {
+	d.lock.Lock()
+	defer d.lock.Unlock()
+	d.pods = slices.DeleteFunc(d.pods, func(p *pod) bool { return slices.Contains(all, p) })
+}
+
+// shutDown shuts a pod down and deletes it. Its address then stops responding.
+func (d *deployment) shutDown(p *pod) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	defer d.delete(p)
+	return p.Shutdown(ctx)
+}
+
+// close is like shutDown, but calls Close.
+func (d *deployment) close(p *pod) error {
+	defer d.delete(p)
+	return p.Close()
+}
+
+// delete removes a pod whose program has ended. Data that it has sent is still delivered.
+func (d *deployment) delete(p *pod) {
+	d.remove(p)
+	d.change(func() { delete(d.machines, p.m.addr) })
+}
+
+// kill powers the machines of pods off.
+func (d *deployment) kill(all ...*pod) {
+	d.change(func() {
+		for _, p := range all {
+			p.m.off = true
+		}
+	})
+	eachPod(all, func(_ int, p *pod) {
+		if p.Node != nil {
+			_ = p.Close()
+		}
+	})
+	d.remove(all...)
+}
+
+// isolate cuts the given pods off from all others, until the next call.
+func (d *deployment) isolate(all ...*pod) {
+	isInside := func(m *machine) bool { return slices.ContainsFunc(all, func(p *pod) bool { return p.m == m }) }
+	d.change(func() { d.cut = func(from, to *machine) bool { return isInside(from) != isInside(to) } })
+}
+
+// eachPod calls f for all pods concurrently.
+func eachPod(all []*pod, f func(int, *pod)) {
+	var wg sync.WaitGroup
+	for i, p := range all {
+		wg.Go(func() { f(i, p) })
+	}
+	wg.Wait()
+}
+
+// A census counts occurrences of strings. It is safe for concurrent use.
+type census struct {
+	mu sync.Mutex
+	n  map[string]int
+}
+
+func (c *census) add(what string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.n == nil {
+		c.n = map[string]int{}
+	}
+	c.n[what]++
+}
+
+func (c *census) get(what string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.n[what]
+}
+
+// others returns the number of occurrences of all strings but the given ones.
+func (c *census) others(except ...string) (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for what, count := range c.n {
+		if !slices.Contains(except, what) {
+			n += count
+		}
+	}
+	return n
+}
+
+func (c *census) String() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return fmt.Sprint(c.n)
+}
+
+// memberEvents counts the membership events that p sees from now on, by kind.
+func (d *deployment) memberEvents(p *pod) *census {
+	seen, events := new(census), p.WatchMembers(context.Background())
+	d.wg.Go(func() {
+		for e := range events {
+			if !e.Replay {
+				seen.add(e.Kind.String())
+			}
+		}
+	})
+	return seen
+}
+
+// subscribe counts the payloads that p receives on a topic from now on, and the gaps under "gap".
+func (d *deployment) subscribe(p *pod, topic string) *census {
+	got := new(census)
+	all, err := p.Subscribe(context.Background(), topic, nil)
+	must(d.t, err)
+	d.wg.Go(func() {
+		for e := range all {
+			v, err := e.Value()
+			if err != nil {
+				v = []byte("gap")
+			}
+			got.add(string(v))
+		}
+	})
+	return got
+}
+
+func (p *pod) count(prefix string) (n int) {
+	for range p.Infos(prefix) {
+		n++
+	}
+	return n
+}
+
+// fill writes n keys with values of size bytes.
+func (p *pod) fill(prefix string, n, size int) error {
+	return (&server{Gossip: p.Gossip}).fill(prefix, n, size, 0)
+}
+
+// jobs returns the counter that the tests use.
+func (p *pod) jobs() *counter.Counter {
+	c, _ := counter.New(p.Gossip, "jobs") // the name is valid
+	return c
+}
+
+// member returns what the member list of p says about another pod.
+func (p *pod) member(other *pod) (members.Member, bool) {
+	for _, m := range p.Members() {
+		if m.NodeID == other.GetNodeID() {
+			return m, true
+		}
+	}
+	return members.Member{}, false
+}

@@ -1,0 +1,278 @@
+package networktest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// wantNotReady checks that err wraps gossip.ErrNotReady and contains the given text.
+func wantNotReady(t *testing.T, err error, text string) {
+	t.Helper()
+	if !errors.Is(err, gossip.ErrNotReady) || !strings.Contains(err.Error(), text) {
+		t.Errorf("error = %v, want ErrNotReady with %q", err, text)
+	}
+}
+
+// rowsAnywhere returns the number of distinct keys under "row:" on the running pods.
+func (d *deployment) rowsAnywhere() int {
+	keys := map[string]bool{}
+	for _, p := range d.running() {
+		for key := range p.Infos("row:") {
+			keys[key] = true
+		}
+	}
+	return len(keys)
+}
+
+// A pod that cannot hold the data must stall the update, and say why.
+func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
+	for _, tt := range []struct {
+		setting      string
+		limits       gossip.Limits
+		want         error
+		wantCaughtUp bool
+	}{
+		{"Limits.Bytes", gossip.Limits{Bytes: 1 << 20}, gossip.ErrLimit, false},
+		{"Limits.Infos", gossip.Limits{Infos: 100}, gossip.ErrLimit, false},
+		{"Limits.Value", gossip.Limits{Value: 8 << 10}, gossip.ErrTooLarge, true},
+	} {
+		t.Run(tt.setting, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				old := d.grow(3)
+				must(t, old[0].fill("row:", 200, 10_000))
+				time.Sleep(5 * time.Second)
+				_, err := d.try(30*time.Second, waitReady, podLimits(tt.limits))
+				if wantNotReady(t, err, tt.setting); !errors.Is(err, tt.want) {
+					t.Errorf("Start returns %v, want %v", err, tt.want)
+				}
+
+				small := d.start(podLimits(tt.limits))
+				time.Sleep(30 * time.Second)
+				wantNotReady(t, small.CheckReady(), tt.setting)
+				if got := small.Status().CaughtUp; got != tt.wantCaughtUp {
+					t.Errorf("CaughtUp = %t, want %t", got, tt.wantCaughtUp)
+				}
+				for _, p := range old {
+					must(t, p.CheckReady())
+				}
+
+				for key := range old[0].Infos("row:") {
+					must(t, old[0].DeleteInfo(key))
+				}
+				within(t, 2*time.Minute, "ready once the data fits", small.CheckReady)
+			})
+		})
+	}
+}
+
+// The cluster is full, or holds more than fits on any node because both sides of a partition were filled.
+func TestRollingUpdateRaisesTheLimitOfAFullCluster(t *testing.T) {
+	for _, tt := range []struct{ pods, sides int }{{3, 1}, {3, 2}, {16, 2}, {16, 4}} {
+		t.Run(fmt.Sprintf("%d pods filled on %d sides", tt.pods, tt.sides), func(t *testing.T) {
+			if testing.Short() && tt.pods > 3 {
+				t.Skip("too slow for a short run")
+			}
+			deploy(t, func(t *testing.T, d *deployment) {
+				old := d.grow(tt.pods, podLimits(gossip.Limits{Bytes: 1 << 20}))
+				d.change(func() { d.cut = func(from, to *machine) bool { return from.id%tt.sides != to.id%tt.sides } })
+				time.Sleep(30 * time.Second)
+				for side, p := range old[:tt.sides] {
+					if err := p.fill(fmt.Sprint("row:", side, ":"), 200, 10_000); !errors.Is(err, gossip.ErrLimit) {
+						t.Fatalf("filling returns %v, want ErrLimit", err)
+					}
+				}
+				time.Sleep(5 * time.Second)
+				d.isolate()
+				time.Sleep(time.Minute)
+				rows := d.rowsAnywhere()
+				for i, p := range old {
+					must(t, p.CheckReady())
+					began := time.Now()
+					fresh := d.start(waitReady, podLimits(gossip.Limits{Bytes: 8 << 20}))
+					t.Logf("pod %d is ready after %v", i, time.Since(began))
+					if got := fresh.count("row:"); got != rows {
+						t.Errorf("pod %d is ready with %d of %d rows", i, got, rows)
+					}
+					must(t, d.shutDown(p))
+				}
+				if got := d.rowsAnywhere(); got != rows {
+					t.Errorf("%d of %d rows are left", got, rows)
+				}
+			})
+		})
+	}
+}
+
+// A new pod has no network for its first seconds, because its sidecar is not ready.
+func TestDeployWhileSidecarsStartLate(t *testing.T) {
+	for _, tt := range []struct {
+		pods int
+		late time.Duration
+	}{{1, 3 * time.Second}, {3, 10 * time.Second}} {
+		t.Run(fmt.Sprint(tt.pods, " pods"), func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				d.with = []podOption{waitReady}
+				old := d.grow(tt.pods)
+				must(t, old[0].fill("row:", 100, 10))
+				time.Sleep(time.Second)
+				for _, p := range old {
+					if got := d.start(lateSidecar(tt.late)).count("row:"); got != 100 {
+						t.Errorf("a pod is ready with %d of 100 rows", got)
+					}
+					must(t, d.close(p))
+				}
+			})
+		})
+	}
+}
+
+// A job that announces something and ends has either done so, or gets an error.
+func TestJobWithALateSidecar(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		got := d.subscribe(d.grow(3)[0], "flush")
+		alone := d.start(lateSidecar(time.Minute))
+		if log := alone.log.String(); !strings.Contains(log, `level=WARN msg="node started alone`) {
+			t.Errorf("a pod whose seeds did not answer logs:\n%s", log)
+		}
+		must(t, alone.Publish(t.Context(), "flush", []byte("lost"), nil))
+		if err := d.shutDown(alone); !errors.Is(err, gossip.ErrTooFewPeers) {
+			t.Errorf("Shutdown of a pod that never joined returns %v, want ErrTooFewPeers", err)
+		}
+
+		job := d.start(lateSidecar(3*time.Second), waitReady)
+		must(t, job.Publish(t.Context(), "flush", []byte("all"), nil))
+		must(t, d.shutDown(job))
+		if time.Sleep(time.Second); got.get("all") != 1 {
+			t.Errorf("the subscriber got %v, want the job's event", got)
+		}
+	})
+}
+
+// New pods that reach only each other conclude that they have caught up, but they must not become ready.
+func TestIsolatedPodsAreNotReady(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.rate = 8 * mbit
+		old := d.grow(3)
+		must(t, old[0].fill("row:", 800, 10_000))
+		time.Sleep(30 * time.Second)
+		d.isolate(old...)
+		fresh := d.grow(8)
+		time.Sleep(2 * time.Minute)
+		for _, p := range fresh {
+			if wantNotReady(t, p.CheckReady(), old[0].m.addr); !p.Status().CaughtUp {
+				t.Error("the pod has not caught up with the other new pods")
+			}
+		}
+		d.isolate()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		eachPod(fresh, func(_ int, p *pod) {
+			if err := p.WaitReady(ctx); err != nil || p.count("row:") != 800 {
+				t.Errorf("after the partition, WaitReady returns %v with %d of 800 rows", err, p.count("row:"))
+			}
+		})
+	})
+}
+
+// In an ordered rollout with a shared list of seeds, the second pod starts only once the first is ready.
+func TestFirstNodeNeedsBootstrap(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.with = []podOption{podSeeds(seeds(1, 2, 3, 200)...)}
+		first := d.start()
+		time.Sleep(5 * time.Minute)
+		wantNotReady(t, first.CheckReady(), "bootstrap")
+		must(t, first.Bootstrap())
+		within(t, 5*time.Second, "ready", first.CheckReady)
+		must(t, first.fill("row:", 10, 10))
+		second := d.start(waitReady)
+
+		must(t, d.shutDown(first))
+		_, err := d.try(5*time.Minute, podName(first.name), waitReady, lateSidecar(time.Hour))
+		wantNotReady(t, err, "no seed has answered")
+
+		// Bootstrap does not let a node skip the data of a cluster that it can reach.
+		d.rate = 8 * mbit
+		must(t, second.fill("row:", 800, 10_000))
+		if got := d.start(waitReady, podSetup((*grapevine.Node).Bootstrap)).count("row:"); got != 800 {
+			t.Errorf("a bootstrapped pod is ready with %d of 800 rows", got)
+		}
+	})
+}
+
+// Only a list of seeds that names every node, and no other, proves that a cluster is new.
+func TestNewClusterBecomesReady(t *testing.T) {
+	returns := func(addrs []transport.Addr, err error) []resolver.Resolver {
+		return []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) { return addrs, err })}
+	}
+	for _, tt := range []struct {
+		name  string
+		pods  int
+		seeds []resolver.Resolver
+		want  bool
+	}{
+		{"the only seed", 1, seeds(1), true},
+		{"all seeds", 3, seeds(1, 2, 3), true},
+		{"all seeds and more pods", 12, seeds(1, 2, 3), true},
+		{"a seed is missing", 12, seeds(1, 2, 200), false},
+		{"empty list", 1, returns(nil, nil), false},
+		{"misspelled name", 1, returns(nil, &net.DNSError{Name: "web", IsNotFound: true}), false},
+		{"one resolver fails", 3, append(seeds(1, 2, 3), returns(nil, errors.New("timeout"))...), false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				for range tt.pods {
+					p := d.start(podSeeds(tt.seeds...))
+					// Constant writes keep the digests from agreeing, and suppress heartbeats.
+					defer every(50*time.Millisecond, func() { _ = p.AddInfo(p.name, []byte(time.Now().String()), 0) })()
+				}
+				allReady := func() (err error) {
+					for _, p := range d.running() {
+						err = errors.Join(err, p.CheckReady())
+					}
+					return err
+				}
+				if !tt.want {
+					time.Sleep(20 * time.Second)
+					for _, p := range d.running() {
+						wantNotReady(t, p.CheckReady(), "bootstrap")
+					}
+					must(t, d.running()[0].Bootstrap())
+				}
+				within(t, 15*time.Second, "ready", allReady)
+			})
+		})
+	}
+}
+
+func TestWholeClusterStartsTogether(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		const n = 30
+		var starts []func(context.Context) error
+		for i := range n {
+			_, start := d.create(waitReady, podZone(fmt.Sprint("z", i%3)))
+			starts = append(starts, start)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		began := time.Now()
+		eachPod(d.running(), func(i int, p *pod) {
+			time.Sleep(time.Duration(i) * 7 * time.Millisecond)
+			if err := starts[i](ctx); err != nil {
+				t.Error(err)
+			} else if got := len(p.Members()); got != n {
+				t.Errorf("a pod is ready with %d of %d members", got, n)
+			}
+		})
+		t.Log("all pods are ready after", time.Since(began))
+	})
+}

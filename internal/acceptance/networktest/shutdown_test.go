@@ -1,0 +1,352 @@
+package networktest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+)
+
+// endings are the two ways to end a pod for good.
+var endings = map[string]func(*deployment, *pod) error{"Shutdown": (*deployment).shutDown, "Close": (*deployment).close}
+
+var work = calls.NewMethod("work", gossip.Bytes(), gossip.Bytes(), nil)
+
+// serve registers a handler for work that takes the given time and then counts the job.
+func serve(takes time.Duration) podOption {
+	return podSetup(func(n *grapevine.Node) error {
+		return work.Handle(n, func(ctx context.Context, _ calls.Caller, _ []byte) ([]byte, error) {
+			err := sleep(ctx, takes)
+			if err == nil {
+				(&pod{Node: n}).jobs().Add(1)
+			}
+			return nil, err
+		})
+	})
+}
+
+// outcome classifies the result of a call.
+func outcome(err error) string {
+	switch {
+	case err == nil:
+		return "ok"
+	case errors.Is(err, calls.ErrNoHandler) || calls.MayHaveRun(err):
+		return err.Error()
+	}
+	return "safe to repeat"
+}
+
+// load starts f once per period without waiting for earlier calls, until stop is called.
+func load(period time.Duration, f func(n int)) (stop func()) {
+	var wg sync.WaitGroup
+	n := 0
+	end := every(period, func() {
+		n++
+		wg.Add(1)
+		go func(n int) { defer wg.Done(); f(n) }(n)
+	})
+	return func() { end(); wg.Wait() }
+}
+
+// In a scale-down, most peers of a pod are stopping too.
+func TestManyPodsStopTogether(t *testing.T) {
+	layouts := map[string]func(d *deployment) (stay, going []*pod){
+		"40 to 3": func(d *deployment) (stay, going []*pod) {
+			all := d.grow(40)
+			d.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+			return all[:3], all[3:]
+		},
+		"two of three zones": func(d *deployment) (stay, going []*pod) {
+			return d.grow(8, podZone("a")), append(d.grow(8, podZone("b")), d.grow(8, podZone("c"))...)
+		},
+		"dial-only pods and their hubs": func(d *deployment) (stay, going []*pod) {
+			hubs := d.grow(8)
+			return hubs[:1], append(hubs[1:], d.grow(8, dialOnlyPod)...)
+		},
+	}
+	for layout, arrange := range layouts {
+		for how, end := range endings {
+			for _, spread := range []time.Duration{0, 20 * time.Millisecond, 100 * time.Millisecond} {
+				if testing.Short() && (spread != 20*time.Millisecond || layout != "two of three zones") {
+					continue
+				}
+				t.Run(fmt.Sprint(layout, "/", how, "/", spread), func(t *testing.T) {
+					deploy(t, func(t *testing.T, d *deployment) {
+						stay, going := arrange(d)
+						stopTogether(t, d, stay[0], going, spread, end)
+					})
+				})
+			}
+		}
+	}
+}
+
+func stopTogether(t *testing.T, d *deployment, stays *pod, going []*pod, spread time.Duration, end func(*deployment, *pod) error) {
+	got := d.subscribe(stays, "audit")
+	var delays []time.Duration
+	for _, p := range going {
+		must(t, p.Put(t.Context(), "worker:"+p.name, nil, &gossip.WriteOptions{Ephemeral: true}))
+		must(t, p.Publish(t.Context(), "audit", []byte("began"), nil))
+		p.jobs().Add(1)
+		delays = append(delays, time.Duration(d.rng.Int64N(int64(spread)+1)))
+	}
+	time.Sleep(time.Second)
+	seen := d.memberEvents(stays)
+	eachPod(going, func(i int, p *pod) {
+		time.Sleep(delays[i])
+		p.jobs().Add(1)
+		if err := errors.Join(p.Publish(t.Context(), "audit", []byte("ended"), nil), end(d, p)); err != nil {
+			t.Error(err)
+		}
+	})
+	time.Sleep(2 * time.Second)
+	if ghosts, workers := len(stays.Members())-len(d.running()), stays.count("worker:"); ghosts != 0 || workers != 0 {
+		t.Errorf("after 2 s, %d stopped pods are members and %d are registered", ghosts, workers)
+	}
+	time.Sleep(15 * time.Second)
+	n := len(going)
+	if sum := int(stays.jobs().Value()); sum != 2*n || got.get("ended") != n || got.get("gap") > 0 {
+		t.Errorf("after %d pods have stopped, the count is %d and the events are %v", n, sum, got)
+	}
+	if seen.get("left") != n || seen.get("failed") > 0 {
+		t.Errorf("after %d pods have stopped, the membership events are %v", n, seen)
+	}
+}
+
+func TestAllPodsStopTogether(t *testing.T) {
+	all := map[string]func(*deployment, *pod) error{
+		"Stop": func(d *deployment, p *pod) error { defer d.delete(p); return p.Stop(context.Background()) },
+	}
+	for how, end := range endings {
+		all[how] = end
+	}
+	for how, end := range all {
+		for _, n := range []int{1, 2, 30} {
+			for _, gap := range []time.Duration{0, 3 * time.Millisecond} {
+				if testing.Short() && n > 2 {
+					continue
+				}
+				t.Run(fmt.Sprint(how, "/", n, "/", gap), func(t *testing.T) {
+					deploy(t, func(t *testing.T, d *deployment) {
+						pods := d.grow(n)
+						began := time.Now()
+						eachPod(pods, func(i int, p *pod) {
+							time.Sleep(time.Duration(i) * gap)
+							p.jobs().Add(1)
+							if err := end(d, p); err != nil {
+								t.Error(err)
+							}
+						})
+						if took := time.Since(began); took > 1500*time.Millisecond {
+							t.Errorf("stopping takes %v of virtual time", took)
+						} else {
+							t.Log("stopping takes", took)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+// The result of Shutdown says whether the pod's last write is safe.
+func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		prepare func(d *deployment, p *pod, others []*pod)
+		want    error
+	}{
+		{"partition begins", func(d *deployment, p *pod, _ []*pod) { d.isolate(p) }, gossip.ErrTooFewPeers},
+		{"long partition", func(d *deployment, p *pod, _ []*pod) { d.isolate(p); time.Sleep(time.Minute) }, gossip.ErrTooFewPeers},
+		{"partition has just ended", func(d *deployment, p *pod, _ []*pod) {
+			d.isolate(p)
+			time.Sleep(time.Minute)
+			d.isolate()
+		}, nil},
+		{"all peers have lost power", func(d *deployment, p *pod, others []*pod) {
+			peers := append(p.Incoming(), p.Outgoing()...)
+			d.change(func() {
+				for _, other := range others {
+					other.m.off = slices.Contains(peers, other.GetNodeID())
+				}
+			})
+		}, nil},
+		{"the others are too small", func(d *deployment, _ *pod, others []*pod) {
+			d.start(podLimits(gossip.Limits{Value: 1 << 10}))
+			eachPod(others, func(_ int, other *pod) { _ = d.shutDown(other) })
+		}, gossip.ErrTooFewPeers},
+		{"the others are draining", func(d *deployment, _ *pod, others []*pod) {
+			eachPod(others, func(_ int, other *pod) { _ = other.SetDraining(true) })
+			time.Sleep(time.Second)
+		}, nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				all := d.grow(12)
+				p := all[0]
+				tt.prepare(d, p, all[1:])
+				must(t, p.AddInfo("row:last", make([]byte, 2000), 0))
+				if err := d.shutDown(p); !errors.Is(err, tt.want) {
+					t.Errorf("Shutdown returns %v, want %v", err, tt.want)
+				}
+				if isSafe := d.rowsAnywhere() == 1; isSafe != (tt.want == nil) {
+					t.Errorf("another pod has the write: %t", isSafe)
+				}
+			})
+		})
+	}
+}
+
+// Calls and queries go on while every pod that serves them is replaced, with some latency so that requests are in
+// flight when a pod stops.
+func TestRollingUpdateLeavesNoCallInDoubt(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.delay = func(_, _ *machine) time.Duration { return 10 * time.Millisecond }
+		d.with = []podOption{waitReady, serve(100 * time.Millisecond)}
+		all := d.grow(4)
+		front, seen := all[0], d.memberEvents(all[0])
+		var results, queries census
+		stopCalls := load(3*time.Millisecond, func(n int) {
+			list := front.Members()
+			_, err := work.Call(t.Context(), front, list[n%len(list)].NodeID, nil)
+			results.add(outcome(err))
+		})
+		stopQueries := load(20*time.Millisecond, func(int) {
+			q := work.Query(t.Context(), front, nil, nil)
+			for range q.Answers() {
+				results.add("ok")
+			}
+			queries.add(fmt.Sprint(q.Wait()))
+		})
+		for range 5 {
+			d.start()
+			must(t, d.shutDown(d.running()[1]))
+		}
+		stopCalls()
+		stopQueries()
+		time.Sleep(15 * time.Second)
+		if results.others("ok", "safe to repeat") > 0 || results.get("safe to repeat") == 0 || queries.others("<nil>") > 0 {
+			t.Errorf("calls: %v; queries: %v", &results, &queries)
+		}
+		if got, want := int(front.jobs().Value()), results.get("ok"); got != want {
+			t.Errorf("the handlers have counted %d jobs, and %d calls have succeeded", got, want)
+		}
+		if seen.others("joined", "updated", "left") > 0 {
+			t.Errorf("the membership events are %v", seen)
+		}
+	})
+}
+
+// A pod is a member while it is still fetching the cluster's data.
+func TestJoiningPodHasItsHandlers(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.rate, d.with = 20*mbit, []podOption{serve(0)}
+		all := d.grow(2)
+		must(t, all[0].fill("row:", 300, 10_000))
+		time.Sleep(10 * time.Second)
+		var queries census
+		stop := load(20*time.Millisecond, func(int) { queries.add(fmt.Sprint(work.Query(t.Context(), all[0], nil, nil).Wait())) })
+		handled := calls.For(d.start().Gossip).Stats().Handled
+		if stop(); queries.others("<nil>") > 0 || handled == 0 {
+			t.Errorf("the pod has handled %d queries during Start; the results are %v", handled, &queries)
+		}
+	})
+}
+
+func TestDrainingPodIsSkipped(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		all := d.grow(3, serve(0))
+		for _, draining := range []bool{true, false} {
+			must(t, all[1].SetDraining(draining))
+			must(t, all[1].SetMeta(fmt.Append(nil, draining)))
+			time.Sleep(time.Second)
+			if m, _ := all[0].member(all[1]); m.Draining != draining || string(m.Meta()) != fmt.Sprint(draining) {
+				t.Errorf("after SetDraining(%t), the member is %v with Meta %q", draining, m, m.Meta())
+			}
+			isAsked, q := false, work.Query(t.Context(), all[0], nil, nil)
+			for m := range q.Answers() {
+				isAsked = isAsked || m.NodeID == all[1].GetNodeID()
+			}
+			if err := all[1].CheckReady(); q.Wait() != nil || isAsked == draining || (err != nil) != draining {
+				t.Errorf("after SetDraining(%t), the pod is asked: %t, with error %v; CheckReady returns %v", draining, isAsked, q.Wait(), err)
+			}
+			_, err := work.Call(t.Context(), all[0], all[1].GetNodeID(), nil)
+			must(t, err)
+		}
+	})
+}
+
+// An old pod lives on for half a minute after its successor has registered under the same key.
+func TestSuccessorTakesOverAnEphemeralKey(t *testing.T) {
+	const key = "shard:7"
+	for _, tt := range []struct {
+		name          string
+		before, after func(old *pod) error
+	}{
+		{name: "draining before", before: func(old *pod) error { return old.SetDraining(true) }},
+		{name: "released before", before: func(old *pod) error { return old.Release(context.Background(), key) }},
+		{name: "draining after it has reclaimed the key", after: func(old *pod) error {
+			for v, _ := old.GetInfo(key); string(v) != "old"; v, _ = old.GetInfo(key) {
+				time.Sleep(100 * time.Millisecond)
+			}
+			return old.SetDraining(true)
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				all := d.grow(3)
+				old, ephemeral := all[2], &gossip.WriteOptions{Ephemeral: true}
+				must(t, old.Put(t.Context(), key, []byte("old"), ephemeral))
+				if time.Sleep(2 * time.Second); tt.before != nil {
+					must(t, tt.before(old))
+				}
+				time.Sleep(2 * time.Second)
+				if v, _ := all[0].GetInfo(key); string(v) != "old" {
+					t.Errorf("before the successor starts, the key is %q", v)
+				}
+				must(t, d.start().Put(t.Context(), key, []byte("new"), ephemeral))
+				if time.Sleep(100 * time.Millisecond); tt.after != nil {
+					must(t, tt.after(old))
+					time.Sleep(100 * time.Millisecond)
+				}
+				var seen census
+				stop := every(10*time.Millisecond, func() { v, _ := all[0].GetInfo(key); seen.add(string(v)) })
+				time.Sleep(28 * time.Second)
+				must(t, d.shutDown(old))
+				time.Sleep(40 * time.Second)
+				if stop(); seen.others("new") > 0 {
+					t.Errorf("the values of the key were %v", &seen)
+				}
+			})
+		})
+	}
+}
+
+func TestStopWithoutLeaving(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		all := d.grow(4)
+		p, seen := all[1], d.memberEvents(all[0])
+		p.jobs().Add(1)
+		p.jobs().Add(1)
+		must(t, p.Stop(t.Context()))
+		d.delete(p)
+		p = d.start(podName(p.name), waitReady)
+		time.Sleep(15 * time.Second)
+		if m, ok := all[0].member(p); !ok || m.Draining || seen.get("left")+seen.get("failed") > 0 || p.jobs().Value() != 2 {
+			t.Errorf("after a restart, the member is %v, the events are %v and the count is %d", m, seen, p.jobs().Value())
+		}
+
+		must(t, p.Stop(t.Context()))
+		d.delete(p)
+		if time.Sleep(15 * time.Second); seen.get("left") > 0 || seen.get("failed") != 1 {
+			t.Errorf("without a restart, the events are %v, want one failure", seen)
+		}
+	})
+}

@@ -1,0 +1,332 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/core/overlay"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// A handover is an OpLeave in progress. It makes sure that one member that stays, the successor, has every write that
+// this node has. A confirmation from any peer would not do, because in a scale-down all peers of a node may be
+// stopping too.
+//
+// The node asks the successor for its high-water marks, pushes what it is missing, and waits for its confirmation. If
+// the successor stops later, it hands those writes over in turn. If no peer can be the successor, the node dials other
+// members for a limited time.
+//
+// Stopping nodes stay linked to each other in the meantime. When a whole cluster stops, each node thereby learns that
+// no member remains, and need not search until the time is up.
+type handover struct {
+	waiting   []uint64 // the N of each command to reply to
+	stays     bool     // the node remains a member, so it says no Bye, and its peers notice if it does not return
+	hasJoined bool     // the node was ready, so it knows of the other members
+	peers     int      // the number of peers that have confirmed
+
+	isSafe   bool               // a successor has confirmed all writes
+	isEnding bool               // no successor was found, and the node is passing what it has to its remaining peers
+	outcomes map[uint64]outcome // what the node has found out about other members, by ID
+	seeds    map[wire.Addr]bool // the seeds that the search has dialed
+
+	// The lengths of the longest key and value that the node holds, or -1 until they are needed.
+	longestKey, longestValue int
+
+	// Monotonic times.
+	searchAt int64 // when to dial other members even though a peer may still confirm
+	giveUpAt int64 // when the search ends, or 0 if it has not begun
+	at       int64 // the next deadline
+}
+
+// An outcome says why a member need not be dialed again. The zero outcome means that it may be.
+type outcome uint8
+
+const (
+	memberStops     outcome = iota + 1 // the member is stopping too
+	memberIsUseless                    // the member remains, but did not answer or cannot hold the writes
+)
+
+// A handoverStage is the progress of a handover on one link.
+type handoverStage uint8
+
+const (
+	notChosen  handoverStage = iota
+	comparing                // waiting for the peer's high-water marks
+	pushing                  // waiting for the peer to confirm the writes that it was missing
+	handedOver               // the peer has received everything
+)
+
+// searchDials is the number of members that a search dials at a time. A dial stops counting after one link latency,
+// because the addresses of stopped nodes may not respond at all.
+const searchDials = 4
+
+// beginHandover starts handling the OpLeave command cmd.
+func (d *departure) beginHandover(cmd *Command, hasJoined bool) {
+	d.leaving = &handover{
+		waiting: []uint64{cmd.N}, stays: cmd.Stays, hasJoined: hasJoined, longestKey: -1, longestValue: -1,
+		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{},
+		searchAt: d.now.Mono + d.cfg.Timers.Ping/4, at: never,
+	}
+	d.flushPeers()
+	d.chooseSuccessor()
+}
+
+// needsSuccessor reports whether a handover is still looking for a successor.
+func (d *departure) needsSuccessor() bool {
+	return d.leaving != nil && !d.leaving.isSafe && !d.leaving.isEnding
+}
+
+// maySucceed reports whether the peer of l can be the successor, as far as this node knows.
+func (d *departure) maySucceed(l *link) bool {
+	return l.phase == linked && l.Node != 0 && d.stays(l) && !l.drain.isFull && d.canHold(l)
+}
+
+// canHold reports whether the size limits of the peer of l allow every entry that this node holds.
+func (d *departure) canHold(l *link) bool {
+	h, own, peer := d.leaving, &d.cfg.Limits, &l.hs.limits
+	if peer.Value == 0 || peer.Key >= own.Key && peer.Value >= own.Value && peer.Frame >= own.Frame {
+		return true
+	}
+	if h.longestKey < 0 {
+		h.longestKey, h.longestValue = 0, 0
+		for k := range d.store.Keys() {
+			if rec := d.store.Record(k.Name()); rec.State == wire.Live {
+				h.longestKey, h.longestValue = max(h.longestKey, len(rec.Key())), max(h.longestValue, len(rec.Value()))
+			}
+		}
+	}
+	return peer.allowSizes(h.longestKey, h.longestValue)
+}
+
+// chooseSuccessor starts to hand over to one peer. It prefers a peer that has just confirmed, because another may be
+// dead, and then one that has caught up, because it is missing the least. Until handover.searchAt, it does not start
+// a second handover beside one that may still succeed.
+func (d *departure) chooseSuccessor() {
+	var best *link
+	rank := func(l *link) (n int) {
+		if l.drain.confirmed {
+			n += 2
+		}
+		if !l.drain.isBehind {
+			n++
+		}
+		return n
+	}
+	for _, l := range d.links.all {
+		switch {
+		case !d.maySucceed(l):
+		case l.drain.stage == notChosen:
+			if best == nil || rank(l) > rank(best) {
+				best = l
+			}
+		case l.drain.confirmed || d.now.Mono < d.leaving.searchAt:
+			return
+		}
+	}
+	if best != nil && (best.drain.confirmed || d.now.Mono < d.leaving.searchAt) {
+		d.compare(best)
+	}
+}
+
+// compare asks the peer of l for its high-water marks. This node often does not know which writes a peer has received
+// from others, and would send it a whole history again.
+func (d *departure) compare(l *link) {
+	l.drain.stage = comparing
+	l.out.queueMarksRequest()
+	d.await(l)
+}
+
+// linked is called when the dial x has led to the established link l.
+func (d *departure) linked(x *overlay.Dial, l *link) {
+	if d.leaving != nil {
+		d.dialEnded(x, l.Node, wire.DuplicateLink)
+		d.await(l)
+	}
+}
+
+// confirmed advances the handover when the peer of l has confirmed what it was sent.
+func (d *departure) confirmed(l *link) {
+	s := &l.drain
+	switch {
+	case s.stage == comparing && l.sync.peerMarks != nil: // more marks are on their way
+		d.await(l)
+	case s.stage == comparing:
+		s.stage = pushing
+		for o := range d.trees.allOrigins() {
+			if l.of(o).known < o.Covered && d.sendsMark(l, o.Index) {
+				d.trees.push(l, o, true)
+			}
+		}
+		d.await(l)
+	case s.stage == pushing:
+		s.stage = handedOver
+		d.leaving.isSafe = d.leaving.isSafe || d.maySucceed(l)
+	}
+	if !s.confirmed {
+		s.confirmed = true
+		d.leaving.peers++
+	}
+}
+
+// dialEnded records the result of the dial x, which the given node has refused for the reason "why". If no node
+// answered, node is x.Node and the reason is 0. A member that was merely busy may be dialed again.
+func (d *departure) dialEnded(x *overlay.Dial, node uint64, why wire.Refusal) {
+	switch h := d.leaving; {
+	case h == nil:
+	case node != x.Node && x.Node != 0: // the address belongs to another node now
+		h.outcomes[x.Node] = memberStops
+	case why == wire.Leaving:
+		h.outcomes[node] = memberStops
+	case why != wire.Busy && why != wire.DuplicateLink && h.outcomes[node] == 0:
+		h.outcomes[node] = memberIsUseless
+	}
+}
+
+// handOver advances the handover, and replies to OpLeave when it is over.
+func (d *departure) handOver() {
+	h := d.leaving
+	h.at = never
+	if d.needsSuccessor() {
+		d.chooseSuccessor()
+		if d.search() {
+			return
+		}
+		h.isEnding = true
+		for _, l := range d.links.all {
+			if l.phase == linked && l.drain.stage == notChosen {
+				d.compare(l)
+			}
+		}
+	}
+	for _, l := range d.links.all {
+		if l.phase == linked && l.drain.confirmed && !l.drain.pending && !h.stays {
+			l.enter(leaving)
+			l.out.queueBye(wire.Leaving)
+			d.links.wake(l)
+		}
+	}
+	if d.isWaiting() {
+		return
+	}
+	d.isUnconfirmed = !h.isSafe && (d.anyRemains() || d.isCutOff())
+	reply := Reply{Peers: h.peers, Unconfirmed: d.isUnconfirmed}
+	for _, reply.N = range h.waiting {
+		d.out.Replies = append(d.out.Replies, reply)
+	}
+	d.leaving = nil
+}
+
+// search dials other members if no peer is becoming the successor. It reports whether one may still be found.
+func (d *departure) search() (hopeful bool) {
+	h, now := d.leaving, d.now.Mono
+	for _, l := range d.links.all {
+		switch {
+		case !d.maySucceed(l):
+		case l.drain.confirmed:
+			return true
+		case now < h.searchAt:
+			h.at = h.searchAt
+			return true
+		default:
+			hopeful = true // the link may be dead, so look for another
+		}
+	}
+	if h.giveUpAt == 0 {
+		h.giveUpAt = now + d.cfg.Timers.Ping
+	}
+	if now >= h.giveUpAt || !d.state.maySend() {
+		return hopeful
+	}
+	isCutOff := d.isCutOff()
+	if !isCutOff && !d.anyRemains() && !d.hasDrainingMember() {
+		return hopeful
+	}
+	pending, recent := d.overlay.CountDials(now - d.overlay.Latency())
+	hasMore := false
+	for x := range d.candidates(isCutOff) {
+		if hasMore = true; recent >= searchDials {
+			break
+		}
+		h.seeds[x.Addr] = true
+		d.overlay.DialRegardless(x)
+		recent++
+	}
+	if !hasMore && pending == 0 {
+		return hopeful
+	}
+	h.at = min(h.giveUpAt, now+d.overlay.Latency())
+	return true
+}
+
+// candidates iterates over the dials that may lead to a successor. Draining members come after the others, because
+// they are likely to have stopped. A node that is cut off also tries suspected members. Seeds are the last resort of
+// such a node, and of a dial-only node, which may be unable to reach members at their own addresses.
+func (d *departure) candidates(isCutOff bool) func(yield func(overlay.Dial) bool) {
+	h := d.leaving
+	return func(yield func(overlay.Dial) bool) {
+		for _, isLikely := range []bool{true, false} {
+			for m := range d.overlay.MembersAfter(d.node) {
+				if h.outcomes[m.Node] != 0 || m.IsLost && !isCutOff || m.Addr.Address == "" ||
+					d.overlay.Linked(m.Node) != nil || d.overlay.IsDialing(m.Addr) || d.remains(m.Node) != isLikely {
+					continue
+				}
+				if !yield(overlay.Dial{Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: wire.Heal}) {
+					return
+				}
+			}
+		}
+		for _, addr := range d.overlay.Seeds() {
+			if (isCutOff || d.cfg.DialOnly) && !h.seeds[addr] && !yield(overlay.Dial{Addr: addr, Reason: wire.Join}) {
+				return
+			}
+		}
+	}
+}
+
+// mayRun reports whether another member is neither suspected nor known to be stopping, and whether it is draining.
+func (d *departure) mayRun(node uint64) (runs, isDraining bool) {
+	rec := d.suspicions.descriptorRecord(node)
+	isStopping := func(l *link) bool { return l.Up && l.Node == node && !d.stays(l) }
+	if rec == nil || d.suspicions.suspected(rec) || d.leaving.outcomes[node] == memberStops ||
+		slices.ContainsFunc(d.links.all, isStopping) {
+		return false, false
+	}
+	return true, descriptorOf(rec).Draining
+}
+
+// remains reports whether another member is running and not about to stop, as far as this node knows.
+func (d *departure) remains(node uint64) bool {
+	runs, isDraining := d.mayRun(node)
+	return runs && !isDraining
+}
+
+// anyRemains reports whether remains is true for any member.
+func (d *departure) anyRemains() bool {
+	for m := range d.overlay.MembersAfter(d.node) {
+		if d.remains(m.Node) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(d.dialOnly.all, func(m dialOnlyMember) bool { return d.remains(m.node) })
+}
+
+// hasDrainingMember reports whether a member that could be dialed is draining, but not known to be stopping.
+func (d *departure) hasDrainingMember() bool {
+	for m := range d.overlay.MembersAfter(d.node) {
+		if _, isDraining := d.mayRun(m.Node); isDraining {
+			return true
+		}
+	}
+	return false
+}
+
+// isCutOff reports whether the node has no peer although other members may be running: it has never reached its
+// seeds, or it has lost its last peer without notice. It cannot tell a partition from a crash of all other members.
+func (d *departure) isCutOff() bool {
+	if d.wasLeftAlone || d.leaving.peers > 0 || d.overlay.HasPeers() {
+		return false
+	}
+	for range d.overlay.MembersAfter(d.node) {
+		return true
+	}
+	return len(d.dialOnly.all) > 0 || !d.leaving.hasJoined
+}

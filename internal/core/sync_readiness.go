@@ -1,0 +1,138 @@
+package core
+
+import "github.com/grapevine-go/grapevine/internal/wire"
+
+// A node that finds no caught-up peer eventually assumes that its cluster is new. That assumption is wrong if the node
+// merely cannot reach the others, and its peers would inherit the error by catching up from it. Readiness is catching
+// up without the assumption. A node that has caught up is ready once one of the following holds:
+//
+//   - It has everything that a ready peer had. A caught-up peer of release 4 or earlier counts as ready. If that peer
+//     is full, the node must also have everything that its other peers had; see joinFullCluster.
+//   - Every seed is the address of this node or of a live member, no ready node is within reach, and the node has
+//     everything that its peers had. Then no node exists that could hold more.
+//
+// OpBootstrap waives the condition on the seeds, for a cluster that is new although some of them do not answer.
+//
+// Most nodes catch up from a ready peer, and so reach both states together. Pings carry the distance to the nearest
+// ready node; see distances.toReady.
+
+// settlePings is the number of ping intervals for which all seeds must have been members before a node concludes that
+// no ready node exists. When a partition heals, descriptors arrive first, and the distances need time to follow.
+const settlePings = 2
+
+// syncedWith records that this node has everything that the peer of l had when it reported the given distances.
+func (u *catchUp) syncedWith(l *link, peer distances) {
+	l.catchUp.syncedAt = u.now.Mono
+	u.done = u.done || peer.toCaughtUp == 0
+	if peer.isComplete() {
+		u.isReady, u.isFirst = true, false
+	}
+}
+
+// isComplete reports whether the sender of d is ready and has room for all entries.
+func (d distances) isComplete() bool { return d.toReady == 0 && d.toCaughtUp == 0 }
+
+// joinFullCluster catches up if no peer is complete, but some are ready and have dropped entries for lack of room.
+// That is the situation of a node with a higher limit in a cluster that has outgrown its old one. The argument
+// "holdsAll" reports whether the node has reached the high-water marks of all of its peers.
+//
+// A full peer's marks include the writes that it has dropped, so reaching them is enough. But it cannot supply those
+// writes, and perhaps no other peer can. The node therefore keeps dialing further members.
+func (u *catchUp) joinFullCluster(holdsAll bool) {
+	if holdsAll {
+		u.done, u.isReady, u.isFirst = true, true, false
+		return
+	}
+	u.askMarks(func(distances) bool { return true }, false)
+	if now := u.now.Mono; now >= u.dialAt && !u.relay.isFull() {
+		if u.dialAt != 0 {
+			u.overlay.DialAnother()
+		}
+		u.dialAt = now + settlePings*u.cfg.Timers.Ping
+	}
+}
+
+// bootstrap handles OpBootstrap.
+func (u *catchUp) bootstrap() {
+	u.isNew = true
+	u.checkSoon()
+}
+
+// checkSeeds updates catchUp.seedsFoundAt, and reports whether it is set.
+func (u *catchUp) checkSeeds() bool {
+	// If the resolvers list only this node, the seeds are the peers of its previous run, which may be gone.
+	if u.missingSeeds = nil; u.others != NoOthers {
+		u.missingSeeds = u.overlay.MissingSeeds()
+	}
+	if !u.isNew && (!u.hasAllSeeds || len(u.missingSeeds) > 0) {
+		u.seedsFoundAt = 0
+	} else if u.seedsFoundAt == 0 {
+		u.seedsFoundAt = u.now.Mono
+	}
+	return u.seedsFoundAt != 0
+}
+
+// checkReadiness is the counterpart of catchUp.due for a node that has caught up but is not ready. A cluster may stay
+// in that state for good, so the node sends nothing extra unless it has a prospect of becoming ready.
+func (u *catchUp) checkReadiness() {
+	now, period := u.now.Mono, u.cfg.Timers.Ping
+	hasSeeds := u.checkSeeds()
+	since := max(now-3*period, u.seedsFoundAt+settlePings*period) // older comparisons do not count
+	nearest, hasComplete, holdsAll := uint8(farBehind), false, true
+	for _, l := range u.links.all {
+		if l.phase != linked || l.IsLeaf {
+			continue
+		}
+		s := &l.catchUp
+		if s.reachedTarget() {
+			s.target, s.targetAt = nil, 0
+			u.syncedWith(l, s.targetPeer)
+		}
+		if s.heardAt != 0 {
+			nearest, hasComplete = min(nearest, s.peer.toReady), hasComplete || s.peer.isComplete()
+		}
+		holdsAll = holdsAll && min(s.heardAt, s.syncedAt) >= since
+		if (s.heardAt == 0 || s.peer.toReady == 0 || hasSeeds) && now-s.heardAt >= period/2 && len(l.out.pings) == 0 {
+			u.pings.ask(l)
+			u.links.wake(l)
+		}
+	}
+	u.checkAt = now + period/2
+	switch {
+	case u.isReady:
+	case hasComplete:
+		u.askMarks(distances.isComplete, true)
+	case nearest == 0:
+		u.joinFullCluster(holdsAll)
+	case !hasSeeds || nearest < farBehind || u.restoring:
+		u.checkAt = now + period
+	case holdsAll:
+		u.isReady = true
+	default:
+		u.askMarks(func(distances) bool { return true }, false)
+	}
+}
+
+// reportReadiness pings the peers that are not ready if a ready node is nearer than they were told. A busy link has no
+// heartbeats, so they might otherwise not find out.
+func (u *catchUp) reportReadiness() {
+	toReady := u.distances().toReady
+	for _, l := range u.links.all {
+		s := &l.catchUp
+		isNews := toReady < s.reportedReady && (toReady == 0 || s.reportedReady == farBehind)
+		if l.phase == linked && s.heardAt != 0 && s.peer.toReady > 0 && isNews && len(l.out.pings) == 0 {
+			l.out.queuePing(u.pings.ping(l))
+			u.links.wake(l)
+		}
+	}
+}
+
+// Ready reports whether the node has caught up without assuming that unreachable nodes hold nothing. Once true, it
+// stays true. It does not take into account the entries that the node had no room for.
+func (c *Core) Ready() bool { return c.catchUp.isReady }
+
+// MissingSeeds returns the seeds that were not the address of a live member at the last check of a node that is not
+// ready, and whether the list of seeds was partial. The slice is never modified.
+func (c *Core) MissingSeeds() (addrs []wire.Addr, isPartial bool) {
+	return c.catchUp.missingSeeds, !c.catchUp.hasAllSeeds
+}
