@@ -16,16 +16,13 @@ type pings struct {
 	*env
 	catchUp   *catchUp
 	departure *departure
-	relay     *relay
 	last      uint64 // the ID of the most recent ping that requested a response
 }
 
 // ping returns a ping for l that describes the current state of this node.
 func (p *pings) ping(l *link) wire.Ping {
-	ping := wire.Ping{
-		Digest: p.store.Digest(), Wall: p.now.Wall / 1e6, Stopping: p.departure.isStopping, Full: p.relay.isFull(),
-	}
-	ping.HopsBehind, ping.HopsToReady = p.catchUp.report(l)
+	ping := wire.Ping{Digest: p.store.Digest(), Wall: p.now.Wall / 1e6, Stopping: p.departure.isStopping}
+	p.catchUp.report(l, &ping)
 	return ping
 }
 

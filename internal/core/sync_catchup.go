@@ -396,12 +396,12 @@ func (u *catchUp) distances() distances {
 	return d
 }
 
-// report returns Ping.HopsBehind and Ping.HopsToReady for a ping on l, and remembers what the peer was told.
-func (u *catchUp) report(l *link) (behind, toReady uint64) {
+// report adds this node's catch-up status to a ping for l, and remembers what the peer was told.
+func (u *catchUp) report(l *link, p *wire.Ping) {
 	d := u.distances()
 	l.catchUp.reported, l.catchUp.reportedReady = d.encode(), d.toReady
-	if d.toCaughtUp > 0 && d.toReady == farBehind && !u.relay.isFull() {
-		return uint64(d.encode()), 0
+	p.HopsBehind, p.Full = uint64(d.encode()), u.relay.isFull()
+	if d.toCaughtUp == 0 || d.toReady < farBehind || p.Full { // otherwise the field's absence says the same
+		p.HopsToReady = uint64(d.toReady)
 	}
-	return uint64(d.encode()), uint64(d.toReady)
 }

@@ -152,13 +152,16 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 }
 
 func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.Conn, error) {
-	d.mu.Lock()
-	to := d.machines[addr]
-	d.mu.Unlock()
-	if now := time.Now(); now.Before(from.offlineUntil) || to != nil && now.Before(d.at(to).offlineUntil) {
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	if time.Now().Before(from.offlineUntil) {
+		return nil, refused
 	}
-	return d.dial(ctx, from.m, addr)
+	c, err := d.dial(ctx, from.m, addr)
+	if err == nil && time.Now().Before(d.at(c.(*conn).out.to).offlineUntil) {
+		c.Close()
+		return nil, refused
+	}
+	return c, err
 }
 
 // try starts a pod, and gives up after the given time.
