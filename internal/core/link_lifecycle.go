@@ -291,7 +291,7 @@ func (c *Core) byeIn(l *link, why wire.Refusal) {
 		c.closeLinkAs(l, 0, Shed)
 		return
 	case wire.Leaving:
-		c.overlay.Block(l.DialAddr(), l.Node)
+		c.overlay.PeerLeft(l.DialAddr())
 	}
 	c.closeLink(l, 0)
 }

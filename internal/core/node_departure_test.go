@@ -76,7 +76,9 @@ func TestLeavingNodeWaitsForPeers(t *testing.T) {
 	}
 }
 
-func TestPeerThatLeftIsNotDialed(t *testing.T) {
+// The address of a peer that has left is not probed as if the peer had failed. It is dialed again only as a seed, with
+// backoff, because a successor may listen there.
+func TestPeerThatLeftIsDialedWithBackoff(t *testing.T) {
 	w := linkedPair(nil)
 	w.do(2, core.Input{Kind: core.InCommand, Command: &core.Command{N: 5, Op: core.OpLeave}})
 	w.settle()
@@ -87,9 +89,13 @@ func TestPeerThatLeftIsNotDialed(t *testing.T) {
 		t.Error("node 1 still holds the descriptor of node 2")
 	}
 	n := len(w.nodes[1].dials)
+	w.run(300 * ms)
+	if got := len(w.nodes[1].dials) - n; got != 0 {
+		t.Errorf("node 1 dials %d times within 300 ms of the Bye, want 0", got)
+	}
 	w.run(7 * second)
-	if got := len(w.nodes[1].dials); got != n {
-		t.Errorf("node 1 dials %d times within 7 s of the Bye, want 0", got-n)
+	if got := len(w.nodes[1].dials) - n; got < 1 || got > 4 {
+		t.Errorf("node 1 dials %d times within 7 s of the Bye, want 1 to 4", got)
 	}
 }
 

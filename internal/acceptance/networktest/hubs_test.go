@@ -129,6 +129,23 @@ func TestSpokesCanOnlyDialOut(t *testing.T) {
 	})
 }
 
+// A rolling update replaces each hub at its address, and takes less time than the longest backoff. A spoke that shunned
+// the address of a hub that has left would run out of hubs.
+func TestSpokesFollowARollingUpdateOfTheirHubs(t *testing.T) {
+	for _, renamed := range []int{0, 100} { // added to the ID of each successor
+		play(t, func(t *testing.T, s *site) {
+			s.configure = func(id int, c *gossip.Config) { c.DialOnly = id > hubs && id < 100 }
+			spokes := s.grow(1, hubs+3)[hubs:]
+			for id := 1; id <= hubs; id++ {
+				s.leave(s.all[id])
+				s.startAt(id+renamed, id)
+				writeOnTime(t, 2*time.Second, spokes[:1], spokes)
+			}
+			s.noAlarms()
+		})
+	}
+}
+
 func TestSpokeFailsWithItsHubs(t *testing.T) {
 	play(t, func(t *testing.T, s *site) {
 		s.behindNAT(true)

@@ -82,6 +82,8 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 			o.backOff(&h.backoffUntil, o.cfg.Resolve/2, maxBackoff, h.busy)
 			h.busy++
 		}
+	case wire.Leaving:
+		o.PeerLeft(d.Addr)
 	case wire.DuplicateNode:
 		// The peer knows another node with this node's ID. Do not back off, because the peer may admit this node as
 		// soon as this node has raised its incarnation number.

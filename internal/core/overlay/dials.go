@@ -46,6 +46,17 @@ func (o *Overlay) Block(addr wire.Addr, node uint64) {
 	}
 }
 
+// PeerLeft records that the node at addr has closed or refused a link because it is leaving. The backoff starts short,
+// because in a rolling update a successor soon listens at the same address. With Block, a dial-only node would have no
+// address left to dial if all of its hubs were replaced within blockTime.
+func (o *Overlay) PeerLeft(addr wire.Addr) {
+	if addr.Address != "" {
+		h := o.historyOf(addr)
+		o.backOff(&h.backoffUntil, o.cfg.Resolve/2, maxBackoff, h.busy)
+		h.busy++
+	}
+}
+
 // Cut records that the peer or the network has closed an established link. If this node dialed the link and the
 // link lasted less than one ping interval, Cut backs off from the address. A peer may admit every link and then
 // close it for the same reason each time, such as an entry that exceeds its limits, and redialing immediately would

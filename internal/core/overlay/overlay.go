@@ -174,7 +174,7 @@ type history struct {
 	latency int64  // one-way latency at that time, or 0 if unknown
 
 	fails      int // number of consecutive dials without a response
-	busy       int // number of consecutive dials that were refused as busy
+	busy       int // number of consecutive dials that were refused as busy, or by a node that is leaving
 	shortLinks int // number of consecutive links that closed within one ping interval
 	stalls     int // number of consecutive links that timed out without making progress
 
