@@ -26,6 +26,7 @@ type sentinel struct {
 
 	kind   sentinelKind
 	alive  bool // a live sentinel is in the store
+	isLast bool // the resolvers list no other node
 	writer uint64
 	since  int64 // monotonic time at which the sentinel last appeared, disappeared or changed its writer
 	at     int64 // monotonic time at which to check whether to write it, or 0 if this node never does
@@ -85,11 +86,19 @@ func (s *sentinel) admitted(l *link) {
 	s.wake()
 }
 
+// resolved records the outcome of a query to the resolvers.
+func (s *sentinel) resolved(others Others) {
+	s.isLast = others == NotYet || others == NoOthers
+	s.wake()
+}
+
 // mayWriteDefault reports whether this node is a candidate for writing the default sentinel. A dial-only node is
-// not, because the whole cluster would appear to be partitioned whenever that node lost its connection.
+// not, because the whole cluster would appear to be partitioned whenever that node lost its connection. Nor is a node
+// that has yet to find its peers, unless it is all that remains of a cluster that had the default sentinel.
 func (s *sentinel) mayWriteDefault() bool {
 	return s.cfg.Sentinel != 0 && !s.cfg.DialOnly && s.trees.self != nil && !s.state.hasLeft() &&
-		(s.kind == noSentinel || s.kind == defaultSentinel) && (!s.overlay.HasResolvers() || s.overlay.HasPeers())
+		(s.kind == noSentinel || s.kind == defaultSentinel) &&
+		(!s.overlay.HasResolvers() || s.overlay.HasPeers() || s.isLast && s.kind == defaultSentinel)
 }
 
 // turn returns when this node would write the sentinel if it had the lowest ID.

@@ -1,11 +1,15 @@
 package networktest
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // haveSentinel returns an error unless every server in all has a live sentinel and is ready.
@@ -63,5 +67,27 @@ func TestSentinelAfterRollingUpdatesOfOneServer(t *testing.T) {
 		}
 		s.start(5)
 		within(t, 5*time.Second, "the sentinel is back", func() error { return haveSentinel(s.running()...) })
+	})
+}
+
+// After a scale-down to one server, DNS lists only that server. Nothing remains that it could be partitioned from.
+func TestLastServerIsNotPartitioned(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		var listed atomic.Int32
+		listed.Store(2)
+		s.configure = func(_ int, cfg *gossip.Config) {
+			cfg.Resolvers = []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
+				return []transport.Addr{address(1), address(2)}[:listed.Load()], nil
+			})}
+		}
+		all := s.grow(1, 2)
+		s.leave(all[1])
+		time.Sleep(15 * time.Second)
+		if !all[0].Status().Partitioned {
+			t.Error("a server without links is not partitioned, although DNS lists another")
+		}
+		listed.Store(1)
+		time.Sleep(15 * time.Second)
+		must(t, haveSentinel(all[0]))
 	})
 }
