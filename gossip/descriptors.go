@@ -109,9 +109,9 @@ func (g *Gossip) describe(desc *NodeDescriptor) error {
 	return g.enqueue(c)
 }
 
-// isDraining reports whether rec, which may be nil, is the descriptor of a draining node.
-func isDraining(rec *core.Record) bool {
-	return rec != nil && syskeys.DecodeDescriptor([]byte(rec.Value())).GetDraining()
+// isDeparting reports whether the descriptor rec, which may be nil, says that its node is draining or has left.
+func isDeparting(rec *core.Record) bool {
+	return rec == nil || rec.State != wire.Live || syskeys.DecodeDescriptor([]byte(rec.Value())).GetDraining()
 }
 
 // deferDescriptor validates desc and saves it for publishDescriptor if Run has not loaded the node ID yet. It

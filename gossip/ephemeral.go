@@ -159,22 +159,22 @@ func (u *upkeep) otherWriter(key string) NodeID {
 }
 
 // noteChange brings the next refresh forward if rec removes an ephemeral entry, or replaces it with a write from an
-// earlier run of this node or from a draining node. A live value from any other node waits for the regular refresh,
+// earlier run of this node or from a departing node. A live value from any other node waits for the regular refresh,
 // so that two nodes that claim one key cause no more traffic than two keys.
 func (u *upkeep) noteChange(rec *core.Record) {
 	e, writer := u.find(rec.Key()), NodeID(rec.Node)
 	if e == nil || rec.State == wire.Live && isOwn(rec) {
 		return
 	}
-	if rec.State != wire.Live || writer == u.g.GetNodeID() || isDraining(u.g.records.Get(MakeNodeIDKey(writer))) {
+	if rec.State != wire.Live || writer == u.g.GetNodeID() || isDeparting(u.g.records.Get(MakeNodeIDKey(writer))) {
 		u.refreshSoon(e)
 	}
 }
 
 // noteDescriptor reclaims the keys that the given member has overwritten, if its new descriptor rec says that it is
-// draining.
+// draining or has left.
 func (u *upkeep) noteDescriptor(id NodeID, rec *core.Record) {
-	if u.count == 0 || !isDraining(rec) {
+	if u.count == 0 || !isDeparting(rec) {
 		return
 	}
 	for _, key := range sortedKeys(&u.g.owned.ephemerals) {

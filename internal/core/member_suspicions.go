@@ -153,6 +153,16 @@ func (s *suspicions) suspected(rec *Record) bool {
 	return s.liveInfo(syskeys.Suspicion(rec.Node, rec.Stamp().Wall)) != nil
 }
 
+// hasFailed reports whether the descriptor rec has been suspected for longer than its node had to refute that.
+func (s *suspicions) hasFailed(rec *Record) bool {
+	suspicion := s.liveInfo(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
+	if suspicion == nil {
+		return false
+	}
+	timeout, _ := syskeys.RefutationTimeout(suspicion.Value())
+	return s.now.Mono-suspicion.Taken >= timeout
+}
+
 // suspect returns the entry that suspects the descriptor rec. The entry expires shortly after the descriptor does.
 // If the store is full, suspect returns the zero OwnInfo.
 func (s *suspicions) suspect(rec *Record) OwnInfo {

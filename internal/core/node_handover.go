@@ -258,15 +258,17 @@ func (d *departure) search() (hopeful bool) {
 }
 
 // candidates iterates over the dials that may lead to a successor. Draining members come after the others, because
-// they are likely to have stopped. A node that is cut off also tries suspected members. Seeds are the last resort of
+// they are likely to have stopped. A node that is cut off also tries failed members. Seeds are the last resort of
 // such a node, and of a dial-only node, which may be unable to reach members at their own addresses.
 func (d *departure) candidates(isCutOff bool) func(yield func(overlay.Dial) bool) {
 	h := d.leaving
 	return func(yield func(overlay.Dial) bool) {
 		for _, isLikely := range []bool{true, false} {
 			for m := range d.overlay.MembersAfter(d.node) {
-				if h.outcomes[m.Node] != 0 || m.IsLost && !isCutOff || m.Addr.Address == "" ||
-					d.overlay.Linked(m.Node) != nil || d.overlay.IsDialing(m.Addr) || d.remains(m.Node) != isLikely {
+				if h.outcomes[m.Node] != 0 || m.Addr.Address == "" || d.overlay.Linked(m.Node) != nil || d.overlay.IsDialing(m.Addr) {
+					continue
+				}
+				if runs, isDraining := d.mayRun(m.Node); !runs && !isCutOff || (runs && !isDraining) != isLikely {
 					continue
 				}
 				if !yield(overlay.Dial{Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: wire.Heal}) {
@@ -282,11 +284,11 @@ func (d *departure) candidates(isCutOff bool) func(yield func(overlay.Dial) bool
 	}
 }
 
-// mayRun reports whether another member is neither suspected nor known to be stopping, and whether it is draining.
+// mayRun reports whether another member has neither failed nor begun to stop, and whether it is draining.
 func (d *departure) mayRun(node uint64) (runs, isDraining bool) {
 	rec := d.suspicions.descriptorRecord(node)
 	isStopping := func(l *link) bool { return l.Up && l.Node == node && !d.stays(l) }
-	if rec == nil || d.suspicions.suspected(rec) || d.leaving.outcomes[node] == memberStops ||
+	if rec == nil || d.suspicions.hasFailed(rec) || d.leaving.outcomes[node] == memberStops ||
 		slices.ContainsFunc(d.links.all, isStopping) {
 		return false, false
 	}

@@ -40,9 +40,10 @@ type catchUp struct {
 	isFirst      bool        // the node is done because it found no peer to catch up from
 	isNew        bool        // OpBootstrap has declared that the cluster is new
 	hasAllSeeds  bool        // the last query to the resolvers was not partial; see Input.IsPartial
+	fullRounds   uint8       // the number of times that joinFullCluster has set dialAt
 	missingSeeds []wire.Addr // see Core.MissingSeeds
 	seedsFoundAt int64       // monotonic time since which every seed has been a live member, or 0
-	dialAt       int64       // monotonic time at which joinFullCluster may dial another member, or 0 before its first call
+	dialAt       int64       // monotonic time at which joinFullCluster may dial another member
 }
 
 // begin is called when the node starts. A node without resolvers has no cluster to join, so it has caught up

@@ -1,6 +1,10 @@
 package core
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
 
 // A node that finds no caught-up peer eventually assumes that its cluster is new. That assumption is wrong if the node
 // merely cannot reach the others, and its peers would inherit the error by catching up from it. Readiness is catching
@@ -37,20 +41,30 @@ func (d distances) isComplete() bool { return d.toReady == 0 && d.toCaughtUp == 
 // "holdsAll" reports whether the node has reached the high-water marks of all of its peers.
 //
 // A full peer's marks include the writes that it has dropped, so reaching them is enough. But it cannot supply those
-// writes, and perhaps no other peer can. The node therefore keeps dialing further members.
+// writes, and perhaps no other peer can, so the node dials further members. The writes may also be gone for good. After
+// maxFullRounds, the node therefore settles for what its peers have sent.
 func (u *catchUp) joinFullCluster(holdsAll bool) {
-	if holdsAll {
+	now := u.now.Mono
+	isBusy := func(l *link) bool {
+		return l.phase == linked && !l.IsLeaf && (u.isReceiving(l) || l.catchUp.syncedAt == 0 && l.catchUp.targetAt == 0)
+	}
+	isExhausted := int(u.fullRounds) > min(u.overlay.Size(), maxFullRounds)
+	if holdsAll || isExhausted && !slices.ContainsFunc(u.links.all, isBusy) {
 		u.done, u.isReady, u.isFirst = true, true, false
 		return
 	}
 	u.askMarks(func(distances) bool { return true }, false)
-	if now := u.now.Mono; now >= u.dialAt && !u.relay.isFull() {
-		if u.dialAt != 0 {
+	if now >= u.dialAt && !isExhausted {
+		if u.fullRounds > 0 && !u.relay.isFull() {
 			u.overlay.DialAnother()
 		}
-		u.dialAt = now + settlePings*u.cfg.Timers.Ping
+		u.fullRounds, u.dialAt = u.fullRounds+1, now+settlePings*u.cfg.Timers.Ping
 	}
 }
+
+// maxFullRounds is the number of members that joinFullCluster dials. Entries that only other members hold are not
+// lost either, because those members hand them over when they leave.
+const maxFullRounds = 8
 
 // bootstrap handles OpBootstrap.
 func (u *catchUp) bootstrap() {

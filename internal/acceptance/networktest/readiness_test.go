@@ -113,6 +113,25 @@ func TestRollingUpdateRaisesTheLimitOfAFullCluster(t *testing.T) {
 	}
 }
 
+// Full pods have seen writes that they had no room for, and the only pod that held those writes is gone.
+func TestJoinWhenRefusedEntriesAreGone(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		old := d.grow(3, podLimits(gossip.Limits{Infos: 100}))
+		large := d.start()
+		must(t, large.fill("row:", 300, 10))
+		time.Sleep(5 * time.Second)
+		if err := d.shutDown(large); !errors.Is(err, gossip.ErrTooFewPeers) {
+			t.Errorf("Shutdown of the only pod with room returns %v, want ErrTooFewPeers", err)
+		}
+		rows := d.rowsAnywhere()
+		fresh, err := d.try(30*time.Second, waitReady)
+		if must(t, err); fresh.count("row:") != rows {
+			t.Errorf("the pod is ready with %d of %d rows", fresh.count("row:"), rows)
+		}
+		must(t, d.shutDown(old[0]))
+	})
+}
+
 // A new pod has no network for its first seconds, because its sidecar is not ready.
 func TestDeployWhileSidecarsStartLate(t *testing.T) {
 	for _, tt := range []struct {

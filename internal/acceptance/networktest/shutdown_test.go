@@ -178,6 +178,14 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 				}
 			})
 		}, nil},
+		{"the members that stay are suspected", func(d *deployment, p *pod, others []*pod) {
+			d.isolate(others[:2]...)
+			time.Sleep(5 * time.Second)
+			eachPod(others[2:], func(_ int, other *pod) { _ = other.SetDraining(true) })
+			for _, other := range others[2:] {
+				d.wg.Go(func() { _ = d.shutDown(other) })
+			}
+		}, gossip.ErrTooFewPeers},
 		{"the others are too small", func(d *deployment, _ *pod, others []*pod) {
 			d.start(podLimits(gossip.Limits{Value: 1 << 10}))
 			eachPod(others, func(_ int, other *pod) { _ = d.shutDown(other) })
@@ -196,6 +204,7 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 				if err := d.shutDown(p); !errors.Is(err, tt.want) {
 					t.Errorf("Shutdown returns %v, want %v", err, tt.want)
 				}
+				time.Sleep(5 * time.Second)
 				if isSafe := d.rowsAnywhere() == 1; isSafe != (tt.want == nil) {
 					t.Errorf("another pod has the write: %t", isSafe)
 				}
@@ -297,6 +306,12 @@ func TestSuccessorTakesOverAnEphemeralKey(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 			return old.SetDraining(true)
+		}},
+		{name: "leaving after it has reclaimed the key", after: func(old *pod) error {
+			for v, _ := old.GetInfo(key); string(v) != "old"; v, _ = old.GetInfo(key) {
+				time.Sleep(100 * time.Millisecond)
+			}
+			return errors.Join(old.Release(context.Background(), key), old.Close())
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
