@@ -1,10 +1,13 @@
-// Package modeltest is a model-based, black-box test of the guarantees in docs/guide/durability.md. It contains
-// only tests.
+// Package modeltest contains two model-based, black-box tests. Each generates a plan from a seed, runs it in virtual
+// time, and compares what the nodes report with an oracle. The oracles must stay independent of the implementation.
+// They use only the public API, and know nothing about digests, origins, handovers or the disk format.
 //
-// Each seed generates a plan of writes, deletions, versioned writes and TTLs, mixed with crashes, clean restarts,
-// wiped, damaged and copied disks, partitions, clock jumps and outages that last weeks. The plan runs in virtual
-// time on nodes with different KeepInfos. After each step, an oracle checks the entries of every node against these
-// guarantees:
+// # Durability
+//
+// TestModel checks the guarantees in docs/guide/durability.md. Its plans consist of writes, deletions, versioned writes
+// and TTLs, mixed with crashes, clean restarts, wiped, damaged and copied disks, partitions, clock jumps and outages
+// that last weeks. They run with scaled timers, on nodes with different KeepInfos. After each step, the oracle checks
+// the entries of every node against these guarantees:
 //
 //   - A value that a node has returned or persisted disappears only through its TTL, a newer write or a deletion.
 //   - A deletion stays in effect for 30 times TombstoneTTL, as long as a node that has the tombstone survives.
@@ -13,13 +16,58 @@
 //   - A clean restart does not change the entries that the node persists.
 //   - A node returns only values that were written, with the timestamps that their writers first reported.
 //
-// The oracle must stay independent of the implementation. It uses only the public API, and knows nothing about
-// digests, origins or the disk format.
+// # Deploys
 //
-// By default, go test runs a fixed sample of plans, or two with -short. GRAPEVINE_MODEL=count,seed runs count plans,
-// starting at seed:
+// TestDeploys runs a service on grapevine.Start, with the default timers. Its pods use entries, counters, ephemeral
+// keys, events, calls and queries. They differ in their zones, limits and disks, and some are dial-only. The test
+// replaces them in place or by surging, under their old names or new ones, scales up, and scales down abruptly. As
+// Kubernetes does, it waits for each new pod to pass the readiness check, and rolls back if a pod has no room for the
+// data. Half of the plans also have crashes, power losses and partitions, often during a deploy.
 //
-//	GRAPEVINE_MODEL=2000,1000000 go test -timeout=1h ./internal/acceptance/modeltest
+// These promises hold at all times:
 //
-// The first failure of each kind is shrunk to the steps that cause it.
+//   - A pod that passes the readiness check has the entries and counts that all ready pods had when it started, even if
+//     its network is late or its limits are lower. This requires that one of its seeds is ready, because a pod cannot
+//     know of a cluster otherwise.
+//   - If Shutdown returns nil on a pod that lists a member that is not draining, another pod has its writes.
+//   - Anything else that was acknowledged is lost only together with the last pod that had a copy.
+//   - A handler runs at most once per request, on the member that was called, and never if the error says that the call
+//     is safe to repeat. No call finds a member without its handler.
+//   - A subscriber receives each event at most once and in its sender's order, and a gap in place of those that it
+//     skips. That holds across pods if it resumes from a position.
+//   - A counter never decreases on a pod, and never exceeds the sum of all additions.
+//   - A write is refused only at a limit, and a refused write is never visible.
+//
+// The cluster is calm from when it has converged until the next fault. A deploy is not a fault, and neither is a new
+// pod whose network is late. These promises hold while the cluster is calm:
+//
+//   - Shutdown returns nil, and no acknowledged entry, deletion, count or event is lost. The exception is an entry that
+//     some ready pod has no room for, because pods with different limits have been running side by side.
+//   - No call is left in doubt, and calls to a pod that stays succeed. Queries ask exactly the members that are not
+//     draining.
+//   - No pod is reported as failed, and subscribers get no gaps other than for events from before they joined.
+//   - A pod is reported as having left only after its last writes have arrived.
+//   - Each member list matches the pods within 2.5 s, including their zones, addresses and Draining.
+//   - An ephemeral key exists for as long as its owner runs. Within 2.5 s, it passes to a successor once its owner
+//     drains, and disappears once its owner has stopped. A released key lasts until it is taken over or expires.
+//
+// After the faults have ended, the cluster converges:
+//
+//   - Each pod that has room for the data passes the readiness check, so a rollout that raises the limits completes.
+//   - All pods have the same entries, everything that is not lost, and correct member lists and ephemeral keys.
+//   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. Every feature works on every pod.
+//   - All pods can shut down together within two seconds.
+//
+// The known faults that the oracle tolerates are listed in deploy_excuses_test.go. With -v, the test prints in how many
+// plans it has used each.
+//
+// # Running the tests
+//
+// By default, go test runs a fixed sample of plans, and a smaller one with -short. GRAPEVINE_MODEL=count,seed runs
+// count plans, starting at seed:
+//
+//	GRAPEVINE_MODEL=1000,1000000 go test -v -timeout=1h -run=TestDeploys ./internal/acceptance/modeltest
+//
+// The first failure of each kind is shrunk to the steps that cause it, and printed as a log. For TestDeploys,
+// GRAPEVINE_MODEL_LOG=1 adds the logs of the nodes, and GRAPEVINE_MODEL_SHRINK=0 prints the log without shrinking.
 package modeltest

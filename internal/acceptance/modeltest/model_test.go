@@ -43,10 +43,11 @@ func explain(t *testing.T, p plan, err error) string {
 	return fmt.Sprintf("reduced to %d steps (1d is TombstoneTTL):\n%s\n%v", len(p.steps), strings.Join(log, "\n"), err)
 }
 
-func TestModel(t *testing.T) {
-	count, first := uint64(samplePlans), uint64(1)
+// choosePlans returns the number of plans to run and the first seed, given the sizes of the default and short samples.
+func choosePlans(t *testing.T, sample, short uint64) (count, first uint64) {
+	count, first = sample, 1
 	if testing.Short() {
-		count = 2
+		count = min(sample, short)
 	}
 	if text := os.Getenv("GRAPEVINE_MODEL"); text != "" {
 		if _, err := fmt.Sscanf(text, "%d,%d", &count, &first); err != nil {
@@ -56,6 +57,11 @@ func TestModel(t *testing.T) {
 	// The oracle must know exactly which faults occur, so gossiptest must not remove any while shrinking.
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")
+	return count, first
+}
+
+func TestModel(t *testing.T) {
+	count, first := choosePlans(t, samplePlans, 2)
 	broken := map[string]int{}
 	for seed := first; seed < first+count; seed++ {
 		p := newPlan(seed)

@@ -2,5 +2,8 @@
 
 package modeltest
 
-// samplePlans is the number of plans that go test runs by default.
-const samplePlans = 24
+// These are the numbers of plans that go test runs by default.
+const (
+	samplePlans       = 24
+	sampleDeployPlans = 32
+)

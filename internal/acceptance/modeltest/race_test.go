@@ -2,5 +2,8 @@
 
 package modeltest
 
-// samplePlans is the number of plans that go test runs by default.
-const samplePlans = 2
+// These are the numbers of plans that go test runs by default.
+const (
+	samplePlans       = 2
+	sampleDeployPlans = 2
+)

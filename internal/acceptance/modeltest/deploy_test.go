@@ -1,0 +1,121 @@
+package modeltest
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+)
+
+// tryDeploys runs a plan. The field err of the result is the first violation of a promise, if any.
+func tryDeploys(t *testing.T, p deployPlan) *fleet {
+	t.Setenv("GOSSIPTEST_SEED", fmt.Sprint(p.seed))
+	f := new(fleet)
+	report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) { f = runDeployPlan(s, p) })
+	if f.err == nil && report != "" {
+		f.err = errors.New("simulation: " + report)
+	}
+	return f
+}
+
+// simplifications each remove one feature from a plan.
+var simplifications = []func(*deployPlan){
+	eachSpec(func(s *podSpec) { s.zone = "" }),
+	eachSpec(func(s *podSpec) { s.dialOnly = false }),
+	eachSpec(func(s *podSpec) { s.disk = false }),
+	eachSpec(func(s *podSpec) { *s = podSpec{zone: s.zone, dialOnly: s.dialOnly, disk: s.disk} }),
+	eachMove(func(m *move) { m.limits = nil }),
+	eachMove(func(m *move) { m.late = 0 }),
+	eachMove(func(m *move) { m.linger, m.yield = 0, false }),
+	eachMove(func(m *move) { m.silent = false }),
+	eachMove(func(m *move) { m.rename = false }),
+	func(p *deployPlan) { p.fixedSeeds = false },
+	func(p *deployPlan) { p.ordered = false },
+	func(p *deployPlan) { p.resume = false },
+	func(p *deployPlan) { p.fewEvents = false },
+	func(p *deployPlan) { p.size = min(p.size, 4) },
+	func(p *deployPlan) { p.size = min(p.size, 3) },
+	func(p *deployPlan) { p.size = baseSlots },
+}
+
+func eachSpec(change func(*podSpec)) func(*deployPlan) {
+	return func(p *deployPlan) {
+		for i := range p.specs {
+			change(&p.specs[i])
+		}
+	}
+}
+
+func eachMove(change func(*move)) func(*deployPlan) {
+	return func(p *deployPlan) {
+		p.moves = slices.Clone(p.moves)
+		for i := range p.moves {
+			change(&p.moves[i])
+		}
+	}
+}
+
+// explainDeploys shrinks a plan to the moves and features that it needs to fail as it did in f, and returns the log of
+// the shrunk plan.
+func explainDeploys(t *testing.T, f *fleet, p deployPlan) string {
+	fails := func(smaller deployPlan) bool {
+		got := tryDeploys(t, smaller)
+		if guarantee(got.err) != guarantee(f.err) {
+			return false
+		}
+		p, f = smaller, got
+		return true
+	}
+	removeMoves := func() {
+		fault.Minimize(p.moves, func(moves []move) bool {
+			smaller := p
+			smaller.moves = moves
+			return fails(smaller)
+		})
+	}
+	removeMoves()
+	for _, simplify := range simplifications {
+		smaller := p
+		simplify(&smaller)
+		fails(smaller)
+	}
+	removeMoves()
+	return fmt.Sprintf("reduced to %d moves:\n%s\n%v", len(p.moves), strings.Join(f.log, "\n"), f.err)
+}
+
+func TestDeploys(t *testing.T) {
+	count, first := choosePlans(t, sampleDeployPlans, 3)
+	broken, counts, excused := map[string]int{}, map[string]int{}, map[excuse]int{}
+	for seed := first; seed < first+count; seed++ {
+		p := newDeployPlan(seed)
+		f := tryDeploys(t, p)
+		for what, n := range f.counts {
+			counts[what] += n
+		}
+		for e := range f.excused {
+			excused[e]++
+		}
+		if f.err == nil {
+			continue
+		}
+		t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, f.err)
+		if broken[guarantee(f.err)]++; broken[guarantee(f.err)] > 1 {
+			continue
+		}
+		if os.Getenv("GRAPEVINE_MODEL_SHRINK") == "0" {
+			t.Logf("the whole plan:\n%s", strings.Join(f.log, "\n"))
+		} else {
+			t.Log(explainDeploys(t, f, p))
+		}
+	}
+	t.Logf("%d plans from seed %d; checked: %v; failures by promise: %v", count, first, counts, broken)
+	for _, e := range slices.Sorted(maps.Keys(excused)) {
+		t.Logf("excused in %d plans: %s", excused[e], e)
+	}
+}
