@@ -86,3 +86,23 @@ func (c *cluster) resume(released, current string, step func(string, ...any)) er
 	}
 	return err
 }
+
+// shutDown stops the current build with Shutdown while an earlier release keeps calling it. The earlier release knows
+// nothing of draining. It must still have no call in doubt, see the member leave, and receive its last writes.
+func (c *cluster) shutDown(released, current string, step func(string, ...any)) error {
+	err := inOrder(
+		func() error { return c.start(1, released) },
+		func() error { return c.start(2, current) },
+		func() error { return c.expect(1, "member:s2=joined") },
+		func() error { return c.tell(1, "call s2") },
+		func() error { return c.expect(1, "calls=running") },
+		func() error { return c.tell(2, "add 7", "publish last") },
+		func() error { return c.stop(2, false) },
+		func() error { return c.expect(1, "calls=0-in-doubt", "member:s2=left", "count=7", "events:s2=last") },
+		func() error { return c.stop(1, false) },
+	)
+	if err == nil {
+		step("the current build left with no call in doubt, and its last writes arrived")
+	}
+	return err
+}
