@@ -1,6 +1,7 @@
 package gossip_test
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -15,14 +16,22 @@ import (
 
 // A loggedCluster is a simulated cluster that records the log of each host's latest run.
 type loggedCluster struct {
-	*gossiptest.Cluster[*gossip.Gossip]
+	*gossiptest.Cluster[lingering]
 	s    *gossiptest.Sim
 	logs []*logRecorder
 }
 
+// lingering is a node whose host keeps running after Shutdown. The simulator fails a test in which Run returns early.
+type lingering struct{ *gossip.Gossip }
+
+func (g lingering) Run(ctx context.Context) error {
+	defer func() { <-ctx.Done() }()
+	return g.Gossip.Run(ctx)
+}
+
 func newLoggedCluster(s *gossiptest.Sim, n int) *loggedCluster {
 	c := &loggedCluster{s: s, logs: make([]*logRecorder, n)}
-	c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
+	c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) lingering {
 		cfg := h.Config()
 		cfg.Name = fmt.Sprint("pod-", h.Index())
 		c.logs[h.Index()] = recordLog(&cfg)
@@ -30,7 +39,7 @@ func newLoggedCluster(s *gossiptest.Sim, n int) *loggedCluster {
 		if err != nil {
 			s.Fatal(err)
 		}
-		return g
+		return lingering{g}
 	})
 	s.RunFor(10 * time.Second)
 	for _, log := range c.logs {
@@ -53,6 +62,18 @@ func (c *loggedCluster) leave(hosts ...int) {
 	}
 	for range hosts {
 		c.Crash(<-left) // a process may exit as soon as Leave returns
+	}
+}
+
+// shutDown shuts the hosts down concurrently.
+func (c *loggedCluster) shutDown(hosts ...int) {
+	for _, i := range hosts {
+		g := c.App(i)
+		go func() {
+			if err := g.Shutdown(c.s.Context()); err != nil {
+				c.s.Errorf("Shutdown() on host %d: %v", i, err)
+			}
+		}()
 	}
 }
 
@@ -145,9 +166,7 @@ func TestScaleDownIsLoggedAsDepartures(t *testing.T) {
 		for i := 3; i < size; i++ {
 			others = append(others, i)
 		}
-		for _, i := range others {
-			c.leave(i)
-		}
+		c.shutDown(others...)
 		s.RunFor(30 * time.Second)
 		for _, about := range others {
 			c.want(survivors, about, "left")
