@@ -207,6 +207,7 @@ func (g *Gossip) enqueue(c *command) error {
 			return err
 		}
 	}
+	setsID := c.Op == core.OpDescriptor && !q.described
 	if c.Op == core.OpDescriptor {
 		if c.fallback && q.described {
 			return nil
@@ -234,8 +235,9 @@ func (g *Gossip) enqueue(c *command) error {
 		g.stamps.noteAhead(c.Key, c.Stamp)
 	}
 	// Outside a simulation, put the command straight into the inbox, which avoids allocating a closure for g.post.
-	// Do the same for a descriptor even in a simulation, because it sets the node ID that later commands depend on.
-	if g.sched == nil || c.Op == core.OpDescriptor {
+	// Do the same for the first descriptor even in a simulation, because it sets the node ID that later commands depend
+	// on. Later descriptors must be scheduled, or nodes that start draining at the same instant would race.
+	if g.sched == nil || setsID {
 		g.inbox.put(message{kind: inCommand, body: c})
 		return nil
 	}
