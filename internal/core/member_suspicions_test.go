@@ -596,3 +596,29 @@ func TestIsolatedNodeSuspectsOnlyItsPeers(t *testing.T) {
 		}
 	}
 }
+
+// A peer reconnects once, and later says that it is leaving, but its tombstone never arrives. No liveness dial follows
+// a Bye, so a sweep must find that the peer is gone, although the node has heard from it before.
+func TestPeerThatLeavesWithoutTombstoneIsSuspected(t *testing.T) {
+	w := newWorld(1, nil)
+	w.manualDials = true
+	w.start(1)
+	w.describe(1)
+	other := w.admitted(t, 8, 1, wire.Chord)
+	p := w.admitted(t, 7, 1, wire.Chord)
+	o := core.Origin{Node: 7, Incarnation: p.inc}
+	p.send(frame(info(o, 1, "node:7", descriptor(7), 1, hour), claim(o, 0, 1)))
+	w.idle(other, second)
+	p.close()
+	p = w.admitted(t, 7, 1, wire.Chord)
+	w.idle(other, second)
+	p.send(wire.AppendBye(nil, wire.Bye{Reason: wire.Leaving}))
+	w.idle(other, second)
+	if got := suspicions(w, 1, 7); len(got) != 0 {
+		t.Errorf("suspicions %q while the tombstone may be on its way, want none", got)
+	}
+	w.idle(other, 5*second)
+	if got := suspicions(w, 1, 7); len(got) != 1 {
+		t.Errorf("suspicions %q, want one", got)
+	}
+}

@@ -41,7 +41,7 @@ func TestSentinelAfterAllHubsWereDown(t *testing.T) {
 				if c.hasKeeper {
 					for _, p := range all[hubs:] {
 						if st := p.Status(); !st.Partitioned || len(st.Links) == 0 {
-							t.Errorf("without the keeper, server %d has %d links and Partitioned is %v, want links and true",
+							t.Errorf("no keeper: server %d has %d links, Partitioned = %v, want links and true",
 								p.id, len(st.Links), st.Partitioned)
 						}
 					}

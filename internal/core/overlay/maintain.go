@@ -218,7 +218,8 @@ func (o *Overlay) Lost(p *Peer, isSpare bool) {
 	}
 	if m := o.members.member(p.Node); m != nil && !isSpare {
 		m = o.members.edit(m)
-		m.wasPeer, m.sweptAt = true, max(o.now, 1) // the core makes a liveness dial, so a sweep need not
+		m.unlinkedAt = max(o.now, 1)
+		m.sweptAt = m.unlinkedAt // a liveness dial or the member's tombstone should follow, so a sweep can wait
 	}
 	if o.Degree() == 0 {
 		o.isolatedAt = o.now

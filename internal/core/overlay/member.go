@@ -23,7 +23,7 @@ type member struct {
 	sweptAt       int64  // time at which a sweep or a lost link last caused a dial to the member, or 0
 	heardAt       int64  // time of the latest handshake with the member; recorded only once sweptAt is set
 	refutations   int    // number of suspicions that the member has refuted in this incarnation
-	wasPeer       bool   // this node has lost a link to the member
+	unlinkedAt    int64  // time at which this node last lost a link to the member, or 0 if it never has
 	// shared is true if the member belongs to a Base, which simulated nodes share. ring.edit must then copy the
 	// member before it is modified.
 	shared bool

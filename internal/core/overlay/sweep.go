@@ -12,9 +12,10 @@ import (
 // empty, or holds members that this node cannot reach.
 //
 // A failed dial to such a member proves little, because the member may be behind a firewall. The member is in doubt
-// only if there is a reason to think that no other node monitors it any more: a member before it in the gap, or a
-// former peer anywhere in the gap, has gone since the member was last known to be alive. Failures elsewhere on the
-// ring count too, but less and less often; see mayHaveLostPeers.
+// only if there is a reason to think that no other node monitors it any more: this node has not heard from it at all,
+// or not since it lost its own link to it; or a member before it in the gap, or a former peer anywhere in the gap, has
+// gone since the member was last known to be alive. Failures elsewhere on the ring count too, but less and less often;
+// see mayHaveLostPeers.
 //
 // A sweep dials the members in doubt in ring order, and the core suspects those that do not respond. It stops at the
 // first member that responds or refutes a suspicion, because that member is responsible for the ones after it.
@@ -73,7 +74,7 @@ func (o *Overlay) inDoubt() iter.Seq[*member] {
 			}
 		}
 		for m := range o.gap {
-			if m.IsLost && m.wasPeer {
+			if m.IsLost && m.unlinkedAt != 0 {
 				note(m)
 			}
 		}
@@ -85,7 +86,7 @@ func (o *Overlay) inDoubt() iter.Seq[*member] {
 				continue
 			}
 			aliveAt := max(m.lostChangedAt, m.heardAt)
-			isAlive := aliveAt > suspectedAt || m.IsSuspected && aliveAt > failedAt
+			isAlive := aliveAt >= m.unlinkedAt && (aliveAt > suspectedAt || m.IsSuspected && aliveAt > failedAt)
 			if isAlive && !o.mayHaveLostPeers(m, aliveAt) || !yield(m) {
 				return
 			}

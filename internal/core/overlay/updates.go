@@ -76,7 +76,7 @@ func (o *Overlay) Remove(node uint64) {
 	if m.IsLost {
 		o.lost--
 	}
-	if (m.wasPeer || o.Linked(node) != nil) && o.isNearby(node) {
+	if (m.unlinkedAt != 0 || o.Linked(node) != nil) && o.isNearby(node) {
 		o.peerLeftAt = o.now
 	}
 	o.changedAt = o.now
