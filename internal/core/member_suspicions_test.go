@@ -622,3 +622,37 @@ func TestPeerThatLeavesWithoutTombstoneIsSuspected(t *testing.T) {
 		t.Errorf("suspicions %q, want one", got)
 	}
 }
+
+// A member completes a handshake but no link follows, and then it dies. Another cluster takes its address, so only
+// a sweep can notice, and the handshake must not exempt the member from sweeps for good.
+func TestHandshakeWithoutLinkIsForgotten(t *testing.T) {
+	w := newWorld(1, nil)
+	w.manualDials = true
+	w.start(1)
+	w.describe(1)
+	other := w.admitted(t, 8, 1, wire.Chord)
+	p := w.admitted(t, 7, 1, wire.Chord)
+	o := core.Origin{Node: 7, Incarnation: p.inc}
+	p.send(frame(info(o, 1, "node:7", descriptor(7), 1, hour), claim(o, 0, 1)))
+	p.send(wire.AppendBye(nil, wire.Bye{Reason: wire.Leaving}))
+	w.idle(other, second)
+	w.dialIn(t, 7, 1).hello(wire.Hello{ClusterID: "test", Reason: wire.Probe})
+	answered := len(w.nodes[1].dials)
+	run := func(seconds int) {
+		for range seconds {
+			w.idle(other, second)
+			for ; answered < len(w.nodes[1].dials); answered++ {
+				stranger := w.answer(t, 1, w.nodes[1].dials[answered], 9)
+				stranger.hello(wire.Hello{ClusterID: "other", Verdict: wire.Refused, Refusal: wire.OtherCluster})
+			}
+		}
+	}
+	run(25)
+	if got := suspicions(w, 1, 7); len(got) != 0 {
+		t.Errorf("25 s after the handshake, suspicions %q, want none", got)
+	}
+	run(10)
+	if got := suspicions(w, 1, 7); len(got) != 1 {
+		t.Errorf("35 s after the handshake, suspicions %q, want one", got)
+	}
+}

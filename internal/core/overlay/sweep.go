@@ -29,6 +29,10 @@ const maxSweepDials = 32
 // maxExemption (15 minutes) is the longest time for which mayHaveLostPeers exempts a member, in nanoseconds.
 const maxExemption = 900e9
 
+// heardFor (30 seconds) is how long a handshake with a member in the gap counts as evidence that the member is alive,
+// in nanoseconds. No link has followed the handshake, so this node would not notice the member's failure.
+const heardFor = 30e9
+
 // gap iterates over the members that follow this node on the ring, up to but excluding the first linked one.
 func (o *Overlay) gap(yield func(*member) bool) {
 	for m := range o.members.from(o.members.after(o.self)) {
@@ -85,7 +89,10 @@ func (o *Overlay) inDoubt() iter.Seq[*member] {
 				note(m)
 				continue
 			}
-			aliveAt := max(m.lostChangedAt, m.heardAt)
+			aliveAt := m.lostChangedAt
+			if o.now-m.heardAt < heardFor {
+				aliveAt = max(aliveAt, m.heardAt)
+			}
 			isAlive := aliveAt >= m.unlinkedAt && (aliveAt > suspectedAt || m.IsSuspected && aliveAt > failedAt)
 			if isAlive && !o.mayHaveLostPeers(m, aliveAt) || !yield(m) {
 				return
