@@ -597,6 +597,17 @@ func TestIsolatedNodeSuspectsOnlyItsPeers(t *testing.T) {
 	}
 }
 
+// idleAmongStrangers keeps the link to p alive for the given number of seconds. A node of another cluster responds
+// to each of node 1's pending dials.
+func (w *world) idleAmongStrangers(t *testing.T, p *peer, seconds int) {
+	for range 10 * seconds {
+		for _, d := range w.takeDials(1) {
+			w.answer(t, 1, d, 9).hello(wire.Hello{ClusterID: "other", Verdict: wire.Refused, Refusal: wire.OtherCluster})
+		}
+		w.idle(p, 100*ms)
+	}
+}
+
 // A peer reconnects once, and later says that it is leaving, but its tombstone never arrives. No liveness dial follows
 // a Bye, so a sweep must find that the peer is gone, although the node has heard from it before.
 func TestPeerThatLeavesWithoutTombstoneIsSuspected(t *testing.T) {
@@ -617,7 +628,7 @@ func TestPeerThatLeavesWithoutTombstoneIsSuspected(t *testing.T) {
 	if got := suspicions(w, 1, 7); len(got) != 0 {
 		t.Errorf("suspicions %q while the tombstone may be on its way, want none", got)
 	}
-	w.idle(other, 5*second)
+	w.idleAmongStrangers(t, other, 5)
 	if got := suspicions(w, 1, 7); len(got) != 1 {
 		t.Errorf("suspicions %q, want one", got)
 	}
@@ -637,21 +648,11 @@ func TestHandshakeWithoutLinkIsForgotten(t *testing.T) {
 	p.send(wire.AppendBye(nil, wire.Bye{Reason: wire.Leaving}))
 	w.idle(other, second)
 	w.dialIn(t, 7, 1).hello(wire.Hello{ClusterID: "test", Reason: wire.Probe})
-	answered := len(w.nodes[1].dials)
-	run := func(seconds int) {
-		for range seconds {
-			w.idle(other, second)
-			for ; answered < len(w.nodes[1].dials); answered++ {
-				stranger := w.answer(t, 1, w.nodes[1].dials[answered], 9)
-				stranger.hello(wire.Hello{ClusterID: "other", Verdict: wire.Refused, Refusal: wire.OtherCluster})
-			}
-		}
-	}
-	run(25)
+	w.idleAmongStrangers(t, other, 25)
 	if got := suspicions(w, 1, 7); len(got) != 0 {
 		t.Errorf("25 s after the handshake, suspicions %q, want none", got)
 	}
-	run(10)
+	w.idleAmongStrangers(t, other, 10)
 	if got := suspicions(w, 1, 7); len(got) != 1 {
 		t.Errorf("35 s after the handshake, suspicions %q, want one", got)
 	}
