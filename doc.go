@@ -13,6 +13,9 @@
 // [gossip.Gossip.Watch], and list the cluster with [Node.Members]. To send a request to one member or to all, pass
 // the Node to a [calls.Method], and to announce an event, to an [events.Topic].
 //
+// In production, set [Config.WaitReady], use [gossip.Gossip.CheckReady] as the readiness probe, and stop with
+// [Node.Shutdown], so that a rolling update loses nothing.
+//
 // This package is a thin layer over the following ones, and does not link gRPC:
 //
 //   - [github.com/grapevine-go/grapevine/gossip] implements the node, and provides typed keys.

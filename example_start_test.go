@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net/http"
+	"net/http/httptest"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/resolver"
 )
 
 // The first node of a cluster has no seeds, and is its only member. This example also appears in
@@ -21,6 +24,34 @@ func ExampleStart() {
 	// Output: 1
 }
 
+// A production node waits until it has the cluster's data, and drains before it stops. If the seeds include nodes that
+// do not run yet, an operator creates the cluster with one request. This example also appears in
+// docs/guide/lifecycle.md.
+func ExampleNode_Shutdown() {
+	ctx, admin := context.Background(), http.NewServeMux()
+	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0", WaitReady: true, Logger: quiet,
+		Resolvers: []resolver.Resolver{resolver.Static()}}
+	cfg.Setup = func(node *grapevine.Node) error {
+		admin.HandleFunc("POST /bootstrap", func(w http.ResponseWriter, _ *http.Request) {
+			if err := node.Bootstrap(); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			}
+		})
+		return nil
+	}
+	register := cfg.Setup
+	cfg.Setup = func(node *grapevine.Node) error { // stands in for the operator
+		defer admin.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/bootstrap", nil))
+		return register(node)
+	}
+	node, err := grapevine.Start(ctx, cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(node.CheckReady(), node.Shutdown(ctx))
+	// Output: <nil> <nil>
+}
+
 // This example also appears in docs/guide/membership.md.
 func ExampleNode_SetMeta() {
 	ctx := context.Background()
@@ -29,7 +60,7 @@ func ExampleNode_SetMeta() {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	if err := node.SetMeta([]byte("draining")); err != nil {
+	if err := node.SetMeta([]byte("v1.4.2")); err != nil {
 		log.Fatal(err)
 	}
 	if err := node.Sync(ctx); err != nil {
@@ -38,5 +69,5 @@ func ExampleNode_SetMeta() {
 	for _, m := range node.Members() {
 		fmt.Println(m.Name, m.State, string(m.Meta()))
 	}
-	// Output: web-1 alive draining
+	// Output: web-1 alive v1.4.2
 }

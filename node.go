@@ -24,6 +24,7 @@ import (
 //	GetInfo(key) ([]byte, error)                              // read a value
 //	Infos(prefix) iter.Seq2[string, gossip.Info]              // read many
 //	Watch(ctx, pattern, opts) (iter.Seq[gossip.Event], error) // follow changes
+//	CheckReady() error                                        // the readiness probe
 type Node struct {
 	*gossip.Gossip
 

@@ -34,12 +34,12 @@
 //   - Write with [Gossip.Put] and [Gossip.Delete], or with [Key.Set] and [Key.Delete].
 //   - Read with [Gossip.GetInfo] and [Gossip.Infos], or with [Key.Value] and [Key.All].
 //   - Follow changes with [Gossip.Watch], or with [Key.Watch] and [Key.WatchFamily].
-//   - Wait for readiness with [Gossip.WaitJoined]. A node from grapevine.Start has already done so.
+//   - Probe readiness with [Gossip.CheckReady], and stop with [Gossip.Shutdown].
 //
 // # Advanced API
 //
-//   - [New], with [Gossip.Start] or [Gossip.Run], assembles a node from its parts. [Gossip.Leave] announces that it
-//     is leaving, and package members lists the other nodes.
+//   - [New], with [Gossip.Start] or [Gossip.Run], assembles a node from its parts. [Gossip.WaitReady] or
+//     [Gossip.WaitJoined] waits for it to join, and package members lists the other nodes.
 //   - [Gossip.AddInfos] writes in bulk. [Gossip.DeleteInfo], [Gossip.AddInfoAt] and [Gossip.DeleteInfoAt] write
 //     without blocking.
 //   - A [View] caches the decoded values under a typed key. [View.Changes] and [Gossip.WatchBatches] report changes

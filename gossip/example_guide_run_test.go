@@ -17,16 +17,16 @@ import (
 
 // The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
 
-// A readiness probe reports ready once the node has caught up with the cluster.
+// A readiness probe reports ready once the node holds the cluster's data.
 func Example_readiness() {
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
 	http.HandleFunc("/ready", func(w http.ResponseWriter, _ *http.Request) {
-		if !g.Status().CaughtUp {
-			http.Error(w, "the node has not caught up", http.StatusServiceUnavailable)
+		if err := g.CheckReady(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
 	stop := g.Start(context.Background())
-	fmt.Println(g.WaitCaughtUp(context.Background()))
+	fmt.Println(g.WaitReady(context.Background()))
 	resp := httptest.NewRecorder()
 	http.DefaultServeMux.ServeHTTP(resp, httptest.NewRequest(http.MethodGet, "/ready", nil))
 	fmt.Println(resp.Code, stop())

@@ -247,7 +247,20 @@ func (r *resolvers) sendResolved() {
 		others = othersResolved(r.all, own)
 	}
 	r.publishStatus()
-	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Others: others, IsPartial: isPartial})
+	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial})
+}
+
+// hostsOf returns the host name that each address was resolved from, or nil if none has one.
+func (r *resolvers) hostsOf(addrs []wire.Addr) (hosts []string) {
+	for i, a := range addrs {
+		if host := r.withServerName(a).ServerName(); host != "" {
+			if hosts == nil {
+				hosts = make([]string, len(addrs))
+			}
+			hosts[i] = host
+		}
+	}
+	return hosts
 }
 
 // resend passes the current addresses to the core again. It does nothing while a round of resolver calls is in

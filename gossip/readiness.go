@@ -18,8 +18,9 @@ import (
 //
 // Unlike [Status.CaughtUp], the check does not pass merely because no other node has answered for some time, nor
 // while the node is missing entries that exceed its size limits. A node becomes ready by catching up from a ready
-// node. The first nodes of a cluster become ready once every seed is the advertised address of one of them, or after
-// [Gossip.Bootstrap]. A node without resolvers has no cluster to join, and is ready immediately.
+// node. The first nodes of a cluster become ready once every seed is the address or host name that one of them
+// advertises, or after [Gossip.Bootstrap]. A node without resolvers has no cluster to join, and is ready
+// immediately.
 //
 // A ready node stays ready until it drains or stops, even if it is later partitioned, full or behind. Those conditions
 // can affect all nodes together, and must not take them all out of service; see [Status] to monitor them.

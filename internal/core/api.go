@@ -53,8 +53,9 @@ type Input struct {
 	Incarnation uint64
 	Frame       *wire.Frame
 	Addrs       []wire.Addr
-	Others      Others // set for InResolved
-	IsPartial   bool   // for InResolved, a resolver has failed, or the resolvers list no node at all, not even this one
+	Hosts       []string // for InResolved, nil or the host name that each of Addrs was resolved from, which may be ""
+	Others      Others   // set for InResolved
+	IsPartial   bool     // for InResolved, a resolver has failed, or the resolvers list no node at all, not even this one
 	Command     *Command
 }
 

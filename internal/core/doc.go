@@ -46,11 +46,11 @@
 // Start with api.go, which defines the inputs and outputs, and [Core.Step] in core.go. The other files are
 // grouped by prefix:
 //
-//	node_    this node: life cycle, clock, restore from disk, own entries, sentinel, shutdown
+//	node_    this node: life cycle, clock, restore from disk, own entries, sentinel, shutdown and handover
 //	link_    connections: life cycle, handshake, heartbeats, timers
 //	frame_   handling received frames, and queuing and building outgoing ones
 //	tree     broadcast trees: push, announce, graft, prune, and gateways between zones
-//	sync_    anti-entropy, and catching up after a start
+//	sync_    anti-entropy, and catching up and becoming ready after a start
 //	data_    local and remote writes, acknowledgments, the byte limit, relaying when full, garbage collection
 //	member   descriptors, failure detection, duplicate node IDs
 //	unary    request and response for callers without a link

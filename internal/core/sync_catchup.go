@@ -42,7 +42,7 @@ type catchUp struct {
 	hasAllSeeds  bool        // the last query to the resolvers was not partial; see Input.IsPartial
 	fullRounds   uint8       // the number of times that joinFullCluster has set dialAt
 	missingSeeds []wire.Addr // see Core.MissingSeeds
-	seedsFoundAt int64       // monotonic time since which every seed has been a live member, or 0
+	seedsFoundAt int64       // monotonic time from which every seed counts as a live member, or 0
 	dialAt       int64       // monotonic time at which joinFullCluster may dial another member
 }
 
@@ -100,6 +100,9 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 		return
 	}
 	defer u.reportReadiness()
+	if s.peer.toReady < farBehind {
+		u.seedsFoundAt = u.now.Mono + lostReadyPings*u.cfg.Timers.Ping
+	}
 	if was.restoring && !s.peer.restoring {
 		// More entries from disk have been published since the two nodes last compared their state, so that
 		// comparison is obsolete.

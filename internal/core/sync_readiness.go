@@ -24,6 +24,10 @@ import (
 // no ready node exists. When a partition heals, descriptors arrive first, and the distances need time to follow.
 const settlePings = 2
 
+// lostReadyPings is the number of ping intervals by which word of a ready node postpones that conclusion. If a
+// partition cuts new nodes off in the middle of catching up, the seeds count as live members until they are suspected.
+const lostReadyPings = 15
+
 // syncedWith records that this node has everything that the peer of l had when it reported the given distances.
 func (u *catchUp) syncedWith(l *link, peer distances) {
 	l.catchUp.syncedAt = u.now.Mono
@@ -91,8 +95,8 @@ func (u *catchUp) checkSeeds() bool {
 func (u *catchUp) checkReadiness() {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	hasSeeds := u.checkSeeds()
-	since := max(now-3*period, u.seedsFoundAt+settlePings*period) // older comparisons do not count
-	nearest, hasComplete, holdsAll := uint8(farBehind), false, true
+	settledAt := u.seedsFoundAt + settlePings*period
+	nearest, hasComplete, syncedAt := uint8(farBehind), false, int64(never)
 	for _, l := range u.links.all {
 		if l.phase != linked || l.IsLeaf {
 			continue
@@ -105,13 +109,14 @@ func (u *catchUp) checkReadiness() {
 		if s.heardAt != 0 {
 			nearest, hasComplete = min(nearest, s.peer.toReady), hasComplete || s.peer.isComplete()
 		}
-		holdsAll = holdsAll && min(s.heardAt, s.syncedAt) >= since
+		syncedAt = min(syncedAt, s.heardAt, s.syncedAt)
 		if (s.heardAt == 0 || s.peer.toReady == 0 || hasSeeds) && now-s.heardAt >= period/2 && len(l.out.pings) == 0 {
 			u.pings.ask(l)
 			u.links.wake(l)
 		}
 	}
 	u.checkAt = now + period/2
+	holdsAll := syncedAt != 0 && syncedAt > now-3*period
 	switch {
 	case u.isReady:
 	case hasComplete:
@@ -120,7 +125,7 @@ func (u *catchUp) checkReadiness() {
 		u.joinFullCluster(holdsAll)
 	case !hasSeeds || nearest < farBehind || u.restoring:
 		u.checkAt = now + period
-	case holdsAll:
+	case holdsAll && syncedAt >= settledAt:
 		u.isReady = true
 	default:
 		u.askMarks(func(distances) bool { return true }, false)

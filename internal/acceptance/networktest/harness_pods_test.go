@@ -41,7 +41,7 @@ type pod struct {
 	*grapevine.Node
 	m    *machine
 	name string
-	zone string
+	host string // the host name that the pod advertises instead of its address, or ""
 	log  lines
 
 	offlineUntil time.Time // until then, connections from and to the pod are refused
@@ -55,7 +55,7 @@ func waitReady(_ *pod, c *grapevine.Config) { c.WaitReady = true }
 
 func dialOnlyPod(p *pod, c *grapevine.Config) { p.isDialOnly, c.DialOnly = true, true }
 
-func podZone(z string) podOption { return func(p *pod, c *grapevine.Config) { p.zone, c.Zone = z, z } }
+func podZone(z string) podOption { return func(_ *pod, c *grapevine.Config) { c.Zone = z } }
 
 func podName(name string) podOption {
 	return func(p *pod, c *grapevine.Config) { p.name, c.Name = name, name }
@@ -137,8 +137,12 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 	d.pods = append(d.pods, p)
 	d.lock.Unlock()
 	return p, func(ctx context.Context) (err error) {
+		advertised := address(id)
+		if p.host != "" {
+			advertised = transport.MakeAddr("tcp", p.host+":7946")
+		}
 		cfg.Transport, err = streamtransport.Listen("", &streamtransport.Options{
-			Listener: p.m, Advertise: address(id),
+			Listener: p.m, Advertise: advertised,
 			Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) { return d.connect(ctx, p, to.String()) },
 		})
 		if err == nil {
@@ -155,6 +159,11 @@ func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.C
 	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	if time.Now().Before(from.offlineUntil) {
 		return nil, refused
+	}
+	for _, p := range d.running() {
+		if addr == p.host+":7946" {
+			addr = p.m.addr
+		}
 	}
 	c, err := d.dial(ctx, from.m, addr)
 	if err == nil && time.Now().Before(d.at(c.(*conn).out.to).offlineUntil) {

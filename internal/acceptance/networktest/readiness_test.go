@@ -203,6 +203,32 @@ func TestIsolatedPodsAreNotReady(t *testing.T) {
 	})
 }
 
+// New pods have learned of all members when a partition interrupts the transfer of the data.
+func TestPartitionWhileCatchingUp(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.rate, d.with = 8*mbit, []podOption{podSeeds(seeds(1)...)}
+		old := d.grow(12)
+		must(t, old[0].fill("row:", 500, 10_000))
+		time.Sleep(30 * time.Second)
+		var ready census
+		for range 2 {
+			p, start := d.create(waitReady)
+			d.wg.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				if start(ctx) == nil {
+					ready.add(fmt.Sprint(p.count("row:"), " rows"))
+				}
+			})
+		}
+		time.Sleep(2 * time.Second)
+		d.isolate(old...)
+		if time.Sleep(2 * time.Minute); ready.others() > 0 {
+			t.Errorf("pods became ready with %v", &ready)
+		}
+	})
+}
+
 // In an ordered rollout with a shared list of seeds, the second pod starts only once the first is ready.
 func TestFirstNodeNeedsBootstrap(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
@@ -268,6 +294,31 @@ func TestNewClusterBecomesReady(t *testing.T) {
 					must(t, d.running()[0].Bootstrap())
 				}
 				within(t, 15*time.Second, "ready", allReady)
+			})
+		})
+	}
+}
+
+// The pods advertise host names, as certificates require, and their seeds resolve to IP addresses.
+func TestNewClusterWithHostNames(t *testing.T) {
+	for format, want := range map[string]bool{"web-%d.db": true, "web-%d.db.prod.svc": true, "web-%d.dbx": false} {
+		t.Run(format, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				var addrs []transport.Addr
+				for id := 1; id <= 3; id++ {
+					addrs = append(addrs, address(id).WithServerName(fmt.Sprintf(format, id)))
+				}
+				hostName := func(p *pod, _ *grapevine.Config) { p.host = p.name + ".db" }
+				d.with = []podOption{hostName, podSeeds(resolver.Static(addrs...))}
+				for _, p := range d.grow(2) {
+					wantNotReady(t, p.CheckReady(), "bootstrap")
+				}
+				d.grow(1)
+				for _, p := range d.running() {
+					if err := p.CheckReady(); (err == nil) != want {
+						t.Errorf("CheckReady returns %v, want ready: %t", err, want)
+					}
+				}
 			})
 		})
 	}

@@ -185,9 +185,10 @@ type history struct {
 	noChordUntil int64 // no dial for a random link before this time
 
 	// State of the address as a seed.
-	isSeed   bool  // whether the resolvers have ever returned the address
-	probedAt int64 // time of the last probe, or 0 if it has not been probed
-	probes   int   // number of consecutive probes that found no unknown node
+	isSeed   bool   // whether the resolvers have ever returned the address
+	probedAt int64  // time of the last probe, or 0 if it has not been probed
+	probes   int    // number of consecutive probes that found no unknown node
+	host     string // the host name that the address was last resolved from, or ""
 }
 
 // Peer describes the node at the other end of a link. The core keeps the exported fields up to date.

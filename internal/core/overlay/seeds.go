@@ -2,6 +2,7 @@ package overlay
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -65,11 +66,41 @@ func (o *Overlay) HasTriedSeeds() bool {
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isUnreachable(a, 1) })
 }
 
-// MissingSeeds returns the seeds that are not the advertised address of a live member or a linked peer. They include
-// load balancers, behind which there may be unknown nodes.
+// SetHosts records the host name, if any, that each of the resolved addresses stands for. hosts may be nil.
+func (o *Overlay) SetHosts(addrs []wire.Addr, hosts []string) {
+	for i, host := range hosts {
+		if host != "" {
+			o.historyOf(addrs[i]).host = host
+		}
+	}
+}
+
+// MissingSeeds returns the seeds that are neither the advertised address of a live member or a linked peer, nor
+// resolved from the host name that this node or a live member advertises. They include load balancers, behind which
+// there may be unknown nodes.
 func (o *Overlay) MissingSeeds() []wire.Addr {
 	advertised := o.advertised()
-	return slices.DeleteFunc(slices.Clone(o.seeds), func(a wire.Addr) bool { return advertised[a] })
+	return slices.DeleteFunc(slices.Clone(o.seeds), func(a wire.Addr) bool { return advertised[a] || o.isNamedMember(a) })
+}
+
+// isNamedMember reports whether seed was resolved from the host name that this node or a live member advertises.
+func (o *Overlay) isNamedMember(seed wire.Addr) bool {
+	h := o.history[seed]
+	if h == nil || h.host == "" {
+		return false
+	}
+	name, port := h.host+".", seed.Address[strings.LastIndexByte(seed.Address, ':')+1:]
+	isNamed := func(a wire.Addr) bool {
+		// The name in an SRV record is fully qualified, whereas a member may rely on a search domain.
+		host, hasPort := strings.CutSuffix(a.Address, ":"+port)
+		return hasPort && strings.HasPrefix(name, strings.TrimSuffix(host, ".")+".")
+	}
+	for m := range o.members.all() {
+		if !m.IsLost && isNamed(m.Addr) {
+			return true
+		}
+	}
+	return isNamed(o.cfg.Addr)
 }
 
 // AreSeedsUnreachable reports whether every seed has failed to respond to its last two dials.

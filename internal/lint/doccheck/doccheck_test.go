@@ -59,6 +59,7 @@ func TestGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	sources = slices.DeleteFunc(sources, func(name string) bool { return !strings.HasPrefix(path.Base(name), "example_") })
+	sources = append(sources, "examples/service/main.go")
 	for _, page := range pages(t, root) {
 		if path.Dir(page) != "docs/guide" {
 			continue

@@ -1,0 +1,173 @@
+package grapevine_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/resolver"
+)
+
+// withHandler starts two nodes on a network in virtual time, and calls f once the first has begun a call of h on the
+// second. The channel receives the result of that call.
+func withHandler(t *testing.T, h func(context.Context, *grapevine.Node) error,
+	f func(t *testing.T, caller, callee *grapevine.Node, result <-chan error),
+) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		a, b := network.Listen("a"), network.Listen("b")
+		caller := start(t, grapevine.Config{Name: "a", Transport: a})
+		callee, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Name: "b", Transport: b, Logger: quiet,
+			Resolvers: []resolver.Resolver{resolver.Static(a.Addr())}, WaitReady: true,
+			Setup: func(n *grapevine.Node) error {
+				return n.Handle("job", func(ctx context.Context, _ calls.Caller, _ []byte) ([]byte, error) {
+					return nil, h(ctx, n)
+				}, nil)
+			}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer callee.Close()
+		result := make(chan error, 1)
+		go func() { result <- callJob(caller, callee) }()
+		synctest.Wait()
+		f(t, caller, callee, result)
+	})
+}
+
+func callJob(from, to *grapevine.Node) error {
+	_, err := from.Call(context.Background(), to.GetNodeID(), "job", nil)
+	return err
+}
+
+func TestCloseDeliversTheResponseThatItWaitsFor(t *testing.T) {
+	slow := func(context.Context, *grapevine.Node) error { time.Sleep(3 * time.Second); return nil }
+	withHandler(t, slow, func(t *testing.T, _, callee *grapevine.Node, result <-chan error) {
+		if err := errors.Join(callee.Close(), <-result); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// While a node drains, its handlers can write and make calls, and new requests are safe to repeat.
+func TestShutdownLetsHandlersFinish(t *testing.T) {
+	slow := func(ctx context.Context, n *grapevine.Node) error {
+		time.Sleep(20 * time.Second)
+		_, err := n.Call(ctx, gossip.MakeNodeID("a"), "echo", nil)
+		return errors.Join(err, n.Put(ctx, "result", []byte("done"), nil))
+	}
+	withHandler(t, slow, func(t *testing.T, caller, callee *grapevine.Node, result <-chan error) {
+		echo := func(context.Context, calls.Caller, []byte) ([]byte, error) { return nil, nil }
+		if err := caller.Handle("echo", echo, nil); err != nil {
+			t.Fatal(err)
+		}
+		stopped := make(chan error)
+		go func() { stopped <- callee.Shutdown(t.Context()) }()
+		time.Sleep(time.Second)
+		if err := callJob(caller, callee); !errors.Is(err, calls.ErrDraining) || calls.MayHaveRun(err) {
+			t.Errorf("a new call returns %v, want ErrDraining", err)
+		}
+		if err := callee.CheckReady(); !errors.Is(err, gossip.ErrNotReady) {
+			t.Errorf("CheckReady returns %v, want ErrNotReady", err)
+		}
+		if err := errors.Join(<-stopped, <-result); err != nil {
+			t.Error(err)
+		}
+		if got, err := caller.GetInfo("result"); string(got) != "done" {
+			t.Errorf("the handler's write is %q, %v", got, err)
+		}
+		if err := errors.Join(callee.Shutdown(t.Context()), callee.Stop(t.Context()), callee.Close()); err != nil {
+			t.Errorf("stopping again returns %v", err)
+		}
+	})
+}
+
+func TestShutdownWaitsForOwnCalls(t *testing.T) {
+	slow := func(context.Context, *grapevine.Node) error { time.Sleep(5 * time.Second); return nil }
+	withHandler(t, slow, func(t *testing.T, caller, callee *grapevine.Node, result <-chan error) {
+		stopped := make(chan error)
+		go func() { stopped <- caller.Shutdown(t.Context()) }()
+		time.Sleep(time.Second)
+		if err := callJob(caller, callee); !errors.Is(err, gossip.ErrStopped) || calls.MayHaveRun(err) {
+			t.Errorf("a new call returns %v, want ErrStopped", err)
+		}
+		if err := errors.Join(<-stopped, <-result); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// When its time is up, Shutdown returns, but the node still leaves and hands over its writes.
+func TestShutdownTimesOut(t *testing.T) {
+	hung := func(ctx context.Context, _ *grapevine.Node) error {
+		<-ctx.Done()
+		time.Sleep(2 * time.Second)
+		return ctx.Err()
+	}
+	withHandler(t, hung, func(t *testing.T, caller, callee *grapevine.Node, result <-chan error) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+		if err := callee.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
+			t.Errorf("Shutdown returns %v after %v of virtual time", err, time.Since(began))
+		}
+		<-callee.Done()
+		if err := <-result; !errors.Is(err, calls.ErrUnreachable) || !calls.MayHaveRun(err) {
+			t.Errorf("the call returns %v, want ErrUnreachable", err)
+		}
+		if got := caller.Members(); len(got) != 1 {
+			t.Errorf("the members are %v", got)
+		}
+	})
+}
+
+func TestSetupFails(t *testing.T) {
+	want := errors.New("no database")
+	cfg := grapevine.Config{Cluster: "test", Listen: anyPort, Dir: t.TempDir(),
+		Setup: func(*grapevine.Node) error { return want }}
+	checkFails(t.Context(), t, cfg, want, "Config.Setup")
+	cfg.Setup = nil
+	start(t, cfg) // the directory has been released
+}
+
+func TestWaitReadyRequiresSeeds(t *testing.T) {
+	cfg := grapevine.Config{Cluster: "test", Listen: anyPort, WaitReady: true, Seeds: []string{""}}
+	checkFails(t.Context(), t, cfg, gossip.ErrConfig, "Config.WaitReady")
+}
+
+// The production configuration runs unchanged in a simulation, which must stay reproducible.
+func TestRollingRestartInSimulation(t *testing.T) {
+	gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) *draining {
+			n, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "test", Name: h.String(), Host: h, WaitReady: true})
+			if err != nil {
+				s.Fatal(err)
+			}
+			return &draining{n}
+		})
+		for i := range c.Len() {
+			if err := errors.Join(c.App(i).AddInfo(fmt.Sprint("k", i), nil, 0), c.Stop(i)); err != nil {
+				s.Fatal(err)
+			}
+			c.Start(i)
+			if _, err := c.App(i).GetInfo(fmt.Sprint("k", i)); err != nil {
+				s.Fatal(err)
+			}
+		}
+	})
+}
+
+// draining is an application that ends with Shutdown.
+type draining struct{ *grapevine.Node }
+
+func (d *draining) Run(ctx context.Context) error {
+	<-ctx.Done()
+	return d.Shutdown(context.WithoutCancel(ctx))
+}
