@@ -162,9 +162,16 @@ func (f *fleet) lacks(p *pod, x *fact) bool {
 	}
 	mayWin := func(u *update) bool { return !u.refused && u.done >= x.update.began }
 	if u := f.shown(p, x.key); u != nil {
-		return !mayWin(u)
+		return !mayWin(u) && (x.update.value != "" || !f.hasEvicted())
 	}
 	return !slices.ContainsFunc(f.updates[x.key], func(u *update) bool { return u.value == "" && mayWin(u) })
+}
+
+// hasEvicted reports whether a pod has exceeded its limit on tombstones, after which deleted keys may return.
+func (f *fleet) hasEvicted() bool {
+	return slices.ContainsFunc(f.pods, func(p *pod) bool {
+		return p.node != nil && p.node.Stats().TombstonesEvicted > 0
+	})
 }
 
 // forgive is called when p has ended in a way that may lose data. It forgives the facts of which no live pod has a

@@ -198,8 +198,10 @@ func (f *fleet) setDraining(p *pod, draining bool) {
 // checkRefusal checks the result of a write, and reports whether the write certainly had no effect.
 func (f *fleet) checkRefusal(p *pod, what string, size int, err error) (refused bool) {
 	refused = errors.Is(err, gossip.ErrLimit) || errors.Is(err, gossip.ErrTooLarge)
-	switch {
+	switch limit := new(gossip.LimitError); {
 	case err == nil, p.stopping != 0, !p.isLive():
+	case errors.As(err, &limit) && limit.Used+limit.Need > limit.Max && limit.Max == p.node.Status().BytesLimit:
+		// Concurrent writes count although they are still queued.
 	case refused && (isFull(p) || p.spec.limits.Value != 0 && size > p.spec.limits.Value):
 	case strings.Contains(what, fillerPrefix) && errors.Is(err, context.DeadlineExceeded) && !f.calm:
 		// A bulk write waits for peers.

@@ -30,7 +30,8 @@
 //     its network is late or its limits are lower. This requires that one of its seeds is ready, because a pod cannot
 //     know of a cluster otherwise.
 //   - If Shutdown returns nil on a pod that lists a member that is not draining, another pod has its writes.
-//   - Anything else that was acknowledged is lost only together with the last pod that had a copy.
+//   - Anything else that was acknowledged is lost only together with the last pod that had a copy. A deletion may
+//     also be undone once a pod has reported that it evicted tombstones.
 //   - A handler runs at most once per request, on the member that was called, and never if the error says that the call
 //     is safe to repeat. No call finds a member without its handler.
 //   - A subscriber receives each event at most once and in its sender's order, and a gap in place of those that it
