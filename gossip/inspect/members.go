@@ -39,6 +39,7 @@ type member struct {
 	Address  string        `json:"address"`
 	Zone     string        `json:"zone,omitempty"`
 	DialOnly bool          `json:"dial_only,omitempty"`
+	Draining bool          `json:"draining,omitempty"`
 	Build    string        `json:"build,omitempty"`
 	State    string        `json:"state"`           // "alive", "suspect", "failed" or "barred"
 	Since    *time.Time    `json:"since,omitempty"` // when this node learned that the member is unreachable
@@ -119,7 +120,7 @@ func (h *handler) members(s *state) memberList {
 			continue
 		}
 		m := member{ID: id, Address: d.GetAddress().GetAddress(), Build: d.GetBuild(),
-			DialOnly: d.GetDialOnly(), State: alive, Self: id == s.Node.ID, Hops: info.Hops}
+			DialOnly: d.GetDialOnly(), Draining: d.GetDraining(), State: alive, Self: id == s.Node.ID, Hops: info.Hops}
 		if gossip.CheckName(d.GetName()) == nil {
 			m.Name = d.GetName()
 		}
@@ -179,7 +180,7 @@ func (h *handler) missing(list []member) (all []member) {
 	for _, m := range view.Members() {
 		if m.State == members.StateFailed && !known[m.NodeID] {
 			all = append(all, member{ID: m.NodeID, Name: m.Name, Address: m.Address, Build: m.Descriptor().GetBuild(),
-				Zone: m.Zone, DialOnly: m.DialOnly, State: failed, Since: &m.Since})
+				Zone: m.Zone, DialOnly: m.DialOnly, Draining: m.Draining, State: failed, Since: &m.Since})
 		}
 	}
 	return all
@@ -207,12 +208,20 @@ func (m member) Role() string {
 	return ""
 }
 
+// Note returns the page's remark on the state of a draining member, and "" for any other member.
+func (m member) Note() string {
+	if m.Draining {
+		return "draining"
+	}
+	return ""
+}
+
 // find returns the members whose name, ID, address, zone, role, build or state contains the given text, ignoring case.
 func (l memberList) find(text string) memberList {
 	text = strings.ToLower(strings.TrimSpace(text))
 	l.List = slices.DeleteFunc(slices.Clone(l.all), func(m member) bool {
 		about := strings.Join([]string{m.Name, strconv.FormatUint(uint64(m.ID), 10), m.Address, m.Build, m.State,
-			stateLabel(m.State), m.Zone, m.Role()}, "\n")
+			stateLabel(m.State), m.Note(), m.Zone, m.Role()}, "\n")
 		return !strings.Contains(strings.ToLower(about), text)
 	})
 	l.limit()

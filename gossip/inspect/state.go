@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -40,7 +41,8 @@ type node struct {
 	Ready       bool          `json:"ready"`
 	Partitioned bool          `json:"partitioned"`
 	CaughtUp    bool          `json:"caught_up"`
-	Left        bool          `json:"left"` // the node has called Gossip.Leave
+	NotReady    string        `json:"not_ready,omitempty"` // why Gossip.CheckReady fails, if it does
+	Left        bool          `json:"left"`                // the node has called Gossip.Leave
 	Stopped     bool          `json:"stopped"`
 	Incarnation uint64        `json:"incarnation"`
 	Started     time.Time     `json:"started,omitzero"`
@@ -125,6 +127,9 @@ func (h *handler) state() state {
 	s.Usage = h.usage(status)
 	if id := status.Lag.Peer; id != 0 {
 		s.Node.LagPeer = label(id, h.g.NodeName(id))
+	}
+	if err := h.g.CheckReady(); err != nil {
+		s.Node.NotReady = strings.TrimPrefix(err.Error(), gossip.ErrNotReady.Error()+": ")
 	}
 	if status.StoreError != nil {
 		s.Node.StoreError = status.StoreError.Error()

@@ -161,13 +161,16 @@ func assess(s *state) verdict {
 			fmt.Sprintf("It is %s behind. If the lag grows steadily, the callback is stuck; otherwise it is slow. "+
 				"A goroutine profile shows where it is blocked. The node and other callbacks are not affected.", ago(slow[0].Behind)))
 	}
-	if !s.Node.CaughtUp && linked > 0 {
+	if !s.Node.CaughtUp && linked > 0 && !s.Usage.Incomplete && s.Node.Withheld == 0 {
 		say(levelWarning, "This node is still catching up with the cluster.",
 			"In a rolling restart, wait for it to finish before restarting the next node.")
 		if n := s.Node; n.LagWrites > 0 && !n.Stalled {
 			v.Details = append(v.Details, fmt.Sprintf("Entries so far: %s. Writes still to arrive: at least %s.",
 				count(n.Infos), count(n.LagWrites)))
 		}
+	} else if s.Node.NotReady != "" {
+		say(levelWarning, "This node is not ready.",
+			"Cause: "+s.Node.NotReady+". In a rolling restart, do not stop the next node yet.")
 	}
 	switch {
 	case v.Text != "":
@@ -178,6 +181,9 @@ func assess(s *state) verdict {
 		say(levelOK, "The cluster is connected and this node is healthy.",
 			fmt.Sprintf("%s, and this node has %s.", plural(m.Alive, "member is alive", "members are alive"),
 				plural(linked, "link", "links")))
+	}
+	if names := m.list(func(o member) bool { return o.Draining && o.State == alive }); names != "" {
+		v.Details = append(v.Details, "Draining: "+names+".")
 	}
 	if m.Barred > 0 {
 		v.Details = append(v.Details, "Banned: "+m.names(barred)+".")

@@ -313,3 +313,55 @@ func TestVerdictOfSharedAddress(t *testing.T) {
 		wantVerdict(t, first, "warning", "Several members advertise the same address, 172.17.0.2: node 2, node 3.")
 	})
 }
+
+// TestVerdictOfNewCluster runs two nodes of a new cluster whose third seed never starts.
+func TestVerdictOfNewCluster(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		a, b := net.Listen("a"), net.Listen("b")
+		seeds := []resolver.Resolver{resolver.Static(a.Addr(), b.Addr(), transport.MakeAddr("mem", "absent"))}
+		var g *gossip.Gossip
+		for i, tr := range []transport.Transport{a, b} {
+			var err error
+			g, err = gossip.New(gossip.Config{ClusterID: "test", NodeID: gossip.NodeID(i + 1),
+				Transport: tr, Resolvers: seeds})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer g.Start(t.Context())()
+		}
+		pass(time.Minute)
+		wantVerdict(t, g, "warning", "This node is not ready.")
+		if d := readState(t, g).Verdict.Details; len(d) == 0 || !strings.Contains(d[0], "(absent)") {
+			t.Errorf("details are %q, want the seed that is missing", d)
+		}
+		if err := g.Bootstrap(); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Minute)
+		wantVerdict(t, g, "ok", "The cluster is connected and this node is healthy.")
+	})
+}
+
+// TestVerdictOfDrainingNode checks that draining is a problem only on the page of the draining node.
+func TestVerdictOfDrainingNode(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, _ := start(t, net, 1)
+		draining, _ := start(t, net, 2)
+		pass(10 * time.Second)
+		if err := draining.SetDraining(true); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Second)
+		wantVerdict(t, draining, "warning", "This node is not ready.")
+		wantVerdict(t, g, "ok", "The cluster is connected and this node is healthy.")
+		for path, want := range map[string]string{
+			"/":                 "Draining: web-2",
+			"/?member=draining": `alive</span> <span class="soft">draining</span>`,
+			"/state.json":       `"draining"`,
+		} {
+			if n := strings.Count(read(t, inspect.Handler(g, nil), path), want); n != 1 {
+				t.Errorf("%s contains %q %d times, want once", path, want, n)
+			}
+		}
+	})
+}
