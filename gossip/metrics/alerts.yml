@@ -107,6 +107,18 @@ groups:
             Pause any rolling restart. Then check that the node's limits are as high as those of its peers,
             and that its links are stable.
 
+      - alert: GrapevineReadinessCheckFailing
+        expr: grapevine_readiness_check == 0 and grapevine_caught_up == 1 and grapevine_ready == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is running, but does not pass its readiness check"
+          description: >-
+            The node has reached no ready node, is missing oversized entries, or is draining, so a rollout cannot
+            proceed. Do not stop other nodes. Its status page and "gossipd check --safe" give the reason. If the
+            cluster is new or all of its nodes were down, start the missing seeds or bootstrap one node.
+
       - alert: GrapevineStalled
         expr: grapevine_lag_stalled == 1
         for: 1m

@@ -79,6 +79,25 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineNotCaughtUp", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineReadinessCheckFailing
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_readiness_check{job="j",instance="bad"}', values: '0x21 1x60'}
+      - {series: 'grapevine_readiness_check{job="j",instance="good"}', values: '0x18 1x60'}
+      - {series: 'grapevine_readiness_check{job="j",instance="behind"}', values: '0x80'}
+      - {series: 'grapevine_caught_up{job="j",instance="bad"}', values: '1x80'}
+      - {series: 'grapevine_caught_up{job="j",instance="good"}', values: '1x80'}
+      - {series: 'grapevine_caught_up{job="j",instance="behind"}', values: '0x80'}
+      - {series: 'grapevine_ready{job="j",instance="bad"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="j",instance="good"}', values: '1x80'}
+      - {series: 'grapevine_ready{job="j",instance="behind"}', values: '1x80'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="GrapevineReadinessCheckFailing", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineNotCaughtUp", job="j", instance="behind"}', value: 1}
+
   - name: GrapevineStalled
     interval: 30s
     input_series:

@@ -74,7 +74,7 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(counterDescs, gaugeDescs, callDescs, eventDescs, []*prometheus.Desc{
 		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
-		callsRejected, callHandlers, callConnections, eventTopics, subscriptions,
+		callsRejected, callHandlers, callConnections, eventTopics, subscriptions, readinessCheck,
 	}) {
 		ch <- d
 	}
@@ -96,6 +96,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	collectEvents(ch, events.For(c.g).Stats())
 	status := c.g.Status()
 	collectStatus(ch, status)
+	ch <- gauge(readinessCheck, truth(c.g.CheckReady() == nil))
 	ch <- gauge(nodeInfo, 1, id(status.NodeID), c.g.NodeName(status.NodeID),
 		strings.ToValidUTF8(status.ClusterID, "\uFFFD")) // a cluster ID learned from a peer may be invalid UTF-8
 	if delay, ok := c.sentinelDelay(status); ok {
@@ -276,6 +277,8 @@ var (
 
 	nodeInfo = describe("node_info",
 		"Always 1. The labels give the node's ID, name and cluster ID.", "node_id", "name", "cluster_id")
+	readinessCheck = describe("readiness_check",
+		"1 if the node passes CheckReady, so that the node that it replaces may stop, else 0.")
 	links = describe("links",
 		"Links that both ends have accepted. A polling peer that holds a connection slot counts as incoming.", "direction")
 	sentinelDelay = describe("sentinel_delay_seconds",
