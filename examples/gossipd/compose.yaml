@@ -8,7 +8,7 @@ x-node: &node
     default:
       aliases: [gossip] # one DNS name that resolves to all nodes
   healthcheck:
-    test: [CMD, /gossipd, check]
+    test: [CMD, /gossipd, check, --safe]
     interval: 5s
   restart: unless-stopped
 

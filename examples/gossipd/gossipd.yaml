@@ -10,6 +10,8 @@ listen: 10.0.0.1:7946     # must be reachable from the other nodes
 # dial-only: true         # for a node that the others cannot reach, as behind NAT
 
 # Where to find other nodes. All nodes can share one list, even if it includes their own address.
+# A new cluster passes "gossipd check --safe" once each of these addresses is the "listen" or "advertise" address of
+# a running node. If that will not happen, run "gossipd bootstrap" on one node.
 seeds:
   - 10.0.0.1:7946
   - gossip.example:7946   # all addresses of a DNS name

@@ -31,8 +31,8 @@ spec:
             - --seeds=gossipd:7946
             - --api=:8000
             - --metrics=:9946
-          startupProbe: # delays the service until the node has caught up
-            httpGet: {path: /ready, port: 9946}
+          startupProbe: # delays the service until the node has all of the data
+            httpGet: {path: /safe, port: 9946}
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60

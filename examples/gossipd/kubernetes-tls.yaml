@@ -54,7 +54,8 @@ metadata:
 spec:
   serviceName: gossipd
   replicas: 3
-  # Pods start together, because a pod may need its peers to become ready. An update replaces one pod at a time, but
+  # Pods start together, because a pod may need its peers to become ready. A new cluster is ready once every address
+  # of the service belongs to a member, so it needs no "gossipd bootstrap". An update replaces one pod at a time, but
   # it starts even if other pods are down and ignores the disruption budget, so it can stop the last running node.
   # Before each update, run: kubectl wait --for=jsonpath='{.status.readyReplicas}'=3 statefulset/gossipd
   podManagementPolicy: Parallel
@@ -92,8 +93,10 @@ spec:
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
-          readinessProbe: # keeps passing during a partition, so that the pods can reconnect
-            httpGet: {path: /ready, port: metrics}
+          # An update stops the next pod only once this one has all of the data. The probe keeps passing during a
+          # partition. If it never passes, run: kubectl exec POD -- /gossipd check --safe
+          readinessProbe:
+            httpGet: {path: /safe, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
           livenessProbe: # keeps passing while the node waits for its peers

@@ -142,6 +142,7 @@ type Member struct {
 	Since     time.Time `json:"since"`
 	Zone      string    `json:"zone,omitempty"`
 	DialOnly  bool      `json:"dial_only,omitempty"` // if true, Address is empty
+	Draining  bool      `json:"draining,omitempty"`  // the member wants no new work, usually because it is stopping
 }
 
 // Peer is the response to a join. It describes the node that was found at the address.
@@ -173,6 +174,11 @@ type Status struct {
 	Links       []string `json:"links"`
 	Failures    []string `json:"failures"`              // failed attempts to connect to other nodes
 	StoreError  string   `json:"store_error,omitempty"` // why the node cannot write to its --store directory
+
+	// Safe reports whether the node has everything that the cluster had when it joined, so that the node that it
+	// replaces may stop. It is stricter than Ready, and is nil if the daemon is too old to report it.
+	Safe       *bool  `json:"safe,omitempty"`
+	SafeReason string `json:"safe_reason,omitempty"` // why the node is not safe
 
 	Zone     string `json:"zone,omitempty"`
 	DialOnly bool   `json:"dial_only,omitempty"`

@@ -100,10 +100,10 @@ func runCommand(address *string, version string) *cobra.Command {
 		Short: "Run a node until SIGTERM or SIGINT",
 		Long: `Run a node until SIGTERM or SIGINT.
 
-On either signal, the node sends its pending writes to its peers and leaves the cluster. Other nodes list it
-as "left" until it runs again, so use the same signal to restart a node or to remove it. A second signal kills
-the process immediately. SIGHUP also stops the node, but with exit status 129, so that systemd restarts it
-with the current configuration.
+On either signal, the node announces that it is draining, hands its writes to a member that stays, and leaves
+the cluster. Other nodes list it as "left" until it runs again, so use the same signal to restart a node or to
+remove it. A second signal kills the process immediately. SIGHUP also stops the node, but with exit status 129,
+so that systemd restarts it with the current configuration.
 
 Settings can also come from a config file: "cluster: demo" is equivalent to --cluster demo. Flags override the
 file. Relative paths are resolved against the working directory.
@@ -170,7 +170,7 @@ func clientCommands(c *client) []*cobra.Command {
 	}
 	return append(readers,
 		putCommand(c), deleteCommand(c), eventCommand(c), exportCommand(c), importCommand(c),
-		leaveCommand(c), forgetCommand(c), barCommand(c), unbarCommand(c),
+		bootstrapCommand(c), leaveCommand(c), forgetCommand(c), barCommand(c), unbarCommand(c),
 	)
 }
 

@@ -239,6 +239,21 @@ func (c *client) ready(ctx context.Context, wait time.Duration) (s api.Status, e
 	}
 }
 
+// safe is like ready, but waits until the node is safe. It does not wait for a daemon that is too old to report that.
+func (c *client) safe(ctx context.Context, wait time.Duration) (api.Status, error) {
+	for end := time.Now().Add(wait); ; {
+		s, err := c.ready(ctx, time.Until(end))
+		if err != nil || s.Safe == nil || *s.Safe || time.Until(end) <= 0 {
+			return s, err
+		}
+		select {
+		case <-ctx.Done():
+			return s, nil
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
 // completeKey provides shell completion for a key argument.
 func (c *client) completeKey(cmd *cobra.Command, args []string, prefix string) (keys []string, _ cobra.ShellCompDirective) {
 	if len(args) > 0 {

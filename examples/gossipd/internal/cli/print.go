@@ -59,12 +59,16 @@ func printExplanation(w io.Writer, e api.Explanation) {
 }
 
 // printMembers prints a table of the members. The columns ZONE and ROLE come last, and only if some member has a zone
-// or a role, because scripts may depend on the other columns.
+// or a role, because scripts may depend on the other columns. The same goes for the column DRAINING.
 func printMembers(w io.Writer, members []api.Member) {
 	rows := [][]string{{"NODE", "ADDRESS", "STATE", "SINCE"}}
 	extended := slices.ContainsFunc(members, func(m api.Member) bool { return m.Zone != "" || m.DialOnly })
 	if extended {
 		rows[0] = append(rows[0], "ZONE", "ROLE")
+	}
+	anyDraining := slices.ContainsFunc(members, func(m api.Member) bool { return m.Draining })
+	if anyDraining {
+		rows[0] = append(rows[0], "DRAINING")
 	}
 	for _, m := range members {
 		row := []string{nodeLabel(m.NodeID, m.Name), api.Printable(cmp.Or(m.Address, "-")), m.State, ago(m.Since)}
@@ -75,13 +79,22 @@ func printMembers(w io.Writer, members []api.Member) {
 			}
 			row = append(row, api.Printable(cmp.Or(m.Zone, "-")), role)
 		}
+		if m.Draining {
+			row = append(row, "yes")
+		} else if anyDraining {
+			row = append(row, "-")
+		}
 		rows = append(rows, row)
 	}
 	printTable(w, rows)
 }
 
 func printMemberChange(w io.Writer, m api.Member) {
-	fmt.Fprintf(w, "%s %s at %s\n", m.Event, nodeLabel(m.NodeID, m.Name), api.Printable(cmp.Or(m.Address, "-")))
+	fmt.Fprintf(w, "%s %s at %s", m.Event, nodeLabel(m.NodeID, m.Name), api.Printable(cmp.Or(m.Address, "-")))
+	if m.Draining && m.Event == "updated" { // scripts may take the rest of the other lines as the address
+		fmt.Fprint(w, " (draining)")
+	}
+	fmt.Fprintln(w)
 }
 
 func printStatus(w io.Writer, s api.Status) {
@@ -92,6 +105,9 @@ func printStatus(w io.Writer, s api.Status) {
 	}
 	rows := [][]string{{"node", nodeLabel(s.NodeID, s.Name)}, {"cluster", api.Printable(s.Cluster)},
 		{"version", cmp.Or(s.Version, "unknown (the daemon is older than this client)")}, {"ready", ready}}
+	if s.SafeReason != "" && s.SafeReason != s.Reason {
+		rows = append(rows, []string{"safe", "no: " + s.SafeReason})
+	}
 	if s.Zone != "" {
 		rows = append(rows, []string{"zone", api.Printable(s.Zone)})
 	}

@@ -89,7 +89,9 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f = group("Operation")
 	f.StringVar(&s.APIGroup, "api-group", "", "`group` that may also use the control API's Unix socket")
 	f.StringVar(&s.Metrics, "metrics", "",
-		"`address` that serves only /metrics, /live and /ready; use :9946 for all interfaces")
+		"`address` that serves only /metrics, /live, /ready and /safe; use :9946 for all interfaces")
+	f.BoolVar(&s.NotifySafe, "notify-safe", false,
+		"tell systemd that the node has started only once \"gossipd check --safe\" passes, not after 30s at the latest")
 	f.Var(&s.trustedOrigins, "trusted-origins",
 		"`origins` at which a reverse proxy serves the status page, such as https://ops.example")
 	f.TextVar(&s.LogLevel, "log-level", slog.LevelInfo, "minimum `level` to log: debug, info, warn or error")

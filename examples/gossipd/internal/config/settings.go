@@ -71,6 +71,7 @@ type Settings struct {
 	tlsNames          list
 	APIGroup          string
 	Metrics           string
+	NotifySafe        bool
 	trustedOrigins    list
 	LogLevel          slog.Level
 	logFormat         string

@@ -123,7 +123,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	var background sync.WaitGroup
 	running, ended := context.WithCancel(ctx)
 	background.Go(func() {
-		if err := notifySystemd(running, g, 30*time.Second); err != nil {
+		if err := notifySystemd(running, g, d.NotifySafe); err != nil {
 			d.log.Warn("failed to notify systemd that the node is ready", "err", err)
 		}
 	})
@@ -146,17 +146,30 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	return err
 }
 
-// notifySystemd tells systemd that the service is ready as soon as g has caught up or timeout has elapsed. This
-// makes "systemctl restart" wait for the node, which a rolling restart depends on. It does nothing if the process
-// is not running under systemd. The caller must cancel ctx when the node stops.
-func notifySystemd(ctx context.Context, g *gossip.Gossip, timeout time.Duration) error {
+// notifyTimeout is how long a node without --notify-safe waits to catch up before it notifies systemd anyway.
+const notifyTimeout = 30 * time.Second
+
+// notifySystemd tells systemd that the service is ready as soon as g has caught up or notifyTimeout has elapsed. This
+// makes "systemctl restart" wait for the node, which a rolling restart depends on. If onlyIfSafe is true, it instead
+// waits for [gossip.Gossip.CheckReady], and leaves it to systemd to fail the start after a timeout.
+//
+// It does nothing if the process is not running under systemd. The caller must cancel ctx when the node stops.
+func notifySystemd(ctx context.Context, g *gossip.Gossip, onlyIfSafe bool) error {
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if socket == "" {
 		return nil
 	}
-	waiting, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	if g.WaitCaughtUp(waiting) != nil && waiting.Err() == nil || ctx.Err() != nil {
+	var err error
+	if onlyIfSafe {
+		err = g.WaitReady(ctx)
+	} else {
+		waiting, cancel := context.WithTimeout(ctx, notifyTimeout)
+		defer cancel()
+		if err = g.WaitCaughtUp(waiting); waiting.Err() != nil {
+			err = nil
+		}
+	}
+	if err != nil || ctx.Err() != nil {
 		return nil // the node has stopped, and Run reports the cause
 	}
 	conn, err := net.Dial("unixgram", socket)

@@ -76,6 +76,7 @@ func toMember(m members.Member) api.Member {
 	return api.Member{
 		NodeID: uint64(m.NodeID), NodeIDStr: uint64(m.NodeID), Name: m.Name,
 		Address: m.Address, State: m.State.String(), Since: m.Since, Zone: m.Zone, DialOnly: m.DialOnly,
+		Draining: m.Draining && m.State != members.StateLeft,
 	}
 }
 
@@ -138,12 +139,16 @@ func (s *Server) status(r *http.Request) (any, error) {
 	switch {
 	case st.CaughtUp:
 	case st.Incarnation == 0:
-		shown.Reason = "the node is starting or cannot write to its --store: check its log"
+		shown.Reason = reasonStarting
+	case st.Incomplete:
+		shown.Reason = reasonNoRoom
 	case len(shown.Failures) > 0:
 		shown.Reason = "cannot reach any other node: " + strings.Join(shown.Failures, "; ")
 	default:
-		shown.Reason = "the node is still catching up with the cluster"
+		shown.Reason = reasonBehind
 	}
+	shown.SafeReason = notSafe(s.Node, true)
+	shown.Safe = new(shown.SafeReason == "")
 	return shown, nil
 }
 
@@ -170,8 +175,8 @@ func (s *Server) usage(st gossip.Status) *api.Usage {
 // leave makes the node leave the cluster and then shuts down the HTTP server, which causes [Server.Serve] to return
 // and the daemon to exit.
 func (s *Server) leave(r *http.Request) (any, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), leaveTimeout)
-	_, err := s.Node.Leave(ctx)
+	err := s.shutDown()
+	ctx, cancel := context.WithCancel(r.Context())
 	cancel()
 	// ctx is already canceled, so Shutdown closes the listener without waiting for this request to finish.
 	_ = r.Context().Value(http.ServerContextKey).(*http.Server).Shutdown(ctx)

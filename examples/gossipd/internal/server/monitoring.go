@@ -19,7 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/metrics"
 )
 
-// ServeMetrics serves only /metrics, /live and /ready on l, in the background, until stop is called.
+// ServeMetrics serves only /metrics and the health probes on l, in the background, until stop is called.
 func (s *Server) ServeMetrics(l net.Listener) (stop func()) {
 	mux := http.NewServeMux()
 	s.addMonitoring(mux)
@@ -49,10 +49,12 @@ func (s *Server) addMonitoring(mux *http.ServeMux) {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 }
 
-// addHealth registers the /live and /ready probes with mux. The probes may be exposed to the network, so their
+// addHealth registers the /live, /ready and /safe probes with mux. The probes may be exposed to the network, so their
 // responses must not reveal anything about other nodes.
 func addHealth(mux *http.ServeMux, g *gossip.Gossip) {
-	for path, problem := range map[string]func(*gossip.Gossip) string{"/live": notLive, "/ready": notReady} {
+	for path, problem := range map[string]func(*gossip.Gossip) string{
+		"/live": notLive, "/ready": notReady, "/safe": func(g *gossip.Gossip) string { return notSafe(g, false) },
+	} {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) {
 			if why := problem(g); why != "" {
 				http.Error(w, why, http.StatusServiceUnavailable)
@@ -71,25 +73,6 @@ func notLive(g *gossip.Gossip) string {
 	default:
 		return ""
 	}
-}
-
-// notReady returns the reason why the node should not receive traffic, or "" if it is ready. Unlike "gossipd
-// check", it also treats a node that is leaving the cluster as not ready.
-func notReady(g *gossip.Gossip) string {
-	s := g.Status()
-	switch {
-	case notLive(g) != "":
-		return notLive(g)
-	case s.Incarnation == 0:
-		return "the node is starting or cannot write to its --store: check its log"
-	case !s.CaughtUp && len(s.Links) == 0:
-		return "cannot reach any other node: check the log"
-	case !s.CaughtUp:
-		return "the node is still catching up with the cluster"
-	case !s.Ready && !s.Partitioned:
-		return "the node is leaving"
-	}
-	return ""
 }
 
 // pageAttr is the prefix of the attribute that holds the URL of a node's status page. The attribute is part of the

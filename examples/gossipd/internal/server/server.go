@@ -12,6 +12,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -42,7 +43,8 @@ type Server struct {
 
 	Encryption string // how links are encrypted; see [api.Status]
 
-	clients *clients // set by handler
+	clients  *clients     // set by handler
+	shutDown func() error // set by Serve; shuts the node down once, and returns the same result to every caller
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
@@ -53,6 +55,8 @@ type Server struct {
 func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := s.Node.Start(context.WithoutCancel(ctx))
+	running, stopping := context.WithCancel(context.WithoutCancel(ctx))
+	s.shutDown = sync.OnceValue(func() error { return shutDown(running, s.Node) })
 	server := &http.Server{
 		Handler:           s.handler(),
 		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watch requests
@@ -74,6 +78,7 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	})
 	wg.Go(func() {
 		defer cancel()
+		defer stopping()
 		viewErr = followMembers(context.WithoutCancel(ctx), s.Members)
 	})
 	<-ctx.Done()
@@ -83,12 +88,31 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	if server.Shutdown(last) != nil { // timed out, probably because a client is not reading its response
 		server.Close()
 	}
-	last, done = context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
-	defer done()
-	_, _ = s.Node.Leave(last) // the node logs a warning if no peer confirms its departure
+	_ = s.shutDown() // a failed handover is logged, and does not change the exit status
 	err := stop()
 	wg.Wait()
 	return cmp.Or(err, apiErr, viewErr)
+}
+
+// shutDown announces that g is draining, hands its writes to a member that stays, and leaves the cluster. It returns
+// nil once the node has left, even if no member took over the writes.
+//
+// The caller must cancel ctx when the node begins to stop, which ends the wait. Otherwise a slow disk would delay the
+// response to "gossipd leave" until the control API has closed.
+func shutDown(ctx context.Context, g *gossip.Gossip) error {
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	switch err := g.Shutdown(ctx); {
+	case errors.Is(err, gossip.ErrTooFewPeers):
+		slog.Warn("no member has confirmed this node's last writes, so they may be lost; " +
+			"keys that match --keep return when the node restarts with its --store")
+	case errors.Is(err, context.DeadlineExceeded):
+		slog.Warn("not all peers have confirmed this node's last writes in time; check whether one is hung", "err", err)
+		return err
+	case !errors.Is(err, context.Canceled):
+		return err
+	}
+	return nil
 }
 
 // followMembers keeps view up to date until the node stops. It is not an error if the node has already stopped.
@@ -123,6 +147,7 @@ func (s *Server) handler() http.Handler {
 	route("POST "+publishPath, jsonHandler(s.publish), "topic", "replicas", "timeout")
 	route("GET /v1/watch-events", streamHandler(s.watchEvents), "topic", "from", "replay", "positions")
 	route("POST /v1/join", http.HandlerFunc(s.join), "address", "timeout")
+	route("POST /v1/bootstrap", jsonHandler(s.bootstrap))
 	route("POST /v1/leave", jsonHandler(s.leave))
 	route("POST /v1/forget", jsonHandler(s.forget), "node")
 	s.addMonitoring(mux)

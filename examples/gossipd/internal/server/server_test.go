@@ -194,22 +194,34 @@ func TestHealth(t *testing.T) {
 	}
 	want("/live", http.StatusOK, "ok")
 	want("/ready", http.StatusServiceUnavailable, "the node is starting")
+	want("/safe", http.StatusServiceUnavailable, "the node is starting")
 	stop := g.Start(t.Context())
 	if err := g.WaitCaughtUp(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	want("/live", http.StatusOK, "ok")
 	want("/ready", http.StatusOK, "ok")
+	if err := g.WaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want("/safe", http.StatusOK, "ok")
+	if err := g.SetDraining(true); err != nil {
+		t.Fatal(err)
+	}
+	want("/ready", http.StatusOK, "ok")
+	want("/safe", http.StatusServiceUnavailable, "the node is catching up, waiting for its seeds or draining")
 	if _, err := g.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	want("/live", http.StatusOK, "ok")
 	want("/ready", http.StatusServiceUnavailable, "the node is leaving")
+	want("/safe", http.StatusServiceUnavailable, "the node is leaving")
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
 	want("/live", http.StatusServiceUnavailable, "the node has stopped")
 	want("/ready", http.StatusServiceUnavailable, "the node has stopped")
+	want("/safe", http.StatusServiceUnavailable, "the node has stopped")
 
 	l := httptest.NewUnstartedServer(nil).Listener
 	defer (&Server{Node: g, Members: view}).ServeMetrics(l)()
