@@ -17,6 +17,7 @@ const (
 	noRoomToCount      excuse = "additions to a counter are not published while the cluster is at a limit"
 	countsLostAtLimit  excuse = "a pod that shuts down while the cluster is at a limit loses its unpublished additions"
 	falseGapAtLimit    excuse = "a pod that shuts down while the cluster is at a limit looks lost to its subscribers"
+	lastPodTrustsDead  excuse = "the only pod that remains lists a crashed member as alive if it had no link to it"
 )
 
 func (f *fleet) excuse(e excuse) bool {
@@ -40,6 +41,15 @@ func (f *fleet) excuseWaitingCount(x *fact) bool {
 func (f *fleet) excuseGap(senders []*pod, gap *events.Gap) bool {
 	return gap.Reason == events.SenderLost && slices.ContainsFunc(senders, func(p *pod) bool { return p.endedFull }) &&
 		f.excuse(falseGapAtLimit)
+}
+
+// excuseGhost reports whether the only live pod may list the pod "dead". A node without links suspects only its former
+// peers, because it is more likely to be cut off itself.
+func (f *fleet) excuseGhost(dead *pod) bool {
+	if dead.unclean && len(f.live()) == 1 && f.now() > dead.ended+calmLimit {
+		f.ghosts[dead] = true // a pod that joins later needs time to suspect it
+	}
+	return f.ghosts[dead] && f.excuse(lastPodTrustsDead)
 }
 
 // excuseAbsentKey reports whether the owner of an ephemeral key has lost it, and has no room to write it again.
