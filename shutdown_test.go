@@ -171,3 +171,42 @@ func (d *draining) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return d.Shutdown(context.WithoutCancel(ctx))
 }
+
+// A query must not report a member as missing that has left since the list of members was read.
+func TestQuerySkipsAMemberThatHasJustLeft(t *testing.T) {
+	done := func(context.Context, *grapevine.Node) error { return nil }
+	withHandler(t, done, func(t *testing.T, caller, callee *grapevine.Node, _ <-chan error) {
+		job := calls.NewMethod("job", gossip.Bytes(), gossip.Bytes(), nil)
+		q := job.Query(t.Context(), caller, nil, &calls.QueryOptions{Filter: func(m grapevine.Member) bool {
+			return m.Name == "b" && callee.Shutdown(t.Context()) == nil
+		}})
+		if err := q.Wait(); err != nil || calls.For(caller.Gossip).Stats().Failed != 1 {
+			t.Errorf("the query returns %v after %+v", err, calls.For(caller.Gossip).Stats())
+		}
+	})
+}
+
+// Shutdown needs no timer, so it works in a test whose clock stands still.
+func TestShutdownWithManualClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, manual := gossiptest.NewNetwork(nil, nil), gossiptest.NewClock(time.Now())
+		var nodes []*grapevine.Node
+		var seeds []resolver.Resolver
+		for range 3 {
+			tr := network.Listen("")
+			nodes = append(nodes, start(t, grapevine.Config{Transport: tr, Clock: manual, Resolvers: seeds}))
+			seeds = append(seeds, resolver.Static(tr.Addr()))
+			gossiptest.Advance(t, manual, 5*time.Second)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for i, n := range nodes {
+			if synctest.Wait(); len(n.Members()) != 3-i {
+				t.Errorf("node %d lists %v", i, n.Members())
+			}
+			if err := n.Shutdown(ctx); err != nil {
+				t.Errorf("node %d: %v", i, err)
+			}
+		}
+	})
+}

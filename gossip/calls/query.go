@@ -34,7 +34,8 @@ type Query[Resp any] struct {
 
 // Query returns a query that calls m on each living member, including the local node and members that are suspected of
 // having failed. Members that are draining, or have failed or left, when the query starts are neither asked nor
-// reported as missing, and neither are those that a node which is still joining has yet to learn of.
+// reported as missing, and neither are those that a node which is still joining has yet to learn of. A member that
+// begins to shut down before it gets the request is not reported either.
 //
 //	q := has.Query(ctx, e, "user:7", nil)
 //	for member, found := range q.Answers() {
@@ -135,7 +136,7 @@ func (m Method[Req, Resp]) ask(
 		switch {
 		case a.err == nil:
 			reading = yield(a.from, resp)
-		case errors.Is(a.err, ErrDraining): // the member's announcement has not arrived yet
+		case hasDeparted(a.err):
 			skipped++
 		default:
 			miss(a.from, MayHaveRun(a.err), a.err)
@@ -151,4 +152,10 @@ func (m Method[Req, Resp]) ask(
 	}
 	slices.SortFunc(missing, func(a, b *Error) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	return &QueryError{Members: len(to) - skipped, Missing: missing}
+}
+
+// hasDeparted reports whether a call has failed because its member is shutting down or has left. The list of members
+// with which the query began was then slightly out of date.
+func hasDeparted(err error) bool {
+	return errors.Is(err, ErrDraining) || errors.Is(err, ErrUnknownMember) && errors.As(err, new(*Error))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -67,6 +68,12 @@ func podSeeds(r ...resolver.Resolver) podOption {
 
 func podSetup(f func(*grapevine.Node) error) podOption {
 	return func(_ *pod, c *grapevine.Config) { c.Setup = f }
+}
+
+// podDisk returns an option that gives each pod to which it is applied the same disk, for the keys under "row:".
+func podDisk() podOption {
+	disk := new(storage.Memory)
+	return func(_ *pod, c *grapevine.Config) { c.Store, c.Persist = disk, []string{"row:"} }
 }
 
 // lateSidecar makes a pod's network refuse connections for its first moments.

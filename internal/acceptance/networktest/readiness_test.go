@@ -346,3 +346,52 @@ func TestWholeClusterStartsTogether(t *testing.T) {
 		t.Log("all pods are ready after", time.Since(began))
 	})
 }
+
+// After a full stop, the half of the pods whose disks are out of date starts first.
+func TestStaleDisksAreNotReady(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		var disks []podOption
+		var pods []*pod
+		for i := range 4 {
+			disks = append(disks, podDisk())
+			pods = append(pods, d.start(podName(fmt.Sprint("db-", i)), disks[i]))
+		}
+		for i, p := range pods {
+			must(t, p.fill(fmt.Sprint("row:", i, ":"), 10, 10))
+			must(t, d.shutDown(p))
+		}
+		d.with = []podOption{podSeeds(seeds(5, 6, 7, 8)...)}
+		for i := range pods {
+			pods[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i])
+			if i < 3 {
+				time.Sleep(2 * time.Minute)
+				wantNotReady(t, pods[0].CheckReady(), "bootstrap")
+			}
+		}
+		eachPod(pods, func(_ int, p *pod) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := p.WaitReady(ctx); err != nil || p.count("row:") != 40 {
+				t.Errorf("WaitReady returns %v with %d of 40 rows", err, p.count("row:"))
+			}
+		})
+	})
+}
+
+// The old pod stops the moment that the new one is ready, so the others must already know of the new one.
+func TestReadyPodIsKnown(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.delay = func(_, _ *machine) time.Duration { return 40 * time.Millisecond }
+		all := d.grow(5)
+		defer every(20*time.Millisecond, func() { _ = all[0].AddInfo("clock", []byte(time.Now().String()), 0) })()
+		for range 3 {
+			fresh := d.start(waitReady)
+			for _, p := range d.running() {
+				if _, ok := p.member(fresh); !ok {
+					t.Errorf("%s is ready, but %s does not list it", fresh.name, p.name)
+				}
+			}
+			must(t, d.shutDown(d.running()[1]))
+		}
+	})
+}

@@ -17,6 +17,12 @@ import (
 // endings are the two ways to end a pod for good.
 var endings = map[string]func(*deployment, *pod) error{"Shutdown": (*deployment).shutDown, "Close": (*deployment).close}
 
+// allEndings also includes the way to end a pod without leaving.
+var allEndings = map[string]func(*deployment, *pod) error{
+	"Shutdown": (*deployment).shutDown, "Close": (*deployment).close,
+	"Stop": func(d *deployment, p *pod) error { defer d.delete(p); return p.Stop(context.Background()) },
+}
+
 var work = calls.NewMethod("work", gossip.Bytes(), gossip.Bytes(), nil)
 
 // serve registers a handler for work that takes the given time and then counts the job.
@@ -121,13 +127,7 @@ func stopTogether(t *testing.T, d *deployment, stays *pod, going []*pod, spread 
 }
 
 func TestAllPodsStopTogether(t *testing.T) {
-	all := map[string]func(*deployment, *pod) error{
-		"Stop": func(d *deployment, p *pod) error { defer d.delete(p); return p.Stop(context.Background()) },
-	}
-	for how, end := range endings {
-		all[how] = end
-	}
-	for how, end := range all {
+	for how, end := range allEndings {
 		for _, n := range []int{1, 2, 30} {
 			for _, gap := range []time.Duration{0, 3 * time.Millisecond} {
 				if testing.Short() && n > 2 {
@@ -362,6 +362,59 @@ func TestStopWithoutLeaving(t *testing.T) {
 		d.delete(p)
 		if time.Sleep(15 * time.Second); seen.get("left") > 0 || seen.get("failed") != 1 {
 			t.Errorf("without a restart, the events are %v, want one failure", seen)
+		}
+	})
+}
+
+// Requests and new connections cross the shutdown at every possible moment. A call must either get its response, or
+// fail without having run.
+func TestCallsCrossAShutdown(t *testing.T) {
+	for how, end := range allEndings {
+		t.Run(how, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				d.delay = func(_, _ *machine) time.Duration { return 5 * time.Millisecond }
+				var handled, results census
+				callee := d.grow(1, podSetup(func(n *grapevine.Node) error {
+					return work.Handle(n, func(context.Context, calls.Caller, []byte) ([]byte, error) {
+						handled.add("ok")
+						return nil, nil
+					})
+				}))[0]
+				callers := d.grow(12)
+				d.wg.Go(func() {
+					time.Sleep(50 * time.Millisecond)
+					if err := end(d, callee); err != nil {
+						t.Error(err)
+					}
+				})
+				eachPod(callers, func(i int, p *pod) {
+					time.Sleep(time.Duration(i) * 7 * time.Millisecond) // its first call opens the connection
+					defer load(time.Millisecond, func(int) {
+						_, err := work.Call(t.Context(), p, callee.GetNodeID(), nil)
+						results.add(outcome(err))
+					})()
+					time.Sleep(200 * time.Millisecond)
+				})
+				if results.others("ok", "safe to repeat") > 0 || results.get("ok") != handled.get("ok") || results.get("ok") == 0 {
+					t.Errorf("%d calls were handled, and the results are %v", handled.get("ok"), &results)
+				}
+			})
+		})
+	}
+}
+
+// A pod that crashes while it is draining must not be draining after a restart from its disk.
+func TestRestartEndsDraining(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		other, disk := d.grow(2)[0], podDisk()
+		p := d.start(podName("db"), disk)
+		must(t, p.SetDraining(true))
+		time.Sleep(5 * time.Second)
+		d.kill(p)
+		p = d.start(podName("db"), disk, waitReady)
+		time.Sleep(2 * time.Second)
+		if m, ok := other.member(p); !ok || m.Draining || p.CheckReady() != nil {
+			t.Errorf("the member is %v, and CheckReady returns %v", m, p.CheckReady())
 		}
 	})
 }
