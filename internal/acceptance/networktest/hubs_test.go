@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -212,14 +214,19 @@ func TestSpokesAsApplicationsSeeThem(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		events := hub.view.Watch(ctx)
+		var got []string
+		var watching sync.WaitGroup
+		watching.Go(func() {
+			for e := range events {
+				if e.Member.DialOnly && e.Kind != members.Joined {
+					got = append(got, e.String())
+				}
+			}
+		})
+		synctest.Wait() // a watch does not report a member that has left before its replay
 		s.end(all[0])
 		s.leave(spokes[0])
-		var got []string
-		for e := range events {
-			if e.Member.DialOnly && e.Kind != members.Joined {
-				got = append(got, e.String())
-			}
-		}
+		watching.Wait()
 		if want := []string{"node 4 left"}; !slices.Equal(got, want) {
 			t.Errorf("events of spokes: %q, want %q", got, want)
 		}
