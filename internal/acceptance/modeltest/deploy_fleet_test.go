@@ -50,7 +50,7 @@ type fleet struct {
 	tasks     int           // number of goroutines from spawn that are running
 	calm      bool          // no fault has occurred since the cluster last converged
 	faultsEnd time.Duration // when the last fault ends
-	crashes   int
+	losses    int           // number of pods that have ended without promising to have passed their data on
 
 	log []string
 	err error // the first violation
@@ -426,7 +426,6 @@ func (f *fleet) crash(m move, r *rand.Rand) {
 		} else {
 			f.logf("%v crashes for %v", p, m.span)
 		}
-		f.crashes++
 		p.ended, p.unclean = f.now(), true
 		f.forgive(p, false)
 		p.cancel()

@@ -179,6 +179,9 @@ func (f *fleet) hasEvicted() bool {
 // forgive is called when p has ended in a way that may lose data. It forgives the facts of which no live pod has a
 // copy, except for p's own if p has promised that they survive.
 func (f *fleet) forgive(p *pod, promised bool) {
+	if !promised {
+		f.losses++
+	}
 	live, n := f.live(), 0
 	for _, x := range f.facts {
 		isHolder := func(q *pod) bool { return f.holds(q, x) }
@@ -198,8 +201,9 @@ func (f *fleet) forgive(p *pod, promised bool) {
 	}
 }
 
-// checkShutdown checks the result of Shutdown or Stop, and decides what the cluster still owes.
-func (f *fleet) checkShutdown(p *pod, err error, othersCrashed bool) {
+// checkShutdown checks the result of Shutdown or Stop, and decides what the cluster still owes. If hadLosses is true,
+// the pod that confirmed p's writes may have crashed or failed to hand them over before p's call returned.
+func (f *fleet) checkShutdown(p *pod, err error, hadLosses bool) {
 	f.counts["shutdowns"]++
 	if f.closing {
 		if err != nil && !errors.Is(err, gossip.ErrTooFewPeers) {
@@ -221,7 +225,7 @@ func (f *fleet) checkShutdown(p *pod, err error, othersCrashed bool) {
 	// A pod that knows of no member that stays has nobody to hand its writes to, and need not report that.
 	p.unclean = !f.calm
 	knowsOthers := slices.ContainsFunc(p.node.Members(), func(m members.Member) bool { return !m.Draining })
-	f.forgive(p, err == nil && knowsOthers && !othersCrashed)
+	f.forgive(p, err == nil && knowsOthers && !hadLosses)
 }
 
 // heldByAll returns the updates and counts that a new pod finds whichever pod it joins: those that each live pod holds,

@@ -223,7 +223,7 @@ func (f *fleet) shutDown(p *pod, m move) {
 	if !p.draining {
 		p.draining, p.drainingAt = true, f.now()
 	}
-	crashes, wasFull := f.crashes, isFull(p)
+	losses, wasFull := f.losses, isFull(p)
 	if p.stays {
 		f.logf("%v stops without leaving", p)
 	} else {
@@ -244,7 +244,7 @@ func (f *fleet) shutDown(p *pod, m move) {
 	}
 	p.ended, p.endedFull = f.now(), wasFull || isFull(p)
 	f.logf("%v has stopped: %v", p, err)
-	f.checkShutdown(p, err, crashes != f.crashes)
+	f.checkShutdown(p, err, losses != f.losses)
 	p.cancel()
 	f.outside(func() { _ = f.machines.Stop(p.machine) }) // pod.Run always returns nil
 }
