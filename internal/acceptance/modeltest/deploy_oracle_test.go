@@ -112,12 +112,10 @@ func (f *fleet) latest(id gossip.NodeID) *pod {
 	return nil
 }
 
-// deadline returns the time by which something that became possible at the given time must have happened.
-func (f *fleet) deadline(since time.Duration) time.Duration {
-	if f.calm {
-		return since + calmLimit
-	}
-	return max(since, f.faultsEnd) + healLimit
+// isOverdue reports whether something that became possible at the given time should have happened. A pod needs longer
+// to find an entry that its peers have no room for.
+func (f *fleet) isOverdue(since time.Duration) bool {
+	return f.now() > max(since, f.faultsEnd)+healLimit || f.calm && f.now() > since+calmLimit && !f.isLopsided()
 }
 
 // isStable reports whether p is serving, and the other pods have had time to learn its state.
@@ -501,7 +499,7 @@ func (f *fleet) converge() {
 			f.deleteFillers()
 			f.disturb(0)
 		}
-		if f.now() > f.deadline(begin) {
+		if f.isOverdue(begin) && !f.excuseWithheld(d.pod) {
 			f.violate(d.pod, "%s", d.text)
 		}
 		f.sleep(wait)

@@ -58,6 +58,8 @@ type pod struct {
 	busy     bool           // it is publishing
 	stream   uint64         // the Run of its events, or 0 if none has been delivered
 	inbox    *inbox
+
+	waitedFor []gossip.NodeID // the senders whose events were overwritten before the pod joined
 }
 
 func (p *pod) String() string {
