@@ -81,7 +81,8 @@ type Config struct {
 
 	// WaitReady makes [Start] wait until the node holds the cluster's data, or fail, instead of returning a node that
 	// is alone or incomplete; see [gossip.Gossip.CheckReady]. Set it in production, so that a rolling update cannot
-	// replace the nodes that have the data with empty ones. It requires Seeds or Resolvers.
+	// replace the nodes that have the data with empty ones. Until the node is ready, other members see it as draining,
+	// and so send it no work. WaitReady requires Seeds or Resolvers.
 	WaitReady bool
 
 	// Setup, if not nil, is called before the node runs and other members learn of it. Use it to register handlers
@@ -112,6 +113,7 @@ type Config struct {
 	// one more field. The host's network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the
 	// default Clock. Its store replaces Dir; as in production, a node without Dir and Persist persists nothing.
 	// With WaitReady, the first run of the first host calls Bootstrap, because a simulation starts its hosts in turn.
+	// If all hosts are down later, start them concurrently, for example with Sim.At, because each waits for the others.
 	Host Host
 
 	// Configure, if not nil, is called with the configuration that Start has derived from the other fields, to

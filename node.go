@@ -91,7 +91,7 @@ func (n *Node) SetMeta(meta []byte) error {
 
 // Run blocks until ctx is done or the node stops, and then returns the result of [Node.Close]. The node runs
 // whether or not Run is called. Run suits a program that has nothing else to wait for, and makes a Node a
-// gossiptest.App.
+// gossiptest.App. To drain instead, wait for ctx and [gossip.Gossip.Done] yourself, and call [Node.Shutdown].
 func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

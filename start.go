@@ -116,11 +116,11 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if err == nil {
 		joined, err = n.waitJoined(ctx)
 	}
-	if notReady := n.CheckReady(); err == nil && !joined && notReady != nil && n.Status().Partitioned && cfg.Logger != nil {
-		cfg.Logger.Warn("node started alone, because no seed has answered", "self", uint64(n.GetNodeID()), "err", notReady)
-	}
 	if c.WaitReady && (err == nil || ctx.Err() != nil) {
 		return n.WaitReady(ctx) // also explains why the time ran out
+	}
+	if why := n.CheckReady(); err == nil && !joined && why != nil && n.Status().Partitioned && cfg.Logger != nil {
+		cfg.Logger.Warn("node started alone, because it could not join its seeds", "self", uint64(n.GetNodeID()), "err", why)
 	}
 	return err
 }
@@ -192,7 +192,7 @@ func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
 			}
 		}
 	}
-	cfg.ClusterID, cfg.Name, cfg.KeepInfos = c.Cluster, c.Name, c.Persist
+	cfg.ClusterID, cfg.Name, cfg.KeepInfos, cfg.DrainUntilReady = c.Cluster, c.Name, c.Persist, c.WaitReady
 	cfg.Resolvers = append(cfg.Resolvers, c.Resolvers...)
 	override(&cfg.Zone, c.Zone)
 	override(&cfg.DialOnly, c.DialOnly)

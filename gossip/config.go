@@ -137,6 +137,10 @@ type Config struct {
 	// publishes both keys.
 	KeepSentinel bool
 
+	// DrainUntilReady makes the node appear as draining to the other members until it is ready, so that they send it
+	// no work while it does not have the cluster's data. See [Gossip.CheckReady] and [Gossip.SetDraining].
+	DrainUntilReady bool
+
 	// Logger receives the node's log records. If it is nil, the node does not log. See [Observer] for how its
 	// handler is called.
 	Logger *slog.Logger

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -79,22 +80,41 @@ func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 // ephemeral keys from other nodes, so that a successor can take them over.
 //
 // A draining node still reads, writes and handles the calls that it receives. [Gossip.Shutdown] calls SetDraining
-// itself, so call it only to start draining earlier, or to keep work away from a node that is still warming up. It
+// itself, so call it only to start draining earlier, or to keep work away from a node that is warming up its caches. It
 // may be called before Run, and never blocks. Members of release 4 and earlier ignore the state.
 //
 // The error wraps [ErrLimit] if the command queue is full, or [ErrStopped] if the node has left or stopped.
 func (g *Gossip) SetDraining(draining bool) error {
 	g.describing.Lock()
 	defer g.describing.Unlock()
-	was := g.draining.Swap(draining)
-	if was == draining || g.GetNodeID() == 0 && !g.cfg.KeepNodeID {
-		return nil // a node without an ID publishes the state with its first descriptor
+	if g.draining.Swap(draining) == draining {
+		return nil
 	}
-	if err := g.describe(cmp.Or(g.described, new(NodeDescriptor))); err != nil {
-		g.draining.Store(was)
+	if err := g.describeAgain(); err != nil {
+		g.draining.Store(!draining)
 		return fmt.Errorf("set draining: %w", err)
 	}
 	return nil
+}
+
+// endWarmUp ends the effect of Config.DrainUntilReady. It reports false if the command queue is full, in which case
+// the caller must try again.
+func (g *Gossip) endWarmUp() bool {
+	g.describing.Lock()
+	defer g.describing.Unlock()
+	if g.warmingUp.Swap(false) && errors.Is(g.describeAgain(), ErrLimit) {
+		g.warmingUp.Store(true)
+	}
+	return !g.warmingUp.Load()
+}
+
+// describeAgain publishes the descriptor after the node has begun or ceased to drain. The caller must hold
+// g.describing.
+func (g *Gossip) describeAgain() error {
+	if g.GetNodeID() == 0 && !g.cfg.KeepNodeID {
+		return nil // a node without an ID publishes the state with its first descriptor
+	}
+	return g.describe(cmp.Or(g.described, new(NodeDescriptor)))
 }
 
 // describe publishes desc now, or as soon as the node has its ID. The caller must hold g.describing.
@@ -200,7 +220,7 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
 	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps)
 	desc.MaxBytes = uint64(g.cfg.Limits.Bytes)
-	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load()
+	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load() || g.warmingUp.Load()
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
 		// A dial-only node has no default address, because members of earlier releases would dial it.

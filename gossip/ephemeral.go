@@ -25,7 +25,7 @@ const (
 	// refreshesPerTTL is how often an entry is refreshed within its TTL. With three, one refresh can be lost.
 	refreshesPerTTL = 3
 
-	// restoreInterval is the minimum time between a write of an ephemeral entry and its restoration. Without it, a
+	// restoreInterval is the minimum time between two restorations of an ephemeral entry. Without it, a
 	// node that deletes the entry whenever it appears would race with the owner as fast as the network allows.
 	restoreInterval = time.Second
 )
@@ -85,7 +85,8 @@ type owned struct {
 type ephemeral struct {
 	key, value string
 	ttl        time.Duration
-	wrote      int64 // monotonic time of the last attempt to write the entry
+	restoreAt  int64 // monotonic time before which the entry is not restored again
+	isLost     bool  // the next refresh is a restoration
 	timer      clock.Timer
 }
 
@@ -109,7 +110,7 @@ func (u *upkeep) noteResult(c *command, err error) {
 	}
 	u.forget(c.Key)
 	if c.mode.ephemeral {
-		e := &ephemeral{key: c.Key, value: c.Value, ttl: time.Duration(c.TTL), wrote: u.g.now().Mono}
+		e := &ephemeral{key: c.Key, value: c.Value, ttl: time.Duration(c.TTL)}
 		// Do not use jobs.after, which takes time proportional to the number of timers.
 		e.timer = u.g.cfg.Clock.AfterFunc(e.ttl/refreshesPerTTL, func() { u.g.inbox.call(func() { u.refresh(e) }) })
 		u.g.owned.ephemerals.Store(e.key, e)
@@ -142,7 +143,9 @@ func (u *upkeep) refresh(e *ephemeral) {
 	if u.find(e.key) != e {
 		return // the timer fired just before it was stopped
 	}
-	e.wrote = u.g.now().Mono
+	if e.isLost {
+		e.isLost, e.restoreAt = false, u.g.now().Mono+int64(min(restoreInterval, e.ttl/refreshesPerTTL))
+	}
 	e.timer.Reset(e.ttl / refreshesPerTTL)
 	if !u.g.draining.Load() || u.otherWriter(e.key) == 0 {
 		u.write(core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl)})
@@ -186,8 +189,8 @@ func (u *upkeep) noteDescriptor(id NodeID, rec *core.Record) {
 
 // refreshSoon refreshes e as early as restoreInterval allows.
 func (u *upkeep) refreshSoon(e *ephemeral) {
-	elapsed := time.Duration(u.g.now().Mono - e.wrote)
-	e.timer.Reset(max(0, min(restoreInterval, e.ttl/refreshesPerTTL)-elapsed))
+	e.isLost = true
+	e.timer.Reset(time.Duration(max(0, e.restoreAt-u.g.now().Mono)))
 }
 
 // finish ends the node's event streams, publishes the final count of each Tally and deletes the ephemeral entries.

@@ -83,6 +83,7 @@ type Gossip struct {
 	describing sync.Mutex               // guards described, and orders the descriptors that the application sets
 	described  *gossippb.NodeDescriptor // the argument of the last successful SetNodeDescriptor, or nil
 	draining   atomic.Bool              // see SetDraining; changes only while describing is held
+	warmingUp  atomic.Bool              // Config.DrainUntilReady applies; likewise
 
 	// Each of these channels is closed when the event in its comment occurs.
 	connected    chan struct{} // the node first sees an entry under KeyClusterID
@@ -163,6 +164,7 @@ func New(cfg Config) (*Gossip, error) {
 		g.nodeID.Store(uint64(cfg.NodeID))
 	}
 	g.joinedAt.Store(math.MaxInt64)
+	g.warmingUp.Store(cfg.DrainUntilReady)
 	g.snapshot.Store(&snapshot{cluster: cfg.ClusterID})
 	allowed := cfg.Limits.Key + cfg.Limits.Value
 	if g.limits.info < allowed && (asked.Key > 0 || asked.Value > 0) {

@@ -43,6 +43,9 @@ func (g *Gossip) CheckReady() error {
 	return fmt.Errorf("%w: %w", ErrNotReady, why)
 }
 
+// joinPatience is how long a node may take to get its first link before that counts as a problem.
+const joinPatience = 500 * time.Millisecond
+
 // whyNotReady explains why the node has not become ready yet.
 func (g *Gossip) whyNotReady() error {
 	const ifNew = "if the cluster is new, bootstrap one of its nodes"
@@ -58,6 +61,8 @@ func (g *Gossip) whyNotReady() error {
 	case status.Withheld > 0:
 		return fmt.Errorf("%w: it is missing %d entries that exceed its size limits or those of its peers; "+
 			"raise Limits.Value (%d) or Limits.Key (%d)", ErrTooLarge, status.Withheld, limits.Value, limits.Key)
+	case !s.hasLink() && g.cfg.Clock.Now().Sub(s.started) < joinPatience:
+		return errors.New("it is starting") // do not suggest a bootstrap while the first dials are in progress
 	case !s.hasLink() && len(s.attempts) > 0:
 		return fmt.Errorf("no seed has answered (%s); %s", summarize(s.attempts, Attempt.String), ifNew)
 	case !s.hasLink() && len(s.missingSeeds) == 0:
@@ -135,8 +140,10 @@ func (j *joining) checkReady() {
 	if j.isReady {
 		return
 	}
-	if j.isReady = j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && j.core.Withheld() == 0; j.isReady {
+	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && j.core.Withheld() == 0 && j.g.endWarmUp() {
+		j.isReady = true
 		close(j.g.ready)
+		j.report(logEvent{level: slog.LevelInfo, text: "node is ready"})
 		return
 	}
 	missing, isPartial := j.core.MissingSeeds()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 )
@@ -51,6 +52,7 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 		g.request(ctx, core.OpSync, untilProcessed)
 		_ = g.SetDraining(true) // without the announcement, callers still get errors that are safe to repeat
 	}
+	g.report(logEvent{level: slog.LevelInfo, text: "node is shutting down"})
 	if err := g.waitUntil(ctx, g.callPort.drain(), "the calls in progress have finished"); err != nil {
 		return err
 	}

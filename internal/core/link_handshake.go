@@ -91,6 +91,7 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 		c.clock.record(l, h.Wall, 0)
 		l.Joined = h.Reason == wire.Join
 		c.sync.accepted(l, same)
+		c.departure.linked(l)
 		return
 	case wire.Redirected:
 		if answer.Alternates == nil {
@@ -111,7 +112,7 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire.Verdict, wire.Refusal) {
 	h := f.Hello
 	switch why := c.checkPeer(l, f); {
-	case c.state.hasLeft() && (why == 0 || why == wire.DuplicateNode):
+	case c.state.hasLeft() && (why == 0 && !c.departure.needsSuccessor() || why == wire.DuplicateNode):
 		return wire.Refused, wire.Leaving
 	case why == wire.DuplicateNode:
 		c.duplicates.encounter(l, h)
@@ -190,7 +191,8 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 			c.joined(l)
 		}
 		c.sync.dialed(l, h.Digest)
-		c.departure.linked(d, l)
+		c.departure.dialEnded(d, l.Node, wire.DuplicateLink)
+		c.departure.linked(l)
 		if spare, is := c.overlay.TooManyDialed(d, l.Peer); is && !c.state.hasLeft() {
 			c.shedLink(cmp.Or(c.leastLoaded(spare, c.treesOver), l))
 		}

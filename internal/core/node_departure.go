@@ -29,7 +29,8 @@ type departure struct {
 	// may be partitioned from members that still run.
 	wasLeftAlone bool
 
-	isUnconfirmed bool // the handover has ended without a successor; see Reply.Unconfirmed
+	hasHandedOver bool // the handover has ended
+	isUnconfirmed bool // it has ended without a successor; see Reply.Unconfirmed
 }
 
 // drainState is the progress of a graceful shutdown on one link. It belongs to departure.
@@ -60,10 +61,8 @@ func (d *departure) sent(l *link, o *origin) {
 func (d *departure) drain(n uint64) (done bool) {
 	d.isStopping = true
 	digest := d.store.Digest()
-	hasAll := func(l *link) bool {
-		return l.phase == linked && (l.sync.commonDigest == digest && d.stays(l) || l.drain.stage == handedOver)
-	}
-	if slices.ContainsFunc(d.links.all, hasAll) || !d.flushPeers() {
+	hasAll := func(l *link) bool { return l.phase == linked && l.sync.commonDigest == digest && d.stays(l) }
+	if d.hasHandedOver || slices.ContainsFunc(d.links.all, hasAll) || !d.flushPeers() {
 		return true
 	}
 	first := d.links.all[slices.IndexFunc(d.links.all, func(l *link) bool { return l.drain.pending })]

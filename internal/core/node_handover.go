@@ -15,8 +15,8 @@ import (
 // the successor stops later, it hands those writes over in turn. If no peer can be the successor, the node dials other
 // members for a limited time.
 //
-// Stopping nodes stay linked to each other in the meantime. When a whole cluster stops, each node thereby learns that
-// no member remains, and need not search until the time is up.
+// In the meantime, stopping nodes keep their links and accept new ones. When a whole cluster stops, each node thereby
+// learns that no member remains, and need not search until the time is up.
 type handover struct {
 	waiting   []uint64 // the N of each command to reply to
 	stays     bool     // the node remains a member, so it says no Bye, and its peers notice if it does not return
@@ -33,7 +33,7 @@ type handover struct {
 
 	// Monotonic times.
 	searchAt int64 // when to dial other members even though a peer may still confirm
-	giveUpAt int64 // when the search ends, or 0 if it has not begun
+	giveUpAt int64 // when the search ends or, once isSafe is set, the wait for the other peers; 0 before either
 	at       int64 // the next deadline
 }
 
@@ -135,10 +135,9 @@ func (d *departure) compare(l *link) {
 	d.await(l)
 }
 
-// linked is called when the dial x has led to the established link l.
-func (d *departure) linked(x *overlay.Dial, l *link) {
+// linked is called when l has been established.
+func (d *departure) linked(l *link) {
 	if d.leaving != nil {
-		d.dialEnded(x, l.Node, wire.DuplicateLink)
 		d.await(l)
 	}
 }
@@ -159,7 +158,9 @@ func (d *departure) confirmed(l *link) {
 		d.await(l)
 	case s.stage == pushing:
 		s.stage = handedOver
-		d.leaving.isSafe = d.leaving.isSafe || d.maySucceed(l)
+		if h := d.leaving; !h.isSafe && d.maySucceed(l) {
+			h.isSafe, h.giveUpAt = true, d.now.Mono+d.cfg.Timers.Ping/2
+		}
 	}
 	if !s.confirmed {
 		s.confirmed = true
@@ -168,7 +169,7 @@ func (d *departure) confirmed(l *link) {
 }
 
 // dialEnded records the result of the dial x, which the given node has refused for the reason "why". If no node
-// answered, node is x.Node and the reason is 0. A member that was merely busy may be dialed again.
+// answered, node is x.Node and the reason is 0. A member that was merely busy, or has a link now, may be dialed again.
 func (d *departure) dialEnded(x *overlay.Dial, node uint64, why wire.Refusal) {
 	switch h := d.leaving; {
 	case h == nil:
@@ -197,8 +198,14 @@ func (d *departure) handOver() {
 			}
 		}
 	}
+	// A peer that hangs must not delay a node whose writes are safe. It will get them from the successor.
+	isOverdue := h.isSafe && d.now.Mono >= h.giveUpAt
+	if h.isSafe {
+		h.at = h.giveUpAt
+	}
 	for _, l := range d.links.all {
-		if l.phase == linked && l.drain.confirmed && !l.drain.pending && !h.stays {
+		l.drain.pending = l.drain.pending && !isOverdue
+		if l.phase == linked && !l.drain.pending && !h.stays {
 			l.enter(leaving)
 			l.out.queueBye(wire.Leaving)
 			d.links.wake(l)
@@ -212,7 +219,7 @@ func (d *departure) handOver() {
 	for _, reply.N = range h.waiting {
 		d.out.Replies = append(d.out.Replies, reply)
 	}
-	d.leaving = nil
+	d.leaving, d.hasHandedOver = nil, true
 }
 
 // search dials other members if no peer is becoming the successor. It reports whether one may still be found.
@@ -301,8 +308,11 @@ func (d *departure) remains(node uint64) bool {
 	return runs && !isDraining
 }
 
-// anyRemains reports whether remains is true for any member.
+// anyRemains reports whether remains is true for any member, or a peer is draining but not stopping.
 func (d *departure) anyRemains() bool {
+	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.Up && l.Node != 0 && l.drain.confirmed && d.stays(l) }) {
+		return true
+	}
 	for m := range d.overlay.MembersAfter(d.node) {
 		if d.remains(m.Node) {
 			return true

@@ -45,14 +45,19 @@ func (d distances) isComplete() bool { return d.toReady == 0 && d.toCaughtUp == 
 // "holdsAll" reports whether the node has reached the high-water marks of all of its peers.
 //
 // A full peer's marks include the writes that it has dropped, so reaching them is enough. But it cannot supply those
-// writes, and perhaps no other peer can, so the node dials further members. The writes may also be gone for good. After
-// maxFullRounds, the node therefore settles for what its peers have sent.
+// writes, and perhaps no other peer can, so the node dials further members. Every second dial goes to the youngest
+// member, which in a rolling update has the higher limit. The writes may also be gone for good. After maxFullRounds, the
+// node therefore settles for what its peers have sent, but much later if they know of a node that is complete.
 func (u *catchUp) joinFullCluster(holdsAll bool) {
 	now := u.now.Mono
 	isBusy := func(l *link) bool {
 		return l.phase == linked && !l.IsLeaf && (u.isReceiving(l) || l.catchUp.syncedAt == 0 && l.catchUp.targetAt == 0)
 	}
-	isExhausted := int(u.fullRounds) > min(u.overlay.Size(), maxFullRounds)
+	rounds := min(u.overlay.Size(), maxFullRounds)
+	if !u.done && u.distances().toCaughtUp < farBehind {
+		rounds *= 4
+	}
+	isExhausted := int(u.fullRounds) > rounds
 	if holdsAll || isExhausted && !slices.ContainsFunc(u.links.all, isBusy) {
 		u.done, u.isReady, u.isFirst = true, true, false
 		return
@@ -60,7 +65,7 @@ func (u *catchUp) joinFullCluster(holdsAll bool) {
 	u.askMarks(func(distances) bool { return true }, false)
 	if now >= u.dialAt && !isExhausted {
 		if u.fullRounds > 0 && !u.relay.isFull() {
-			u.overlay.DialAnother()
+			u.overlay.DialAnother(u.fullRounds%2 == 1)
 		}
 		u.fullRounds, u.dialAt = u.fullRounds+1, now+settlePings*u.cfg.Timers.Ping
 	}

@@ -113,6 +113,31 @@ func TestRollingUpdateRaisesTheLimitOfAFullCluster(t *testing.T) {
 	}
 }
 
+// A pod that waits for the cluster's data gets no work, also if it never becomes ready.
+func TestUnreadyPodGetsNoWork(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.with = []podOption{waitReady, serve(0)}
+		old := d.grow(1)[0]
+		must(t, old.fill("row:", 1, 2000))
+		d.wg.Go(func() {
+			_, err := d.try(20*time.Second, podLimits(gossip.Limits{Value: 1 << 10}))
+			wantNotReady(t, err, "Limits.Value")
+		})
+		warmingUp := d.start(podSetup(func(n *grapevine.Node) error { return n.SetDraining(true) }))
+		d.start()
+		time.Sleep(10 * time.Second)
+		q := work.Query(t.Context(), old, nil, nil)
+		answers := 0
+		for range q.Answers() {
+			answers++
+		}
+		if m, _ := old.member(warmingUp); len(old.Members()) != 4 || answers != 2 || q.Wait() != nil || !m.Draining {
+			t.Errorf("%d of the members %v answer a query, with error %v", answers, old.Members(), q.Wait())
+		}
+		time.Sleep(15 * time.Second)
+	})
+}
+
 // Full pods have seen writes that they had no room for, and the only pod that held those writes is gone.
 func TestJoinWhenRefusedEntriesAreGone(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
@@ -378,7 +403,7 @@ func TestStaleDisksAreNotReady(t *testing.T) {
 	})
 }
 
-// The old pod stops the moment that the new one is ready, so the others must already know of the new one.
+// The old pod stops the moment that the new one is ready, and the others must not be left with neither.
 func TestReadyPodIsKnown(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
 		d.delay = func(_, _ *machine) time.Duration { return 40 * time.Millisecond }
@@ -386,12 +411,12 @@ func TestReadyPodIsKnown(t *testing.T) {
 		defer every(20*time.Millisecond, func() { _ = all[0].AddInfo("clock", []byte(time.Now().String()), 0) })()
 		for range 3 {
 			fresh := d.start(waitReady)
+			must(t, d.shutDown(d.running()[1]))
 			for _, p := range d.running() {
-				if _, ok := p.member(fresh); !ok {
-					t.Errorf("%s is ready, but %s does not list it", fresh.name, p.name)
+				if m, ok := p.member(fresh); !ok || m.Draining {
+					t.Errorf("the old pod has stopped, but %s lists its successor as %v", p.name, m)
 				}
 			}
-			must(t, d.shutDown(d.running()[1]))
 		}
 	})
 }

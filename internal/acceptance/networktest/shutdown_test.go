@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -190,6 +191,10 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 			d.start(podLimits(gossip.Limits{Value: 1 << 10}))
 			eachPod(others, func(_ int, other *pod) { _ = d.shutDown(other) })
 		}, gossip.ErrTooFewPeers},
+		{"the others are too small and draining", func(d *deployment, _ *pod, others []*pod) {
+			_ = d.start(podLimits(gossip.Limits{Value: 1 << 10})).SetDraining(true)
+			eachPod(others, func(_ int, other *pod) { _ = d.shutDown(other) })
+		}, gossip.ErrTooFewPeers},
 		{"the others are draining", func(d *deployment, _ *pod, others []*pod) {
 			eachPod(others, func(_ int, other *pod) { _ = other.SetDraining(true) })
 			time.Sleep(time.Second)
@@ -210,6 +215,24 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestHungPeerDoesNotDelayShutdown(t *testing.T) {
+	for how, end := range allEndings {
+		for hung := 1; hung <= 2; hung++ {
+			t.Run(fmt.Sprint(how, "/", hung), func(t *testing.T) {
+				deploy(t, func(t *testing.T, d *deployment) {
+					all := d.grow(3)
+					d.isolate(all[hung])
+					began := time.Now()
+					err := end(d, all[0])
+					if took := time.Since(began); err != nil || took > time.Second || strings.Contains(all[0].log.String(), "confirmed") {
+						t.Errorf("stopping returns %v after %v of virtual time, and logs:\n%s", err, took, &all[0].log)
+					}
+				})
+			})
+		}
 	}
 }
 

@@ -199,16 +199,21 @@ func (o *Overlay) Dial(d Dial) bool {
 	return true
 }
 
-// DialAnother dials a random member that is not a peer, if there is one. The member frees a slot for the link.
-func (o *Overlay) DialAnother() {
+// DialAnother dials a member that is not a peer, if there is one: the one that started last if youngest is true, and
+// otherwise a random one. The member frees a slot for the link.
+func (o *Overlay) DialAnother(youngest bool) {
 	if o.members.n == 0 {
 		return
 	}
+	var best *member
 	for m := range o.members.from(o.rng.IntN(o.members.n)) {
-		if !m.IsLost && o.Linked(m.Node) == nil && !o.IsDialing(m.Addr) && o.mayJoin(m.Addr) {
-			o.Dial(m.dial(wire.Heal))
-			return
+		if !m.IsLost && o.Linked(m.Node) == nil && !o.IsDialing(m.Addr) && o.mayJoin(m.Addr) &&
+			(best == nil || youngest && m.Incarnation > best.Incarnation) {
+			best = m
 		}
+	}
+	if best != nil {
+		o.Dial(best.dial(wire.Heal))
 	}
 }
 
