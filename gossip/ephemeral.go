@@ -25,8 +25,9 @@ const (
 	// refreshesPerTTL is how often an entry is refreshed within its TTL. With three, one refresh can be lost.
 	refreshesPerTTL = 3
 
-	// restoreInterval is the minimum time between two restorations of an ephemeral entry. Without it, a
-	// node that deletes the entry whenever it appears would race with the owner as fast as the network allows.
+	// restoreInterval is the minimum time between the first write or a restoration of an ephemeral entry and the next
+	// restoration. Without it, a node that deletes the entry whenever it appears would race with the owner as fast as
+	// the network allows.
 	restoreInterval = time.Second
 )
 
@@ -90,6 +91,11 @@ type ephemeral struct {
 	timer      clock.Timer
 }
 
+// delayRestoration records that e was first written, or restored, at the given monotonic time.
+func (e *ephemeral) delayRestoration(now int64) {
+	e.restoreAt = now + int64(min(restoreInterval, e.ttl/refreshesPerTTL))
+}
+
 // upkeep refreshes the node's ephemeral entries, and makes the node's last writes when it leaves or stops. It is
 // owned by the loop.
 type upkeep struct {
@@ -111,6 +117,7 @@ func (u *upkeep) noteResult(c *command, err error) {
 	u.forget(c.Key)
 	if c.mode.ephemeral {
 		e := &ephemeral{key: c.Key, value: c.Value, ttl: time.Duration(c.TTL)}
+		e.delayRestoration(u.g.now().Mono)
 		// Do not use jobs.after, which takes time proportional to the number of timers.
 		e.timer = u.g.cfg.Clock.AfterFunc(e.ttl/refreshesPerTTL, func() { u.g.inbox.call(func() { u.refresh(e) }) })
 		u.g.owned.ephemerals.Store(e.key, e)
@@ -144,7 +151,8 @@ func (u *upkeep) refresh(e *ephemeral) {
 		return // the timer fired just before it was stopped
 	}
 	if e.isLost {
-		e.isLost, e.restoreAt = false, u.g.now().Mono+int64(min(restoreInterval, e.ttl/refreshesPerTTL))
+		e.isLost = false
+		e.delayRestoration(u.g.now().Mono)
 	}
 	e.timer.Reset(e.ttl / refreshesPerTTL)
 	if !u.g.draining.Load() || u.otherWriter(e.key) == 0 {
