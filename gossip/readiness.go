@@ -140,7 +140,7 @@ func (j *joining) checkReady() {
 	if j.isReady {
 		return
 	}
-	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && j.core.Withheld() == 0 && j.g.endWarmUp() {
+	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !j.core.AwaitsWithheld() && j.g.endWarmUp() {
 		j.isReady = true
 		close(j.g.ready)
 		j.report(logEvent{level: slog.LevelInfo, text: "node is ready"})

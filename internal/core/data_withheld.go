@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -235,6 +236,39 @@ func (w *withheld) fetch(o *origin, m *marker) {
 	if w.state == running && (len(peers) == 0 || w.isRetrying()) {
 		w.dialHolder(o.ID.Node)
 	}
+}
+
+// fetchAllFrom requests every withheld entry that this node can hold from the peer of l, which is stopping and may have
+// the last copy. The peer's handover would not include those entries, because the high-water marks cover them.
+func (w *withheld) fetchAllFrom(l *link) {
+	for _, key := range slices.Sorted(maps.Keys(w.markers)) {
+		m := w.markers[key]
+		o := w.trees.lookup(m.rec.Node, m.rec.Incarnation)
+		if o != nil && w.cfg.Limits.allowSizes(m.keySize, m.valueSize) && l.hs.limits.allowSizes(m.keySize, m.valueSize) {
+			o.fetchFrom, o.fetchLink = min(cmp.Or(o.fetchFrom, m.rec.Seq), m.rec.Seq), l.id
+			l.queueRequest(o)
+			w.links.wake(l)
+		}
+	}
+}
+
+// lostFetchPings is the backoff, in ping intervals, from which a withheld entry whose writer is gone counts as lost.
+const lostFetchPings = 16
+
+// mayExist reports whether another node may hold an entry for which this node has only a marker. The last copy may
+// have been lost with its writer, and a node that waited for that entry would never become ready.
+func (w *withheld) mayExist() bool {
+	if w.backoff < lostFetchPings*w.cfg.Timers.Ping || slices.ContainsFunc(w.links.all, w.isReceiving) {
+		return len(w.markers) > 0
+	}
+	for _, m := range w.markers { // order: irrelevant, because the result is a disjunction
+		writer := w.liveInfo(syskeys.Descriptor(m.rec.Node))
+		if !w.cfg.Limits.allowSizes(m.keySize, m.valueSize) || writer != nil && writer.Incarnation == m.rec.Incarnation &&
+			w.liveInfo(syskeys.Suspicion(writer.Node, writer.Stamp().Wall)) == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // dialHolder dials a node that may hold an entry of the given writer. That is the writer itself, unless it is lost.

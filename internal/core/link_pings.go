@@ -176,6 +176,9 @@ func (c *Core) pingIn(l *link, p *wire.Ping) {
 		return
 	}
 	c.sync.pingIn(l, p, same)
+	if p.Stopping && !l.drain.isStopping {
+		c.withheld.fetchAllFrom(l)
+	}
 	if p.Ask {
 		c.pings.answer(l, p, same)
 	}

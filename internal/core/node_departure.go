@@ -25,10 +25,6 @@ type departure struct {
 	// isStopping is set by the first OpLeave or OpDrain. Every ping reports it, so that no peer relies on this node.
 	isStopping bool
 
-	// wasLeftAlone reports that the last link to close was one to a stopping peer. Otherwise a node without links
-	// may be partitioned from members that still run.
-	wasLeftAlone bool
-
 	hasHandedOver bool // the handover has ended
 	isUnconfirmed bool // it has ended without a successor; see Reply.Unconfirmed
 }

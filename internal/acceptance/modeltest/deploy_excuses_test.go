@@ -18,8 +18,7 @@ const (
 	noRoomToCount      excuse = "additions to a counter are not published while the cluster is at a limit"
 	countsLostAtLimit  excuse = "a pod that shuts down while the cluster is at a limit loses its unpublished additions"
 	falseGapAtLimit    excuse = "a pod that shuts down while the cluster is at a limit looks lost to its subscribers"
-	lastPodTrustsDead  excuse = "the only pod that remains lists a crashed member as alive if it had no link to it"
-	waitsForLostValue  excuse = "a new pod never becomes ready if the last copy of an oversized value has been lost"
+	waitsForLostValue  excuse = "a new pod is not ready while it knows of a value above its limit, even if that is lost"
 	stuckBehindHubs    excuse = "a dial-only pod never becomes ready if a value exceeds the limits of all of its hubs"
 	waitsForOldEvents  excuse = "a new subscriber waits for overwritten events, and more are overwritten meanwhile"
 )
@@ -55,7 +54,7 @@ func (f *fleet) excuseWithheld(p *pod) bool {
 	hubs := p.node.Outgoing()
 	takesAnyValue := func(id gossip.NodeID) bool { return f.latest(id).spec.limits.Value == 0 }
 	switch {
-	case slices.ContainsFunc(f.facts, isLost):
+	case p.spec.limits.Value != 0 && slices.ContainsFunc(f.facts, isLost):
 		f.abandoned = f.excuse(waitsForLostValue)
 	case p.spec.dialOnly && p.ready == 0 && len(hubs) > 0 && !slices.ContainsFunc(hubs, takesAnyValue):
 		f.abandoned = f.excuse(stuckBehindHubs)
@@ -69,15 +68,6 @@ func (f *fleet) excuseGap(p *pod, senders []*pod, gap *events.Gap) bool {
 	}
 	return gap.Reason == events.SenderLost && slices.ContainsFunc(senders, func(p *pod) bool { return p.endedFull }) &&
 		f.excuse(falseGapAtLimit)
-}
-
-// excuseGhost reports whether the only live pod may list the pod "dead". A node without links suspects only its former
-// peers, because it is more likely to be cut off itself.
-func (f *fleet) excuseGhost(dead *pod) bool {
-	if dead.unclean && len(f.live()) == 1 && f.now() > dead.ended+calmLimit {
-		f.ghosts[dead] = true // a pod that joins later needs time to suspect it
-	}
-	return f.ghosts[dead] && f.excuse(lastPodTrustsDead)
 }
 
 // excuseAbsentKey reports whether the owner of an ephemeral key has lost it, and has no room to write it again.

@@ -65,12 +65,10 @@ type ledger struct {
 
 	counts  map[string]int // how much was checked
 	excused map[excuse]int
-	ghosts  map[*pod]bool // see excuseGhost
 }
 
 func newLedger() ledger {
-	return ledger{updates: map[string][]*update{}, counts: map[string]int{}, excused: map[excuse]int{},
-		ghosts: map[*pod]bool{}}
+	return ledger{updates: map[string][]*update{}, counts: map[string]int{}, excused: map[excuse]int{}}
 }
 
 // violate records a broken promise. The format begins with the name of the promise and a colon.
@@ -351,7 +349,7 @@ func (f *fleet) compareMembers(p *pod) *discrepancy {
 		q := f.latest(m.NodeID)
 		listed[q] = true
 		switch {
-		case !q.isLive() && f.now() > q.ended+grace && !f.excuseGhost(q):
+		case !q.isLive() && f.now() > q.ended+grace:
 			return differs(p, "members: %v lists %v, which ended at %v: %v", p, q, q.ended, m)
 		case !f.isStable(q):
 		case m.State != members.StateAlive && !f.calm:

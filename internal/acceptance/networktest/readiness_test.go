@@ -113,6 +113,19 @@ func TestRollingUpdateRaisesTheLimitOfAFullCluster(t *testing.T) {
 	}
 }
 
+// The old pods have only a marker for a large value, and its writer has crashed.
+func TestJoinWhenAnOversizedValueIsGone(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.grow(3, podLimits(gossip.Limits{Value: 1 << 10}))
+		large := d.start()
+		must(t, large.fill("row:", 1, 2000))
+		time.Sleep(time.Second)
+		d.kill(large)
+		_, err := d.try(30*time.Second, waitReady)
+		must(t, err)
+	})
+}
+
 // A pod that waits for the cluster's data gets no work, also if it never becomes ready.
 func TestUnreadyPodGetsNoWork(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {

@@ -218,6 +218,50 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 	}
 }
 
+// The successor has learned of a large value through a pod that cannot hold it, and so has only a marker.
+func TestHandoverIncludesOversizedValues(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.grow(1, podLimits(gossip.Limits{Value: 1 << 10}))
+		both := d.grow(2)
+		writer, successor := both[0], both[1]
+		d.change(func() {
+			d.cut = func(from, to *machine) bool { return from.id+to.id == writer.m.id+successor.m.id }
+		})
+		time.Sleep(10 * time.Second)
+		must(t, writer.fill("row:", 1, 2000))
+		time.Sleep(2 * time.Minute)
+		d.change(func() {
+			d.cut = nil
+			d.noDials = func(from, _ *machine) bool { return from == successor.m }
+		})
+		if err := d.shutDown(writer); err != nil || successor.count("row:") != 1 {
+			t.Errorf("Shutdown returns %v, and the successor has %d rows", err, successor.count("row:"))
+		}
+	})
+}
+
+// A pod loses power during a scale-down, and its peers leave before they notice.
+func TestLastPodNoticesACrash(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		all := d.grow(16)
+		last := all[0]
+		peers := append(last.Incoming(), last.Outgoing()...)
+		dead := all[1+slices.IndexFunc(all[1:], func(p *pod) bool { return !slices.Contains(peers, p.GetNodeID()) })]
+		d.change(func() { dead.m.off = true })
+		eachPod(all[1:], func(_ int, p *pod) {
+			if p != dead {
+				_ = d.shutDown(p) // the result depends on whether the pod finds the last one
+			}
+		})
+		within(t, time.Minute, "the dead pod is failed", func() error {
+			if m, ok := last.member(dead); ok {
+				return fmt.Errorf("it is listed as %v", m)
+			}
+			return nil
+		})
+	})
+}
+
 func TestHungPeerDoesNotDelayShutdown(t *testing.T) {
 	for how, end := range allEndings {
 		for hung := 1; hung <= 2; hung++ {
