@@ -160,7 +160,8 @@ func (c *Config) check() error {
 	addIf(c.DialOnly && len(c.Seeds)+len(c.Resolvers) == 0 && c.Host == nil && c.Configure == nil,
 		"Config.DialOnly requires Seeds or Resolvers, because no other node can dial this one")
 	isSeed := func(s string) bool { return strings.TrimSpace(s) != "" }
-	addIf(c.WaitReady && !slices.ContainsFunc(c.Seeds, isSeed) && len(c.Resolvers) == 0 && c.Host == nil && c.Configure == nil,
+	hasSeeds := slices.ContainsFunc(c.Seeds, isSeed) || len(c.Resolvers) > 0
+	addIf(c.WaitReady && !hasSeeds && c.Host == nil && c.Configure == nil,
 		"Config.WaitReady requires Seeds or Resolvers; a node that runs alone can list its own address")
 	if c.Keys != nil {
 		_, err := transport.NewKeyring(c.Keys...)

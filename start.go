@@ -120,7 +120,8 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		return n.WaitReady(ctx) // also explains why the time ran out
 	}
 	if why := n.CheckReady(); err == nil && !joined && why != nil && n.Status().Partitioned && cfg.Logger != nil {
-		cfg.Logger.Warn("node started alone, because it could not join its seeds", "self", uint64(n.GetNodeID()), "err", why)
+		cfg.Logger.Warn("node started alone, because it could not join its seeds",
+			"self", uint64(n.GetNodeID()), "err", why)
 	}
 	return err
 }

@@ -247,7 +247,9 @@ func (r *resolvers) sendResolved() {
 		others = othersResolved(r.all, own)
 	}
 	r.publishStatus()
-	r.step(core.Input{Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial})
+	r.step(core.Input{
+		Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial,
+	})
 }
 
 // hostsOf returns the host name that each address was resolved from, or nil if none has one.

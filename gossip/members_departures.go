@@ -48,7 +48,9 @@ func (d *departures) reorder(changes []core.Change) []core.Change {
 			result = append(result, c)
 		}
 	}
-	result = d.release(result, func(h *heldDeparture) bool { return h.overdue || d.core.HasWritesBefore(h.change.Record) })
+	result = d.release(result, func(h *heldDeparture) bool {
+		return h.overdue || d.core.HasWritesBefore(h.change.Record)
+	})
 	for _, h := range d.held {
 		// The writes are lost if the member has exited before sending them. Wait as long as for a suspected member, so
 		// that a departure is not reported later than a crash would be.

@@ -56,8 +56,8 @@ func (g *Gossip) whyNotReady() error {
 	case s.incarnation == 0:
 		return errors.New("it is starting")
 	case status.Incomplete:
-		return fmt.Errorf("%w: it has no room for all of the cluster's entries; raise Limits.Bytes (%d) or Limits.Infos (%d)",
-			ErrLimit, limits.Bytes, limits.Infos)
+		return fmt.Errorf("%w: it has no room for all of the cluster's entries; "+
+			"raise Limits.Bytes (%d) or Limits.Infos (%d)", ErrLimit, limits.Bytes, limits.Infos)
 	case status.Withheld > 0:
 		return fmt.Errorf("%w: it is missing %d entries that exceed its size limits or those of its peers; "+
 			"raise Limits.Value (%d) or Limits.Key (%d)", ErrTooLarge, status.Withheld, limits.Value, limits.Key)

@@ -134,8 +134,8 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 // A joining node receives the runs of a sender in any order, and an offset shows that st had a predecessor. The wait is
 // limited, because a node may never catch up.
 func (s *subscription) awaitsEarlierRun(st *stream, now time.Duration) bool {
-	return st.flags&started == 0 && st.ring.offset != 0 && s.epoch+now-st.moved < min(holeTimeout, st.head.retention/2) &&
-		!s.bus.g.Status().CaughtUp
+	return st.flags&started == 0 && st.ring.offset != 0 &&
+		s.epoch+now-st.moved < min(holeTimeout, st.head.retention/2) && !s.bus.g.Status().CaughtUp
 }
 
 // lookup returns the payload of the given event of st and the time of its write, if the replica has it.

@@ -55,7 +55,7 @@ type Input struct {
 	Addrs       []wire.Addr
 	Hosts       []string // for InResolved, nil or the host name that each of Addrs was resolved from, which may be ""
 	Others      Others   // set for InResolved
-	IsPartial   bool     // for InResolved, a resolver has failed, or the resolvers list no node at all, not even this one
+	IsPartial   bool     // for InResolved, a resolver has failed, or none lists any node, not even this one
 	Command     *Command
 }
 

@@ -244,7 +244,8 @@ func (w *withheld) fetchAllFrom(l *link) {
 	for _, key := range slices.Sorted(maps.Keys(w.markers)) {
 		m := w.markers[key]
 		o := w.trees.lookup(m.rec.Node, m.rec.Incarnation)
-		if o != nil && w.cfg.Limits.allowSizes(m.keySize, m.valueSize) && l.hs.limits.allowSizes(m.keySize, m.valueSize) {
+		if o != nil && w.cfg.Limits.allowSizes(m.keySize, m.valueSize) &&
+			l.hs.limits.allowSizes(m.keySize, m.valueSize) {
 			o.fetchFrom, o.fetchLink = min(cmp.Or(o.fetchFrom, m.rec.Seq), m.rec.Seq), l.id
 			l.queueRequest(o)
 			w.links.wake(l)
@@ -263,8 +264,9 @@ func (w *withheld) mayExist() bool {
 	}
 	for _, m := range w.markers { // order: irrelevant, because the result is a disjunction
 		writer := w.liveInfo(syskeys.Descriptor(m.rec.Node))
-		if !w.cfg.Limits.allowSizes(m.keySize, m.valueSize) || writer != nil && writer.Incarnation == m.rec.Incarnation &&
-			w.liveInfo(syskeys.Suspicion(writer.Node, writer.Stamp().Wall)) == nil {
+		writerRuns := writer != nil && writer.Incarnation == m.rec.Incarnation &&
+			w.liveInfo(syskeys.Suspicion(writer.Node, writer.Stamp().Wall)) == nil
+		if writerRuns || !w.cfg.Limits.allowSizes(m.keySize, m.valueSize) {
 			return true
 		}
 	}

@@ -322,8 +322,8 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 			return said
 		}
 		p := l.of(o)
-		if c.departure.leaving != nil && g.Mode == wire.Lazy {
-			l.resetKnown(o, min(p.known, g.From)) // the peer cannot ask again later; see withheld.fetchAllFrom
+		if g.Mode == wire.Lazy {
+			c.departure.requested(l, o, g.From)
 		}
 		// Resend the requested writes, unless this node does not have some of them and has
 		// already sent the peer the rest.

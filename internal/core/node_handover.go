@@ -26,6 +26,7 @@ type handover struct {
 	isSafe   bool               // a successor has confirmed all writes
 	isEnding bool               // no successor was found, and the node is passing what it has to its remaining peers
 	outcomes map[uint64]outcome // what the node has found out about other members, by ID
+	requests map[request]uint64 // the sequence number after which a peer has asked for writes
 	seeds    map[wire.Addr]bool // the seeds that the search has dialed
 
 	// The lengths of the longest key and value that the node holds, or -1 until they are needed.
@@ -35,6 +36,12 @@ type handover struct {
 	searchAt int64 // when to dial other members even though a peer may still confirm
 	giveUpAt int64 // when the search ends or, once isSafe is set, the wait for the other peers; 0 before either
 	at       int64 // the next deadline
+}
+
+// A request identifies a peer's request for the writes of an origin.
+type request struct {
+	link LinkID
+	o    *origin
 }
 
 // An outcome says why a member need not be dialed again. The zero outcome means that it may be.
@@ -63,7 +70,7 @@ const searchDials = 4
 func (d *departure) beginHandover(cmd *Command, hasJoined bool) {
 	d.leaving = &handover{
 		waiting: []uint64{cmd.N}, stays: cmd.Stays, hasJoined: hasJoined, longestKey: -1, longestValue: -1,
-		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{},
+		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{}, requests: map[request]uint64{},
 		searchAt: d.now.Mono + d.cfg.Timers.Ping/4, at: never,
 	}
 	d.flushPeers()
@@ -142,6 +149,14 @@ func (d *departure) linked(l *link) {
 	}
 }
 
+// requested records that the peer of l has asked for the writes of o after seq. The high-water marks that follow such a
+// request hide it if the peer is missing only oversized values; see withheld.fetchAllFrom.
+func (d *departure) requested(l *link, o *origin, seq uint64) {
+	if d.leaving != nil {
+		d.leaving.requests[request{l.id, o}] = seq
+	}
+}
+
 // confirmed advances the handover when the peer of l has confirmed what it was sent.
 func (d *departure) confirmed(l *link) {
 	s := &l.drain
@@ -151,6 +166,9 @@ func (d *departure) confirmed(l *link) {
 	case s.stage == comparing:
 		s.stage = pushing
 		for o := range d.trees.allOrigins() {
+			if seq, ok := d.leaving.requests[request{l.id, o}]; ok {
+				l.resetKnown(o, min(l.of(o).known, seq))
+			}
 			if l.of(o).known < o.Covered && d.sendsMark(l, o.Index) {
 				d.trees.push(l, o, true)
 			}
@@ -272,7 +290,8 @@ func (d *departure) candidates(isCutOff bool) func(yield func(overlay.Dial) bool
 	return func(yield func(overlay.Dial) bool) {
 		for _, isLikely := range []bool{true, false} {
 			for m := range d.overlay.MembersAfter(d.node) {
-				if h.outcomes[m.Node] != 0 || m.Addr.Address == "" || d.overlay.Linked(m.Node) != nil || d.overlay.IsDialing(m.Addr) {
+				if h.outcomes[m.Node] != 0 || m.Addr.Address == "" ||
+					d.overlay.Linked(m.Node) != nil || d.overlay.IsDialing(m.Addr) {
 					continue
 				}
 				if runs, isDraining := d.mayRun(m.Node); !runs && !isCutOff || (runs && !isDraining) != isLikely {
@@ -310,7 +329,8 @@ func (d *departure) remains(node uint64) bool {
 
 // anyRemains reports whether remains is true for any member, or a peer is draining but not stopping.
 func (d *departure) anyRemains() bool {
-	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.Up && l.Node != 0 && l.drain.confirmed && d.stays(l) }) {
+	isStaying := func(l *link) bool { return l.Up && l.Node != 0 && l.drain.confirmed && d.stays(l) }
+	if slices.ContainsFunc(d.links.all, isStaying) {
 		return true
 	}
 	for m := range d.overlay.MembersAfter(d.node) {

@@ -22,7 +22,7 @@ const (
 	persisting                     // waiting for InPersisted; the node may write, but sends nothing
 	running                        // normal operation
 	leftPersisting                 // the node has left, but cannot tell its peers before InPersisted
-	left                           // the node has left; it still sends, but accepts no writes, and links only for its handover
+	left                           // the node has left; it accepts no writes, and links only for its handover
 )
 
 // runEvent is an event that changes the runState.

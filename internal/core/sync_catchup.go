@@ -112,7 +112,8 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 	if same || p.Same {
 		u.syncedWith(l, s.peer)
 	}
-	if !u.done && u.state.started() && s.peer.toSearching > 0 && (!u.searched || u.distances().encode() > l.catchUp.reported) {
+	if !u.done && u.state.started() && s.peer.toSearching > 0 &&
+		(!u.searched || u.distances().encode() > l.catchUp.reported) {
 		u.checkSoon() // other nodes are waiting for this node's updated distances
 	}
 }
@@ -236,7 +237,8 @@ func (u *catchUp) isSoleSurvivor() bool {
 func (u *catchUp) askMarks(wanted func(distances) bool, onlyOne bool) {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	for _, l := range u.links.all {
-		if l.phase != linked || l.IsLeaf || l.catchUp.heardAt == 0 || !wanted(l.catchUp.peer) || now-l.UpAt < period || l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 2*period {
+		if l.phase != linked || l.IsLeaf || l.catchUp.heardAt == 0 || !wanted(l.catchUp.peer) ||
+			now-l.UpAt < period || l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 2*period {
 			continue
 		}
 		if l.sync.peerMarks == nil && (l.catchUp.target == nil || l.catchUp.targetAt == 0 && now-l.catchUp.requestedAt >= 3*period) {

@@ -46,8 +46,8 @@ func (d distances) isComplete() bool { return d.toReady == 0 && d.toCaughtUp == 
 //
 // A full peer's marks include the writes that it has dropped, so reaching them is enough. But it cannot supply those
 // writes, and perhaps no other peer can, so the node dials further members. Every second dial goes to the youngest
-// member, which in a rolling update has the higher limit. The writes may also be gone for good. After maxFullRounds, the
-// node therefore settles for what its peers have sent, but much later if they know of a node that is complete.
+// member, which in a rolling update has the higher limit. The writes may also be gone for good. After maxFullRounds,
+// the node therefore settles for what its peers have sent, but much later if they know of a complete node.
 func (u *catchUp) joinFullCluster(holdsAll bool) {
 	now := u.now.Mono
 	isBusy := func(l *link) bool {

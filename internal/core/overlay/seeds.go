@@ -80,7 +80,8 @@ func (o *Overlay) SetHosts(addrs []wire.Addr, hosts []string) {
 // there may be unknown nodes.
 func (o *Overlay) MissingSeeds() []wire.Addr {
 	advertised := o.advertised()
-	return slices.DeleteFunc(slices.Clone(o.seeds), func(a wire.Addr) bool { return advertised[a] || o.isNamedMember(a) })
+	isMember := func(a wire.Addr) bool { return advertised[a] || o.isNamedMember(a) }
+	return slices.DeleteFunc(slices.Clone(o.seeds), isMember)
 }
 
 // isNamedMember reports whether seed was resolved from the host name that this node or a live member advertises.
