@@ -185,7 +185,7 @@ func (s *suspicions) suspect(rec *Record) OwnInfo {
 // The member is not suspected in these cases:
 //   - It was suspected before in this incarnation, so it may simply be unreachable for incoming connections. This
 //     does not apply if its peers may have failed since; see [overlay.Overlay.IsInDoubt].
-//   - This node has no links, so it is more likely to be partitioned itself, unless its last peer has shut down.
+//   - This node is isolated, so it is more likely to be partitioned itself.
 //   - This node is dial-only, so most members may be out of its reach.
 //   - The dial was aimed at an earlier incarnation or address of the member.
 //   - The dial was slow while this node was running late. The member is dialed again instead.
@@ -207,7 +207,7 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 		return
 	}
 	rec := s.descriptorRecord(x.Node)
-	if s.trees.self == nil || s.state.hasLeft() || !s.overlay.HasPeers() && !s.wasLeftAlone || s.cfg.DialOnly ||
+	if s.trees.self == nil || s.state.hasLeft() || s.overlay.IsIsolated() || s.cfg.DialOnly ||
 		!is || rec == nil || s.overlay.Linked(x.Node) != nil || m.IsSuspected && !s.overlay.IsInDoubt(x.Node) {
 		return
 	}

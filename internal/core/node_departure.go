@@ -121,8 +121,9 @@ func (d *departure) stays(l *link) bool {
 
 // linkClosed stops waiting for l.
 func (d *departure) linkClosed(l *link) {
-	d.wasLeftAlone = !d.stays(l)
-	if d.leaving != nil && d.wasLeftAlone {
+	hasStopped := !d.stays(l)
+	d.overlay.SetLastPeerStopped(hasStopped)
+	if d.leaving != nil && hasStopped {
 		d.leaving.outcomes[l.Node] = memberStops
 	}
 	l.drain.pending, l.drain.stage = false, notChosen

@@ -354,7 +354,7 @@ func (d *departure) hasDrainingMember() bool {
 // isCutOff reports whether the node has no peer although other members may be running: it has never reached its
 // seeds, or it has lost its last peer without notice. It cannot tell a partition from a crash of all other members.
 func (d *departure) isCutOff() bool {
-	if d.wasLeftAlone || d.leaving.peers > 0 || d.overlay.HasPeers() {
+	if d.leaving.peers > 0 || !d.overlay.IsIsolated() {
 		return false
 	}
 	for range d.overlay.MembersAfter(d.node) {

@@ -89,6 +89,16 @@ func explainDeploys(t *testing.T, f *fleet, p deployPlan) string {
 	return fmt.Sprintf("reduced to %d moves:\n%s\n%v", len(p.moves), strings.Join(f.log, "\n"), f.err)
 }
 
+// In these plans, the last pod of a scale-down has the address of a crashed member, which no other node is left to
+// suspect.
+func TestLastPodAtAReusedAddress(t *testing.T) {
+	for _, seed := range []uint64{1798302872097, 1798302872324} {
+		if f := tryDeploys(t, newDeployPlan(seed)); f.err != nil {
+			t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, f.err)
+		}
+	}
+}
+
 func TestDeploys(t *testing.T) {
 	count, first := choosePlans(t, sampleDeployPlans, 3)
 	broken, counts, excused := map[string]int{}, map[string]int{}, map[excuse]int{}

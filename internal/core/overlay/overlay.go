@@ -84,9 +84,10 @@ type Overlay struct {
 	// dials are then likely to be slow. See mayDialMore.
 	runningLate bool
 
-	self      uint64 // this node's ID, or 0 if it has no ID yet
-	resolvers int    // number of configured resolvers
-	stopped   bool   // whether Stop has been called
+	self            uint64 // this node's ID, or 0 if it has no ID yet
+	resolvers       int    // number of configured resolvers
+	stopped         bool   // whether Stop has been called
+	lastPeerStopped bool   // see SetLastPeerStopped
 
 	peers      []*Peer // one per link, in the order in which the links were opened
 	callers    []*Caller

@@ -125,9 +125,16 @@ func (o *Overlay) mayHaveLostPeers(m *member, aliveAt int64) bool {
 	return false
 }
 
+// SetLastPeerStopped records whether the link that has just closed was one to a peer that was shutting down.
+func (o *Overlay) SetLastPeerStopped(stopped bool) { o.lastPeerStopped = stopped }
+
+// IsIsolated reports whether this node has no peers, and may be partitioned from the other members. The last node of a
+// scale-down is not isolated.
+func (o *Overlay) IsIsolated() bool { return !o.HasPeers() && !o.lastPeerStopped }
+
 // IsInDoubt reports whether the given member may have failed without any of its peers being left to notice.
 func (o *Overlay) IsInDoubt(node uint64) bool {
-	if !o.HasPeers() {
+	if o.IsIsolated() {
 		return false // this node is more likely to be partitioned itself
 	}
 	for m := range o.inDoubt() {
@@ -142,10 +149,10 @@ func (o *Overlay) IsInDoubt(node uint64) bool {
 // round trips if that is longer.
 func (o *Overlay) Patience() int64 { return max(o.cfg.Ping, 8*o.Latency()) }
 
-// sweep dials the members in doubt. A node without links instead dials every member once, to find other survivors,
+// sweep dials the members in doubt. An isolated node instead dials every member once, to find other survivors,
 // and suspects none of them. A node that is running late does not sweep, because its dials are likely to be slow.
 func (o *Overlay) sweep() {
-	isolated := !o.HasPeers()
+	isolated := o.IsIsolated()
 	if isolated && o.lost == 0 || o.runningLate || o.stopped {
 		return
 	}
