@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261226105832-239b64a78b49
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226112059-22670c7c0218
+	github.com/grapevine-go/grapevine v0.0.0-20261226163902-7d758523e2a0
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226163915-4c9ffd96c741
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
