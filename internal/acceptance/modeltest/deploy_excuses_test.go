@@ -71,7 +71,9 @@ func (f *fleet) excuseGap(p *pod, senders []*pod, gap *events.Gap) bool {
 }
 
 // excuseAbsentKey reports whether the owner of an ephemeral key has lost it, and has no room to write it again.
+// A refused write is repeated only at the next regular refresh.
 func (f *fleet) excuseAbsentKey(owner *pod) bool {
 	_, err := owner.node.GetInfo(roleKey(owner.slot.index))
-	return err != nil && owner.isLive() && isFull(owner) && f.excuse(noRoomToRegister)
+	wasFull := owner.fullAt != 0 && f.now() < owner.fullAt+roleTTL/3+grace
+	return err != nil && owner.isLive() && (isFull(owner) || wasFull) && f.excuse(noRoomToRegister)
 }

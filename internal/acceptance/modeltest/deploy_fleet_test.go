@@ -429,8 +429,8 @@ func (f *fleet) crash(m move, r *rand.Rand) {
 		}
 		p.ended, p.unclean = f.now(), true
 		f.forgive(p, false)
-		p.cancel()
 		f.machines.Crash(p.machine)
+		p.cancel() // after the crash, which the goroutines that this wakes would otherwise race with
 		f.spawn(func() {
 			f.sleep(m.span + time.Millisecond)
 			switch s := p.slot; {

@@ -327,6 +327,9 @@ func (f *fleet) monitor() {
 	f.spawn(func() {
 		for ; !f.over() && !f.closing; f.sleep(499 * time.Millisecond) {
 			for _, p := range f.live() {
+				if isFull(p) {
+					p.fullAt = f.now()
+				}
 				n := p.hits.Value()
 				if n < p.counted || n > f.total {
 					f.violate(p, "count-wrong: %v counts %d after %d, and %d were added", p, n, p.counted, f.total)

@@ -45,6 +45,7 @@ type pod struct {
 	retiring  time.Duration // when a rollout began to remove it
 	stopping  time.Duration // when it called Shutdown or Stop
 	ended     time.Duration
+	fullAt    time.Duration // when the monitor last saw the cluster at a limit
 	stays     bool // it stops without leaving
 	endedFull bool // the cluster was at a limit while it shut down
 	unclean   bool // it ended while the cluster was not calm, so others may take it for failed
