@@ -157,6 +157,23 @@ func TestAllPodsStopTogether(t *testing.T) {
 	}
 }
 
+// Two pods that stop together must not take each other's confirmation for that of a member that stays.
+func TestStoppingPeerIsNoSuccessor(t *testing.T) {
+	for _, how := range []string{"Shutdown", "Stop"} {
+		t.Run(how, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				all := d.grow(3)
+				d.isolate(all[0])
+				eachPod(all[1:], func(_ int, p *pod) {
+					if err := allEndings[how](d, p); !errors.Is(err, gossip.ErrTooFewPeers) {
+						t.Errorf("%s of %s returns %v, want ErrTooFewPeers", how, p.name, err)
+					}
+				})
+			})
+		})
+	}
+}
+
 // The result of Shutdown says whether the pod's last write is safe.
 func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 	for _, tt := range []struct {
