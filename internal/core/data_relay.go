@@ -80,7 +80,8 @@ func (p *relay) due() {
 }
 
 // refill asks the next peer for the entries that this node dropped while its store was full. If every peer has been
-// asked without result, the entries no longer exist, and the node stops looking for them.
+// asked without result, or all other members have left, the entries no longer exist, and the node stops looking for
+// them.
 func (p *relay) refill() {
 	var to *link
 	peers := 0
@@ -91,7 +92,7 @@ func (p *relay) refill() {
 			}
 		}
 	}
-	if peers == 0 {
+	if peers == 0 && !p.overlay.IsLast() {
 		return
 	}
 	for o := range p.trees.allOrigins() {

@@ -46,9 +46,9 @@ type pod struct {
 	stopping  time.Duration // when it called Shutdown or Stop
 	ended     time.Duration
 	fullAt    time.Duration // when the monitor last saw the cluster at a limit
-	stays     bool // it stops without leaving
-	endedFull bool // the cluster was at a limit while it shut down
-	unclean   bool // it ended while the cluster was not calm, so others may take it for failed
+	stays     bool          // it stops without leaving
+	endedFull bool          // the cluster was at a limit while it shut down
+	unclean   bool          // it ended while the cluster was not calm, so others may take it for failed
 
 	draining   bool
 	drainingAt time.Duration // when the field draining last changed

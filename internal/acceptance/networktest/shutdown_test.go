@@ -157,6 +157,25 @@ func TestAllPodsStopTogether(t *testing.T) {
 	}
 }
 
+// The last pod of a scale-down has dropped entries that no other pod is left to supply.
+func TestLastPodStopsLookingForDroppedEntries(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		small := d.grow(1, podLimits(gossip.Limits{Infos: 100}))[0]
+		large := d.start()
+		must(t, large.fill("row:", 300, 10))
+		time.Sleep(5 * time.Second)
+		if err := d.shutDown(large); !errors.Is(err, gossip.ErrTooFewPeers) || !small.Status().Incomplete {
+			t.Fatalf("Shutdown returns %v, and Incomplete is %t", err, small.Status().Incomplete)
+		}
+		for key := range small.Infos("row:") {
+			must(t, small.DeleteInfo(key))
+		}
+		if time.Sleep(10 * time.Minute); small.Status().Incomplete {
+			t.Errorf("the pod is still incomplete with %d entries", small.Status().Infos)
+		}
+	})
+}
+
 // Two pods that stop together must not take each other's confirmation for that of a member that stays.
 func TestStoppingPeerIsNoSuccessor(t *testing.T) {
 	for _, how := range []string{"Shutdown", "Stop"} {

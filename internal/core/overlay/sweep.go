@@ -132,6 +132,9 @@ func (o *Overlay) SetLastPeerStopped(stopped bool) { o.lastPeerStopped = stopped
 // scale-down is not isolated.
 func (o *Overlay) IsIsolated() bool { return !o.HasPeers() && !o.lastPeerStopped }
 
+// IsLast reports whether all other members have left the cluster.
+func (o *Overlay) IsLast() bool { return o.members.n == 0 && o.lastPeerStopped && !o.HasPeers() }
+
 // IsInDoubt reports whether the given member may have failed without any of its peers being left to notice.
 func (o *Overlay) IsInDoubt(node uint64) bool {
 	if o.IsIsolated() {
