@@ -381,7 +381,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 	p.raiseKnown(m.Seq)
 	l.sync.uneven = l.sync.uneven || m.Seq != o.Covered
 	if m.Seq <= o.Covered {
-		if m.Seq == o.Covered && !moving && s.isQuiet(o) && s.hasDiverged(o.Index, m) {
+		if m.Seq == o.Covered && s.isQuiet(o) && s.hasDiverged(o.Index, m) {
 			l.sync.diverged = append(l.sync.diverged, o)
 		}
 		return 0
@@ -457,8 +457,8 @@ func (s *antiEntropy) allMarksIn(l *link, moving bool) {
 	}
 	l.sync.wasUneven = l.sync.uneven && !l.sync.wasUneven
 	// If some marks differ, a tombstone that explains the divergence may still be on its way. In that case, put off
-	// the full resend until the next exchange of marks.
-	if !l.sync.wasUneven {
+	// the full resend until the next exchange of marks or, on a busy link, until one in which all marks are equal.
+	if !l.sync.uneven || !l.sync.wasUneven && !moving {
 		for _, o := range l.sync.diverged {
 			s.exchangeAll(l, o)
 		}

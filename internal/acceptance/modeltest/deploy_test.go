@@ -89,13 +89,18 @@ func explainDeploys(t *testing.T, f *fleet, p deployPlan) string {
 	return fmt.Sprintf("reduced to %d moves:\n%s\n%v", len(p.moves), strings.Join(f.log, "\n"), f.err)
 }
 
-// In these plans, the last pod of a scale-down has the address of a crashed member, which no other node is left to
-// suspect.
-func TestLastPodAtAReusedAddress(t *testing.T) {
-	for _, seed := range []uint64{1798302872097, 1798302872324} {
-		if f := tryDeploys(t, newDeployPlan(seed)); f.err != nil {
-			t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, f.err)
-		}
+// These plans lead to situations that are too rare for the sample of TestDeploys.
+func TestRareDeploys(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"the last pod has the address of a crashed member":       1798302872097,
+		"the same, in another plan":                              1798302872324,
+		"a hub evicts tombstones while other writes keep coming": 1798304757035,
+	} {
+		t.Run(name, func(t *testing.T) {
+			if f := tryDeploys(t, newDeployPlan(seed)); f.err != nil {
+				t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, f.err)
+			}
+		})
 	}
 }
 
