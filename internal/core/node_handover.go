@@ -82,9 +82,11 @@ func (d *departure) needsSuccessor() bool {
 	return d.leaving != nil && !d.leaving.isSafe && !d.leaving.isEnding
 }
 
-// maySucceed reports whether the peer of l can be the successor, as far as this node knows.
+// maySucceed reports whether the peer of l can be the successor, as far as this node knows. A dial-only node is the
+// last resort. It passes writes on slowly, so this node's replacement could become ready without them.
 func (d *departure) maySucceed(l *link) bool {
-	return l.phase == linked && l.Node != 0 && d.stays(l) && !l.drain.isFull && d.canHold(l)
+	return l.phase == linked && l.Node != 0 && d.stays(l) && !l.drain.isFull && d.canHold(l) &&
+		(!l.IsDialOnly || d.leaving.isEnding)
 }
 
 // canHold reports whether the size limits of the peer of l allow every entry that this node holds.

@@ -95,6 +95,7 @@ func TestRareDeploys(t *testing.T) {
 		"the last pod has the address of a crashed member":       1798302872097,
 		"the same, in another plan":                              1798302872324,
 		"a hub evicts tombstones while other writes keep coming": 1798304757035,
+		"the only peer of a stopping pod is dial-only":           1798305103151,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if f := tryDeploys(t, newDeployPlan(seed)); f.err != nil {
