@@ -509,6 +509,9 @@ func (f *fleet) converge() {
 
 // probe uses each feature on each pod.
 func (f *fleet) probe() {
+	if f.over() {
+		return // some slots may never have had a pod
+	}
 	r := rand.New(rand.NewPCG(f.plan.seed, 2))
 	var published []*fact
 	f.concurrently(f.slots, func(s *slot) {
