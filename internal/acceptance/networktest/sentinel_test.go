@@ -37,8 +37,13 @@ func TestSentinelAfterAllHubsWereDown(t *testing.T) {
 				all := s.grow(1, hubs+3)
 				s.leave(all[:hubs]...)
 				time.Sleep(15 * time.Second)
-				s.grow(1, c.back)
-				if c.hasKeeper {
+				if !c.hasKeeper {
+					s.grow(1, c.back)
+				} else {
+					// Two hubs that meet before any other node has found them would rightly act as a new cluster.
+					for id := 1; id <= c.back; id++ {
+						s.grow(id, id)
+					}
 					for _, p := range all[hubs:] {
 						if st := p.Status(); !st.Partitioned || len(st.Links) == 0 {
 							t.Errorf("no keeper: server %d has %d links, Partitioned = %v, want links and true",
