@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261226172513-2adade2bd62c
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226172530-70c4603e7269
+	github.com/grapevine-go/grapevine v0.0.0-20261226173424-b7d37af79b75
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261226173426-1a858710ec5d
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
