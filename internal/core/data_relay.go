@@ -11,6 +11,10 @@ const (
 	maxRelayBytes  = 16 << 20 // maximum total size of the entries being relayed
 	refillPings    = 4        // ping intervals between two requests for missing entries; longer than the link timeout
 	maxRefillPings = 32       // upper limit of the backoff between rounds of requests, in ping intervals
+
+	// refillAttempts is how often a peer is asked before its silence counts as a sign that the entries are gone. A
+	// peer ignores a request for writes that may still be in flight, for example because the link is new.
+	refillAttempts = 2
 )
 
 // relay keeps a node useful when it has no room under Limits.Infos or Limits.Bytes. A full node cannot store new
@@ -24,12 +28,12 @@ type relay struct {
 	trees *trees
 	infos []relayedKey // the keys being relayed, oldest first
 
-	askedAt int64           // monotonic time of the last request for missing entries
-	relayed int             // number of keys relayed since that request
-	bytes   int64           // the growth that those keys would have caused, if it did not fit under Limits.Bytes
-	least   int64           // the smallest such growth of one key, or 0
-	backoff int64           // delay before the next round of requests, in ping intervals
-	asked   map[LinkID]bool // the links asked in the current round, or nil between rounds
+	askedAt int64          // monotonic time of the last request for missing entries
+	relayed int            // number of keys relayed since that request
+	bytes   int64          // the growth that those keys would have caused, if it did not fit under Limits.Bytes
+	least   int64          // the smallest such growth of one key, or 0
+	backoff int64          // delay before the next round of requests, in ping intervals
+	asked   map[LinkID]int // the requests sent over each link in the current round, or nil between rounds
 }
 
 // relayedKey is a key whose entry is forwarded without being stored.
@@ -87,7 +91,7 @@ func (p *relay) refill() {
 	peers := 0
 	for _, l := range p.links.all {
 		if l.phase == linked && !l.IsLeaf {
-			if peers++; !p.asked[l.id] {
+			if peers++; p.asked[l.id] < refillAttempts {
 				to = l
 			}
 		}
@@ -109,10 +113,12 @@ func (p *relay) refill() {
 		return
 	}
 	if p.asked == nil {
-		p.asked = map[LinkID]bool{}
+		p.asked = map[LinkID]int{}
 		p.backoff = min(max(2*p.backoff, refillPings), maxRefillPings)
 	}
-	p.asked[to.id], p.askedAt = true, p.now.Mono
+	if p.askedAt = p.now.Mono; !p.isReceiving(to) {
+		p.asked[to.id]++
+	}
 	p.relayed, p.bytes, p.least = 0, 0, 0
 	p.links.wake(to)
 }

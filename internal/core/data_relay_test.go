@@ -315,3 +315,28 @@ func TestWriterOfRelayedEntryCrashes(t *testing.T) {
 		}
 	}
 }
+
+// A peer ignores the first request for a dropped entry, as it does on a new link. The node must ask again before it
+// concludes that the entry no longer exists.
+func TestIgnoredRefillIsRepeated(t *testing.T) {
+	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos = 1 })
+	w.add(1, "own", "v", 0)
+	o := core.Origin{Node: 30, Incarnation: 100}
+	dropped := frame(info(o, 1, "dropped", "v", 1, 0), claim(o, 0, 1))
+	p.send(dropped)
+	w.idle(p, 2*second)
+	w.remove(1, "own")
+	requests := 0
+	for range 20 {
+		if slices.ContainsFunc(p.recvAll().grafts, func(g wire.Graft) bool { return g.NodeID == o.Node && g.From == 0 }) {
+			if requests++; requests > 1 {
+				p.send(dropped)
+			}
+		}
+		p.ping()
+		w.run(second)
+	}
+	if c := w.nodes[1].core; live(c.Record("dropped")) == nil {
+		t.Errorf("the entry is missing after %d requests; Incomplete is %v", requests, c.Usage().Incomplete)
+	}
+}

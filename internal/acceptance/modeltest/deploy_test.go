@@ -96,6 +96,7 @@ func TestRareDeploys(t *testing.T) {
 		"the same, in another plan":                              1798302872324,
 		"a hub evicts tombstones while other writes keep coming": 1798304757035,
 		"the only peer of a stopping pod is dial-only":           1798305103151,
+		"deletions make room just after a pod has joined":        1798307344826,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if f := tryDeploys(t, newDeployPlan(seed)); f.err != nil {
