@@ -97,6 +97,9 @@ type Command struct {
 	// that it succeeded. The write may then use the margin above those limits, as the write of a peer may.
 	Promised bool
 
+	// Reserve lets an OpAdd use the capacity that is reserved for running the cluster; see data_bytes.go.
+	Reserve bool
+
 	// Stamp is an optional version that the application assigns to an OpAdd or OpDelete. The write is dropped
 	// unless Stamp is newer than the timestamp of the current record. With the zero Stamp, the write always
 	// replaces the current record.
