@@ -1315,6 +1315,7 @@ type Hello struct {
 	DialOnly         bool                   `protobuf:"varint,23,opt,name=dial_only,json=dialOnly,proto3" json:"dial_only,omitempty"`                         // the sender cannot be dialed, and is not part of the ring
 	JoinZone         string                 `protobuf:"bytes,24,opt,name=join_zone,json=joinZone,proto3" json:"join_zone,omitempty"`                          // the zone in which the sender would prefer to join, if any
 	DefaultSentinel  bool                   `protobuf:"varint,25,opt,name=default_sentinel,json=defaultSentinel,proto3" json:"default_sentinel,omitempty"`    // the sender knows that the latest sentinel, live or expired, is a default one
+	MaxOrigins       uint64                 `protobuf:"varint,26,opt,name=max_origins,json=maxOrigins,proto3" json:"max_origins,omitempty"`                   // with BUSY, the limit on origins that keeps one of the two nodes from joining
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1508,6 +1509,13 @@ func (x *Hello) GetDefaultSentinel() bool {
 		return x.DefaultSentinel
 	}
 	return false
+}
+
+func (x *Hello) GetMaxOrigins() uint64 {
+	if x != nil {
+		return x.MaxOrigins
+	}
+	return 0
 }
 
 // Call is a frame of a call connection, which is a link that was dialed with the reason FOR_CALLS.
@@ -3037,7 +3045,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x06values\x18\x01 \x03(\v2\x1d.grapevine.gossip.v1.KeyValueR\x06values\"Z\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
-	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\"\x9e\x06\n" +
+	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\"\xbf\x06\n" +
 	"\x05Hello\x12\x1f\n" +
 	"\vmin_version\x18\x01 \x01(\rR\n" +
 	"minVersion\x12\x1f\n" +
@@ -3067,7 +3075,9 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\rping_interval\x18\x16 \x01(\x03R\fpingInterval\x12\x1b\n" +
 	"\tdial_only\x18\x17 \x01(\bR\bdialOnly\x12\x1b\n" +
 	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\x12)\n" +
-	"\x10default_sentinel\x18\x19 \x01(\bR\x0fdefaultSentinel\"\xae\x01\n" +
+	"\x10default_sentinel\x18\x19 \x01(\bR\x0fdefaultSentinel\x12\x1f\n" +
+	"\vmax_origins\x18\x1a \x01(\x04R\n" +
+	"maxOrigins\"\xae\x01\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.grapevine.gossip.v1.CallKindR\x04kind\x12\x16\n" +

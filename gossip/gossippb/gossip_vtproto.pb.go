@@ -807,6 +807,13 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MaxOrigins != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxOrigins))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xd0
+	}
 	if m.DefaultSentinel {
 		i--
 		if m.DefaultSentinel {
@@ -2780,6 +2787,9 @@ func (m *Hello) SizeVT() (n int) {
 	}
 	if m.DefaultSentinel {
 		n += 3
+	}
+	if m.MaxOrigins != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MaxOrigins))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5633,6 +5643,25 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.DefaultSentinel = bool(v != 0)
+		case 26:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxOrigins", wireType)
+			}
+			m.MaxOrigins = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MaxOrigins |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -43,6 +43,7 @@ func AppendHello(b []byte, nodeID uint64, addr Addr, h *Hello, response bool) []
 	b = appendBool(b, helloDialOnly, h.DialOnly)
 	b = appendString(b, helloJoinZone, h.JoinZone)
 	b = appendBool(b, helloDefaultSentinel, h.DefaultSentinel)
+	b = appendUint(b, helloMaxOrigins, uint64(h.MaxOrigins))
 	return end(b, at)
 }
 

@@ -279,11 +279,11 @@ func capsSample() sample {
 }
 
 func sentinelSample() sample {
-	hello := &wire.Hello{Instance: 1, DefaultSentinel: true}
+	hello := &wire.Hello{Instance: 1, DefaultSentinel: true, MaxOrigins: 128}
 	return sample{
-		name:    "hello with the kind of the sentinel",
+		name:    "hello with the kind of the sentinel and a limit on origins",
 		bytes:   wire.AppendHello(nil, 7, wire.Addr{}, hello, false),
-		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, DefaultSentinel: true}},
+		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, DefaultSentinel: true, MaxOrigins: 128}},
 		frame:   wire.Frame{NodeID: 7, Hello: hello},
 	}
 }

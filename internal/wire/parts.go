@@ -126,6 +126,8 @@ func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
 			h.JoinZone, err = text(r.bytes())
 		case helloDefaultSentinel:
 			h.DefaultSentinel = r.v != 0
+		case helloMaxOrigins:
+			h.MaxOrigins = size(r.v)
 		}
 	}
 	if err := cmp.Or(err, r.err); err != nil {

@@ -103,6 +103,7 @@ const (
 	helloDialOnly         = 23<<3 | typeVarint
 	helloJoinZone         = 24<<3 | typeBytes
 	helloDefaultSentinel  = 25<<3 | typeVarint
+	helloMaxOrigins       = 26<<3 | typeVarint
 
 	fragmentSize   = 1<<3 | typeVarint
 	fragmentOffset = 2<<3 | typeVarint

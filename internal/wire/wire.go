@@ -229,6 +229,7 @@ type (
 		DialOnly               bool
 		JoinZone               string
 		DefaultSentinel        bool
+		MaxOrigins             int
 	}
 	Member struct {
 		NodeID uint64
