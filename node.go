@@ -103,9 +103,10 @@ func (n *Node) Run(ctx context.Context) error {
 // Shutdown drains the node, leaves the cluster, stops the node, and releases its address and directory. Calls in
 // progress finish, and a member that stays confirms the node's last writes; see [gossip.Gossip.Shutdown] for the steps.
 //
-// The error wraps [gossip.ErrTooFewPeers] if other members remain but none has confirmed, and any error of
-// [Node.Close]. If ctx is done first, Shutdown returns an error that wraps context.Cause(ctx), and closes the node in
-// the background; call Close to wait for that. Shutdown must not be called from a handler, a callback or a plugin.
+// The error wraps [gossip.ErrTooFewPeers] if other members remain but none has confirmed, [gossip.ErrLimit] if the last
+// additions to a counter did not fit, and any error of [Node.Close]. If ctx is done first, Shutdown returns an error that
+// wraps context.Cause(ctx), and closes the node in the background; call Close to wait for that. Shutdown must not be
+// called from a handler, a callback or a plugin.
 func (n *Node) Shutdown(ctx context.Context) error { return n.closeAfter(ctx, n.Gossip.Shutdown(ctx)) }
 
 // Stop is like [Node.Shutdown], but the node does not leave the cluster. It is for a quick restart under the same name;
@@ -135,7 +136,7 @@ const leaveTimeout = 2 * time.Second
 //
 // Close waits up to two seconds for a member that stays to confirm the departure and the node's last writes, and then
 // up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is not an error: members
-// that were not told report the node as failed.
+// that were not told report the node as failed. Additions to a counter that a limit refuses are also only logged.
 //
 // If the node had already stopped by itself, which [gossip.Gossip.Done] signals, Close returns the reason. It also
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not

@@ -3,7 +3,9 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,6 +31,9 @@ const (
 	// restoration. Without it, a node that deletes the entry whenever it appears would race with the owner as fast as
 	// the network allows.
 	restoreInterval = time.Second
+
+	// refreshRetryInterval is the longest wait before a refused refresh is tried again.
+	refreshRetryInterval = 500 * time.Millisecond
 )
 
 // A writeMode holds the options that WriteOptions and KeyOptions share.
@@ -74,7 +79,9 @@ func (g *Gossip) Release(ctx context.Context, key string) error {
 // owned holds the entries that the node writes on the application's behalf. It is safe for concurrent use.
 type owned struct {
 	ephemerals sync.Map // maps a key to its *ephemeral; only the loop modifies the map or uses its values
-	tallies    sync.Map // maps a key to its *Tally
+
+	shares     atomic.Pointer[tallyShares] // nil until a Tally is used
+	lostCounts atomic.Pointer[error]       // why the node could not publish its last additions, or nil
 
 	versionsQueued atomic.Int64 // number of versioned writes that the loop has not completed
 
@@ -88,6 +95,7 @@ type ephemeral struct {
 	ttl        time.Duration
 	restoreAt  int64 // monotonic time before which the entry is not restored again
 	isLost     bool  // the next refresh is a restoration
+	isRefused  bool  // the last refresh was refused, and that has been logged
 	timer      clock.Timer
 }
 
@@ -111,6 +119,10 @@ func (u *upkeep) noteResult(c *command, err error) {
 	if c.versioned {
 		u.g.owned.versionsQueued.Add(-1)
 	}
+	if c.Op == core.OpDelete {
+		u.noteAppliedDeletion(c)
+	}
+	c.refusal = err
 	if err != nil || c.byUpkeep {
 		return
 	}
@@ -144,8 +156,9 @@ func (u *upkeep) find(key string) *ephemeral {
 	return e
 }
 
-// refresh writes e again, unless this node is draining and a successor has taken over the key. A refresh that is
-// refused for lack of room is logged, and tried again at the same interval.
+// refresh writes e again, unless this node is draining and a successor has taken over the key. A refresh that a
+// limit refuses is retried soon, so that the entry does not expire or stay absent after capacity has been freed. Only
+// the first of consecutive refusals is logged.
 func (u *upkeep) refresh(e *ephemeral) {
 	if u.find(e.key) != e {
 		return // the timer fired just before it was stopped
@@ -155,8 +168,14 @@ func (u *upkeep) refresh(e *ephemeral) {
 		e.delayRestoration(u.g.now().Mono)
 	}
 	e.timer.Reset(e.ttl / refreshesPerTTL)
-	if !u.g.draining.Load() || u.otherWriter(e.key) == 0 {
-		u.write(core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl)})
+	if u.g.draining.Load() && u.otherWriter(e.key) != 0 {
+		return
+	}
+	c := &command{Command: core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl), Reserve: true},
+		isQuiet: e.isRefused}
+	u.apply(c)
+	if e.isRefused = errors.Is(c.refusal, ErrLimit); e.isRefused {
+		e.timer.Reset(min(refreshRetryInterval, e.ttl/refreshesPerTTL))
 	}
 }
 
@@ -208,13 +227,7 @@ func (u *upkeep) finish() {
 		return
 	}
 	u.maintainEvents(true)
-	for _, key := range sortedKeys(&u.g.owned.tallies) {
-		t, _ := u.g.owned.tallies.Load(key)
-		value := formatCount(t.(*Tally).Count())
-		if rec := u.g.records.Get(key); value != "0" && (rec == nil || rec.Value() != value) {
-			u.write(core.Command{Op: core.OpAdd, Key: key, Value: value})
-		}
-	}
+	err := u.finishShares()
 	for _, key := range sortedKeys(&u.g.owned.ephemerals) {
 		u.forget(key)
 		// If another node has taken over the key, as a replacement instance does, leave its entry alone.
@@ -222,17 +235,23 @@ func (u *upkeep) finish() {
 			u.write(core.Command{Op: core.OpDelete, Key: key, Unseen: true})
 		}
 	}
+	if err != nil {
+		err = u.finishShares() // the deletions may have freed enough capacity
+	}
+	if err != nil {
+		u.g.owned.lostCounts.Store(&err)
+		u.report(logEvent{level: slog.LevelError, text: "additions to counters are lost; delete entries or raise the limit",
+			err: err})
+	}
 }
 
 // write passes a write straight to the core. It bypasses the command queue and Limits.WriteRate, so that a busy
 // application cannot starve its own refreshes. It must not be called during a step.
-func (u *upkeep) write(cmd core.Command) {
-	q := &u.g.commands
-	q.mu.Lock()
-	q.n++
-	cmd.N = q.n
-	q.mu.Unlock()
-	c := &command{Command: cmd, byUpkeep: true}
+func (u *upkeep) write(cmd core.Command) { u.apply(&command{Command: cmd}) }
+
+// apply is like write, but lets the caller read c.refusal afterward.
+func (u *upkeep) apply(c *command) {
+	c.N, c.byUpkeep = u.g.commands.next(), true
 	u.calls[c.N] = c
 	u.step(core.Input{Kind: core.InCommand, Command: &c.Command})
 }

@@ -246,8 +246,10 @@ func (l *loop) commandRefused(cmd *command, err error) {
 	} else {
 		l.g.stats.infosRefused.Add(1)
 	}
-	l.report(logEvent{level: slog.LevelWarn, text: "local write refused", key: cmd.Key, err: err,
-		observe: refusedInfo(cmd.Key, err)})
+	if !cmd.isQuiet {
+		l.report(logEvent{level: slog.LevelWarn, text: "local write refused", key: cmd.Key, err: err,
+			observe: refusedInfo(cmd.Key, err)})
+	}
 }
 
 // warnings logs persistent problems, and remembers what it has logged to avoid repeating itself. It is owned by the

@@ -9,7 +9,8 @@
 //   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
 //   - writes_ttl.go: when the TTL of a queued write begins.
 //   - interfaces.go, typed_interfaces.go: the interfaces that a node implements, and typed access through them.
-//   - ephemeral.go, writes_unchanged.go, tally.go: writes that the node repeats, skips or batches.
+//   - ephemeral.go, writes_unchanged.go: writes that the node repeats or skips.
+//   - tally.go, tally_shares.go, tally_deletions.go: this node's share of a counter, its writes, and its deletion.
 //   - eventhook.go: what package events needs beyond the public API.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
@@ -90,6 +91,7 @@ type loop struct {
 	evictions     evictions
 	lag           lagReporter
 	upkeep        upkeep
+	histories     histories
 
 	batchTakenAt int64 // monotonic time when the current batch was taken from the inbox
 	batchSince   int64 // earliest monotonic time at which a message in that batch may have been queued
@@ -129,6 +131,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.evictions = evictions{loop: l}
 	l.lag = lagReporter{loop: l}
 	l.upkeep = upkeep{loop: l}
+	l.histories.loop = l
 	return l
 }
 
@@ -207,6 +210,10 @@ func (l *loop) handleCommand(c *command) {
 	c.Unseen = c.Op == core.OpDelete
 	now := l.g.now()
 	c.Age = l.g.elapsed(c.life, now.Mono)
+	if c.share != nil {
+		l.upkeep.writeShare(c)
+		return
+	}
 	l.stepAt(now, core.Input{Kind: core.InCommand, Command: &c.Command})
 }
 
@@ -308,6 +315,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 		missed := l.infos.missing[rec.Key()] != nil
 		l.infos.note(c)
 		l.upkeep.noteChange(rec)
+		l.histories.noteChange(rec)
 		switch c.Kind {
 		case core.AddedDead:
 			// The node received an entry that is already deleted or expired. Normally there is nothing to report.

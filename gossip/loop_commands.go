@@ -25,12 +25,15 @@ type command struct {
 	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
 	join      *joinCall           // for untilLinked, the state of the call
 	release   string              // for OpSync, an ephemeral key to stop refreshing, or ""
+	share     *tallyShare         // for the write of a Tally, the additions to publish; otherwise nil
+	refusal   error               // why the core has refused a write, or nil
 	growth    core.Growth         // what the write has been charged to the allowance
 	life      lifetime
 	mode      writeMode
 	versioned bool // whether the application supplied the timestamp
 	skipped   bool // whether submit dropped the write because it changes nothing
 	byUpkeep  bool // whether the loop itself made the write
+	isQuiet   bool // whether a refusal is not logged, because the writer reports it
 }
 
 // waitKind is the condition on which the loop replies to an OpSync or OpCatchUp command.
@@ -127,6 +130,14 @@ func (q *commands) endWrite(c *command) {
 	}
 }
 
+// next returns the sequence number for a command that bypasses the queue.
+func (q *commands) next() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.n++
+	return q.n
+}
+
 func (q *commands) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -219,6 +230,9 @@ func (g *Gossip) enqueue(c *command) error {
 	c.N = q.n
 	q.count++
 	q.bytes += c.size()
+	if c.Op == core.OpDelete {
+		g.noteQueuedDeletion(c)
+	}
 	switch {
 	case !c.writes():
 	case c.Stamp == wire.Stamp{}:
@@ -264,6 +278,7 @@ func (g *Gossip) checkCommand(c *command) error {
 	case c.Op == core.OpDescriptor && id != 0 && id != NodeID(c.Node):
 		return fmt.Errorf("%w to %d", ErrNodeIDSet, id)
 	case c.fallback: // the default descriptor is exempt from the limits, because no caller could retry it
+	case c.share != nil: // see tallyShares.hasSlot
 	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel,
 		c.Op == core.OpConfirm, c.Op == core.OpLeave:
 		// These commands are exempt from the queue limits. Their callers block, so each caller has few of them

@@ -23,6 +23,9 @@ import (
 // it cannot know whether they still run. The node has stopped nevertheless. It is not an error to be the last node to
 // leave, or to stop together with all others.
 //
+// The error wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost. The node
+// has completed all other steps.
+//
 // If ctx is done first, the error wraps context.Cause(ctx), and the caller must still stop the node by canceling the
 // context of Run. The error wraps [ErrStopped] if the node had already stopped. Shutdown waits for the node to start.
 // It must not be called from a handler, a callback or a plugin, because it waits for those to return.
@@ -61,9 +64,9 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 		return fmt.Errorf("hand over the writes: %w", r.err)
 	}
 	g.inbox.put(message{kind: inStop})
-	var err error
+	err := g.lostCounts()
 	if r.unconfirmed {
-		err = errUnconfirmed
+		err = errors.Join(err, errUnconfirmed)
 	}
 	select {
 	case <-g.done:
@@ -84,13 +87,26 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 // Leave also waits for the node to start. It must not be called while holding a lock that a callback needs.
 //
 // The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves, or [ErrStopped] if the node
-// has stopped.
+// has stopped. It wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost; the
+// node has left nevertheless, and the number of peers is valid.
 func (g *Gossip) Leave(ctx context.Context) (peers int, err error) {
+	hadLeft := g.commands.left.Load()
 	r := g.leave(ctx, false)
 	if r.err != nil {
 		return 0, fmt.Errorf("leave: %w", r.err)
 	}
+	if err := g.lostCounts(); err != nil && !hadLeft {
+		return r.peers, fmt.Errorf("leave: %w", err)
+	}
 	return r.peers, nil
+}
+
+// lostCounts returns an error if the node has left or stopped without publishing all additions to its tallies.
+func (g *Gossip) lostCounts() error {
+	if err := g.owned.lostCounts.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // leave runs core.OpLeave. If stays is true, the node keeps its descriptor.

@@ -2,51 +2,85 @@ package gossip
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"log/slog"
-	"math"
-	"strconv"
+	"runtime"
 	"sync/atomic"
 	"time"
+	"weak"
 )
 
-// tallyInterval is the minimum time between two writes of one Tally.
-const tallyInterval = 250 * time.Millisecond
+// minTallyTTL leaves a busy Tally several writes per TTL, so that its entry does not expire between two of them.
+const minTallyTTL = 4 * shareInterval
 
 // A Tally is what one run of a node has added to a cluster-wide count. It is an advanced building block; most
-// programs should use package counter, which sums the tallies of all nodes. It is safe for concurrent use.
+// programs should use package counter, which sums the tallies of all nodes. It is safe for concurrent use, and need
+// not be closed.
 //
 // The node publishes the count in decimal, under a key that no other run of any node uses. It writes the first
-// addition immediately, later ones at most every 250 ms, and the final count when it leaves or stops. A write that is
-// refused because of [Limits] is logged and retried.
+// addition immediately, later ones at most every 250 ms, and the final count when it leaves or stops. The writes may
+// use the capacity that [Limits] reserves for running the cluster. A write that is still refused is logged, reported
+// by [Tally.Err] and retried.
+//
+// If the entry is deleted or expires, the count starts again from zero. So that a deletion wins against concurrent
+// writes, the entry is versioned by its creation: [Info.Stamp], [Info.Age] and [Info.TTL] count from its first write.
 type Tally struct {
-	g     *Gossip
-	key   string
-	count atomic.Uint64
+	shares *tallyShares
+	key    string
+	ttl    time.Duration
 
-	// publishing is true while a call to publish is running or scheduled. There is never more than one, so the
-	// counts are written in increasing order.
-	publishing atomic.Bool
-	refused    bool // the last write was refused, and that has been logged; only publish uses it
+	// latest spares Add a lookup. It is nil, or a share of key that may have been retired.
+	latest atomic.Pointer[tallyShare]
 }
 
 // Tally returns this run's [Tally] for the given name. Calls with the same name return the same Tally. The error
 // wraps [ErrBadKey] if name is empty or does not yield a valid key.
 func (g *Gossip) Tally(name string) (*Tally, error) {
-	key := MakeKey(name, fmt.Sprintf("%016x", g.coreConfig().Instance))
-	if err := cmp.Or(g.checkInfo(name, 0), g.checkInfo(key, 0)); err != nil {
+	t, err := g.ExpiringTally(name, 0)
+	if err != nil {
+		return nil, err
+	}
+	// A Tally holds no part of the count, so it makes no difference when the garbage collector frees it.
+	handles, key, p := t.shares.handles, t.key, weak.Make(t)
+	for {
+		old, found := handles.LoadOrStore(key, p)
+		if !found {
+			runtime.AddCleanup(t, func(key string) { handles.CompareAndDelete(key, p) }, key)
+			return t, nil
+		}
+		if same := old.(weak.Pointer[Tally]).Value(); same != nil {
+			return same, nil
+		}
+		handles.CompareAndDelete(key, old)
+	}
+}
+
+// ExpiringTally is like [Gossip.Tally], but the entry expires ttl after the write of the last addition, and leaves no
+// tombstone. A ttl of zero means that the entry never expires.
+//
+// Each call returns a new Tally. All those with the same name have the same count, and the one that made the last
+// addition determines the TTL. The error also wraps [ErrConfig] if ttl is neither zero nor at least one second.
+func (g *Gossip) ExpiringTally(name string, ttl time.Duration) (*Tally, error) {
+	all := g.shares()
+	key := name + all.suffix
+	err := cmp.Or(g.checkInfo(name, 0), g.checkInfo(key, 0))
+	if err == nil && ttl != 0 && ttl < minTallyTTL {
+		err = fmt.Errorf("%w: TTL is %v, want zero or at least %v", ErrConfig, ttl, minTallyTTL)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("count %s: %w", quoted(name), err)
 	}
-	t, _ := g.owned.tallies.LoadOrStore(key, &Tally{g: g, key: key})
-	return t.(*Tally), nil
+	if ttl > maxFiniteTTL {
+		ttl = 0
+	}
+	return &Tally{shares: all, key: key, ttl: ttl}, nil
 }
 
 // Key returns the key under which the count is published: the name, a colon and 16 hexadecimal digits.
 func (t *Tally) Key() string { return t.key }
 
-// Count returns the sum of all additions to t, whether or not they have been published.
-func (t *Tally) Count() uint64 { return t.count.Load() }
+// Count returns the sum of all additions to t, whether or not they have been published, except for those that have
+// been deleted or have expired.
+func (t *Tally) Count() uint64 { return t.shares.count(t.key) }
 
 // Add adds n to the count, which saturates at [math.MaxUint64]. It never blocks. Additions made after the node has
 // left or begun to stop are not published.
@@ -54,39 +88,19 @@ func (t *Tally) Add(n uint64) {
 	if n == 0 {
 		return
 	}
-	for {
-		old := t.count.Load()
-		if t.count.CompareAndSwap(old, old+min(n, math.MaxUint64-old)) {
-			break
-		}
-	}
-	if !t.publishing.Load() && t.publishing.CompareAndSwap(false, true) {
-		t.publish()
+	for s := t.latest.Load(); s == nil || !t.shares.add(s, n, t.ttl); {
+		s = t.shares.open(t.key)
+		t.latest.Store(s)
 	}
 }
 
-// publish writes the count, and runs again every tallyInterval until the replica has the current count. Reading the
-// count back detects a write that the event loop refused after AddInfo had returned.
-func (t *Tally) publish() {
-	count := t.Count()
-	value := formatCount(count)
-	if published, _ := t.g.GetInfo(t.key); string(published) == value {
-		t.publishing.Store(false)
-		// An Add since the count was read has seen t.publishing set, and relies on this call.
-		if t.Count() == count || !t.publishing.CompareAndSwap(false, true) {
-			return
-		}
-		value = formatCount(t.Count())
+// Err returns the reason why the node cannot publish the latest additions, or nil if it has published them or is
+// about to. The error wraps [ErrLimit] if a limit refuses the write, in which case the node keeps trying until it
+// stops or the TTL of the additions ends. It wraps [ErrNoNodeID] if the node has no ID yet, or [ErrStopped] if the
+// additions were made after the node had left or stopped. Err never blocks.
+func (t *Tally) Err() error {
+	if err := t.shares.refusal(t.key); err != nil {
+		return fmt.Errorf("publish count %s: %w", quoted(t.key), err)
 	}
-	err := t.g.AddInfo(t.key, []byte(value), 0)
-	if errors.Is(err, ErrStopped) {
-		return
-	}
-	if err != nil && !t.refused {
-		t.g.report(logEvent{level: slog.LevelWarn, text: "cannot publish a counter; retrying", key: t.key, err: err})
-	}
-	t.refused = err != nil
-	t.g.cfg.Clock.AfterFunc(tallyInterval, t.publish)
+	return nil
 }
-
-func formatCount(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -15,13 +15,17 @@
 //
 // Every run that adds to a counter leaves one small entry behind, and [Counter.Value] reads them all. Shares are
 // never merged, because no node can know that it has seen the final value of another run's share. If nodes restart
-// very often, put a period in the name, such as "hits:2026-12", and delete the keys of past periods.
+// very often, put a period in the name, such as "hits:2026-12", and use [NewExpiring]. A name without entries takes no
+// memory, so a program may create a Counter for each request.
 package counter
 
 import (
+	"context"
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 )
@@ -36,8 +40,19 @@ type Counter struct {
 // New returns the counter with the given name on node g, which need not be running yet. The counter uses keys that
 // consist of the name, a colon and 16 hexadecimal digits. Counters with the same name on the same node are
 // interchangeable. The error wraps [gossip.ErrBadKey] if the name is empty or does not yield a valid key.
-func New(g *gossip.Gossip, name string) (*Counter, error) {
-	own, err := g.Tally(name)
+func New(g *gossip.Gossip, name string) (*Counter, error) { return NewExpiring(g, name, 0) }
+
+// NewExpiring is like [New], but the counter removes itself, and leaves no tombstone. Each addition counts for at least
+// ttl, and the counter is gone ttl after the last addition on any node. A later addition starts from zero.
+//
+// Each node's share expires on its own, ttl after the node has published its last addition, so the value may fall in
+// steps. To count exactly, put a period in the name, and choose a ttl that covers the period and the time for which you
+// read it afterward.
+//
+// A ttl of zero means that the counter never expires. The ttl only affects additions made through the returned Counter,
+// so readers need not know it. The error also wraps [gossip.ErrConfig] if ttl is neither zero nor at least one second.
+func NewExpiring(g *gossip.Gossip, name string, ttl time.Duration) (*Counter, error) {
+	own, err := g.ExpiringTally(name, ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -45,17 +60,47 @@ func New(g *gossip.Gossip, name string) (*Counter, error) {
 }
 
 // Add adds n to the counter. It never blocks, and most calls only update an integer in memory. Additions made after
-// the node has left or begun to stop do not reach other nodes. While the cluster is at its [gossip.Limits], other
-// nodes may not see new additions; the node logs a warning, and publishes them once there is room.
+// the node has left or begun to stop do not reach other nodes. Additions may use the capacity that
+// [gossip.Limits] reserves for running the cluster. If that is exhausted too, other nodes see them only once capacity
+// is freed; see [Counter.Err].
 func (c *Counter) Add(n uint64) { c.own.Add(n) }
 
+// Err returns the reason why this node cannot publish its latest additions, or nil if it has published them or is about
+// to. The error wraps [gossip.ErrLimit] if a limit refuses them; see [gossip.Tally.Err] for the other errors. The node
+// keeps trying, and [gossip.Gossip.Shutdown] returns an error if it never succeeds. Err never blocks.
+func (c *Counter) Err() error { return c.own.Err() }
+
+// Delete resets the counter to zero on all nodes, by deleting every share that this node has heard of. Each share leaves
+// a tombstone. Later additions count from zero. An addition that another node makes concurrently may or may not be
+// deleted, and all nodes agree on the outcome.
+//
+// Delete blocks until this node has accepted the deletions, and returns the errors of [gossip.Gossip.Delete]. After an
+// error, some shares may remain, and it is safe to call Delete again.
+func (c *Counter) Delete(ctx context.Context) error {
+	var keys []string
+	if c.own.Count() != 0 { // the share may have no entry yet
+		keys = append(keys, c.own.Key())
+	}
+	for key := range c.g.Infos(c.prefix) {
+		if c.isOtherShare(key) {
+			keys = append(keys, key)
+		}
+	}
+	for _, key := range keys {
+		if err := c.g.Delete(ctx, key, nil); err != nil {
+			return fmt.Errorf("delete counter: %w", err)
+		}
+	}
+	return nil
+}
+
 // Value returns the sum of this node's additions and those that it has heard of, or [math.MaxUint64] if the sum is
-// larger. It never counts an addition twice, and never decreases while the node runs unless the counter's keys are
-// deleted. After a restart, it is complete once the node has joined the cluster. It never blocks.
+// larger. It never counts an addition twice, and never decreases while the node runs unless shares are
+// deleted or expire. After a restart, it is complete once the node has joined the cluster. It never blocks.
 func (c *Counter) Value() uint64 {
 	sum := c.own.Count()
 	for key, info := range c.g.Infos(c.prefix) {
-		if key == c.own.Key() || !isRun(key[len(c.prefix):]) {
+		if !c.isOtherShare(key) {
 			continue
 		}
 		if share, err := strconv.ParseUint(string(info.Value), 10, 64); err == nil {
@@ -65,7 +110,9 @@ func (c *Counter) Value() uint64 {
 	return sum
 }
 
-// isRun reports whether suffix identifies a run. It keeps the shares of "hits:eu" out of the counter "hits".
-func isRun(suffix string) bool {
-	return len(suffix) == 16 && strings.Trim(suffix, "0123456789abcdef") == ""
+// isOtherShare reports whether key, which begins with c.prefix, is the share of another run. It keeps the shares of
+// "hits:eu" out of the counter "hits".
+func (c *Counter) isOtherShare(key string) bool {
+	run := key[len(c.prefix):]
+	return key != c.own.Key() && len(run) == 16 && strings.Trim(run, "0123456789abcdef") == ""
 }

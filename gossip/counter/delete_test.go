@@ -1,0 +1,166 @@
+package counter_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// deleteKeys deletes the counter as a program does that was written before Counter.Delete.
+func deleteKeys(s *gossiptest.Sim, a *app) {
+	for key := range a.Infos("hits:") {
+		if err := a.DeleteInfo(key); err != nil {
+			s.Fatal(err)
+		}
+	}
+}
+
+func TestDeletionHolds(t *testing.T) {
+	for deleter, name := range []string{"by the writer", "by another node"} {
+		t.Run(name, func(t *testing.T) {
+			eachStore(t, 1, func(s *gossiptest.Sim, configure func(*gossip.Config)) {
+				c := newCluster(s, 3, configure)
+				s.RunFor(3 * time.Second)
+				for _, n := range []uint64{100, 1} { // the second round starts from zero
+					c.App(0).hits.Add(n)
+					c.App(0).hits.Add(n)
+					s.RunFor(time.Second)
+					wantNow(s, c, 2*n)
+					deleteKeys(s, c.App(deleter))
+					s.RunFor(time.Second)
+					wantNow(s, c, 0)
+				}
+				if _, err := c.App(0).Leave(s.Context()); err != nil {
+					s.Fatal(err)
+				}
+				c.Crash(0)
+				c.Start(0)
+				s.RunFor(3 * time.Second)
+				wantNow(s, c, 0)
+			})
+		})
+	}
+}
+
+func TestOwnDeletionKeepsTheOrderOfCalls(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, noStore)
+		s.RunFor(3 * time.Second)
+		a := c.App(0)
+		// The deletion follows a queued write, a write that has been applied, and an idle period.
+		for _, wait := range []time.Duration{0, 0, 100 * time.Millisecond, time.Second} {
+			a.hits.Add(100)
+			if wait > 0 {
+				s.RunFor(wait)
+			}
+			a.hits.Add(10)
+			deleteKeys(s, a)
+			a.hits.Add(1)
+			if got := a.hits.Value(); got != 1 {
+				s.Errorf("Value() immediately after the calls = %d, want 1", got)
+			}
+			s.RunFor(time.Second)
+			wantNow(s, c, 1)
+		}
+	})
+}
+
+func TestDeleteSparesOtherKeys(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, noStore)
+		a := c.App(0)
+		a.hits.Add(1)
+		c.App(1).hits.Add(2)
+		open(a.Gossip, "hits:eu", 0).Add(4)
+		s.RunFor(3 * time.Second)
+		if err := a.hits.Delete(s.Context()); err != nil {
+			s.Fatal(err)
+		}
+		s.RunFor(time.Second)
+		wantNow(s, c, 0)
+		if got := published(c.App(1).Gossip, "hits:eu"); got != 4 {
+			s.Errorf("the counter hits:eu = %d, want 4", got)
+		}
+	})
+}
+
+func TestDeletionDuringPartition(t *testing.T) {
+	for _, tt := range []struct {
+		writes int
+		least  uint64
+		ttl    time.Duration
+	}{
+		{writes: 0, least: 0},
+		{writes: 30, least: 30},
+		{writes: 30, least: 30, ttl: time.Hour},
+		{writes: 200, least: 150},
+	} {
+		t.Run(fmt.Sprintf("writes=%d ttl=%v", tt.writes, tt.ttl), func(t *testing.T) {
+			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+				c := newCluster(s, 2, noStore)
+				hits := open(c.App(0).Gossip, "hits", tt.ttl)
+				for range 40 {
+					hits.Add(1000)
+					s.RunFor(300 * time.Millisecond)
+				}
+				c.Partition(0)
+				deleteKeys(s, c.App(1))
+				for range tt.writes {
+					s.RunFor(300 * time.Millisecond)
+					hits.Add(1)
+				}
+				s.RunFor(5 * time.Second)
+				c.Heal()
+				s.RunFor(30 * time.Second)
+				got := hits.Value()
+				if got < tt.least || got > uint64(tt.writes) {
+					s.Errorf("Value() = %d, want %d to %d", got, tt.least, tt.writes)
+				}
+				wantNow(s, c, got)
+			})
+		})
+	}
+}
+
+// Each addition is a different bit, so the final value shows which additions have survived.
+func TestDeletionsRaceWithAdditions(t *testing.T) {
+	seeds := 10
+	if testing.Short() {
+		seeds = 2
+	}
+	eachStore(t, seeds, func(s *gossiptest.Sim, configure func(*gossip.Config)) {
+		c := newCluster(s, 3, configure)
+		s.RunFor(3 * time.Second)
+		var added, deleted, kept uint64
+		var deletedAt time.Duration
+		for bit := uint64(1); bit != 0; bit <<= 2 {
+			s.RunFor(time.Duration(s.Rand().IntN(400)) * time.Millisecond)
+			switch a := c.App(s.Rand().IntN(3)); s.Rand().IntN(10) {
+			case 0:
+				c.Heal()
+				c.Partition(s.Rand().IntN(3))
+			case 1:
+				c.Heal()
+			case 2, 3:
+				deleted, kept, deletedAt = deleted|a.hits.Value(), 0, s.Now()
+				if err := a.hits.Delete(s.Context()); err != nil {
+					s.Fatal(err)
+				}
+			}
+			c.App(s.Rand().IntN(3)).hits.Add(bit)
+			if added |= bit; s.Now() > deletedAt+time.Second {
+				kept |= bit
+			}
+		}
+		c.Heal()
+		s.RunFor(20 * time.Second)
+		got := c.App(0).hits.Value()
+		wantNow(s, c, got)
+		if got&^added != 0 || got&deleted != 0 || kept&^got != 0 {
+			s.Errorf("counted twice: %b; back after a deletion: %b; lost: %b", got&^added, got&deleted, kept&^got)
+		}
+	})
+}
