@@ -51,7 +51,7 @@ func (c *command) applyMode() error {
 	case ttl < minEphemeralTTL:
 		return fmt.Errorf("%w: TTL of an Ephemeral entry is %v, want at least %v", ErrConfig, ttl, minEphemeralTTL)
 	}
-	c.TTL = int64(ttl)
+	c.TTL, c.Reserve = int64(ttl), true
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -58,7 +59,7 @@ func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 		case !syskeys.IsReserved(key):
 			// Clear the writer's identity, so that the restored entry is not sent to peers as it is. Peers receive
 			// it only if the core later republishes it as a write of this node.
-			rec.Node, rec.Seq, rec.Incarnation = 0, 0, 0
+			rec.Disown(uint64(cmp.Or(r.node, g.GetNodeID())))
 			rec.From = core.FromBase
 			r.infos = append(r.infos, rec)
 		case isDescriptor(key) && rec.State == wire.Live:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/eventhook"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -22,15 +23,34 @@ type allowance struct {
 	queued  core.Growth // the sum of command.growth over the commands that usage does not include yet
 	growing int64       // the sum of the positive values of command.growth.Bytes over the same commands
 
-	// paidUntil is the monotonic time at which the writes so far would be complete if they had been spaced evenly
-	// at Limits.WriteRate. It is at most one second in the future.
-	paidUntil int64
+	// paidUntil is the monotonic time at which the writes of each class would be complete if they had been spaced
+	// evenly at Limits.WriteRate. It is at most one second in the future.
+	paidUntil [numRateClasses]int64
+}
+
+// A rateClass is a kind of write to which Limits.WriteRate applies separately, so that no kind can starve another.
+type rateClass uint8
+
+const (
+	bulkWrites    rateClass = iota
+	registrations           // ephemeral entries, and the entries that describe event streams
+	counterShares
+	numRateClasses
+)
+
+func (c *command) rateClass() rateClass {
+	switch {
+	case !c.Reserve:
+		return bulkWrites
+	case c.mode.ephemeral || strings.HasPrefix(c.Key, eventhook.KeyPrefix):
+		return registrations
+	}
+	return counterShares
 }
 
 // account adds the growth of a queued command, multiplied by sign.
 func (a *allowance) account(g core.Growth, sign int64) {
-	a.queued.Bytes += sign * g.Bytes
-	a.queued.Own += sign * g.Own
+	a.queued.Add(g, sign)
 	a.growing += sign * max(g.Bytes, 0)
 }
 
@@ -42,7 +62,7 @@ func (g *Gossip) admitWrite(c *command, now int64) error {
 	if c.Op == core.OpAdd && !syskeys.IsMembership(c.Key) {
 		err := g.checkBytes(c, growth)
 		if err == nil {
-			err = g.chargeRate(now)
+			err = g.chargeRate(c.rateClass(), now)
 		}
 		if err != nil {
 			if err.RetryAfter == 0 || !c.isAwaited() {
@@ -71,7 +91,7 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 	} else if rec := g.records.Get(c.Key); rec.Outdates(c.Stamp) {
 		return core.Growth{}
 	} else if rec != nil {
-		old, isOwn = rec.LiveBytes(), NodeID(rec.Node) == g.GetNodeID()
+		old, isOwn = rec.LiveBytes(), rec.IsChargedTo(uint64(g.GetNodeID()))
 	}
 	if c.Op == core.OpAdd {
 		next = core.EntryBytes(len(c.Key), len(c.Value))
@@ -79,7 +99,7 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 	if next < old && c.Stamp != (wire.Stamp{}) {
 		return core.Growth{} // a versioned write is not in the overlay, so repeating it would free the same room twice
 	}
-	return core.GrowthOf(old, next, isOwn)
+	return core.GrowthOf(old, next, isOwn, c.Reserve)
 }
 
 // checkBytes checks the write c against the byte limits. The caller must hold commands.mu.
@@ -88,9 +108,7 @@ func (g *Gossip) checkBytes(c *command, growth core.Growth) *LimitError {
 		return nil
 	}
 	a := &g.commands.allowance
-	u := a.usage
-	u.Bytes += a.queued.Bytes
-	u.Own += a.queued.Own
+	u := a.usage.After(a.queued)
 	u.Unconfirmed += a.growing
 	if problem := u.Admit(c.Key, growth); problem != core.OK {
 		return bytesError(problem, u, growth)
@@ -105,16 +123,16 @@ func (g *Gossip) checkBytes(c *command, growth core.Growth) *LimitError {
 
 // chargeRate counts one write toward Limits.WriteRate, unless the rate does not allow it. The caller must hold
 // commands.mu.
-func (g *Gossip) chargeRate(now int64) *LimitError {
+func (g *Gossip) chargeRate(class rateClass, now int64) *LimitError {
 	a, rate := &g.commands.allowance, int64(g.cfg.Limits.WriteRate)
 	if rate == 0 {
 		return nil
 	}
-	until := max(a.paidUntil, now) + int64(time.Second)/rate
+	until := max(a.paidUntil[class], now) + int64(time.Second)/rate
 	if wait := time.Duration(until-now) - time.Second; wait > 0 {
 		return &LimitError{Limit: LimitWriteRate, Max: rate, RetryAfter: wait}
 	}
-	a.paidUntil = until
+	a.paidUntil[class] = until
 	return nil
 }
 

@@ -674,6 +674,8 @@ type Info struct {
 	// their timestamps, and 0 means that all deletions apply. For a tombstone, it is the time of the deletion, and 0
 	// means the time in its timestamp.
 	Horizon       int64 `protobuf:"varint,24,opt,name=horizon,proto3" json:"horizon,omitempty"`
+	UsesReserve   bool  `protobuf:"varint,25,opt,name=uses_reserve,json=usesReserve,proto3" json:"uses_reserve,omitempty"` // the entry may use the capacity that is reserved for running the cluster
+	Adopted       bool  `protobuf:"varint,26,opt,name=adopted,proto3" json:"adopted,omitempty"`                            // the origin has only republished another node's write, so its quota does not apply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -797,6 +799,20 @@ func (x *Info) GetHorizon() int64 {
 		return x.Horizon
 	}
 	return 0
+}
+
+func (x *Info) GetUsesReserve() bool {
+	if x != nil {
+		return x.UsesReserve
+	}
+	return false
+}
+
+func (x *Info) GetAdopted() bool {
+	if x != nil {
+		return x.Adopted
+	}
+	return false
 }
 
 // Attributes are labels that the application attaches to a node.
@@ -2998,7 +3014,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\bchecksum\x18\x03 \x01(\aH\x00R\bchecksum\x88\x01\x01\x12<\n" +
 	"\ttimestamp\x18\x04 \x01(\v2\x1e.grapevine.gossip.v1.TimestampR\ttimestamp\x12\x10\n" +
 	"\x03tag\x18\x05 \x01(\x05R\x03tagB\v\n" +
-	"\t_checksum\"\xe8\x02\n" +
+	"\t_checksum\"\xa5\x03\n" +
 	"\x04Info\x120\n" +
 	"\x05value\x18\x01 \x01(\v2\x1a.grapevine.gossip.v1.ValueR\x05value\x12\x1b\n" +
 	"\tttl_stamp\x18\x02 \x01(\x03R\bttlStamp\x12\x12\n" +
@@ -3012,7 +3028,9 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x03age\x18\x15 \x01(\x03R\x03age\x12\x14\n" +
 	"\x05again\x18\x16 \x01(\bR\x05again\x12\x16\n" +
 	"\x06claims\x18\x17 \x01(\x04R\x06claims\x12\x18\n" +
-	"\ahorizon\x18\x18 \x01(\x03R\ahorizon\"\"\n" +
+	"\ahorizon\x18\x18 \x01(\x03R\ahorizon\x12!\n" +
+	"\fuses_reserve\x18\x19 \x01(\bR\vusesReserve\x12\x18\n" +
+	"\aadopted\x18\x1a \x01(\bR\aadopted\"\"\n" +
 	"\n" +
 	"Attributes\x12\x14\n" +
 	"\x05attrs\x18\x01 \x03(\tR\x05attrs\".\n" +

@@ -97,7 +97,7 @@ type Command struct {
 	// that it succeeded. The write may then use the margin above those limits, as the write of a peer may.
 	Promised bool
 
-	// Reserve lets an OpAdd use the capacity that is reserved for running the cluster; see data_bytes.go.
+	// Reserve lets an OpAdd use the capacity that is reserved for running the cluster; see data_reserve.go.
 	Reserve bool
 
 	// Stamp is an optional version that the application assigns to an OpAdd or OpDelete. The write is dropped
@@ -122,6 +122,8 @@ type Command struct {
 	// horizon is copied to the Horizon field of the new record. It is a wall time: a deletion made at or before
 	// that time does not delete the record.
 	horizon int64
+
+	adopted bool // the write republishes an entry of another node; see wire.Body
 
 	// Restored reports that the write republishes an existing entry. The From field of its record is set to
 	// FromBase.

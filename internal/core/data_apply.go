@@ -48,7 +48,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
 	switch passes, excess := c.store.Relayed(in.Key()), c.excess(k, rec); {
-	case excess > 0, k == nil && rec.State == wire.Live && c.isFull(in.Key()):
+	case excess > 0, k == nil && rec.State == wire.Live && c.isFullFor(rec):
 		c.relayInfo(in, rec, o, l, excess)
 	default:
 		if passes != nil && c.withheld.markers[in.Key()] == nil {
@@ -103,7 +103,7 @@ func (c *Core) noteShorterPath(k *store.Key, in *wire.Info, l *link) {
 // put stores rec, a write of o, and handles the resulting change. k is the existing state of the key, or nil for a
 // new key.
 func (c *Core) put(k *store.Key, rec *Record, o *origin) {
-	c.changed(c.store.Put(k, c.now.Mono, rec, o.Origin))
+	c.changed(c.store.Put(k, c.now.Mono, c.keepInReserve(k, rec), o.Origin))
 }
 
 // maxExpiredPerBatch bounds the keys expired per batch of inputs. If more expire at the same time, the core

@@ -32,6 +32,8 @@ type Usage struct {
 	Own   int64 // the part of Bytes that was written under this node's ID
 	Dead  int64 // size of the tombstones and expired records
 
+	Reserve, OwnReserve int64 // the parts of Bytes and Own that may use the reserve
+
 	Limit     int64  // the lowest Limits.Bytes of this node and the live members, or 0 if there is no limit
 	LimitNode uint64 // the member that has that limit, or 0 for this node
 	Quota     int64  // Limits.WriterBytes
@@ -42,16 +44,32 @@ type Usage struct {
 	Incomplete bool // entries are missing because the node had no room for them
 }
 
-// Growth is the number of bytes by which a write changes Usage.Bytes and Usage.Own.
-type Growth struct{ Bytes, Own int64 }
+// Growth is the number of bytes by which a write changes the fields of a Usage that have the same names.
+type Growth struct{ Bytes, Own, Reserve, OwnReserve int64 }
 
 // GrowthOf returns the growth when this node replaces an entry of size old with one of size next. A size of 0 means
-// that there is no live entry. isOwn reports whether this node wrote the old entry.
-func GrowthOf(old, next int64, isOwn bool) Growth {
+// that there is no live entry. isOwn reports whether the old entry counts toward this node's quota, and
+// usesReserve is Command.Reserve.
+func GrowthOf(old, next int64, isOwn, usesReserve bool) Growth {
+	g := Growth{Bytes: next - old, Own: next}
 	if isOwn {
-		return Growth{next - old, next - old}
+		g.Own -= old
 	}
-	return Growth{next - old, next}
+	if usesReserve && g.Bytes > 0 {
+		g.Reserve, g.OwnReserve = g.Bytes, g.Own
+	}
+	return g
+}
+
+// Add adds g, multiplied by sign, to the sum s.
+func (s *Growth) Add(g Growth, sign int64) {
+	*s = Growth{s.Bytes + sign*g.Bytes, s.Own + sign*g.Own, s.Reserve + sign*g.Reserve, s.OwnReserve + sign*g.OwnReserve}
+}
+
+// After returns the usage after the growth g.
+func (u Usage) After(g Growth) Usage {
+	u.Bytes, u.Own, u.Reserve, u.OwnReserve = u.Bytes+g.Bytes, u.Own+g.Own, u.Reserve+g.Reserve, u.OwnReserve+g.OwnReserve
+	return u
 }
 
 // EntryBytes returns the number of bytes that an entry counts, given the lengths of its key and value.
@@ -59,12 +77,15 @@ func EntryBytes(key, value int) int64 { return store.EntryBytes(key, value) }
 
 // Admit returns BytesReached or QuotaReached if a write of key with growth g must be refused, and OK otherwise.
 func (u *Usage) Admit(key string, g Growth) Problem {
-	switch {
+	exceeds := func(total, flagged, limit int64) bool {
+		return limit > 0 && total > limit && (g.Reserve == 0 || !fitsReserve(total, flagged, limit, reserveOf(limit)))
+	}
+	switch next := u.After(g); {
 	case g.Bytes <= 0 || syskeys.IsMembership(key):
 		return OK
-	case u.Quota > 0 && u.Own+g.Own > u.Quota:
+	case exceeds(next.Own, next.OwnReserve, u.Quota):
 		return QuotaReached
-	case u.Limit > 0 && u.Bytes+g.Bytes > u.Limit:
+	case exceeds(next.Bytes, next.Reserve, u.Limit):
 		return BytesReached
 	}
 	return OK
@@ -78,6 +99,9 @@ func (u *Usage) Admit(key string, g Growth) Problem {
 func (u *Usage) MustWait(g Growth, canWait bool) bool {
 	allowed := u.window()
 	if u.Unconfirmed < allowed/2 { // the peers have not been asked to confirm, so waiting would not help
+		return false
+	}
+	if g.Reserve > 0 && u.Reserve+g.Reserve <= reserveOf(u.Limit) { // the write needs none of the margin
 		return false
 	}
 	if !canWait {
@@ -133,6 +157,7 @@ type confirmation struct {
 func (b *byteLimit) usage() Usage {
 	u := Usage{
 		Bytes: b.store.LiveBytes(), Own: b.store.OwnBytes(), Dead: b.store.DeadBytes(),
+		Reserve: b.store.ReserveUse().Bytes, OwnReserve: b.store.ReserveUse().OwnBytes,
 		Limit: b.cfg.Limits.Bytes, Quota: b.cfg.Limits.WriterBytes,
 		Unconfirmed: b.unconfirmed, Others: min(max(b.clusterSize()-1, 0), maxWindows),
 	}
@@ -199,7 +224,7 @@ func (b *byteLimit) admit(k *store.Key, cmd *Command) (Growth, Problem) {
 	if old.Outdates(cmd.Stamp) {
 		return Growth{}, OK
 	}
-	g := GrowthOf(old.LiveBytes(), EntryBytes(len(cmd.Key), len(cmd.Value)), old != nil && old.Node == b.node)
+	g := GrowthOf(old.LiveBytes(), EntryBytes(len(cmd.Key), len(cmd.Value)), old.IsChargedTo(b.node), cmd.Reserve)
 	u := b.usage()
 	if cmd.Promised {
 		u.Limit, u.Quota = u.Limit+margin(u.Limit), u.Quota+margin(u.Quota)
@@ -217,7 +242,7 @@ func (e *env) room() int64 {
 	if limit == 0 {
 		return math.MaxInt64
 	}
-	return limit + margin(limit) - e.store.LiveBytes()
+	return limit + margin(limit) - e.bulkBytes()
 }
 
 // excess returns the growth that storing rec, which came from a peer, would cause, if the node has no room for it.
@@ -228,7 +253,8 @@ func (e *env) excess(k *store.Key, rec *Record) int64 {
 		growth -= k.Record.LiveBytes()
 	}
 	if growth <= max(e.room(), 0) || rec.Expires() <= e.now.Mono || syskeys.IsMembership(rec.Key()) ||
-		k != nil && !store.Wins(rec, k.Record) {
+		k != nil && !store.Wins(rec, k.Record) ||
+		rec.UsesReserve() && e.store.ReserveUse().Bytes+growth <= reserveOf(e.cfg.Limits.Bytes) {
 		return 0
 	}
 	return growth

@@ -66,7 +66,7 @@ func (p *relay) due() {
 		}
 		return
 	}
-	room := p.cfg.Limits.capacity() - p.store.Filled()
+	room := p.freeInfos()
 	// A node that is within its own limit asks even if nothing that it dropped would fit, because those entries may
 	// have been deleted since. Otherwise one very large entry could leave it incomplete forever.
 	isOver := p.store.LiveBytes() > p.cfg.Limits.Bytes

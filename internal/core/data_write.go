@@ -90,6 +90,9 @@ func (c *Core) writeAs(k *store.Key, cmd *Command, state wire.State, age int64) 
 	seq := o.Covered + 1
 	again := k != nil && k.LastWrite(o.Origin) > 0
 	body := wire.Body{Node: o.ID.Node, Seq: seq, Stamp: cmd.Stamp, TTL: ttl, Keep: keep, Horizon: horizon, State: state, Again: again}
+	if state == wire.Live {
+		body.UsesReserve, body.Adopted = cmd.Reserve, cmd.adopted
+	}
 	rec := NewRecord(body.With(cmd.Key, cmd.Value))
 	rec.Incarnation, rec.Born, rec.Taken = c.inc, born, c.now.Mono
 	if cmd.Restored {
@@ -161,7 +164,10 @@ func (c *Core) isOldDeletion(rec *Record) bool {
 
 // rewriteCommand returns a command that republishes rec unchanged, as a write of this node.
 func rewriteCommand(rec *Record) *Command {
-	return &Command{Key: rec.Key(), Value: rec.Value(), TTL: rec.TTL(), Stamp: rec.Stamp(), horizon: rec.Horizon(), Restored: true}
+	return &Command{
+		Key: rec.Key(), Value: rec.Value(), TTL: rec.TTL(), Stamp: rec.Stamp(), horizon: rec.Horizon(),
+		Reserve: rec.UsesReserve(), adopted: rec.IsAdopted(), Restored: true,
+	}
 }
 
 // defendDeletion is called when a live entry rec of origin o arrives over l and loses against the tombstone or

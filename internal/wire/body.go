@@ -43,6 +43,10 @@ type Body struct {
 	Tag      int32    // forwarded unchanged; nodes neither set nor expose it
 	State    State
 	Again    bool // whether the origin had written the key before
+
+	// The remaining fields only say which limits a live entry counts toward, so copies of one write may differ in them.
+	UsesReserve bool // the entry may use the capacity that is reserved for running the cluster
+	Adopted     bool // the origin has only republished another node's write
 }
 
 // Unknown holds the encoded fields of an entry that this version does not know, by the message that contains them.
@@ -83,6 +87,7 @@ func (b *Body) Set(key, value string, checksum uint32) {
 func (b *Body) Expired() Body {
 	expired := *b
 	expired.State, expired.Unknown = Expired, nil
+	expired.UsesReserve, expired.Adopted = false, false
 	return expired.With(b.key, "")
 }
 
@@ -105,6 +110,12 @@ func (b *Body) sizes() (n bodySizes) {
 		sizeUint(infoKeep, uint64(b.Keep)) + sizeUint(infoState, uint64(b.State)) + sizeUint(infoHorizon, uint64(b.Horizon))
 	if b.Again {
 		n.info += sizeUint(infoAgain, 1)
+	}
+	if b.UsesReserve {
+		n.info += sizeUint(infoUsesReserve, 1)
+	}
+	if b.Adopted {
+		n.info += sizeUint(infoAdopted, 1)
 	}
 	return n
 }
@@ -152,5 +163,7 @@ func (b *Body) appendTo(p []byte, n bodySizes) []byte {
 	p = appendUint(p, infoState, uint64(b.State))
 	p = appendBool(p, infoAgain, b.Again)
 	p = appendUint(p, infoHorizon, uint64(b.Horizon))
+	p = appendBool(p, infoUsesReserve, b.UsesReserve)
+	p = appendBool(p, infoAdopted, b.Adopted)
 	return append(p, unknown.info...)
 }

@@ -99,6 +99,10 @@ func (f *parsedInfo) parse(message []byte, info *Info, maxValue int) error {
 			f.state, info.State = int32(r.v), State(r.v)
 		case infoAgain:
 			info.Again = r.v != 0
+		case infoUsesReserve:
+			info.UsesReserve = r.v != 0
+		case infoAdopted:
+			info.Adopted = r.v != 0
 		default:
 			if n := r.tag >> 3; n <= infoNodeID>>3 || n >= infoIncarnation>>3 && n <= infoLast>>3 {
 				return wrongType(r.tag)

@@ -64,7 +64,9 @@ const (
 	infoAgain       = 22<<3 | typeVarint
 	infoClaims      = 23<<3 | typeVarint
 	infoHorizon     = 24<<3 | typeVarint
-	infoLast        = infoHorizon // the highest field that parsedInfo.parse knows
+	infoUsesReserve = 25<<3 | typeVarint
+	infoAdopted     = 26<<3 | typeVarint
+	infoLast        = infoAdopted // the highest field that parsedInfo.parse knows
 
 	valueRawBytes  = 1<<3 | typeBytes
 	valueChecksum  = 3<<3 | typeFixed32

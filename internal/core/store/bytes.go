@@ -22,7 +22,20 @@ func (r *Record) LiveBytes() int64 {
 // sizes holds the total size of a store's records.
 type sizes struct {
 	byClass [numClasses]int64
-	own     int64 // the live entries that were written under this node's ID, by any incarnation
+	own     int64 // see Store.OwnBytes
+	reserve ReserveUse
+}
+
+// ReserveUse describes the live entries for which [Record.UsesReserve] is true.
+type ReserveUse struct {
+	Infos    int   // their number
+	Bytes    int64 // their size
+	OwnBytes int64 // their part of Store.OwnBytes
+}
+
+// IsChargedTo reports whether r, which may be nil, counts toward the quota of the given node.
+func (r *Record) IsChargedTo(node uint64) bool {
+	return r != nil && r.Node == node && node != 0 && !r.IsAdopted()
 }
 
 // add adds the size of rec, which may be nil, multiplied by sign. self is this node's ID.
@@ -32,8 +45,16 @@ func (z *sizes) add(rec *Record, sign int64, self uint64) {
 	}
 	n := sign * EntryBytes(len(rec.Key()), len(rec.Value()))
 	z.byClass[rec.Class] += n
-	if rec.Class == NotDead && rec.Node == self && self != 0 {
-		z.own += n
+	if rec.Class != NotDead {
+		return
+	}
+	var own int64
+	if rec.IsChargedTo(self) {
+		own = n
+	}
+	z.own += own
+	if rec.UsesReserve() {
+		z.reserve = ReserveUse{z.reserve.Infos + int(sign), z.reserve.Bytes + n, z.reserve.OwnBytes + own}
 	}
 }
 
@@ -46,8 +67,12 @@ func (z *sizes) shared() int64 { return z.byClass[NotDead] + z.deletions() }
 // LiveBytes returns the size of the live entries.
 func (s *Store) LiveBytes() int64 { return s.sizes.byClass[NotDead] }
 
-// OwnBytes returns the size of the live entries that were written under this node's ID, by any incarnation.
+// OwnBytes returns the size of the live entries that were written under this node's ID, by any incarnation. It
+// excludes the entries of other nodes that this node has only republished.
 func (s *Store) OwnBytes() int64 { return s.sizes.own }
+
+// ReserveUse returns the totals of the live entries that may use the reserve.
+func (s *Store) ReserveUse() ReserveUse { return s.sizes.reserve }
 
 // DeadBytes returns the size of the tombstones and expired records.
 func (s *Store) DeadBytes() int64 { return s.sizes.deletions() + s.sizes.byClass[Lapsed] }
@@ -58,7 +83,7 @@ func (s *Store) recountOwn() {
 	for k := range s.Keys() {
 		z.add(k.Record, 1, s.self.Node)
 	}
-	s.sizes.own = z.own
+	s.sizes.own, s.sizes.reserve = z.own, z.reserve
 }
 
 // trimBytes evicts the oldest dead records while they exceed the byte limits of the Budget. The argument before is

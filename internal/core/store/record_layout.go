@@ -64,7 +64,7 @@ type noCopy struct{}
 func (*noCopy) Lock()   {}
 func (*noCopy) Unlock() {}
 
-// layout says what follows the header of a record.
+// layout says what follows the header of a record. Its highest bits hold two flags of the [wire.Body].
 type layout uint8
 
 const (
@@ -72,6 +72,8 @@ const (
 	hasKeep
 	hasHorizon
 	isIndirect
+	usesReserve
+	adopted
 
 	hasTimes = hasTTL | hasKeep | hasHorizon
 )
@@ -111,6 +113,12 @@ func NewRecord(b wire.Body) *Record {
 	}
 	r.Node, r.Seq, r.State, r.Again = b.Node, b.Seq, b.State, b.Again
 	r.wall, r.logical, r.checksum = b.Stamp.Wall, b.Stamp.Logical, b.Checksum()
+	if b.UsesReserve {
+		r.layout |= usesReserve
+	}
+	if b.Adopted {
+		r.layout |= adopted
+	}
 	return r
 }
 
@@ -195,11 +203,26 @@ func (r *Record) Keep() int64 { return r.time(hasKeep) }
 // [wire.Body].
 func (r *Record) Horizon() int64 { return r.time(hasHorizon) }
 
+// UsesReserve reports whether r may use the capacity that is reserved for running the cluster.
+func (r *Record) UsesReserve() bool { return r.layout&usesReserve != 0 }
+
+// IsAdopted reports whether the origin of r has only republished another node's write.
+func (r *Record) IsAdopted() bool { return r.layout&adopted != 0 }
+
+// Disown clears the writer of r, which must not have been shared yet. If that writer is not the node self, r counts as
+// adopted when it is republished.
+func (r *Record) Disown(self uint64) {
+	if r.Node != self && r.State == wire.Live {
+		r.layout |= adopted
+	}
+	r.Node, r.Seq, r.Incarnation = 0, 0, 0
+}
+
 // Body returns the part of r that is sent to peers.
 func (r *Record) Body() wire.Body {
 	b := wire.Body{
 		Node: r.Node, Seq: r.Seq, Stamp: r.Stamp(), TTL: r.TTL(), Keep: r.Keep(), Horizon: r.Horizon(),
-		State: r.State, Again: r.Again,
+		State: r.State, Again: r.Again, UsesReserve: r.UsesReserve(), Adopted: r.IsAdopted(),
 	}
 	if x := r.indirect(); x != nil {
 		b.Tag, b.Unknown = x.tag, x.unknown

@@ -23,7 +23,7 @@ func (s *Store) DropStored(k *Key) { s.remove(k) }
 // republish it as a local write with the same timestamp, which the caller must do immediately.
 func (s *Store) Disown(k *Key) {
 	old, rec := k.Record, k.Record.Clone()
-	rec.Node, rec.Seq, rec.Incarnation = 0, 0, 0
+	rec.Disown(s.self.Node)
 	k.Record = rec
 	s.replaced(old, rec)
 }
