@@ -56,7 +56,11 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		}
 		c.put(k, rec, o)
 		wasWithheld := c.withheld.supersede(in.Key())
-		if k == nil && !wasWithheld && in.Seq <= o.Covered && !o.HasMissingAfter(in.Seq-1) && l.exchange == nil {
+		switch {
+		case k != nil || wasWithheld || in.Seq > o.Covered:
+		case o.HasMissingAfter(in.Seq - 1):
+			c.relay.restartRound() // the peers may have fetched further dropped entries from theirs
+		case l.exchange == nil:
 			c.forwardResurrected(rec, o, l)
 		}
 		if k != nil && k.Record.Amended {
@@ -135,10 +139,11 @@ func (c *Core) current(k *store.Key) *store.Key {
 // that was replaced, or nil.
 func (c *Core) changed(ch Change, old *Record) {
 	rec := ch.Record
-	switch ch.Kind {
-	case store.Unchanged:
+	if ch.Kind == store.Unchanged {
 		return
-	case store.AddedDead:
+	}
+	c.relay.changed(ch)
+	if ch.Kind == store.AddedDead {
 		if rec.Key() == syskeys.Sentinel {
 			c.sentinel.foundDead()
 		}

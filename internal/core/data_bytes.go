@@ -3,7 +3,6 @@ package core
 import (
 	"math"
 
-	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -12,7 +11,7 @@ import (
 // The limit on bytes is enforced by writers, because a receiver that rejects an entry differs from its peers:
 //
 //   - Each member advertises Limits.Bytes in its descriptor, and a writer refuses to raise the total above the
-//     lowest limit of any live member.
+//     lowest limit of any live member that the cluster has not outgrown; see data_member_limits.go.
 //   - A writer does not know what others are writing concurrently, so a node accepts a margin above its limit from
 //     its peers. To stay within the margin, a writer bounds the growth that its peers have not confirmed to its
 //     share of the margin, which is called its window.
@@ -132,18 +131,13 @@ type byteLimit struct {
 	replicas   *replicas
 	suspicions *suspicions
 
-	lower  map[uint64]memberLimit // the members whose limit is below this node's, by node ID
-	lowest memberLimit            // the lowest of those that is not suspected; zero if there is none
+	lower    map[uint64]memberLimit // the members whose limit is below this node's, by node ID
+	lowest   memberLimit            // the lowest of those that applies; zero if there is none
+	exceeded int64                  // the highest of those that does not apply because the entries exceed it, or 0
 
 	unconfirmed int64
 	round       confirmation
 	waiting     []uint64 // the N of each OpConfirm command that has no reply yet
-}
-
-// memberLimit is the limit that a member advertises.
-type memberLimit struct {
-	bytes      int64
-	descriptor *Record
 }
 
 // confirmation is a request to all peers to confirm this node's writes. It is zero if none is in progress.
@@ -165,53 +159,6 @@ func (b *byteLimit) usage() Usage {
 		u.Limit, u.LimitNode = m.bytes, m.descriptor.Node
 	}
 	return u
-}
-
-// limitOf returns the limit in the descriptor d, which was decoded from rec. It is zero if d is nil or has no limit.
-func limitOf(rec *Record, d *gossippb.NodeDescriptor) memberLimit {
-	if d.GetMaxBytes() == 0 {
-		return memberLimit{}
-	}
-	return memberLimit{int64(min(d.MaxBytes, math.MaxInt64)), rec}
-}
-
-// described records the limit of a member. m is zero if the member has no limit or has left.
-func (b *byteLimit) described(node uint64, m memberLimit) {
-	_, wasLower := b.lower[node]
-	switch {
-	case node != b.node && m.bytes > 0 && m.bytes < b.cfg.Limits.Bytes:
-		if b.lower == nil {
-			b.lower = map[uint64]memberLimit{}
-		}
-		b.lower[node] = m
-	case wasLower:
-		delete(b.lower, node)
-	default:
-		return
-	}
-	b.findLowest()
-}
-
-// changed updates the lowest limit if rec adds or removes a suspicion. A suspected member does not count, because
-// one that has crashed would otherwise restrict the cluster until its descriptor expires.
-func (b *byteLimit) changed(rec *Record) {
-	if len(b.lower) == 0 {
-		return
-	}
-	if node, _, ok := syskeys.ParseSuspicion(rec.Key()); ok && b.lower[node].bytes > 0 {
-		b.findLowest()
-	}
-}
-
-func (b *byteLimit) findLowest() {
-	b.lowest = memberLimit{}
-	for node, m := range b.lower { // order: irrelevant, because ties are broken by node ID
-		low := b.lowest
-		if (low.bytes == 0 || m.bytes < low.bytes || m.bytes == low.bytes && node < low.descriptor.Node) &&
-			!b.suspicions.suspected(m.descriptor) {
-			b.lowest = m
-		}
-	}
 }
 
 // admit decides whether the OpAdd command cmd may replace the record of k, which is nil for a new key. It also
@@ -242,7 +189,7 @@ func (e *env) room() int64 {
 	if limit == 0 {
 		return math.MaxInt64
 	}
-	return limit + margin(limit) - e.bulkBytes()
+	return limit + margin(limit) - e.bulkBytesUnder(limit)
 }
 
 // excess returns the growth that storing rec, which came from a peer, would cause, if the node has no room for it.
@@ -263,6 +210,9 @@ func (e *env) excess(k *store.Key, rec *Record) int64 {
 // due asks the peers to confirm this node's writes once half of the window is used, so that a steady writer rarely
 // has to wait. It replies to the OpConfirm commands when the peers have confirmed.
 func (b *byteLimit) due() {
+	if b.exceeded > 0 && b.bulkBytesUnder(b.exceeded) <= b.exceeded {
+		b.findLowest()
+	}
 	if b.unconfirmed == 0 || b.clusterSize() == 1 { // a node without other members has no one to wait for
 		b.unconfirmed, b.round = 0, confirmation{}
 		b.release()

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -32,6 +33,7 @@ type relay struct {
 	relayed int            // number of keys relayed since that request
 	bytes   int64          // the growth that those keys would have caused, if it did not fit under Limits.Bytes
 	least   int64          // the smallest such growth of one key, or 0
+	staleAt int64          // monotonic time from which those keys may have expired or been overwritten
 	backoff int64          // delay before the next round of requests, in ping intervals
 	asked   map[LinkID]int // the requests sent over each link in the current round, or nil between rounds
 }
@@ -62,15 +64,15 @@ func (p *relay) due() {
 	}
 	if !p.store.HasMissing() {
 		if len(p.infos) == 0 {
-			p.backoff, p.asked = 0, nil
+			p.backoff, p.asked, p.least = 0, nil, 0
 		}
 		return
 	}
 	room := p.freeInfos()
-	// A node that is within its own limit asks even if nothing that it dropped would fit, because those entries may
-	// have been deleted since. Otherwise one very large entry could leave it incomplete forever.
-	isOver := p.store.LiveBytes() > p.cfg.Limits.Bytes
-	if room <= 0 || isOver && p.room() < max(p.least, 1) {
+	// A node that is within its own limit asks even if nothing that it dropped would fit, if those entries may be gone.
+	// Otherwise one very large entry could leave it incomplete forever.
+	mayBeGone := p.store.LiveBytes() <= p.cfg.Limits.Bytes && p.now.Mono >= p.staleAt
+	if room <= 0 || p.room() < max(p.least, 1) && !mayBeGone {
 		p.asked = nil
 		return
 	}
@@ -85,18 +87,27 @@ func (p *relay) due() {
 
 // refill asks the next peer for the entries that this node dropped while its store was full. If every peer has been
 // asked without result, or all other members have left, the entries no longer exist, and the node stops looking for
-// them.
+// them. But if the peers are incomplete themselves and know of a node that is not, it dials other members.
 func (p *relay) refill() {
 	var to *link
-	peers := 0
+	peers, toComplete := 0, uint8(farBehind)
 	for _, l := range p.links.all {
 		if l.phase == linked && !l.IsLeaf {
-			if peers++; p.asked[l.id] < refillAttempts {
+			if n := p.asked[l.id]; n < refillAttempts && (to == nil || n <= p.asked[to.id]) {
 				to = l
+			}
+			if peers++; l.catchUp.heardAt != 0 {
+				toComplete = min(toComplete, l.catchUp.peer.toCaughtUp)
 			}
 		}
 	}
 	if peers == 0 && !p.overlay.IsLast() {
+		return
+	}
+	if to == nil && toComplete > 0 && toComplete < farBehind {
+		p.overlay.DialAnother(false)
+		p.askedAt = p.now.Mono + p.backoff*p.cfg.Timers.Ping
+		p.backoff = min(2*p.backoff, maxRefillPings)
 		return
 	}
 	for o := range p.trees.allOrigins() {
@@ -119,7 +130,7 @@ func (p *relay) refill() {
 	if p.askedAt = p.now.Mono; !p.isReceiving(to) {
 		p.asked[to.id]++
 	}
-	p.relayed, p.bytes, p.least = 0, 0, 0
+	p.relayed, p.bytes, p.least, p.staleAt = 0, 0, 0, never
 	p.links.wake(to)
 }
 
@@ -131,6 +142,8 @@ func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link, excess 
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key(), Count: int(excess)})
 	}
 	p := &c.relay
+	p.restartRound() // the entry still exists
+	p.staleAt = min(p.staleAt, rec.Expires())
 	if k, isNew := c.store.PutRelayed(rec, o.Origin); isNew {
 		p.infos = append(p.infos, relayedKey{k, c.now.Mono})
 		p.relayed++
@@ -138,6 +151,39 @@ func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link, excess 
 	}
 	if excess > 0 && (p.least == 0 || excess < p.least) {
 		p.least = excess
+	}
+}
+
+// pingIn sends the peer of l all entries again when it stops looking for dropped ones, if both ends were full while no
+// complete node was within reach. In that situation every node eventually gives up, and from then on tells its peers
+// that its ranges are complete. Entries that only a distant node has kept would otherwise never spread.
+//
+// The link's field fullEnds is 2 while both ends are in that situation, and counts down as they leave it.
+func (p *relay) pingIn(l *link, isPeerFull, noneComplete bool) {
+	var full uint8
+	for _, isFull := range [...]bool{isPeerFull, p.isFull()} {
+		if isFull {
+			full++
+		}
+	}
+	if full < l.sync.fullEnds && !isPeerFull {
+		for o := range p.trees.allOrigins() {
+			if p.store.Counts(o.Index) && (o.ID.Node != l.Node || o.ID.Incarnation != l.hs.inc) {
+				l.resetKnown(o, 0)
+				p.trees.push(l, o, true)
+			}
+		}
+	}
+	if full < l.sync.fullEnds || full == 2 && noneComplete {
+		l.sync.fullEnds = full
+	}
+}
+
+// changed takes note of a change of the store, which may have replaced an entry that the node has dropped. The writes
+// that an idle cluster makes by itself do not count.
+func (p *relay) changed(ch Change) {
+	if p.staleAt > p.now.Mono && ch.Kind != store.Refreshed && !ch.Record.UsesReserve() && !syskeys.IsReserved(ch.Record.Key()) {
+		p.staleAt = p.now.Mono
 	}
 }
 

@@ -340,3 +340,114 @@ func TestIgnoredRefillIsRepeated(t *testing.T) {
 		t.Errorf("the entry is missing after %d requests; Incomplete is %v", requests, c.Usage().Incomplete)
 	}
 }
+
+// linkInARow links each node to the previous one. No other dial succeeds until w.manualDials is cleared.
+func linkInARow(w *world, n int) {
+	w.manualDials = true
+	w.start(1)
+	w.describe(1)
+	for i := 2; i <= n; i++ {
+		w.nodes[i].cfg.Resolvers, w.nodes[i].seeds = 1, []wire.Addr{addrOf(uint64(i - 1))}
+		w.start(i)
+		w.connect(i, w.nodes[i].dials[0])
+		w.drain()
+		w.settle()
+		w.describe(i)
+	}
+	w.run(10 * second)
+}
+
+// entriesSentTo counts the application's entries that a node receives from now on.
+func entriesSentTo(w *world, node int) *int {
+	n := new(int)
+	w.watch = func(to int, in core.Input, _ *core.Outputs) {
+		if to == node && in.Kind == core.InFrame {
+			for _, info := range in.Frame.Infos {
+				if strings.HasPrefix(info.Key(), "k") {
+					*n++
+				}
+			}
+		}
+	}
+	return n
+}
+
+// Full nodes in a row have dropped entries of a writer that has crashed, and only the last one has kept some. No node
+// can send a complete range, but once they have room, each must get those entries.
+func TestFullNodesCompleteEachOther(t *testing.T) {
+	const nodes, limit = 6, 30
+	w := newWorld(nodes, nil)
+	for i := 2; i <= nodes; i++ {
+		w.nodes[i].cfg.Limits.Infos = limit
+	}
+	w.nodes[nodes].cfg.Limits.Infos += 10
+	linkInARow(w, nodes)
+	written := 0
+	for ; !w.nodes[nodes].core.Usage().Incomplete; written++ {
+		w.add(1, fmt.Sprint("k", written), "v", 3600*second) // the digests do not cover entries with such a TTL
+		w.run(10 * ms)
+	}
+	w.run(5 * second)
+	w.crash(1)
+	for i := range 18 {
+		w.remove(2, fmt.Sprint("k", i))
+	}
+	w.run(300 * second)
+	for i, key := 2, fmt.Sprint("k", written-4); i <= nodes; i++ {
+		if c := w.nodes[i].core; live(c.Record(key)) == nil || c.Usage().Incomplete {
+			t.Errorf("node %d has %s under %s; Incomplete is %v", i, show(c.Record(key)), key, c.Usage().Incomplete)
+		}
+	}
+}
+
+// A node has room again, but its only peer is still full. It must look for a complete node, and not conclude that the
+// entries are gone.
+func TestRefillLooksBeyondFullPeers(t *testing.T) {
+	w := newWorld(3, nil)
+	w.nodes[2].cfg.Limits.Infos, w.nodes[3].cfg.Limits.Infos = 10, 30
+	linkInARow(w, 3)
+	const entries, deleted = 40, 20
+	for i := range entries {
+		w.add(1, fmt.Sprint("k", i), "v", 3600*second)
+		w.run(10 * ms)
+	}
+	w.run(5 * second)
+	for i := range deleted {
+		w.remove(1, fmt.Sprint("k", i))
+	}
+	last := fmt.Sprint("k", entries-1)
+	if w.run(120 * second); !w.nodes[3].core.Usage().Incomplete {
+		t.Errorf("the node does not report that it is incomplete, and has %s under %s", show(w.nodes[3].core.Record(last)), last)
+	}
+	for _, d := range w.takeDials(3) {
+		w.do(3, core.Input{Kind: core.InDialFailed, Dial: d.ID})
+	}
+	w.manualDials = false
+	if w.run(120 * second); live(w.nodes[3].core.Record(last)) == nil {
+		t.Error("the node has not fetched the entries")
+	}
+}
+
+// A node is far below its limit, but has dropped an entry that is too large ever to fit. It must not fetch that entry
+// again and again, and must notice when the entry is gone.
+func TestEntryThatNeverFitsIsNotRefetched(t *testing.T) {
+	for name, ttl := range map[string]int64{"deleted": 0, "expired": 600 * second} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(2, nil)
+			w.nodes[2].cfg.Limits.Bytes = 10_000
+			linkInARow(w, 2)
+			w.add(1, "k", strings.Repeat("v", 20_000), ttl)
+			w.run(60 * second)
+			sent := entriesSentTo(w, 2)
+			if w.run(500 * second); *sent > 0 || !w.nodes[2].core.Usage().Incomplete {
+				t.Errorf("the entry was sent %d more times; Incomplete is %v", *sent, w.nodes[2].core.Usage().Incomplete)
+			}
+			if ttl == 0 {
+				w.remove(1, "k")
+			}
+			if w.run(90 * second); w.nodes[2].core.Usage().Incomplete {
+				t.Error("the node is still incomplete after the entry is gone")
+			}
+		})
+	}
+}

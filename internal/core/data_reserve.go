@@ -33,9 +33,9 @@ func fitsReserve[N int | int64](total, flagged, limit, reserve N) bool {
 	return total <= limit+reserve || flagged <= reserve
 }
 
-// bulkBytes returns the size of the live entries, without those in the reserve.
-func (e *env) bulkBytes() int64 {
-	return e.store.LiveBytes() - min(e.store.ReserveUse().Bytes, reserveOf(e.cfg.Limits.Bytes))
+// bulkBytesUnder returns the size of the live entries, without those in the reserve of the given limit.
+func (e *env) bulkBytesUnder(limit int64) int64 {
+	return e.store.LiveBytes() - min(e.store.ReserveUse().Bytes, reserveOf(limit))
 }
 
 // freeInfos returns how many more keys the node accepts from its peers, apart from the reserve. It may be negative.

@@ -325,9 +325,9 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 		if g.Mode == wire.Lazy {
 			c.departure.requested(l, o, g.From)
 		}
-		// Resend the requested writes, unless this node does not have some of them and has
-		// already sent the peer the rest.
-		if !l.isShort(o, g.From) || p.known <= g.From {
+		// Resend the requested writes, unless this node does not have some of them and has already sent the peer the
+		// rest. A lazy graft asks for writes that the peer has dropped, so it is always answered.
+		if !l.isShort(o, g.From) || p.known <= g.From || g.Mode == wire.Lazy {
 			c.resend(l, o, g.From)
 		}
 		if g.From < o.Covered && c.overlay.Crosses(l.Peer) {

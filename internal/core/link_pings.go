@@ -176,6 +176,7 @@ func (c *Core) pingIn(l *link, p *wire.Ping) {
 		return
 	}
 	c.sync.pingIn(l, p, same)
+	c.relay.pingIn(l, p.Full, l.catchUp.peer.toCaughtUp >= farBehind)
 	if p.Stopping && !l.drain.isStopping {
 		c.withheld.fetchAllFrom(l)
 	}

@@ -17,6 +17,8 @@ type ownInfo struct {
 	OwnInfo
 	at    int64 // monotonic time of the next refresh
 	wrote int64 // monotonic time of the last refresh
+
+	hidesLimit bool // for the descriptor; see Core.checkOwnLimit
 }
 
 // descriptorPeriod returns how often a node refreshes its descriptor in a cluster of n nodes, in nanoseconds. The
@@ -36,7 +38,11 @@ func (w *ownInfos) due(yield func(OwnInfo) bool) {
 	if k := &w.descriptor; k.Key != "" && w.now.Mono >= k.at {
 		period := descriptorPeriod(w.clusterSize())
 		k.at, k.wrote, k.TTL = w.now.Mono+period, w.now.Mono, 2*period
-		if !yield(w.withHubs(k.OwnInfo)) {
+		d := w.withHubs(k.OwnInfo)
+		if k.hidesLimit {
+			d.Value = withoutLimit(d.Value)
+		}
+		if !yield(d) {
 			return
 		}
 	}
@@ -99,6 +105,7 @@ func (w *ownInfos) refreshNow(key string) {
 
 // ownInfosDue writes the node's own entries that are due for a refresh.
 func (c *Core) ownInfosDue() {
+	c.checkOwnLimit()
 	for k := range c.ownInfos.due {
 		c.writeOwn(k)
 	}

@@ -99,7 +99,7 @@ func (c *Core) loadBase() {
 		if m.bytes >= c.cfg.Limits.Bytes {
 			break
 		}
-		c.bytes.described(m.descriptor.Node, m)
+		c.bytes.described(m.descriptor.Node, m, true)
 	}
 	if rec := c.store.Record(syskeys.ClusterID); rec != nil && rec.State == wire.Live {
 		c.adoptCluster(rec.Value())

@@ -322,35 +322,40 @@ func TestBaseCountsAgainstLimits(t *testing.T) {
 
 // A core must use at most a few bytes for each origin that it has not copied from its base.
 func TestSharedBaseCostsLittleMemory(t *testing.T) {
-	const nodes, cores = 10_000, 50
+	const few, many, cores = 1000, 10_000, 50
 	held := func() uint64 {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	now := core.Now{Mono: second, Wall: epoch + second}
-	base := baseOfDescriptors(now, nodes)
-	before := held()
-	all := make([]*core.Core, cores)
-	for i := range all {
-		cfg := config(uint64(i) + 1)
-		cfg.Base = base
-		all[i] = core.New(cfg)
-		all[i].Step(now, core.Input{Kind: core.InResume, Incarnation: 100})
-		for k := range uint64(20) {
-			all[i].Step(now, core.Input{Kind: core.InLinked, Link: core.LinkID(k + 1), Frame: helloFrom(5000+k, base.Digest())})
+	perCore := func(nodes uint64) float64 {
+		now := core.Now{Mono: second, Wall: epoch + second}
+		base := baseOfDescriptors(now, int(nodes))
+		before := held()
+		all := make([]*core.Core, cores)
+		for i := range all {
+			cfg := config(uint64(i) + 1)
+			cfg.Base = base
+			all[i] = core.New(cfg)
+			all[i].Step(now, core.Input{Kind: core.InResume, Incarnation: 100})
+			for k := range uint64(20) {
+				all[i].Step(now, core.Input{Kind: core.InLinked, Link: core.LinkID(k + 1), Frame: helloFrom(nodes/2+k, base.Digest())})
+			}
 		}
+		size := float64(held()-before) / cores
+		if origins, _ := all[cores-1].OwnState(); origins != 1 || all[0].Digest() != base.Digest() {
+			t.Errorf("%d origins are copied from the base, want 1", origins)
+		}
+		runtime.KeepAlive(base)
+		return size
 	}
-	got := float64(held()-before) / cores / nodes
+	// The difference leaves out the size of a core and its links.
+	got := (perCore(many) - perCore(few)) / (many - few)
 	t.Logf("%.2f bytes for each node and origin", got)
 	if got > 5 {
 		t.Errorf("%.2f bytes for each core and origin that it has not copied, want at most 5", got)
 	}
-	if origins, _ := all[cores-1].OwnState(); origins != 1 || all[0].Digest() != base.Digest() {
-		t.Errorf("%d origins are copied from the base, want 1", origins)
-	}
-	runtime.KeepAlive(base)
 }
 
 // rebase replaces the core of every running node with one that resumes from a shared base, keeping its links. The

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"math"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core/store"
@@ -199,6 +200,8 @@ type syncState struct {
 	nextMarksAt    int64            // a full set of marks that arrives before this time is not compared
 	resendMarksAt  int64            // the earliest time at which resendMarks may send the marks again
 	foreign        bool             // the joining node already had writes of other origins when it sent its Hello
+	fullEnds       uint8            // see relay.pingIn
+	wasPeerBehind  bool             // the peer had not caught up, or had dropped entries, at the last call of queueUncovered
 	bulk           bool             // when the peer's marks are complete, push everything that it is missing
 
 	agreeBy     int64     // when to start a comparison, unless the digests agree before then
@@ -528,13 +531,24 @@ func (s *antiEntropy) pushAll(l *link) {
 // except the ones that came from that peer. The marks do not account for these records, so the records accompany
 // each exchange of marks. If the argument "moving" is true, writes are arriving constantly, and the method omits
 // records that it queued before or that may still be in flight.
+//
+// While either end has dropped entries, the digests never agree and the marks are exchanged without end. Each record is
+// then queued only once, and once more when the peer has room for it.
 func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	if len(l.out.uncovered) > 0 {
 		return
 	}
-	from, to := int64(0), int64(never)
+	isPeerBehind := l.catchUp.heardAt != 0 && l.catchUp.peer.toCaughtUp > 0
+	if l.sync.wasPeerBehind && !isPeerBehind {
+		l.sync.uncoveredTo = 0
+	}
+	l.sync.wasPeerBehind = isPeerBehind
+	from, to := int64(math.MinInt64), int64(never)
+	if moving || isPeerBehind || s.store.HasMissing() {
+		from = l.sync.uncoveredTo
+	}
 	if moving {
-		from, to = l.sync.uncoveredTo, s.now.Mono-s.cfg.Timers.Ping/2
+		to = s.now.Mono - s.cfg.Timers.Ping/2
 	}
 	done := min(to, s.now.Mono)
 	for _, o := range s.store.Origins() {
@@ -552,7 +566,7 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 			if !w.IsLast(o) || k.OutOfOrder() != o || k.Record.From == l.id {
 				continue
 			}
-			if !moving || k.Record.Taken >= from && k.Record.Taken < to {
+			if k.Record.Taken >= from && k.Record.Taken < to {
 				l.out.queueUncovered(k)
 			}
 		}

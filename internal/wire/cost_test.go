@@ -51,7 +51,7 @@ func TestDecodeAllocs(t *testing.T) {
 // and the Infos slice must be reused.
 func TestDecodeIntoUsedFrame(t *testing.T) {
 	used := new(wire.Frame)
-	full := wire.Body{Node: 1, Seq: 9, Stamp: wire.Stamp{Wall: 1, Logical: 1}, TTL: 1, Keep: 1, Again: true, Tag: 1}.With("k", "v")
+	full := wire.Body{Node: 1, Seq: 9, Stamp: wire.Stamp{Wall: 1, Logical: 1}, TTL: 1, Keep: 1, Again: true, UsesReserve: true, Adopted: true, Tag: 1}.With("k", "v")
 	least := wire.Body{Node: 1, Seq: 9}.With("k", "v")
 	all := append(samples(),
 		sample{name: "an info with all fields", bytes: wire.AppendClaimingInfo(nil, &full, 1, 1, 1, 1, true)},

@@ -18,7 +18,7 @@ type sample struct {
 // samples returns frames that together set every field of every section.
 func samples() []sample {
 	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample(),
-		capsSample(), sentinelSample(), withheldSample(), fragmentSample(), stoppingSample()}
+		capsSample(), sentinelSample(), withheldSample(), fragmentSample(), stoppingSample(), accountingSample()}
 }
 
 func helloSample() sample {
@@ -311,6 +311,19 @@ func stoppingSample() sample {
 		bytes:   encode(&frame),
 		message: &gossippb.Response{Ping: &gossippb.Ping{Behind: 1, HopsToReady: 2, Stopping: true, Full: true}},
 		frame:   frame,
+	}
+}
+
+func accountingSample() sample {
+	infos := []wire.Info{{Body: wire.Body{Node: 1, Seq: 2, UsesReserve: true, Adopted: true}.With("a", "")}}
+	value := &gossippb.Value{Checksum: proto.Uint32(gossippb.Checksum("a", nil))}
+	return sample{
+		name:  "adopted entry that uses the reserve",
+		bytes: wire.AppendInfo(nil, &infos[0].Body, 0, 0, 0),
+		message: &gossippb.Request{
+			Delta: map[string]*gossippb.Info{"a": {Value: value, NodeId: 1, Seq: 2, UsesReserve: true, Adopted: true}},
+		},
+		frame: wire.Frame{Infos: infos},
 	}
 }
 
