@@ -150,9 +150,9 @@ func TestEphemeralAtByteLimit(t *testing.T) {
 			for ; g.Put(s.Context(), fmt.Sprint("f", n), make([]byte, size), nil) == nil; n++ {
 			}
 		}
-		err := g.Put(s.Context(), "svc:a", make([]byte, 1000), &gossip.WriteOptions{Ephemeral: true})
+		err := g.Put(s.Context(), "svc:a", make([]byte, 600<<10), &gossip.WriteOptions{Ephemeral: true})
 		if !errors.Is(err, gossip.ErrLimit) {
-			s.Fatalf("Put() of a larger value = %v, want ErrLimit", err)
+			s.Fatalf("Put() of a value that exceeds the reserve = %v, want ErrLimit", err)
 		}
 		p.expect(3*leaseTTL, 0, "v")
 		p.must(p.Stop(1))

@@ -320,7 +320,7 @@ func TestBaseCountsAgainstLimits(t *testing.T) {
 	}
 }
 
-// A core must use at most a few bytes for each origin that it has not copied from its base.
+// A core must use less than a byte for each origin that it has not copied from its base.
 func TestSharedBaseCostsLittleMemory(t *testing.T) {
 	const few, many, cores = 1000, 10_000, 50
 	held := func() uint64 {
@@ -353,8 +353,8 @@ func TestSharedBaseCostsLittleMemory(t *testing.T) {
 	// The difference leaves out the size of a core and its links.
 	got := (perCore(many) - perCore(few)) / (many - few)
 	t.Logf("%.2f bytes for each node and origin", got)
-	if got > 5 {
-		t.Errorf("%.2f bytes for each core and origin that it has not copied, want at most 5", got)
+	if got > 1 {
+		t.Errorf("%.2f bytes for each core and origin that it has not copied, want at most 1", got)
 	}
 }
 

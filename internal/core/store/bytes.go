@@ -87,19 +87,20 @@ func (s *Store) recountOwn() {
 }
 
 // trimBytes evicts the oldest dead records while they exceed the byte limits of the Budget. The argument before is
-// the result of sizes.shared before the latest change.
+// the result of sizes.shared before rec was stored.
 //
 // Tombstones are evicted only to make up for the growth that the change caused. Deleting an entry therefore never
 // evicts a tombstone, even in a store that is over its limit. Otherwise a burst of deletions could evict its own
-// tombstones before they have been sent, and the peers would keep the entries.
-func (s *Store) trimBytes(before int64) {
+// tombstones before they have been sent, and the peers would keep the entries. The entries of the protocol evict no
+// tombstones either.
+func (s *Store) trimBytes(rec *Record, before int64) {
 	b, z := &s.Budget, &s.sizes
 	if b.SharedBytes == 0 {
 		return
 	}
 	for z.byClass[Lapsed] > b.LapsedBytes && s.evict(Lapsed, true) {
 	}
-	for z.shared() > max(b.SharedBytes, before) && z.deletions() > b.DeletionBytes &&
+	for z.shared() > max(b.SharedBytes, before) && z.deletions() > b.DeletionBytes && s.Retains(rec.Key()) &&
 		(s.evict(Aged, false) || s.evict(Recent, false)) {
 	}
 }

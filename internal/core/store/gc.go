@@ -191,7 +191,7 @@ func (s *Store) setRecord(now int64, k *Key, rec *Record) {
 		s.schedule(k, at)
 	}
 	if !rec.IsStored() { // a store that is over its limit at startup is loaded whole
-		s.trimBytes(before)
+		s.trimBytes(rec, before)
 	}
 }
 
